@@ -8,7 +8,7 @@ import { verifyFounders } from '../../protocol/membership/founders.ts';
 import { decodeCluster, genesisOf } from '../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { verifyRevocations } from '../../protocol/membership/revocation.ts';
-import { dearmour, decodeCertificateFile, readPrivateKey, readText } from '../cluster/files.ts';
+import { decodeCertificateFile, fromPem, readPrivateKey, readText } from '../cluster/files.ts';
 import {
   CLUSTER_FILE,
   createCharter,
@@ -235,7 +235,7 @@ async function show(path: string, directory: string): Promise<Record<string, unk
       return { kind: 'private key', pop: popIdOf(key), publicKey: hex(rawPublicKey(key)) };
     }
     case 'CLUSTER': {
-      const cluster = decodeCluster(dearmour('CLUSTER', text, path));
+      const cluster = decodeCluster(fromPem('CLUSTER', text, path));
       return {
         kind: 'cluster',
         ...cluster,
@@ -258,7 +258,7 @@ async function show(path: string, directory: string): Promise<Record<string, unk
     }
     case 'CHARTER': {
       const { cluster, genesis } = await clusterOf(directory);
-      const { charter, terms } = openCharter(dearmour('CHARTER', text, path), cluster.operatorKey, genesis);
+      const { charter, terms } = openCharter(fromPem('CHARTER', text, path), cluster.operatorKey, genesis);
       const sites = charter.sites.map(({ secret: _, accessKeys, ...site }) => ({
         ...site,
         ...(accessKeys && { accessKeys: accessKeys.map(({ id }) => id) }),
@@ -267,13 +267,13 @@ async function show(path: string, directory: string): Promise<Record<string, unk
     }
     case 'FOUNDERS': {
       const { cluster, genesis } = await clusterOf(directory);
-      const founders = verifyFounders(dearmour('FOUNDERS', text, path), cluster.operatorKey, genesis);
+      const founders = verifyFounders(fromPem('FOUNDERS', text, path), cluster.operatorKey, genesis);
       const shown = founders.map(({ certificate: { pop, name, region } }) => ({ pop, name, region }));
       return { kind: 'founders', cluster: cluster.name, founders: shown };
     }
     case 'REVOCATIONS': {
       const { cluster, genesis } = await clusterOf(directory);
-      const list = verifyRevocations(dearmour('REVOCATIONS', text, path), cluster.operatorKey, genesis);
+      const list = verifyRevocations(fromPem('REVOCATIONS', text, path), cluster.operatorKey, genesis);
       return { kind: 'revocations', ...list };
     }
     default:
@@ -284,6 +284,6 @@ async function show(path: string, directory: string): Promise<Record<string, unk
 /** The public half of the operator's directory is enough to verify with. */
 async function clusterOf(directory: string): Promise<Pick<OperatorFiles, 'cluster' | 'genesis'>> {
   const path = join(directory, CLUSTER_FILE);
-  const cluster = decodeCluster(dearmour('CLUSTER', await readText(path, 'the cluster (--dir)'), path));
+  const cluster = decodeCluster(fromPem('CLUSTER', await readText(path, 'the cluster (--dir)'), path));
   return { cluster, genesis: genesisOf(cluster) };
 }

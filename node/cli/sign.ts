@@ -8,7 +8,7 @@ import { canonicalHost, canonicalTarget } from '../../protocol/sites/key.ts';
 import { type Scope, signatureQuery } from '../../protocol/sites/signed-url.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { mintToken } from '../../protocol/sites/token.ts';
-import { dearmour, readText } from '../cluster/files.ts';
+import { fromPem, readText } from '../cluster/files.ts';
 import { CHARTER_FILE, CLUSTER_FILE } from '../cluster/issue.ts';
 import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
@@ -54,9 +54,9 @@ async function sitesOf({ dir, charter }: SignOptions, cwd: string): Promise<Site
   const clusterPath = join(directory, CLUSTER_FILE);
   const charterPath = charter === undefined ? join(directory, CHARTER_FILE) : resolve(cwd, charter);
   const cluster = decodeCluster(
-    dearmour('CLUSTER', await readText(clusterPath, 'the cluster (--dir)'), clusterPath),
+    fromPem('CLUSTER', await readText(clusterPath, 'the cluster (--dir)'), clusterPath),
   );
-  const sealed = dearmour('CHARTER', await readText(charterPath, 'the charter (--charter)'), charterPath);
+  const sealed = fromPem('CHARTER', await readText(charterPath, 'the charter (--charter)'), charterPath);
   return new Sites(openCharter(sealed, cluster.operatorKey, genesisOf(cluster)).charter);
 }
 

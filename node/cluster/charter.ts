@@ -8,7 +8,7 @@ import type { Genesis } from '../../protocol/membership/genesis.ts';
 import type { Database, Table, TableSpec } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
-import type { OperatorDocuments } from './document-exchange.ts';
+import type { DocumentExchange } from './document-exchange.ts';
 import { loadCharter } from './files.ts';
 
 /** Documents of the operator that came from peers, or were decided: `charter` and `founders`. */
@@ -22,7 +22,7 @@ export const OPERATOR_DOCUMENTS: TableSpec<Uint8Array> = {
 };
 const RECORD = 'charter';
 
-export interface ChartersOptions {
+export interface ActiveCharterOptions {
   /** The charter that a PoP without a cluster goes by, or the one of `cluster.charter`. */
   readonly own: Charter | SignedCharter;
   /** Absent where this PoP is alone. */
@@ -31,7 +31,7 @@ export interface ChartersOptions {
   readonly file: string | undefined;
 }
 
-export interface ChartersDeps {
+export interface ActiveCharterDeps {
   readonly database: Database;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -42,9 +42,9 @@ export interface ChartersDeps {
  * every PoP takes the document from wherever it is, verified against the decided hash. Where nothing is decided
  * (no founders), the own file counts. At a start the newest of file and database is in force.
  */
-export class Charters {
-  readonly #options: ChartersOptions;
-  readonly #deps: ChartersDeps;
+export class ActiveCharter {
+  readonly #options: ActiveCharterOptions;
+  readonly #deps: ActiveCharterDeps;
   readonly #table: Table<Uint8Array>;
   readonly #listeners = new Set<(charter: Charter, terms: CharterTerms) => void>();
   /** As consumers have it: with the epoch and horizon that this PoP started with. */
@@ -55,13 +55,13 @@ export class Charters {
   #candidate: SignedCharter | undefined;
   /** The terms that were decided last. */
   #decided: CharterTerms = NO_CHARTER;
-  #documents: OperatorDocuments | undefined;
+  #documents: DocumentExchange | undefined;
   /** What models were trained for, and windows closed by, since the start. */
   #beat: Pick<Charter, 'epochMs' | 'horizonMs'> | undefined;
   #obtaining = false;
   #agreeing = false;
 
-  private constructor(options: ChartersOptions, table: Table<Uint8Array>, deps: ChartersDeps) {
+  private constructor(options: ActiveCharterOptions, table: Table<Uint8Array>, deps: ActiveCharterDeps) {
     this.#options = options;
     this.#deps = deps;
     this.#table = table;
@@ -70,9 +70,9 @@ export class Charters {
   }
 
   /** Reads what was decided before the restart; what is not of this cluster any more is passed over. */
-  static async open(options: ChartersOptions, deps: ChartersDeps): Promise<Charters> {
+  static async open(options: ActiveCharterOptions, deps: ActiveCharterDeps): Promise<ActiveCharter> {
     const table = deps.database.table(OPERATOR_DOCUMENTS);
-    const charters = new Charters(options, table, deps);
+    const charters = new ActiveCharter(options, table, deps);
     const kept = options.trust && (await table.get(RECORD));
     if (kept && options.trust) {
       try {
@@ -124,7 +124,7 @@ export class Charters {
   }
 
   /** Gives peers what they lack, and asks them. */
-  connect(documents: OperatorDocuments): void {
+  connect(documents: DocumentExchange): void {
     this.#documents = documents;
     documents.offer((wanted) => this.#offer(wanted));
     this.#seek();

@@ -15,7 +15,7 @@ const ASKED_AT_ONCE = 8;
 const RETRY_MS = 500;
 const RETRY_MAX_MS = 10_000;
 
-export interface OperatorDocumentsDeps {
+export interface DocumentExchangeDeps {
   readonly streams: Streams;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -25,13 +25,13 @@ export interface OperatorDocumentsDeps {
 }
 
 /** What the operator signed and only some PoPs have: gives it to peers that lack it, and asks for what lacks here. */
-export class OperatorDocuments {
-  readonly #deps: OperatorDocumentsDeps;
+export class DocumentExchange {
+  readonly #deps: DocumentExchangeDeps;
   readonly #shelves: ((wanted: WantedDocument) => Uint8Array | undefined)[] = [];
   readonly #waiting = new Set<() => void>();
   #closed = false;
 
-  constructor(deps: OperatorDocumentsDeps) {
+  constructor(deps: DocumentExchangeDeps) {
     this.#deps = deps;
     deps.streams.handle(DOCUMENT_PROTOCOL, async (_from, wanted) => {
       for (const shelf of this.#shelves) {

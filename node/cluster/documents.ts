@@ -5,8 +5,8 @@ import type { Database } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Config } from '../config/config.ts';
-import { Charters } from './charter.ts';
-import type { OperatorDocuments } from './document-exchange.ts';
+import { ActiveCharter } from './charter.ts';
+import type { DocumentExchange } from './document-exchange.ts';
 import { Founders } from './founders.ts';
 import type { Identity } from './identity.ts';
 import { Revocations } from './revocations.ts';
@@ -24,15 +24,15 @@ type DecidedWord = Pick<Decision, 'charter' | 'banned' | 'certificate' | 'roster
  * What the operator says to all PoPs, as it changes while the daemon runs: charter, founders, revocations; and this
  * PoP's own certificate, which may be newer than the one that it is a member by.
  */
-export class OperatorWord {
-  readonly charters: Charters;
+export class ClusterDocuments {
+  readonly charters: ActiveCharter;
   readonly founders: Founders;
   readonly revocations: Revocations;
   readonly #own: Founder;
   #decision: DecidedWord | undefined;
   #propose: (operation: OperatorOperation) => void = () => undefined;
 
-  private constructor(own: Founder, charters: Charters, founders: Founders, revocations: Revocations) {
+  private constructor(own: Founder, charters: ActiveCharter, founders: Founders, revocations: Revocations) {
     this.#own = own;
     this.charters = charters;
     this.founders = founders;
@@ -44,15 +44,15 @@ export class OperatorWord {
     config: Pick<Config, 'cluster'>,
     { membership: trust, cluster: origin, charter, own }: Identity,
     deps: { readonly database: Database; readonly log: Log; readonly metrics: Metrics },
-  ): Promise<OperatorWord> {
+  ): Promise<ClusterDocuments> {
     const founders = await Founders.open({ origin, signed: trust?.founders?.signed, trust }, deps);
-    const charters = await Charters.open(
+    const charters = await ActiveCharter.open(
       { own: trust?.charter ?? charter, trust, file: config.cluster.charter },
       deps,
     );
     if (founders.origin()) charters.agree();
     founders.watch(() => charters.agree());
-    return new OperatorWord(
+    return new ClusterDocuments(
       own,
       charters,
       founders,
@@ -61,7 +61,7 @@ export class OperatorWord {
   }
 
   /** Gives peers what they lack, and asks them; `revoke` as in `Revocations`. */
-  connect(documents: OperatorDocuments, revoke: (signed: Uint8Array) => void): void {
+  connect(documents: DocumentExchange, revoke: (signed: Uint8Array) => void): void {
     this.revocations.connect(documents, revoke);
     this.charters.connect(documents);
     this.founders.connect(documents);

@@ -33,7 +33,7 @@ const CLUSTER_BYTES = 512;
 /** Base64, line ends and a margin. */
 const FILE_BYTES = 2 * Math.max(CHARTER_BYTES, REVOCATION_BYTES);
 
-export function armour(label: DocumentLabel, document: Uint8Array): string {
+export function toPem(label: DocumentLabel, document: Uint8Array): string {
   const lines =
     Buffer.from(document)
       .toString('base64')
@@ -42,7 +42,7 @@ export function armour(label: DocumentLabel, document: Uint8Array): string {
 }
 
 /** The document between its lines; text around it is ignored. Fails with `CONFIG_INVALID`. */
-export function dearmour(label: DocumentLabel, text: string, where: string): Uint8Array {
+export function fromPem(label: DocumentLabel, text: string, where: string): Uint8Array {
   const found = new RegExp(
     `-----BEGIN PRESAGE ${label}-----([A-Za-z0-9+/=\\s]*)-----END PRESAGE ${label}-----`,
   ).exec(text);
@@ -51,7 +51,7 @@ export function dearmour(label: DocumentLabel, text: string, where: string): Uin
 }
 
 export function encodeCertificateFile(cluster: Cluster, certificate: Uint8Array): string {
-  return armour('CERTIFICATE', encode([encodeCluster(cluster), certificate]));
+  return toPem('CERTIFICATE', encode([encodeCluster(cluster), certificate]));
 }
 
 /** Not verified yet: that needs a time. */
@@ -59,7 +59,7 @@ export function decodeCertificateFile(
   text: string,
   where: string,
 ): { cluster: Cluster; certificate: Uint8Array } {
-  const [cluster, certificate] = decode(dearmour('CERTIFICATE', text, where), {
+  const [cluster, certificate] = decode(fromPem('CERTIFICATE', text, where), {
     name: 'certificate file',
     maxBytes: CERTIFICATE_BYTES + CLUSTER_BYTES + 16,
     depth: 1,
@@ -178,7 +178,7 @@ export async function loadMembership(paths: MembershipPaths, now: number): Promi
   const revocations =
     paths.revocations === undefined
       ? undefined
-      : dearmour('REVOCATIONS', await readText(paths.revocations, 'cluster.revocations'), paths.revocations);
+      : fromPem('REVOCATIONS', await readText(paths.revocations, 'cluster.revocations'), paths.revocations);
   if (
     revocations &&
     verifyRevocations(revocations, operatorKey, genesis).revoked.some(({ pop }) => pop === self)
@@ -204,12 +204,12 @@ export async function loadCharter(
   path: string,
   trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis },
 ): Promise<SignedCharter> {
-  const signed = dearmour('CHARTER', await readText(path, 'cluster.charter'), path);
+  const signed = fromPem('CHARTER', await readText(path, 'cluster.charter'), path);
   return openCharter(signed, trust.operatorKey, trust.genesis);
 }
 
 async function loadFounders(path: string | undefined, operatorKey: Uint8Array, genesis: Genesis) {
   if (path === undefined) return undefined;
-  const signed = dearmour('FOUNDERS', await readText(path, 'cluster.founders'), path);
+  const signed = fromPem('FOUNDERS', await readText(path, 'cluster.founders'), path);
   return { list: verifyFounders(signed, operatorKey, genesis), signed };
 }

@@ -5,8 +5,8 @@ import type { Genesis } from '../../protocol/membership/genesis.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import { OPERATOR_DOCUMENTS } from './charter.ts';
-import type { OperatorDocuments } from './document-exchange.ts';
-import type { ClusterOrigin } from './identity.ts';
+import type { DocumentExchange } from './document-exchange.ts';
+import type { ClusterGenesis } from './identity.ts';
 
 const RECORD = 'founders';
 /** With nothing decided for so long after the start, peers are asked whether they hold the same list, real ms. */
@@ -14,7 +14,7 @@ const DOUBT_MS = 60_000;
 
 export interface FoundersOptions {
   /** What the configuration gave, if it gave a list; of a PoP alone, itself. */
-  readonly origin: ClusterOrigin | undefined;
+  readonly origin: ClusterGenesis | undefined;
   /** The list as it was signed. */
   readonly signed: Uint8Array | undefined;
   /** Absent where this PoP is alone. */
@@ -29,8 +29,8 @@ export class Founders {
   readonly #options: FoundersOptions;
   readonly #table: Table<Uint8Array>;
   readonly #log: Log;
-  readonly #listeners = new Set<(origin: ClusterOrigin) => void>();
-  #origin: ClusterOrigin | undefined;
+  readonly #listeners = new Set<(origin: ClusterGenesis) => void>();
+  #origin: ClusterGenesis | undefined;
   #signed: Uint8Array | undefined;
   #agrees = false;
   #disputed = false;
@@ -59,17 +59,17 @@ export class Founders {
   }
 
   /** Undefined until a list of founders is here. */
-  origin(): ClusterOrigin | undefined {
+  origin(): ClusterGenesis | undefined {
     return this.#origin;
   }
 
   /** `listener` hears of the list if it comes from a peer, once. */
-  watch(listener: (origin: ClusterOrigin) => void): void {
+  watch(listener: (origin: ClusterGenesis) => void): void {
     this.#listeners.add(listener);
   }
 
   /** Gives peers the list, or asks them for it. */
-  connect(documents: OperatorDocuments): void {
+  connect(documents: DocumentExchange): void {
     documents.offer((wanted) => (wanted.kind === 'founders' ? this.#signed : undefined));
     if (this.#origin === undefined) this.#ask(documents);
     else documents.after(DOUBT_MS, () => this.#doubt(documents));
@@ -87,7 +87,7 @@ export class Founders {
   }
 
   /** An operator who gave PoPs different lists sees them wait for each other, and nothing else that is wrong. */
-  #doubt(documents: OperatorDocuments): void {
+  #doubt(documents: DocumentExchange): void {
     const { trust } = this.#options;
     const own = this.#signed;
     if (!trust || !own) return;
@@ -104,7 +104,7 @@ export class Founders {
       });
   }
 
-  #ask(documents: OperatorDocuments): void {
+  #ask(documents: DocumentExchange): void {
     void documents
       .obtain(
         { kind: 'founders' },
@@ -121,7 +121,7 @@ export class Founders {
       });
   }
 
-  #adopt(signed: Uint8Array): ClusterOrigin | undefined {
+  #adopt(signed: Uint8Array): ClusterGenesis | undefined {
     const { trust } = this.#options;
     if (!trust) return undefined;
     const founders: readonly Founder[] = verifyFounders(signed, trust.operatorKey, trust.genesis);

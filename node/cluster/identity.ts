@@ -15,7 +15,7 @@ import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { Config } from '../config/config.ts';
 import { decodeCertificateFile, loadMembership, type Membership, readText } from './files.ts';
-import { loneCharter } from './standalone.ts';
+import { standaloneCharter } from './standalone.ts';
 
 /** Who this PoP is and which cluster it belongs to. */
 export interface Identity {
@@ -23,18 +23,18 @@ export interface Identity {
   readonly name: string;
   readonly region: RegionId;
   readonly privateKey: KeyObject;
-  /** As the files have it at the start; for the one in force see `Charters`. */
+  /** As the files have it at the start; for the one in force see `ActiveCharter`. */
   readonly charter: Charter;
   /** Its own certificate; in a cluster of one it is its own operator. */
   readonly own: Founder;
   /** Absent in a cluster of one. */
   readonly membership: Membership | undefined;
   /** Absent where a PoP of a cluster has no list of its founders: it cannot agree on anything. */
-  readonly cluster: ClusterOrigin | undefined;
+  readonly cluster: ClusterGenesis | undefined;
 }
 
 /** What agreement begins from (see `originState`), the same at every PoP of the cluster. */
-export interface ClusterOrigin {
+export interface ClusterGenesis {
   readonly genesis: Genesis;
   /** 32 raw bytes. */
   readonly operatorKey: Uint8Array;
@@ -97,7 +97,7 @@ export async function loadIdentity(config: Config, now: number): Promise<Identit
 async function lone(config: Config, now: number): Promise<Identity> {
   const privateKey = await loneKey(join(config.dataDir, LONE_KEY));
   const raw = Buffer.from(privateKey.export({ format: 'jwk' }).d ?? '', 'base64url');
-  const charter = loneCharter({
+  const charter = standaloneCharter({
     region: config.region,
     origin: config.origin,
     epochMs: config.epoch.length,
@@ -147,7 +147,7 @@ async function loneKey(path: string): Promise<KeyObject> {
 export function agreementMembership(
   { self, privateKey, membership }: Pick<Identity, 'self' | 'privateKey' | 'membership'>,
   options: {
-    readonly origin: ClusterOrigin | undefined;
+    readonly origin: ClusterGenesis | undefined;
     readonly epochMs: number;
     readonly random: Random;
     readonly decided: (decision: Decision) => void;

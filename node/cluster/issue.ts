@@ -21,13 +21,13 @@ import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { issueRevocations, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import { charterFromToml } from './charter-toml.ts';
 import {
-  armour,
-  dearmour,
   decodeCertificateFile,
   encodeCertificateFile,
+  fromPem,
   loadCharter,
   readPrivateKey,
   readText,
+  toPem,
 } from './files.ts';
 
 /** Names of the files in an operator's directory. */
@@ -64,7 +64,7 @@ export async function createOperator(options: {
   decodeCluster(document);
   await absent([join(directory, OPERATOR_KEY), join(directory, CLUSTER_FILE)], force);
   await write(join(directory, OPERATOR_KEY), pem(privateKey));
-  await write(join(directory, CLUSTER_FILE), armour('CLUSTER', document));
+  await write(join(directory, CLUSTER_FILE), toPem('CLUSTER', document));
   return { directory, key: privateKey, cluster, genesis: genesisOf(cluster) };
 }
 
@@ -72,7 +72,7 @@ export async function createOperator(options: {
 export async function openOperator(directory: string): Promise<OperatorFiles> {
   const key = await readPrivateKey(join(directory, OPERATOR_KEY), "the operator's key");
   const path = join(directory, CLUSTER_FILE);
-  const cluster = decodeCluster(dearmour('CLUSTER', await readText(path, 'the cluster'), path));
+  const cluster = decodeCluster(fromPem('CLUSTER', await readText(path, 'the cluster'), path));
   if (!Buffer.from(cluster.operatorKey).equals(rawPublicKey(key))) {
     throw new PresageError('CONFIG_INVALID', `${OPERATOR_KEY} and ${CLUSTER_FILE} do not belong together`);
   }
@@ -175,7 +175,7 @@ export async function createCharter(
       );
     }
   }
-  await write(path, armour('CHARTER', document));
+  await write(path, toPem('CHARTER', document));
   return { path, version: charter.version };
 }
 
@@ -205,7 +205,7 @@ export async function createFounders(
   const document = issueFounders(signed, genesis, key);
   await absent([path], options.force ?? false);
   const replaces = await exists(path);
-  await write(path, armour('FOUNDERS', document));
+  await write(path, toPem('FOUNDERS', document));
   const founders = verifyFounders(document, operator.cluster.operatorKey, genesis);
   return {
     path,
@@ -242,7 +242,7 @@ export async function revoke(
   const path = join(operator.directory, REVOCATIONS_FILE);
   const before = (await exists(path))
     ? verifyRevocations(
-        dearmour('REVOCATIONS', await readText(path, 'the revocation list'), path),
+        fromPem('REVOCATIONS', await readText(path, 'the revocation list'), path),
         rawPublicKey(operator.key),
         operator.genesis,
       )
@@ -256,7 +256,7 @@ export async function revoke(
     version: before.version + 1,
     revoked: [...before.revoked, ...added],
   };
-  await write(path, armour('REVOCATIONS', issueRevocations(list, operator.key)));
+  await write(path, toPem('REVOCATIONS', issueRevocations(list, operator.key)));
   return { path, version: list.version, revoked: list.revoked.length };
 }
 

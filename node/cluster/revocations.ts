@@ -4,8 +4,8 @@ import { codeOf, PresageError } from '../../protocol/errors.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { verifyRevocations } from '../../protocol/membership/revocation.ts';
 import type { Log } from '../../protocol/ports/log.ts';
-import type { OperatorDocuments } from './document-exchange.ts';
-import { dearmour, readText } from './files.ts';
+import type { DocumentExchange } from './document-exchange.ts';
+import { fromPem, readText } from './files.ts';
 
 export interface RevocationsOptions {
   /** Absent where this PoP is alone. */
@@ -22,7 +22,7 @@ export class Revocations {
   readonly #options: RevocationsOptions;
   readonly #log: Log;
   #newest: { readonly version: number; readonly signed: Uint8Array } | undefined;
-  #documents: OperatorDocuments | undefined;
+  #documents: DocumentExchange | undefined;
   #revoke: (signed: Uint8Array) => void = () => undefined;
   /** The version that was decided and is asked for. */
   #wanted = 0;
@@ -42,7 +42,7 @@ export class Revocations {
   }
 
   /** `revoke` makes the network take a newer list, and closes the connections of those it names. */
-  connect(documents: OperatorDocuments, revoke: (signed: Uint8Array) => void): void {
+  connect(documents: DocumentExchange, revoke: (signed: Uint8Array) => void): void {
     this.#documents = documents;
     this.#revoke = revoke;
     documents.offer((wanted) =>
@@ -91,7 +91,7 @@ export class Revocations {
     const { file } = this.#options;
     if (file === undefined) return;
     try {
-      this.#revoke(dearmour('REVOCATIONS', await readText(file, 'cluster.revocations'), file));
+      this.#revoke(fromPem('REVOCATIONS', await readText(file, 'cluster.revocations'), file));
     } catch (error) {
       this.#log.error('cluster.revocations cannot be read; the list in force stays', {
         code: codeOf(error),

@@ -15,7 +15,7 @@ const HORIZON_MS = 7_200_000;
  * The charter of a cluster of one: a single region and, where an origin is configured, a single site that answers
  * for every host name. The site's secret follows from the PoP's own key, so that key16s survive a restart.
  */
-export function loneCharter(options: {
+export function standaloneCharter(options: {
   readonly region: string;
   readonly origin: string | undefined;
   readonly epochMs: number;
@@ -57,7 +57,7 @@ export function loneCharter(options: {
  * The network of a cluster of one: nobody hears, nobody answers. It lets a PoP without a certificate run the same
  * actors as any other, without loading libp2p.
  */
-export function soloNetwork(self: PopId): {
+export function standaloneNetwork(self: PopId): {
   readonly gossip: Gossip;
   readonly streams: Streams;
   readonly peers: Peers;

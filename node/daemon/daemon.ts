@@ -9,7 +9,7 @@ import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Random } from '../../protocol/ports/random.ts';
-import type { OperatorWord } from '../cluster/documents.ts';
+import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { createOrigin } from '../http/connections/origin.ts';
@@ -175,7 +175,7 @@ async function connect(
   config: Config,
   identity: Identity,
   known: KnownPops,
-  operator: OperatorWord,
+  operator: ClusterDocuments,
   deps: { log: Log; metrics: MetricsRegistry; clock: Clock; random: Random },
 ): ReturnType<PopWorld['connect']> {
   const { membership } = identity;

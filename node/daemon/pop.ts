@@ -22,10 +22,10 @@ import type { World } from '../../protocol/ports/world.ts';
 import { RoutingTable } from '../../protocol/routing/table.ts';
 import { Names, resourceHosts } from '../../protocol/sites/resources.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
-import { OperatorDocuments } from '../cluster/document-exchange.ts';
-import { OperatorWord } from '../cluster/documents.ts';
+import { DocumentExchange } from '../cluster/document-exchange.ts';
+import { ClusterDocuments } from '../cluster/documents.ts';
 import { agreementMembership, type Identity } from '../cluster/identity.ts';
-import { soloNetwork } from '../cluster/standalone.ts';
+import { standaloneNetwork } from '../cluster/standalone.ts';
 import type { Config } from '../config/config.ts';
 import { ZoneList } from '../dns/zones/list.ts';
 import { edgeOptions } from '../http/cache/context.ts';
@@ -61,7 +61,7 @@ export interface PopWorld extends World {
   /** Undefined where this PoP is alone. */
   connect(
     known: KnownPops,
-    operator: OperatorWord,
+    operator: ClusterDocuments,
   ): Promise<(Network & { readonly transfers: Transfers }) | undefined>;
   /** Starts the thread that forecasts, agrees and plans. */
   startPlanner(options: PlannerOptions): PlannerThread;
@@ -76,7 +76,7 @@ export interface PopWorld extends World {
 /** A PoP that runs, its doors closed yet. */
 export interface Pop {
   /** Charter, founders and revocations, as they change while the PoP runs. */
-  readonly operator: OperatorWord;
+  readonly operator: ClusterDocuments;
   readonly sites: Sites;
   readonly geography: Geography;
   readonly names: Names;
@@ -114,7 +114,7 @@ export async function startPop(
   failed: (error: PresageError) => void,
 ): Promise<Pop> {
   const { clock, log, metrics, database } = world;
-  const operator = await OperatorWord.open(config, identity, { database, log, metrics });
+  const operator = await ClusterDocuments.open(config, identity, { database, log, metrics });
   const charter = operator.charters.current();
   const [sites, geography, names] = [
     new Sites(charter),
@@ -163,7 +163,7 @@ type Links = Pick<Pop, 'gossip' | 'streams' | 'peers' | 'transfers' | 'network' 
 
 async function connect(
   { self, name }: Identity,
-  operator: OperatorWord,
+  operator: ClusterDocuments,
   known: KnownPops,
   world: PopWorld,
   onClose: OnClose,
@@ -171,8 +171,8 @@ async function connect(
   const { clock, random, log, metrics } = world;
   const network = await world.connect(known, operator);
   if (network) onClose('network', () => network.close());
-  const { gossip, streams, peers, transfers } = network ?? soloNetwork(self);
-  const documents = new OperatorDocuments({ streams, peers, clock, random, log, metrics });
+  const { gossip, streams, peers, transfers } = network ?? standaloneNetwork(self);
+  const documents = new DocumentExchange({ streams, peers, clock, random, log, metrics });
   onClose('operator documents', () => documents.close());
   operator.connect(documents, (list) => network?.revoke(list));
   const nameOf = (pop: PopId) => (pop === self ? name : network?.certificateOf(pop)?.name);

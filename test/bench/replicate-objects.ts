@@ -7,7 +7,7 @@ import { connect, createServer } from 'node:tls';
 import { ReplicaRequests } from '../../actors/replication/replica-requests.ts';
 import { supply } from '../../actors/replication/server.ts';
 import { REPLICA_RECORD, replicaOf } from '../../actors/storage/tables.ts';
-import { soloNetwork } from '../../node/cluster/standalone.ts';
+import { standaloneNetwork } from '../../node/cluster/standalone.ts';
 import { openDirectory } from '../../node/storage/disk.ts';
 import { SegmentStore } from '../../node/storage/segments/store.ts';
 import type { TransferCertificate } from '../../node/transfer/certificate.ts';
@@ -79,7 +79,7 @@ export class ObjectPeer {
     }
     const network = this.#network!;
     supply({
-      ...{ streams: network.streams, transfers: soloNetwork(network.self).transfers, demand },
+      ...{ streams: network.streams, transfers: standaloneNetwork(network.self).transfers, demand },
       ...{ metrics: new CountingMetrics(), clock: realClock, arriving: () => undefined },
       index: {
         load: async (key16: Key16) =>

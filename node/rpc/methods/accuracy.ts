@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../forecasting/training/trainer.ts';
-import type { OperatorWord } from '../../cluster/documents.ts';
+import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
 import { choice, count, instant, list, nullable, number, text } from './fields.ts';
@@ -92,7 +92,7 @@ type Accuracy = v.InferOutput<typeof result>;
 interface Needs extends Pick<Naming, 'nameOf' | 'store'> {
   readonly actors: Pick<Actors, 'forecaster'>;
   readonly identity: Identity;
-  readonly operator: Pick<OperatorWord, 'charters'>;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly trainer: Pick<NetworkTrainer, 'status'>;
 }
 

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import type { Actors } from '../../../actors/supervision/actors.ts';
-import type { OperatorWord } from '../../cluster/documents.ts';
+import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { instant as formatInstant, printable } from '../../platform/terminal.ts';
 import { boolean, count, instant, named, text } from './fields.ts';
 import { method } from './method.ts';
@@ -13,7 +13,7 @@ const WRITE_MS = 10_000;
 
 interface Needs extends Pick<Naming, 'names' | 'sites'> {
   readonly actors: Pick<Actors, 'announcer'>;
-  readonly operator: Pick<OperatorWord, 'charters'>;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
 }
 
 export const announce = method({

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import type { ForecastExplanation } from '../../../actors/demand/forecaster.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
-import type { OperatorWord } from '../../cluster/documents.ts';
+import type { ClusterDocuments } from '../../cluster/documents.ts';
 import {
   decimal,
   fields,
@@ -33,7 +33,7 @@ type RegionForecast = v.InferOutput<typeof regionForecast>;
 
 interface Needs extends Naming {
   readonly actors: Pick<Actors, 'forecaster'>;
-  readonly operator: Pick<OperatorWord, 'charters'>;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
 }
 
 export const forecast = method({

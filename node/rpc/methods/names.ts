@@ -12,7 +12,7 @@ import type { Stamp } from '../../../protocol/replica.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/sites/key.ts';
 import type { Names } from '../../../protocol/sites/resources.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
-import type { OperatorWord } from '../../cluster/documents.ts';
+import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Store } from '../../storage/storage.ts';
 
 /** Translates between the names that operators use and the ids of the cluster. */
@@ -79,7 +79,7 @@ export const stampText = ({ time, counter, pop }: Stamp): string => `${time}.${c
 
 /** Returns the region of that name; undefined without a name. Throws `RPC_PARAMS` if the charter does not have it. */
 export function regionOf(
-  { operator }: { readonly operator: Pick<OperatorWord, 'charters'> },
+  { operator }: { readonly operator: Pick<ClusterDocuments, 'charters'> },
   name: string | undefined,
 ): RegionId | undefined {
   if (name === undefined) return undefined;

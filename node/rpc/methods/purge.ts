@@ -3,7 +3,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
-import type { OperatorWord } from '../../cluster/documents.ts';
+import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { printable } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
 import {
@@ -27,7 +27,7 @@ const target = {
 const targetObject = v.object(target);
 
 interface Needs extends Naming, DeliveryNeeds {
-  readonly operator: Pick<OperatorWord, 'charters'>;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly store: Pick<Store, 'replicas' | 'purges'>;
 }
 

@@ -5,7 +5,7 @@ import type { NoticesStatus } from '../../../actors/storage/notices.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../forecasting/training/trainer.ts';
 import type { Clock, DemandClock } from '../../../protocol/ports/clock.ts';
-import type { OperatorWord } from '../../cluster/documents.ts';
+import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Config } from '../../config/config.ts';
 import type { Network } from '../../network/network.ts';
@@ -164,7 +164,7 @@ interface Needs {
   readonly identity: Identity;
   readonly metrics: Pick<MetricsRegistry, 'errors'>;
   readonly network: Network | undefined;
-  readonly operator: Pick<OperatorWord, 'charters'>;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly signals: Pick<SignalSources, 'rows'>;
   readonly store: Store;
   readonly traffic: Omit<Status['requests'], 'perSecond'> & { rate(nowMs: number): number };

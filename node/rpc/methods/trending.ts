@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { Trend } from '../../../forecasting/signals/trends.ts';
-import type { OperatorWord } from '../../cluster/documents.ts';
+import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { decimal, instant as formatInstant, table } from '../../platform/terminal.ts';
 import { boolean, choice, instant, limit, list, named, number, text } from './fields.ts';
 import { ASK_MS, method } from './method.ts';
@@ -23,7 +23,7 @@ const trend = v.object({
 
 interface Needs extends Pick<Naming, 'names' | 'store'> {
   readonly actors: Pick<Actors, 'forecaster'>;
-  readonly operator: Pick<OperatorWord, 'charters'>;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
 }
 
 export const trending = method({

@@ -2,7 +2,7 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { dearmour } from '../../../node/cluster/files.ts';
+import { fromPem } from '../../../node/cluster/files.ts';
 import { createFounders, revoke } from '../../../node/cluster/issue.ts';
 import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
 import { type CharterTerms, openTerms } from '../../../protocol/charter/terms.ts';
@@ -73,7 +73,7 @@ describe('a newer charter', () => {
     const [a, b, c] = await Promise.all(NAMES.map((name) => cluster.start(name)));
     const foreign = await readFile(await cluster.charter('c', 9), 'utf8');
     cluster.lies.set(c!.identity.self, () =>
-      DOCUMENT_PROTOCOL.reply.encode(dearmour('CHARTER', foreign, 'c')),
+      DOCUMENT_PROTOCOL.reply.encode(fromPem('CHARTER', foreign, 'c')),
     );
     cluster.lies.set(a!.identity.self, () => DOCUMENT_PROTOCOL.reply.encode(undefined));
     await cluster.charter('a', 2);

@@ -1,7 +1,7 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { OperatorDocuments } from '../../../node/cluster/document-exchange.ts';
-import { type OperatorOperation, OperatorWord } from '../../../node/cluster/documents.ts';
+import { DocumentExchange } from '../../../node/cluster/document-exchange.ts';
+import { ClusterDocuments, type OperatorOperation } from '../../../node/cluster/documents.ts';
 import { type Identity, loadIdentity } from '../../../node/cluster/identity.ts';
 import {
   createCharter,
@@ -34,7 +34,7 @@ export const NOTHING: Pick<Decision, 'charter' | 'banned' | 'certificate' | 'ros
 /** A PoP as far as its operator's word goes. */
 export interface WordedPop {
   readonly identity: Identity;
-  readonly word: OperatorWord;
+  readonly word: ClusterDocuments;
   readonly metrics: CountingMetrics;
   readonly charterFile: string;
   /** What it logged at the level of errors. */
@@ -106,8 +106,8 @@ export class WordedCluster {
     const errors: string[] = [];
     const log: Log = { ...silentLog, error: (message) => void errors.push(message), child: () => log };
     const database: Database = await openLevel(join(directory, name, 'db'), { log, metrics });
-    const word = await OperatorWord.open(config, identity, { database, log, metrics });
-    const documents = new OperatorDocuments({
+    const word = await ClusterDocuments.open(config, identity, { database, log, metrics });
+    const documents = new DocumentExchange({
       ...{ clock: this.clock, log, metrics, random: seededRandom(1) },
       streams: this.#streams(identity.self),
       peers: {

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { dearmour, decodeCertificateFile, readText } from '../../../node/cluster/files.ts';
+import { decodeCertificateFile, fromPem, readText } from '../../../node/cluster/files.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import { layOut } from '../../../node/demo/cluster/layout.ts';
 
@@ -39,7 +39,7 @@ describe('files of a demo cluster', () => {
     }
     const [list] = founders;
     expect(founders.size).toBe(1);
-    expect(dearmour('FOUNDERS', await readText(list ?? '', 'founders'), 'founders').length).toBeGreaterThan(
+    expect(fromPem('FOUNDERS', await readText(list ?? '', 'founders'), 'founders').length).toBeGreaterThan(
       600,
     );
   });

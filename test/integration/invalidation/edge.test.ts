@@ -1,6 +1,6 @@
 import { request } from 'undici';
 import { describe, expect, it } from 'vitest';
-import { soloNetwork } from '../../../node/cluster/standalone.ts';
+import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { createOrigin } from '../../../node/http/connections/origin.ts';
 import { Edge } from '../../../node/http/edge.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
@@ -22,7 +22,7 @@ async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>):
   await withDirectory(async (directory) => {
     const scripted = await startOrigin(handler);
     const metrics = recorder();
-    const pop = await openPop(1, { directory, metrics, network: soloNetwork, alone: true });
+    const pop = await openPop(1, { directory, metrics, network: standaloneNetwork, alone: true });
     const demand = { speed: 1, now: () => Date.now(), at: (real: number) => real };
     const origin = createOrigin({}, { clock: realClock, log: quiet, metrics });
     const site: Site = {

@@ -1,4 +1,4 @@
-import { soloNetwork } from '../../../node/cluster/standalone.ts';
+import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { resource, tag, url } from '../../unit/invalidation/pops.ts';
 import { recorder } from '../network/cluster.ts';
 import { openPop } from './pop.ts';
@@ -16,7 +16,7 @@ if (process.argv[2] === 'run') {
   const pop = await openPop(0, {
     directory: process.argv[3] ?? '',
     metrics: recorder(),
-    network: soloNetwork,
+    network: standaloneNetwork,
     alone: true,
   });
   const say = (said: Said) => process.send?.(said);

@@ -3,7 +3,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Level } from 'level';
 import { describe, expect, it } from 'vitest';
-import { soloNetwork } from '../../../node/cluster/standalone.ts';
+import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { plainReplica } from '../../../protocol/catalogue/held-replica.ts';
 import { resource, tag, url } from '../../unit/invalidation/pops.ts';
 import { pause, recorder, until } from '../network/cluster.ts';
@@ -15,7 +15,13 @@ const page = resource('a.example/page', ['news']);
 const other = resource('a.example/other');
 
 const alone = (directory: string) =>
-  ({ directory, network: soloNetwork, alone: true, cutOff: 'revalidate', metrics: recorder() }) as const;
+  ({
+    directory,
+    network: standaloneNetwork,
+    alone: true,
+    cutOff: 'revalidate',
+    metrics: recorder(),
+  }) as const;
 
 describe('a PoP that is killed', () => {
   it('again and again, loses no version and no purge that it called durable', async () => {

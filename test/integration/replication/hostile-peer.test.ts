@@ -4,7 +4,7 @@ import { text } from 'node:stream/consumers';
 import { Client } from 'undici';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { Puller } from '../../../actors/replication/puller.ts';
-import { soloNetwork } from '../../../node/cluster/standalone.ts';
+import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { createOrigin } from '../../../node/http/connections/origin.ts';
 import { Edge } from '../../../node/http/edge.ts';
 import { peerFill } from '../../../node/http/fetching/peers.ts';
@@ -63,7 +63,7 @@ beforeAll(async () => {
       }),
     );
     const { metrics, peers, streams } = network;
-    const { transfers } = soloNetwork(network.self);
+    const { transfers } = standaloneNetwork(network.self);
     const pop = await openPop(1, { directory, metrics, network: () => network });
     const demand = { speed: 1, now: () => Date.now(), at: (real: number) => real };
     const scripted = await startOrigin((_request, response) => {

@@ -2,7 +2,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { checkFormat, META } from '../../../actors/storage/meta.ts';
-import { soloNetwork } from '../../../node/cluster/standalone.ts';
+import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { openLevel } from '../../../node/storage/level.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
@@ -14,7 +14,7 @@ const page = resource('a.example/page', ['news']);
 const image = resource('a.example/image', ['pictures']);
 
 const open = (directory: string): Promise<Pop> =>
-  openPop(0, { directory, network: soloNetwork, alone: true, metrics: recorder() });
+  openPop(0, { directory, network: standaloneNetwork, alone: true, metrics: recorder() });
 const textsOf = async (pop: Pop, key16: Key16) =>
   (await pop.replicas.load(key16)).map(({ body }) => Buffer.from(body ?? []).toString());
 

@@ -8,7 +8,7 @@ import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { AccuracyTally } from '../../../forecasting/demand/accuracy.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
 import { inProcess } from '../../../forecasting/workers/thread.ts';
-import { loneCharter } from '../../../node/cluster/standalone.ts';
+import { standaloneCharter } from '../../../node/cluster/standalone.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 import type { Table } from '../../../protocol/ports/database.ts';
@@ -18,7 +18,7 @@ import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock
 const EPOCH_MS = 10_000;
 const self = `12D3KooW${'a'.repeat(44)}` as PopId;
 const region = 'local' as RegionId;
-const charter = loneCharter({
+const charter = standaloneCharter({
   region,
   origin: 'http://o.example',
   epochMs: EPOCH_MS,

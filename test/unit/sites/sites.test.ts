@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { loneCharter } from '../../../node/cluster/standalone.ts';
+import { standaloneCharter } from '../../../node/cluster/standalone.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { Geography } from '../../../protocol/charter/geography.ts';
 import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
@@ -7,7 +7,7 @@ import { labelOfKey16 } from '../../../protocol/sites/label.ts';
 import { resourceHosts } from '../../../protocol/sites/resources.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 
-const lone = loneCharter({
+const lone = standaloneCharter({
   region: 'local',
   origin: 'http://o.example',
   epochMs: 30_000,
@@ -80,13 +80,13 @@ describe('a charter that comes into force', () => {
 
 describe('the charter of a PoP alone', () => {
   it('keeps its secret with the key, and has no site without an origin', () => {
-    const again = loneCharter({
+    const again = standaloneCharter({
       region: 'local',
       origin: 'http://p.example',
       epochMs: 1_000,
       key: new Uint8Array(32),
     });
-    const other = loneCharter({
+    const other = standaloneCharter({
       region: 'local',
       origin: 'http://o.example',
       epochMs: 1_000,
@@ -95,7 +95,7 @@ describe('the charter of a PoP alone', () => {
     expect(again.sites[0]?.secret).toEqual(fallback?.secret);
     expect(other.sites[0]?.secret).not.toEqual(fallback?.secret);
     expect(
-      loneCharter({ region: 'local', origin: undefined, epochMs: 1, key: new Uint8Array(32) }).sites,
+      standaloneCharter({ region: 'local', origin: undefined, epochMs: 1, key: new Uint8Array(32) }).sites,
     ).toEqual([]);
   });
 });
