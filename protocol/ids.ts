@@ -12,8 +12,8 @@ export type PopId = Brand<string, 'PopId'>;
  */
 export type Key16 = Brand<string, 'Key16'>;
 
-/** Hash of a blob (`contentHashOf`), as 64 lower-case hex digits in memory and 32 bytes on the wire. */
-export type ContentHash = Brand<string, 'ContentHash'>;
+/** Hash of a blob (`blobHashOf`), as 64 lower-case hex digits in memory and 32 bytes on the wire. */
+export type BlobHash = Brand<string, 'BlobHash'>;
 
 /** A region of clients: a name from the charter, at most 32 characters of `a-z 0-9 -`. */
 export type RegionId = Brand<string, 'RegionId'>;
@@ -45,11 +45,11 @@ export function key16Of(key: ResourceKey, siteSecret: Uint8Array): Key16 {
 }
 
 export const isKey16 = (text: string): text is Key16 => KEY16.test(text);
-export const isContentHash = (text: string): text is ContentHash => CONTENT_HASH.test(text);
+export const isBlobHash = (text: string): text is BlobHash => CONTENT_HASH.test(text);
 export const isRegionId = (text: string): text is RegionId => REGION.test(text);
 
 export const key16FromBytes = (bytes: Uint8Array): Key16 => Buffer.from(bytes).toString('hex') as Key16;
-export const contentHashFromBytes = (bytes: Uint8Array): ContentHash =>
-  Buffer.from(bytes).toString('hex') as ContentHash;
-/** Wire form of any hex id (`Key16`, `ContentHash`). */
-export const idBytes = (id: Key16 | ContentHash): Uint8Array => Buffer.from(id, 'hex');
+export const blobHashFromBytes = (bytes: Uint8Array): BlobHash =>
+  Buffer.from(bytes).toString('hex') as BlobHash;
+/** Wire form of any hex id (`Key16`, `BlobHash`). */
+export const idBytes = (id: Key16 | BlobHash): Uint8Array => Buffer.from(id, 'hex');

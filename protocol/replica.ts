@@ -1,10 +1,10 @@
-import type { ContentHash, Key16, PopId, ResourceKey, SiteId } from './ids.ts';
+import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from './ids.ts';
 
 /**
  * Per issuer of purges, the highest matching purge that the fetcher had applied before it sent the request to the
  * origin. Content may be stored, served or taken from a peer only if its fence covers every matching purge known.
  */
-export type Fence = ReadonlyMap<PopId, number>;
+export type PurgeFence = ReadonlyMap<PopId, number>;
 
 /** Hybrid logical time (Kulkarni et al. 2014): `time` is ms, `counter` breaks ties within a ms, `pop` between PoPs. */
 export interface Stamp {
@@ -23,14 +23,14 @@ export interface Replica {
   readonly status: number;
   /** End-to-end header fields as the origin sent them, names in lower case, in order. */
   readonly headers: readonly (readonly [name: string, value: string])[];
-  readonly content: ContentHash;
+  readonly content: BlobHash;
   readonly size: number;
   /** The content, if it is stored with the replica. Larger ones are blobs. */
   readonly body?: Uint8Array | undefined;
   /** Demand time (ms) at which the request was sent and the response arrived, for the age of RFC 9111 §4.2.3. */
   readonly requestedAt: number;
   readonly receivedAt: number;
-  readonly fence: Fence;
+  readonly fence: PurgeFence;
   /** Surrogate keys by which purges find it. */
   readonly tags: readonly string[];
   readonly version: Stamp;
@@ -62,7 +62,7 @@ export interface FetchedResponse {
   readonly variant: string;
   readonly status: number;
   readonly headers: readonly (readonly [name: string, value: string])[];
-  readonly content: ContentHash;
+  readonly content: BlobHash;
   readonly size: number;
   readonly body?: Uint8Array | undefined;
   readonly requestedAt: number;
@@ -84,7 +84,7 @@ export interface FetchTicket {
  * Whether a replica may be served now. `valid`: as its freshness says. `stale`: only after revalidation with the
  * origin (soft purge, or not reconciled yet under the site's `revalidate` rule). `gone`: never again.
  */
-export type Standing = 'valid' | 'stale' | 'gone';
+export type Validity = 'valid' | 'stale' | 'gone';
 
 /** What the HTTP edge and the mirror see of the catalogue: synchronous look-ups in memory, the rest asynchronous. */
 export interface ReplicaIndex {
@@ -92,14 +92,14 @@ export interface ReplicaIndex {
   get(key16: Key16): readonly Replica[];
   /** All variants of a resource that are stored here. Never rejects: what cannot be read counts as missing. */
   load(key16: Key16): Promise<readonly Replica[]>;
-  standing(replica: Replica): Standing;
+  validity(replica: Replica): Validity;
   /** To be called before the origin request is sent. */
   begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket;
   /**
    * Whether a purge has overtaken the ticket's request: what it brings may then not be given to those who ask now.
    * While `tags` are not known, any purge by tag on the site counts.
    */
-  overtaken(ticket: FetchTicket, tags?: readonly string[]): boolean;
+  purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean;
   /** Stores what a ticket's request brought, unless a purge has overtaken it: then `undefined`. Durable when it resolves. */
   store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined>;
   /** Adopts a replica from a peer if its fence covers all purges known here and no newer version is known. */

@@ -1,5 +1,5 @@
 import type { Key16, PopId, ResourceKey, SiteId } from '../protocol/ids.ts';
-import type { FetchedResponse, FetchTicket, Replica, ReplicaIndex, Standing } from '../protocol/replica.ts';
+import type { FetchedResponse, FetchTicket, Replica, ReplicaIndex, Validity } from '../protocol/replica.ts';
 
 /**
  * A replica index in memory with the rules of the real one: a numbered log of purges, tickets that fix a position in
@@ -10,7 +10,7 @@ export class MemoryIndex implements ReplicaIndex {
   readonly touched: Replica[] = [];
   readonly #pop = 'pop-under-test' as PopId;
   readonly #purges: { key16: Key16; soft: boolean }[] = [];
-  readonly #standings = new WeakMap<Replica, Standing>();
+  readonly #standings = new WeakMap<Replica, Validity>();
   #counter = 0;
 
   get(key16: Key16): readonly Replica[] {
@@ -21,7 +21,7 @@ export class MemoryIndex implements ReplicaIndex {
     return this.get(key16);
   }
 
-  standing(replica: Replica): Standing {
+  validity(replica: Replica): Validity {
     const known = this.#standings.get(replica);
     if (known || this.get(replica.key16).includes(replica)) return known ?? 'valid';
     // One that is not held is judged by its fence alone.
@@ -34,7 +34,7 @@ export class MemoryIndex implements ReplicaIndex {
   }
 
   async store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined> {
-    if (this.overtaken(ticket)) return undefined;
+    if (this.purgedSince(ticket)) return undefined;
     return this.#put({
       ...response,
       key: ticket.key,
@@ -58,7 +58,7 @@ export class MemoryIndex implements ReplicaIndex {
     requestedAt: number,
     receivedAt: number,
   ): Promise<Replica | undefined> {
-    if (this.overtaken(ticket) || !this.get(replica.key16).includes(replica)) return undefined;
+    if (this.purgedSince(ticket) || !this.get(replica.key16).includes(replica)) return undefined;
     return this.#put({ ...replica, headers, requestedAt, receivedAt });
   }
 
@@ -78,7 +78,7 @@ export class MemoryIndex implements ReplicaIndex {
     for (const replica of this.get(key16)) this.#standings.set(replica, soft ? 'stale' : 'gone');
   }
 
-  overtaken(ticket: FetchTicket): boolean {
+  purgedSince(ticket: FetchTicket): boolean {
     return this.#purges.slice(ticket.ordinal).some((purge) => purge.key16 === ticket.key16);
   }
 

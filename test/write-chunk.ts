@@ -4,11 +4,11 @@ import type { ChunkRequest } from '../protocol/ports/blobs.ts';
 /** Writes a chunk into the blob store of a directory as the transfer thread does. */
 export async function writeChunk(
   directory: string,
-  sealingKey: Uint8Array,
+  encryptionKey: Uint8Array,
   chunk: ChunkRequest,
   bytes: Uint8Array,
 ): Promise<void> {
-  const file = await ChunkFile.openPartial({ directory, sealingKey }, chunk);
+  const file = await ChunkFile.openPartial({ directory, encryptionKey }, chunk);
   try {
     await file.write(chunk, bytes);
   } finally {

@@ -1,5 +1,5 @@
 import { coded, codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
-import type { ContentHash, PopId } from '../../protocol/ids.ts';
+import type { BlobHash, PopId } from '../../protocol/ids.ts';
 import type { FetchTimes } from '../../protocol/placement/fetch-times.ts';
 import { type BlobAssembler, type Blobs, CHUNK_BYTES } from '../../protocol/ports/blobs.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
@@ -12,7 +12,7 @@ import type { TransferTokens } from './tokens.ts';
 /** A replica whose content is to be fetched, with the SHA-256 of its chunks. */
 export interface OfferedContent {
   readonly replica: Replica;
-  readonly chunks: readonly ContentHash[];
+  readonly chunks: readonly BlobHash[];
 }
 
 export interface TransferDeps {
@@ -30,7 +30,7 @@ export interface TransferOptions {
   /** PoPs that are receiving it themselves, and pass on what they have. */
   readonly receivers: readonly PopId[];
   readonly tokens: TransferTokens;
-  readonly sealed: boolean;
+  readonly encrypted: boolean;
   readonly signal: AbortSignal;
   /** Resolves when `bytes` more may be received; absent if a client waits. */
   readonly pace?: ((bytes: number) => Promise<void>) | undefined;
@@ -68,9 +68,12 @@ export class ContentTransfer {
   /** Resolves when the content is stored. Fails with `CONTENT_MISSING`, `STORE_*` or `CANCELLED`; what arrived is kept. */
   async run(): Promise<void> {
     const { replica, chunks } = this.#content;
-    const { holders, receivers, sealed, awaited } = this.#options;
+    const { holders, receivers, encrypted, awaited } = this.#options;
     const { blobs, peers } = this.#deps;
-    const assembler = await blobs.resume({ hash: replica.content, size: replica.size, chunks }, { sealed });
+    const assembler = await blobs.resume(
+      { hash: replica.content, size: replica.size, chunks },
+      { encrypted },
+    );
     const sources = [...holders, ...receivers].map((pop) => ({ pop, roundTripMs: peers.roundTripMs(pop) }));
     const transfer = new Transfer(assembler.missing(), sources, this.#start());
     void awaited?.then(() => transfer.hurry());

@@ -50,7 +50,7 @@ export interface Pull {
   readonly source: ReplicaSource;
   readonly variant?: string;
   /** Set when the receiver may fetch from the origin on our behalf. */
-  readonly obtain?: { readonly key: ResourceKey; readonly site: SiteId };
+  readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId };
   /** Resolves when `bytes` of mirroring may be sent for; clients' pulls have none. */
   readonly pace?: (bytes: number) => Promise<void>;
   /** Ends the pull, unless the content is arriving for a client. */
@@ -116,7 +116,7 @@ export class Puller {
     const message: ReplicaRequest = {
       key16: request.key16,
       variant: request.variant,
-      obtain: request.obtain,
+      fetchOnBehalf: request.fetchOnBehalf,
       arriving,
     };
     try {
@@ -153,7 +153,7 @@ export class Puller {
     }
     if (!blobs.has(replica.content)) return this.#receive(request, replica, offered, [holder, ...holders]);
     // It may have come by a public site, in the clear.
-    if (this.#isPrivate(replica)) await blobs.seal(replica.content);
+    if (this.#isPrivate(replica)) await blobs.encrypt(replica.content);
     const stored = await this.#adopt(replica);
     return stored && arrived(stored);
   }
@@ -185,7 +185,7 @@ export class Puller {
     const isRead = awaited && Promise.all([awaited, transfer.begun]).then(() => 'arriving' as const);
     const first = await (isRead ? Promise.race([whole, isRead]) : whole);
     // A purge or a newer version may be known that the peer did not know.
-    const adopted = first === 'arriving' && index.standing(replica) !== 'valid' ? await whole : first;
+    const adopted = first === 'arriving' && index.validity(replica) !== 'valid' ? await whole : first;
     if (adopted !== 'arriving') return adopted && arrived(adopted);
     signal?.removeEventListener('abort', cancel);
     const stored = whole.catch((error: unknown) => {
@@ -216,7 +216,7 @@ export class Puller {
     tokens.put(holders[0]!, String(body));
     const connected = new Set(peers.connected());
     return new ContentTransfer(this.#deps, content, {
-      ...{ tokens, signal, pace, awaited, sealed: this.#isPrivate(replica) },
+      ...{ tokens, signal, pace, awaited, encrypted: this.#isPrivate(replica) },
       holders: [...new Set(holders)],
       receivers: receivers.filter((pop) => connected.has(pop) && !holders.includes(pop)),
       damaged: (holder, chunk) => {

@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { ContentHash, PopId } from '../../protocol/ids.ts';
+import type { BlobHash, PopId } from '../../protocol/ids.ts';
 import { RECEIVERS_MAX } from '../../protocol/replication/messages.ts';
 
 const CONTENTS_MAX = 1_024;
@@ -8,10 +8,10 @@ const FETCHING_MS = 60_000;
 
 /** Which PoPs are fetching which contents from this one, so that they can fetch from each other as well. */
 export class Receivers {
-  readonly #contents = new BoundedMap<ContentHash, Map<PopId, number>>(CONTENTS_MAX);
+  readonly #contents = new BoundedMap<BlobHash, Map<PopId, number>>(CONTENTS_MAX);
 
   /** Adds a PoP and returns the last ones that were added before. `now` is monotonic, ms. */
-  add(content: ContentHash, pop: PopId, now: number): readonly PopId[] {
+  add(content: BlobHash, pop: PopId, now: number): readonly PopId[] {
     const receivers = this.#contents.get(content) ?? new Map<PopId, number>();
     receivers.delete(pop);
     for (const [other, at] of receivers) if (now - at > FETCHING_MS) receivers.delete(other);

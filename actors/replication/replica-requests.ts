@@ -52,7 +52,7 @@ export class ReplicaRequests {
     request: ReplicaRequest,
     signal?: AbortSignal,
   ): Promise<OfferedReplica | undefined> {
-    const reply = await (request.obtain
+    const reply = await (request.fetchOnBehalf
       ? this.#obtain(holder, request, signal)
       : this.#join(holder, request, signal));
     if (signal?.aborted) throw new PresageError('CANCELLED');

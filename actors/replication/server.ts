@@ -87,7 +87,7 @@ async function offerReplica(
   if (request.damaged !== undefined) await checkChunk(deps, request, request.damaged);
   const held = newestReplica(deps.index, await deps.index.load(request.key16), request.variant);
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
-  if (arriving && deps.index.standing(arriving.replica) === 'valid')
+  if (arriving && deps.index.validity(arriving.replica) === 'valid')
     return offerContent(deps, from, arriving);
   const replica = held ?? (await obtainFor(deps, from, request));
   if (!replica) return undefined;
@@ -118,8 +118,8 @@ async function obtainFor(
   from: PopId,
   request: ReplicaRequest,
 ): Promise<Replica | undefined> {
-  if (!request.obtain) return undefined;
-  const { key, site: id } = request.obtain;
+  if (!request.fetchOnBehalf) return undefined;
+  const { key, site: id } = request.fetchOnBehalf;
   const site = allowedSite(deps, from, id);
   if (key16Of(key, site.secret) !== request.key16)
     throw new PresageError('WIRE_ORIGIN', 'the key is not that of its key16');
@@ -162,7 +162,7 @@ function allowedSite(deps: SupplierDeps, peer: PopId, id: SiteId): Site {
 
 /** The replica to hand out: the variant asked for, or the one that came last; only what may be served as it is. */
 export function newestReplica(
-  index: Pick<ReplicaIndex, 'standing'>,
+  index: Pick<ReplicaIndex, 'validity'>,
   replicas: readonly Replica[],
   variant: string | undefined,
 ): Replica | undefined {
@@ -170,7 +170,7 @@ export function newestReplica(
   for (const replica of replicas) {
     if (variant !== undefined && replica.variant !== variant) continue;
     if (newest && newest.receivedAt >= replica.receivedAt) continue;
-    if (index.standing(replica) === 'valid') newest = replica;
+    if (index.validity(replica) === 'valid') newest = replica;
   }
   return newest;
 }

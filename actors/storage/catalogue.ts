@@ -1,5 +1,5 @@
 import type { HeldReplica } from '../../protocol/catalogue/held-replica.ts';
-import { EarlyRows, type NextCall } from '../../protocol/catalogue/holdings.ts';
+import { type NextCall, PostponedRows } from '../../protocol/catalogue/holdings.ts';
 import {
   CATALOGUE_PROTOCOL,
   CATALOGUE_TOPIC,
@@ -65,7 +65,7 @@ class CatalogueActor implements Behavior<Message> {
   readonly #unwatch: () => void;
   /** Peers that are being asked. */
   readonly #asking = new Set<PopId>();
-  readonly #early = new EarlyRows();
+  readonly #early = new PostponedRows();
   #announcing = false;
   #cancelReminder: (() => void) | undefined;
   /** The sweep under way, and whether another must follow because of a purge that came meanwhile. */
@@ -134,7 +134,7 @@ class CatalogueActor implements Behavior<Message> {
       this.#sweepAgain = true;
       return;
     }
-    this.#sweep = this.#deps.index.catalogue.shelf[Symbol.iterator]();
+    this.#sweep = this.#deps.index.catalogue.inventory[Symbol.iterator]();
     this.#context.self.tell({ type: 'sweep' });
   }
 

@@ -5,7 +5,7 @@ import type { WorthExplanation } from '../../protocol/catalogue/replica-worth.ts
 import { type VariantId, variantHash, variantId } from '../../protocol/catalogue/versions.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
 import type { HybridClock } from '../../protocol/hybrid-clock.ts';
-import type { ContentHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/ids.ts';
+import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { Blobs } from '../../protocol/ports/blobs.ts';
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
@@ -19,7 +19,7 @@ import type {
   FetchTicket,
   Replica,
   ReplicaIndex,
-  Standing,
+  Validity,
 } from '../../protocol/replica.ts';
 import { nextIncarnation } from './meta.ts';
 import { Scrubber, type StorageRule } from './scrubber.ts';
@@ -74,7 +74,7 @@ export class LocalReplicas implements ReplicaIndex {
   readonly #worth: WorthArchive;
   readonly #loads = new Map<Key16, Promise<readonly HeldReplica[]>>();
   /** Blobs to be deleted, by the real time when they are due. */
-  readonly #unused = new Map<ContentHash, number>();
+  readonly #unused = new Map<BlobHash, number>();
   /** Something was numbered in the log; the catalogue actor listens. */
   onAnnounce: () => void = () => undefined;
   /** The content of a resource was damaged and has been dropped. */
@@ -95,7 +95,7 @@ export class LocalReplicas implements ReplicaIndex {
     this.scrubber = new Scrubber({
       ...{ entries, blobs, clock: deps.clock, log, bytesPerSecond, ruleOf },
       refetch: (key16) => this.onDamage(key16),
-      isPurged: (replica) => this.catalogue.standing(replica) === 'gone',
+      isPurged: (replica) => this.catalogue.validity(replica) === 'gone',
       drop: (id) => this.commit(this.catalogue.drop(id)),
       encrypt: (replica) => this.#encrypt(replica),
     });
@@ -132,7 +132,7 @@ export class LocalReplicas implements ReplicaIndex {
   }
 
   /** `stored`: all blobs at the start. Those that no replica names are deleted. */
-  async #loadBlobs(stored: readonly ContentHash[]): Promise<void> {
+  async #loadBlobs(stored: readonly BlobHash[]): Promise<void> {
     const { log, metrics } = this.#deps;
     try {
       for await (const { entries } of this.#entries.scan({ isMarked: true }))
@@ -141,7 +141,7 @@ export class LocalReplicas implements ReplicaIndex {
       log.error('some large responses cannot be found', { code: codeOf(error) });
       return;
     }
-    const nameless = stored.filter((hash) => this.catalogue.shelf.references(hash) === 0);
+    const nameless = stored.filter((hash) => this.catalogue.inventory.references(hash) === 0);
     for (const hash of nameless) this.#discard(hash);
     if (nameless.length > 0) {
       metrics.count('contents_nameless_total', {}, nameless.length);
@@ -150,7 +150,7 @@ export class LocalReplicas implements ReplicaIndex {
       });
     }
     // The operator may have lowered the budget.
-    await this.makeRoom(this.usage().diskBytes - this.#deps.budgetBytes).catch(() => undefined);
+    await this.freeSpace(this.usage().diskBytes - this.#deps.budgetBytes).catch(() => undefined);
   }
 
   get(key16: Key16): readonly HeldReplica[] {
@@ -203,16 +203,16 @@ export class LocalReplicas implements ReplicaIndex {
       }
   }
 
-  standing(replica: Replica): Standing {
-    return this.catalogue.standing(replica);
+  validity(replica: Replica): Validity {
+    return this.catalogue.validity(replica);
   }
 
   begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket {
     return this.catalogue.begin(key, key16, site);
   }
 
-  overtaken(ticket: FetchTicket, tags?: readonly string[]): boolean {
-    return this.catalogue.overtaken(ticket, tags);
+  purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean {
+    return this.catalogue.purgedSince(ticket, tags);
   }
 
   async store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined> {
@@ -264,7 +264,7 @@ export class LocalReplicas implements ReplicaIndex {
     return {
       replicas: this.#entries.count,
       diskBytes: diskBytes + this.#entries.bytes,
-      memoryBytes: memoryBytes + this.catalogue.shelf.memoryBytes,
+      memoryBytes: memoryBytes + this.catalogue.inventory.memoryBytes,
     };
   }
 
@@ -284,7 +284,7 @@ export class LocalReplicas implements ReplicaIndex {
   }
 
   /** Frees `bytes` for a blob: deletes blobs that nothing names, then whatever is worth least. */
-  async makeRoom(bytes: number): Promise<void> {
+  async freeSpace(bytes: number): Promise<void> {
     const used = () => this.usage().diskBytes;
     const before = used();
     await this.deleteUnused(Number.POSITIVE_INFINITY);
@@ -306,7 +306,7 @@ export class LocalReplicas implements ReplicaIndex {
   }
 
   /** For the blobs, which found a content damaged or gone. */
-  async lost(content: ContentHash): Promise<void> {
+  async lost(content: BlobHash): Promise<void> {
     await this.commit(this.catalogue.lost(content));
   }
 
@@ -339,7 +339,7 @@ export class LocalReplicas implements ReplicaIndex {
   }
 
   async #encrypt(replica: Replica): Promise<void> {
-    if (!replica.body) await this.#deps.blobs.seal(replica.content);
+    if (!replica.body) await this.#deps.blobs.encrypt(replica.content);
     await this.#write(this.catalogue.describe(replica).id, replica);
   }
 
@@ -350,7 +350,7 @@ export class LocalReplicas implements ReplicaIndex {
     for (const [content, due] of [...this.#unused]) {
       if (due > until) continue;
       this.#unused.delete(content);
-      if (this.catalogue.shelf.references(content) > 0) continue;
+      if (this.catalogue.inventory.references(content) > 0) continue;
       const size = blobs.size(content) ?? 0;
       try {
         await blobs.delete(content);
@@ -374,7 +374,7 @@ export class LocalReplicas implements ReplicaIndex {
     await this.loaded;
   }
 
-  #discard(content: ContentHash): void {
+  #discard(content: BlobHash): void {
     this.#unused.set(content, this.#deps.clock.now() + UNUSED_MS);
   }
 
@@ -397,7 +397,7 @@ export class LocalReplicas implements ReplicaIndex {
       !change?.replica &&
       fetched &&
       !fetched.body &&
-      this.catalogue.shelf.references(fetched.content) === 0
+      this.catalogue.inventory.references(fetched.content) === 0
     )
       this.#discard(fetched.content);
     if (!change) return undefined;

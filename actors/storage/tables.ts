@@ -8,7 +8,7 @@ import { type Entry, MAX_RECORD_BYTES } from '../../protocol/ports/entries.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import { decode, encode } from '../../protocol/wire/codec.ts';
 import { replicaFields, replicaStatus } from '../../protocol/wire/http-metadata.ts';
-import { bytes, contentHash, key16, popId, rows, text, uint } from '../../protocol/wire/schemas.ts';
+import { blobHash, bytes, key16, popId, rows, text, uint } from '../../protocol/wire/schemas.ts';
 
 const MAX_TAGS = 4_000;
 const MAX_FENCE = 4_096;
@@ -29,7 +29,7 @@ const REPLICA = v.strictTuple([
   text(65_536),
   replicaStatus,
   replicaFields,
-  contentHash,
+  blobHash,
   uint(),
   v.number(),
   v.number(),
@@ -40,7 +40,7 @@ const REPLICA = v.strictTuple([
   uint(),
   uint(),
 ]);
-const VERSION = v.strictTuple([v.literal(1), contentHash, uint(), short, stamp]);
+const VERSION = v.strictTuple([v.literal(1), blobHash, uint(), short, stamp]);
 
 const spec = <S extends v.GenericSchema>(name: string, schema: S) => ({
   ...{ name, schema, maxBytes: MAX_RECORD_BYTES, depth: 4, elements: 40_000 },

@@ -8,7 +8,7 @@ import type { Decision } from '../../protocol/decision/decision.ts';
 import type { AgreementSetup } from '../../protocol/decision/participant.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
-import type { ContentHash, Key16, PopId, ResourceKey } from '../../protocol/ids.ts';
+import type { BlobHash, Key16, PopId, ResourceKey } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/notices/notice.ts';
 import type { Tier } from '../../protocol/ports/blobs.ts';
@@ -106,7 +106,7 @@ export interface Copying {
     pace: (bytes: number) => Promise<void>,
   ): Promise<Replica | undefined>;
   /** Moves a content to or from the memory tier. */
-  place(content: ContentHash, tier: Tier): void;
+  place(content: BlobHash, tier: Tier): void;
 }
 
 /** All PoPs with a valid certificate, this one included. */

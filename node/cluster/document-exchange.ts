@@ -34,8 +34,8 @@ export class DocumentExchange {
   constructor(deps: DocumentExchangeDeps) {
     this.#deps = deps;
     deps.streams.handle(DOCUMENT_PROTOCOL, async (_from, wanted) => {
-      for (const shelf of this.#shelves) {
-        const signed = shelf(wanted);
+      for (const inventory of this.#shelves) {
+        const signed = inventory(wanted);
         if (signed) return signed;
       }
       return undefined;
@@ -43,8 +43,8 @@ export class DocumentExchange {
   }
 
   /** From where peers are given what they ask for. */
-  offer(shelf: (wanted: WantedDocument) => Uint8Array | undefined): void {
-    this.#shelves.push(shelf);
+  offer(inventory: (wanted: WantedDocument) => Uint8Array | undefined): void {
+    this.#shelves.push(inventory);
   }
 
   /**

@@ -20,7 +20,7 @@ import type { EventHub } from '../rpc/events.ts';
 import { SignalRelay } from '../signals/relay.ts';
 import { SignalSources } from '../signals/sources.ts';
 import { openDirectory } from '../storage/disk.ts';
-import type { KnownPops } from '../storage/known-peers.ts';
+import type { KnownPeers } from '../storage/known-peers.ts';
 import { blobPlace, NEURAL_NETWORK, openBlobFiles, openDatabase } from '../storage/storage.ts';
 import { writeCertificate } from '../transfer/certificate.ts';
 import { eventLoopUtilisation } from './capacity.ts';
@@ -174,7 +174,7 @@ function openSignals(
 async function connect(
   config: Config,
   identity: Identity,
-  known: KnownPops,
+  known: KnownPeers,
   operator: ClusterDocuments,
   deps: { log: Log; metrics: MetricsRegistry; clock: Clock; random: Random },
 ): ReturnType<PopWorld['connect']> {

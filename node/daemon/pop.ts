@@ -34,7 +34,7 @@ import { Edge } from '../http/edge.ts';
 import { peerFill } from '../http/fetching/peers.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
 import type { Network } from '../network/network.ts';
-import { KnownPops } from '../storage/known-peers.ts';
+import { KnownPeers } from '../storage/known-peers.ts';
 import {
   ACCURACY,
   ANNOUNCEMENTS,
@@ -60,7 +60,7 @@ export interface PopWorld extends World {
   readonly countries: CountryLookup | undefined;
   /** Undefined where this PoP is alone. */
   connect(
-    known: KnownPops,
+    known: KnownPeers,
     operator: ClusterDocuments,
   ): Promise<(Network & { readonly transfers: Transfers }) | undefined>;
   /** Starts the thread that forecasts, agrees and plans. */
@@ -121,7 +121,7 @@ export async function startPop(
     new Geography(charter, world.countries),
     new Names(),
   ];
-  const known = await KnownPops.open(database, { log });
+  const known = await KnownPeers.open(database, { log });
   // The first PoP of a cluster has no peer to compare purges with until another one has joined.
   const alone = !identity.membership || (config.p2p.bootstrap.length === 0 && known.cards.length === 0);
   const store = await openStore(config, identity, sites, alone, database, world);
@@ -164,7 +164,7 @@ type Links = Pick<Pop, 'gossip' | 'streams' | 'peers' | 'transfers' | 'network' 
 async function connect(
   { self, name }: Identity,
   operator: ClusterDocuments,
-  known: KnownPops,
+  known: KnownPeers,
   world: PopWorld,
   onClose: OnClose,
 ): Promise<Links> {

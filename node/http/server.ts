@@ -155,7 +155,7 @@ export class Server {
   ): Promise<Answered | undefined> {
     const { deps } = this.#context;
     const stored = this.#context.stored(replica, miss.resolved.site.private);
-    const standing = deps.index.standing(replica);
+    const standing = deps.index.validity(replica);
     const now = deps.demand.now();
     // What the peers have is stale, or another variant: the origin has to confirm or to send it.
     miss.askPeers = false;
@@ -215,7 +215,7 @@ export class Server {
     const { deps, pop } = this.#context;
     const { selected, why, response } = miss;
     // A purge may have come while the origin was failing.
-    if (!standIn || !selected || deps.index.standing(selected.stored.replica) !== 'valid')
+    if (!standIn || !selected || deps.index.validity(selected.stored.replica) !== 'valid')
       return nothingUsed(refuse(response, error, pop, `${pop}; fwd=${why}`), 'miss');
     const { status: code } = error.data;
     const forwardStatus = typeof code === 'number' ? `; fwd-status=${code}` : '';

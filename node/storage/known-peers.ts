@@ -8,7 +8,7 @@ const CARDS = recordTable('pops', v.instance(Uint8Array));
 const REVOCATIONS = '~revocations';
 
 /** The PoPs that this one has met, on disk: after a restart it finds them though the bootstrap list is out of reach. */
-export class KnownPops {
+export class KnownPeers {
   readonly #table: Table<Uint8Array>;
   readonly #log: Log;
   readonly cards: readonly Uint8Array[];
@@ -26,7 +26,7 @@ export class KnownPops {
     this.revocations = revocations;
   }
 
-  static async open(database: Database, { log }: { log: Log }): Promise<KnownPops> {
+  static async open(database: Database, { log }: { log: Log }): Promise<KnownPeers> {
     const table = database.table(CARDS);
     const cards: Uint8Array[] = [];
     let revocations: Uint8Array | undefined;
@@ -34,7 +34,7 @@ export class KnownPops {
       if (key === REVOCATIONS) revocations = value;
       else cards.push(value);
     }
-    return new KnownPops(table, log, cards, revocations);
+    return new KnownPeers(table, log, cards, revocations);
   }
 
   put(pop: PopId, card: Uint8Array): void {

@@ -298,17 +298,17 @@ class LevelTable<V> implements Table<V> {
       const key = prefixed(TABLES[this.name], write.key);
       return write.type === 'del'
         ? { type: 'del', key }
-        : { type: 'put', key, value: this.#seal(key, write.value) };
+        : { type: 'put', key, value: this.#withChecksum(key, write.value) };
     });
     await this.#database.write(raw, sync);
   }
 
-  #seal(key: string, value: V): Uint8Array {
+  #withChecksum(key: string, value: V): Uint8Array {
     const bytes = this.#spec.encode(value);
-    const sealed = Buffer.allocUnsafe(CHECKSUM_BYTES + bytes.length);
-    sealed.set(bytes, CHECKSUM_BYTES);
-    sealed.writeUInt32BE(crc32(bytes, crc32(key)), 0);
-    return sealed;
+    const stored = Buffer.allocUnsafe(CHECKSUM_BYTES + bytes.length);
+    stored.set(bytes, CHECKSUM_BYTES);
+    stored.writeUInt32BE(crc32(bytes, crc32(key)), 0);
+    return stored;
   }
 
   /** The value of a stored record; a damaged one is set aside and gives `undefined`. */

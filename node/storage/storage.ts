@@ -83,7 +83,7 @@ export interface Store {
 
 /** Opens the blob store; it asks for room and tells of losses. */
 export type OpenBlobs = (
-  hooks: Required<Pick<BlobDependencies, 'makeRoom' | 'lost' | 'usedElsewhere'>>,
+  hooks: Required<Pick<BlobDependencies, 'freeSpace' | 'lost' | 'usedElsewhere'>>,
 ) => Promise<Blobs>;
 
 /** Headers, unfinished contents and what awaits deletion take the rest of `storage.budget`. */
@@ -115,7 +115,7 @@ export const blobPlace = (
   { privateKey }: Pick<Identity, 'privateKey'>,
 ): BlobPlace => ({
   directory: join(dataDir, 'blobs'),
-  sealingKey: sealingKey(privateKey),
+  encryptionKey: encryptionKey(privateKey),
 });
 
 /** Blobs in files, under the budgets of the configuration. */
@@ -162,7 +162,7 @@ export async function openStore(
   let replicas: LocalReplicas | undefined;
   const failed = (error: unknown) => log.error('the store could not be tidied', { error: String(error) });
   const blobs = await deps.openBlobs({
-    makeRoom: async (bytes) => replicas?.makeRoom(bytes),
+    freeSpace: async (bytes) => replicas?.freeSpace(bytes),
     lost: (hash) => void replicas?.lost(hash).catch(failed),
     usedElsewhere: () => replicas?.entryBytes ?? 0,
   });
@@ -179,7 +179,7 @@ export async function openStore(
     openEntries: async (policy) =>
       SegmentStore.open({
         ...{ disk: await deps.openDisk(), clock, random, log, metrics, policy },
-        ...{ secret: sealingKey(privateKey), capacity: storage.objects, budgetBytes: storage.budget },
+        ...{ secret: encryptionKey(privateKey), capacity: storage.objects, budgetBytes: storage.budget },
       }),
     budgetBytes: Math.floor(storage.budget * CONTENT_SHARE),
     memoryBytes: Math.floor(storage.memory * SMALL_SHARE),
@@ -204,7 +204,7 @@ export async function openStore(
 }
 
 /** Key under which contents of private sites stand on disk; it lasts as long as the PoP's own. */
-function sealingKey(privateKey: KeyObject): Uint8Array {
+function encryptionKey(privateKey: KeyObject): Uint8Array {
   const seed = Buffer.from(privateKey.export({ format: 'jwk' }).d ?? '', 'base64url');
   return new Uint8Array(hkdfSync('sha256', seed, '', 'presage/blobs/1', 32));
 }

@@ -1,6 +1,6 @@
 import { connect, type TLSSocket } from 'node:tls';
 import { ERRORS, type ErrorCode, PresageError } from '../../protocol/errors.ts';
-import type { ContentHash } from '../../protocol/ids.ts';
+import type { BlobHash } from '../../protocol/ids.ts';
 import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 
@@ -40,7 +40,7 @@ export interface ConnectionOptions {
 }
 
 export interface RangeRequest {
-  readonly content: ContentHash;
+  readonly content: BlobHash;
   readonly token: string;
   /** First byte, and how many. */
   readonly start: number;

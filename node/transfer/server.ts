@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
-import { type ContentHash, isContentHash, type PopId } from '../../protocol/ids.ts';
+import { type BlobHash, isBlobHash, type PopId } from '../../protocol/ids.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Head } from '../http/connections/request-head.ts';
 import { prefixOf } from '../platform/address.ts';
@@ -28,7 +28,7 @@ export interface ServerOptions extends BlobPlace {
 
 interface ServerDeps {
   /** A content that is still arriving here. */
-  readonly partial: (content: ContentHash) => Promise<ChunkFile> | undefined;
+  readonly partial: (content: BlobHash) => Promise<ChunkFile> | undefined;
   readonly buffers: ChunkBuffers;
   readonly metrics: Metrics;
 }
@@ -137,7 +137,7 @@ export class TransferServer {
     const fingerprint = this.#owner(connection.socket);
     if (fingerprint === undefined) throw new PresageError('TRANSFER_IDENTITY');
     const content = head.target.slice(1);
-    if (head.method !== 'GET' || !isContentHash(content)) throw new PresageError('HTTP_MALFORMED');
+    if (head.method !== 'GET' || !isBlobHash(content)) throw new PresageError('HTTP_MALFORMED');
     const token = /^Bearer ([\w-]{1,64})$/.exec(fieldOf(head, 'authorization') ?? '')?.[1] ?? '';
     if (fingerprint !== this.#own) checkToken(this.#options.secret, fingerprint, content, token);
     const send = (file: ChunkFile) => this.#sendFile(head, connection, file);

@@ -3,7 +3,7 @@ import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
-import type { ContentHash, PopId } from '../../protocol/ids.ts';
+import type { BlobHash, PopId } from '../../protocol/ids.ts';
 import type { ChunkRequest } from '../../protocol/ports/blobs.ts';
 import { CHUNK_BYTES } from '../../protocol/ports/blobs.ts';
 import { ThreadRecords, type ThreadReport } from '../platform/thread-report.ts';
@@ -43,7 +43,7 @@ export class TransferThread {
   readonly #buffers = new ChunkBuffers();
   readonly #files = new SharedFiles<ChunkFile>();
   /** The latest assembler of each content that is arriving. */
-  readonly #assemblers = new BoundedMap<ContentHash, number>(ARRIVING_MAX);
+  readonly #assemblers = new BoundedMap<BlobHash, number>(ARRIVING_MAX);
   readonly #peers = new Map<PopId, TransferPeer>();
   readonly #links = new Map<PopId, Set<Link>>();
   #options: ServerOptions | undefined;

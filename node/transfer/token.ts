@@ -1,6 +1,6 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { PresageError } from '../../protocol/errors.ts';
-import type { ContentHash } from '../../protocol/ids.ts';
+import type { BlobHash } from '../../protocol/ids.ts';
 
 /** How long a token is good for, s. */
 const LIFETIME_S = 60;
@@ -11,19 +11,14 @@ const MAC_BYTES = 20;
 const now = (): number => process.hrtime()[0];
 
 /** A token with which the owner of a certificate may fetch one content. Only `secret` is needed to check it. */
-export function issueToken(secret: Uint8Array, fingerprint: string, content: ContentHash): string {
+export function issueToken(secret: Uint8Array, fingerprint: string, content: BlobHash): string {
   const expiry = Buffer.alloc(EXPIRY_BYTES);
   expiry.writeUInt32BE(now() + LIFETIME_S);
   return Buffer.concat([expiry, macOf(secret, fingerprint, content, expiry)]).toString('base64url');
 }
 
 /** Throws `TRANSFER_TOKEN`. */
-export function checkToken(
-  secret: Uint8Array,
-  fingerprint: string,
-  content: ContentHash,
-  token: string,
-): void {
+export function checkToken(secret: Uint8Array, fingerprint: string, content: BlobHash, token: string): void {
   const bytes = Buffer.from(token, 'base64url');
   const expiry = bytes.subarray(0, EXPIRY_BYTES);
   const isGenuine =
@@ -33,7 +28,7 @@ export function checkToken(
   if (expiry.readUInt32BE() < now()) throw new PresageError('TRANSFER_TOKEN', 'The token has expired.');
 }
 
-const macOf = (secret: Uint8Array, fingerprint: string, content: ContentHash, expiry: Uint8Array): Buffer =>
+const macOf = (secret: Uint8Array, fingerprint: string, content: BlobHash, expiry: Uint8Array): Buffer =>
   createHmac('sha256', secret)
     .update(fingerprint)
     .update(content)

@@ -1,7 +1,7 @@
 import { randomBytes, X509Certificate } from 'node:crypto';
 import { startThread, type Thread } from '../../forecasting/workers/thread.ts';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
-import type { ContentHash, PopId } from '../../protocol/ids.ts';
+import type { BlobHash, PopId } from '../../protocol/ids.ts';
 import type { TransferRecord } from '../../protocol/membership/peer-record.ts';
 import type { ChunkRequest } from '../../protocol/ports/blobs.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
@@ -27,7 +27,7 @@ export interface TransferOptions {
   readonly certificate: TransferCertificate;
   /** Directory and key of the blob store. */
   readonly directory: string;
-  readonly sealingKey: Uint8Array;
+  readonly encryptionKey: Uint8Array;
   /** Where peers are served; `undefined` for nowhere. */
   readonly listen: TransferAddress | undefined;
 }
@@ -92,7 +92,7 @@ export class HttpsTransfers implements Transfers {
     void this.#thread?.remote.dismiss(pop).catch(() => undefined);
   }
 
-  permit(pop: PopId, content: ContentHash): string {
+  permit(pop: PopId, content: BlobHash): string {
     const peer = this.#peers.get(pop);
     if (!peer) throw new PresageError('PEER_UNKNOWN', 'the record of the peer names no certificate');
     return issueToken(this.#options.secret, peer.fingerprint, content);

@@ -1,16 +1,16 @@
 import type { HybridClock } from '../hybrid-clock.ts';
-import type { ContentHash, Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
+import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
 import { key16OfPurge, type PurgeNotice } from '../invalidation/purge.ts';
 import type { PurgeSet } from '../invalidation/purge-set.ts';
 import { type Entries, tagOf } from '../ports/entries.ts';
 import type { Random } from '../ports/random.ts';
-import type { Fence, FetchedResponse, FetchTicket, Replica, Standing } from '../replica.ts';
-import { type CatalogueChange, Draft, type Moment, overtaken, raised, renew } from './change.ts';
+import type { FetchedResponse, FetchTicket, PurgeFence, Replica, Validity } from '../replica.ts';
+import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFences } from './change.ts';
 import { HeldReplica, plainReplica } from './held-replica.ts';
 import { type Holder, HoldingsLog, PeerHoldings } from './holdings.ts';
-import { Shelf } from './inventory.ts';
+import { Inventory } from './inventory.ts';
 import type { CatalogueRow } from './messages.ts';
-import type { ReplicationStatus, Tag } from './metadata.ts';
+import type { ReplicationStatus, ResourceMetadata } from './metadata.ts';
 import { ReplicaWorth } from './replica-worth.ts';
 import {
   key16OfVariant,
@@ -44,7 +44,7 @@ export interface CatalogueOptions {
   readonly maxVersions?: number;
 }
 
-const NO_FENCE: Fence = new Map();
+const NO_FENCE: PurgeFence = new Map();
 
 const versionOf = ({ content, size, headers, version: stamp }: Replica): Version => ({
   ...{ content, size, validator: validatorOf(headers), stamp },
@@ -58,7 +58,7 @@ export class Catalogue {
   readonly #options: CatalogueOptions;
   readonly #purges: PurgeSet;
   /** What is in memory. */
-  readonly shelf: Shelf;
+  readonly inventory: Inventory;
   /** What is evicted first, and what should be copied here. */
   readonly worth: ReplicaWorth;
 
@@ -66,24 +66,24 @@ export class Catalogue {
     this.#options = options;
     this.#purges = options.purges;
     const { self, budgetBytes, entries, random, trackedResources } = options;
-    this.shelf = new Shelf(random);
+    this.inventory = new Inventory(random);
     const stored = { budgetBytes, has: (key16: Key16) => this.has(key16), random: () => entries.random() };
     this.worth = new ReplicaWorth(self, stored, this.peers, trackedResources);
-    this.versions = new Versions((id) => this.shelf.find(id) !== undefined, options.maxVersions);
+    this.versions = new Versions((id) => this.inventory.find(id) !== undefined, options.maxVersions);
     this.log = new HoldingsLog(options.incarnation, (id) => this.#row(id));
   }
 
   /** Variants of a resource that are in memory. */
   get(key16: Key16): readonly HeldReplica[] {
-    return this.shelf.get(key16);
+    return this.inventory.get(key16);
   }
 
   /** Whether a resource is stored here, as far as memory tells. Now and then, it mistakes one resource for another. */
   has(key16: Key16): boolean {
-    return this.shelf.get(key16).length > 0 || this.#options.entries.countOf(key16) > 0;
+    return this.inventory.get(key16).length > 0 || this.#options.entries.countOf(key16) > 0;
   }
 
-  standing(replica: Replica): Standing {
+  validity(replica: Replica): Validity {
     const held = replica instanceof HeldReplica ? replica : undefined;
     if (held?.dropped) return 'gone';
     const purged = held ? this.#purged(held) : this.#purges.covers(replica.fence, replica);
@@ -94,7 +94,7 @@ export class Catalogue {
   }
 
   /** What purges say of a replica; those that it was checked against before are not looked at again. */
-  #purged(held: HeldReplica): Standing {
+  #purged(held: HeldReplica): Validity {
     const { ordinal } = this.#purges;
     if (held.checkedAt !== ordinal) {
       const since = Math.max(0, held.checkedAt);
@@ -107,7 +107,7 @@ export class Catalogue {
 
   #outdated(replica: Replica): boolean {
     const id = variantId(replica.key16, variantHash(replica.variant));
-    return overtaken(replica, this.versions.get(id));
+    return isOutdated(replica, this.versions.get(id));
   }
 
   begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket {
@@ -115,7 +115,7 @@ export class Catalogue {
   }
 
   /** Whether what a ticket's request brings may not be given to those who ask now. */
-  overtaken({ key, key16, site, ordinal }: FetchTicket, tags: readonly string[] | undefined): boolean {
+  purgedSince({ key, key16, site, ordinal }: FetchTicket, tags: readonly string[] | undefined): boolean {
     if (ordinal >= this.#purges.ordinal) return false;
     const handle = this.#purges.handle({ key, key16, site, tags: tags ?? [] });
     return this.#purges.purgedSince(ordinal, handle, tags !== undefined);
@@ -130,7 +130,7 @@ export class Catalogue {
     const { variant, status, headers, content, size, body, requestedAt, receivedAt, tags, source } = response;
     const draft = new Draft();
     const id = variantId(key16, variantHash(variant));
-    if (!this.#makeRoom(response, id, now, draft)) return draft;
+    if (!this.#freeSpace(response, id, now, draft)) return draft;
     const version = this.#isQuiet(response, id)
       ? this.#options.clock.next(now.real)
       : this.#note(id, { content, size, validator: validatorOf(headers) }, now, draft).stamp;
@@ -149,16 +149,16 @@ export class Catalogue {
     if (this.#purges.check(replica.fence, handle) !== 'valid') return undefined;
     if (this.#options.clock.tooFarAhead(replica.version, now.real)) return undefined;
     const id = variantId(replica.key16, variantHash(replica.variant));
-    if (overtaken(replica, this.versions.get(id))) return undefined;
+    if (isOutdated(replica, this.versions.get(id))) return undefined;
     const draft = new Draft();
-    const existing = this.shelf.find(id);
+    const existing = this.inventory.find(id);
     if (existing && existing.content === replica.content && existing.receivedAt >= replica.receivedAt) {
-      if (this.standing(existing) === 'valid') {
+      if (this.validity(existing) === 'valid') {
         draft.replica = existing;
         return draft;
       }
     }
-    if (!this.#makeRoom(replica, id, now, draft)) return draft;
+    if (!this.#freeSpace(replica, id, now, draft)) return draft;
     if (!this.#isQuiet(replica, id)) this.#merge(id, versionOf(replica), draft);
     this.#put(new HeldReplica(replica, handle), now.demand, draft);
     return draft;
@@ -183,14 +183,14 @@ export class Catalogue {
   ): CatalogueChange | undefined {
     const id = variantId(replica.key16, variantHash(replica.variant));
     // A replica that has left memory meanwhile may still be stored.
-    const existing = this.shelf.find(id) ?? (replica instanceof HeldReplica ? replica : undefined);
-    if (!existing || existing.content !== replica.content || this.standing(existing) === 'gone')
+    const existing = this.inventory.find(id) ?? (replica instanceof HeldReplica ? replica : undefined);
+    if (!existing || existing.content !== replica.content || this.validity(existing) === 'gone')
       return undefined;
     const { handle } = existing;
-    const fence = raised(existing.fence, this.#purges.fenceAt(ticket.ordinal, handle));
+    const fence = mergeFences(existing.fence, this.#purges.fenceAt(ticket.ordinal, handle));
     if (this.#purges.check(fence, handle) !== 'valid') return undefined;
     const draft = new Draft();
-    const renewed = renew(existing.headers, headers);
+    const renewed = freshen(existing.headers, headers);
     const { content, size } = existing;
     const version = this.#note(id, { content, size, validator: validatorOf(renewed) }, now, draft);
     const next = new HeldReplica(
@@ -207,7 +207,7 @@ export class Catalogue {
 
   drop(id: VariantId): CatalogueChange {
     const draft = new Draft();
-    const held = this.shelf.find(id);
+    const held = this.inventory.find(id);
     if (held) this.#remove(held, draft);
     else if (this.has(key16OfVariant(id))) this.#delete(id, draft);
     return draft;
@@ -241,7 +241,7 @@ export class Catalogue {
     return draft;
   }
 
-  /** Checks the next `count` replicas of an iteration over the shelf; `done` when there are no more. */
+  /** Checks the next `count` replicas of an iteration over the inventory; `done` when there are no more. */
   sweep(replicas: Iterator<HeldReplica>, count: number): { change: CatalogueChange; done: boolean } {
     const draft = new Draft();
     for (let i = 0; i < count; i += 1) {
@@ -254,10 +254,10 @@ export class Catalogue {
 
   #heed(held: HeldReplica, draft: Draft): void {
     if (held.dropped) return;
-    const standing = this.#purged(held);
-    if (standing === 'gone') this.#remove(held, draft);
+    const validity = this.#purged(held);
+    if (validity === 'gone') this.#remove(held, draft);
     // It is given to nobody until the origin has confirmed it: peers that do not know its tags have to be told.
-    else if (standing === 'stale' && !held.withdrawn) {
+    else if (validity === 'stale' && !held.withdrawn) {
       held.withdrawn = true;
       draft.tell(held.id);
     }
@@ -287,13 +287,13 @@ export class Catalogue {
       const id = variantId(key16, variant);
       const newest = this.versions.get(id);
       if (newest && newest.content !== content) return false;
-      const held = this.shelf.find(id);
+      const held = this.inventory.find(id);
       const handle = held?.handle ?? { key: '' as ResourceKey, site: undefined, scopes: [key16] };
       return this.#purges.covered(fence, handle);
     });
   }
 
-  tagOf(key16: Key16): Tag {
+  metadataOf(key16: Key16): ResourceMetadata {
     const held = this.get(key16).find((replica) => !replica.dropped);
     const newest = this.versions.get(held?.id ?? key16);
     return {
@@ -314,16 +314,16 @@ export class Catalogue {
   /** Brings a stored replica into memory. Returns undefined if it may never be used again. */
   restoreReplica(replica: Replica, demandNow: number): HeldReplica | undefined {
     const held = new HeldReplica(replica, this.#purges.handle(replica));
-    const known = this.shelf.find(held.id);
+    const known = this.inventory.find(held.id);
     if (known) return known;
     if (this.#purged(held) === 'gone') return undefined;
     // Versions of all small responses would be too many.
     const isQuiet = held.body !== undefined && !this.versions.get(held.id);
     const isNews = !isQuiet && this.versions.merge(held.id, versionOf(replica));
-    held.outdated = overtaken(held, this.versions.get(held.id));
+    held.outdated = isOutdated(held, this.versions.get(held.id));
     if (held.body) this.#makeMemory(demandNow);
     const told = this.#row(held.id).held;
-    this.shelf.add(held);
+    this.inventory.add(held);
     if (isQuiet) return held;
     this.log.include(held.id);
     // Peers were told of this replica before, unless the guess about it was wrong or a crash has lost its version.
@@ -334,12 +334,12 @@ export class Catalogue {
   /** The replica as it is in memory, or would be. */
   describe(replica: Replica): HeldReplica {
     const held = new HeldReplica(replica, this.#purges.handle(replica));
-    return this.shelf.find(held.id) ?? held;
+    return this.inventory.find(held.id) ?? held;
   }
 
   /** The blob that is worth least. */
   leastBlob(demandNow: number): { readonly replica: HeldReplica; readonly worth: number } | undefined {
-    const replica = this.shelf.leastWorth('blob', (held) => this.worth.of(held, demandNow));
+    const replica = this.inventory.leastWorth('blob', (held) => this.worth.of(held, demandNow));
     return replica && { replica, worth: this.worth.of(replica, demandNow) };
   }
 
@@ -350,14 +350,14 @@ export class Catalogue {
   }
 
   /** Drops every replica of a content that is damaged or gone. */
-  lost(content: ContentHash): CatalogueChange {
+  lost(content: BlobHash): CatalogueChange {
     const draft = new Draft();
-    for (const held of this.shelf) if (held.content === content) this.#remove(held, draft);
+    for (const held of this.inventory) if (held.content === content) this.#remove(held, draft);
     return draft;
   }
 
   #row(id: VariantId): CatalogueRow {
-    const held = this.shelf.find(id);
+    const held = this.inventory.find(id);
     const version = this.versions.get(id);
     return { id, ...this.#holding(id, held, version), ...(version && { version }) };
   }
@@ -392,23 +392,23 @@ export class Catalogue {
     this.log.include(id);
     draft.writes.push({ table: 'versions', key: id, value: version });
     if (announce) draft.tell(id);
-    const held = this.shelf.find(id);
-    if (held) held.outdated = overtaken(held, version);
+    const held = this.inventory.find(id);
+    if (held) held.outdated = isOutdated(held, version);
   }
 
   #put(held: HeldReplica, demandNow: number, draft: Draft): void {
-    const previous = this.shelf.find(held.id);
+    const previous = this.inventory.find(held.id);
     if (previous) {
       // One who still holds the previous object may serve it, as long as it names the same content.
       previous.dropped = previous.content !== held.content;
-      if (this.shelf.remove(previous)) draft.unused.push(previous.content);
+      if (this.inventory.remove(previous)) draft.unused.push(previous.content);
     } else {
-      const crowded = this.shelf.crowded(held.key16);
-      if (crowded) this.#remove(crowded, draft);
+      const surplus = this.inventory.surplusVariant(held.key16);
+      if (surplus) this.#remove(surplus, draft);
     }
-    held.outdated = overtaken(held, this.versions.get(held.id));
+    held.outdated = isOutdated(held, this.versions.get(held.id));
     if (held.body) this.#makeMemory(demandNow);
-    this.shelf.add(held);
+    this.inventory.add(held);
     this.worth.stored(held.key16, demandNow);
     draft.reclaim(held.content);
     draft.replica = held;
@@ -420,7 +420,7 @@ export class Catalogue {
 
   #remove(held: HeldReplica, draft: Draft): void {
     held.dropped = true;
-    if (this.shelf.remove(held)) draft.unused.push(held.content);
+    if (this.inventory.remove(held)) draft.unused.push(held.content);
     this.#delete(held.id, draft);
   }
 
@@ -431,19 +431,19 @@ export class Catalogue {
   }
 
   /** Evicts blobs until that of a response fits. Returns false if it is larger than the storage. */
-  #makeRoom(
+  #freeSpace(
     { content, size, body }: Pick<Replica, 'content' | 'size' | 'body'>,
     id: VariantId,
     now: Moment,
     draft: Draft,
   ): boolean {
     const { budgetBytes, entries } = this.#options;
-    if (body || this.shelf.references(content) > 0) return true;
+    if (body || this.inventory.references(content) > 0) return true;
     if (size > budgetBytes) return false;
     for (;;) {
-      const previous = this.shelf.find(id);
-      const replaced = previous && this.shelf.references(previous.content) === 1 ? previous.size : 0;
-      if (this.shelf.blobBytes + entries.bytes - replaced + size <= budgetBytes) return true;
+      const previous = this.inventory.find(id);
+      const replaced = previous && this.inventory.references(previous.content) === 1 ? previous.size : 0;
+      if (this.inventory.blobBytes + entries.bytes - replaced + size <= budgetBytes) return true;
       const least = this.leastBlob(now.demand);
       if (!least) return true;
       this.#evict(least.replica, now.demand, draft);
@@ -457,10 +457,10 @@ export class Catalogue {
 
   /** Replicas leave memory until one more fits. They stay on disk. */
   #makeMemory(demandNow: number): void {
-    while (this.shelf.memoryBytes > this.#options.memoryBytes) {
-      const victim = this.shelf.leastWorth('body', (held) => this.worth.of(held, demandNow));
+    while (this.inventory.memoryBytes > this.#options.memoryBytes) {
+      const victim = this.inventory.leastWorth('body', (held) => this.worth.of(held, demandNow));
       if (!victim) return;
-      this.shelf.remove(victim);
+      this.inventory.remove(victim);
       if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
       // The store has evicted it before.
       else if (!this.has(victim.key16)) this.log.append(victim.id);

@@ -1,6 +1,6 @@
 import { compareStamps } from '../hybrid-clock.ts';
-import type { ContentHash } from '../ids.ts';
-import type { Fence, FetchedResponse, Replica } from '../replica.ts';
+import type { BlobHash } from '../ids.ts';
+import type { FetchedResponse, PurgeFence, Replica } from '../replica.ts';
 import type { VariantId, Version } from './versions.ts';
 
 /** Fields that a 304 does not renew (RFC 9111 §3.2): they describe the stored bytes or the connection. */
@@ -33,14 +33,14 @@ export interface CatalogueChange {
   readonly replica?: Replica | undefined;
   readonly writes: readonly CatalogueWrite[];
   readonly announce: readonly VariantId[];
-  readonly unused: readonly ContentHash[];
+  readonly unused: readonly BlobHash[];
 }
 
 /** A change while it is made. */
 export class Draft implements CatalogueChange {
   readonly writes: CatalogueWrite[] = [];
   readonly announce: VariantId[] = [];
-  readonly unused: ContentHash[] = [];
+  readonly unused: BlobHash[] = [];
   replica: Replica | undefined;
 
   /** The variant is to be told of, once. */
@@ -49,14 +49,14 @@ export class Draft implements CatalogueChange {
   }
 
   /** A content that was given up in this very change is wanted again. */
-  reclaim(content: ContentHash): void {
+  reclaim(content: BlobHash): void {
     const at = this.unused.indexOf(content);
     if (at >= 0) this.unused.splice(at, 1);
   }
 }
 
 /** Whether a newer version with other content is known. */
-export const overtaken = (
+export const isOutdated = (
   replica: Pick<Replica, 'content' | 'version'>,
   newest: Version | undefined,
 ): boolean =>
@@ -65,14 +65,14 @@ export const overtaken = (
   compareStamps(newest.stamp, replica.version) > 0;
 
 /** The fence of content that the origin has confirmed after more purges: per issuer the higher of both. */
-export function raised(fence: Fence, by: Fence): Fence {
+export function mergeFences(fence: PurgeFence, by: PurgeFence): PurgeFence {
   const higher = new Map(fence);
   for (const [issuer, seq] of by) higher.set(issuer, Math.max(seq, higher.get(issuer) ?? 0));
   return higher;
 }
 
 /** Stored fields with those of a 304 in place of theirs (RFC 9111 §3.2). */
-export function renew(stored: Replica['headers'], fresh: FetchedResponse['headers']): Replica['headers'] {
+export function freshen(stored: Replica['headers'], fresh: FetchedResponse['headers']): Replica['headers'] {
   const renewed = fresh.filter(([name]) => !NOT_RENEWED.has(name));
   const names = new Set(renewed.map(([name]) => name));
   return [...stored.filter(([name]) => !names.has(name)), ...renewed];

@@ -1,6 +1,6 @@
-import type { ContentHash, Key16, ResourceKey, SiteId } from '../ids.ts';
+import type { BlobHash, Key16, ResourceKey, SiteId } from '../ids.ts';
 import type { PurgeHandle } from '../invalidation/scopes.ts';
-import type { Fence, Replica, ReplicaSource, Stamp, Standing } from '../replica.ts';
+import type { PurgeFence, Replica, ReplicaSource, Stamp, Validity } from '../replica.ts';
 import { type VariantId, variantHash, variantId } from './versions.ts';
 
 /** A replica in memory, with what the catalogue remembers of it so that a look-up costs one comparison. */
@@ -11,12 +11,12 @@ export class HeldReplica implements Replica {
   readonly variant: string;
   readonly status: number;
   readonly headers: Replica['headers'];
-  readonly content: ContentHash;
+  readonly content: BlobHash;
   readonly size: number;
   readonly body: Uint8Array | undefined;
   readonly requestedAt: number;
   readonly receivedAt: number;
-  readonly fence: Fence;
+  readonly fence: PurgeFence;
   readonly tags: readonly string[];
   readonly version: Stamp;
   readonly source: ReplicaSource;
@@ -27,7 +27,7 @@ export class HeldReplica implements Replica {
   readonly handle: PurgeHandle;
   /** Position of the last purge that it was checked against, and what the check said. */
   checkedAt = -1;
-  purged: Standing = 'valid';
+  purged: Validity = 'valid';
   /** Peers were told that it waits for the origin's word. */
   withdrawn = false;
   /** A newer version with other content is known. */

@@ -1,8 +1,8 @@
 import { BoundedMap } from '../bounded-map.ts';
 import { compareStamps } from '../hybrid-clock.ts';
-import type { ContentHash, Key16, PopId } from '../ids.ts';
+import type { BlobHash, Key16, PopId } from '../ids.ts';
 import { prefixOfTag } from '../ports/entries.ts';
-import type { Fence } from '../replica.ts';
+import type { PurgeFence } from '../replica.ts';
 import {
   type CatalogueCall,
   type CatalogueDelta,
@@ -125,9 +125,9 @@ export interface Holder {
   readonly pop: PopId;
   /** Hash of the variant, empty where nothing varies. */
   readonly variant: string;
-  readonly content: ContentHash;
+  readonly content: BlobHash;
   readonly size: number;
-  readonly fence: Fence;
+  readonly fence: PurgeFence;
 }
 
 interface Held extends Holder {
@@ -222,8 +222,8 @@ export class PeerHoldings {
       peer.position = reply.upTo;
     } else if (reply.incarnation !== peer.incarnation) return { kind: 'page', shard: 0 };
     // What gossip has told since the page was made is asked for again, as the page takes it back.
-    const overtaken = reply.upTo < peer.position;
-    if (overtaken) peer.position = reply.upTo;
+    const isBehind = reply.upTo < peer.position;
+    if (isBehind) peer.position = reply.upTo;
     this.#take(pop, peer, reply.rows);
     if (reply.next < SHARDS) {
       peer.pending = reply.next;
@@ -234,7 +234,7 @@ export class PeerHoldings {
       const held = this.#byKey.get(key16OfVariant(id))?.get(slotOf(pop, id));
       if (held && held.round < peer.round) this.#remove(pop, peer, id);
     }
-    return overtaken || reply.upTo > peer.position
+    return isBehind || reply.upTo > peer.position
       ? { kind: 'log', incarnation: peer.incarnation, after: peer.position }
       : undefined;
   }
@@ -293,7 +293,7 @@ const MAX_ROWS = 4_096;
  * What peers have told of versions whose stamps lie too far ahead: the clock of who stamped them was wrong, or the own
  * is. Nobody tells of them again by themselves, so they are kept until time has caught up with them.
  */
-export class EarlyRows {
+export class PostponedRows {
   readonly #rows = new BoundedMap<VariantId, CatalogueRow>(MAX_ROWS);
 
   get size(): number {

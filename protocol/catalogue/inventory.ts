@@ -1,4 +1,4 @@
-import type { ContentHash, Key16 } from '../ids.ts';
+import type { BlobHash, Key16 } from '../ids.ts';
 import { leastWorth } from '../placement/least-worth.ts';
 import type { Random } from '../ports/random.ts';
 import type { HeldReplica } from './held-replica.ts';
@@ -18,10 +18,10 @@ export type WorthOf = (replica: HeldReplica) => number;
  * The replicas in memory: all whose content is a blob, and of those that are stored with their bodies the most valuable
  * ones.
  */
-export class Shelf {
+export class Inventory {
   readonly #replicas = new Map<Key16, HeldReplica[]>();
   /** Number of replicas that name a blob. */
-  readonly #references = new Map<ContentHash, number>();
+  readonly #references = new Map<BlobHash, number>();
   /** Replicas in no particular order, for random samples. */
   readonly #withBlob: HeldReplica[] = [];
   readonly #withBody: HeldReplica[] = [];
@@ -63,7 +63,7 @@ export class Shelf {
   }
 
   /** How many replicas name a blob. */
-  references(content: ContentHash): number {
+  references(content: BlobHash): number {
     return this.#references.get(content) ?? 0;
   }
 
@@ -111,7 +111,7 @@ export class Shelf {
   }
 
   /** The variant that must go for another of the same resource to come. */
-  crowded(key16: Key16): HeldReplica | undefined {
+  surplusVariant(key16: Key16): HeldReplica | undefined {
     const variants = this.get(key16);
     return variants.length >= MAX_VARIANTS ? variants[0] : undefined;
   }

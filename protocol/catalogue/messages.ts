@@ -1,19 +1,19 @@
 import * as v from 'valibot';
 import { PresageError } from '../errors.ts';
-import { type ContentHash, idBytes, type PopId } from '../ids.ts';
+import { type BlobHash, idBytes, type PopId } from '../ids.ts';
 import { gossipTopic } from '../ports/gossip.ts';
 import { streamProtocol } from '../ports/streams.ts';
-import type { Fence } from '../replica.ts';
+import type { PurgeFence } from '../replica.ts';
 import { messageCodec } from '../wire/codec.ts';
 import { within } from '../wire/limits.ts';
-import { bytes, contentHash, key16, popId, rows, uint } from '../wire/schemas.ts';
+import { blobHash, bytes, key16, popId, rows, uint } from '../wire/schemas.ts';
 import { hashOfVariant, key16OfVariant, type VariantId, type Version, variantId } from './versions.ts';
 
 /** Rows in one gossip message; 200 with ordinary fences take some 30 KB of its 64. */
 export const MAX_GOSSIPED_ROWS = 200;
 /** Rows in one reply; 12,000 with ordinary fences take some 2 MB of its 4. */
 export const MAX_REPLY_ROWS = 12_000;
-/** Fence entries of one row. A longer fence is not told; such content is then not asked for at this holder. */
+/** PurgeFence entries of one row. A longer fence is not told; such content is then not asked for at this holder. */
 export const MAX_FENCE_ROWS = 16;
 /** The key16s are cut into this many shards by their first three hex digits; a full exchange goes shard by shard. */
 export const SHARDS = 4096;
@@ -22,7 +22,7 @@ const MAX_POPS = 4096;
 /** What one PoP says of one variant: what it holds, or that it holds nothing; and the newest version that it knows. */
 export interface CatalogueRow {
   readonly id: VariantId;
-  readonly held?: { readonly content: ContentHash; readonly size: number; readonly fence: Fence };
+  readonly held?: { readonly content: BlobHash; readonly size: number; readonly fence: PurgeFence };
   readonly version?: Version;
 }
 
@@ -61,8 +61,8 @@ const shortHash = v.pipe(
   v.transform((b) => Buffer.from(b).toString('hex')),
 );
 const popIndex = uint(MAX_POPS - 1);
-const held = v.strictTuple([contentHash, uint(), rows(v.strictTuple([popIndex, uint()]), MAX_FENCE_ROWS)]);
-const version = v.strictTuple([contentHash, uint(), shortHash, uint(), uint(2 ** 32 - 1), popIndex]);
+const held = v.strictTuple([blobHash, uint(), rows(v.strictTuple([popIndex, uint()]), MAX_FENCE_ROWS)]);
+const version = v.strictTuple([blobHash, uint(), shortHash, uint(), uint(2 ** 32 - 1), popIndex]);
 const row = v.strictTuple([key16, shortHash, v.nullable(held), v.nullable(version)]);
 const pops = rows(popId, MAX_POPS);
 

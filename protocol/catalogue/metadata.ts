@@ -1,4 +1,4 @@
-import type { ContentHash, ResourceKey, SiteId } from '../ids.ts';
+import type { BlobHash, ResourceKey, SiteId } from '../ids.ts';
 import type { Stamp } from '../replica.ts';
 
 /**
@@ -8,14 +8,14 @@ import type { Stamp } from '../replica.ts';
 export type ReplicationStatus = 'none' | 'speculative' | 'mirrored' | 'client';
 
 /** The metadata of a resource, stored here or not. */
-export interface Tag {
+export interface ResourceMetadata {
   readonly key: ResourceKey | undefined;
   readonly site: SiteId | undefined;
   readonly status: ReplicationStatus;
   /** Demand time at which the replica was received, ms. */
   readonly updatedAt: number | undefined;
   readonly version: Stamp | undefined;
-  readonly content: ContentHash | undefined;
+  readonly content: BlobHash | undefined;
   readonly size: number | undefined;
   /** Surrogate keys. */
   readonly labels: readonly string[];

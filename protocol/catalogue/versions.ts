@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { compareStamps } from '../hybrid-clock.ts';
-import type { ContentHash, Key16 } from '../ids.ts';
+import type { BlobHash, Key16 } from '../ids.ts';
 import type { FetchedResponse, Stamp } from '../replica.ts';
 
 /** Versions kept, some 300 bytes each; the longest unheard of go first, those of held replicas last. */
@@ -12,7 +12,7 @@ const MAX_RETURNS = 3;
 
 /** Which content a variant of a resource has, as told by the PoP that learned of it. */
 export interface Version {
-  readonly content: ContentHash;
+  readonly content: BlobHash;
   readonly size: number;
   /** Hash of the validator (ETag, else Last-Modified), 16 hex digits; empty where the origin sends none. */
   readonly validator: string;
@@ -55,12 +55,12 @@ const compare = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0);
 interface Entry {
   version: Version;
   /** Earlier contents that this PoP itself was served, latest last. */
-  recent: ContentHash[];
+  recent: BlobHash[];
   returns: number;
 }
 
 /** What a fetch says of the version: the first known, the one known, a new one, or a flapping origin's. */
-export type Noted = 'first' | 'same' | 'new' | 'flapping';
+export type VersionCheck = 'first' | 'same' | 'new' | 'flapping';
 
 /** The newest known version of each variant, held here or elsewhere. */
 export class Versions {
@@ -95,7 +95,7 @@ export class Versions {
     id: VariantId,
     seen: Omit<Version, 'stamp'>,
     stamp: () => Stamp,
-  ): { readonly noted: Noted; readonly version: Version } {
+  ): { readonly noted: VersionCheck; readonly version: Version } {
     const entry = this.#entries.get(id);
     if (!entry) {
       const version = { ...seen, stamp: stamp() };

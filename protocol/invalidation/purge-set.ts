@@ -1,7 +1,7 @@
 import { PresageError } from '../errors.ts';
 import type { PopId, SiteId } from '../ids.ts';
 import type { NoticeKind } from '../notices/notice.ts';
-import type { Fence, Standing } from '../replica.ts';
+import type { PurgeFence, Validity } from '../replica.ts';
 import {
   decodePurge,
   encodePurge,
@@ -219,24 +219,24 @@ export class PurgeSet implements NoticeKind<Purge> {
    * Checks content with this fence against the purges applied after the position `since`: `gone` if the fence does not
    * cover a hard one, `stale` if it does not cover a soft one. With `since` 0, all purges count.
    */
-  check(fence: Fence, handle: PurgeHandle, since = 0): Standing {
-    let standing: Standing = handle.site ? 'valid' : 'stale';
-    if (since >= this.#ordinal) return standing;
+  check(fence: PurgeFence, handle: PurgeHandle, since = 0): Validity {
+    let validity: Validity = handle.site ? 'valid' : 'stale';
+    if (since >= this.#ordinal) return validity;
     for (const [issuer, { hard, soft }] of this.#matching(handle, since)) {
       const covered = fence.get(issuer) ?? -1;
       if (hard && hard.ordinal > since && hard.purge.seq > covered) return 'gone';
-      if (soft && soft.ordinal > since && soft.purge.seq > covered) standing = 'stale';
+      if (soft && soft.ordinal > since && soft.purge.seq > covered) validity = 'stale';
     }
-    return standing;
+    return validity;
   }
 
   /** `check` for a resource that has no handle yet. */
-  covers(fence: Fence, resource: Purgeable): Standing {
+  covers(fence: PurgeFence, resource: Purgeable): Validity {
     return this.check(fence, this.handle(resource));
   }
 
   /** Whether a fence covers every matching purge, hard or soft. Also works for a handle without its site. */
-  covered(fence: Fence, handle: PurgeHandle): boolean {
+  covered(fence: PurgeFence, handle: PurgeHandle): boolean {
     for (const [issuer, { hard, soft }] of this.#matching(handle, 0)) {
       const newest = Math.max(hard?.purge.seq ?? -1, soft?.purge.seq ?? -1);
       if (newest > (fence.get(issuer) ?? -1)) return false;
@@ -259,7 +259,7 @@ export class PurgeSet implements NoticeKind<Purge> {
    * The fence of content that was requested when the purge at `ordinal` was the last one applied. Later purges do not
    * raise it, whatever their numbers.
    */
-  fenceAt(ordinal: number, handle: PurgeHandle): Fence {
+  fenceAt(ordinal: number, handle: PurgeHandle): PurgeFence {
     const fence = new Map<PopId, number>();
     for (const [issuer, purges] of this.#matching(handle, 0))
       for (const { purge, ordinal: position } of entriesOf(purges))
@@ -279,7 +279,7 @@ export class PurgeSet implements NoticeKind<Purge> {
   }
 }
 
-const NO_FENCE: Fence = new Map();
+const NO_FENCE: PurgeFence = new Map();
 
 function* entriesOf(purges: ScopePurges | undefined): Iterable<Entry> {
   if (purges?.hard) yield purges.hard;

@@ -81,14 +81,14 @@ export interface AnnouncedDemand {
 }
 
 /** Why a resource is not copied. */
-export type Refusal = 'stored' | 'unlikely' | 'too-large' | 'not-worth-its-bytes';
+export type CopyRefusal = 'stored' | 'unlikely' | 'too-large' | 'not-worth-its-bytes';
 
 /** A copy that waits for its first use, or would be made if nothing refused it. */
 export interface CopyExplanation {
   readonly kind: CopyKind;
   readonly chance: number;
   readonly trust: number;
-  readonly refusal: Refusal | undefined;
+  readonly refusal: CopyRefusal | undefined;
 }
 
 /** An estimate that will be compared with the actual requests. */
@@ -296,7 +296,7 @@ export class Worth {
   }
 
   /** The gate for every copy: the latency that it probably saves must be worth the bytes that may stay unused. */
-  #refusal({ resource, kind, reporter, chance }: CopyOrder): Refusal | undefined {
+  #refusal({ resource, kind, reporter, chance }: CopyOrder): CopyRefusal | undefined {
     const { surroundings } = this.#options;
     if (surroundings.isStored(resource)) return 'stored';
     const size = surroundings.sizeOf(resource);

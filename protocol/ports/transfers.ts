@@ -1,11 +1,11 @@
 import type { ErrorCode } from '../errors.ts';
-import type { ContentHash, PopId } from '../ids.ts';
+import type { BlobHash, PopId } from '../ids.ts';
 import type { ChunkRequest } from './blobs.ts';
 
 /** Moves contents between the blob stores of PoPs. */
 export interface Transfers {
   /** Returns a token with which `peer` may fetch a content of this PoP for a minute. */
-  permit(peer: PopId, content: ContentHash): string;
+  permit(peer: PopId, content: BlobHash): string;
   /**
    * Fetches a chunk from a peer that returned `token`, verifies it and writes it to the partial content. Resolves with
    * the time from its first byte to its last one, ms. Fails with `CONTENT_MISMATCH`, `TRANSFER_*`, `PEER_*`, `WIRE_*`,

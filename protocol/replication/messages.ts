@@ -1,8 +1,8 @@
 import * as v from 'valibot';
 import { PresageError } from '../errors.ts';
 import {
-  type ContentHash,
-  contentHashFromBytes,
+  type BlobHash,
+  blobHashFromBytes,
   idBytes,
   type Key16,
   type PopId,
@@ -15,7 +15,7 @@ import type { Replica, Stamp } from '../replica.ts';
 import { messageCodec } from '../wire/codec.ts';
 import { replicaFields, replicaStatus } from '../wire/http-metadata.ts';
 import { within } from '../wire/limits.ts';
-import { bytes, contentHash, key16, popId, rows, text, uint } from '../wire/schemas.ts';
+import { blobHash, bytes, key16, popId, rows, text, uint } from '../wire/schemas.ts';
 
 /** Longest canonical key that travels, characters; longer ones are not replicated. */
 export const KEY_MAX = 4_096;
@@ -31,8 +31,8 @@ export const RECEIVERS_MAX = 8;
 export const REPLICA_REQUESTS_MAX = 64;
 
 /**
- * Request for a replica: `[key16, variant | nil, obtain | nil, damaged | nil, arriving]`. Without a variant the newest one is meant.
- * `obtain` is `[key, site]`: the receiver is the home PoP and may fetch from the origin what it does not hold. `damaged`
+ * Request for a replica: `[key16, variant | nil, fetchOnBehalf | nil, damaged | nil, arriving]`. Without a variant the newest one is meant.
+ * `fetchOnBehalf` is `[key, site]`: the receiver is the home PoP and may fetch from the origin what it does not hold. `damaged`
  * is a chunk that did not hash to its name when the receiver sent it.
  */
 const requestSchema = v.strictTuple([
@@ -46,7 +46,7 @@ const requestSchema = v.strictTuple([
 export interface ReplicaRequest {
   readonly key16: Key16;
   readonly variant: string | undefined;
-  readonly obtain?: { readonly key: ResourceKey; readonly site: SiteId } | undefined;
+  readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId } | undefined;
   readonly damaged?: number | undefined;
   /** Whether a replica will do whose content is still arriving at the receiver. */
   readonly arriving?: boolean;
@@ -57,18 +57,20 @@ const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequ
   'replica requests',
   requestsSchema,
   (requests) =>
-    requests.map(({ key16: key, variant, obtain, damaged, arriving = false }) => [
+    requests.map(({ key16: key, variant, fetchOnBehalf, damaged, arriving = false }) => [
       idBytes(key),
       variant ?? null,
-      obtain ? [obtain.key, obtain.site] : null,
+      fetchOnBehalf ? [fetchOnBehalf.key, fetchOnBehalf.site] : null,
       damaged ?? null,
       arriving,
     ]),
   (list) =>
-    list.map(([key, variant, obtain, damaged, arriving]) => ({
+    list.map(([key, variant, fetchOnBehalf, damaged, arriving]) => ({
       key16: key,
       variant: variant ?? undefined,
-      obtain: obtain ? { key: obtain[0] as ResourceKey, site: obtain[1] as SiteId } : undefined,
+      fetchOnBehalf: fetchOnBehalf
+        ? { key: fetchOnBehalf[0] as ResourceKey, site: fetchOnBehalf[1] as SiteId }
+        : undefined,
       damaged: damaged ?? undefined,
       arriving,
     })),
@@ -98,7 +100,7 @@ const offerSchema = v.nullable(
       replicaFields,
       v.check((fields) => isShareable(fields), 'no cookies'),
     ),
-    contentHash,
+    blobHash,
     uint(),
     uint(),
     uint(),
@@ -116,7 +118,7 @@ export interface OfferedReplica {
   /** Demand clock of the sender, ms, on which the times of the replica are given. */
   readonly sentAt: number;
   readonly replica: Omit<Replica, 'source' | 'key16'>;
-  readonly chunks: readonly ContentHash[];
+  readonly chunks: readonly BlobHash[];
   /** The content itself, if it is at most `INLINE_BYTES`, else the token to fetch it with. */
   readonly body: Uint8Array | string;
   /** PoPs that have begun to fetch the content from the sender, and can pass on what they have. */
@@ -160,7 +162,7 @@ function offerOf(row: NonNullable<v.InferOutput<typeof offerSchema>>): OfferedRe
   if (names.length !== count * 32)
     throw new PresageError('WIRE_SCHEMA', 'replica offer: chunks do not match the size');
   const chunks = Array.from({ length: count }, (_, i) =>
-    contentHashFromBytes(names.subarray(i * 32, i * 32 + 32)),
+    blobHashFromBytes(names.subarray(i * 32, i * 32 + 32)),
   );
   const version: Stamp = { time: stamp[0], counter: stamp[1], pop: stamp[2] };
   return {

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import {
-  type ContentHash,
-  contentHashFromBytes,
+  type BlobHash,
+  blobHashFromBytes,
   type Key16,
   key16FromBytes,
   type PopId,
@@ -34,9 +34,9 @@ export const sha256 = v.pipe(
   v.transform((b) => Buffer.from(b.buffer, b.byteOffset, b.byteLength).toString('hex')),
 );
 
-export const contentHash = v.pipe(
+export const blobHash = v.pipe(
   bytes(32, 32),
-  v.transform((b): ContentHash => contentHashFromBytes(b)),
+  v.transform((b): BlobHash => blobHashFromBytes(b)),
 );
 
 /** Base58btc text of an Ed25519 peer id. */

@@ -84,7 +84,7 @@ export class ObjectPeer {
       index: {
         load: async (key16: Key16) =>
           (await store.get(key16)).map((entry) => replicaOf(entry, { has: () => true })),
-        standing: () => 'valid',
+        validity: () => 'valid',
       } as unknown as ReplicaIndex,
       blobs: {} as Blobs,
       site: () => SITE,

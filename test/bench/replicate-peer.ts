@@ -4,7 +4,7 @@ import { open, writeFile } from 'node:fs/promises';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { connect, createServer } from 'node:tls';
-import type { ContentHash, PopId } from '../../protocol/ids.ts';
+import type { BlobHash, PopId } from '../../protocol/ids.ts';
 import type { Manifest } from '../../protocol/ports/blobs.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 import { startEdge } from '../edge-under-test.ts';
@@ -61,7 +61,7 @@ const orders = {
   async admit(peer: PopId, fingerprint: string, port: number): Promise<void> {
     pop.transfers.admit(peer, { fingerprint, addresses: [`/ip4/127.0.0.1/tcp/${port}`] });
   },
-  permit: async (peer: PopId, hash: ContentHash): Promise<string> => pop.transfers.permit(peer, hash),
+  permit: async (peer: PopId, hash: BlobHash): Promise<string> => pop.transfers.permit(peer, hash),
   /** Fetches a content, makes it durable, and forgets it. */
   async fetch(peer: PopId, token: string, manifest: Manifest): Promise<void> {
     await pull(pop, peer, token, manifest);

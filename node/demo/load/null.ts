@@ -27,7 +27,7 @@ export function nullLoad(options: {
       path,
       size: objectSize(random, 16_000, 1, 500_000),
       type: 'application/octet-stream',
-      tags: [`shelf-${i % 100}`],
+      tags: [`inventory-${i % 100}`],
       maxAgeS: 7 * 86_400,
     });
   }

@@ -1,7 +1,7 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of } from '../../../protocol/ids.ts';
-import type { Standing } from '../../../protocol/replica.ts';
+import type { Validity } from '../../../protocol/replica.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/sites/key.ts';
 import { SIGNATURE } from '../../../protocol/sites/signed-url.ts';
 import { INVALID } from '../caching/directives.ts';
@@ -18,7 +18,7 @@ const ALIAS_LENGTH_MAX = 512;
 /** A stored response that fits a request. */
 export interface Selected {
   readonly stored: StoredResponse;
-  readonly standing: Standing;
+  readonly standing: Validity;
 }
 
 /** From a request to its site, key and stored response. */
@@ -67,7 +67,7 @@ export class Lookup {
       if (best && best.stored.replica.receivedAt >= replica.receivedAt) continue;
       const stored = this.#context.stored(replica, resolved.site.private);
       if (!stored.selectedBy(lines)) continue;
-      const standing = index.standing(replica);
+      const standing = index.validity(replica);
       if (standing === 'gone') continue;
       best = { stored, standing };
     }
@@ -86,8 +86,8 @@ export class Lookup {
         const stored = this.#context.stored(replica, site.private);
         if (stored.variance?.id !== candidate.variance.id || !stored.fresh(now) || !stored.selectedBy(lines))
           continue;
-        if (deps.index.standing(replica) !== 'valid') continue;
-        if (deps.index.standing({ ...replica, key, key16 }) === 'valid') return { stored, standing: 'valid' };
+        if (deps.index.validity(replica) !== 'valid') continue;
+        if (deps.index.validity({ ...replica, key, key16 }) === 'valid') return { stored, standing: 'valid' };
       }
     }
     return undefined;
@@ -102,7 +102,7 @@ export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;
 
 /** RFC 9111 §4: whether a selected response answers the request as it is. */
 export function useOf(
-  { stored, standing }: { readonly stored: Aged; readonly standing: Standing },
+  { stored, standing }: { readonly stored: Aged; readonly standing: Validity },
   { directives }: Pick<EdgeRequest, 'directives'>,
   now: number,
 ): Use {

@@ -1,5 +1,5 @@
 import { LRUCache } from 'lru-cache';
-import type { ContentHash, Key16 } from '../../../protocol/ids.ts';
+import type { BlobHash, Key16 } from '../../../protocol/ids.ts';
 import type { FetchTicket, ReplicaIndex } from '../../../protocol/replica.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
 import type { Heuristic } from '../caching/freshness.ts';
@@ -66,7 +66,7 @@ export class Parts {
   find({ key16 }: Resolved, request: EdgeRequest, now: number): Part | undefined {
     const known = request.range === undefined ? undefined : this.#known.get(key16);
     if (!known || request.range === undefined || !known.stored.selectedBy(request.lines)) return undefined;
-    if (this.#index.overtaken(known.ticket, known.tags)) {
+    if (this.#index.purgedSince(known.ticket, known.tags)) {
       this.drop(key16);
       return undefined;
     }
@@ -130,7 +130,7 @@ export class Parts {
     const replica = {
       ...place,
       ...{ key, key16, site: site.id, variant: variantOf(names, request.lines), status: 200, headers },
-      ...{ content: '' as ContentHash, size, requestedAt, receivedAt, fence: new Map(), tags: [] },
+      ...{ content: '' as BlobHash, size, requestedAt, receivedAt, fence: new Map(), tags: [] },
       ...{
         version: { time: 0, counter: 0, pop: '' as never },
         source: 'client' as const,

@@ -1,18 +1,23 @@
-import { type Blobs, type BlobWriter, chunkHashOf, type Keeping } from '../../../protocol/ports/blobs.ts';
+import {
+  type Blobs,
+  type BlobWriter,
+  chunkHashOf,
+  type StoreOptions,
+} from '../../../protocol/ports/blobs.ts';
 import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
 import type { FetchedResponse } from '../../../protocol/replica.ts';
 
 /** Collects the content of a response for the store: in memory while it is small, else as a blob. */
 export class ContentWriter {
   readonly #blobs: Pick<Blobs, 'create'>;
-  readonly #keeping: Keeping;
+  readonly #options: StoreOptions;
   #pieces: Uint8Array[] = [];
   #length = 0;
   #blob: BlobWriter | undefined;
 
-  constructor(blobs: Pick<Blobs, 'create'>, keeping: Keeping) {
+  constructor(blobs: Pick<Blobs, 'create'>, options: StoreOptions) {
     this.#blobs = blobs;
-    this.#keeping = keeping;
+    this.#options = options;
   }
 
   /** Throws `STORE_*` or `CONTENT_TOO_LARGE`. */
@@ -21,7 +26,7 @@ export class ContentWriter {
     if (this.#blob) return this.#blob.write(bytes);
     this.#pieces.push(bytes);
     if (this.#length <= MAX_BODY_BYTES) return;
-    this.#blob = await this.#blobs.create(this.#keeping);
+    this.#blob = await this.#blobs.create(this.#options);
     for (const piece of this.#pieces) await this.#blob.write(piece);
     this.#pieces = [];
   }

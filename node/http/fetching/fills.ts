@@ -61,7 +61,7 @@ export class Fills {
     const running = request.solo ? undefined : this.#running.get(name);
     if (running) {
       // Who asks after a purge was acknowledged must not be given what was asked for before it.
-      if (!this.#context.deps.index.overtaken(running.ticket, running.tags)) {
+      if (!this.#context.deps.index.purgedSince(running.ticket, running.tags)) {
         if (!request.pace) running.hurry();
         return { fill: running, leader: false };
       }
@@ -152,7 +152,7 @@ export class Fills {
             : await index.refresh(ticket, stored.replica, headers, requestedAt, receivedAt);
         if (replica) return { ...arrived(replica), kind: 'stored', how: 'revalidated' };
         // A purge has overtaken the validation, or the fields have grown too large: the whole is fetched.
-      } else if (repeated < REPEATS_MAX && index.overtaken(ticket, tagsOf(response.headers))) {
+      } else if (repeated < REPEATS_MAX && index.purgedSince(ticket, tagsOf(response.headers))) {
         // A purge has overtaken the request, and nobody has been given a byte of the answer: it is asked for again.
         response.body.destroy();
         repeated++;
@@ -261,7 +261,7 @@ export class Fills {
   ): Promise<Replica | undefined> {
     const { blobs, index, clock, fetchTimes } = this.#context.deps;
     const startedAt = clock.monotonic();
-    let writer: ContentWriter | undefined = new ContentWriter(blobs, { sealed: resolved.site.private });
+    let writer: ContentWriter | undefined = new ContentWriter(blobs, { encrypted: resolved.site.private });
     const giveUp = async (error: unknown): Promise<void> => {
       this.#notStored(resolved, error);
       await writer?.abort().catch(() => undefined);

@@ -50,7 +50,9 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
       const allowed = connected.filter((pop) => siteAllows(site, nameOf(pop) ?? ''));
       const [home] = rendezvous(key16, [peers.self, ...allowed]);
       if (home === undefined || home === peers.self) return undefined;
-      const obtained = await puller.pull({ key16, ...options, obtain: { key, site: site.id } }, [home]);
+      const obtained = await puller.pull({ key16, ...options, fetchOnBehalf: { key, site: site.id } }, [
+        home,
+      ]);
       if (!obtained) passed.set(key16, deps.clock.monotonic() + PASS_MS);
       return obtained;
     },

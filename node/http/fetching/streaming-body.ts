@@ -1,5 +1,5 @@
 import { PresageError } from '../../../protocol/errors.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
 import type { Fields } from '../caching/fields.ts';
 
@@ -28,8 +28,8 @@ export class GrowingBody {
   #waiting: (() => void)[] = [];
   #draining: (() => void)[] = [];
   readonly #readers = new Set<{ at: number }>();
-  readonly #stored: Promise<ContentHash | undefined>;
-  #settleStored: (hash: ContentHash | undefined) => void = () => undefined;
+  readonly #stored: Promise<BlobHash | undefined>;
+  #settleStored: (hash: BlobHash | undefined) => void = () => undefined;
 
   constructor(blobs: Pick<Blobs, 'read'>) {
     this.#blobs = blobs;
@@ -93,7 +93,7 @@ export class GrowingBody {
   }
 
   /** The content is in the store, or (`undefined`) will not be: then readers live on what is in memory. */
-  stored(hash: ContentHash | undefined): void {
+  stored(hash: BlobHash | undefined): void {
     if (hash === undefined) this.#storing = false;
     this.#settleStored(hash);
   }

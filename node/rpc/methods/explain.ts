@@ -8,7 +8,7 @@ import type { DecidedResource } from '../../../protocol/decision/participant.ts'
 import type { PopId } from '../../../protocol/ids.ts';
 import type { CopyKind } from '../../../protocol/placement/copies.ts';
 import type { Exclusion } from '../../../protocol/placement/targets.ts';
-import type { Refusal } from '../../../protocol/placement/worth.ts';
+import type { CopyRefusal } from '../../../protocol/placement/worth.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import { fields, instant as formatInstant, printable } from '../../platform/terminal.ts';
 import { boolean, choice, instant, list, named, nullable, resource, text } from './fields.ts';
@@ -59,7 +59,7 @@ export const explain = method({
     ]);
     const nameOf = (pop: PopId) => popName(daemon, pop);
     const [held] = await store.replicas.load(key16);
-    const standing = held ? store.replicas.standing(held) : 'gone';
+    const standing = held ? store.replicas.validity(held) : 'gone';
     return {
       ...keysOf(daemon, key16),
       here: standing !== 'gone',
@@ -225,7 +225,7 @@ const REASONS: Readonly<Record<CopyKind, string>> = {
   announcement: 'an announcement',
   burst: 'a burst at another PoP',
 };
-const REFUSALS: Readonly<Record<Refusal, string>> = {
+const REFUSALS: Readonly<Record<CopyRefusal, string>> = {
   stored: 'it is already stored',
   unlikely: 'a request is too unlikely',
   'too-large': 'it would take more than a fifth of the storage',

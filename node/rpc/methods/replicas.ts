@@ -113,7 +113,7 @@ function rowOf(
   return {
     ...{ key, key16, variant, status, content, size, source: held.source },
     tier: (held.body ? index.get(key16).includes(held) : blobs.peek(content)) ? 'memory' : 'disk',
-    standing: index.standing(held),
+    standing: index.validity(held),
     version: stampText(version),
     receivedAt: Math.floor(receivedAt),
     freshUntil: lifetimeMs > 0 ? Math.floor(bornAt + lifetimeMs) : null,

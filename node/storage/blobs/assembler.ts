@@ -1,11 +1,11 @@
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
-import { isContentHash } from '../../../protocol/ids.ts';
+import { isBlobHash } from '../../../protocol/ids.ts';
 import {
   type BlobAssembler,
+  blobHashOf,
   type ChunkRequest,
   chunkHashOf,
-  contentHashOf,
   type Manifest,
 } from '../../../protocol/ports/blobs.ts';
 import { type ChunkCipher, SALT_BYTES } from './cipher.ts';
@@ -27,7 +27,7 @@ let assemblers = 0;
 
 /** What an assembler needs of the store beside what a writer needs. */
 export interface AssemblerHost extends Omit<WriterHost, 'cipher'> {
-  /** Cipher of a file by its salt, a new one without; absent if the content is not to be sealed. */
+  /** Cipher of a file by its salt, a new one without; absent if the content is not to be encrypted. */
   readonly cipherOf: ((salt?: Buffer) => ChunkCipher) | undefined;
   /** Called once when the assembler is finished or called off. */
   closed(): Promise<void>;
@@ -71,8 +71,8 @@ export class ChunkAssembler implements BlobAssembler {
     manifest: Manifest,
     alreadyCounted: number,
   ): Promise<ChunkAssembler> {
-    const sealed = host.cipherOf !== undefined;
-    const reserved = fileBytes({ size: manifest.size, sealed });
+    const encrypted = host.cipherOf !== undefined;
+    const reserved = fileBytes({ size: manifest.size, encrypted });
     await host.space.reserve(Math.max(0, reserved - alreadyCounted));
     if (alreadyCounted > reserved) host.space.release(alreadyCounted - reserved);
     try {
@@ -84,8 +84,8 @@ export class ChunkAssembler implements BlobAssembler {
       const cipher = host.cipherOf && (await cipherOf(file, present, host.cipherOf));
       const assembler = new ChunkAssembler(host, manifest, file, cipher, reserved);
       for (const index of manifest.chunks.keys()) {
-        const shape = { size: manifest.size, sealed };
-        if (chunkPosition(index, sealed) + storedLength(shape, index) > present) break;
+        const shape = { size: manifest.size, encrypted };
+        if (chunkPosition(index, encrypted) + storedLength(shape, index) > present) break;
         if (await assembler.#holds(index)) assembler.#missing.delete(index);
       }
       return assembler;
@@ -104,7 +104,7 @@ export class ChunkAssembler implements BlobAssembler {
     const { hash: content, size, chunks } = this.#manifest;
     const hash = chunks[index];
     if (hash === undefined) throw new PresageError('INTERNAL', `the content has no chunk ${index}`);
-    return { content, size, index, hash, sealed: this.#cipher !== undefined, assembler: this.#number };
+    return { content, size, index, hash, encrypted: this.#cipher !== undefined, assembler: this.#number };
   }
 
   written(index: number): void {
@@ -157,13 +157,13 @@ export class ChunkAssembler implements BlobAssembler {
 
   /** The bytes of a chunk as the file has them. */
   async #read(index: number): Promise<Buffer> {
-    const shape = { size: this.#manifest.size, sealed: this.#cipher !== undefined };
+    const shape = { size: this.#manifest.size, encrypted: this.#cipher !== undefined };
     const stored = await readExactly(
       this.#file,
-      chunkPosition(index, shape.sealed),
+      chunkPosition(index, shape.encrypted),
       storedLength(shape, index),
     );
-    return this.#cipher?.open(index, stored) ?? stored;
+    return this.#cipher?.decrypt(index, stored) ?? stored;
   }
 
   async #holds(index: number): Promise<boolean> {
@@ -180,7 +180,7 @@ export class ChunkAssembler implements BlobAssembler {
     if (this.#closed) throw new PresageError('CANCELLED', 'The assembly was called off');
     this.#closed = true;
     this.#wake();
-    const shape = { size: this.#manifest.size, sealed: this.#cipher !== undefined };
+    const shape = { size: this.#manifest.size, encrypted: this.#cipher !== undefined };
     try {
       const { header, table } = encodeFrame(this.#manifest, 'disk', this.#cipher?.salt);
       await writeExactly(this.#file, tablePosition(shape), table);
@@ -201,7 +201,7 @@ export class ChunkAssembler implements BlobAssembler {
   }
 }
 
-/** The cipher that a partial file was begun with; the salt of a new one is written before anything is sealed. */
+/** The cipher that a partial file was begun with; the salt of a new one is written before anything is encrypted. */
 async function cipherOf(
   file: FileHandle,
   present: number,
@@ -235,7 +235,7 @@ export function checkManifest({ size, hash, chunks }: Manifest, maxObjectBytes: 
     Number.isSafeInteger(size) &&
     size >= 0 &&
     chunks.length === chunkCount(size) &&
-    chunks.every(isContentHash) &&
-    contentHashOf(size, chunks) === hash;
+    chunks.every(isBlobHash) &&
+    blobHashOf(size, chunks) === hash;
   if (!sound) throw new PresageError('CONTENT_MISMATCH', 'The chunks do not make up the content', { hash });
 }

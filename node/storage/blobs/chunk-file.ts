@@ -1,6 +1,6 @@
 import { type FileHandle, open } from 'node:fs/promises';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES, type ChunkRequest, chunkHashOf } from '../../../protocol/ports/blobs.ts';
 import { ChunkCipher, SALT_BYTES } from './cipher.ts';
 import { BlobFiles, diskError, readExactly, readInto, writeExactly } from './files.ts';
@@ -9,7 +9,7 @@ import { type BlobName, chunkPosition, SALT_AT, storedLength } from './format.ts
 /** Where blobs are stored, and the secret that contents of private sites are encrypted with. */
 export interface BlobPlace {
   readonly directory: string;
-  readonly sealingKey: Uint8Array;
+  readonly encryptionKey: Uint8Array;
 }
 
 /**
@@ -31,7 +31,7 @@ export class ChunkFile {
   }
 
   /** Opens a whole content. Fails with `CONTENT_MISSING` or `STORE_IO`. */
-  static async openWhole(place: BlobPlace, hash: ContentHash): Promise<ChunkFile> {
+  static async openWhole(place: BlobPlace, hash: BlobHash): Promise<ChunkFile> {
     const files = new BlobFiles(place.directory);
     try {
       const name = await files.find(hash);
@@ -45,9 +45,9 @@ export class ChunkFile {
   /** Opens a partial content. Fails with `STORE_IO`. */
   static async openPartial(
     place: BlobPlace,
-    { content: hash, size, sealed }: ChunkRequest,
+    { content: hash, size, encrypted }: ChunkRequest,
   ): Promise<ChunkFile> {
-    const name = { hash, size, sealed };
+    const name = { hash, size, encrypted };
     try {
       return await ChunkFile.#open(place, new BlobFiles(place.directory).partial(name), name, false);
     } catch (error) {
@@ -56,14 +56,14 @@ export class ChunkFile {
   }
 
   static async #open(
-    { sealingKey }: BlobPlace,
+    { encryptionKey }: BlobPlace,
     path: string,
-    { size, sealed }: BlobName,
+    { size, encrypted }: BlobName,
     isWhole: boolean,
   ): Promise<ChunkFile> {
     const file = await open(path, isWhole ? 'r' : 'r+');
-    const salt = sealed ? await readExactly(file, SALT_AT, SALT_BYTES) : undefined;
-    return new ChunkFile(size, file, salt && new ChunkCipher(sealingKey, salt), isWhole);
+    const salt = encrypted ? await readExactly(file, SALT_AT, SALT_BYTES) : undefined;
+    return new ChunkFile(size, file, salt && new ChunkCipher(encryptionKey, salt), isWhole);
   }
 
   /** Whether all bytes from `start` to `end` (exclusive) can be read. */
@@ -78,11 +78,11 @@ export class ChunkFile {
     const index = Math.floor(start / CHUNK_BYTES);
     const base = index * CHUNK_BYTES;
     const last = Math.min(end, base + CHUNK_BYTES);
-    const shape = { size: this.size, sealed: this.#cipher !== undefined };
-    const position = chunkPosition(index, shape.sealed);
+    const shape = { size: this.size, encrypted: this.#cipher !== undefined };
+    const position = chunkPosition(index, shape.encrypted);
     if (this.#cipher) {
       const stored = await readExactly(this.#file, position, storedLength(shape, index));
-      return this.#cipher.open(index, stored).subarray(start - base, last - base);
+      return this.#cipher.decrypt(index, stored).subarray(start - base, last - base);
     }
     const part = buffer.subarray(0, last - start);
     await readInto(this.#file, position + start - base, part);
@@ -93,7 +93,7 @@ export class ChunkFile {
   async write({ content, index, hash }: ChunkRequest, bytes: Uint8Array): Promise<void> {
     if (chunkHashOf(bytes) !== hash)
       throw new PresageError('CONTENT_MISMATCH', `Chunk ${index} does not hash to its name`, { content });
-    const stored = this.#cipher?.seal(index, bytes) ?? bytes;
+    const stored = this.#cipher?.encrypt(index, bytes) ?? bytes;
     await writeExactly(this.#file, chunkPosition(index, this.#cipher !== undefined), stored).catch(
       (error) => {
         throw diskError(error, 'Writing a chunk');

@@ -1,7 +1,7 @@
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { PresageError } from '../../../protocol/errors.ts';
 
-/** What sealing adds to each chunk: the tag of AES-GCM. */
+/** What encrypting adds to each chunk: the tag of AES-GCM. */
 export const TAG_BYTES = 16;
 /** Salt of a file's key; stands in its header. */
 export const SALT_BYTES = 16;
@@ -21,24 +21,24 @@ export class ChunkCipher {
     this.#key = Buffer.from(hkdfSync('sha256', storeKey, salt, 'presage/blob-file/1', 32));
   }
 
-  /** The sealed chunk, `TAG_BYTES` longer than the plain one. */
-  seal(index: number, plain: Uint8Array): Buffer {
+  /** The encrypted chunk, `TAG_BYTES` longer than the plain one. */
+  encrypt(index: number, plain: Uint8Array): Buffer {
     const cipher = createCipheriv('aes-256-gcm', this.#key, nonce(index), { authTagLength: TAG_BYTES });
     return Buffer.concat([cipher.update(plain), cipher.final(), cipher.getAuthTag()]);
   }
 
-  /** The plain chunk. Fails with `CONTENT_MISMATCH` if it was not sealed so, or with another key. */
-  open(index: number, sealed: Buffer): Buffer {
-    const end = sealed.length - TAG_BYTES;
+  /** The plain chunk. Fails with `CONTENT_MISMATCH` if it was not encrypted so, or with another key. */
+  decrypt(index: number, encrypted: Buffer): Buffer {
+    const end = encrypted.length - TAG_BYTES;
     try {
       const cipher = createDecipheriv('aes-256-gcm', this.#key, nonce(index), { authTagLength: TAG_BYTES });
-      cipher.setAuthTag(sealed.subarray(end));
+      cipher.setAuthTag(encrypted.subarray(end));
       const plain = Buffer.allocUnsafeSlow(end);
-      cipher.update(sealed.subarray(0, end)).copy(plain);
+      cipher.update(encrypted.subarray(0, end)).copy(plain);
       cipher.final();
       return plain;
     } catch (error) {
-      throw new PresageError('CONTENT_MISMATCH', 'A sealed chunk does not open with this key', {}, error);
+      throw new PresageError('CONTENT_MISMATCH', 'A encrypted chunk does not open with this key', {}, error);
     }
   }
 }

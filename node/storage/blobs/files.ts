@@ -2,7 +2,7 @@ import { constants, type Dirent } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PresageError } from '../../../protocol/errors.ts';
-import { type ContentHash, isContentHash } from '../../../protocol/ids.ts';
+import { type BlobHash, isBlobHash } from '../../../protocol/ids.ts';
 import { type BlobName, chunkCount, decodeFrame, type Frame, HEADER_BYTES, tablePosition } from './format.ts';
 
 /** Damaged files that are kept for a look before the oldest goes. */
@@ -50,7 +50,7 @@ export class BlobFiles {
   }
 
   /** The file of a whole content, if there is one. */
-  async find(hash: ContentHash): Promise<BlobName | undefined> {
+  async find(hash: BlobHash): Promise<BlobName | undefined> {
     const names = await readdir(join(this.#root, hash.slice(0, 2)));
     return names.flatMap((name) => (name.startsWith(hash) ? (parseName(name) ?? []) : [])).at(-1);
   }
@@ -67,16 +67,16 @@ export class BlobFiles {
         }
       }),
     );
-    // A crash while a content was being sealed leaves it in both forms.
-    const sealed = new Set(found.filter((name) => name.sealed).map(({ hash }) => hash));
-    const plain = found.filter((name) => !name.sealed && sealed.has(name.hash));
+    // A crash while a content was being encrypted leaves it in both forms.
+    const encrypted = new Set(found.filter((name) => name.encrypted).map(({ hash }) => hash));
+    const plain = found.filter((name) => !name.encrypted && encrypted.has(name.hash));
     await Promise.all(plain.map((name) => this.remove(name)));
-    return plain.length === 0 ? found : found.filter((name) => name.sealed || !sealed.has(name.hash));
+    return plain.length === 0 ? found : found.filter((name) => name.encrypted || !encrypted.has(name.hash));
   }
 
   /** Empties the temp area, drops partial contents older than `maxAgeMs` and returns the bytes of the others. */
-  async sweep(now: number, maxAgeMs: number): Promise<Map<ContentHash, number>> {
-    const kept = new Map<ContentHash, number>();
+  async sweep(now: number, maxAgeMs: number): Promise<Map<BlobHash, number>> {
+    const kept = new Map<BlobHash, number>();
     for (const entry of await this.#entries('temp')) await rm(this.temp(entry.name), { force: true });
     for (const entry of await this.#entries('partial')) {
       const path = join(this.#root, 'partial', entry.name);
@@ -90,11 +90,11 @@ export class BlobFiles {
   }
 
   /** Header and chunk table of an open file, proved whole. */
-  async frame(file: FileHandle, { hash, size, sealed }: BlobName): Promise<Frame> {
+  async frame(file: FileHandle, { hash, size, encrypted }: BlobName): Promise<Frame> {
     const header = await readExactly(file, 0, HEADER_BYTES);
-    const table = await readExactly(file, tablePosition({ size, sealed }), 32 * chunkCount(size));
+    const table = await readExactly(file, tablePosition({ size, encrypted }), 32 * chunkCount(size));
     const manifest = decodeFrame(header, table, hash);
-    if (manifest.size !== size || (manifest.salt !== undefined) !== sealed)
+    if (manifest.size !== size || (manifest.salt !== undefined) !== encrypted)
       throw new PresageError(
         'CONTENT_MISMATCH',
         `Blob ${hash}: another length or encoding than its name says`,
@@ -116,7 +116,7 @@ export class BlobFiles {
   }
 
   /** Drops the partial files of a content, whatever length they name, except one. */
-  async removePartial(hash: ContentHash, kept?: BlobName): Promise<void> {
+  async removePartial(hash: BlobHash, kept?: BlobName): Promise<void> {
     const keep = kept && fileName(kept);
     for (const entry of await this.#entries('partial'))
       if (entry.name.startsWith(hash) && entry.name !== keep)
@@ -195,15 +195,17 @@ export async function writeExactly(file: FileHandle, position: number, bytes: Ui
   }
 }
 
-const SEALED_SUFFIX = '.sealed';
+const ENCRYPTED_SUFFIX = '.sealed';
 
-const fileName = ({ hash, size, sealed }: BlobName): string =>
-  `${hash}.${size.toString(36)}${sealed ? SEALED_SUFFIX : ''}`;
+const fileName = ({ hash, size, encrypted }: BlobName): string =>
+  `${hash}.${size.toString(36)}${encrypted ? ENCRYPTED_SUFFIX : ''}`;
 
 function parseName(name: string): BlobName | undefined {
-  const sealed = name.endsWith(SEALED_SUFFIX);
-  const [hash = '', digits = '', more] = (sealed ? name.slice(0, -SEALED_SUFFIX.length) : name).split('.');
-  if (more !== undefined || !isContentHash(hash) || !/^[0-9a-z]{1,11}$/.test(digits)) return undefined;
+  const encrypted = name.endsWith(ENCRYPTED_SUFFIX);
+  const [hash = '', digits = '', more] = (encrypted ? name.slice(0, -ENCRYPTED_SUFFIX.length) : name).split(
+    '.',
+  );
+  if (more !== undefined || !isBlobHash(hash) || !/^[0-9a-z]{1,11}$/.test(digits)) return undefined;
   const size = Number.parseInt(digits, 36);
-  return Number.isSafeInteger(size) ? { hash, size, sealed } : undefined;
+  return Number.isSafeInteger(size) ? { hash, size, encrypted } : undefined;
 }

@@ -1,5 +1,5 @@
 import { stat } from 'node:fs/promises';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import type { BlobAssembler, Manifest } from '../../../protocol/ports/blobs.ts';
 import { type AssemblerHost, ChunkAssembler } from './assembler.ts';
 import type { BlobFiles } from './files.ts';
@@ -8,7 +8,7 @@ import type { BlobSpace } from './space.ts';
 
 /** A content that is being put together, and by how many. */
 interface Running {
-  readonly hash: ContentHash;
+  readonly hash: BlobHash;
   readonly opening: Promise<ChunkAssembler>;
   users: number;
 }
@@ -17,13 +17,13 @@ interface Running {
 export class BlobPartials {
   readonly #files: BlobFiles;
   readonly #space: BlobSpace;
-  readonly #running = new Map<ContentHash, Running>();
+  readonly #running = new Map<BlobHash, Running>();
   /** Assemblies that were just called off and whose bytes are being counted. */
-  readonly #closing = new Map<ContentHash, Promise<void>>();
+  readonly #closing = new Map<BlobHash, Promise<void>>();
   /** Bytes on disk of partial contents that no assembler has open. */
-  readonly #idle: Map<ContentHash, number>;
+  readonly #idle: Map<BlobHash, number>;
 
-  constructor(files: BlobFiles, space: BlobSpace, found: Map<ContentHash, number>) {
+  constructor(files: BlobFiles, space: BlobSpace, found: Map<BlobHash, number>) {
     this.#files = files;
     this.#space = space;
     this.#idle = found;
@@ -54,7 +54,7 @@ export class BlobPartials {
    * Reads a chunk of a content that is being put together, and waits for it if it is missing. `undefined` if the content
    * is not being put together (any more).
    */
-  async chunk(hash: ContentHash, index: number): Promise<Buffer | undefined> {
+  async chunk(hash: BlobHash, index: number): Promise<Buffer | undefined> {
     const assembler = await this.#running.get(hash)?.opening.catch(() => undefined);
     return assembler?.chunk(index);
   }
@@ -65,7 +65,7 @@ export class BlobPartials {
     isStored: () => boolean,
   ): Promise<ChunkAssembler> {
     const { hash, size } = manifest;
-    const name = { hash, size, sealed: host.cipherOf !== undefined };
+    const name = { hash, size, encrypted: host.cipherOf !== undefined };
     const path = this.#files.partial(name);
     const counted = this.#idle.get(hash) ?? 0;
     this.#idle.delete(hash);
@@ -95,7 +95,7 @@ export class BlobPartials {
   }
 
   /** Who wants the same from now on waits until it is over. */
-  async #callOff(hash: ContentHash, assembler: ChunkAssembler): Promise<void> {
+  async #callOff(hash: BlobHash, assembler: ChunkAssembler): Promise<void> {
     const ending = assembler.abort();
     this.#closing.set(hash, ending);
     await ending;
@@ -103,7 +103,7 @@ export class BlobPartials {
   }
 
   /** Drops partial contents until `lacking` says that enough is free. */
-  async makeRoom(lacking: () => number): Promise<void> {
+  async freeSpace(lacking: () => number): Promise<void> {
     await Promise.all(this.#closing.values());
     for (const [hash, bytes] of [...this.#idle]) {
       if (lacking() <= 0) return;
@@ -118,7 +118,7 @@ export class BlobPartials {
       await opening.then((it) => it.abort()).catch(() => undefined);
   }
 
-  #closed(hash: ContentHash, path: string, reserved: number, isStored: () => boolean): Promise<void> {
+  #closed(hash: BlobHash, path: string, reserved: number, isStored: () => boolean): Promise<void> {
     this.#running.delete(hash);
     const counting = (async () => {
       const left = await stat(path).catch(() => undefined);

@@ -1,19 +1,19 @@
 import { PresageError } from '../../../protocol/errors.ts';
 
 /** Asks the owner of the contents to delete some until `bytes` more fit; it may free less, or nothing. */
-export type MakeRoom = (bytes: number) => Promise<void>;
+export type FreeSpace = (bytes: number) => Promise<void>;
 
 /** Bytes on disk against the budget. Space is reserved before it is written. */
 export class BlobSpace {
   readonly #budget: number;
-  readonly #makeRoom: MakeRoom | undefined;
+  readonly #freeSpace: FreeSpace | undefined;
   readonly #usedElsewhere: () => number;
   #used = 0;
 
   /** `usedElsewhere`: bytes of the budget that are used for other things than blobs. */
-  constructor(budget: number, makeRoom: MakeRoom | undefined, usedElsewhere: () => number = () => 0) {
+  constructor(budget: number, freeSpace: FreeSpace | undefined, usedElsewhere: () => number = () => 0) {
     this.#budget = budget;
-    this.#makeRoom = makeRoom;
+    this.#freeSpace = freeSpace;
     this.#usedElsewhere = usedElsewhere;
   }
 
@@ -33,7 +33,7 @@ export class BlobSpace {
   /** Reserves `bytes`, asking the owner to make room first if they do not fit. Fails with `STORE_FULL`. */
   async reserve(bytes: number): Promise<void> {
     const excess = () => this.#used + this.#usedElsewhere() + bytes - this.#budget;
-    if (excess() > 0) await this.makeRoom(excess());
+    if (excess() > 0) await this.freeSpace(excess());
     if (excess() > 0)
       throw new PresageError('STORE_FULL', `${bytes} bytes do not fit into the storage budget`, {
         used: this.#used,
@@ -43,7 +43,7 @@ export class BlobSpace {
   }
 
   /** Asks the owner for room; a failing owner frees nothing. */
-  async makeRoom(bytes: number): Promise<void> {
-    await this.#makeRoom?.(bytes).catch(() => undefined);
+  async freeSpace(bytes: number): Promise<void> {
+    await this.#freeSpace?.(bytes).catch(() => undefined);
   }
 }

@@ -2,16 +2,16 @@ import { randomBytes } from 'node:crypto';
 import { open, rm } from 'node:fs/promises';
 import { LRUCache } from 'lru-cache';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import {
   type BlobAssembler,
   type Blobs,
   type BlobWriter,
   CHUNK_BYTES,
   chunkHashOf,
-  type Keeping,
   type Manifest,
   PIECE_BYTES,
+  type StoreOptions,
   type Tier,
 } from '../../../protocol/ports/blobs.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
@@ -22,7 +22,7 @@ import { ChunkCipher } from './cipher.ts';
 import { BlobFiles, diskError, readExactly } from './files.ts';
 import { type BlobName, chunkPosition, type Frame, fileBytes, storedLength } from './format.ts';
 import { BlobPartials } from './partials.ts';
-import { BlobSpace, type MakeRoom } from './space.ts';
+import { BlobSpace, type FreeSpace } from './space.ts';
 import { StreamWriter } from './writer.ts';
 
 /** A content takes at most this share of the memory tier, so that one large content cannot empty it. */
@@ -45,8 +45,8 @@ export interface BlobOptions {
   readonly memoryBytes: number;
   /** Largest content; larger ones fail with `CONTENT_TOO_LARGE`. */
   readonly maxObjectBytes: number;
-  /** Secret under which private contents are sealed; by default one that dies with the process, and they with it. */
-  readonly sealingKey?: Uint8Array;
+  /** Secret under which private contents are encrypted; by default one that dies with the process, and they with it. */
+  readonly encryptionKey?: Uint8Array;
 }
 
 export interface BlobDependencies {
@@ -54,11 +54,11 @@ export interface BlobDependencies {
   readonly metrics: Metrics;
   readonly random: Random;
   /** Called before a write fails for lack of space, so that the owner may delete contents. */
-  readonly makeRoom?: MakeRoom;
+  readonly freeSpace?: FreeSpace;
   /** Bytes of the budget that are used for other things than blobs. */
   readonly usedElsewhere?: () => number;
   /** Called when a content that was stored turned out damaged or gone; it is no longer listed. */
-  readonly lost?: (hash: ContentHash) => void;
+  readonly lost?: (hash: BlobHash) => void;
 }
 
 interface Entry extends BlobName {
@@ -90,13 +90,13 @@ class FileBlobs implements Blobs {
   readonly #deps: BlobDependencies;
   readonly #files: BlobFiles;
   readonly #space: BlobSpace;
-  readonly #index = new Map<ContentHash, Entry>();
-  readonly #memory: LRUCache<ContentHash, Buffer>;
-  readonly #frames: LRUCache<ContentHash, Frame>;
+  readonly #index = new Map<BlobHash, Entry>();
+  readonly #memory: LRUCache<BlobHash, Buffer>;
+  readonly #frames: LRUCache<BlobHash, Frame>;
   readonly #partials: BlobPartials;
-  readonly #sealingKey: Uint8Array;
+  readonly #encryptionKey: Uint8Array;
   /** Changes of one content's file, one after the other. */
-  readonly #turns = new Map<ContentHash, Promise<void>>();
+  readonly #turns = new Map<BlobHash, Promise<void>>();
   readonly #memoryObjectMax: number;
   #closed = false;
 
@@ -105,13 +105,13 @@ class FileBlobs implements Blobs {
     deps: BlobDependencies,
     files: BlobFiles,
     found: readonly BlobName[],
-    partials: Map<ContentHash, number>,
+    partials: Map<BlobHash, number>,
   ) {
     this.#options = options;
     this.#deps = deps;
     this.#files = files;
-    this.#sealingKey = options.sealingKey ?? randomBytes(32);
-    this.#space = new BlobSpace(options.budgetBytes, (bytes) => this.#makeRoom(bytes), deps.usedElsewhere);
+    this.#encryptionKey = options.encryptionKey ?? randomBytes(32);
+    this.#space = new BlobSpace(options.budgetBytes, (bytes) => this.#freeSpace(bytes), deps.usedElsewhere);
     this.#memoryObjectMax = Math.min(MEMORY_OBJECT_MAX, Math.floor(options.memoryBytes / MEMORY_SHARE));
     this.#memory = new LRUCache({
       maxSize: Math.max(1, options.memoryBytes),
@@ -129,19 +129,19 @@ class FileBlobs implements Blobs {
     this.#report();
   }
 
-  has(hash: ContentHash): boolean {
+  has(hash: BlobHash): boolean {
     return this.#index.has(hash);
   }
 
-  size(hash: ContentHash): number | undefined {
+  size(hash: BlobHash): number | undefined {
     return this.#index.get(hash)?.size;
   }
 
-  peek(hash: ContentHash): Uint8Array | undefined {
+  peek(hash: BlobHash): Uint8Array | undefined {
     return this.#memory.get(hash);
   }
 
-  async *read(hash: ContentHash, start = 0, end = Number.POSITIVE_INFINITY): AsyncGenerator<Uint8Array> {
+  async *read(hash: BlobHash, start = 0, end = Number.POSITIVE_INFINITY): AsyncGenerator<Uint8Array> {
     let at = start;
     while (at < end && !this.#index.has(hash)) {
       const index = Math.floor(at / CHUNK_BYTES);
@@ -154,7 +154,7 @@ class FileBlobs implements Blobs {
     if (at < end) yield* this.#readStored(hash, at, end);
   }
 
-  async *#readStored(hash: ContentHash, start: number, end: number): AsyncGenerator<Uint8Array> {
+  async *#readStored(hash: BlobHash, start: number, end: number): AsyncGenerator<Uint8Array> {
     const entry = this.#entry(hash);
     const last = Math.min(end, entry.size);
     const held = this.#memory.get(hash);
@@ -167,11 +167,11 @@ class FileBlobs implements Blobs {
     const file = await this.#open(hash, entry);
     try {
       const { chunks, salt } = await this.#frame(file, entry);
-      const cipher = salt && new ChunkCipher(this.#sealingKey, salt);
+      const cipher = salt && new ChunkCipher(this.#encryptionKey, salt);
       for (let index = Math.floor(start / CHUNK_BYTES); index * CHUNK_BYTES < last; index++) {
-        const position = chunkPosition(index, entry.sealed);
+        const position = chunkPosition(index, entry.encrypted);
         const stored = await readExactly(file, position, storedLength(entry, index));
-        const chunk = cipher?.open(index, stored) ?? stored;
+        const chunk = cipher?.decrypt(index, stored) ?? stored;
         if (chunkHashOf(chunk) !== chunks[index])
           throw new PresageError('CONTENT_MISMATCH', `Chunk ${index} of ${hash} is damaged`, { hash, index });
         keep?.push(chunk);
@@ -185,7 +185,7 @@ class FileBlobs implements Blobs {
     }
   }
 
-  async chunkHashes(hash: ContentHash): Promise<readonly ContentHash[]> {
+  async chunkHashes(hash: BlobHash): Promise<readonly BlobHash[]> {
     const entry = this.#entry(hash);
     const known = this.#frames.get(hash);
     if (known) return known.chunks;
@@ -199,8 +199,8 @@ class FileBlobs implements Blobs {
     }
   }
 
-  async put(bytes: Uint8Array, keeping?: Keeping): Promise<ContentHash> {
-    const writer = await this.create(keeping);
+  async put(bytes: Uint8Array, options?: StoreOptions): Promise<BlobHash> {
+    const writer = await this.create(options);
     try {
       await writer.write(bytes);
       return (await writer.finish()).hash;
@@ -210,32 +210,34 @@ class FileBlobs implements Blobs {
     }
   }
 
-  async create(keeping?: Keeping): Promise<BlobWriter> {
+  async create(options?: StoreOptions): Promise<BlobWriter> {
     this.#assertOpen();
     const { uint32 } = this.#deps.random;
     const path = this.#files.temp(`${uint32().toString(36)}-${uint32().toString(36)}`);
-    const cipher = keeping?.sealed ? new ChunkCipher(this.#sealingKey) : undefined;
+    const cipher = options?.encrypted ? new ChunkCipher(this.#encryptionKey) : undefined;
     return new StreamWriter({ ...this.#host(), path, cipher });
   }
 
-  async resume(manifest: Manifest, keeping?: Keeping): Promise<BlobAssembler> {
+  async resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler> {
     this.#assertOpen();
     checkManifest(manifest, this.#options.maxObjectBytes);
     const stored = () => this.#index.has(manifest.hash);
     if (stored()) {
-      if (keeping?.sealed) await this.seal(manifest.hash);
+      if (options?.encrypted) await this.encrypt(manifest.hash);
       return FINISHED;
     }
-    const cipherOf = keeping?.sealed ? (salt?: Buffer) => new ChunkCipher(this.#sealingKey, salt) : undefined;
+    const cipherOf = options?.encrypted
+      ? (salt?: Buffer) => new ChunkCipher(this.#encryptionKey, salt)
+      : undefined;
     const assembler = await this.#partials.open(manifest, { ...this.#host(), cipherOf }, stored);
-    if (!keeping?.sealed) return assembler;
+    if (!options?.encrypted) return assembler;
     // It may be shared with one who wants it in the clear.
-    return { ...assembler, finish: () => assembler.finish().then(() => this.seal(manifest.hash)) };
+    return { ...assembler, finish: () => assembler.finish().then(() => this.encrypt(manifest.hash)) };
   }
 
-  async seal(hash: ContentHash): Promise<void> {
-    if (this.#entry(hash).sealed) return;
-    const writer = await this.create({ sealed: true });
+  async encrypt(hash: BlobHash): Promise<void> {
+    if (this.#entry(hash).encrypted) return;
+    const writer = await this.create({ encrypted: true });
     try {
       for await (const piece of this.read(hash)) await writer.write(piece);
       await writer.finish();
@@ -245,7 +247,7 @@ class FileBlobs implements Blobs {
     }
   }
 
-  async delete(hash: ContentHash): Promise<void> {
+  async delete(hash: BlobHash): Promise<void> {
     const entry = this.#forget(hash);
     if (!entry) return;
     await this.#inTurn(hash, () => this.#files.remove(entry));
@@ -253,7 +255,7 @@ class FileBlobs implements Blobs {
     this.#report();
   }
 
-  async setTier(hash: ContentHash, tier: Tier): Promise<void> {
+  async setTier(hash: BlobHash, tier: Tier): Promise<void> {
     const entry = this.#entry(hash);
     if (tier === 'disk') {
       this.#memory.delete(hash);
@@ -272,7 +274,7 @@ class FileBlobs implements Blobs {
     };
   }
 
-  *list(): Generator<{ hash: ContentHash; size: number; tier: Tier }> {
+  *list(): Generator<{ hash: BlobHash; size: number; tier: Tier }> {
     for (const [hash, { size }] of this.#index)
       yield { hash, size, tier: this.#memory.has(hash) ? 'memory' : 'disk' };
   }
@@ -295,9 +297,9 @@ class FileBlobs implements Blobs {
 
   async #adopt(frame: Frame, from: string, reserved: number, whole: Buffer | undefined): Promise<void> {
     const { hash, size } = frame;
-    const name = { hash, size, sealed: frame.salt !== undefined };
+    const name = { hash, size, encrypted: frame.salt !== undefined };
     const before = this.#index.get(hash);
-    if (before && (before.sealed || !name.sealed)) {
+    if (before && (before.encrypted || !name.encrypted)) {
       await rm(from, { force: true });
       this.#space.release(reserved);
       return;
@@ -314,11 +316,11 @@ class FileBlobs implements Blobs {
   }
 
   /** Partial contents go before anything whole does. */
-  async #makeRoom(bytes: number): Promise<void> {
+  async #freeSpace(bytes: number): Promise<void> {
     const before = this.#space.used;
     const lacking = () => bytes - (before - this.#space.used);
-    await this.#partials.makeRoom(lacking);
-    if (lacking() > 0) await this.#deps.makeRoom?.(lacking());
+    await this.#partials.freeSpace(lacking);
+    if (lacking() > 0) await this.#deps.freeSpace?.(lacking());
   }
 
   #mayKeep(entry: Entry): boolean {
@@ -326,7 +328,7 @@ class FileBlobs implements Blobs {
     return entry.size <= this.#memoryObjectMax && (entry.size <= PIECE_BYTES || entry.reads > 1);
   }
 
-  #remember(hash: ContentHash, pieces: readonly Uint8Array[]): void {
+  #remember(hash: BlobHash, pieces: readonly Uint8Array[]): void {
     const only = pieces.length === 1 ? pieces[0] : undefined;
     const bytes = only instanceof Buffer ? only : Buffer.concat(pieces);
     this.#memory.set(hash, bytes);
@@ -334,14 +336,14 @@ class FileBlobs implements Blobs {
 
   async #frame(file: Awaited<ReturnType<typeof open>>, entry: Entry): Promise<Frame> {
     const known = this.#frames.get(entry.hash);
-    // A reader may still have the plain file open that was sealed a moment ago.
-    if (known && (known.salt !== undefined) === entry.sealed) return known;
+    // A reader may still have the plain file open that was encrypted a moment ago.
+    if (known && (known.salt !== undefined) === entry.encrypted) return known;
     const frame = await this.#files.frame(file, entry);
     if (this.#index.get(entry.hash) === entry) this.#frames.set(entry.hash, frame);
     return frame;
   }
 
-  async #open(hash: ContentHash, entry: Entry) {
+  async #open(hash: BlobHash, entry: Entry) {
     try {
       return await open(this.#files.path(entry), 'r');
     } catch (error) {
@@ -352,14 +354,14 @@ class FileBlobs implements Blobs {
   }
 
   /** A damaged content leaves the index at once, so that it is never read again, and its file is set aside. */
-  async #failed(hash: ContentHash, error: unknown): Promise<PresageError> {
+  async #failed(hash: BlobHash, error: unknown): Promise<PresageError> {
     const failure = diskError(error, 'Reading a blob');
     const entry = failure.code === 'CONTENT_MISMATCH' ? this.#lose(hash, failure.code) : undefined;
     if (entry) await this.#inTurn(hash, () => this.#files.quarantine(entry));
     return failure;
   }
 
-  #lose(hash: ContentHash, code: 'CONTENT_MISMATCH' | 'CONTENT_MISSING'): Entry | undefined {
+  #lose(hash: BlobHash, code: 'CONTENT_MISMATCH' | 'CONTENT_MISSING'): Entry | undefined {
     const entry = this.#forget(hash);
     if (!entry) return undefined;
     this.#space.release(fileBytes(entry));
@@ -370,7 +372,7 @@ class FileBlobs implements Blobs {
     return entry;
   }
 
-  #forget(hash: ContentHash): Entry | undefined {
+  #forget(hash: BlobHash): Entry | undefined {
     const entry = this.#index.get(hash);
     this.#index.delete(hash);
     this.#memory.delete(hash);
@@ -378,7 +380,7 @@ class FileBlobs implements Blobs {
     return entry;
   }
 
-  #inTurn(hash: ContentHash, work: () => Promise<void>): Promise<void> {
+  #inTurn(hash: BlobHash, work: () => Promise<void>): Promise<void> {
     const turn = (this.#turns.get(hash) ?? Promise.resolve()).then(work);
     const settled = turn.catch(() => undefined);
     this.#turns.set(hash, settled);
@@ -388,7 +390,7 @@ class FileBlobs implements Blobs {
     return turn;
   }
 
-  #entry(hash: ContentHash): Entry {
+  #entry(hash: BlobHash): Entry {
     const entry = this.#index.get(hash);
     if (!entry) throw new PresageError('CONTENT_MISSING', undefined, { hash });
     return entry;

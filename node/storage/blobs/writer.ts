@@ -1,7 +1,7 @@
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
-import { type BlobWriter, CHUNK_BYTES, chunkHashOf, contentHashOf } from '../../../protocol/ports/blobs.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
+import { type BlobWriter, blobHashOf, CHUNK_BYTES, chunkHashOf } from '../../../protocol/ports/blobs.ts';
 import type { ChunkCipher } from './cipher.ts';
 import { diskError, writeExactly } from './files.ts';
 import { chunkPosition, encodeFrame, type Frame, HEADER_BYTES, tablePosition } from './format.ts';
@@ -25,7 +25,7 @@ export interface WriterHost {
  */
 export class StreamWriter implements BlobWriter {
   readonly #host: WriterHost;
-  readonly #chunks: ContentHash[] = [];
+  readonly #chunks: BlobHash[] = [];
   #pieces: Uint8Array[] = [];
   #gathered = 0;
   #size = 0;
@@ -56,7 +56,7 @@ export class StreamWriter implements BlobWriter {
     }
   }
 
-  async finish(): Promise<{ hash: ContentHash; size: number; chunks: readonly ContentHash[] }> {
+  async finish(): Promise<{ hash: BlobHash; size: number; chunks: readonly BlobHash[] }> {
     if (this.#closed) throw new PresageError('INTERNAL', 'A blob was finished twice');
     this.#closed = true;
     try {
@@ -64,19 +64,19 @@ export class StreamWriter implements BlobWriter {
       const last = this.#take();
       if (last.length > 0) this.#chunks.push(chunkHashOf(last));
       const { cipher } = this.#host;
-      const hash = contentHashOf(this.#size, this.#chunks);
+      const hash = blobHashOf(this.#size, this.#chunks);
       const manifest = { hash, size: this.#size, chunks: this.#chunks };
       const { header, table } = encodeFrame(manifest, 'disk', cipher?.salt);
-      const sealed = cipher !== undefined;
+      const encrypted = cipher !== undefined;
       const index = this.#chunks.length - 1;
-      const stored = cipher && last.length > 0 ? cipher.seal(index, last) : last;
+      const stored = cipher && last.length > 0 ? cipher.encrypt(index, last) : last;
       await this.#reserve(HEADER_BYTES + stored.length + table.length);
       const file = await this.#open();
       if (single) {
         await this.#write(file, 0, Buffer.concat([header, stored, table]));
       } else {
-        if (last.length > 0) await this.#write(file, chunkPosition(index, sealed), stored);
-        await this.#write(file, tablePosition({ size: this.#size, sealed }), table);
+        if (last.length > 0) await this.#write(file, chunkPosition(index, encrypted), stored);
+        await this.#write(file, tablePosition({ size: this.#size, encrypted }), table);
         await this.#write(file, 0, header);
       }
       await file.sync();
@@ -116,7 +116,7 @@ export class StreamWriter implements BlobWriter {
     const index = this.#chunks.length;
     this.#chunks.push(chunkHashOf(chunk));
     try {
-      const stored = cipher?.seal(index, chunk) ?? chunk;
+      const stored = cipher?.encrypt(index, chunk) ?? chunk;
       await this.#reserve(stored.length);
       await this.#write(await this.#open(), chunkPosition(index, cipher !== undefined), stored);
     } catch (error) {
@@ -137,7 +137,7 @@ export class StreamWriter implements BlobWriter {
       await writeExactly(file, position, bytes);
     } catch (error) {
       if (diskError(error, '').code !== 'STORE_FULL') throw error;
-      await this.#host.space.makeRoom(bytes.length);
+      await this.#host.space.freeSpace(bytes.length);
       await writeExactly(file, position, bytes);
     }
   }

@@ -30,14 +30,17 @@ export class BodyCodec {
     const encoding = compressed ? COMPRESSED : 0;
     if (!isEncrypted) return { encoding, bytes };
     const cipher = new ChunkCipher(this.#secret);
-    return { encoding: encoding | ENCRYPTED, bytes: Buffer.concat([cipher.salt, cipher.seal(0, bytes)]) };
+    return { encoding: encoding | ENCRYPTED, bytes: Buffer.concat([cipher.salt, cipher.encrypt(0, bytes)]) };
   }
 
   /** Throws if the bytes were not made by `encode` with the same secret. */
   decode(encoding: number, stored: Buffer): Uint8Array {
     const bytes =
       encoding & ENCRYPTED
-        ? new ChunkCipher(this.#secret, stored.subarray(0, SALT_BYTES)).open(0, stored.subarray(SALT_BYTES))
+        ? new ChunkCipher(this.#secret, stored.subarray(0, SALT_BYTES)).decrypt(
+            0,
+            stored.subarray(SALT_BYTES),
+          )
         : stored;
     return encoding & COMPRESSED ? zstdDecompressSync(bytes, { maxOutputLength: MAX_BODY_BYTES }) : bytes;
   }

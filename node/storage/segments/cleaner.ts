@@ -22,7 +22,7 @@ export interface CleanerOptions {
   readonly policy: EntryPolicy;
 }
 
-/** Frees space: removes the oldest segment after it has appended again the entries that are worth keeping. */
+/** Frees space: removes the oldest segment after it has appended again the entries that are worth options. */
 export class Cleaner {
   readonly #options: CleanerOptions;
   readonly #log: SegmentLog;

@@ -12,7 +12,7 @@ import { variantId } from '../../../protocol/catalogue/versions.ts';
 import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
-import type { ContentHash, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
 import { admission } from '../../../protocol/membership/admission.ts';
 import { verifyCertificate } from '../../../protocol/membership/certificate.ts';
@@ -30,7 +30,7 @@ import { roundTrip, type Shape, type Target } from '../target.ts';
 const shape: Shape = 'messagepack';
 const [one, other] = [founder(1), founder(2)];
 const digest = 'ab'.repeat(32);
-const content = 'cd'.repeat(32) as ContentHash;
+const content = 'cd'.repeat(32) as BlobHash;
 const signature = new Uint8Array(64).fill(7);
 const bits = Uint8Array.of(5);
 const region = 'eu' as RegionId;
@@ -197,7 +197,7 @@ export const wireTargets: readonly Target[] = [
     seeds: [
       REPLICA_PROTOCOL.request.encode([{ key16: key16(1), variant: undefined }]),
       REPLICA_PROTOCOL.request.encode([
-        { key16: key16(1), variant: 'v', obtain: { key, site: replica.site } },
+        { key16: key16(1), variant: 'v', fetchOnBehalf: { key, site: replica.site } },
         { key16: key16(2), variant: undefined, damaged: 3 },
       ]),
     ],

@@ -518,7 +518,7 @@ describe('the mirror', () => {
     const key = `127.0.0.1:${under.port}/a` as ResourceKey;
     const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
     const replica = await under.edge.fetchIntoStore(ticket, under.site, key, 'plan');
-    expect(under.index.standing(replica!)).toBe('valid');
+    expect(under.index.validity(replica!)).toBe('valid');
     expect(replica).toMatchObject({ source: 'client', size: 4 });
     expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, '"v1"']);
   });

@@ -133,7 +133,7 @@ describe('hits from memory', () => {
         expect((await client.get(path)).body.equals(content(path, 'b'))).toBe(true);
       // What is still on its way to the store is another matter.
       await expect
-        .poll(() => under.index.get(key16(path)).map((replica) => under.index.standing(replica)))
+        .poll(() => under.index.get(key16(path)).map((replica) => under.index.validity(replica)))
         .toEqual(['valid']);
       version = 'c';
       under.index.purge(key16(path), true);

@@ -113,7 +113,7 @@ describe('parts of a content that is too large to be stored', () => {
     expect(await part('bytes=0-999')).toMatchObject({ hit: false });
     expect(await part('bytes=0-999')).toMatchObject({ hit: true });
     // As the real index says it: a purge came after the ticket.
-    Object.assign(under.index, { overtaken: ({ ordinal }: FetchTicket) => ordinal < 1 });
+    Object.assign(under.index, { purgedSince: ({ ordinal }: FetchTicket) => ordinal < 1 });
     under.index.purge(key16Of(`127.0.0.1:${under.port}/film` as ResourceKey, under.site.secret));
     expect(await part('bytes=0-999')).toMatchObject({ hit: false });
     expect(await part('bytes=0-999')).toMatchObject({ hit: true });

@@ -67,17 +67,17 @@ describe('three PoPs on a real network', () => {
           await pop.fetched(page, 'old');
           await pop.fetched(image, 'picture');
         }
-        expect([a, b, c].map((pop) => pop.standing(page))).toEqual(['valid', 'valid', 'valid']);
+        expect([a, b, c].map((pop) => pop.validity(page))).toEqual(['valid', 'valid', 'valid']);
         await until('holders known', () => a.replicas.holders(page.key16, [b.self, c.self]).length === 2);
 
         const before = b.begin(page);
         const result = await a.purge(url(page.key));
         expect(result).toMatchObject({ issuer: a.self, missing: [] });
         expect([...result.acknowledged.keys()].sort()).toEqual([b.self, c.self].sort());
-        expect([a, b, c].map((pop) => pop.standing(page))).toEqual(['absent', 'absent', 'absent']);
+        expect([a, b, c].map((pop) => pop.validity(page))).toEqual(['absent', 'absent', 'absent']);
         expect(await b.fetched(page, 'old', before)).toBeUndefined();
-        expect(b.standing(page)).toBe('absent');
-        expect([a, b, c].map((pop) => pop.standing(image))).toEqual(['valid', 'valid', 'valid']);
+        expect(b.validity(page)).toBe('absent');
+        expect([a, b, c].map((pop) => pop.validity(image))).toEqual(['valid', 'valid', 'valid']);
 
         // c is away while a tag is purged and an update is noticed.
         for (const pop of [a, b, c]) await pop.fetched(page, 'new');
@@ -89,20 +89,20 @@ describe('three PoPs on a real network', () => {
         await a.fetched(image, 'another picture');
         c = await bed.up(2);
         // Before it has reconciled, nothing that could have been purged is served as valid.
-        expect(c.notices.reconciled || c.standing(image) !== 'valid').toBe(true);
-        await until('c has caught up', () => c.notices.reconciled && c.standing(page) === 'absent');
-        await until('c knows of the new version', () => c.standing(image) === 'stale');
-        await until('b knows of the new version', () => b.standing(image) === 'stale');
-        expect(a.standing(image)).toBe('valid');
+        expect(c.notices.reconciled || c.validity(image) !== 'valid').toBe(true);
+        await until('c has caught up', () => c.notices.reconciled && c.validity(page) === 'absent');
+        await until('c knows of the new version', () => c.validity(image) === 'stale');
+        await until('b knows of the new version', () => b.validity(image) === 'stale');
+        expect(a.validity(image)).toBe('valid');
 
         // A replica handed over by a peer is taken only if its fence covers what is known here.
         const fresh = (await a.fetched(page, 'newest'))!;
         await c.blobs.put(Buffer.from('newest'));
         expect(await c.replicas.adopt({ ...fresh, fence: new Map() })).toBeUndefined();
         expect(await c.replicas.adopt(fresh)).toBeDefined();
-        expect(c.standing(page)).toBe('valid');
+        expect(c.validity(page)).toBe('valid');
         await c.purge(prefix('a.example/'), { soft: true });
-        expect([a, c].map((pop) => pop.standing(page))).toEqual(['stale', 'stale']);
+        expect([a, c].map((pop) => pop.validity(page))).toEqual(['stale', 'stale']);
       } finally {
         await bed.end();
       }
@@ -118,11 +118,11 @@ describe('three PoPs on a real network', () => {
         await bed.connected(2);
         await until('reconciled', () => a.notices.reconciled);
         await a.fetched(page, 'body');
-        expect(a.standing(page)).toBe('valid');
+        expect(a.validity(page)).toBe('valid');
         await bed.down(1);
-        await until('cut off', () => a.standing(page) === 'stale');
+        await until('cut off', () => a.validity(page) === 'stale');
         await bed.up(1);
-        await until('reconciled again', () => a.standing(page) === 'valid');
+        await until('reconciled again', () => a.validity(page) === 'valid');
       } finally {
         await bed.end();
       }

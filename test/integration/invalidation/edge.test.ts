@@ -138,7 +138,7 @@ describe('a purge while the origin is answering', () => {
       };
       await withEdge(handler, async ({ pop, get }) => {
         expect(await get('/page')).toBe('whole 1');
-        await until('it is stored', () => pop.replicas.catalogue.shelf.size === 1);
+        await until('it is stored', () => pop.replicas.catalogue.inventory.size === 1);
         const second = get('/page');
         await until('the origin was asked', () => failing.length === 1);
         if (purge) await pop.purge(url('a.example/page'));

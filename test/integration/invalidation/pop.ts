@@ -29,7 +29,7 @@ import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import type { Streams } from '../../../protocol/ports/streams.ts';
-import type { FetchedResponse, FetchTicket, Replica, Standing } from '../../../protocol/replica.ts';
+import type { FetchedResponse, FetchTicket, Replica, Validity } from '../../../protocol/replica.ts';
 import { TextRecords } from '../../../protocol/routing/text-record.ts';
 import { MAILBOX } from '../../mailbox.ts';
 import { keyOf, popOf, SITE, secretOf } from '../../unit/invalidation/pops.ts';
@@ -70,7 +70,7 @@ export interface Pop {
   fetched(resource: Purgeable, body: string, ticket?: FetchTicket): Promise<Replica | undefined>;
   /** The same for a response that is stored with its body. */
   fetchedSmall(resource: Purgeable, body: string): Promise<Replica | undefined>;
-  standing(resource: Purgeable): Standing | 'absent';
+  validity(resource: Purgeable): Validity | 'absent';
   close(): Promise<void>;
 }
 
@@ -174,9 +174,9 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
       const ticket = index.begin(resource.key, resource.key16, resource.site);
       return store(resource, { content: chunkHashOf(body), size: body.length, body }, ticket);
     },
-    standing({ key16 }) {
+    validity({ key16 }) {
       const held = index.get(key16)[0];
-      return held ? index.standing(held) : 'absent';
+      return held ? index.validity(held) : 'absent';
     },
     async close() {
       await system.stop(5_000);

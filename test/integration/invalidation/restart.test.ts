@@ -49,7 +49,7 @@ describe('a PoP that is killed', () => {
             // Killed between the two, a version is known whose replica is not there: the older one is validated first.
             if (version?.content !== held!.content) {
               expect(contents).not.toContain(version?.content);
-              expect(pop.replicas.standing(held!)).toBe('stale');
+              expect(pop.replicas.validity(held!)).toBe('stale');
             }
             expect(pop.blobs.has(held!.content)).toBe(true);
           }
@@ -93,11 +93,11 @@ describe('what is read back', () => {
       await pop.close();
       pop = await openPop(0, alone(directory));
       try {
-        expect([pop.standing(page), pop.standing(other)]).toEqual(['stale', 'valid']);
+        expect([pop.validity(page), pop.validity(other)]).toEqual(['stale', 'valid']);
         expect(plainReplica(pop.replicas.get(page.key16)[0]!)).toEqual(plainReplica(stored!));
-        expect(pop.replicas.catalogue.tagOf(page.key16)).toMatchObject({ labels: ['news'] });
+        expect(pop.replicas.catalogue.metadataOf(page.key16)).toMatchObject({ labels: ['news'] });
         expect((await pop.purge(url(other.key))).seq).toBeGreaterThan(seq);
-        expect(pop.standing(other)).toBe('absent');
+        expect(pop.validity(other)).toBe('absent');
         expect(old.ordinal).toBe(0);
       } finally {
         await pop.close();
@@ -115,7 +115,7 @@ describe('what is read back', () => {
       pop = await openPop(0, alone(directory));
       try {
         expect(pop.notices.damaged).toBe(true);
-        expect(pop.standing(page)).toBe('stale');
+        expect(pop.validity(page)).toBe('stale');
         // It goes on issuing, with numbers above the one that was lost.
         expect((await pop.purge(url(other.key))).seq).toBeGreaterThan(0);
       } finally {
@@ -135,7 +135,7 @@ describe('what is read back', () => {
       await damage(directory, '02', (key) => key.includes(other.key16));
       pop = await openPop(0, alone(directory));
       try {
-        expect([pop.standing(page), pop.standing(other)]).toEqual(['absent', 'valid']);
+        expect([pop.validity(page), pop.validity(other)]).toEqual(['absent', 'valid']);
         expect(pop.replicas.catalogue.versions.get(other.key16)).toBeDefined();
         await pop.replicas.deleteUnused(Number.POSITIVE_INFINITY);
         expect(pop.blobs.has(orphan)).toBe(false);
@@ -153,10 +153,10 @@ describe('what is read back', () => {
       await pop.close();
       pop = await openPop(0, { ...alone(directory), budgetBytes: 350_000 });
       try {
-        expect(pop.replicas.catalogue.shelf.size).toBe(3);
+        expect(pop.replicas.catalogue.inventory.size).toBe(3);
         expect([...pop.blobs.list()]).toHaveLength(3);
-        await pop.replicas.makeRoom(150_000);
-        expect(pop.replicas.catalogue.shelf.size).toBe(1);
+        await pop.replicas.freeSpace(150_000);
+        expect(pop.replicas.catalogue.inventory.size).toBe(1);
         expect([...pop.blobs.list()]).toHaveLength(1);
       } finally {
         await pop.close();

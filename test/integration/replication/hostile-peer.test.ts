@@ -10,7 +10,7 @@ import { Edge } from '../../../node/http/edge.ts';
 import { peerFill } from '../../../node/http/fetching/peers.ts';
 import { CATALOGUE_PROTOCOL, type CatalogueRow, SHARDS } from '../../../protocol/catalogue/messages.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
-import type { ContentHash, RegionId } from '../../../protocol/ids.ts';
+import type { BlobHash, RegionId } from '../../../protocol/ids.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
@@ -23,7 +23,7 @@ import { createOperator, realClock, startPop, until } from '../network/cluster.t
 
 const HOST = 'a.example';
 const BODY = Buffer.from('from the peer');
-const CONTENT = createHash('sha256').update(BODY).digest('hex') as ContentHash;
+const CONTENT = createHash('sha256').update(BODY).digest('hex') as BlobHash;
 
 const HONEST = 'ordinary fields';
 

@@ -51,11 +51,11 @@ describe('Small responses', () => {
       const pages = Array.from({ length: 200 }, (_, n) => resource(`a.example/${n}`));
       for (const { key, key16, site, tags } of pages)
         await pop.fetchedSmall({ key, key16, site, tags }, key.padEnd(20_000, '.'));
-      expect(pop.replicas.catalogue.shelf.size).toBeLessThan(60);
+      expect(pop.replicas.catalogue.inventory.size).toBeLessThan(60);
       expect(pop.replicas.usage().replicas).toBe(200);
       for (const { key, key16 } of pages)
         expect(await textsOf(pop, key16)).toEqual([key.padEnd(20_000, '.')]);
-      expect(pop.replicas.catalogue.shelf.memoryBytes).toBeLessThan(1_100_000);
+      expect(pop.replicas.catalogue.inventory.memoryBytes).toBeLessThan(1_100_000);
       await pop.close();
     });
   });
@@ -72,7 +72,7 @@ describe('Small responses', () => {
         expect(await textsOf(pop, image.key16)).toEqual(['picture']);
         await pop.purge(url(image.key), { soft: true });
         const [stale] = await pop.replicas.load(image.key16);
-        expect(pop.replicas.standing(stale!)).toBe('stale');
+        expect(pop.replicas.validity(stale!)).toBe('stale');
       },
     );
   });

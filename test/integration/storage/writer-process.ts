@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { writeSync } from 'node:fs';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
@@ -14,7 +14,7 @@ const blobs = await openBlobs(
   { log: silentLog, metrics: new CountingMetrics(), random },
 );
 const sizes = [10, 5_000, CHUNK_BYTES, 3 * CHUNK_BYTES + 5];
-const stored: ContentHash[] = [];
+const stored: BlobHash[] = [];
 const say = (text: string) => writeSync(1, `${text}\n`);
 
 async function one(): Promise<void> {

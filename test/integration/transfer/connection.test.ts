@@ -5,12 +5,12 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { ChunkBuffers } from '../../../node/transfer/buffers.ts';
 import { createCertificate, fingerprintOf } from '../../../node/transfer/certificate.ts';
 import { PeerConnection } from '../../../node/transfer/connection.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 
 const peer = createCertificate('peer');
 const own = createCertificate('own');
 const fingerprint = fingerprintOf(new X509Certificate(peer.certificate));
-const CONTENT = 'ab'.repeat(32) as ContentHash;
+const CONTENT = 'ab'.repeat(32) as BlobHash;
 const LENGTH = 100_000;
 
 const open: (Server | TLSSocket | PeerConnection)[] = [];

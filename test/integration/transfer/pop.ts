@@ -6,7 +6,7 @@ import { systemClock } from '../../../node/platform/clock.ts';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import { createCertificate, type TransferCertificate } from '../../../node/transfer/certificate.ts';
 import { HttpsTransfers, type TransferDeps } from '../../../node/transfer/transfers.ts';
-import type { ContentHash, PopId } from '../../../protocol/ids.ts';
+import type { BlobHash, PopId } from '../../../protocol/ids.ts';
 import { type Blobs, CHUNK_BYTES, type Manifest } from '../../../protocol/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { silentLog } from '../../step-clock.ts';
@@ -18,7 +18,7 @@ export interface TransferPop {
   readonly pop: PopId;
   readonly certificate: TransferCertificate;
   readonly directory: string;
-  readonly sealingKey: Uint8Array;
+  readonly encryptionKey: Uint8Array;
   readonly blobs: Blobs;
   readonly transfers: HttpsTransfers;
   readonly metrics: Recorder;
@@ -30,20 +30,20 @@ export async function openTransferPop(
   more: Pick<TransferDeps, 'startThread'> = {},
 ): Promise<TransferPop> {
   const directory = await mkdtemp(join(tmpdir(), 'presage-transfer-'));
-  const sealingKey = Uint8Array.from(randomBytes(32));
+  const encryptionKey = Uint8Array.from(randomBytes(32));
   const certificate = createCertificate(`pop${number}`);
   const metrics = recorder();
   const deps = { log: silentLog, metrics };
   const blobs = await openBlobs(
-    { directory, sealingKey, budgetBytes: 2 ** 32, memoryBytes: 0, maxObjectBytes: 2 ** 31 },
+    { directory, encryptionKey, budgetBytes: 2 ** 32, memoryBytes: 0, maxObjectBytes: 2 ** 31 },
     { ...deps, random: seededRandom(number) },
   );
   const transfers = await HttpsTransfers.start(
-    { directory, sealingKey, certificate, listen: { host: '127.0.0.1', port: 0 } },
+    { directory, encryptionKey, certificate, listen: { host: '127.0.0.1', port: 0 } },
     { ...deps, clock: systemClock, roundTripMs: () => undefined, ...more },
   );
   return {
-    ...{ pop: popOf(number), certificate, directory, sealingKey, blobs, transfers, metrics },
+    ...{ pop: popOf(number), certificate, directory, encryptionKey, blobs, transfers, metrics },
     async close() {
       await transfers.close();
       await blobs.close();
@@ -64,7 +64,7 @@ export function introduce(one: TransferPop, other: TransferPop): void {
   }
 }
 
-export async function manifestAt({ blobs }: TransferPop, hash: ContentHash): Promise<Manifest> {
+export async function manifestAt({ blobs }: TransferPop, hash: BlobHash): Promise<Manifest> {
   return { hash, size: blobs.size(hash) ?? 0, chunks: await blobs.chunkHashes(hash) };
 }
 
@@ -74,9 +74,9 @@ export async function pull(
   from: PopId,
   token: string,
   manifest: Manifest,
-  sealed = false,
+  encrypted = false,
 ): Promise<void> {
-  const assembler = await blobs.resume(manifest, { sealed });
+  const assembler = await blobs.resume(manifest, { encrypted });
   const missing = [...assembler.missing()];
   const next = async (): Promise<void> => {
     for (let index = missing.shift(); index !== undefined; index = missing.shift()) {
@@ -97,7 +97,7 @@ export const fetchAll = async (
   to: TransferPop,
   from: TransferPop,
   manifest: Manifest,
-  sealed = false,
-): Promise<void> => pull(to, from.pop, from.transfers.permit(to.pop, manifest.hash), manifest, sealed);
+  encrypted = false,
+): Promise<void> => pull(to, from.pop, from.transfers.permit(to.pop, manifest.hash), manifest, encrypted);
 
 export const chunksOf = (count: number): Buffer => randomBytes(count * CHUNK_BYTES + 99);

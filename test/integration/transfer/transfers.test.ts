@@ -48,8 +48,8 @@ const get = (path: string, fields: Record<string, string> = {}): string =>
 const refusals = (code: string) => server.metrics.total('transfers_refused_total', { code });
 
 describe('a transfer between two PoPs', () => {
-  it.each([false, true])('brings a content whole where it is stored encrypted: %s', async (sealed) => {
-    await fetchAll(client, server, manifest, sealed);
+  it.each([false, true])('brings a content whole where it is stored encrypted: %s', async (encrypted) => {
+    await fetchAll(client, server, manifest, encrypted);
     expect((await collect(client.blobs.read(manifest.hash))).equals(bytes)).toBe(true);
     await client.blobs.delete(manifest.hash);
   });
@@ -64,10 +64,10 @@ describe('a transfer between two PoPs', () => {
 
   it.each([false, true])(
     'passes on a chunk before the rest has come, encrypted on disk: %s',
-    async (sealed) => {
+    async (encrypted) => {
       const third = await openTransferPop(5);
       introduce(third, client);
-      const assembler = await client.blobs.resume(manifest, { sealed });
+      const assembler = await client.blobs.resume(manifest, { encrypted });
       const own = await third.blobs.resume(manifest);
       await client.transfers.fetch(
         server.pop,
@@ -86,7 +86,7 @@ describe('a transfer between two PoPs', () => {
 
   it('reads what its source stores encrypted', async () => {
     const secret = chunksOf(1);
-    const hash = await server.blobs.put(secret, { sealed: true });
+    const hash = await server.blobs.put(secret, { encrypted: true });
     await fetchAll(client, server, await manifestAt(server, hash), true);
     expect((await collect(client.blobs.read(hash))).equals(secret)).toBe(true);
   });

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { GrowingBody, WINDOW_BYTES } from '../../../node/http/fetching/streaming-body.ts';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 
 const turns = async (count: number) => {
@@ -36,7 +36,7 @@ describe('a growing body', () => {
         async (size, readers, fate, seed) => {
           const random = seededRandom(seed);
           const content = contentOf(size);
-          const hash = createHash('sha256').update(content).digest('hex') as ContentHash;
+          const hash = createHash('sha256').update(content).digest('hex') as BlobHash;
           const body = new GrowingBody({
             async *read(_hash, start = 0, end = size) {
               for (let at = start; at < Math.min(end, size); at += 65_536) {

@@ -7,19 +7,19 @@ import {
   type CatalogueDelta,
   type CatalogueReply,
 } from '../../../protocol/catalogue/messages.ts';
-import type { ContentHash, Key16 } from '../../../protocol/ids.ts';
+import type { BlobHash, Key16 } from '../../../protocol/ids.ts';
 import { popOf } from '../../unit/invalidation/pops.ts';
 
 const KEYS = Array.from(
   { length: 6 },
   (_, i) => (i * 0x111).toString(16).padStart(3, '0').padEnd(32, 'a') as Key16,
 );
-const contentOf = (n: number) => n.toString(16).padStart(64, '0') as ContentHash;
+const contentOf = (n: number) => n.toString(16).padStart(64, '0') as BlobHash;
 const SPEAKER = popOf(1);
 
 /** A PoP that holds things, tells of them, and now and then starts anew. */
 class Speaker {
-  readonly held = new Map<Key16, ContentHash>();
+  readonly held = new Map<Key16, BlobHash>();
   log: HoldingsLog;
   #life = 1;
 
@@ -40,7 +40,7 @@ class Speaker {
     return log;
   }
 
-  set(key: Key16, content: ContentHash | undefined): void {
+  set(key: Key16, content: BlobHash | undefined): void {
     if (content) {
       this.held.set(key, content);
       this.log.include(key);

@@ -4,10 +4,10 @@ import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../../protocol/catalogue
 import { newer, type Version, Versions, variantId } from '../../../protocol/catalogue/versions.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { compareStamps, HybridClock, MAX_DRIFT_MS } from '../../../protocol/hybrid-clock.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import type { PurgeNotice } from '../../../protocol/invalidation/purge.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../../protocol/notices/messages.ts';
-import type { Fence, Stamp } from '../../../protocol/replica.ts';
+import type { PurgeFence, Stamp } from '../../../protocol/replica.ts';
 import { keyIn, popOf, prefix, purgeAt, purgesOf, resource, tag, url } from '../../unit/invalidation/pops.ts';
 
 const POPS = [popOf(1), popOf(2), popOf(3)];
@@ -17,7 +17,7 @@ const stamp: fc.Arbitrary<Stamp> = fc.record({
   pop: fc.constantFrom(...POPS),
 });
 const version: fc.Arbitrary<Version> = fc.record({
-  content: fc.constantFrom(...['a', 'b', 'c'].map((c) => c.repeat(64) as ContentHash)),
+  content: fc.constantFrom(...['a', 'b', 'c'].map((c) => c.repeat(64) as BlobHash)),
   size: fc.nat(3),
   validator: fc.constantFrom('', '0'.repeat(16), '1'.repeat(16)),
   stamp,
@@ -187,7 +187,7 @@ describe('purges', () => {
         const handles = RESOURCES.map((one) => here.handle(one));
         const rank = { valid: 0, stale: 1, gone: 2 };
         const worst: ('valid' | 'stale' | 'gone')[] = handles.map(() => 'valid');
-        const none: Fence = new Map();
+        const none: PurgeFence = new Map();
         for (const purge of issued(orders)) {
           const since = here.ordinal;
           here.ledger.apply(purge);
@@ -209,8 +209,8 @@ function matchesOne(scope: ReturnType<typeof url>, one: (typeof RESOURCES)[numbe
 }
 
 /** Fences that cover each prefix of what each issuer issued. */
-function fencesOf(purges: readonly PurgeNotice[]): Fence[] {
-  const fences: Fence[] = [new Map()];
+function fencesOf(purges: readonly PurgeNotice[]): PurgeFence[] {
+  const fences: PurgeFence[] = [new Map()];
   const seen = new Map<PurgeNotice['issuer'], number>();
   for (const { issuer, seq } of purges) {
     seen.set(issuer, seq);
@@ -243,7 +243,7 @@ describe('hostile bytes', () => {
   });
 
   it('a message that was tampered with is refused or read as another, never a crash; whole ones survive', () => {
-    const held = { content: 'a'.repeat(64) as ContentHash, size: 5, fence: new Map([[POPS[0]!, 9]]) };
+    const held = { content: 'a'.repeat(64) as BlobHash, size: 5, fence: new Map([[POPS[0]!, 9]]) };
     const rows = [{ id: variantId(keyIn('a/x'), ''), held }, { id: variantId(keyIn('a/y'), 'ab'.repeat(8)) }];
     fc.assert(
       fc.property(version, fc.nat(), fc.nat(255), (one, at, byte) => {

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { ContentHash, Key16, PopId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import {
@@ -14,7 +14,7 @@ import {
 const hex = (length: number) =>
   fc.uint8Array({ minLength: length, maxLength: length }).map((b) => Buffer.from(b).toString('hex'));
 const key16 = hex(16).map((h) => h as Key16);
-const hash = hex(32).map((h) => h as ContentHash);
+const hash = hex(32).map((h) => h as BlobHash);
 const pop = fc.constant(`12D3KooW${'a'.repeat(44)}` as PopId);
 
 const replica: fc.Arbitrary<Replica> = fc.record({
@@ -56,7 +56,7 @@ describe('replica messages', () => {
         variant: '',
         status: 200,
       },
-      ...{ headers: [], content: '0'.repeat(64) as ContentHash, size: Number.MAX_SAFE_INTEGER, tags: [] },
+      ...{ headers: [], content: '0'.repeat(64) as BlobHash, size: Number.MAX_SAFE_INTEGER, tags: [] },
       ...{ requestedAt: 1, receivedAt: 1, fence: new Map(), source: 'client', group: 0, rules: 0 },
       version: { time: 1, counter: 0, pop: `12D3KooW${'a'.repeat(44)}` as PopId },
     };
@@ -117,8 +117,8 @@ describe('replica messages', () => {
         fc.option(fc.nat(1e6), { nil: undefined }),
         fc.option(fc.string({ maxLength: 20 }), { nil: undefined }),
         (key, damaged, variant) => {
-          const obtain = { key: 'a/b' as ResourceKey, site: 's' as SiteId };
-          const request = { key16: key, variant, obtain, damaged, arriving: true };
+          const fetchOnBehalf = { key: 'a/b' as ResourceKey, site: 's' as SiteId };
+          const request = { key16: key, variant, fetchOnBehalf, damaged, arriving: true };
           expect(REPLICA_PROTOCOL.request.decode(REPLICA_PROTOCOL.request.encode([request]))).toEqual([
             request,
           ]);

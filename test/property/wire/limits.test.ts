@@ -84,7 +84,11 @@ describe('Limits of messages', () => {
   it('accept the longest keys', () => {
     const key = `a.example/${'k'.repeat(KEY_MAX - 10)}` as ResourceKey;
     const key16 = '0f'.repeat(16) as Key16;
-    const request = { key16, variant: 'v'.repeat(2_048), obtain: { key, site: 's'.repeat(64) as SiteId } };
+    const request = {
+      key16,
+      variant: 'v'.repeat(2_048),
+      fetchOnBehalf: { key, site: 's'.repeat(64) as SiteId },
+    };
     const { request: codec } = REPLICA_PROTOCOL;
     expect(codec.decode(codec.encode([request]))).toMatchObject([request]);
     const names = Array.from({ length: 32 }, () => [key16, key] as const);

@@ -1,14 +1,14 @@
 import { checkManifest, FINISHED } from '../../../node/storage/blobs/assembler.ts';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import type { ChunkRequest } from '../../../protocol/ports/blobs.ts';
 import {
   type BlobAssembler,
   type Blobs,
   type BlobWriter,
+  blobHashOf,
   CHUNK_BYTES,
   chunkHashOf,
-  contentHashOf,
   type Manifest,
   PIECE_BYTES,
   type Tier,
@@ -18,9 +18,9 @@ import type { Random } from '../../../protocol/ports/random.ts';
 import type { DiskConditions } from './database.ts';
 
 /** Of arrays that nobody writes to any more; contents are hashed each time that they are read. */
-const HASHES = new WeakMap<Uint8Array, ContentHash>();
+const HASHES = new WeakMap<Uint8Array, BlobHash>();
 
-function sha256(bytes: Uint8Array): ContentHash {
+function sha256(bytes: Uint8Array): BlobHash {
   const known = HASHES.get(bytes);
   if (known) return known;
   const hash = chunkHashOf(bytes);
@@ -43,8 +43,8 @@ export interface BlobWorld {
   readonly budgetBytes: number;
   readonly memoryBytes: number;
   readonly maxObjectBytes: number;
-  readonly makeRoom: (bytes: number) => Promise<void>;
-  readonly lost: (hash: ContentHash) => void;
+  readonly freeSpace: (bytes: number) => Promise<void>;
+  readonly lost: (hash: BlobHash) => void;
   /** Whether the disk refuses writes now. */
   readonly refuses?: () => boolean;
 }
@@ -53,7 +53,7 @@ interface Content {
   readonly bytes: Uint8Array;
   readonly pieces: readonly Uint8Array[];
   /** SHA-256 of each chunk as it was written. */
-  readonly chunks: readonly ContentHash[];
+  readonly chunks: readonly BlobHash[];
 }
 
 /** A content that is being fetched, or was before a crash. */
@@ -72,8 +72,8 @@ function wake(partial: Partial): void {
 
 /** Contents on a simulated disk. They outlive the PoP: what was finished whole, of the rest the chunks that were written. */
 export class VirtualBlobs {
-  readonly #contents = new Map<ContentHash, Content>();
-  readonly #partials = new Map<ContentHash, Partial>();
+  readonly #contents = new Map<BlobHash, Content>();
+  readonly #partials = new Map<BlobHash, Partial>();
   #life = 0;
 
   /** A deliberate defect: bytes are handed out as they are found. */
@@ -109,19 +109,19 @@ export class VirtualBlobs {
 
 export class OpenBlobs implements Blobs {
   readonly #world: BlobWorld;
-  readonly #contents: Map<ContentHash, Content>;
-  readonly #partials: Map<ContentHash, Partial>;
+  readonly #contents: Map<BlobHash, Content>;
+  readonly #partials: Map<BlobHash, Partial>;
   readonly #lives: () => boolean;
   readonly #verifies: () => boolean;
   /** The memory tier: copies, which the damage of a disk does not touch. */
-  readonly #memory = new Map<ContentHash, Uint8Array>();
+  readonly #memory = new Map<BlobHash, Uint8Array>();
   /** Bytes that are being written. */
   #reserved = 0;
 
   constructor(
     world: BlobWorld,
-    contents: Map<ContentHash, Content>,
-    partials: Map<ContentHash, Partial>,
+    contents: Map<BlobHash, Content>,
+    partials: Map<BlobHash, Partial>,
     lives: () => boolean,
     verifies: () => boolean,
   ) {
@@ -132,19 +132,19 @@ export class OpenBlobs implements Blobs {
     this.#verifies = verifies;
   }
 
-  has(hash: ContentHash): boolean {
+  has(hash: BlobHash): boolean {
     return this.#contents.has(hash);
   }
 
-  size(hash: ContentHash): number | undefined {
+  size(hash: BlobHash): number | undefined {
     return this.#contents.get(hash)?.bytes.length;
   }
 
-  peek(hash: ContentHash): Uint8Array | undefined {
+  peek(hash: BlobHash): Uint8Array | undefined {
     return this.#memory.get(hash);
   }
 
-  async *read(hash: ContentHash, start = 0, end = Number.POSITIVE_INFINITY): AsyncIterable<Uint8Array> {
+  async *read(hash: BlobHash, start = 0, end = Number.POSITIVE_INFINITY): AsyncIterable<Uint8Array> {
     let at = start;
     const partial = this.#partials.get(hash);
     while (!this.has(hash) && partial?.isOpen && at < end) {
@@ -173,7 +173,7 @@ export class OpenBlobs implements Blobs {
   }
 
   /** The bytes of a chunk as they are on the disk. */
-  chunk(hash: ContentHash, index: number): Uint8Array {
+  chunk(hash: BlobHash, index: number): Uint8Array {
     const chunk = this.#contents.get(hash)?.pieces[index] ?? this.#partials.get(hash)?.held.get(index);
     if (!chunk) throw new PresageError('CONTENT_MISSING', hash);
     return chunk;
@@ -187,13 +187,13 @@ export class OpenBlobs implements Blobs {
     this.#partials.get(content)?.held.set(index, own);
   }
 
-  async chunkHashes(hash: ContentHash): Promise<readonly ContentHash[]> {
+  async chunkHashes(hash: BlobHash): Promise<readonly BlobHash[]> {
     const content = this.#contents.get(hash);
     if (!content) throw new PresageError('CONTENT_MISSING', hash);
     return content.chunks;
   }
 
-  async put(bytes: Uint8Array): Promise<ContentHash> {
+  async put(bytes: Uint8Array): Promise<BlobHash> {
     const own = new Uint8Array(bytes);
     return (await this.#store(own)).hash;
   }
@@ -230,7 +230,7 @@ export class OpenBlobs implements Blobs {
     return {
       request: (index) => ({
         ...{ content: hash, size: manifest.size, index, hash: chunks[index]! },
-        ...{ sealed: false, assembler: 0 },
+        ...{ encrypted: false, assembler: 0 },
       }),
       missing: () => chunks.flatMap((_, index) => (held.has(index) ? [] : [index])),
       written: () => wake(partial),
@@ -244,15 +244,15 @@ export class OpenBlobs implements Blobs {
     };
   }
 
-  async seal(hash: ContentHash): Promise<void> {
+  async encrypt(hash: BlobHash): Promise<void> {
     if (!this.has(hash)) throw new PresageError('CONTENT_MISSING', hash);
   }
 
-  async delete(hash: ContentHash): Promise<void> {
+  async delete(hash: BlobHash): Promise<void> {
     this.#remove(hash);
   }
 
-  async setTier(hash: ContentHash, tier: Tier): Promise<void> {
+  async setTier(hash: BlobHash, tier: Tier): Promise<void> {
     if (!this.has(hash)) throw new PresageError('CONTENT_MISSING', hash);
     if (tier === 'disk') this.#memory.delete(hash);
     else this.#remember(hash);
@@ -268,7 +268,7 @@ export class OpenBlobs implements Blobs {
     return { contents: this.#contents.size, diskBytes, memoryBytes };
   }
 
-  *list(): Iterable<{ hash: ContentHash; size: number; tier: Tier }> {
+  *list(): Iterable<{ hash: BlobHash; size: number; tier: Tier }> {
     for (const [hash, { bytes }] of this.#contents)
       yield { hash, size: bytes.length, tier: this.#memory.has(hash) ? 'memory' : 'disk' };
   }
@@ -277,7 +277,7 @@ export class OpenBlobs implements Blobs {
     // Nothing is open.
   }
 
-  #remember(hash: ContentHash): void {
+  #remember(hash: BlobHash): void {
     const { bytes, pieces, chunks } = this.#contents.get(hash) ?? {};
     if (
       bytes &&
@@ -287,7 +287,7 @@ export class OpenBlobs implements Blobs {
       this.#memory.set(hash, bytes);
   }
 
-  #remove(hash: ContentHash): void {
+  #remove(hash: BlobHash): void {
     this.#contents.delete(hash);
     this.#memory.delete(hash);
   }
@@ -296,7 +296,7 @@ export class OpenBlobs implements Blobs {
     if (bytes.length > this.#world.maxObjectBytes) throw new PresageError('CONTENT_TOO_LARGE');
     const pieces = chunksOf(bytes);
     const chunks = pieces.map(sha256);
-    const manifest = { hash: contentHashOf(bytes.length, chunks), size: bytes.length, chunks };
+    const manifest = { hash: blobHashOf(bytes.length, chunks), size: bytes.length, chunks };
     if (this.has(manifest.hash)) return manifest;
     await this.#disk(bytes.length);
     this.#contents.set(manifest.hash, { bytes, pieces, chunks });
@@ -305,9 +305,9 @@ export class OpenBlobs implements Blobs {
 
   /** Room for so many bytes, and the time that writing them takes. */
   async #disk(bytes: number): Promise<void> {
-    const { budgetBytes, makeRoom, refuses, clock, random, conditions } = this.#world;
+    const { budgetBytes, freeSpace, refuses, clock, random, conditions } = this.#world;
     const over = () => this.usage().diskBytes + bytes - budgetBytes;
-    if (over() > 0) await makeRoom(over());
+    if (over() > 0) await freeSpace(over());
     if (over() > 0 || refuses?.()) throw new PresageError('STORE_FULL');
     const { minMs, maxMs } = conditions();
     this.#reserved += bytes;

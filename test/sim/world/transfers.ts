@@ -1,5 +1,5 @@
 import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
-import type { ContentHash, PopId } from '../../../protocol/ids.ts';
+import type { BlobHash, PopId } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
@@ -20,7 +20,7 @@ const CHUNK = streamProtocol({
 
 interface Permit {
   readonly peer: PopId;
-  readonly content: ContentHash;
+  readonly content: BlobHash;
   readonly until: number;
 }
 

@@ -5,7 +5,7 @@ import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
 import { CATALOGUE_TOPIC, MAX_REPLY_ROWS, SHARDS } from '../../../protocol/catalogue/messages.ts';
 import { validatorOf } from '../../../protocol/catalogue/versions.ts';
 import { HybridClock } from '../../../protocol/hybrid-clock.ts';
-import type { ContentHash, RegionId } from '../../../protocol/ids.ts';
+import type { BlobHash, RegionId } from '../../../protocol/ids.ts';
 import type { Purgeable } from '../../../protocol/invalidation/scopes.ts';
 import { tagOf } from '../../../protocol/ports/entries.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
@@ -13,7 +13,7 @@ import type { FetchedResponse, Replica, ReplicaSource } from '../../../protocol/
 import { keyIn, popOf, purgeAt, purgesOf, resource, type TestPurges, tag, url } from './pops.ts';
 
 const page = resource('a.example/page', ['news']);
-const hashOf = (text: string) => createHash('sha256').update(text).digest('hex') as ContentHash;
+const hashOf = (text: string) => createHash('sha256').update(text).digest('hex') as BlobHash;
 const stampOf = (time: number) => ({ time, counter: 0, pop: popOf(2) });
 const at = (ms: number) => ({ real: ms, demand: ms });
 
@@ -99,16 +99,16 @@ describe('versions', () => {
         at(6_000),
       );
     told('old', 5_000);
-    expect(catalogue.standing(held)).toBe('valid');
+    expect(catalogue.validity(held)).toBe('valid');
     expect(told('from the future', 6_000 + 600_000).early).toHaveLength(1);
-    expect(catalogue.standing(held)).toBe('valid');
+    expect(catalogue.validity(held)).toBe('valid');
     expect(told('new', 5_500).early).toEqual([]);
-    expect(catalogue.standing(held)).toBe('stale');
+    expect(catalogue.validity(held)).toBe('stale');
     expect(catalogue.adopt({ ...held, receivedAt: 9_000 }, at(9_000))).toBeUndefined();
     // The origin says that the old one is right after all: that is the newest, then.
     const { key, key16, site } = page;
     const change = catalogue.refresh(catalogue.begin(key, key16, site), held, [], 9_000, 9_000, at(9_000));
-    expect(catalogue.standing(change!.replica!)).toBe('valid');
+    expect(catalogue.validity(change!.replica!)).toBe('valid');
     expect(change!.replica!.version.time).toBeGreaterThan(5_500);
   });
 
@@ -149,7 +149,7 @@ describe('standing', () => {
     const begin = () => catalogue.begin(key, key16, site);
     const held = fetch(page, 'x')!;
     purgeAt(purges, url(key), { soft: true, time: 10 });
-    expect(catalogue.standing(held)).toBe('stale');
+    expect(catalogue.validity(held)).toBe('stale');
     const early = begin();
     purgeAt(purges, url(key), { soft: true, time: 20 });
     expect(catalogue.refresh(early, held, [], 1, 1, at(1))).toBeUndefined();
@@ -164,10 +164,10 @@ describe('standing', () => {
       1,
       at(1),
     );
-    expect(catalogue.standing(renewed!.replica!)).toBe('valid');
+    expect(catalogue.validity(renewed!.replica!)).toBe('valid');
     expect(renewed!.replica!.headers.map(([name]) => name)).toEqual(['etag', 'age']);
     purgeAt(purges, url(key), { time: 30 });
-    expect(catalogue.standing(renewed!.replica!)).toBe('gone');
+    expect(catalogue.validity(renewed!.replica!)).toBe('gone');
     expect(catalogue.refresh(begin(), renewed!.replica!, [], 2, 2, at(2))).toBeUndefined();
   });
 
@@ -175,9 +175,9 @@ describe('standing', () => {
     const { fixture, catalogue, fetch } = bound(new Fixture());
     const held = fetch(page, 'x')!;
     fixture.reconciled = false;
-    expect(catalogue.standing(held)).toBe('stale');
+    expect(catalogue.validity(held)).toBe('stale');
     fixture.reconciled = true;
-    expect(catalogue.standing(held)).toBe('valid');
+    expect(catalogue.validity(held)).toBe('valid');
   });
 
   it('a replica is adopted only if its fence covers what is known here', () => {
@@ -188,7 +188,7 @@ describe('standing', () => {
     there.purges.apply(purge);
     const fenced = there.fetch(page, 'x')!;
     expect(here.catalogue.adopt(fenced, at(2_000))?.replica).toBeDefined();
-    expect(here.catalogue.standing(here.catalogue.get(page.key16)[0]!)).toBe('valid');
+    expect(here.catalogue.validity(here.catalogue.get(page.key16)[0]!)).toBe('valid');
   });
 
   it('drops what a purge made unusable, by URL at once and by tag in slices', () => {
@@ -199,11 +199,11 @@ describe('standing', () => {
     const change = catalogue.purged([purgeAt(purges, url(page.key))]);
     expect(change.unused).toEqual([hashOf('x')]);
     purgeAt(purges, tag('odd'), { time: 50 });
-    const replicas = catalogue.shelf[Symbol.iterator]();
+    const replicas = catalogue.inventory[Symbol.iterator]();
     let slices = 0;
     for (let done = false; !done; slices += 1) done = catalogue.sweep(replicas, 3).done;
     expect(slices).toBe(4);
-    expect(catalogue.shelf.size).toBe(5);
+    expect(catalogue.inventory.size).toBe(5);
   });
 });
 
@@ -225,17 +225,17 @@ describe('storage', () => {
     }
     fetch(sized(5), 'body 5', { size: 100, now: 2_000, source: 'plan' });
     expect([1, 2, 3, 4, 5].filter((i) => catalogue.get(sized(i).key16).length > 0)).toEqual([1, 2, 4, 5]);
-    expect(catalogue.shelf.blobBytes).toBe(400);
+    expect(catalogue.inventory.blobBytes).toBe(400);
   });
 
   it('a content that several resources share counts once, and is unused only after the last', () => {
     const { catalogue, fetch } = bound(new Fixture());
     fetch(sized(1), 'same', { size: 700 });
     fetch(sized(2), 'same', { size: 700 });
-    expect(catalogue.shelf.blobBytes).toBe(700);
+    expect(catalogue.inventory.blobBytes).toBe(700);
     expect(catalogue.drop(sized(1).key16).unused).toEqual([]);
     expect(catalogue.drop(sized(2).key16).unused).toEqual([hashOf('same')]);
-    expect(catalogue.shelf.blobBytes).toBe(0);
+    expect(catalogue.inventory.blobBytes).toBe(0);
   });
 
   it('refuses what can never fit, and bounds the variants of one resource', () => {
@@ -305,7 +305,7 @@ describe('holdings', () => {
     };
     expect(tell([held.key16])).toEqual([popOf(1)]);
     purgeAt(here.purges, tag('news'), { soft: true });
-    const sweep = () => here.catalogue.sweep(here.catalogue.shelf[Symbol.iterator](), 9).change;
+    const sweep = () => here.catalogue.sweep(here.catalogue.inventory[Symbol.iterator](), 9).change;
     // The other does not hold it, so it does not know its tags: it has to be told, and once is enough.
     const { announce, unused } = sweep();
     expect([tell(announce), unused]).toEqual([[], []]);
@@ -392,13 +392,13 @@ describe('what is known of peers', () => {
 describe('tags', () => {
   it('show how a resource stands', () => {
     const { catalogue, fetch } = bound(new Fixture());
-    expect(catalogue.tagOf(page.key16)).toMatchObject({ status: 'none', labels: [] });
+    expect(catalogue.metadataOf(page.key16)).toMatchObject({ status: 'none', labels: [] });
     const held = fetch(page, 'x', { source: 'plan' })!;
-    expect(catalogue.tagOf(page.key16)).toMatchObject({
+    expect(catalogue.metadataOf(page.key16)).toMatchObject({
       ...{ status: 'mirrored', content: hashOf('x'), labels: ['news'] },
       ...{ version: held.version, site: page.site, size: 1 },
     });
     catalogue.touch(held);
-    expect(catalogue.tagOf(page.key16).status).toBe('client');
+    expect(catalogue.metadataOf(page.key16).status).toBe('client');
   });
 });

@@ -1,19 +1,19 @@
 import { describe, expect, it } from 'vitest';
-import { EarlyRows } from '../../../protocol/catalogue/holdings.ts';
+import { PostponedRows } from '../../../protocol/catalogue/holdings.ts';
 import type { CatalogueRow } from '../../../protocol/catalogue/messages.ts';
 import { variantId } from '../../../protocol/catalogue/versions.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import { keyIn, popOf } from './pops.ts';
 
 const row = (name: string, time?: number): CatalogueRow => {
   const stamp = { time: time ?? 0, counter: 0, pop: popOf(1) };
-  const version = { content: '0'.repeat(64) as ContentHash, size: 1, validator: '', stamp };
+  const version = { content: '0'.repeat(64) as BlobHash, size: 1, validator: '', stamp };
   return { id: variantId(keyIn(name), ''), ...(time !== undefined && { version }) };
 };
 
 describe('rows that are told too early', () => {
   it('are kept until they are taken, of each variant the newest', () => {
-    const rows = new EarlyRows();
+    const rows = new PostponedRows();
     rows.add([row('a', 5), row('b', 7), row('c')]);
     rows.add([row('a', 9), row('b', 6)]);
     expect(rows.take()).toEqual([row('b', 7), row('a', 9)]);
@@ -21,7 +21,7 @@ describe('rows that are told too early', () => {
   });
 
   it('are bounded, and the first to be told are the first to go', () => {
-    const rows = new EarlyRows();
+    const rows = new PostponedRows();
     rows.add(Array.from({ length: 5_000 }, (_, n) => row(`page ${n}`, n + 1)));
     const kept = rows.take();
     expect(kept.length).toBeLessThanOrEqual(4_096);

@@ -3,7 +3,7 @@ import { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
 import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
 import { ReplicaWorth } from '../../../protocol/catalogue/replica-worth.ts';
 import type { Observation } from '../../../protocol/demand/window.ts';
-import type { ContentHash, Key16, PopId, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import type { BlobHash, Key16, PopId, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 
 const START = Date.UTC(2026, 0, 5);
@@ -17,7 +17,7 @@ const request = (n: number, at: number, client = 1): Observation => ({
 });
 const replicaOf = (n: number) =>
   new HeldReplica(
-    { key16: key(n), variant: '', content: String(n) as ContentHash, size: 1_000, site: SITE } as Replica,
+    { key16: key(n), variant: '', content: String(n) as BlobHash, size: 1_000, site: SITE } as Replica,
     { key: '' as ResourceKey, site: undefined, scopes: [] },
   );
 

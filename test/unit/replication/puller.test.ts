@@ -20,7 +20,7 @@ import { writeChunk } from '../../write-chunk.ts';
 import { popOf } from '../invalidation/pops.ts';
 
 const [NEAR, FAR, RECEIVER] = [popOf(1), popOf(2), popOf(4)];
-const sealingKey = new Uint8Array(32).fill(7);
+const encryptionKey = new Uint8Array(32).fill(7);
 const KEY = 'files.example/a' as ResourceKey;
 const BODY = Buffer.alloc(CHUNK_BYTES * 2 + 1_000, 'a body of three chunks ');
 const MANIFEST = manifestOf(BODY);
@@ -51,7 +51,7 @@ beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'presage-puller-'));
   [fetched, damaged, metrics] = [[], [], new CountingMetrics()];
   blobs = await openBlobs(
-    { directory, budgetBytes: 2 ** 30, memoryBytes: 0, maxObjectBytes: 2 ** 27, sealingKey },
+    { directory, budgetBytes: 2 ** 30, memoryBytes: 0, maxObjectBytes: 2 ** 27, encryptionKey },
     { log: silentLog, metrics, random: seededRandom(1) },
   );
 });
@@ -87,7 +87,7 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
         fetched.push([pop, chunk.index]);
         const sent = (await holders.get(pop)?.chunk?.(chunk.index)) ?? chunkOf(BODY, chunk.index);
         if (typeof sent === 'string') throw new PresageError(sent);
-        await writeChunk(directory, sealingKey, chunk, sent);
+        await writeChunk(directory, encryptionKey, chunk, sent);
         return 1;
       },
     },

@@ -59,7 +59,7 @@ beforeEach(async () => {
   );
   index = new MemoryIndex();
   const ticket = index.begin(KEY, key16, site.id);
-  const content = await blobs.put(BODY, { sealed: true });
+  const content = await blobs.put(BODY, { encrypted: true });
   const stored = await index.store(ticket, {
     ...{ variant: '', status: 200, headers: [], content, size: BODY.length },
     ...{ requestedAt: 1, receivedAt: 1, tags: [], source: 'client' },
@@ -174,8 +174,8 @@ describe('content of a private site', () => {
 
   it('is not fetched from the origin for a PoP that may not have it', async () => {
     const other = 'films.example/b' as ResourceKey;
-    const obtain = { key: other, site: site.id };
-    const wanted = { key16: key16Of(other, site.secret), variant: undefined, obtain };
+    const fetchOnBehalf = { key: other, site: site.id };
+    const wanted = { key16: key16Of(other, site.secret), variant: undefined, fetchOnBehalf };
     expect(await request(STRANGER, wanted)).toEqual(['CONTENT_FORBIDDEN']);
     expect(obtained).toEqual([]);
     await request(FRIEND, wanted);

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { diskError } from '../../../node/storage/blobs/files.ts';
 import { fileBytes, HEADER_BYTES } from '../../../node/storage/blobs/format.ts';
 import { type BlobDependencies, type BlobOptions, openBlobs } from '../../../node/storage/blobs/store.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 import { type Blobs, CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { chunkOf, collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
@@ -37,9 +37,9 @@ describe('blob store', () => {
     opened.push(blobs);
     return blobs;
   };
-  const fileOf = (hash: ContentHash, size: number) =>
+  const fileOf = (hash: BlobHash, size: number) =>
     join(directory, hash.slice(0, 2), `${hash}.${size.toString(36)}`);
-  const flip = async (hash: ContentHash, size: number, position: number) => {
+  const flip = async (hash: BlobHash, size: number, position: number) => {
     const file = await open(fileOf(hash, size), 'r+');
     const byte = Buffer.alloc(1);
     await file.read(byte, 0, 1, position);
@@ -51,7 +51,7 @@ describe('blob store', () => {
   it.each([
     ['the magic', 3],
     ['the length', 17],
-    ['the seal', 100],
+    ['the checksum', 100],
     ['the first chunk', HEADER_BYTES + 5],
     ['the second chunk', HEADER_BYTES + CHUNK_BYTES + 5],
     ['the chunk table', HEADER_BYTES + CHUNK_BYTES + 100 + 40],
@@ -61,7 +61,7 @@ describe('blob store', () => {
       const bytes = randomBytes(CHUNK_BYTES + 100);
       const hash = await (await start()).put(bytes);
       await flip(hash, bytes.length, position);
-      const lost: ContentHash[] = [];
+      const lost: BlobHash[] = [];
       const blobs = await start({}, { lost: (it) => lost.push(it) });
       const served: Buffer[] = [];
       const reading = async () => {
@@ -96,13 +96,13 @@ describe('blob store', () => {
 
   it('asks for room before it says that it is full, and counts every byte', async () => {
     const size = 10_000;
-    const each = fileBytes({ size, sealed: false });
-    const kept: ContentHash[] = [];
+    const each = fileBytes({ size, encrypted: false });
+    const kept: BlobHash[] = [];
     let asked = 0;
     const blobs: Blobs = await start(
       { budgetBytes: 3 * each },
       {
-        makeRoom: async (bytes) => {
+        freeSpace: async (bytes) => {
           asked += bytes;
           const oldest = kept.shift();
           if (oldest && asked < 4 * each) await blobs.delete(oldest);
@@ -120,7 +120,7 @@ describe('blob store', () => {
 
   it('drops unfinished contents before it asks the owner for room', async () => {
     const bytes = randomBytes(CHUNK_BYTES * 3);
-    const blobs = await start({ budgetBytes: fileBytes({ size: bytes.length, sealed: false }) + 1000 });
+    const blobs = await start({ budgetBytes: fileBytes({ size: bytes.length, encrypted: false }) + 1000 });
     const assembler = await blobs.resume(manifestOf(bytes));
     await writeChunk(directory, NO_KEY, assembler.request(0), chunkOf(bytes, 0));
     assembler.written(0);
@@ -154,7 +154,7 @@ describe('blob store', () => {
 
   it('keeps small contents in memory within its budget and serves them without a copy', async () => {
     const blobs = await start({ memoryBytes: 1_000_000 });
-    const hashes: ContentHash[] = [];
+    const hashes: BlobHash[] = [];
     for (let n = 0; n < 50; n++) hashes.push(await blobs.put(randomBytes(50_000)));
     expect(blobs.usage().memoryBytes).toBeLessThanOrEqual(1_000_000);
     const newest = hashes.at(-1)!;

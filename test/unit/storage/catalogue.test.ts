@@ -43,7 +43,7 @@ async function pair(aheadMs = 0) {
     const database = new VirtualDatabase().open(disk);
     const sizes = { budgetBytes: 1 << 20, memoryBytes: 1 << 18, maxObjectBytes: 1 << 18 };
     const blobs = new VirtualBlobs().open({
-      ...{ ...disk, ...sizes, makeRoom: async () => undefined, lost: () => undefined },
+      ...{ ...disk, ...sizes, freeSpace: async () => undefined, lost: () => undefined },
     });
     const hybrid = new HybridClock(self);
     const known = { database, clock, hybrid, log: silentLog, metrics };

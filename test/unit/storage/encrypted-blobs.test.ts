@@ -13,22 +13,22 @@ import { writeChunk } from '../../write-chunk.ts';
 const MARK = Buffer.from('the plain text of a private film ');
 const plainText = (size: number): Buffer => Buffer.alloc(size, MARK);
 
-describe('sealed contents', () => {
+describe('encrypted contents', () => {
   let directory: string;
   let opened: Blobs[];
   let seed = 1;
-  const sealingKey = randomBytes(32);
+  const encryptionKey = randomBytes(32);
   beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'presage-sealed-'));
+    directory = await mkdtemp(join(tmpdir(), 'presage-encrypted-'));
     opened = [];
   });
   afterEach(async () => {
     for (const blobs of opened) await blobs.close();
     await rm(directory, { recursive: true, force: true });
   });
-  const start = async (key = sealingKey, memoryBytes = 2 ** 20) => {
+  const start = async (key = encryptionKey, memoryBytes = 2 ** 20) => {
     const blobs = await openBlobs(
-      { directory, budgetBytes: 2 ** 30, memoryBytes, maxObjectBytes: 2 ** 27, sealingKey: key },
+      { directory, budgetBytes: 2 ** 30, memoryBytes, maxObjectBytes: 2 ** 27, encryptionKey: key },
       { log: silentLog, metrics: new CountingMetrics(), random: seededRandom(seed++) },
     );
     opened.push(blobs);
@@ -44,17 +44,17 @@ describe('sealed contents', () => {
   it('never stand on disk in the clear: streamed in, half way, assembled, or called off', async () => {
     const blobs = await start();
     const bytes = plainText(3 * CHUNK_BYTES + 11);
-    const writer = await blobs.create({ sealed: true });
+    const writer = await blobs.create({ encrypted: true });
     await writer.write(bytes.subarray(0, 2 * CHUNK_BYTES));
     expect((await disk()).length).toBeGreaterThan(CHUNK_BYTES);
     expect((await disk()).includes(MARK)).toBe(false);
     await writer.write(bytes.subarray(2 * CHUNK_BYTES));
     const { hash } = await writer.finish();
     const other = plainText(2 * CHUNK_BYTES + 5);
-    const assembler = await blobs.resume(manifestOf(other), { sealed: true });
-    await writeChunk(directory, sealingKey, assembler.request(1), chunkOf(other, 1));
+    const assembler = await blobs.resume(manifestOf(other), { encrypted: true });
+    await writeChunk(directory, encryptionKey, assembler.request(1), chunkOf(other, 1));
     await assembler.abort();
-    await blobs.put(plainText(100), { sealed: true });
+    await blobs.put(plainText(100), { encrypted: true });
     expect((await disk()).includes(MARK)).toBe(false);
     expect(
       (await collect(blobs.read(hash, 7, CHUNK_BYTES + 9))).equals(bytes.subarray(7, CHUNK_BYTES + 9)),
@@ -63,18 +63,18 @@ describe('sealed contents', () => {
 
   it('are of no use under another key, and are fetched again', async () => {
     const bytes = plainText(1000);
-    const hash = await (await start()).put(bytes, { sealed: true });
+    const hash = await (await start()).put(bytes, { encrypted: true });
     const blobs = await start(randomBytes(32));
     expect(blobs.has(hash)).toBe(true);
     await expect(collect(blobs.read(hash))).rejects.toMatchObject({ code: 'CONTENT_MISMATCH' });
     expect(blobs.has(hash)).toBe(false);
-    await blobs.put(bytes, { sealed: true });
+    await blobs.put(bytes, { encrypted: true });
     expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
   });
 
   it('do not open when a bit of them changed', async () => {
     const bytes = plainText(1000);
-    const hash = await (await start()).put(bytes, { sealed: true });
+    const hash = await (await start()).put(bytes, { encrypted: true });
     const [path] = (await readdir(directory, { recursive: true })).filter((name) => name.endsWith('.sealed'));
     const file = await open(join(directory, path!), 'r+');
     await file.write(Buffer.from([0xff]), 0, 1, 200);
@@ -83,20 +83,20 @@ describe('sealed contents', () => {
   });
 
   it('take the place of what stood in the clear, and its space', async () => {
-    const blobs = await start(sealingKey, 0);
+    const blobs = await start(encryptionKey, 0);
     const bytes = plainText(CHUNK_BYTES + 500);
     const hash = await blobs.put(bytes);
     const half = plainText(3 * CHUNK_BYTES);
     const assembler = await blobs.resume(manifestOf(half));
-    await writeChunk(directory, sealingKey, assembler.request(0), chunkOf(half, 0));
+    await writeChunk(directory, encryptionKey, assembler.request(0), chunkOf(half, 0));
     await assembler.abort();
     expect((await disk()).includes(MARK)).toBe(true);
     const reader = blobs.read(hash)[Symbol.asyncIterator]();
     const parts = [(await reader.next()).value as Uint8Array];
-    await Promise.all([blobs.seal(hash), blobs.seal(hash)]);
+    await Promise.all([blobs.encrypt(hash), blobs.encrypt(hash)]);
     for (let next = await reader.next(); !next.done; next = await reader.next()) parts.push(next.value);
     expect(Buffer.concat(parts).equals(bytes)).toBe(true);
-    await (await blobs.resume(manifestOf(half), { sealed: true })).abort();
+    await (await blobs.resume(manifestOf(half), { encrypted: true })).abort();
     expect((await disk()).includes(MARK)).toBe(false);
     expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
     // Nobody can unseal them by bringing them once more.
@@ -113,7 +113,7 @@ describe('sealed contents', () => {
     const bytes = plainText(500);
     const seen = new Set<string>();
     for (let round = 0; round < 2; round++) {
-      const hash = await blobs.put(bytes, { sealed: true });
+      const hash = await blobs.put(bytes, { encrypted: true });
       seen.add((await disk()).toString('latin1'));
       await blobs.delete(hash);
     }

@@ -1,9 +1,9 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { checkToken, issueToken } from '../../../node/transfer/token.ts';
-import type { ContentHash } from '../../../protocol/ids.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
 
 const [SECRET, OWNER] = [new Uint8Array(32).fill(1), 'ab'.repeat(32)];
-const CONTENT = 'cd'.repeat(32) as ContentHash;
+const CONTENT = 'cd'.repeat(32) as BlobHash;
 const refused = expect.objectContaining({ code: 'TRANSFER_TOKEN' });
 
 afterEach(() => void vi.useRealTimers());
@@ -13,7 +13,7 @@ describe('a transfer token', () => {
     const token = issueToken(SECRET, OWNER, CONTENT);
     expect(() => checkToken(SECRET, OWNER, CONTENT, token)).not.toThrow();
     expect(() => checkToken(SECRET, 'ba'.repeat(32), CONTENT, token)).toThrow(refused);
-    expect(() => checkToken(SECRET, OWNER, 'dc'.repeat(32) as ContentHash, token)).toThrow(refused);
+    expect(() => checkToken(SECRET, OWNER, 'dc'.repeat(32) as BlobHash, token)).toThrow(refused);
     expect(() => checkToken(new Uint8Array(32), OWNER, CONTENT, token)).toThrow(refused);
   });
 

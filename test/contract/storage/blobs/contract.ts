@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { ContentHash } from '../../../../protocol/ids.ts';
+import type { BlobHash } from '../../../../protocol/ids.ts';
 import type { ChunkRequest } from '../../../../protocol/ports/blobs.ts';
 import {
   type BlobAssembler,
   type Blobs,
+  blobHashOf,
   CHUNK_BYTES,
   chunkHashOf,
-  contentHashOf,
   type Manifest,
   PIECE_BYTES,
 } from '../../../../protocol/ports/blobs.ts';
@@ -21,10 +21,10 @@ export interface BlobsUnderTest {
 }
 
 export function manifestOf(bytes: Uint8Array): Manifest {
-  const chunks: ContentHash[] = [];
+  const chunks: BlobHash[] = [];
   for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
     chunks.push(chunkHashOf(bytes.subarray(at, at + CHUNK_BYTES)));
-  return { hash: contentHashOf(bytes.length, chunks), size: bytes.length, chunks };
+  return { hash: blobHashOf(bytes.length, chunks), size: bytes.length, chunks };
 }
 
 export const chunkOf = (bytes: Uint8Array, index: number): Uint8Array =>
@@ -253,7 +253,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
 
     it('refuses manifests that do not make up the content or are too large', async () => {
       const manifest = manifestOf(randomBytes(CHUNK_BYTES + 10));
-      const [first, second] = manifest.chunks as [ContentHash, ContentHash];
+      const [first, second] = manifest.chunks as [BlobHash, BlobHash];
       for (const bad of [
         { ...manifest, size: manifest.size + CHUNK_BYTES },
         { ...manifest, size: manifest.size - 7 },
@@ -261,7 +261,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
         { ...manifest, chunks: [first, first] },
         { ...manifest, hash: first },
         { ...manifest, chunks: manifest.chunks.slice(1) },
-        { ...manifest, hash: 'zz' as ContentHash },
+        { ...manifest, hash: 'zz' as BlobHash },
         { ...manifest, size: -1, chunks: [] },
         { ...manifest, size: 0.5 },
       ])

@@ -3,41 +3,41 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openBlobs } from '../../../../node/storage/blobs/store.ts';
-import type { Blobs, Keeping } from '../../../../protocol/ports/blobs.ts';
+import type { Blobs, StoreOptions } from '../../../../protocol/ports/blobs.ts';
 import { seededRandom } from '../../../../protocol/ports/random.ts';
 import { CountingMetrics, silentLog } from '../../../step-clock.ts';
 import { writeChunk } from '../../../write-chunk.ts';
 import { blobsContract } from './contract.ts';
 
-const all: Keeping = { sealed: true };
+const all: StoreOptions = { encrypted: true };
 
 /** A store that seals whatever it is given. */
-function sealing(blobs: Blobs): Blobs {
+function encrypting(blobs: Blobs): Blobs {
   return new Proxy(blobs, {
     get(target, name) {
       if (name === 'create') return () => target.create(all);
       if (name === 'put' || name === 'resume')
-        return (what: never) => (target[name] as (what: never, keeping: Keeping) => unknown)(what, all);
+        return (what: never) => (target[name] as (what: never, options: StoreOptions) => unknown)(what, all);
       const member = target[name as keyof Blobs];
       return typeof member === 'function' ? member.bind(target) : member;
     },
   });
 }
 
-for (const sealed of [false, true])
-  blobsContract(sealed ? 'sealed files' : 'files', async () => {
+for (const encrypted of [false, true])
+  blobsContract(encrypted ? 'encrypted files' : 'files', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'presage-blobs-'));
-    const sealingKey = randomBytes(32);
+    const encryptionKey = randomBytes(32);
     let seed = 1;
     return {
       open: async () => {
         const blobs = await openBlobs(
-          { directory, budgetBytes: 2 ** 30, memoryBytes: 2 ** 24, maxObjectBytes: 2 ** 27, sealingKey },
+          { directory, budgetBytes: 2 ** 30, memoryBytes: 2 ** 24, maxObjectBytes: 2 ** 27, encryptionKey },
           { log: silentLog, metrics: new CountingMetrics(), random: seededRandom(seed++) },
         );
-        return sealed ? sealing(blobs) : blobs;
+        return encrypted ? encrypting(blobs) : blobs;
       },
-      write: (chunk, bytes) => writeChunk(directory, sealingKey, chunk, bytes),
+      write: (chunk, bytes) => writeChunk(directory, encryptionKey, chunk, bytes),
       clean: () => rm(directory, { recursive: true, force: true }),
     };
   });

@@ -12,7 +12,7 @@ blobsContract('the simulated disk', async () => {
       opened = blobs.open({
         ...{ clock: systemClock, random, conditions: () => ({ minMs: 0, maxMs: 2 }) },
         ...{ budgetBytes: 2 ** 30, memoryBytes: 2 ** 24, maxObjectBytes: 2 ** 27 },
-        makeRoom: async () => undefined,
+        freeSpace: async () => undefined,
         lost: () => undefined,
       });
       return opened;

@@ -29,7 +29,7 @@ export class CatalogueChecker implements Checker {
       const holding = new Set(
         members.filter(({ running }) => {
           const own = running?.store.replicas;
-          return own?.get(key16).some((replica) => own.standing(replica) === 'valid');
+          return own?.get(key16).some((replica) => own.validity(replica) === 'valid');
         }),
       );
       // Nobody is told of small responses before they have been used. Peers may go on asking for what has left memory.
