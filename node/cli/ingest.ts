@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
 import { PresageError } from '../../protocol/errors.ts';
-import type { Observation } from '../ingest/formats/entry.ts';
+import type { LogEntry } from '../ingest/formats/entry.ts';
 import { type LogFormat, readLog, readLogFile } from '../ingest/log-reader.ts';
 import { type CommandIo, printable } from '../platform/terminal.ts';
 import { rpcClient } from '../rpc/client.ts';
@@ -29,7 +29,7 @@ export async function ingest(
   const total = { read: 0, accepted: 0, refused: 0, malformed: 0 };
   const reasons = new Map<string, number>();
   const progress = new Progress(io, options.json !== true);
-  let waiting: Observation[] = [];
+  let waiting: LogEntry[] = [];
 
   const send = async () => {
     if (waiting.length === 0) return;

@@ -9,7 +9,7 @@ import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { Observation as EdgeObservation } from '../http/cache/observation.ts';
 import { prefixOf } from '../platform/address.ts';
-import type { Observation as LogObservation } from './formats/entry.ts';
+import type { LogEntry } from './formats/entry.ts';
 
 /** What turns requests, seen at the edge or read from a log, into demand. */
 export interface DemandParts {
@@ -49,7 +49,7 @@ export class LogDemand {
   }
 
   /** The demand of a logged request, or a coded reason why it is none. */
-  of(seen: LogObservation, defaultHost: string | undefined): Observation | ErrorCode | NoDemand {
+  of(seen: LogEntry, defaultHost: string | undefined): Observation | ErrorCode | NoDemand {
     const { sites, geography, names } = this.#parts;
     if (seen.method !== 'GET' && seen.method !== 'HEAD') return 'method-not-cached';
     if (seen.status !== 0 && (seen.status < 200 || seen.status >= 400)) return 'status-not-success';

@@ -1,7 +1,7 @@
 import { createReadStream } from 'node:fs';
 import { PresageError } from '../../protocol/errors.ts';
 import { parseCombined } from './formats/combined.ts';
-import type { Observation } from './formats/entry.ts';
+import type { LogEntry } from './formats/entry.ts';
 import { parseJsonLine } from './formats/json-lines.ts';
 import { parseTsv, parseTsvHeader, type TsvColumns } from './formats/tsv.ts';
 import { decompressed, LINE_LENGTH_MAX, linesOf } from './lines.ts';
@@ -28,14 +28,14 @@ export interface ReadLogOptions {
 export async function* readLog(
   pieces: AsyncIterable<Uint8Array>,
   options: ReadLogOptions = {},
-): AsyncGenerator<Observation[]> {
+): AsyncGenerator<LogEntry[]> {
   const { host = '', malformed } = options;
   let format = options.format === 'auto' ? undefined : options.format;
   let columns: TsvColumns | undefined;
   let number = 0;
   try {
     for await (const lines of linesOf(decompressed(pieces))) {
-      const batch: Observation[] = [];
+      const batch: LogEntry[] = [];
       for (const line of lines) {
         number += 1;
         if (line === undefined) {
@@ -73,10 +73,7 @@ export async function* readLog(
 }
 
 /** As `readLog`, of a file. Fails with `STORE_IO` if it cannot be read. */
-export async function* readLogFile(
-  file: string,
-  options: ReadLogOptions = {},
-): AsyncGenerator<Observation[]> {
+export async function* readLogFile(file: string, options: ReadLogOptions = {}): AsyncGenerator<LogEntry[]> {
   const stream = createReadStream(file, { highWaterMark: PIECE_BYTES });
   try {
     yield* readLog(stream as AsyncIterable<Uint8Array>, options);

@@ -6,7 +6,7 @@ import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Endpoint } from '../config/units.ts';
 import { parseCombined } from './formats/combined.ts';
-import type { Observation } from './formats/entry.ts';
+import type { LogEntry } from './formats/entry.ts';
 import { parseJsonLine } from './formats/json-lines.ts';
 
 /** Observations that wait for the next delivery; what comes beyond is dropped and counted. */
@@ -34,7 +34,7 @@ export interface SyslogParts {
   readonly log: Log;
   readonly metrics: Metrics;
   /** Takes what came since the last delivery; must not throw. */
-  receive(observations: readonly Observation[]): void;
+  receive(observations: readonly LogEntry[]): void;
 }
 
 export interface SyslogListener {
@@ -65,7 +65,7 @@ export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): 
   const { clock, log, metrics, receive } = parts;
   const { host, port } = options.listen;
   const socket = createSocket({ type: isIPv6(host) ? 'udp6' : 'udp4' });
-  let waiting: Observation[] = [];
+  let waiting: LogEntry[] = [];
   let cancel: (() => void) | undefined;
   let complaints = 0;
   let complaintsSince = clock.monotonic();

@@ -4,7 +4,7 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 
 /** A URL that a source speaks of. */
-export interface HeardUrl {
+export interface Mention {
   readonly url: string;
   /** On the source's own scale, above zero. */
   readonly strength: number;
@@ -40,7 +40,7 @@ export interface ConnectorDeps {
   readonly metrics: Metrics;
   /** Whether a URL is of a site of ours; what is not need not be remembered. */
   concerns(url: string): boolean;
-  take(source: string, heard: readonly HeardUrl[]): void;
+  take(source: string, heard: readonly Mention[]): void;
 }
 
 /** ± this share of every wait, so that the PoPs of a cluster do not ask all at once. */

@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
-import { type Connector, type ConnectorDeps, ConnectorState, type HeardUrl, jittered } from './connector.ts';
+import { type Connector, type ConnectorDeps, ConnectorState, jittered, type Mention } from './connector.ts';
 
 /** Links remembered; the one that was shared longest ago is forgotten first. */
 const LINKS_MAX = 2_000;
@@ -37,8 +37,8 @@ export class LinkTally {
   }
 
   /** The links that more accounts have shared than were told of the last time. */
-  take(at: number): HeardUrl[] {
-    const heard: HeardUrl[] = [];
+  take(at: number): Mention[] {
+    const heard: Mention[] = [];
     for (const [url, link] of this.#links) {
       if (at - link.last > FORGET_MS) this.#links.delete(url);
       else if (link.accounts.size > link.told) {

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
-import { type Connector, type ConnectorDeps, ConnectorState, type HeardUrl, jittered } from './connector.ts';
+import { type Connector, type ConnectorDeps, ConnectorState, jittered, type Mention } from './connector.ts';
 
 export interface MastodonOptions {
   /** Base URL of the server, such as `https://mastodon.example`. */
@@ -90,7 +90,7 @@ async function fetchTrends(server: string, etag: string | undefined, closing: Ab
   }
   const parsed = v.safeParse(v.array(v.unknown()), parse(await bodyOf(response)));
   if (!parsed.success) throw new PresageError('SIGNAL_SOURCE', `${server} answered with no list of links`);
-  const links: HeardUrl[] = [];
+  const links: Mention[] = [];
   for (const one of parsed.output.slice(0, LINKS_MAX)) {
     const link = v.safeParse(trend, one);
     if (!link.success) continue;

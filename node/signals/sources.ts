@@ -4,17 +4,17 @@ import type { Log } from '../../protocol/ports/log.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { Config } from '../config/config.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
-import type { Connector, ConnectorStatus, HeardUrl } from './connector.ts';
+import type { Connector, ConnectorStatus, Mention } from './connector.ts';
 import {
-  SignalIntake,
-  type SignalIntakeDeps,
-  type SignalledResource,
+  type SignaledResource,
+  SignalValidator,
+  type SignalValidatorDeps,
   type SignalVerdict,
   type SourceCounts,
-} from './intake.ts';
+} from './validator.ts';
 import type { Webhook } from './webhook.ts';
 
-export interface SignalSourcesDeps extends SignalIntakeDeps {
+export interface SignalSourcesDeps extends SignalValidatorDeps {
   readonly log: Log;
   readonly random: Random;
 }
@@ -33,23 +33,23 @@ const RPC = 'rpc';
 
 /** All sources of signals that are configured; none by default. What is told by RPC is taken in any case. */
 export class SignalSources {
-  readonly #intake: SignalIntake;
+  readonly #validator: SignalValidator;
   readonly #connectors: Connector[] = [];
   #webhook: Webhook | undefined;
 
-  private constructor(intake: SignalIntake) {
-    this.#intake = intake;
+  private constructor(validator: SignalValidator) {
+    this.#validator = validator;
   }
 
   /** Opens what is configured. Fails with `CONFIG_INVALID`. */
   static async open(config: Config['signals'], deps: SignalSourcesDeps): Promise<SignalSources> {
-    const intake = new SignalIntake(deps);
-    const sources = new SignalSources(intake);
+    const validator = new SignalValidator(deps);
+    const sources = new SignalSources(validator);
     const { clock, random, log, metrics } = deps;
     const connecting = {
       ...{ clock, random, log, metrics },
-      concerns: (url: string) => intake.concerns(url),
-      take: (source: string, heard: readonly HeardUrl[]) => void intake.take(source, heard),
+      concerns: (url: string) => validator.concerns(url),
+      take: (source: string, heard: readonly Mention[]) => void validator.take(source, heard),
     };
     // What is not configured is not loaded either.
     const { listen, secret } = config.webhook;
@@ -61,7 +61,7 @@ export class SignalSources {
         );
       }
       const { listenWebhook } = await import('./webhook.ts');
-      const taking = { clock, log, metrics, take: intake.take.bind(intake) };
+      const taking = { clock, log, metrics, take: validator.take.bind(validator) };
       sources.#webhook = await listenWebhook({ listen, secret: await readSecret(secret) }, taking);
       log.info('signals are taken by webhook', { address: printEndpoint(sources.#webhook.address) });
     }
@@ -81,10 +81,10 @@ export class SignalSources {
     return this.#webhook?.address;
   }
 
-  /** A signal by RPC, and what became of it. Fails as `SignalIntake.resolve` does. */
-  tell(heard: HeardUrl): { readonly resource: SignalledResource; readonly verdict: SignalVerdict } {
-    const resource = this.#intake.resolve(heard.url);
-    const [verdict = 'INTERNAL'] = this.#intake.take(RPC, [heard]);
+  /** A signal by RPC, and what became of it. Fails as `SignalValidator.resolve` does. */
+  tell(heard: Mention): { readonly resource: SignaledResource; readonly verdict: SignalVerdict } {
+    const resource = this.#validator.resolve(heard.url);
+    const [verdict = 'INTERNAL'] = this.#validator.take(RPC, [heard]);
     return { resource, verdict };
   }
 
@@ -98,7 +98,7 @@ export class SignalSources {
       const { source, state, failures, code } = connector.status();
       rows.set(source, { source, ...none, state, failures, code });
     }
-    for (const counts of this.#intake.counts())
+    for (const counts of this.#validator.counts())
       rows.set(counts.source, { ...listening, ...rows.get(counts.source), ...counts });
     return [...rows.values()].sort((a, b) => (a.source < b.source ? -1 : 1));
   }

@@ -7,8 +7,8 @@ import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Endpoint } from '../config/units.ts';
-import type { HeardUrl } from './connector.ts';
-import type { SignalVerdict } from './intake.ts';
+import type { Mention } from './connector.ts';
+import type { SignalVerdict } from './validator.ts';
 
 /** How far the sender's clock may be off, and how long a signature can be replayed at most, ms. */
 export const WINDOW_MS = 300_000;
@@ -62,7 +62,7 @@ export interface WebhookDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
-  take(source: string, heard: readonly HeardUrl[]): readonly SignalVerdict[];
+  take(source: string, heard: readonly Mention[]): readonly SignalVerdict[];
 }
 
 export interface Webhook {

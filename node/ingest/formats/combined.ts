@@ -1,4 +1,4 @@
-import { type Observation, observe } from './entry.ts';
+import { type LogEntry, toLogEntry } from './entry.ts';
 
 /**
  * Common and combined log of Apache and nginx, also with the virtual host in front (`vhost_combined`):
@@ -12,7 +12,7 @@ const HEAD = /^(?:([^\s"[]+) )?(\S+) \S+ (\S+(?: [^\s[][^[]{0,200})?) \[([^\]]{2
 const TAIL = /^" (\d{3}|-) (\d{1,16}|-)(?: "([^"]*)")?/;
 
 /** Reads one line; a text is the reason why it is malformed. */
-export function parseCombined(line: string, defaultHost: string): Observation | string {
+export function parseCombined(line: string, defaultHost: string): LogEntry | string {
   const head = HEAD.exec(line);
   if (!head) return 'not a combined log line';
   const at = parseTime(head[4] ?? '');
@@ -26,7 +26,7 @@ export function parseCombined(line: string, defaultHost: string): Observation | 
   const last = request.lastIndexOf(' HTTP/');
   if (first <= 0) return 'no valid request line';
   const target = request.slice(first + 1, last > first ? last : undefined);
-  return observe(
+  return toLogEntry(
     {
       at,
       client: head[2] ?? '',

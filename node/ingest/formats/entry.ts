@@ -1,5 +1,5 @@
 /** One request that another cache, or a log, tells of. */
-export interface Observation {
+export interface LogEntry {
   /** When it was made, Unix ms. */
   readonly at: number;
   /** Address or name of the client, as logged. */
@@ -31,7 +31,7 @@ const UNPRINTABLES = new RegExp(UNPRINTABLE, 'g');
 const HOST = /^[a-z0-9._-]{1,253}$|^\[[0-9a-f:.]{2,45}\]$/;
 
 /** The fields of a line before they are checked. */
-export interface RawObservation {
+export interface RawLogEntry {
   readonly at: number;
   readonly client: string;
   readonly method: string;
@@ -44,7 +44,7 @@ export interface RawObservation {
 }
 
 /** Checks and normalises; a text is the reason why the line is malformed. */
-export function observe(raw: RawObservation, defaultHost: string): Observation | string {
+export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | string {
   const { at, client, status, bytes } = raw;
   if (!(at >= AT_MIN && at <= AT_MAX)) return 'no valid time';
   if (client === '' || client.length > CLIENT_LENGTH_MAX) return 'no valid client';

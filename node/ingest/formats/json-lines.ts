@@ -1,4 +1,4 @@
-import { type Observation, observe } from './entry.ts';
+import { type LogEntry, toLogEntry } from './entry.ts';
 
 /**
  * One JSON object a line. Field names of Presage's own observations, of common nginx and Apache JSON formats, of
@@ -22,7 +22,7 @@ type Row = Readonly<Record<string, unknown>>;
 const SECONDS_MAX = 10_000_000_000;
 
 /** Reads one line; a text is the reason why it is malformed. */
-export function parseJsonLine(line: string, defaultHost: string): Observation | string {
+export function parseJsonLine(line: string, defaultHost: string): LogEntry | string {
   let parsed: unknown;
   try {
     parsed = JSON.parse(line);
@@ -47,7 +47,7 @@ export function parseJsonLine(line: string, defaultHost: string): Observation | 
     target ??= uri;
   }
   if (typeof target !== 'string') return 'no URL';
-  return observe(
+  return toLogEntry(
     {
       at: timeOf(pick('at')),
       client: textOf(pick('client')),

@@ -1,4 +1,4 @@
-import { type Observation, observe } from './entry.ts';
+import { type LogEntry, toLogEntry } from './entry.ts';
 
 /**
  * Tab-separated log with a header line that names the columns, as the NASA log of the Internet Traffic Archive is
@@ -16,7 +16,7 @@ export function parseTsvHeader(line: string): TsvColumns | undefined {
 }
 
 /** Reads one line; a text is the reason why it is malformed. */
-export function parseTsv(line: string, columns: TsvColumns, defaultHost: string): Observation | string {
+export function parseTsv(line: string, columns: TsvColumns, defaultHost: string): LogEntry | string {
   const parts = line.split('\t');
   const cell = (name: string): string => {
     const index = columns[name];
@@ -25,7 +25,7 @@ export function parseTsv(line: string, columns: TsvColumns, defaultHost: string)
   const time = cell('time');
   if (!/^\d{1,12}(\.\d{1,6})?$/.test(time)) return 'no valid time';
   const url = cell('url');
-  return observe(
+  return toLogEntry(
     {
       at: Number(time) * 1000,
       client: cell('host'),

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { loadConfig } from '../../../node/config/config.ts';
 import { parseCombined } from '../../../node/ingest/formats/combined.ts';
-import type { Observation } from '../../../node/ingest/formats/entry.ts';
+import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
 import { parseJsonLine } from '../../../node/ingest/formats/json-lines.ts';
 import { parseTsv, parseTsvHeader } from '../../../node/ingest/formats/tsv.ts';
 import { linesOf } from '../../../node/ingest/lines.ts';
@@ -23,7 +23,7 @@ const CADDY =
 const TSV = 'host\tlogname\ttime\tmethod\turl\tresponse\tbytes\treferer\tuseragent';
 
 /** A line is refused with a reason, or is a request that everything behind may rely on. */
-function observed(result: Observation | string): string {
+function observed(result: LogEntry | string): string {
   if (typeof result === 'string') return result;
   mustHold(result.url.startsWith('/') && !/[\0- \x7f]/.test(result.url), 'a URL that is none');
   mustHold(Number.isSafeInteger(result.bytes) && result.bytes >= 0, 'a size that is none');

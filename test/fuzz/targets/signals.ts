@@ -1,5 +1,5 @@
-import { SignalIntake } from '../../../node/signals/intake.ts';
 import { readPost } from '../../../node/signals/jetstream.ts';
+import { SignalValidator } from '../../../node/signals/validator.ts';
 import { SIGNAL_TOPIC } from '../../../protocol/demand/signal.ts';
 import type { RegionId, SiteId } from '../../../protocol/ids.ts';
 import { Names } from '../../../protocol/sites/resources.ts';
@@ -11,7 +11,7 @@ import { bytesOf, mustHold, roundTrip, type Target, textOf } from '../target.ts'
 const region = 'eu' as RegionId;
 const site = 'www' as SiteId;
 const clock = new StepClock();
-const intake = new SignalIntake({
+const validator = new SignalValidator({
   sites: new Sites({
     sites: [
       {
@@ -59,7 +59,7 @@ export const signalTargets: readonly Target[] = [
     seeds: ['https://www.example.net/a?b=1&utm_source=x', 'http://www.example.net:80/%2e/', '/a'].map(
       bytesOf,
     ),
-    run: (input) => intake.take('fuzz', [{ url: textOf(input), strength: 1 }])[0],
+    run: (input) => validator.take('fuzz', [{ url: textOf(input), strength: 1 }])[0],
   },
   {
     ...{ name: 'jetstream-post', shape: 'text', seeds: [bytesOf(post)] },

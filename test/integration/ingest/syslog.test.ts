@@ -1,6 +1,6 @@
 import { createSocket } from 'node:dgram';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { Observation } from '../../../node/ingest/formats/entry.ts';
+import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
 import { listenSyslog, type SyslogListener } from '../../../node/ingest/syslog.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
@@ -10,7 +10,7 @@ const LINE = '192.0.2.7 - - [17/May/2015:10:05:03 +0000] "GET /a HTTP/1.1" 200 5
 describe('the syslog listener', () => {
   let listener: SyslogListener;
   let metrics: CountingMetrics;
-  let received: Observation[];
+  let received: LogEntry[];
   beforeEach(async () => {
     metrics = new CountingMetrics();
     received = [];

@@ -12,7 +12,7 @@ import {
   printSize,
 } from '../../../node/config/units.ts';
 import { parseCombined } from '../../../node/ingest/formats/combined.ts';
-import type { Observation } from '../../../node/ingest/formats/entry.ts';
+import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
 import { parseJsonLine } from '../../../node/ingest/formats/json-lines.ts';
 import { type LogFormat, readLog } from '../../../node/ingest/log-reader.ts';
 import { payloadOf } from '../../../node/ingest/syslog.ts';
@@ -80,7 +80,7 @@ const line = fc.oneof(
   }),
 );
 
-const checked = (observation: Observation) => {
+const checked = (observation: LogEntry) => {
   expect(observation.url).toMatch(/^\/[^\s]*$/);
   expect(observation.host).toMatch(/^(\[[0-9a-f:.]+\]|[a-z0-9._-]*)$/);
   expect(observation.method).toMatch(/^[A-Z-]+$/);
@@ -126,7 +126,7 @@ describe('log readers', () => {
               for (let at = 0; at < bytes.length; at += step) yield bytes.subarray(at, at + step);
             }
             const malformed: number[] = [];
-            const found: Observation[] = [];
+            const found: LogEntry[] = [];
             const options = { format, malformed: (number: number) => malformed.push(number) };
             for await (const batch of readLog(pieces(), options)) found.push(...batch);
             return { found, malformed };

@@ -1,7 +1,7 @@
 import { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import { parseCombined } from '../../../node/ingest/formats/combined.ts';
-import type { Observation } from '../../../node/ingest/formats/entry.ts';
+import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
 import { parseJsonLine } from '../../../node/ingest/formats/json-lines.ts';
 import { type ReadLogOptions, readLog, readLogFile } from '../../../node/ingest/log-reader.ts';
 import { payloadOf } from '../../../node/ingest/syslog.ts';
@@ -16,7 +16,7 @@ async function* pieces(bytes: Uint8Array, size: number): AsyncGenerator<Uint8Arr
 
 async function read(bytes: Uint8Array | string, options: ReadLogOptions = {}, size = 7) {
   const malformed: [number, string][] = [];
-  const found: Observation[] = [];
+  const found: LogEntry[] = [];
   const source = pieces(typeof bytes === 'string' ? Buffer.from(bytes) : bytes, size);
   for await (const batch of readLog(source, {
     ...options,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Signal } from '../../../forecasting/signals/signals.ts';
-import { SignalIntake } from '../../../node/signals/intake.ts';
 import { LinkTally, linksOf } from '../../../node/signals/jetstream.ts';
+import { SignalValidator } from '../../../node/signals/validator.ts';
 import { SignatureCheck, signatureOf, WINDOW_MS } from '../../../node/signals/webhook.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
@@ -24,11 +24,11 @@ const site = (id: string, hosts: string[]): Site => ({
 });
 const www = site('www', ['www.example.net']);
 
-function intake(sites: readonly Site[] = [www]) {
+function validator(sites: readonly Site[] = [www]) {
   const clock = new StepClock();
   const names = new Names();
   const delivered: Signal[] = [];
-  const made = new SignalIntake({
+  const made = new SignalValidator({
     sites: new Sites({ sites }),
     names,
     ...{ regions: () => [eu], horizonMs: () => 7_200_000, clock },
@@ -39,9 +39,9 @@ function intake(sites: readonly Site[] = [www]) {
   return { made, clock, names, delivered };
 }
 
-describe('the intake of signals', () => {
+describe('the validator of signals', () => {
   it('maps URLs to resources by the site’s own rule, and learns their names', () => {
-    const { made, names, delivered } = intake();
+    const { made, names, delivered } = validator();
     const url = 'https://WWW.example.net/a/../film?b=2&a=1&utm_source=feed#now';
     expect(made.take('rpc', [{ url, strength: 3, region: 'eu' }])).toEqual(['taken']);
     const key16 = key16Of('www.example.net/film?a=1&b=2' as ResourceKey, www.secret);
@@ -50,7 +50,7 @@ describe('the intake of signals', () => {
   });
 
   it('refuses what it must, each with a code', () => {
-    const { made, delivered, clock } = intake();
+    const { made, delivered, clock } = validator();
     const verdict = (url: string, more: object = {}) => made.take('rpc', [{ url, strength: 1, ...more }])[0];
     expect(verdict('https://elsewhere.example/')).toBe('HTTP_UNKNOWN_SITE');
     expect(verdict('ftp://www.example.net/')).toBe('INPUT_MALFORMED');
@@ -66,7 +66,7 @@ describe('the intake of signals', () => {
   });
 
   it('takes a site for every host name only for what was asked for here', () => {
-    const { made, names, delivered } = intake([site('any', ['*'])]);
+    const { made, names, delivered } = validator([site('any', ['*'])]);
     expect(made.concerns('https://news.example/story')).toBe(false);
     const { secret } = site('any', ['*']);
     const key = 'news.example/story' as ResourceKey;
@@ -76,7 +76,7 @@ describe('the intake of signals', () => {
   });
 
   it('takes what is repeated once, unless it has grown, and again when its time is over', async () => {
-    const { made, clock } = intake();
+    const { made, clock } = validator();
     const say = (strength: number) =>
       made.take('feed', [{ url: 'https://www.example.net/film', strength }])[0];
     expect([say(2), say(2), say(3), say(4)]).toEqual(['taken', 'repeated', 'repeated', 'taken']);
@@ -85,7 +85,7 @@ describe('the intake of signals', () => {
   });
 
   it('bounds what a source may send, and how many sources there are', async () => {
-    const { made, clock } = intake();
+    const { made, clock } = validator();
     const say = (source: string, n: number) =>
       made.take(source, [{ url: `https://www.example.net/${n}`, strength: 1 }])[0];
     const verdicts = Array.from({ length: 700 }, (_, n) => say('feed', n));

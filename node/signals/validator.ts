@@ -15,7 +15,7 @@ import { canonicalHost, canonicalTarget, hostName } from '../../protocol/sites/k
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
-import type { HeardUrl } from './connector.ts';
+import type { Mention } from './connector.ts';
 
 /** Signals of one source in a minute; what comes beyond is refused. */
 const RATE = { perSecond: 10, burst: 600 };
@@ -31,13 +31,13 @@ const AHEAD_MS = 300_000;
 const STRENGTH_MAX = 1e9;
 
 /** A resource that a URL names. */
-export interface SignalledResource {
+export interface SignaledResource {
   readonly key16: Key16;
   readonly key: ResourceKey;
   readonly site: SiteId;
 }
 
-export interface SignalIntakeDeps {
+export interface SignalValidatorDeps {
   readonly sites: Pick<Sites, 'ofHost'>;
   readonly names: Pick<Names, 'get' | 'learn'>;
   regions(): readonly RegionId[];
@@ -75,12 +75,12 @@ interface Source {
  * Where signals of all sources come in: maps URLs to resources of configured sites, bounds what each source may send,
  * leaves out what it repeats, and counts the rest. Never throws.
  */
-export class SignalIntake {
-  readonly #deps: SignalIntakeDeps;
+export class SignalValidator {
+  readonly #deps: SignalValidatorDeps;
   readonly #sources = new Map<string, Source>();
   readonly #remembered = new BoundedMap<string, { strength: number; until: number }>(REMEMBERED_MAX);
 
-  constructor(deps: SignalIntakeDeps) {
+  constructor(deps: SignalValidatorDeps) {
     this.#deps = deps;
   }
 
@@ -88,7 +88,7 @@ export class SignalIntake {
    * The resource that an absolute URL names. Fails with `INPUT_MALFORMED`, `HTTP_MALFORMED`, `HTTP_TOO_LARGE`,
    * `HTTP_FORBIDDEN` for one that bears a signature, or `HTTP_UNKNOWN_SITE`.
    */
-  resolve(text: string): SignalledResource {
+  resolve(text: string): SignaledResource {
     const url = URL.canParse(text) ? new URL(text) : undefined;
     if (url === undefined || !/^https?:$/.test(url.protocol) || url.host === '')
       throw new PresageError('INPUT_MALFORMED', 'a signal needs an absolute http(s) URL');
@@ -116,7 +116,7 @@ export class SignalIntake {
   }
 
   /** Takes in what a source says; what became of each URL, in order. */
-  take(source: string, heard: readonly HeardUrl[]): SignalVerdict[] {
+  take(source: string, heard: readonly Mention[]): SignalVerdict[] {
     const { clock, metrics } = this.#deps;
     const known = this.#source(source);
     const signals: Signal[] = [];
@@ -141,7 +141,7 @@ export class SignalIntake {
       .sort((a, b) => (a.source < b.source ? -1 : 1));
   }
 
-  #judge(source: string, counts: Source, one: HeardUrl, signals: Signal[]): SignalVerdict {
+  #judge(source: string, counts: Source, one: Mention, signals: Signal[]): SignalVerdict {
     const { names, demand, horizonMs, regions } = this.#deps;
     try {
       const { url, strength, at, region } = one;
