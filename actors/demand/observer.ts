@@ -21,7 +21,7 @@ const CAPACITY = 65_536;
  * Where the HTTP edge and the log feeds leave what they saw: an append to a list, since a message per request
  * would cost more than the request. The observer empties it several times a second.
  */
-export class Intake {
+export class ObservationBuffer {
   readonly #metrics: Metrics;
   #waiting: Observation[] = [];
 
@@ -65,7 +65,7 @@ export interface ObserverStatus {
 }
 
 export interface ObserverDeps {
-  readonly intake: Intake;
+  readonly observations: ObservationBuffer;
   readonly gossip: Gossip;
   readonly peers: Peers;
   readonly demand: DemandClock;
@@ -130,7 +130,7 @@ class Observer implements Behavior<Message> {
   }
 
   #flush(): void {
-    const batch = this.#deps.intake.take();
+    const batch = this.#deps.observations.take();
     if (batch.length === 0) return;
     for (const observation of batch) this.#window.observe(observation);
     this.#totals.requests += batch.length;

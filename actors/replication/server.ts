@@ -24,7 +24,7 @@ import { Receivers } from './receivers.ts';
 /** Replicas that are read from the disk at the same time to begin a reply, before their size is known. */
 const FIRST_READS = 8;
 
-export interface SupplierDeps {
+export interface ReplicaServerDeps {
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
   readonly streams: Streams;
@@ -38,12 +38,12 @@ export interface SupplierDeps {
   /** The canonical key of a key16, if this PoP knows it. */
   keyOf(key16: Key16): { readonly key: ResourceKey; readonly site: SiteId } | undefined;
   /** Fetches from the origin on a peer's behalf, because this PoP is the key's home. */
-  obtain(key: ResourceKey, key16: Key16, site: Site): Promise<Replica | undefined>;
+  fetchOnBehalf(key: ResourceKey, key16: Key16, site: Site): Promise<Replica | undefined>;
   /** A replica whose content is arriving here. */
   arriving(key16: Key16): OfferedContent | undefined;
 }
 
-interface Context extends SupplierDeps {
+interface Context extends ReplicaServerDeps {
   readonly receivers: Receivers;
 }
 
@@ -51,7 +51,7 @@ interface Context extends SupplierDeps {
  * Answers what peers ask of this PoP's content: replicas with permission to fetch them, and names. Each answer is given
  * only to a PoP that the site allows, and only of a replica that may be served.
  */
-export function supply(given: SupplierDeps): void {
+export function serveReplicas(given: ReplicaServerDeps): void {
   const deps = { ...given, receivers: new Receivers() };
   deps.streams.handle(REPLICA_PROTOCOL, (from, requests) => offerReplicas(deps, from, requests));
   deps.streams.handle(NAME_PROTOCOL, (from, keys) => offerNames(deps, from, keys));
@@ -89,7 +89,7 @@ async function offerReplica(
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
   if (arriving && deps.index.validity(arriving.replica) === 'valid')
     return offerContent(deps, from, arriving);
-  const replica = held ?? (await obtainFor(deps, from, request));
+  const replica = held ?? (await fetchForPeer(deps, from, request));
   if (!replica) return undefined;
   allowedSite(deps, from, replica.site);
   if (!isShareable(replica.headers)) return undefined;
@@ -113,8 +113,8 @@ function offerContent(deps: Context, from: PopId, { replica, chunks }: OfferedCo
   };
 }
 
-async function obtainFor(
-  deps: SupplierDeps,
+async function fetchForPeer(
+  deps: ReplicaServerDeps,
   from: PopId,
   request: ReplicaRequest,
 ): Promise<Replica | undefined> {
@@ -123,12 +123,12 @@ async function obtainFor(
   const site = allowedSite(deps, from, id);
   if (key16Of(key, site.secret) !== request.key16)
     throw new PresageError('WIRE_ORIGIN', 'the key is not that of its key16');
-  return deps.obtain(key, request.key16, site);
+  return deps.fetchOnBehalf(key, request.key16, site);
 }
 
 /** Reads a chunk that a peer found damaged. If it is, the store drops the content and reports it lost. */
 async function checkChunk(
-  { index, blobs }: SupplierDeps,
+  { index, blobs }: ReplicaServerDeps,
   { key16, variant }: ReplicaRequest,
   chunk: number,
 ): Promise<void> {
@@ -139,7 +139,7 @@ async function checkChunk(
 }
 
 async function offerNames(
-  deps: SupplierDeps,
+  deps: ReplicaServerDeps,
   from: PopId,
   keys: readonly Key16[],
 ): Promise<readonly (readonly [Key16, ResourceKey])[]> {
@@ -151,7 +151,7 @@ async function offerNames(
   });
 }
 
-function allowedSite(deps: SupplierDeps, peer: PopId, id: SiteId): Site {
+function allowedSite(deps: ReplicaServerDeps, peer: PopId, id: SiteId): Site {
   const site = deps.site(id);
   const name = deps.nameOf(peer);
   if (!site || name === undefined || !siteAllows(site, name)) {

@@ -8,7 +8,7 @@ import { type RoutingPop, RoutingTable } from '../../protocol/routing/table.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 
 /** What routing needs to know of a PoP's certificate. */
-export type PopCard = Pick<Certificate, 'pop' | 'name' | 'region' | 'addressesV4' | 'addressesV6'>;
+export type PopAddresses = Pick<Certificate, 'pop' | 'name' | 'region' | 'addressesV4' | 'addressesV6'>;
 
 export type RouterMessage =
   /** A PoP's newest word on its load and state. */
@@ -28,9 +28,9 @@ type Message =
 
 export interface RouterDeps {
   charter(): Charter;
-  readonly self: PopCard;
+  readonly self: PopAddresses;
   readonly peers: Peers;
-  certificateOf(pop: PopId): PopCard | undefined;
+  certificateOf(pop: PopId): PopAddresses | undefined;
   /** Must not allocate: it is called for every DNS answer about a single resource. */
   holders(key16: Key16): readonly PopId[] | undefined;
   /** Hands out each new table. */
@@ -58,7 +58,7 @@ export const createRouter =
 class Router implements Behavior<Message> {
   readonly #deps: RouterDeps;
   readonly #context: ActorContext<Message>;
-  readonly #cards = new Map<PopId, PopCard>();
+  readonly #cards = new Map<PopId, PopAddresses>();
   /** Whether PoPs are connected, and whether they answered checks; one late packet changes neither. */
   readonly #connections = new Map<PopId, Hysteresis>();
   readonly #services = new Map<PopId, Hysteresis>();
@@ -182,7 +182,7 @@ class Router implements Behavior<Message> {
     this.#context.metrics.gauge('routing_pops', pops.filter((pop) => pop.reachable).length);
   }
 
-  #pop(card: PopCard, reachable: boolean): RoutingPop {
+  #pop(card: PopAddresses, reachable: boolean): RoutingPop {
     const word = this.#words.get(card.pop);
     const fresh = word !== undefined && this.#context.clock.monotonic() - word.at < WORD_VALID_MS;
     const sick = this.#checked && this.#services.get(card.pop)?.health !== 'up';

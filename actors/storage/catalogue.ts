@@ -13,7 +13,7 @@ import type { Gossip, Verdict } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
-import type { LocalReplicas } from './replicas.ts';
+import type { ReplicaStore } from './replicas.ts';
 
 /** Changes are gathered so long before they are gossiped, ms. */
 const ANNOUNCE_MS = 200;
@@ -46,7 +46,7 @@ type Message =
   | { readonly type: 'tick' };
 
 export interface CatalogueDeps {
-  readonly index: LocalReplicas;
+  readonly index: ReplicaStore;
   readonly gossip: Gossip;
   readonly streams: Streams;
   readonly peers: Peers;
@@ -115,7 +115,7 @@ class CatalogueActor implements Behavior<Message> {
     await this.#deps.index.flush();
   }
 
-  async #commit(change: Parameters<LocalReplicas['commit']>[0]): Promise<void> {
+  async #commit(change: Parameters<ReplicaStore['commit']>[0]): Promise<void> {
     try {
       await this.#deps.index.commit(change);
     } catch (error) {

@@ -29,7 +29,7 @@ import { WorthArchive } from './worth-archive.ts';
 /** A blob that nothing names is kept so long, real ms: one who reads it may finish, one who brings it again need not. */
 const UNUSED_MS = 30_000;
 
-export interface ReplicaIndexDeps {
+export interface ReplicaStoreDeps {
   readonly self: PopId;
   readonly database: Database;
   /** Contents that are too long for an entry. */
@@ -63,11 +63,11 @@ export interface ReplicaIndexDeps {
  * The replicas of this PoP: in memory the valuable ones, on disk all. Changes are durable when they resolve. It outlives
  * restarts of the actors. Order of a change: blob durable, in memory, record durable, announced.
  */
-export class LocalReplicas implements ReplicaIndex {
+export class ReplicaStore implements ReplicaIndex {
   readonly catalogue: Catalogue;
   /** Resolves when all replicas whose content is a blob are in memory. */
   readonly loaded: Promise<void>;
-  readonly #deps: ReplicaIndexDeps;
+  readonly #deps: ReplicaStoreDeps;
   readonly scrubber: Scrubber;
   readonly #entries: Entries;
   readonly #tables: CatalogueTables;
@@ -80,7 +80,7 @@ export class LocalReplicas implements ReplicaIndex {
   /** The content of a resource was damaged and has been dropped. */
   onDamage: (key16: Key16) => void = () => undefined;
 
-  private constructor(deps: ReplicaIndexDeps, entries: Entries, incarnation: number) {
+  private constructor(deps: ReplicaStoreDeps, entries: Entries, incarnation: number) {
     this.#deps = deps;
     this.#entries = entries;
     this.#tables = new CatalogueTables(deps.database);
@@ -103,8 +103,8 @@ export class LocalReplicas implements ReplicaIndex {
   }
 
   /** Reads back what is known of replicas; `loaded` brings them into memory later. The purges must have been read before. */
-  static async open(deps: ReplicaIndexDeps): Promise<LocalReplicas> {
-    let index: LocalReplicas | undefined;
+  static async open(deps: ReplicaStoreDeps): Promise<ReplicaStore> {
+    let index: ReplicaStore | undefined;
     const { blobs, demand, clock, hybrid } = deps;
     const entries = await deps.openEntries({
       worthOf: (entry) => index?.catalogue.worth.ofEntry(entry, demand.now()) ?? 0,
@@ -115,7 +115,7 @@ export class LocalReplicas implements ReplicaIndex {
       evictElsewhere: async (worth) => (await index?.evictBlob(worth)) ?? false,
     });
     const incarnation = await nextIncarnation(deps.database, clock.now());
-    index = new LocalReplicas(deps, entries, incarnation);
+    index = new ReplicaStore(deps, entries, incarnation);
     const { catalogue } = index;
     for await (const [id, version] of index.#tables.versions.entries()) {
       catalogue.restoreVersion(id, version);

@@ -134,12 +134,12 @@ function sentinelOf({ copier }: References, { network, storage }: PopParts, { de
 
 function observerOf(
   { copier, forecaster, router, sentinel }: References,
-  { charter, intake, network, storage, capacities }: PopParts,
+  { charter, observations, network, storage, capacities }: PopParts,
   { clock, demand }: World,
 ) {
   const { gossip, peers } = network;
   return createObserver({
-    ...{ intake, gossip, peers, demand, capacities, epochMs: charter.current().epochMs },
+    ...{ observations, gossip, peers, demand, capacities, epochMs: charter.current().epochMs },
     // Higher than all that were sent before, even if the disk was lost.
     sequence: Math.floor(clock.now() / 1_000),
     rateSums: () => storage.replicas.catalogue.worth.rateSums,

@@ -21,23 +21,23 @@ import type { RoutingTable } from '../../protocol/routing/table.ts';
 import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
-import type { Intake } from '../demand/observer.ts';
+import type { ObservationBuffer } from '../demand/observer.ts';
 import type { OwnAnnouncement } from '../replication/announcer.ts';
-import type { PopCard } from '../routing/router.ts';
+import type { PopAddresses } from '../routing/router.ts';
 import type { NoticeStore } from '../storage/notice-store.ts';
-import type { LocalReplicas } from '../storage/replicas.ts';
+import type { ReplicaStore } from '../storage/replicas.ts';
 
 /** What a PoP consists of before its actors start. */
 export interface PopParts {
   /** This PoP, as its certificate describes it. */
-  readonly self: PopCard;
+  readonly self: PopAddresses;
   readonly charter: ActiveCharter;
   readonly network: PopNetwork;
   readonly storage: PopStorage;
   readonly resources: { readonly sites: Sites; readonly names: Names };
   readonly planning: Planning;
   readonly copying: Copying;
-  readonly intake: Intake;
+  readonly observations: ObservationBuffer;
   /** What this PoP can take now. */
   capacities(): Capacities;
   /** Hands out each new routing table. */
@@ -58,7 +58,7 @@ export interface PopNetwork {
   /** Whether this PoP starts without peers. */
   readonly alone: boolean;
   /** Undefined without a valid certificate. */
-  certificateOf(pop: PopId): PopCard | undefined;
+  certificateOf(pop: PopId): PopAddresses | undefined;
   /** The other PoPs with a valid certificate, connected or not. */
   known(): readonly PopId[];
 }
@@ -68,7 +68,7 @@ export interface PopStorage {
   readonly notices: NoticeStore;
   readonly purges: PurgeSet;
   readonly texts: TextRecords;
-  readonly replicas: LocalReplicas;
+  readonly replicas: ReplicaStore;
   readonly history: Table<HistoryRow[1]>;
   readonly learned: Table<unknown>;
   readonly accuracy: Table<AccuracyTally>;

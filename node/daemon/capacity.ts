@@ -6,7 +6,7 @@ const BUSY = 0.5;
 const MIB = 1 << 20;
 
 /** Tells by each call the share of time that the event loop has been busy since the one before. */
-export function eventLoopUtilisation(): () => number {
+export function eventLoopUtilization(): () => number {
   let last = performance.eventLoopUtilization();
   return () => {
     const now = performance.eventLoopUtilization();
@@ -25,7 +25,7 @@ export class Capacity {
   readonly #budgetBytes: number;
   readonly #fillKiBps: number;
   readonly #storage: Storage;
-  readonly #utilisation: () => number;
+  readonly #utilization: () => number;
   #busy = 0;
   /** Set when the PoP is leaving, or cannot store. */
   state: PopState = 'up';
@@ -33,17 +33,17 @@ export class Capacity {
   constructor(
     options: { budgetBytes: number; bytesPerSecond: number },
     storage: Storage,
-    utilisation: () => number,
+    utilization: () => number,
   ) {
     this.#budgetBytes = options.budgetBytes;
     this.#fillKiBps = Math.floor(options.bytesPerSecond / 1024);
     this.#storage = storage;
-    this.#utilisation = utilisation;
+    this.#utilization = utilization;
   }
 
   /** To be called at regular intervals; smooths over a few of them. */
   sample(): void {
-    this.#busy += (this.#utilisation() - this.#busy) / 4;
+    this.#busy += (this.#utilization() - this.#busy) / 4;
   }
 
   /** By how much mirroring is to yield, 0 … 1. */

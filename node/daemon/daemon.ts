@@ -23,10 +23,10 @@ import { openDirectory } from '../storage/disk.ts';
 import type { KnownPeers } from '../storage/known-peers.ts';
 import { blobPlace, NEURAL_NETWORK, openBlobFiles, openDatabase } from '../storage/storage.ts';
 import { writeCertificate } from '../transfer/certificate.ts';
-import { eventLoopUtilisation } from './capacity.ts';
-import { type Doors, openDoors } from './listeners.ts';
+import { eventLoopUtilization } from './capacity.ts';
+import { type Listeners, openListeners } from './listeners.ts';
 import { type OnClose, type Pop, type PopWorld, startPop } from './pop.ts';
-import { lacksOf } from './readiness.ts';
+import { findProblems } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 
 /** Everything that a running daemon consists of; what the RPC's handlers look at. */
@@ -48,7 +48,7 @@ export interface Daemon extends Pop {
   lacks(): readonly string[];
 }
 
-export interface ComposeDeps {
+export interface DaemonDeps {
   readonly log: Log;
   readonly metrics: MetricsRegistry;
   readonly events: EventHub;
@@ -57,11 +57,11 @@ export interface ComposeDeps {
   readonly failed: (error: PresageError) => void;
 }
 
-/** A daemon that runs, its doors open. */
+/** A daemon that runs, its listeners open. */
 export interface Running {
   readonly daemon: Daemon;
-  readonly doors: Doors;
-  /** Closes in order: doors first, the database last. True if all went cleanly. */
+  readonly listeners: Listeners;
+  /** Closes in order: listeners first, the database last. True if all went cleanly. */
   close(): Promise<boolean>;
 }
 
@@ -70,8 +70,8 @@ const CONSIDER_MS = 30_000;
 /** Longest wait for the planner's series, real ms. */
 const SERIES_MS = 30_000;
 
-/** Builds a PoP from its configuration and starts it, the database first and the doors last. */
-export async function compose(config: Config, deps: ComposeDeps): Promise<Running> {
+/** Builds a PoP from its configuration and starts it, the database first and the listeners last. */
+export async function openDaemon(config: Config, deps: DaemonDeps): Promise<Running> {
   const { log } = deps;
   const clock = systemClock;
   const phases: ShutdownPhase[] = [];
@@ -79,15 +79,15 @@ export async function compose(config: Config, deps: ComposeDeps): Promise<Runnin
   /** What is opened later is closed earlier. */
   const onClose: OnClose = (name, run, deadlineMs = 5_000) => void phases.unshift({ name, deadlineMs, run });
   try {
-    const { daemon, doors } = await build(config, deps, clock, onClose);
-    return { daemon, doors, close };
+    const { daemon, listeners } = await build(config, deps, clock, onClose);
+    return { daemon, listeners, close };
   } catch (error) {
     await close();
     throw error;
   }
 }
 
-async function build(config: Config, deps: ComposeDeps, clock: Clock, onClose: OnClose) {
+async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: OnClose) {
   const { log, metrics, events: hub } = deps;
   const startedAt = clock.now();
   const random: Random = { float: Math.random, uint32: () => randomBytes(4).readUInt32BE() };
@@ -113,7 +113,7 @@ async function build(config: Config, deps: ComposeDeps, clock: Clock, onClose: O
         connect(config, identity, known, operator, { log, metrics, clock, random }),
       startPlanner,
       neuralNetwork: () => trainer.parameters,
-      utilisation: eventLoopUtilisation(),
+      utilization: eventLoopUtilization(),
       yieldTurn: () => new Promise((resolve) => setImmediate(resolve)),
     },
     onClose,
@@ -136,10 +136,10 @@ async function build(config: Config, deps: ComposeDeps, clock: Clock, onClose: O
     ...{ ...pop, config, explained: deps.explained, identity, trainer, signals },
     ...{ clock, demand, metrics, log, startedAt },
     logDemand: new LogDemand({ sites, geography, names }),
-    lacks: () => lacksOf(daemon),
+    lacks: () => findProblems(daemon),
   };
-  const doors = await openDoors({ ...daemon, random, hub }, onClose);
-  return { daemon, doors };
+  const listeners = await openListeners({ ...daemon, random, hub }, onClose);
+  return { daemon, listeners };
 }
 
 /** Opens the sources of signals. The planner receives their signals, and so do the other PoPs. */

@@ -10,7 +10,7 @@ import { createDnsServer, type DnsServer } from '../dns/server/server.ts';
 import { DnsThreads, type DnsThreadsOptions } from '../dns/server/threads.ts';
 import type { OnClose, Pop } from './pop.ts';
 
-/** Longest that opening the door waits for the first round of checks, real ms: many PoPs may be out of reach. */
+/** Longest that opening the listener waits for the first round of checks, real ms: many PoPs may be out of reach. */
 const FIRST_CHECKS_MS = 5_000;
 
 /** Longest that it waits for the first peer, real ms; alone it answers all the same. */

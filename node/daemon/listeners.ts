@@ -13,7 +13,7 @@ import { type DnsDeps, openDns } from './dns.ts';
 import type { OnClose } from './pop.ts';
 
 /** Where the daemon can be reached, as it turned out. */
-export interface Doors {
+export interface Listeners {
   /** `http://HOST:PORT`, if HTTP is served. */
   readonly http: string | undefined;
   /** `HOST:PORT`, if DNS is answered. */
@@ -22,7 +22,7 @@ export interface Doors {
 }
 
 /** Parts of the daemon that serve requests. */
-export type DoorsDeps = DnsDeps &
+export type ListenersDeps = DnsDeps &
   Omit<MethodNeeds, 'health'> &
   Pick<Health, 'startedAt'> & {
     readonly hub: EventHub;
@@ -31,9 +31,9 @@ export type DoorsDeps = DnsDeps &
     lacks(): readonly string[];
   };
 
-/** Opens RPC, HTTP and DNS, in this order: a client is let in when everything behind the door works. */
-export async function openDoors(daemon: DoorsDeps, onClose: OnClose): Promise<Doors> {
-  const { config, clock, log, metrics, edge, logDemand, intake, operator, hub } = daemon;
+/** Opens RPC, HTTP and DNS, in this order: a client is let in when everything behind the listener works. */
+export async function openListeners(daemon: ListenersDeps, onClose: OnClose): Promise<Listeners> {
+  const { config, clock, log, metrics, edge, logDemand, observations, operator, hub } = daemon;
   const addresses: { http?: string; dns?: string; rpc: string[] } = { rpc: [] };
   const health = () => ({
     ready: addresses.http !== undefined || config.http.listen === undefined,
@@ -57,7 +57,7 @@ export async function openDoors(daemon: DoorsDeps, onClose: OnClose): Promise<Do
           for (const seen of batch) {
             const demand = logDemand.of(seen, config.ingest.host);
             if (typeof demand === 'string') metrics.count('ingest_refused_total', { code: demand });
-            else intake.push(demand);
+            else observations.push(demand);
           }
         },
       },
@@ -66,11 +66,11 @@ export async function openDoors(daemon: DoorsDeps, onClose: OnClose): Promise<Do
   }
   if (config.http.listen) {
     const tls = await readTls(config);
-    const door = await edge.listen(config.http.listen.host, config.http.listen.port, tls);
+    const listener = await edge.listen(config.http.listen.host, config.http.listen.port, tls);
     onClose('http', () => edge.close());
-    addresses.http = `${tls ? 'https' : 'http'}://${door.address}`;
+    addresses.http = `${tls ? 'https' : 'http'}://${listener.address}`;
     if (tls) {
-      const renew = () => void renewTls(daemon, door);
+      const renew = () => void renewTls(daemon, listener);
       process.on('SIGHUP', renew);
       onClose('certificate renewal', () => void process.off('SIGHUP', renew));
     }
@@ -92,10 +92,10 @@ export async function openDoors(daemon: DoorsDeps, onClose: OnClose): Promise<Do
 }
 
 /** On SIGHUP: takes renewed files for the connections to come; files that do not fit are left alone. */
-async function renewTls({ config, log }: DoorsDeps, door: Listening): Promise<void> {
+async function renewTls({ config, log }: ListenersDeps, listener: Listening): Promise<void> {
   try {
     const tls = await readTls(config);
-    if (tls) door.renew(tls);
+    if (tls) listener.renew(tls);
     log.info('the certificates of the HTTP edge have been read anew');
   } catch (error) {
     log.error('the renewed certificates do not serve; those before stay', { error });

@@ -1,8 +1,8 @@
 import { isIP } from 'node:net';
-import { Intake } from '../../actors/demand/observer.ts';
+import { ObservationBuffer } from '../../actors/demand/observer.ts';
 import { Puller } from '../../actors/replication/puller.ts';
-import { supply } from '../../actors/replication/server.ts';
-import type { PopCard } from '../../actors/routing/router.ts';
+import { serveReplicas } from '../../actors/replication/server.ts';
+import type { PopAddresses } from '../../actors/routing/router.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
 import type { PopParts } from '../../actors/supervision/parts.ts';
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
@@ -68,12 +68,12 @@ export interface PopWorld extends World {
   /** Parameters of the neural network that assists forecasts, if one has been trained. */
   neuralNetwork(): Float64Array | undefined;
   /** Share of time, 0 … 1, that this PoP has been busy since the last call. */
-  utilisation(): number;
+  utilization(): number;
   /** Lets what waits for the event loop have a turn. */
   yieldTurn(): Promise<void>;
 }
 
-/** A PoP that runs, its doors closed yet. */
+/** A PoP that runs, its listeners closed yet. */
 export interface Pop {
   /** Charter, founders and revocations, as they change while the PoP runs. */
   readonly operator: ClusterDocuments;
@@ -89,7 +89,7 @@ export interface Pop {
   readonly actors: Actors;
   readonly zones: ZoneList;
   readonly capacity: Capacity;
-  readonly intake: Intake;
+  readonly observations: ObservationBuffer;
   readonly traffic: Traffic;
   readonly edge: Edge;
   nameOf(pop: PopId): string | undefined;
@@ -131,10 +131,10 @@ export async function startPop(
   const capacity = new Capacity(
     { budgetBytes: config.storage.budget, bytesPerSecond: config.mirror.bandwidth },
     store.replicas,
-    () => world.utilisation(),
+    () => world.utilization(),
   );
   const base = { operator, sites, geography, names, store, capacity, ...links };
-  const traffic = { intake: new Intake(metrics), traffic: new Traffic() };
+  const traffic = { observations: new ObservationBuffer(metrics), traffic: new Traffic() };
   const puller = createPuller(config, identity, base, world);
   const edge = createEdge(config, identity, { ...base, ...traffic, puller }, world);
   onClose('origin', () => world.origin.close());
@@ -222,7 +222,7 @@ function createEdge(
     }),
     observe: (served) => {
       pop.traffic.count(served, clock.monotonic());
-      pop.intake.push(demandOfEdge(served, names));
+      pop.observations.push(demandOfEdge(served, names));
     },
     regionOf: (address) => {
       const { by, region } = geography.locateText(address);
@@ -240,15 +240,16 @@ function partsOf(
   alone: boolean,
 ): Omit<PopParts, 'publish'> {
   const { random, database } = world;
-  const { operator, store, sites, names, capacity, intake, edge, network, gossip, streams, peers } = pop;
+  const { operator, store, sites, names, capacity, observations, edge, network, gossip, streams, peers } =
+    pop;
   const { charters, founders } = operator;
   const { notices, purges, texts, replicas } = store;
-  const self: PopCard = identity.membership?.own ?? {
+  const self: PopAddresses = identity.membership?.own ?? {
     ...{ pop: identity.self, name: identity.name, region: identity.region },
-    ...{ addressesV4: loneAddresses(config, 4), addressesV6: loneAddresses(config, 6) },
+    ...{ addressesV4: standaloneAddresses(config, 4), addressesV6: standaloneAddresses(config, 6) },
   };
   return {
-    ...{ self, charter: charters, resources: { sites, names }, intake },
+    ...{ self, charter: charters, resources: { sites, names }, observations },
     capacities: () => capacity.report(),
     network: {
       ...{ gossip, streams, peers, alone, verify: noticeVerifier() },
@@ -288,12 +289,12 @@ function servePeers(
   { clock, demand, metrics }: PopWorld,
 ): void {
   const { replicas: index, blobs } = store;
-  supply({
+  serveReplicas({
     ...{ index, blobs, streams, transfers, clock, demand, metrics, nameOf },
     site: (id) => sites.ofId(id),
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),
-    obtain: (key, key16, site) => {
+    fetchOnBehalf: (key, key16, site) => {
       names.learn(key16, { key, site: site.id });
       return edge.fetchIntoStore(index.begin(key, key16, site.id), site, key, 'client');
     },
@@ -340,7 +341,7 @@ function sampling(clock: Clock, sample: () => void): () => void {
 }
 
 /** Where DNS sends clients of a PoP alone: to the address that it serves on. */
-function loneAddresses(config: Pick<Config, 'http'>, family: 4 | 6): readonly string[] {
+function standaloneAddresses(config: Pick<Config, 'http'>, family: 4 | 6): readonly string[] {
   const host = config.http.listen?.host;
   // A wildcard is where to listen, not where to go.
   return host !== undefined && isIP(host) === family && !/^(0\.0\.0\.0|::)$/.test(host) ? [host] : [];

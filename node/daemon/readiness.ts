@@ -8,7 +8,7 @@ interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'capacity'>
 }
 
 /** What is missing now, in words with the remedy. */
-export function lacksOf({ identity, operator, peers, store, capacity, config }: Checked): string[] {
+export function findProblems({ identity, operator, peers, store, capacity, config }: Checked): string[] {
   const lacks: string[] = [];
   if (!operator.founders.origin()) {
     lacks.push('no list of founders, so that nothing is agreed on: sign one with `presage keys founders`');

@@ -9,7 +9,7 @@ export interface ShutdownPhase {
 }
 
 /**
- * Closes in order: intake first, the database last. A phase that fails or is late is logged and passed over, so
+ * Closes in order: observations first, the database last. A phase that fails or is late is logged and passed over, so
  * that what stands behind it is closed all the same. Runs once, however often it is called.
  */
 export function shutdown(

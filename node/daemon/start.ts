@@ -7,7 +7,7 @@ import { systemClock } from '../platform/clock.ts';
 import { openLog } from '../platform/log.ts';
 import { MetricsRegistry } from '../platform/metrics.ts';
 import { EventHub } from '../rpc/events.ts';
-import { compose } from './daemon.ts';
+import { openDaemon } from './daemon.ts';
 
 /** Real ms after which a shutdown that hangs is ended all the same. */
 const SHUTDOWN_MS = 25_000;
@@ -25,7 +25,7 @@ export async function start(config: Config, explained: Explained): Promise<void>
     log.error('the actors have given up; the daemon ends so that it can be started anew', { error });
     ended.resolve(70);
   };
-  const { daemon, doors, close } = await compose(config, { log, metrics, events, failed, explained });
+  const { daemon, listeners, close } = await openDaemon(config, { log, metrics, events, failed, explained });
   let signals = 0;
   const signalled = (signal: NodeJS.Signals) => {
     signals += 1;
@@ -43,12 +43,12 @@ export async function start(config: Config, explained: Explained): Promise<void>
   const said: readonly (readonly [string, string | undefined])[] = [
     ['name', identity.name],
     ['id', identity.self],
-    ['http', doors.http],
-    ['dns', doors.dns],
-    ['rpc', doors.rpc.url ?? doors.rpc.socket],
+    ['http', listeners.http],
+    ['dns', listeners.dns],
+    ['rpc', listeners.rpc.url ?? listeners.rpc.socket],
     ['p2p', network?.addresses().join(',')],
   ];
-  giveBackMemory();
+  releaseStartupMemory();
   process.stdout.write(
     `ready ${said.flatMap(([key, value]) => (value ? [`${key}=${value}`] : [])).join(' ')}\n`,
   );
@@ -67,7 +67,7 @@ export async function start(config: Config, explained: Explained): Promise<void>
  * Starting up leaves some 20 MB of garbage, which V8 would keep until there is more: a PoP at rest would never give
  * it back. The collector that a new context shows once the flag is set is the only way to ask for it while running.
  */
-function giveBackMemory(): void {
+function releaseStartupMemory(): void {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as (options: { type: 'major'; flavor: 'last-resort' }) => void;
   collect({ type: 'major', flavor: 'last-resort' });

@@ -5,7 +5,7 @@ import * as v from 'valibot';
 import type { OwnAnnouncement } from '../../actors/replication/announcer.ts';
 import { checkFormat, META } from '../../actors/storage/meta.ts';
 import { NoticeStore } from '../../actors/storage/notice-store.ts';
-import { LocalReplicas } from '../../actors/storage/replicas.ts';
+import { ReplicaStore } from '../../actors/storage/replicas.ts';
 import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import { SAVED_NETWORK, type SavedNetwork } from '../../forecasting/training/trainer.ts';
 import { siteAllows } from '../../protocol/charter/charter.ts';
@@ -76,7 +76,7 @@ export interface Store {
   /** Short-lived TXT records. */
   readonly texts: TextRecords;
   readonly purges: PurgeSet;
-  readonly replicas: LocalReplicas;
+  readonly replicas: ReplicaStore;
   /** Brings what is stored in line with the sites of the charter that is in force now. */
   obey(): Promise<void>;
 }
@@ -159,7 +159,7 @@ export async function openStore(
   const { log, metrics, clock, demand, random } = deps;
   const { self, privateKey } = identity;
   await checkFormat(database);
-  let replicas: LocalReplicas | undefined;
+  let replicas: ReplicaStore | undefined;
   const failed = (error: unknown) => log.error('the store could not be tidied', { error: String(error) });
   const blobs = await deps.openBlobs({
     freeSpace: async (bytes) => replicas?.freeSpace(bytes),
@@ -173,7 +173,7 @@ export async function openStore(
     { self, sign: noticeSigner(privateKey), kinds: [purges, texts], alone },
     { database, log, metrics },
   );
-  const index = await LocalReplicas.open({
+  const index = await ReplicaStore.open({
     ...{ self, database, blobs, purges, hybrid, clock, demand, log, metrics },
     reconciled: () => notices.reconciled,
     openEntries: async (policy) =>
@@ -211,7 +211,7 @@ function encryptionKey(privateKey: KeyObject): Uint8Array {
 
 /** After a change of the sites, drops what may no longer be stored here, and encrypts the content of private sites. */
 async function obeyCharter(
-  { scrubber }: LocalReplicas,
+  { scrubber }: ReplicaStore,
   sites: Sites,
   name: string,
   database: Database,

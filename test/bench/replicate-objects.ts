@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { connect, createServer } from 'node:tls';
 import { ReplicaRequests } from '../../actors/replication/replica-requests.ts';
-import { supply } from '../../actors/replication/server.ts';
+import { serveReplicas } from '../../actors/replication/server.ts';
 import { REPLICA_RECORD, replicaOf } from '../../actors/storage/tables.ts';
 import { standaloneNetwork } from '../../node/cluster/standalone.ts';
 import { openDirectory } from '../../node/storage/disk.ts';
@@ -78,7 +78,7 @@ export class ObjectPeer {
       await writeFile(join(this.#files, `${Math.floor(number / 1_000)}`, `${number}`), body);
     }
     const network = this.#network!;
-    supply({
+    serveReplicas({
       ...{ streams: network.streams, transfers: standaloneNetwork(network.self).transfers, demand },
       ...{ metrics: new CountingMetrics(), clock: realClock, arriving: () => undefined },
       index: {
@@ -90,7 +90,7 @@ export class ObjectPeer {
       site: () => SITE,
       nameOf: () => 'peer',
       keyOf: () => undefined,
-      obtain: async () => undefined,
+      fetchOnBehalf: async () => undefined,
     });
   }
 

@@ -1,5 +1,5 @@
 import type { Puller } from '../../../actors/replication/puller.ts';
-import type { LocalReplicas } from '../../../actors/storage/replicas.ts';
+import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { siteAllows } from '../../../protocol/charter/charter.ts';
 import type { Key16, PopId } from '../../../protocol/ids.ts';
@@ -11,7 +11,7 @@ import type { PeerFill } from '../cache/context.ts';
 export interface PeerFillDeps {
   readonly puller: Puller;
   readonly peers: Peers;
-  readonly replicas: LocalReplicas;
+  readonly replicas: ReplicaStore;
   /** This PoP's own name. */
   readonly name: string;
   readonly clock: Clock;

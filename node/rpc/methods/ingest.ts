@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { Intake } from '../../../actors/demand/observer.ts';
+import type { ObservationBuffer } from '../../../actors/demand/observer.ts';
 import type { Config } from '../../config/config.ts';
 import type { LogDemand } from '../../ingest/demand.ts';
 import { count, instant, integer, list, text } from './fields.ts';
@@ -21,7 +21,7 @@ const observation = v.strictObject({
 
 interface Needs {
   readonly config: Pick<Config, 'ingest'>;
-  readonly intake: Pick<Intake, 'push'>;
+  readonly observations: Pick<ObservationBuffer, 'push'>;
   readonly logDemand: Pick<LogDemand, 'of'>;
 }
 
@@ -42,13 +42,13 @@ export const ingest = method({
     reasons: list(v.object({ code: v.string(), count: v.number() }), 'Reasons why requests were not counted'),
   }),
 
-  run({ host, observations }, { config, intake, logDemand }: Needs) {
+  run({ host, observations }, { config, observations: buffer, logDemand }: Needs) {
     const reasons = new Map<string, number>();
     let accepted = 0;
     for (const { referer, ...seen } of observations) {
       const request = { ...seen, ...(referer !== undefined && { referer }) };
       const demand = logDemand.of(request, host ?? config.ingest.host);
-      const refusal = typeof demand === 'string' ? demand : intake.push(demand) ? undefined : 'MAILBOX_FULL';
+      const refusal = typeof demand === 'string' ? demand : buffer.push(demand) ? undefined : 'MAILBOX_FULL';
       if (refusal === undefined) accepted += 1;
       else reasons.set(refusal, (reasons.get(refusal) ?? 0) + 1);
     }

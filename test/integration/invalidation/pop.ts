@@ -7,7 +7,7 @@ import { ActorSystem } from '../../../actors/kernel/system.ts';
 import { type CatalogueMessage, createCatalogue } from '../../../actors/storage/catalogue.ts';
 import { NoticeStore } from '../../../actors/storage/notice-store.ts';
 import { createNotices, type NoticesMessage } from '../../../actors/storage/notices.ts';
-import { LocalReplicas } from '../../../actors/storage/replicas.ts';
+import { ReplicaStore } from '../../../actors/storage/replicas.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import { openDirectory } from '../../../node/storage/disk.ts';
@@ -60,7 +60,7 @@ export interface Pop {
   readonly blobs: Blobs;
   readonly notices: NoticeStore;
   readonly purges: PurgeSet;
-  readonly replicas: LocalReplicas;
+  readonly replicas: ReplicaStore;
   purge(
     scope: PurgeScope,
     options?: { soft?: boolean; wait?: boolean; waitMs?: number },
@@ -84,7 +84,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const clock = systemClock;
   const demand = { speed: 1, now: () => clock.now(), at: (real: number) => real };
   const database = await openLevel(join(directory, 'db'), { log, metrics });
-  let replicas: LocalReplicas | undefined;
+  let replicas: ReplicaStore | undefined;
   const blobs = await openBlobs(
     {
       directory: join(directory, 'blobs'),
@@ -101,7 +101,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
     { self, sign: noticeSigner(keyOf(n)), kinds: [purges, texts], alone },
     { database, log, metrics },
   );
-  const index = await LocalReplicas.open({
+  const index = await ReplicaStore.open({
     ...{ self, database, blobs, purges, hybrid, clock, demand, log, metrics },
     reconciled: () => notices.reconciled,
     openEntries: async (policy) =>

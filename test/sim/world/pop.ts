@@ -185,7 +185,7 @@ export class SimulatedPop {
         },
         startPlanner: (options) => simulatedPlanner(options, life, work, lies ?? {}),
         neuralNetwork: () => undefined,
-        utilisation: () => 0.1,
+        utilization: () => 0.1,
         yieldTurn: async () => undefined,
       },
       onClose,

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { ObserverMessage } from '../../../actors/demand/observer.ts';
-import { createObserver, Intake } from '../../../actors/demand/observer.ts';
+import { createObserver, ObservationBuffer } from '../../../actors/demand/observer.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import { type Capacities, SUMMARY_TOPIC, type Summary } from '../../../protocol/demand/summary.ts';
 import type { Observation } from '../../../protocol/demand/window.ts';
@@ -45,12 +45,12 @@ async function observer(timerJitterMs = 0) {
       heard.receive = receive;
     },
   });
-  const intake = new Intake(metrics);
+  const observations = new ObservationBuffer(metrics);
   const system = new ActorSystem({ clock, log: silentLog, metrics, yieldTurn: settled });
   const actor = system.run(
     system.reference<ObserverMessage>('observer', MAILBOX),
     createObserver({
-      ...{ intake, gossip, epochMs: EPOCH_MS, sequence: 100 },
+      ...{ observations, gossip, epochMs: EPOCH_MS, sequence: 100 },
       demand: { speed: 1, now: () => clock.now(), at: (real) => real },
       peers: {
         self: pop('a'),
@@ -69,14 +69,14 @@ async function observer(timerJitterMs = 0) {
     system.group('root', 'one-for-one', { restarts: 1, withinMs: 1_000 }, [actor]),
     () => undefined,
   );
-  return { clock, intake, published, epochs, shared, heard, metrics };
+  return { clock, observations, published, epochs, shared, heard, metrics };
 }
 
 describe('the observer', () => {
   it('closes one window at each multiple of the epoch and shares what was seen in it', async () => {
-    const { clock, intake, published, epochs } = await observer();
-    intake.push(observation(clock.now()));
-    intake.push(observation(clock.now()));
+    const { clock, observations, published, epochs } = await observer();
+    observations.push(observation(clock.now()));
+    observations.push(observation(clock.now()));
     await clock.advance(25_000);
     expect(published.map(({ sequence, requests }) => [sequence, requests])).toEqual([
       [100, 2],

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { OfferedContent } from '../../../actors/replication/content-transfer.ts';
-import { supply } from '../../../actors/replication/server.ts';
+import { serveReplicas } from '../../../actors/replication/server.ts';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../../protocol/ids.ts';
@@ -70,7 +70,7 @@ beforeEach(async () => {
   obtained = [];
   const handlers = new Map<string, (from: PopId, input: Uint8Array) => Promise<Uint8Array>>();
   ask = async (from, protocol, request) => handlers.get(protocol)!(from, request);
-  supply({
+  serveReplicas({
     ...{
       index,
       blobs,
@@ -92,7 +92,7 @@ beforeEach(async () => {
       [FRIEND, OTHER_FRIEND].includes(peer) ? 'pop-friend' : peer === STRANGER ? 'pop-stranger' : undefined,
     keyOf: (key) => (key === key16 ? { key: KEY, site: site.id } : undefined),
     arriving: (key) => (key === key16Of(ARRIVING, site.secret) ? arriving : undefined),
-    obtain: async (key) => {
+    fetchOnBehalf: async (key) => {
       obtained.push(key);
       return undefined;
     },

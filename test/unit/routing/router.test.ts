@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { RouterMessage } from '../../../actors/routing/router.ts';
-import { createRouter, type PopCard } from '../../../actors/routing/router.ts';
+import { createRouter, type PopAddresses } from '../../../actors/routing/router.ts';
 import type { Charter } from '../../../protocol/charter/charter.ts';
 import type { PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
@@ -10,7 +10,7 @@ import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock
 
 const eu = 'eu' as RegionId;
 const site = 'www' as SiteId;
-const card = (name: string): PopCard => ({
+const card = (name: string): PopAddresses => ({
   ...{ pop: name as PopId, name, region: eu },
   ...{ addressesV4: ['192.0.2.1'], addressesV6: [] },
 });

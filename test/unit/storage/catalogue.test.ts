@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { CatalogueMessage } from '../../../actors/storage/catalogue.ts';
 import { createCatalogue } from '../../../actors/storage/catalogue.ts';
-import { LocalReplicas } from '../../../actors/storage/replicas.ts';
+import { ReplicaStore } from '../../../actors/storage/replicas.ts';
 import { SegmentStore } from '../../../node/storage/segments/store.ts';
 import { LEARNED } from '../../../node/storage/storage.ts';
 import { CATALOGUE_TOPIC } from '../../../protocol/catalogue/messages.ts';
@@ -47,7 +47,7 @@ async function pair(aheadMs = 0) {
     });
     const hybrid = new HybridClock(self);
     const known = { database, clock, hybrid, log: silentLog, metrics };
-    const opening = LocalReplicas.open({
+    const opening = ReplicaStore.open({
       ...{
         ...known,
         self,
