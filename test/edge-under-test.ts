@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { EdgeOptions, PeerFill } from '../node/http/cache/context.ts';
-import type { Observation } from '../node/http/cache/observation.ts';
+import type { ServedRequest } from '../node/http/cache/observation.ts';
 import { createOrigin, type OriginOptions } from '../node/http/connections/origin.ts';
 import { Edge } from '../node/http/edge.ts';
 import { openBlobs } from '../node/storage/blobs/store.ts';
@@ -47,7 +47,7 @@ export interface EdgeUnderTest {
   readonly blobs: Blobs;
   readonly demand: PushedDemand;
   readonly metrics: CountingMetrics;
-  readonly observations: Observation[];
+  readonly observations: ServedRequest[];
   /** Where the blobs are. */
   readonly directory: string;
   readonly site: Site;
@@ -79,7 +79,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
   );
   const index = new MemoryIndex();
   const demand = new PushedDemand();
-  const observations: Observation[] = [];
+  const observations: ServedRequest[] = [];
   const site: Site = {
     id: 'test' as SiteId,
     hosts: ['*'],

@@ -1,4 +1,4 @@
-import type { Observation } from '../http/cache/observation.ts';
+import type { ServedRequest } from '../http/cache/observation.ts';
 
 /** Seconds over which the rate is averaged. */
 const RATE_SECONDS = 60;
@@ -15,7 +15,7 @@ export class Traffic {
   bytes = 0;
 
   /** @param nowMs monotonic */
-  count({ hit, mirrored, bytes }: Pick<Observation, 'hit' | 'mirrored' | 'bytes'>, nowMs: number): void {
+  count({ hit, mirrored, bytes }: Pick<ServedRequest, 'hit' | 'mirrored' | 'bytes'>, nowMs: number): void {
     this.#advance(nowMs);
     const slot = this.#second % RATE_SECONDS;
     this.#perSecond[slot] = (this.#perSecond[slot] ?? 0) + 1;

@@ -31,9 +31,9 @@ const TOKEN_FAULTS: Record<Exclude<TokenFault, 'outside'>, string> = {
  */
 export function admitPrivate({ request, resolved }: ResolvedRequest, pop: string, now: number): void {
   const { site, key } = resolved;
-  if (!siteAllows(site, pop)) refuse(421, 'This PoP may not hold the site');
+  if (!siteAllows(site, pop)) deny(421, 'This PoP may not hold the site');
   if (!METHODS.has(request.method))
-    refuse(405, 'A private site answers GET and HEAD alone', 'allow: GET, HEAD');
+    deny(405, 'A private site answers GET and HEAD alone', 'allow: GET, HEAD');
   const seconds = now / 1000;
   const keys = site.accessKeys ?? [];
   const claim = signatureClaim(request.target);
@@ -42,15 +42,15 @@ export function admitPrivate({ request, resolved }: ResolvedRequest, pop: string
     const host = key.slice(0, key.indexOf('/'));
     const fault = checkSignature(claim, keys, host, resolved.path, seconds);
     if (fault === undefined) return;
-    if (token === undefined) refuse(403, SIGNATURE_FAULTS[fault]);
+    if (token === undefined) deny(403, SIGNATURE_FAULTS[fault]);
   } else if (claim === 'malformed' && token === undefined) {
-    refuse(403, 'The parameters that sign the URL are incomplete or unreadable');
+    deny(403, 'The parameters that sign the URL are incomplete or unreadable');
   }
-  if (token === undefined) refuse(401, 'A signed URL or a bearer token is needed', challenge(site));
+  if (token === undefined) deny(401, 'A signed URL or a bearer token is needed', challenge(site));
   const fault = checkToken(token, keys, site.id, resolved.path, seconds);
   if (fault === 'outside')
-    refuse(403, 'The token does not open this path', challenge(site, 'insufficient_scope'));
-  if (fault !== undefined) refuse(401, TOKEN_FAULTS[fault], challenge(site, 'invalid_token'));
+    deny(403, 'The token does not open this path', challenge(site, 'insufficient_scope'));
+  if (fault !== undefined) deny(401, TOKEN_FAULTS[fault], challenge(site, 'invalid_token'));
   request.consumeAuthorization();
 }
 
@@ -62,6 +62,6 @@ function bearerToken(lines: readonly string[]): string | undefined {
 const challenge = (site: Site, error?: string): string =>
   `www-authenticate: Bearer realm="${site.id}"${error === undefined ? '' : `, error="${error}"`}`;
 
-function refuse(status: number, reason: string, field?: string): never {
+function deny(status: number, reason: string, field?: string): never {
   throw new PresageError('HTTP_FORBIDDEN', reason, { status, ...(field !== undefined && { field }) });
 }

@@ -8,19 +8,19 @@ import { hostName } from '../../protocol/sites/key.ts';
 import { admitPrivate } from './access.ts';
 import { Clients } from './cache/client.ts';
 import { EDGE_DEFAULTS, EdgeContext, type EdgeDependencies, type EdgeOptions } from './cache/context.ts';
-import { refuse } from './cache/error-response.ts';
+import { sendError } from './cache/error-response.ts';
 import { Lookup } from './cache/lookup.ts';
 import { EdgeRequest, type Exchange, type ResolvedRequest } from './cache/request.ts';
 import { Directives } from './caching/directives.ts';
 import { COMMON_ENCODINGS, type RequestLines } from './caching/vary.ts';
 import type { EdgeTls } from './connections/certificates.ts';
-import type { LaneMessage } from './connections/fast-connection.ts';
+import type { FastRequest } from './connections/fast-connection.ts';
 import type { ResponseHost } from './connections/fast-response.ts';
-import { type DoorDeps, type Listening, openDoor } from './connections/listener.ts';
+import { type ListenerDeps, type Listening, openListener } from './connections/listener.ts';
 import type { Pace } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
-import { changes } from './fetching/unsafe.ts';
-import { MemoryHits, type Told } from './memory-hits.ts';
+import { forwardUnsafe } from './fetching/unsafe.ts';
+import { MemoryHits, type OnServed } from './memory-hits.ts';
 import { Server } from './server.ts';
 
 /** Methods that no client of a cache needs: they mirror, tunnel or purge. */
@@ -49,7 +49,7 @@ export class Edge {
   readonly #used = new WeakSet<Replica>();
   readonly #hits: MemoryHits;
   readonly #requests = new BoundedMap<string, ResolvedRequest>(REQUESTS_MAX);
-  readonly #doors = new Set<Listening>();
+  readonly #listeners = new Set<Listening>();
   readonly #ownVia: RegExp;
 
   constructor(
@@ -73,23 +73,23 @@ export class Edge {
   async listen(host: string, port: number, tls?: EdgeTls): Promise<Listening> {
     const { options, deps } = this.#context;
     const { clientTimeoutMs, maxConnections } = options;
-    const door = await openDoor(
+    const listener = await openListener(
       { host, port, tls, clientTimeoutMs, maxConnections },
       {
         clock: deps.clock,
         handle: this.handle,
-        again: this.#again,
+        serveRepeated: this.#serveRepeated,
         onStream: this.#onStream,
         refused: (code) => deps.metrics.count('edge_refused_total', { code }),
       },
     );
-    this.#doors.add(door);
-    return door;
+    this.#listeners.add(listener);
+    return listener;
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#doors].map((door) => door.close()));
-    this.#doors.clear();
+    await Promise.all([...this.#listeners].map((listener) => listener.close()));
+    this.#listeners.clear();
     await this.#fills.stored();
   }
 
@@ -123,20 +123,20 @@ export class Edge {
         ['via', via],
         ['x-forwarded-host', host],
       ],
-      authorised: false,
+      hasAuthorization: false,
       directives: Directives.NONE,
       // What a soft purge has made stale is confirmed, not fetched anew.
       stored: this.#lookup.select(resolved, lines, replicas)?.stored,
-      standIn: false,
+      staleIfError: false,
       source,
       askPeers: pace !== undefined,
-      solo: false,
+      uncollapsed: false,
       ticket,
       ...(pace && { pace }),
     });
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed') throw outcome.error;
-    if (outcome.kind === 'unshared') {
+    if (outcome.kind === 'uncacheable') {
       if (leader) outcome.response.body.destroy();
       return undefined;
     }
@@ -145,47 +145,48 @@ export class Edge {
 
   /** Answers one request, whoever has read it. */
   readonly handle = (message: IncomingMessage, response: ServerResponse): void => {
-    let asked: ResolvedRequest;
+    let requested: ResolvedRequest;
     try {
-      asked = this.#admit(message);
+      requested = this.#admit(message);
     } catch (error) {
       this.#refuse(message, response, error);
       return;
     }
-    if (this.#hits.answer(this.#clients.of(message), asked, response)) {
-      const { text } = message as Partial<LaneMessage>;
-      if (text !== undefined) this.#remember(text, asked);
+    if (this.#hits.respond(this.#clients.of(message), requested, response)) {
+      const { text } = message as Partial<FastRequest>;
+      if (text !== undefined) this.#remember(text, requested);
       return;
     }
-    this.#serve({ ...asked, message, response }).catch((error) => this.#refuse(message, response, error));
+    this.#serve({ ...requested, message, response }).catch((error) => this.#refuse(message, response, error));
   };
 
   /**
    * A request that says the same word for word is the same request. Where leave to ask is given to each request, by a
    * signature or a token, it is asked for each time.
    */
-  #remember(text: string, asked: ResolvedRequest): void {
-    const { request, resolved } = asked;
-    if (!resolved.site.private && !request.authorised && !resolved.signed) this.#requests.set(text, asked);
+  #remember(text: string, requested: ResolvedRequest): void {
+    const { request, resolved } = requested;
+    if (!resolved.site.private && !request.hasAuthorization && !resolved.signed)
+      this.#requests.set(text, requested);
   }
 
-  readonly #again = (text: string, host: ResponseHost): boolean => {
+  readonly #serveRepeated = (text: string, host: ResponseHost): boolean => {
     const known = this.#requests.get(text);
     if (!known) return false;
-    if (!this.#lookup.stands(known.resolved)) {
+    if (!this.#lookup.isCurrent(known.resolved)) {
       this.#requests.delete(text);
       return false;
     }
-    return this.#hits.again(host, this.#clients.ofConnection(host.socket), known);
+    return this.#hits.serveRepeated(host, this.#clients.ofConnection(host.socket), known);
   };
 
-  readonly #onStream: DoorDeps['onStream'] = (stream, method, url, rawHeaders) => {
+  readonly #onStream: ListenerDeps['onStream'] = (stream, method, url, rawHeaders) => {
     const { session } = stream;
     if (!session || stream.destroyed) return false;
     try {
       const message = { method, url, rawHeaders, httpVersionMajor: 2, socket: SECURE };
-      const asked = this.#admit(message as unknown as IncomingMessage);
-      return this.#hits.onStream(stream, this.#clients.ofConnection(session), asked);
+      const requested = this.#admit(message as unknown as IncomingMessage);
+      return this.#hits.onStream(stream, this.#clients.ofConnection(session), requested);
     } catch (error) {
       // Whoever takes the request next comes to the same, and says so.
       if (!stream.headersSent) return false;
@@ -205,24 +206,24 @@ export class Edge {
     const resolved = this.#lookup.resolve(request.host, request.target, request.secure);
     if (request.via !== undefined && this.#ownVia.test(request.via))
       throw new PresageError('HTTP_MALFORMED', 'The request came back to us', { status: 508 });
-    const asked = { request, resolved };
+    const requested = { request, resolved };
     if (resolved.site.private)
-      admitPrivate(asked, this.#context.options.name, this.#context.deps.clock.now());
-    return asked;
+      admitPrivate(requested, this.#context.options.name, this.#context.deps.clock.now());
+    return requested;
   }
 
   async #serve(exchange: Exchange): Promise<void> {
     const at = this.#context.deps.demand.now();
     const { method } = exchange.request;
-    const answered =
+    const served =
       method === 'GET' || method === 'HEAD'
-        ? await this.#server.answer(exchange)
-        : await changes(this.#context, this.#lookup, this.#fills, exchange);
-    this.#observe(this.#clients.of(exchange.message), exchange, at, answered);
+        ? await this.#server.respond(exchange)
+        : await forwardUnsafe(this.#context, this.#lookup, this.#fills, exchange);
+    this.#observe(this.#clients.of(exchange.message), exchange, at, served);
   }
 
-  readonly #observe: Told = (client, { request, resolved }, at, answered) => {
-    const replica = answered.used?.replica;
+  readonly #observe: OnServed = (client, { request, resolved }, at, served) => {
+    const replica = served.used?.replica;
     let mirrored = false;
     if (replica && replica.source !== 'client' && !this.#used.has(replica)) {
       mirrored = true;
@@ -234,15 +235,15 @@ export class Edge {
       site: resolved.site,
       region: client.region,
       clientPrefixHash: client.prefixHash,
-      bytes: answered.bytes,
-      size: answered.size,
-      status: answered.status,
-      hit: answered.hit,
+      bytes: served.bytes,
+      size: served.size,
+      status: served.status,
+      hit: served.hit,
       mirrored,
       at,
       shareable:
-        !request.authorised &&
-        !answered.setsCookie &&
+        !request.hasAuthorization &&
+        !served.setsCookie &&
         !resolved.signed &&
         (request.method === 'GET' || request.method === 'HEAD'),
       query: resolved.hasQuery,
@@ -260,7 +261,7 @@ export class Edge {
     if (!message.complete && !message.readableEnded && message.httpVersionMajor === 1)
       response.shouldKeepAlive = false;
     try {
-      refuse(response, failure, pop, undefined, typeof status === 'number' ? status : undefined);
+      sendError(response, failure, pop, undefined, typeof status === 'number' ? status : undefined);
     } catch {
       // What was to be answered is no answer, and stands in the way of any other.
       response.destroy();

@@ -4,15 +4,15 @@ import { PIECE_BYTES } from '../../protocol/ports/blobs.ts';
 import type { Client } from './cache/client.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { Lookup } from './cache/lookup.ts';
-import type { Answered } from './cache/observation.ts';
+import type { Served } from './cache/observation.ts';
 import type { EdgeRequest, ResolvedRequest } from './cache/request.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { evaluate, type Precondition } from './caching/validators.ts';
-import { LaneResponse, type ResponseHost } from './connections/fast-response.ts';
-import { Wires } from './prepared-responses.ts';
+import { FastResponse, type ResponseHost } from './connections/fast-response.ts';
+import { PreparedResponses } from './prepared-responses.ts';
 
 /** Hears of an answer once all of it has been handed on; `at` is demand ms of the request. */
-export type Told = (client: Client, asked: ResolvedRequest, at: number, answered: Answered) => void;
+export type OnServed = (client: Client, requested: ResolvedRequest, at: number, served: Served) => void;
 
 /** Writes a response; a 304 has no body. */
 type Write = (status: number, head: string[], body: Uint8Array | undefined) => void;
@@ -21,32 +21,32 @@ type Write = (status: number, head: string[], body: Uint8Array | undefined) => v
 export class MemoryHits {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
-  readonly #wires: Wires;
-  readonly #told: Told;
+  readonly #prepared: PreparedResponses;
+  readonly #onServed: OnServed;
 
-  constructor(context: EdgeContext, lookup: Lookup, told: Told) {
+  constructor(context: EdgeContext, lookup: Lookup, onServed: OnServed) {
     this.#context = context;
     this.#lookup = lookup;
-    this.#wires = new Wires(context.pop);
-    this.#told = told;
+    this.#prepared = new PreparedResponses(context.pop);
+    this.#onServed = onServed;
   }
 
   /** Answers if it can; false if nothing was sent. */
-  answer(client: Client, asked: ResolvedRequest, response: ServerResponse): boolean {
-    const host = response instanceof LaneResponse ? response.host : undefined;
-    return this.#send(client, asked, host, (status, head, body) =>
+  respond(client: Client, requested: ResolvedRequest, response: ServerResponse): boolean {
+    const host = response instanceof FastResponse ? response.host : undefined;
+    return this.#send(client, requested, host, (status, head, body) =>
       response.writeHead(status, head).end(body),
     );
   }
 
   /** Answers a request that was read before, if the answer stands ready. */
-  again(host: ResponseHost, client: Client, asked: ResolvedRequest): boolean {
-    return this.#send(client, asked, host);
+  serveRepeated(host: ResponseHost, client: Client, requested: ResolvedRequest): boolean {
+    return this.#send(client, requested, host);
   }
 
   /** The same on a stream of HTTP/2, without Node's request and response objects, which cost as much as all the rest. */
-  onStream(stream: ServerHttp2Stream, client: Client, asked: ResolvedRequest): boolean {
-    return this.#send(client, asked, undefined, (status, head, body) => {
+  onStream(stream: ServerHttp2Stream, client: Client, requested: ResolvedRequest): boolean {
+    return this.#send(client, requested, undefined, (status, head, body) => {
       stream.respond(headersOf(status, head), { endStream: !body });
       if (body) stream.end(body);
     });
@@ -57,11 +57,12 @@ export class MemoryHits {
    * connection, else by `write`. If its head cannot be written, the replica is dropped, and the request continues as a
    * miss.
    */
-  #send(client: Client, asked: ResolvedRequest, host: ResponseHost | undefined, write?: Write): boolean {
+  #send(client: Client, requested: ResolvedRequest, host: ResponseHost | undefined, write?: Write): boolean {
     const { deps, pop } = this.#context;
     const now = deps.demand.now();
-    const stored = this.#select(asked, now);
-    const verdict = stored && asked.request.conditional ? this.#verdict(asked.request, stored) : 'proceed';
+    const stored = this.#select(requested, now);
+    const verdict =
+      stored && requested.request.conditional ? this.#verdict(requested.request, stored) : 'proceed';
     if (!stored || verdict === 'failed') return false;
     const { replica } = stored;
     const short = verdict === 'not-modified';
@@ -69,7 +70,7 @@ export class MemoryHits {
     if (!short && !body) return false;
     const status = short ? 304 : replica.status;
     try {
-      const ready = host && this.#wires.of(stored, now, host.persistence, body);
+      const ready = host && this.#prepared.of(stored, now, host.persistence, body);
       if (ready) host.sendWhole(ready);
       else if (!write || (body && body.length > PIECE_BYTES)) return false;
       else write(status, short ? stored.freshShortHead(now, pop) : stored.freshHead(now, pop), body);
@@ -81,7 +82,7 @@ export class MemoryHits {
     deps.index.touch(replica);
     const { setsCookie } = stored;
     const bytes = body?.length ?? 0;
-    this.#told(client, asked, now, {
+    this.#onServed(client, requested, now, {
       status,
       bytes,
       hit: 'hit',
@@ -97,12 +98,12 @@ export class MemoryHits {
       return undefined;
     const own = this.#lookup.select(resolved, request.lines);
     if (own?.standing === 'valid' && own.stored.fresh(now)) return own.stored;
-    return this.#lookup.represented(resolved, request.lines, now)?.stored;
+    return this.#lookup.selectEquivalent(resolved, request.lines, now)?.stored;
   }
 
   #verdict(request: EdgeRequest, stored: StoredResponse): Precondition {
-    const { judged } = request;
-    if (judged?.stored === stored) return judged.verdict;
+    const { evaluated } = request;
+    if (evaluated?.stored === stored) return evaluated.verdict;
     const { conditions } = request;
     const verdict = evaluate(
       conditions,
@@ -112,7 +113,7 @@ export class MemoryHits {
     );
     // A date with two digits for its year may come to mean another; tags mean the same for ever.
     if (conditions.ifNoneMatch !== undefined && conditions.ifUnmodifiedSince === undefined)
-      request.judged = { stored, verdict };
+      request.evaluated = { stored, verdict };
     return verdict;
   }
 }

@@ -10,7 +10,7 @@ const BODY_MAX = 64 * 1024;
 const SHORT_BYTES_MAX = 1024 * 1024;
 
 /** Good for the second whose Age its head states. */
-interface Wire {
+interface PreparedResponse {
   /** Seconds. */
   readonly age: number;
   /** As it goes out; there once the response is asked for twice within a second. */
@@ -21,7 +21,7 @@ interface Wire {
  * Responses of the hottest resources as they go out, head and body in one piece: one write, and nothing to put
  * together. Each is good for the second whose Age it states.
  */
-export class Wires {
+export class PreparedResponses {
   readonly #pop: string;
   readonly #whole = bounded(BYTES_MAX);
   readonly #short = bounded(SHORT_BYTES_MAX);
@@ -49,7 +49,7 @@ export class Wires {
   }
 }
 
-type Cache = LRUCache<StoredResponse, Wire>;
+type Cache = LRUCache<StoredResponse, PreparedResponse>;
 
 const bounded = (maxSize: number): Cache =>
   new LRUCache({ maxSize, sizeCalculation: ({ bytes }) => 64 + (bytes?.length ?? 0) });

@@ -2,20 +2,20 @@ import type { ServerResponse } from 'node:http';
 import { siteAllows } from '../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { EdgeContext } from './cache/context.ts';
-import { refuse } from './cache/error-response.ts';
-import { type Lookup, type Selected, useOf } from './cache/lookup.ts';
-import { type Answered, nothingUsed } from './cache/observation.ts';
-import type { Part } from './cache/partial-responses.ts';
+import { sendError } from './cache/error-response.ts';
+import { type Lookup, reuseOf, type Selected } from './cache/lookup.ts';
+import { notFromStore, type Served } from './cache/observation.ts';
+import type { PartialResponse } from './cache/partial-responses.ts';
 import type { EdgeRequest, Exchange } from './cache/request.ts';
 import { type BodySource, type Draft, send } from './cache/response.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { parseRanges } from './caching/ranges.ts';
 import { variantOf } from './caching/vary.ts';
 import type { OriginResponse } from './connections/origin.ts';
-import type { Fill, FillRequest, Growing, Outcome } from './fetching/fill.ts';
+import type { Fill, FillRequest, Outcome, Streaming } from './fetching/fill.ts';
 import type { Fills } from './fetching/fills.ts';
 import { forwardRange } from './fetching/forward.ts';
-import { forwarded, pass, passedHead, passInterim } from './fetching/pass.ts';
+import { forwarded, pass, passInterim, proxiedHead } from './fetching/pass.ts';
 import { WINDOW_BYTES } from './fetching/streaming-body.ts';
 
 /** A range that begins this far beyond the bytes that have come is fetched by itself. */
@@ -32,7 +32,7 @@ interface Miss extends Exchange {
   /** Whether other PoPs may have a response that fits. */
   askPeers: boolean;
   /** Whether it needs an answer of its own, because a shared one is too old for it. */
-  alone: boolean;
+  uncollapsed: boolean;
 }
 
 /** What came of a fill that a request began, or joined in this state. */
@@ -44,7 +44,7 @@ interface Filled {
   /** The head of the answer had come before the request. */
   readonly late: boolean;
   /** A stored response could stand in for a failing origin. */
-  readonly standIn: boolean;
+  readonly staleIfError: boolean;
 }
 
 /** Answers GET and HEAD: from the store where it may, else from peers or the origin. */
@@ -59,8 +59,8 @@ export class Server {
     this.#fills = fills;
   }
 
-  async answer(exchange: Exchange): Promise<Answered> {
-    const { deps, options, parts, pop } = this.#context;
+  async respond(exchange: Exchange): Promise<Served> {
+    const { deps, options, partialResponses, pop } = this.#context;
     const { request, response, resolved } = exchange;
     if (!siteAllows(resolved.site, options.name)) {
       // A client that DNS did not send here: it is served, and nothing is kept.
@@ -70,10 +70,10 @@ export class Server {
     const now = deps.demand.now();
     let selected = this.#lookup.select(resolved, request.lines, replicas);
     if (!selected?.stored.fresh(now)) {
-      const other = this.#lookup.represented(resolved, request.lines, now);
-      if (other && useOf(other, request, now) === 'fresh') selected = other;
+      const other = this.#lookup.selectEquivalent(resolved, request.lines, now);
+      if (other && reuseOf(other, request, now) === 'fresh') selected = other;
     }
-    const use = selected && useOf(selected, request, now);
+    const use = selected && reuseOf(selected, request, now);
     if (selected && use !== 'revalidate') {
       if (use === 'while-revalidating') this.#refresh(exchange, selected);
       const fresh = selected.stored.fresh(now);
@@ -82,40 +82,40 @@ export class Server {
       if (sent) return sent;
       selected = undefined;
     }
-    const part = selected ? undefined : parts.find(resolved, request, deps.clock.now());
-    if (part && useOf({ stored: part.stored, standing: 'valid' }, request, now) === 'fresh')
+    const part = selected ? undefined : partialResponses.find(resolved, request, deps.clock.now());
+    if (part && reuseOf({ stored: part.stored, standing: 'valid' }, request, now) === 'fresh')
       return this.#sendPart(exchange, part, now);
     if (request.directives.has('only-if-cached')) {
       const error = new PresageError('ORIGIN_TIMEOUT', 'Nothing stored answers this only-if-cached request');
       const status = `${pop}; fwd=request; detail=only-if-cached`;
-      return nothingUsed(refuse(response, error, pop, status, 504), 'miss');
+      return notFromStore(sendError(response, error, pop, status, 504), 'miss');
     }
     const absent = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
     const why = !selected ? absent : selected.stored.fresh(now) ? 'request' : 'stale';
     if (request.method === 'HEAD')
       return forwardRange(this.#context, exchange, `${pop}; fwd=${why}`, false, selected?.stored);
-    return this.#fetch({ ...exchange, why, selected, askPeers: true, alone: false });
+    return this.#fetch({ ...exchange, why, selected, askPeers: true, uncollapsed: false });
   }
 
-  async #fetch(miss: Miss): Promise<Answered> {
+  async #fetch(miss: Miss): Promise<Served> {
     const { request, resolved, why } = miss;
     const { key16 } = resolved;
     for (let attempt = 0; ; attempt++) {
-      const unshared = this.#fills.unshared(key16);
-      const particular = unshared || this.#fills.varies(key16) || !request.directives.empty;
+      const hitForMiss = this.#fills.hitForMiss(key16);
+      const particular = hitForMiss || this.#fills.varies(key16) || !request.directives.empty;
       if (particular && !miss.selected && attempt === 0) {
-        const answered = await this.#awaitEnding(miss);
-        if (answered) return answered;
+        const served = await this.#awaitEnding(miss);
+        if (served) return served;
       }
       const partial = request.conditional || request.range !== undefined;
-      if ((unshared && partial && !miss.selected) || attempt === ATTEMPTS_MAX)
+      if ((hitForMiss && partial && !miss.selected) || attempt === ATTEMPTS_MAX)
         return forwardRange(this.#context, miss, `${this.#context.pop}; fwd=${why}`);
-      const wanted = this.#wanted(miss, miss.selected, unshared || miss.alone, miss.response);
+      const wanted = this.#fillRequest(miss, miss.selected, hitForMiss || miss.uncollapsed, miss.response);
       const { fill, leader } = this.#fills.join({ ...wanted, askPeers: wanted.askPeers && miss.askPeers });
-      const { ending: whole, answered: late } = fill;
-      const filled = { fill, leader, whole, late, standIn: wanted.standIn };
-      const answered = await this.#use(miss, filled, await fill.outcome);
-      if (answered) return answered;
+      const { ending: whole, headReceived: late } = fill;
+      const filled = { fill, leader, whole, late, staleIfError: wanted.staleIfError };
+      const served = await this.#use(miss, filled, await fill.outcome);
+      if (served) return served;
     }
   }
 
@@ -123,26 +123,26 @@ export class Server {
    * What was just received is about to be stored: its validator, or that it fits what the client asks of its variant or
    * age, saves asking.
    */
-  async #awaitEnding(miss: Miss): Promise<Answered | undefined> {
+  async #awaitEnding(miss: Miss): Promise<Served | undefined> {
     const { request, resolved } = miss;
     const ending = this.#fills.ending(resolved.key16);
     if (!ending) return undefined;
     await ending.done;
     miss.selected = this.#lookup.select(resolved, request.lines);
     const now = this.#context.deps.demand.now();
-    if (!miss.selected || useOf(miss.selected, request, now) !== 'fresh') return undefined;
+    if (!miss.selected || reuseOf(miss.selected, request, now) !== 'fresh') return undefined;
     return this.#sendSelected(miss, miss.selected.stored, now, 'hit', 'hit');
   }
 
   /** Answers with what came of a fill; `undefined` if it is not for this request, which then has to look again. */
-  #use(miss: Miss, filled: Filled, outcome: Outcome): Promise<Answered | undefined> {
+  #use(miss: Miss, filled: Filled, outcome: Outcome): Promise<Served | undefined> {
     switch (outcome.kind) {
       case 'stored':
         return this.#useStored(miss, filled, outcome);
-      case 'growing':
-        return this.#useGrowing(miss, filled, outcome);
-      case 'unshared':
-        return this.#useUnshared(miss, filled, outcome);
+      case 'streaming':
+        return this.#useStreaming(miss, filled, outcome);
+      case 'uncacheable':
+        return this.#useUncacheable(miss, filled, outcome);
       case 'failed':
         return this.#useFailure(miss, filled, outcome.error);
     }
@@ -152,7 +152,7 @@ export class Server {
     miss: Miss,
     { leader }: Filled,
     { replica, how }: Extract<Outcome, { kind: 'stored' }>,
-  ): Promise<Answered | undefined> {
+  ): Promise<Served | undefined> {
     const { deps } = this.#context;
     const stored = this.#context.stored(replica, miss.resolved.site.private);
     const standing = deps.index.validity(replica);
@@ -167,40 +167,40 @@ export class Server {
     return this.#sendSelected(miss, stored, now, status, how);
   }
 
-  async #useGrowing(
+  async #useStreaming(
     miss: Miss,
     { fill, leader, whole, late }: Filled,
-    growing: Growing,
-  ): Promise<Answered | undefined> {
+    streaming: Streaming,
+  ): Promise<Served | undefined> {
     const { request, why } = miss;
     const now = this.#context.deps.demand.now();
     if (!leader) {
-      if (variantOf(growing.names, request.lines) !== growing.variant) return undefined;
-      if (!growing.body.joinable || now - growing.bornAt >= growing.lifetimeMs) {
+      if (variantOf(streaming.names, request.lines) !== streaming.variant) return undefined;
+      if (!streaming.body.joinable || now - streaming.bornAt >= streaming.lifetimeMs) {
         this.#fills.withdraw(fill);
         return undefined;
       }
-      if (late && useOf({ stored: growing, standing: 'valid' }, request, now) !== 'fresh') {
-        miss.alone = true;
+      if (late && reuseOf({ stored: streaming, standing: 'valid' }, request, now) !== 'fresh') {
+        miss.uncollapsed = true;
         return undefined;
       }
     }
-    if (farAhead(request, growing))
+    if (farAhead(request, streaming))
       return forwardRange(this.#context, miss, `${this.#context.pop}; fwd=${why}; detail=range-ahead`);
     const status = whole
       ? 'hit; detail=storing'
-      : `fwd=${why}${leader ? '' : '; collapsed'}; fwd-status=${growing.status}; stored`;
-    const answered = await this.#sendGrowing(miss, growing, leader, whole ? 'hit' : 'miss', status);
+      : `fwd=${why}${leader ? '' : '; collapsed'}; fwd-status=${streaming.status}; stored`;
+    const served = await this.#sendStreaming(miss, streaming, leader, whole ? 'hit' : 'miss', status);
     // The bytes that this request needs were given up before it could read them.
-    if (!answered) this.#fills.withdraw(fill);
-    return answered;
+    if (!served) this.#fills.withdraw(fill);
+    return served;
   }
 
-  async #useUnshared(
+  async #useUncacheable(
     miss: Miss,
     { leader }: Filled,
-    { response, why }: Extract<Outcome, { kind: 'unshared' }>,
-  ): Promise<Answered | undefined> {
+    { response, why }: Extract<Outcome, { kind: 'uncacheable' }>,
+  ): Promise<Served | undefined> {
     if (!leader) return undefined;
     if (miss.request.range !== undefined && wasteful(response)) {
       // The client asked for less than the whole, and the whole is of no use to anyone.
@@ -208,15 +208,15 @@ export class Server {
       return undefined;
     }
     const status = `${this.#context.pop}; fwd=${miss.why}; fwd-status=${response.status}; detail=${why}`;
-    return nothingUsed(await pass(this.#context, miss, response, status), 'pass', response.headers);
+    return notFromStore(await pass(this.#context, miss, response, status), 'pass', response.headers);
   }
 
-  async #useFailure(miss: Miss, { standIn }: Filled, error: PresageError): Promise<Answered | undefined> {
+  async #useFailure(miss: Miss, { staleIfError }: Filled, error: PresageError): Promise<Served | undefined> {
     const { deps, pop } = this.#context;
     const { selected, why, response } = miss;
     // A purge may have come while the origin was failing.
-    if (!standIn || !selected || deps.index.validity(selected.stored.replica) !== 'valid')
-      return nothingUsed(refuse(response, error, pop, `${pop}; fwd=${why}`), 'miss');
+    if (!staleIfError || !selected || deps.index.validity(selected.stored.replica) !== 'valid')
+      return notFromStore(sendError(response, error, pop, `${pop}; fwd=${why}`), 'miss');
     const { status: code } = error.data;
     const forwardStatus = typeof code === 'number' ? `; fwd-status=${code}` : '';
     const status = `fwd=stale${forwardStatus}; detail=${error.code}`;
@@ -224,24 +224,24 @@ export class Server {
   }
 
   /** What a request wants of the origin; `response` hears interim responses. */
-  #wanted(
+  #fillRequest(
     exchange: Exchange,
     selected: Selected | undefined,
-    unshared: boolean,
+    separate: boolean,
     response?: ServerResponse,
   ): FillRequest {
     const { deps, options } = this.#context;
     const { request, resolved } = exchange;
-    const { authorised, directives, lines } = request;
-    const solo = authorised || unshared || directives.has('no-store');
+    const { hasAuthorization, directives, lines } = request;
+    const uncollapsed = hasAuthorization || separate || directives.has('no-store');
     return {
-      ...{ resolved, lines, authorised, directives, solo, source: 'client' },
+      ...{ resolved, lines, hasAuthorization, directives, uncollapsed, source: 'client' },
       headers: forwarded(this.#context, exchange, true),
       stored: selected?.stored,
-      standIn:
+      staleIfError:
         selected?.standing === 'valid' &&
-        selected.stored.mayStandIn(deps.demand.now(), options.staleIfErrorSeconds),
-      askPeers: !selected && !solo,
+        selected.stored.allowsStaleIfError(deps.demand.now(), options.staleIfErrorSeconds),
+      askPeers: !selected && !uncollapsed,
       ...(response && {
         interim: (status, headers) => {
           if (!response.headersSent && !response.destroyed) passInterim(response, status, headers);
@@ -252,10 +252,10 @@ export class Server {
 
   /** Renews a stale response while it is being served; nobody waits for it. */
   #refresh(exchange: Exchange, selected: Selected): void {
-    const { fill, leader } = this.#fills.join(this.#wanted(exchange, selected, false));
+    const { fill, leader } = this.#fills.join(this.#fillRequest(exchange, selected, false));
     if (!leader) return;
     void fill.outcome.then((outcome) => {
-      if (outcome.kind === 'unshared') outcome.response.body.destroy();
+      if (outcome.kind === 'uncacheable') outcome.response.body.destroy();
     });
   }
 
@@ -265,11 +265,11 @@ export class Server {
     stored: StoredResponse,
     now: number,
     status: string,
-    hit: Answered['hit'],
-  ): Promise<Answered | undefined> {
-    const answered = await this.#sendStored(miss, stored, now, status, hit);
-    if (!answered) miss.selected = undefined;
-    return answered;
+    hit: Served['hit'],
+  ): Promise<Served | undefined> {
+    const served = await this.#sendStored(miss, stored, now, status, hit);
+    if (!served) miss.selected = undefined;
+    return served;
   }
 
   /** Sends a stored response; `undefined` if it cannot be sent, and then nothing was. */
@@ -278,8 +278,8 @@ export class Server {
     stored: StoredResponse,
     now: number,
     status: string,
-    hit: Answered['hit'],
-  ): Promise<Answered | undefined> {
+    hit: Served['hit'],
+  ): Promise<Served | undefined> {
     const { deps } = this.#context;
     const { replica } = stored;
     const body: BodySource = {
@@ -308,11 +308,15 @@ export class Server {
       head: stored.head(age, cacheStatus),
       shortHead: stored.shortHead(age, cacheStatus),
       body,
-      patienceMs: this.#context.options.clientTimeoutMs,
+      timeoutMs: this.#context.options.clientTimeoutMs,
     };
   }
 
-  async #sendPart({ request, response }: Exchange, { stored, read }: Part, now: number): Promise<Answered> {
+  async #sendPart(
+    { request, response }: Exchange,
+    { stored, read }: PartialResponse,
+    now: number,
+  ): Promise<Served> {
     const { size } = stored.replica;
     const draft = this.#draft(stored, now, 'hit; detail=part', { size, whole: undefined, read });
     const sent = await send(request, response, draft, this.#context.deps.clock.now());
@@ -320,43 +324,43 @@ export class Server {
   }
 
   /** Sends a body as it comes; `undefined` if its beginning is not there any more, and then nothing was sent. */
-  async #sendGrowing(
+  async #sendStreaming(
     { request, response, resolved }: Exchange,
-    growing: Growing,
+    streaming: Streaming,
     leader: boolean,
     hit: 'hit' | 'miss',
     status: string,
-  ): Promise<Answered | undefined> {
+  ): Promise<Served | undefined> {
     const { deps, options, pop } = this.#context;
     const cacheStatus = `${pop}; ${status}`;
-    const fields = leader ? growing.received : growing.headers;
+    const fields = leader ? streaming.received : streaming.headers;
     const head = without(
-      passedHead(this.#context, resolved.site, fields, cacheStatus),
+      proxiedHead(this.#context, resolved.site, fields, cacheStatus),
       leader ? ['content-length'] : ['content-length', 'age'],
     );
     if (!leader)
-      head.push('age', String(Math.max(0, Math.floor((deps.demand.now() - growing.bornAt) / 1000))));
+      head.push('age', String(Math.max(0, Math.floor((deps.demand.now() - streaming.bornAt) / 1000))));
     const draft: Draft = {
-      status: growing.status,
-      stored: growing.headers,
+      status: streaming.status,
+      stored: streaming.headers,
       head,
       shortHead: head,
       body: {
-        size: growing.length,
+        size: streaming.length,
         whole: undefined,
-        read: (start, end) => growing.body.read(start, end),
-        trailers: () => growing.body.trailers,
+        read: (start, end) => streaming.body.read(start, end),
+        trailers: () => streaming.body.trailers,
       },
-      patienceMs: options.clientTimeoutMs,
+      timeoutMs: options.clientTimeoutMs,
     };
     try {
       const sent = await send(request, response, draft, deps.clock.now());
-      const size = growing.length ?? growing.body.length;
-      return { ...nothingUsed(sent, hit, growing.headers), size };
+      const size = streaming.length ?? streaming.body.length;
+      return { ...notFromStore(sent, hit, streaming.headers), size };
     } catch (error) {
       const failure = coded(error);
       if (failure.code.startsWith('CONTENT_')) return undefined;
-      return nothingUsed(refuse(response, failure, pop, cacheStatus), 'miss');
+      return notFromStore(sendError(response, failure, pop, cacheStatus), 'miss');
     }
   }
 }
@@ -369,12 +373,12 @@ function without(head: readonly string[], names: readonly string[]): string[] {
 }
 
 /** Whether a range lies so far beyond what has come that waiting for it would take longer than asking for it. */
-function farAhead(request: EdgeRequest, growing: Growing): boolean {
-  if (request.range === undefined || growing.length === undefined || growing.status !== 200) return false;
-  const [first] = parseRanges(request.range, growing.length) ?? [];
-  return first !== undefined && first.start - growing.body.length > AHEAD_MAX_BYTES;
+function farAhead(request: EdgeRequest, streaming: Streaming): boolean {
+  if (request.range === undefined || streaming.length === undefined || streaming.status !== 200) return false;
+  const [first] = parseRanges(request.range, streaming.length) ?? [];
+  return first !== undefined && first.start - streaming.body.length > AHEAD_MAX_BYTES;
 }
 
 /** Whether the whole of an answer is large against what a client wants who asked for a range. */
-const wasteful = (answer: OriginResponse): boolean =>
-  answer.status === 200 && (answer.length === undefined || answer.length > WINDOW_BYTES);
+const wasteful = (response: OriginResponse): boolean =>
+  response.status === 200 && (response.length === undefined || response.length > WINDOW_BYTES);

@@ -7,7 +7,7 @@ import { key16Of } from '../../protocol/ids.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../protocol/sites/key.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
-import type { Observation as EdgeObservation } from '../http/cache/observation.ts';
+import type { ServedRequest } from '../http/cache/observation.ts';
 import { prefixOf } from '../platform/address.ts';
 import type { LogEntry } from './formats/entry.ts';
 
@@ -19,7 +19,7 @@ export interface DemandParts {
 }
 
 /** Demand of a request that the edge served. */
-export function demandOfEdge(seen: EdgeObservation, names: Names): Observation {
+export function demandOfEdge(seen: ServedRequest, names: Names): Observation {
   names.learn(seen.key16, { key: seen.key, site: seen.site.id });
   return {
     key16: seen.key16,

@@ -10,9 +10,9 @@ import type { ArrivingReplica, Replica, ReplicaIndex, ReplicaSource } from '../.
 import type { Config } from '../../config/config.ts';
 import type { Heuristic } from '../caching/freshness.ts';
 import type { OriginClient } from '../connections/origin.ts';
-import { Representatives } from './equivalent-urls.ts';
-import type { Observation } from './observation.ts';
-import { Parts } from './partial-responses.ts';
+import { EquivalentUrls } from './equivalent-urls.ts';
+import type { ServedRequest } from './observation.ts';
+import { PartialResponses } from './partial-responses.ts';
 import type { Resolved } from './request.ts';
 import { StoredResponse } from './stored-response.ts';
 
@@ -30,8 +30,8 @@ export class EdgeContext {
   readonly via: string;
   /** Own name in Cache-Status and Proxy-Status, quoted (RFC 9211 §2). */
   readonly pop: string;
-  readonly parts: Parts;
-  readonly representatives = new Representatives();
+  readonly partialResponses: PartialResponses;
+  readonly equivalentUrls = new EquivalentUrls();
   readonly #stored = new WeakMap<Replica, StoredResponse>();
 
   constructor(options: EdgeOptions, deps: EdgeDependencies) {
@@ -39,7 +39,7 @@ export class EdgeContext {
     this.deps = deps;
     this.via = `1.1 ${/^[\w!#$%&'*+.^`|~-]+$/.test(options.name) ? options.name : 'presage'}`;
     this.pop = `"${options.name.replace(/[^\x20-\x7e]/g, '').replace(/["\\]/g, '')}"`;
-    this.parts = new Parts(deps.index, options.heuristic, this.via);
+    this.partialResponses = new PartialResponses(deps.index, options.heuristic, this.via);
   }
 
   /** What serving a replica needs; `isPrivate` if its site is private, by default as when it was served last. */
@@ -48,7 +48,7 @@ export class EdgeContext {
     if (known && (isPrivate === undefined || known.isPrivate === isPrivate)) return known;
     const made = new StoredResponse(replica, this.options.heuristic, this.via, isPrivate ?? false);
     this.#stored.set(replica, made);
-    if (made.variance) this.representatives.note(replica.key, replica.key16, made.variance);
+    if (made.variance) this.equivalentUrls.note(replica.key, replica.key16, made.variance);
     return made;
   }
 
@@ -98,7 +98,7 @@ export interface EdgeDependencies {
   readonly fetchTimes: FetchTimes;
   readonly demand: DemandClock;
   readonly clock: Clock;
-  readonly observe: (observation: Observation) => void;
+  readonly observe: (observation: ServedRequest) => void;
   readonly regionOf: (address: string) => RegionId;
   /** Under which clients' prefixes are hashed, 32 bytes; by default one that dies with the process. */
   readonly clientKey?: Uint8Array;

@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
-import { essence, type SearchVariance } from '../caching/search-variance.ts';
+import { type SearchVariance, significantQuery } from '../caching/search-variance.ts';
 
 /** Paths whose responses stand for more URLs than their own. */
 const PATHS_MAX = 4_096;
@@ -23,7 +23,7 @@ export interface Candidate {
  * Which stored response stands for URLs that differ from its own in nothing but what its No-Vary-Search leaves out.
  * In memory only: after a restart it is learnt anew as responses are used.
  */
-export class Representatives {
+export class EquivalentUrls {
   readonly #rules = new BoundedMap<string, BoundedMap<string, SearchVariance>>(PATHS_MAX);
   /** The newest stored, by path, rule, and what of the query counts under it. */
   readonly #members = new BoundedMap<string, Key16>(MEMBERS_MAX);
@@ -36,27 +36,27 @@ export class Representatives {
   /** Notes that a response is stored under a key. */
   note(key: ResourceKey, key16: Key16, variance: SearchVariance): void {
     if (key.length > KEY_MAX || variance.id.length > RULE_MAX) return;
-    const [path, query] = parted(key);
+    const [path, query] = splitQuery(key);
     const rules = this.#rules.get(path) ?? new BoundedMap<string, SearchVariance>(RULES_MAX);
     rules.set(variance.id, variance);
     this.#rules.set(path, rules);
-    this.#members.set(`${path}\n${variance.id}\n${essence(query, variance)}`, key16);
+    this.#members.set(`${path}\n${variance.id}\n${significantQuery(query, variance)}`, key16);
   }
 
   /** Who may stand for a key, itself left out. */
   of(key: ResourceKey, key16: Key16): Candidate[] {
-    const [path, query] = parted(key);
+    const [path, query] = splitQuery(key);
     const rules = key.length > KEY_MAX ? undefined : this.#rules.get(path);
     const found: Candidate[] = [];
     for (const variance of rules?.values() ?? []) {
-      const member = this.#members.get(`${path}\n${variance.id}\n${essence(query, variance)}`);
+      const member = this.#members.get(`${path}\n${variance.id}\n${significantQuery(query, variance)}`);
       if (member !== undefined && member !== key16) found.push({ key16: member, variance });
     }
     return found;
   }
 }
 
-function parted(key: ResourceKey): [path: string, query: string] {
+function splitQuery(key: ResourceKey): [path: string, query: string] {
   const mark = key.indexOf('?');
   return mark < 0 ? [key, ''] : [key.slice(0, mark), key.slice(mark + 1)];
 }

@@ -17,7 +17,7 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
  * Answers with an error: the status that fits its code, problem details (RFC 9457) with code and reason, a header field
  * if `data.field` is one, and for what happened beyond us Proxy-Status (RFC 9209). Never stored by anyone.
  */
-export function refuse(
+export function sendError(
   response: ServerResponse,
   error: PresageError,
   pop: string,

@@ -34,9 +34,9 @@ export class Lookup {
   resolve(authority: string, target: string, secure = false): Resolved {
     const alias = `${secure ? 's' : 'p'}${authority}\n${target}`;
     const known = this.#aliases.get(alias);
-    if (known && this.stands(known)) return known;
-    const asked = canonicalHost(authority, secure ? 443 : 80);
-    const host = this.#context.deps.hostOf?.(asked) ?? asked;
+    if (known && this.isCurrent(known)) return known;
+    const requested = canonicalHost(authority, secure ? 443 : 80);
+    const host = this.#context.deps.hostOf?.(requested) ?? requested;
     const name = hostName(host);
     const site = this.#context.deps.site(name);
     if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `No site is configured for ${host}`);
@@ -48,7 +48,7 @@ export class Lookup {
   }
 
   /** A new edition of the charter brings new site objects; what was resolved under an old one is worked out anew. */
-  stands({ name, site }: Resolved): boolean {
+  isCurrent({ name, site }: Resolved): boolean {
     return this.#context.deps.site(name) === site;
   }
 
@@ -78,10 +78,10 @@ export class Lookup {
    * A fresh stored response of another URL that stands for this one, as its No-Vary-Search says. What was ever purged
    * by this URL itself is not answered from others.
    */
-  represented({ key, key16, site }: Resolved, lines: RequestLines, now: number): Selected | undefined {
-    const { representatives, deps } = this.#context;
-    if (representatives.empty) return undefined;
-    for (const candidate of representatives.of(key, key16)) {
+  selectEquivalent({ key, key16, site }: Resolved, lines: RequestLines, now: number): Selected | undefined {
+    const { equivalentUrls, deps } = this.#context;
+    if (equivalentUrls.empty) return undefined;
+    for (const candidate of equivalentUrls.of(key, key16)) {
       for (const replica of deps.index.get(candidate.key16)) {
         const stored = this.#context.stored(replica, site.private);
         if (stored.variance?.id !== candidate.variance.id || !stored.fresh(now) || !stored.selectedBy(lines))
@@ -95,17 +95,17 @@ export class Lookup {
 }
 
 /** What a stored response may do for a request now. */
-export type Use = 'fresh' | 'while-revalidating' | 'revalidate';
+export type Reuse = 'fresh' | 'while-revalidating' | 'revalidate';
 
 /** When a response was made, demand ms, and how long it may be used. */
 export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;
 
 /** RFC 9111 §4: whether a selected response answers the request as it is. */
-export function useOf(
+export function reuseOf(
   { stored, standing }: { readonly stored: Aged; readonly standing: Validity },
   { directives }: Pick<EdgeRequest, 'directives'>,
   now: number,
-): Use {
+): Reuse {
   if (standing === 'stale') return 'revalidate';
   const age = Math.max(0, now - stored.bornAt);
   const staleness = age - stored.lifetimeMs;

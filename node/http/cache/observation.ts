@@ -12,7 +12,7 @@ import type { StoredResponse } from './stored-response.ts';
 export type HitKind = 'hit' | 'miss' | 'stale' | 'revalidated' | 'peer' | 'pass';
 
 /** What the edge tells of one finished request; no client address, only a keyed hash of its prefix. */
-export interface Observation {
+export interface ServedRequest {
   readonly key16: Key16;
   readonly key: ResourceKey;
   readonly site: Site;
@@ -41,7 +41,7 @@ export interface Observation {
 }
 
 /** How a request was answered, for the observation. */
-export interface Answered extends Sent {
+export interface Served extends Sent {
   readonly hit: HitKind;
   readonly size: number;
   readonly used: StoredResponse | undefined;
@@ -49,7 +49,7 @@ export interface Answered extends Sent {
 }
 
 /** A response with these headers that did not come from the store. */
-export const nothingUsed = ({ status, bytes }: Sent, hit: HitKind, headers: Fields = []): Answered => ({
+export const notFromStore = ({ status, bytes }: Sent, hit: HitKind, headers: Fields = []): Served => ({
   ...{ status, bytes, hit, size: bytes, used: undefined },
   setsCookie: firstOf(headers, 'set-cookie') !== undefined,
 });

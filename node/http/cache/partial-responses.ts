@@ -5,9 +5,9 @@ import { type Fields, firstOf } from '../caching/fields.ts';
 import type { Heuristic } from '../caching/freshness.ts';
 import { type ByteRange, parseRanges } from '../caching/ranges.ts';
 import { storability } from '../caching/storability.ts';
-import { tagsOf } from '../caching/surrogate-keys.ts';
-import { rangeHolds } from '../caching/validators.ts';
-import { foreignCoding, variantOf, varyNames } from '../caching/vary.ts';
+import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
+import { ifRangeMatches } from '../caching/validators.ts';
+import { hasUnkeyedCoding, variantOf, varyNames } from '../caching/vary.ts';
 import type { EdgeRequest, Resolved } from './request.ts';
 import { type Fetched, StoredResponse, storedFields } from './stored-response.ts';
 
@@ -23,7 +23,7 @@ interface Piece extends ByteRange {
 }
 
 /** What is here of one content that is not stored whole. */
-interface Parted {
+interface PartialEntry {
   readonly stored: StoredResponse;
   readonly ticket: FetchTicket;
   readonly tags: readonly string[];
@@ -33,7 +33,7 @@ interface Parted {
 }
 
 /** What answers a request for a range: the response that it is part of, and the bytes. */
-export interface Part {
+export interface PartialResponse {
   readonly stored: StoredResponse;
   read(start?: number, end?: number): AsyncIterable<Uint8Array>;
 }
@@ -43,11 +43,11 @@ export interface Part {
  * together where a strong validator says that they belong together (RFC 9110 §15.3.7.3, RFC 9111 §3.4), and served
  * under the same rules as what is stored whole. They are never replicated.
  */
-export class Parts {
+export class PartialResponses {
   readonly #index: ReplicaIndex;
   readonly #heuristic: Heuristic | undefined;
   readonly #via: string;
-  readonly #known = new LRUCache<Key16, Parted>({
+  readonly #known = new LRUCache<Key16, PartialEntry>({
     maxSize: BYTES_MAX,
     sizeCalculation: ({ pieces }) => pieces.reduce((sum, { bytes }) => sum + bytes.length, 1024),
   });
@@ -63,14 +63,14 @@ export class Parts {
   }
 
   /** The part that answers a request for one range, if it is here. `now` is real Unix ms. */
-  find({ key16 }: Resolved, request: EdgeRequest, now: number): Part | undefined {
+  find({ key16 }: Resolved, request: EdgeRequest, now: number): PartialResponse | undefined {
     const known = request.range === undefined ? undefined : this.#known.get(key16);
     if (!known || request.range === undefined || !known.stored.selectedBy(request.lines)) return undefined;
     if (this.#index.purgedSince(known.ticket, known.tags)) {
       this.drop(key16);
       return undefined;
     }
-    if (!rangeHolds(request.conditions.ifRange, known.stored.headers, now)) return undefined;
+    if (!ifRangeMatches(request.conditions.ifRange, known.stored.headers, now)) return undefined;
     const [range, more] = parseRanges(request.range, known.size) ?? [];
     if (!range || more) return undefined;
     const piece = known.pieces.find(({ start, end }) => start <= range.start && range.end <= end);
@@ -94,7 +94,7 @@ export class Parts {
       !range ||
       bytes.length !== range.end - range.start ||
       site.cutOff !== 'serve-stale' ||
-      foreignCoding(response.headers, request.lines)
+      hasUnkeyedCoding(response.headers, request.lines)
     )
       return;
     const stored = this.#storable(resolved, request, fetched, range.size);
@@ -107,7 +107,7 @@ export class Parts {
     this.#known.set(key16, {
       stored,
       ticket: oldest,
-      tags: tagsOf(stored.headers),
+      tags: surrogateKeysOf(stored.headers),
       size: range.size,
       pieces,
     });

@@ -53,9 +53,9 @@ export class EdgeRequest {
   readonly conditions: Conditions;
   readonly conditional: boolean;
   readonly directives: Directives;
-  authorised: boolean;
+  hasAuthorization: boolean;
   /** What its entity tags say of a stored response, once they have been held against it. */
-  judged: { readonly stored: StoredResponse; readonly verdict: Precondition } | undefined;
+  evaluated: { readonly stored: StoredResponse; readonly verdict: Precondition } | undefined;
 
   constructor(message: IncomingMessage) {
     const raw = message.rawHeaders;
@@ -67,7 +67,7 @@ export class EdgeRequest {
     this.secure = (message.socket as TLSSocket).encrypted === true;
     this.range = this.#value('range');
     this.via = this.#value('via');
-    this.authorised = this.#value('authorization') !== undefined;
+    this.hasAuthorization = this.#value('authorization') !== undefined;
     const control = this.lines('cache-control');
     const noCache = control.length === 0 && this.#value('pragma')?.toLowerCase().includes('no-cache');
     this.directives = control.length > 0 ? new Directives(control) : noCache ? NO_CACHE : Directives.NONE;
@@ -89,7 +89,7 @@ export class EdgeRequest {
 
   /** Authorization was meant for the edge: from here on the request is as if it had come without. */
   consumeAuthorization(): void {
-    this.authorised = false;
+    this.hasAuthorization = false;
     this.raw = this.raw.filter((_, at) => this.raw[at & ~1]!.toLowerCase() !== 'authorization');
   }
 

@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Fields } from '../caching/fields.ts';
 import { type ByteRange, contentRange, parseRanges, partHead, partsEnd } from '../caching/ranges.ts';
-import { evaluate, rangeHolds } from '../caching/validators.ts';
+import { evaluate, ifRangeMatches } from '../caching/validators.ts';
 import type { EdgeRequest } from './request.ts';
 
 /** Where the bytes of a body come from. `whole` is there if they are all in memory now. */
@@ -31,7 +31,7 @@ export interface Draft {
   readonly shortHead: string[];
   readonly body: BodySource;
   /** How long the client may take for one piece of the body, real ms. */
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
 }
 
 /** Drawn anew by each process, so that no content can be made to hold it. */
@@ -69,7 +69,7 @@ export async function send(
     size !== undefined &&
     draft.status === 200 &&
     request.method === 'GET' &&
-    rangeHolds(request.conditions.ifRange, draft.stored, now)
+    ifRangeMatches(request.conditions.ifRange, draft.stored, now)
       ? parseRanges(request.range, size)
       : undefined;
   if (ranges && size !== undefined) {
@@ -136,7 +136,7 @@ async function sendParts(
  * Has trailer fields follow the body, where its framing allows: over HTTP/2, and chunked over HTTP/1.1; elsewhere they
  * are left out (RFC 9110 §6.5.1).
  */
-export function follow(response: ServerResponse, fields: Fields): void {
+export function addTrailers(response: ServerResponse, fields: Fields): void {
   if (fields.length === 0) return;
   const trailers: Record<string, string | string[]> = Object.create(null);
   for (const [name, value] of fields)
@@ -146,7 +146,7 @@ export function follow(response: ServerResponse, fields: Fields): void {
 
 async function sendBody(
   response: ServerResponse,
-  { body, patienceMs }: Draft,
+  { body, timeoutMs }: Draft,
   status: number,
   head: string[],
   start: number,
@@ -165,12 +165,12 @@ async function sendBody(
     while (!next.done) {
       if (response.destroyed) break;
       bytes += next.value.length;
-      if (!response.write(next.value)) await drained(response, patienceMs);
+      if (!response.write(next.value)) await drained(response, timeoutMs);
       next = await pieces.next();
     }
     if (!next.done || (end !== undefined && bytes !== end - start)) response.destroy();
     else {
-      if (body.trailers && status !== 206) follow(response, body.trailers());
+      if (body.trailers && status !== 206) addTrailers(response, body.trailers());
       response.end();
     }
   } catch (error) {
@@ -186,10 +186,10 @@ async function sendBody(
  * Waits until the client has taken what was written, or is gone. One that takes longer than `patienceMs` is cut off,
  * even if it reads a byte now and then.
  */
-export async function drained(response: ServerResponse, patienceMs: number): Promise<void> {
+export async function drained(response: ServerResponse, timeoutMs: number): Promise<void> {
   if (response.destroyed || !response.writableNeedDrain) return;
   await new Promise<void>((resolve) => {
-    const late = setTimeout(() => response.destroy(), patienceMs);
+    const late = setTimeout(() => response.destroy(), timeoutMs);
     const done = () => {
       clearTimeout(late);
       response.off('drain', done);

@@ -10,9 +10,9 @@ import {
   type StaleLimits,
   staleLimits,
 } from '../caching/freshness.ts';
-import { guarded, policyOf } from '../caching/policy.ts';
+import { markPrivate, policyOf } from '../caching/policy.ts';
 import { type SearchVariance, searchVariance } from '../caching/search-variance.ts';
-import { favouriteLanguage, type RequestLines, variantOf, varyNames } from '../caching/vary.ts';
+import { preferredLanguage, type RequestLines, variantOf, varyNames } from '../caching/vary.ts';
 import type { OriginResponse } from '../connections/origin.ts';
 
 /** Fields that the edge writes itself when it serves a stored response. */
@@ -74,7 +74,7 @@ export class StoredResponse {
     this.upstreamStatus = firstOf(headers, 'cache-status');
     const upstreamVia = firstOf(headers, 'via');
     this.via = upstreamVia === undefined ? via : `${upstreamVia}, ${via}`;
-    for (const [name, value] of isPrivate ? guarded(headers) : headers) {
+    for (const [name, value] of isPrivate ? markPrivate(headers) : headers) {
       if (OWN.has(name)) continue;
       this.#fields.push(name, value);
       if (WITH_304.has(name)) this.#short.push(name, value);
@@ -88,7 +88,7 @@ export class StoredResponse {
   selectedBy(lines: RequestLines): boolean {
     if (this.names === '*') return false;
     if (this.names.length === 0 || variantOf(this.names, lines) === this.replica.variant) return true;
-    return this.language !== undefined && favouriteLanguage(lines('accept-language')) === this.language;
+    return this.language !== undefined && preferredLanguage(lines('accept-language')) === this.language;
   }
 
   get headers(): Fields {
@@ -109,7 +109,7 @@ export class StoredResponse {
   }
 
   /** Whether it may stand in for a failing origin (RFC 5861 §4, RFC 9111 §4.2.4); the default is the operator's. */
-  mayStandIn(now: number, defaultSeconds: number): boolean {
+  allowsStaleIfError(now: number, defaultSeconds: number): boolean {
     const { forbidden, ifError } = this.limits;
     const seconds = ifError ?? (forbidden ? undefined : defaultSeconds);
     return seconds !== undefined && this.stalenessMs(now) <= seconds * 1000;

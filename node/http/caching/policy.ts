@@ -33,7 +33,7 @@ export function policyOf(headers: Fields): Policy {
  * since it would be handed out without being asked for credentials (RFC 9111 §5.2.2.7). The origin's word to us stands
  * in the store unchanged.
  */
-export function guarded(fields: Fields): Fields {
+export function markPrivate(fields: Fields): Fields {
   const kept = fields.filter(([name]) => name === 'cache-control' || !OTHER_CACHE_CONTROL.test(name));
   const control = kept.filter(([name]) => name === 'cache-control').map(([, value]) => value);
   const rest = kept.filter(([name]) => name !== 'cache-control');

@@ -57,7 +57,7 @@ function namesIn(list: unknown): ReadonlySet<string> | undefined {
 }
 
 /** What of a query (without its question mark) tells resources apart: equal for URLs that stand for one. */
-export function essence(query: string, { names, allBut, ordered }: SearchVariance): string {
+export function significantQuery(query: string, { names, allBut, ordered }: SearchVariance): string {
   const kept = [...new URLSearchParams(`?${query}`)].filter(([name]) => names.has(name) === allBut);
   // Stable: parameters of one name keep their order.
   if (!ordered) kept.sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));

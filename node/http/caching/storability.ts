@@ -35,7 +35,7 @@ export type Storability =
 
 /** What decides whether the response to a GET may be stored, beside the response itself. */
 export interface StoringRequest {
-  readonly authorised: boolean;
+  readonly hasAuthorization: boolean;
   readonly directives: Directives;
 }
 
@@ -62,7 +62,7 @@ export function storability(
   if (request.directives.has('no-store')) return no('no-store');
   if (directives.unqualified('private')) return no('private');
   if (varyNames(headers) === '*') return no('vary');
-  if (request.authorised && !sharable(directives)) return no('authorization');
+  if (request.hasAuthorization && !sharable(directives)) return no('authorization');
   const explicit = explicitLifetime(policy, headers, now);
   if (firstOf(headers, 'set-cookie') !== undefined && !statedByDirective(directives)) return no('set-cookie');
   const lifetime = explicit ?? heuristicLifetime(status, policy, headers, heuristic, now);

@@ -9,7 +9,7 @@ const TAG_LENGTH_MAX = 128;
  * Tags under which a response can be purged: Surrogate-Key (separated by spaces) and Cache-Tag (by commas). Tags
  * beyond the limits are left out.
  */
-export function tagsOf(headers: Fields): string[] {
+export function surrogateKeysOf(headers: Fields): string[] {
   const tags = new Set<string>();
   const take = (text: string) => {
     if (text !== '' && text.length <= TAG_LENGTH_MAX && tags.size < TAGS_MAX) tags.add(text);

@@ -61,7 +61,7 @@ export function evaluate(conditions: Conditions, status: number, headers: Fields
 }
 
 /** Whether If-Range lets a range be served from this response (RFC 9110 §13.1.5). */
-export function rangeHolds(ifRange: string | undefined, headers: Fields, now: number): boolean {
+export function ifRangeMatches(ifRange: string | undefined, headers: Fields, now: number): boolean {
   if (ifRange === undefined) return true;
   const text = ifRange.trim();
   if (text.startsWith('"') || text.startsWith('W/')) {
@@ -97,7 +97,7 @@ const KEPT = new Set([
 ]);
 
 /** Stored fields renewed by those of a 304 (RFC 9111 §3.2, §4.3.4). */
-export function renewed(stored: Fields, update: Fields): [name: string, value: string][] {
+export function freshenedFields(stored: Fields, update: Fields): [name: string, value: string][] {
   const replaced = new Set<string>();
   for (const [name] of update) if (!KEPT.has(name)) replaced.add(name);
   // The age of the stored copy ends with its validation; said outright, so that whoever merges these fields with the

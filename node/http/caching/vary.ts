@@ -45,7 +45,7 @@ export function canonicalEncodings(lines: readonly string[]): string {
 }
 
 /** The one language that a client wants above all others, in lower case; `undefined` if there is no such one. */
-export function favouriteLanguage(lines: readonly string[]): string | undefined {
+export function preferredLanguage(lines: readonly string[]): string | undefined {
   const [first, second] = membersOf(lines)
     .map(weighted)
     .sort((a, b) => b.weight - a.weight);
@@ -57,10 +57,10 @@ export function favouriteLanguage(lines: readonly string[]): string | undefined 
  * Whether an answer to a request that went to the origin as the client wrote it is in a coding which its variant does
  * not tell of: others of the same variant may not take it.
  */
-export function foreignCoding(headers: Fields, lines: RequestLines): boolean {
-  const told = membersOf([canonicalEncodings(lines('accept-encoding'))]);
+export function hasUnkeyedCoding(headers: Fields, lines: RequestLines): boolean {
+  const accepted = membersOf([canonicalEncodings(lines('accept-encoding'))]);
   return membersOf(linesOf(headers, 'content-encoding')).some(
-    (coding) => coding.toLowerCase() !== 'identity' && !told.includes(coding.toLowerCase()),
+    (coding) => coding.toLowerCase() !== 'identity' && !accepted.includes(coding.toLowerCase()),
   );
 }
 

@@ -1,14 +1,14 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Server, Socket } from 'node:net';
-import { LaneResponse, type ResponseHost } from './fast-response.ts';
+import { FastResponse, type ResponseHost } from './fast-response.ts';
 import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, readHead } from './request-head.ts';
-import { type Adopted, adopt } from './shared-buffer.ts';
+import { readIntoSharedBuffer, type SocketReader } from './shared-buffer.ts';
 
 /** A longer request is read anew each time, so that the memory of those that are known stays small. */
 const KNOWN_BYTES_MAX = 1024;
 
 /** A request as a lane gives it on: as much of Node's `IncomingMessage` as the edge uses. */
-export interface LaneMessage
+export interface FastRequest
   extends Pick<IncomingMessage, 'method' | 'url' | 'rawHeaders' | 'httpVersion' | 'httpVersionMajor'> {
   readonly complete: true;
   readonly readableEnded: true;
@@ -17,10 +17,10 @@ export interface LaneMessage
   readonly text: string | undefined;
 }
 
-export interface LaneDeps {
+export interface FastConnectionDeps {
   readonly handle: (message: IncomingMessage, response: ServerResponse) => void;
   /** Answers a request that has been answered before, if it knows this very text and the answer stands ready. */
-  readonly again: (text: string, host: ResponseHost) => boolean;
+  readonly serveRepeated: (text: string, host: ResponseHost) => boolean;
   /** Gives the connection to Node's server for good; it has read nothing of what it is given again. */
   readonly handOver: (bytes: Buffer) => void;
   /** A client that neither reads nor sends for this long is cut off, real ms. */
@@ -32,13 +32,13 @@ export interface LaneDeps {
  * response objects, which cost more than all the rest of a hit. At the first request of any other kind the connection
  * goes to Node's server. One request at a time; what a client sends ahead waits.
  */
-export class Lane implements ResponseHost {
+export class FastConnection implements ResponseHost {
   readonly socket: Socket;
   readonly persistence: string;
-  readonly #deps: LaneDeps;
-  readonly #adopted: Adopted;
+  readonly #deps: FastConnectionDeps;
+  readonly #reader: SocketReader;
   /** The response under way. */
-  #response: LaneResponse | undefined;
+  #response: FastResponse | undefined;
   /** Received and not read yet. */
   #rest: Buffer | undefined;
   #reading = false;
@@ -46,18 +46,18 @@ export class Lane implements ResponseHost {
   #closing = false;
   #begun = false;
 
-  constructor(accepted: Socket, server: Server, deps: LaneDeps) {
+  constructor(accepted: Socket, server: Server, deps: FastConnectionDeps) {
     this.#deps = deps;
-    this.#adopted = adopt(accepted, server, this.#received);
-    const { socket } = this.#adopted;
+    this.#reader = readIntoSharedBuffer(accepted, server, this.#received);
+    const { socket } = this.#reader;
     this.socket = socket;
     this.persistence = `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(deps.clientTimeoutMs / 1000)}\r\n`;
     socket.setTimeout(Math.min(HEADERS_TIMEOUT_MS, deps.clientTimeoutMs));
     socket.on('end', this.#ended);
     socket.on('drain', this.#drained);
-    socket.on('timeout', this.#late);
+    socket.on('timeout', this.#timedOut);
     socket.on('error', ignore);
-    socket.on('close', this.#gone);
+    socket.on('close', this.#closed);
     socket.resume();
   }
 
@@ -72,8 +72,8 @@ export class Lane implements ResponseHost {
     if (!this.#response) this.socket.destroy();
   }
 
-  sendWhole(wire: Buffer): void {
-    this.socket.write(wire);
+  sendWhole(bytes: Buffer): void {
+    this.socket.write(bytes);
     this.finished();
   }
 
@@ -84,13 +84,13 @@ export class Lane implements ResponseHost {
     if (last || this.#closing) socket.destroySoon();
     else if (this.#halfClosed && !this.#rest) socket.end();
     // Who does not read what was asked for is not read from either.
-    else if (!this.#reading && !socket.writableNeedDrain) this.#goOn();
+    else if (!this.#reading && !socket.writableNeedDrain) this.#resume();
   }
 
   readonly #received = (inbox: Buffer, length: number): void => {
     if (!this.#rest && !this.#response && !this.socket.writableNeedDrain) {
       const known = this.#begun && length <= KNOWN_BYTES_MAX && !this.socket.writableEnded;
-      if (known && this.#again(inbox.toString('latin1', 0, length))) return;
+      if (known && this.#serveRepeated(inbox.toString('latin1', 0, length))) return;
       this.#rest = Buffer.from(inbox.subarray(0, length));
       this.#read();
       return;
@@ -101,14 +101,14 @@ export class Lane implements ResponseHost {
     else if (this.#rest.length > HEADER_BYTES_MAX) this.socket.pause();
   };
 
-  #again(text: string): boolean {
+  #serveRepeated(text: string): boolean {
     this.#reading = true;
-    const answered = this.#deps.again(text, this);
+    const served = this.#deps.serveRepeated(text, this);
     this.#reading = false;
-    return answered;
+    return served;
   }
 
-  #goOn(): void {
+  #resume(): void {
     if (this.socket.isPaused()) this.socket.resume();
     if (this.#rest) this.#read();
   }
@@ -120,7 +120,7 @@ export class Lane implements ResponseHost {
       const bytes = this.#rest;
       const head = readHead(bytes);
       if (!head) {
-        this.#leave(bytes);
+        this.#handOver(bytes);
         return;
       }
       const whole = head.length === bytes.length;
@@ -129,9 +129,9 @@ export class Lane implements ResponseHost {
         this.#begun = true;
         this.socket.setTimeout(this.#deps.clientTimeoutMs);
       }
-      const response = new LaneResponse(this, head.method === 'HEAD');
+      const response = new FastResponse(this, head.method === 'HEAD');
       this.#response = response;
-      const message: LaneMessage = {
+      const message: FastRequest = {
         method: head.method,
         url: head.target,
         rawHeaders: head.raw,
@@ -147,15 +147,15 @@ export class Lane implements ResponseHost {
     this.#reading = false;
   }
 
-  #leave(bytes: Buffer): void {
+  #handOver(bytes: Buffer): void {
     const { socket } = this;
     this.#rest = undefined;
-    this.#adopted.leave();
+    this.#reader.leave();
     socket.off('end', this.#ended);
     socket.off('drain', this.#drained);
-    socket.off('timeout', this.#late);
+    socket.off('timeout', this.#timedOut);
     socket.off('error', ignore);
-    socket.off('close', this.#gone);
+    socket.off('close', this.#closed);
     // The end of the stream was heard here: Node's server would wait for it.
     if (this.#halfClosed) socket.destroy();
     else this.#deps.handOver(bytes);
@@ -168,12 +168,12 @@ export class Lane implements ResponseHost {
 
   readonly #drained = (): void => {
     if (this.#response) this.#response.emit('drain');
-    else this.#goOn();
+    else this.#resume();
   };
 
-  readonly #late = (): void => void this.socket.destroy();
+  readonly #timedOut = (): void => void this.socket.destroy();
 
-  readonly #gone = (): void => {
+  readonly #closed = (): void => {
     const response = this.#response;
     this.#response = undefined;
     this.#rest = undefined;

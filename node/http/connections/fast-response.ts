@@ -33,7 +33,7 @@ export interface ResponseHost {
   /** Lines that say that the connection stays, and for how long. */
   readonly persistence: string;
   /** Sends a response that is ready, head and body. */
-  sendWhole(wire: Buffer): void;
+  sendWhole(bytes: Buffer): void;
   /** The response is complete, and the next request may be read. */
   finished(): void;
 }
@@ -42,25 +42,25 @@ export interface ResponseHost {
  * A response to a request that a lane has read: as much of Node's `ServerResponse` as the edge uses, framed by
  * RFC 9112 §6: by Content-Length where it is given, chunked where not, without a body where there can be none.
  */
-export class LaneResponse {
+export class FastResponse {
   headersSent = false;
   writableFinished = false;
   /** False: the connection is closed after this response. */
   shouldKeepAlive = true;
   readonly host: ResponseHost;
-  readonly #toHead: boolean;
+  readonly #isHead: boolean;
   /** Head that waits for the first bytes of the body, to go out with them. */
   #head = '';
-  #silent = false;
+  #omitsBody = false;
   #chunked = false;
   #trailers = '';
   /** Bytes of the announced length that are still to come. */
   #left: number | undefined;
   #events: EventEmitter | undefined;
 
-  constructor(host: ResponseHost, toHead: boolean) {
+  constructor(host: ResponseHost, isHead: boolean) {
     this.host = host;
-    this.#toHead = toHead;
+    this.#isHead = isHead;
   }
 
   get destroyed(): boolean {
@@ -80,8 +80,8 @@ export class LaneResponse {
       else if (name.length === 14 && name.toLowerCase() === 'content-length')
         this.#left = Number(fields[at + 1]);
     }
-    this.#silent = this.#toHead || bodiless(status);
-    this.#chunked = !this.#silent && this.#left === undefined;
+    this.#omitsBody = this.#isHead || bodiless(status);
+    this.#chunked = !this.#omitsBody && this.#left === undefined;
     const persistence = this.shouldKeepAlive ? this.host.persistence : 'Connection: close\r\n';
     const date = dated ? '' : `Date: ${new Date().toUTCString()}\r\n`;
     const framing = this.#chunked ? 'Transfer-Encoding: chunked\r\n' : '';
@@ -93,7 +93,7 @@ export class LaneResponse {
   write(bytes: Uint8Array): boolean {
     const { socket } = this.host;
     if (socket.destroyed || this.writableFinished) return false;
-    if (this.#silent || bytes.length === 0) return this.#flush();
+    if (this.#omitsBody || bytes.length === 0) return this.#flush();
     if (this.#left !== undefined) {
       this.#left -= bytes.length;
       if (this.#left < 0) {
@@ -137,7 +137,7 @@ export class LaneResponse {
     }
     this.writableFinished = true;
     // Less than was announced would leave the client waiting for the rest.
-    if (!this.#silent && this.#left !== undefined && this.#left > 0) socket.destroy();
+    if (!this.#omitsBody && this.#left !== undefined && this.#left > 0) socket.destroy();
     else this.host.finished();
   }
 

@@ -13,7 +13,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { Certificates, contextOptions, type EdgeTls } from './certificates.ts';
 import { Connections } from './connections.ts';
-import { Lane, type LaneDeps } from './fast-connection.ts';
+import { FastConnection, type FastConnectionDeps } from './fast-connection.ts';
 import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, REQUEST_TIMEOUT_MS } from './request-head.ts';
 
 /** How often those two are enforced. */
@@ -25,7 +25,7 @@ const SESSION_MEMORY_MB = 4;
 /** What answers under way get when the door closes, real ms. */
 const CLOSING_MS = 1_000;
 
-export interface DoorOptions {
+export interface ListenerOptions {
   readonly host: string;
   readonly port: number;
   readonly tls: EdgeTls | undefined;
@@ -34,14 +34,14 @@ export interface DoorOptions {
   readonly maxConnections: number;
 }
 
-export interface DoorDeps {
+export interface ListenerDeps {
   readonly clock: Clock;
   /** Requests of HTTP/2 come in the same shape as those of HTTP/1.1. */
   readonly handle: (message: IncomingMessage, response: ServerResponse) => void;
   /** Answers a request of HTTP/2 without a body from memory; false if it does not, and nothing was sent. */
   readonly onStream: (stream: ServerHttp2Stream, method: string, url: string, raw: string[]) => boolean;
   /** See `LaneDeps`. */
-  readonly again: LaneDeps['again'];
+  readonly serveRepeated: FastConnectionDeps['serveRepeated'];
   /** Hears what was refused before it became a request. */
   readonly refused: (code: 'HTTP_MALFORMED' | 'HTTP_TOO_LARGE') => void;
 }
@@ -56,7 +56,7 @@ export interface Listening {
 }
 
 /** Listens for HTTP/1.1, or over TLS 1.2 and 1.3 for HTTP/2 and HTTP/1.1 as ALPN chooses. */
-export async function openDoor(options: DoorOptions, deps: DoorDeps): Promise<Listening> {
+export async function openListener(options: ListenerOptions, deps: ListenerDeps): Promise<Listening> {
   const limits = {
     maxHeaderSize: HEADER_BYTES_MAX,
     headersTimeout: HEADERS_TIMEOUT_MS,
@@ -71,13 +71,13 @@ export async function openDoor(options: DoorOptions, deps: DoorDeps): Promise<Li
   };
   const connections = new Connections(options.maxConnections);
   const sessions = new Set<ServerHttp2Session>();
-  const lanes = new Set<Lane>();
+  const fastConnections = new Set<FastConnection>();
   const secure = options.tls && secureServer(limits, options.tls, sessions, connections, deps);
   const server: Server | Http2SecureServer =
-    secure?.server ?? plainServer(limits, lanes, connections, options, deps);
+    secure?.server ?? plainServer(limits, fastConnections, connections, options, deps);
   server.setTimeout(options.clientTimeoutMs);
   server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) =>
-    answerBroken(error, socket, deps),
+    onClientError(error, socket, deps),
   );
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject);
@@ -94,14 +94,14 @@ export async function openDoor(options: DoorOptions, deps: DoorDeps): Promise<Li
     renew: (tls) => secure?.renew(tls),
     close: async () => {
       // Answers under way get a moment; then the connections are cut.
-      const calledOff = deps.clock.after(CLOSING_MS, () => connections.destroyAll());
+      const cancelTimeout = deps.clock.after(CLOSING_MS, () => connections.destroyAll());
       await new Promise<void>((resolve) => {
         server.close(() => resolve());
         if ('closeIdleConnections' in server) server.closeIdleConnections();
-        for (const lane of lanes) lane.close();
+        for (const connection of fastConnections) connection.close();
         for (const session of sessions) session.close();
       });
-      calledOff();
+      cancelTimeout();
     },
   };
 }
@@ -109,28 +109,28 @@ export async function openDoor(options: DoorOptions, deps: DoorDeps): Promise<Li
 /** A server of Node's whose connections begin in a lane and come to it when they need it. */
 function plainServer(
   limits: object,
-  lanes: Set<Lane>,
+  fastConnections: Set<FastConnection>,
   connections: Connections,
-  options: DoorOptions,
-  deps: DoorDeps,
+  options: ListenerOptions,
+  deps: ListenerDeps,
 ): Server {
   const server = createServer(limits, deps.handle);
   const [accept] = server.listeners('connection') as [(this: Server, socket: Socket) => void];
   server.removeAllListeners('connection');
   server.on('connection', (accepted: Socket) => {
-    const lane = new Lane(accepted, server, {
+    const connection = new FastConnection(accepted, server, {
       handle: deps.handle,
-      again: deps.again,
+      serveRepeated: deps.serveRepeated,
       clientTimeoutMs: options.clientTimeoutMs,
       handOver: (bytes) => {
-        lanes.delete(lane);
-        accept.call(server, lane.socket);
-        lane.socket.emit('data', bytes);
+        fastConnections.delete(connection);
+        accept.call(server, connection.socket);
+        connection.socket.emit('data', bytes);
       },
     });
-    if (!connections.add(lane.socket, () => lane.idle && !responseOn(lane.socket))) return;
-    lanes.add(lane);
-    lane.socket.once('close', () => lanes.delete(lane));
+    if (!connections.add(connection.socket, () => connection.idle && !responseOn(connection.socket))) return;
+    fastConnections.add(connection);
+    connection.socket.once('close', () => fastConnections.delete(connection));
   });
   return server;
 }
@@ -140,7 +140,7 @@ function secureServer(
   tls: EdgeTls,
   sessions: Set<ServerHttp2Session>,
   connections: Connections,
-  deps: DoorDeps,
+  deps: ListenerDeps,
 ): { server: Http2SecureServer; renew: (tls: EdgeTls) => void } {
   let certificates = new Certificates(tls);
   const server = createSecureServer(
@@ -161,16 +161,16 @@ function secureServer(
     },
   );
   // What is not answered at once goes to Node's request and response objects.
-  const [further] = server.listeners('stream') as [(...heard: StreamHeard) => void];
+  const [defaultListener] = server.listeners('stream') as [(...event: StreamEvent) => void];
   server.removeAllListeners('stream');
-  server.on('stream', (...heard: StreamHeard) => {
-    const [stream, { ':method': method, ':path': path }, flags, raw] = heard;
+  server.on('stream', (...event: StreamEvent) => {
+    const [stream, { ':method': method, ':path': path }, flags, raw] = event;
     if (method === 'GET' && path !== undefined && (flags & constants.NGHTTP2_FLAG_END_STREAM) !== 0) {
       stream.on('error', ignore);
       if (deps.onStream(stream, method, path, raw)) return;
       stream.off('error', ignore);
     }
-    further(...heard);
+    defaultListener(...event);
   });
   /** Whether a connection serves a request; absent during the handshake. */
   const busy = new WeakMap<Socket, () => boolean>();
@@ -199,7 +199,7 @@ function secureServer(
   };
 }
 
-type StreamHeard = [stream: ServerHttp2Stream, headers: IncomingHttpHeaders, flags: number, raw: string[]];
+type StreamEvent = [stream: ServerHttp2Stream, headers: IncomingHttpHeaders, flags: number, raw: string[]];
 const ignore = (): void => undefined;
 
 /** The socket that a TLS socket wraps. Node does not document it. */
@@ -238,7 +238,7 @@ function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
 const SILENT_ERRORS = new Set<string | undefined>(['ECONNRESET', 'ERR_TLS_HANDSHAKE_TIMEOUT']);
 
 /** Input that never became a request: answered where that is safe, else cut off. */
-function answerBroken(error: NodeJS.ErrnoException, socket: Socket, deps: DoorDeps): void {
+function onClientError(error: NodeJS.ErrnoException, socket: Socket, deps: ListenerDeps): void {
   // As Node's own handler does: once an answer has begun, anything else on the connection would corrupt it.
   const begun = responseOn(socket)?.headersSent === true;
   if (begun || !socket.writable || SILENT_ERRORS.has(error.code)) {

@@ -1,10 +1,10 @@
 import { type Server, Socket, type SocketConstructorOpts } from 'node:net';
 
 /** Where all connections of a thread are read to, one at a time: a read is dealt with before the next one. */
-const INBOX = Buffer.alloc(64 * 1024);
+const SHARED_BUFFER = Buffer.alloc(64 * 1024);
 
 /** A connection and how it is read. */
-export interface Adopted {
+export interface SocketReader {
   readonly socket: Socket;
   /** From here on what comes is for the listeners of the socket, as with any other. */
   leave(): void;
@@ -25,22 +25,22 @@ interface Handle {
  * memory for every read, which costs a fifth of a hit. What `received` is given is good until it returns; the socket
  * that was accepted is of no use any more.
  */
-export function adopt(
+export function readIntoSharedBuffer(
   accepted: Socket,
   server: Server,
   received: (bytes: Buffer, length: number) => void,
-): Adopted {
+): SocketReader {
   const before = accepted as unknown as Inside;
   const handle = before._handle;
-  if (!handle || typeof handle.useUserBuffer !== 'function') return heard(accepted, received);
+  if (!handle || typeof handle.useUserBuffer !== 'function') return readDataEvents(accepted, received);
   let left = false;
   const callback = (length: number): boolean => {
-    if (left) return socket.push(Buffer.from(INBOX.subarray(0, length)));
-    received(INBOX, length);
+    if (left) return socket.push(Buffer.from(SHARED_BUFFER.subarray(0, length)));
+    received(SHARED_BUFFER, length);
     return true;
   };
   before._handle = null;
-  const options = { handle, allowHalfOpen: true, onread: { buffer: INBOX, callback } };
+  const options = { handle, allowHalfOpen: true, onread: { buffer: SHARED_BUFFER, callback } };
   const socket = new Socket(options as unknown as SocketConstructorOpts);
   const after = socket as unknown as Inside;
   // The server counts its connections by this.
@@ -55,7 +55,7 @@ export function adopt(
   };
 }
 
-function heard(socket: Socket, received: (bytes: Buffer, length: number) => void): Adopted {
+function readDataEvents(socket: Socket, received: (bytes: Buffer, length: number) => void): SocketReader {
   const listener = (bytes: Buffer) => received(bytes, bytes.length);
   socket.on('data', listener);
   return { socket, leave: () => void socket.off('data', listener) };

@@ -9,7 +9,7 @@ import type { Fields } from '../caching/fields.ts';
 import type { NotStored } from '../caching/storability.ts';
 import type { RequestLines } from '../caching/vary.ts';
 import type { OriginRequest, OriginResponse } from '../connections/origin.ts';
-import type { GrowingBody } from './streaming-body.ts';
+import type { StreamingBody } from './streaming-body.ts';
 
 /** One request to a peer or the origin, and those who wait for it. */
 export class Fill {
@@ -20,9 +20,9 @@ export class Fill {
   /** The replica, once it is stored. Never rejects. */
   readonly done: Promise<Replica | undefined>;
   /** A change of the resource overtook the request: its answer is not to be stored. */
-  tainted = false;
+  invalidated = false;
   /** The head of its answer has come: who asks from now on is given something older than the question. */
-  answered = false;
+  headReceived = false;
   /** All bytes have come; what is left is to store them. */
   ending = false;
   /** Where it stands among the purges, and the tags of what came, once they are known. */
@@ -66,18 +66,18 @@ export interface FillRequest {
   readonly lines: RequestLines;
   /** Fields for the origin, without conditions and ranges. */
   readonly headers: Fields;
-  readonly authorised: boolean;
+  readonly hasAuthorization: boolean;
   readonly directives: Directives;
   /** The stored response that is to be validated. */
   readonly stored: StoredResponse | undefined;
   /** Whether a stored response stands in if the origin fails, so that its failure need not be passed on. */
-  readonly standIn: boolean;
+  readonly staleIfError: boolean;
   readonly source: ReplicaSource;
   readonly askPeers: boolean;
   /** Set for copies, for which no client waits. */
   readonly pace?: Pace;
   /** Not to be shared with other requests. */
-  readonly solo: boolean;
+  readonly uncollapsed: boolean;
   readonly ticket?: FetchTicket;
   readonly interim?: NonNullable<OriginRequest['interim']>;
 }
@@ -87,18 +87,18 @@ export type Outcome =
   /** It is in the store, or arriving from a peer, or the origin has confirmed the stored response. */
   | (ArrivingReplica & { readonly kind: 'stored'; readonly how: 'peer' | 'revalidated' })
   /** It is on its way into the store and can be read at once. */
-  | Growing
+  | Streaming
   /** It cannot be stored; whoever began the fill may pass it on, the others ask for themselves. */
   | {
-      readonly kind: 'unshared';
+      readonly kind: 'uncacheable';
       readonly response: OriginResponse;
       readonly why: NotStored | 'size' | 'framing';
     }
   | { readonly kind: 'failed'; readonly error: PresageError };
 
 /** Its age and lifetime say how long it may answer requests beside the one that brought it. */
-export interface Growing extends Aged {
-  readonly kind: 'growing';
+export interface Streaming extends Aged {
+  readonly kind: 'streaming';
   readonly status: number;
   /** As the origin sent them, for the client that began the fill. */
   readonly received: Fields;
@@ -106,7 +106,7 @@ export interface Growing extends Aged {
   readonly headers: Fields;
   readonly names: readonly string[];
   readonly variant: string;
-  readonly body: GrowingBody;
+  readonly body: StreamingBody;
   readonly length: number | undefined;
   /** The replica, or nothing if it could not be stored. Never rejects. */
   readonly stored: Promise<Replica | undefined>;

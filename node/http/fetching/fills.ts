@@ -9,17 +9,17 @@ import { bodiless } from '../cache/response.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import { ageValue } from '../caching/freshness.ts';
 import { type NotStored, storability } from '../caching/storability.ts';
-import { tagsOf } from '../caching/surrogate-keys.ts';
-import { renewed, revalidationFields } from '../caching/validators.ts';
+import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
+import { freshenedFields, revalidationFields } from '../caching/validators.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
 import { ContentWriter } from './content-writer.ts';
-import { Fill, type FillRequest, type Growing, type Outcome, type Pace } from './fill.ts';
-import { GrowingBody } from './streaming-body.ts';
+import { Fill, type FillRequest, type Outcome, type Pace, type Streaming } from './fill.ts';
+import { StreamingBody } from './streaming-body.ts';
 
 /** Resources whose Vary, or whose unfitness for the store, is remembered. */
-const REMEMBERED = 16_384;
+const REMEMBERED_MAX = 16_384;
 /** How long requests for a resource that could not be stored do not wait for each other, real ms. */
-const UNSHARED_MS = 60_000;
+const HIT_FOR_MISS_MS = 60_000;
 /** Variants kept of one resource; the one used longest ago goes when one more comes, so that no client can fill memory with them. */
 const VARIANTS_MAX = 32;
 /** Longest description of a variant, characters; clients choose what stands in it. */
@@ -37,8 +37,8 @@ export class Fills {
   readonly #running = new Map<string, Fill>();
   readonly #all = new Set<Fill>();
   /** Resources whose last response could not be stored, until this monotonic time, ms. */
-  readonly #unshared = new BoundedMap<Key16, number>(REMEMBERED);
-  readonly #names = new BoundedMap<Key16, readonly string[]>(REMEMBERED);
+  readonly #hitForMiss = new BoundedMap<Key16, number>(REMEMBERED_MAX);
+  readonly #varyNames = new BoundedMap<Key16, readonly string[]>(REMEMBERED_MAX);
 
   constructor(context: EdgeContext) {
     this.#context = context;
@@ -46,19 +46,19 @@ export class Fills {
 
   /** Whether the last answer for this resource said that it varies by fields of the request. */
   varies(key16: Key16): boolean {
-    return (this.#names.get(key16)?.length ?? 0) > 0;
+    return (this.#varyNames.get(key16)?.length ?? 0) > 0;
   }
 
   /** Whether the last answer for this resource could not be stored. */
-  unshared(key16: Key16): boolean {
-    return (this.#unshared.get(key16) ?? 0) > this.#context.deps.clock.monotonic();
+  hitForMiss(key16: Key16): boolean {
+    return (this.#hitForMiss.get(key16) ?? 0) > this.#context.deps.clock.monotonic();
   }
 
   /** Joins the fill that is under way, or begins one. */
   join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean } {
     const { key16 } = request.resolved;
-    const name = nameOf(key16, variantOf(this.#names.get(key16) ?? [], request.lines));
-    const running = request.solo ? undefined : this.#running.get(name);
+    const name = nameOf(key16, variantOf(this.#varyNames.get(key16) ?? [], request.lines));
+    const running = request.uncollapsed ? undefined : this.#running.get(name);
     if (running) {
       // Who asks after a purge was acknowledged must not be given what was asked for before it.
       if (!this.#context.deps.index.purgedSince(running.ticket, running.tags)) {
@@ -70,24 +70,24 @@ export class Fills {
     const ticket = request.ticket ?? this.#ticket(request.resolved);
     const fill = this.#begin(key16, ticket, (begun) => this.#run(begun, request), request.pace);
     if (!request.pace) fill.hurry();
-    if (!request.solo) this.#publish(fill, name);
+    if (!request.uncollapsed) this.#publish(fill, name);
     return { fill, leader: true };
   }
 
   /** Has an answer stored that the origin gave to another request than a fill's, unless a change overtakes it. */
-  take(request: FillRequest, fetched: Fetched): void {
+  storeFetched(request: FillRequest, fetched: Fetched): void {
     this.#begin(request.resolved.key16, fetched.ticket, async (fill) => {
-      const outcome = this.#judge(fill, request, fetched);
-      if (outcome.kind !== 'growing') fetched.response.body.destroy();
+      const outcome = this.#evaluate(fill, request, fetched);
+      if (outcome.kind !== 'streaming') fetched.response.body.destroy();
       return outcome;
     });
   }
 
   /** Answers that are under way for a resource are older than a change of it: they serve who waits, and end there. */
-  taint(key16: Key16): void {
+  invalidate(key16: Key16): void {
     for (const fill of this.#all) {
       if (fill.key16 !== key16) continue;
-      fill.tainted = true;
+      fill.invalidated = true;
       this.withdraw(fill);
     }
   }
@@ -145,18 +145,18 @@ export class Fills {
       const { response, ticket, requestedAt, receivedAt } = fetched;
       if (response.status === 304 && stored) {
         response.body.destroy();
-        const headers = renewed(stored.headers, storedFields(response, []));
+        const headers = freshenedFields(stored.headers, storedFields(response, []));
         const replica =
-          fill.tainted || !areStorable(headers)
+          fill.invalidated || !areStorable(headers)
             ? undefined
             : await index.refresh(ticket, stored.replica, headers, requestedAt, receivedAt);
         if (replica) return { ...arrived(replica), kind: 'stored', how: 'revalidated' };
         // A purge has overtaken the validation, or the fields have grown too large: the whole is fetched.
-      } else if (repeated < REPEATS_MAX && index.purgedSince(ticket, tagsOf(response.headers))) {
+      } else if (repeated < REPEATS_MAX && index.purgedSince(ticket, surrogateKeysOf(response.headers))) {
         // A purge has overtaken the request, and nobody has been given a byte of the answer: it is asked for again.
         response.body.destroy();
         repeated++;
-      } else return this.#judge(fill, request, fetched);
+      } else return this.#evaluate(fill, request, fetched);
       stored = undefined;
       fill.ticket = this.#ticket(request.resolved);
     }
@@ -181,20 +181,24 @@ export class Fills {
   }
 
   #skipCollapsing(key16: Key16): void {
-    this.#unshared.set(key16, this.#context.deps.clock.monotonic() + UNSHARED_MS);
+    this.#hitForMiss.set(key16, this.#context.deps.clock.monotonic() + HIT_FOR_MISS_MS);
   }
 
-  #judge(fill: Fill, request: FillRequest, fetched: Fetched): Outcome {
+  #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): Outcome {
     const { options } = this.#context;
     const { response } = fetched;
     const { status, length = 0 } = response;
     const { key16 } = request.resolved;
-    if (request.standIn && FAILURES.has(status)) {
+    if (request.staleIfError && FAILURES.has(status)) {
       response.body.destroy();
       const error = new PresageError('ORIGIN_UNREACHABLE', `The origin answered ${status}`, { status });
       return { kind: 'failed', error };
     }
-    const unshared = (why: NotStored | 'size' | 'framing'): Outcome => ({ kind: 'unshared', response, why });
+    const uncacheable = (why: NotStored | 'size' | 'framing'): Outcome => ({
+      kind: 'uncacheable',
+      response,
+      why,
+    });
     const verdict = storability(request, response, options.heuristic, response.receivedAt);
     const framed = response.framed || bodiless(status);
     if (!verdict.store || !framed || length > options.maxObjectBytes) {
@@ -202,25 +206,25 @@ export class Fills {
       // What only this client's own fields forbade says nothing of the resource: nobody may part others by asking oddly.
       const clientMade = why === 'authorization' || request.directives.has('no-store');
       if (status < 500 && !clientMade) this.#skipCollapsing(key16);
-      return unshared(why);
+      return uncacheable(why);
     }
     const headers = storedFields(response, verdict.omit);
-    if (!areStorable(headers)) return unshared('size');
-    fill.tags = tagsOf(headers);
+    if (!areStorable(headers)) return uncacheable('size');
+    fill.tags = surrogateKeysOf(headers);
     const names = varyNames(headers);
-    if (names === '*') return unshared('vary');
-    if (names.length > 0 || this.#names.has(key16)) this.#names.set(key16, names);
+    if (names === '*') return uncacheable('vary');
+    if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
     const variant = variantOf(names, request.lines);
-    if (variant.length > VARIANT_LENGTH_MAX) return unshared('vary');
+    if (variant.length > VARIANT_LENGTH_MAX) return uncacheable('vary');
     if (verdict.lifetime === 0) {
       // Each request has to be validated on its own: nobody is served by waiting for another's answer.
       this.#skipCollapsing(key16);
       this.withdraw(fill);
     } else {
-      this.#unshared.delete(key16);
+      this.#hitForMiss.delete(key16);
       if (fill.names.size > 0) this.#publish(fill, nameOf(key16, variant));
     }
-    return this.#grow(fill, request, fetched, {
+    return this.#stream(fill, request, fetched, {
       headers,
       names,
       variant,
@@ -228,26 +232,26 @@ export class Fills {
     });
   }
 
-  #grow(
+  #stream(
     fill: Fill,
     request: FillRequest,
     fetched: Fetched,
-    judged: Pick<Growing, 'headers' | 'names' | 'variant' | 'lifetimeMs'>,
-  ): Growing {
+    metadata: Pick<Streaming, 'headers' | 'names' | 'variant' | 'lifetimeMs'>,
+  ): Streaming {
     const { status, headers, length } = fetched.response;
-    const body = new GrowingBody(this.#context.deps.blobs);
-    fill.answered = true;
+    const body = new StreamingBody(this.#context.deps.blobs);
+    fill.headReceived = true;
     return {
-      ...judged,
-      kind: 'growing',
-      bornAt: fetched.receivedAt - ageValue(judged.headers) * 1000,
+      ...metadata,
+      kind: 'streaming',
+      bornAt: fetched.receivedAt - ageValue(metadata.headers) * 1000,
       // Nothing lets it be used stale before it is stored.
       limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
       status,
       received: headers,
       length,
       body,
-      stored: this.#pump(fill, request, fetched, judged, body).catch(() => undefined),
+      stored: this.#pump(fill, request, fetched, metadata, body).catch(() => undefined),
     };
   }
 
@@ -256,13 +260,13 @@ export class Fills {
     fill: Fill,
     { resolved, source }: FillRequest,
     { response, ticket, requestedAt, receivedAt }: Fetched,
-    { headers, variant }: Pick<Growing, 'headers' | 'variant'>,
-    body: GrowingBody,
+    { headers, variant }: Pick<Streaming, 'headers' | 'variant'>,
+    body: StreamingBody,
   ): Promise<Replica | undefined> {
     const { blobs, index, clock, fetchTimes } = this.#context.deps;
     const startedAt = clock.monotonic();
     let writer: ContentWriter | undefined = new ContentWriter(blobs, { encrypted: resolved.site.private });
-    const giveUp = async (error: unknown): Promise<void> => {
+    const stopStoring = async (error: unknown): Promise<void> => {
       this.#notStored(resolved, error);
       await writer?.abort().catch(() => undefined);
       writer = undefined;
@@ -273,7 +277,7 @@ export class Fills {
       for await (const chunk of response.body as AsyncIterable<Buffer>) {
         if (fill.pace) await fill.pace(chunk.length);
         body.push(chunk);
-        if (writer) await writer.write(chunk).catch(giveUp);
+        if (writer) await writer.write(chunk).catch(stopStoring);
         if (!writer && !(await body.room())) throw new PresageError('CANCELLED', 'Nobody reads any more');
       }
     } catch (error) {
@@ -283,8 +287,8 @@ export class Fills {
     }
     body.end(response.trailers());
     if (!writer) return undefined;
-    if (fill.tainted && body.inMemory) {
-      await giveUp(new PresageError('CONTENT_FENCED'));
+    if (fill.invalidated && body.inMemory) {
+      await stopStoring(new PresageError('CONTENT_FENCED'));
       return undefined;
     }
     fill.ending = true;
@@ -295,16 +299,16 @@ export class Fills {
       const { status } = response;
       const stored = await index.store(ticket, {
         ...{ ...content, variant, status, headers, requestedAt, receivedAt, source },
-        tags: tagsOf(headers),
+        tags: surrogateKeysOf(headers),
       });
       // It may stand for other URLs at once, before it is asked for by its own.
       if (stored) this.#context.stored(stored, resolved.site.private);
       await this.#limitVariants(resolved.key16);
       // Some reader needed the stored bytes; nobody else is to have them.
-      if (fill.tainted && stored) await index.drop(stored.key16, stored.variant);
-      return fill.tainted ? undefined : stored;
+      if (fill.invalidated && stored) await index.drop(stored.key16, stored.variant);
+      return fill.invalidated ? undefined : stored;
     } catch (error) {
-      await giveUp(error);
+      await stopStoring(error);
       return undefined;
     }
   }

@@ -1,12 +1,12 @@
 import type { EdgeContext } from '../cache/context.ts';
-import { type Answered, nothingUsed } from '../cache/observation.ts';
+import { notFromStore, type Served } from '../cache/observation.ts';
 import { PART_MAX } from '../cache/partial-responses.ts';
 import type { EdgeRequest, Exchange } from '../cache/request.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import { firstOf } from '../caching/fields.ts';
 import { storability } from '../caching/storability.ts';
-import { renewed } from '../caching/validators.ts';
-import { foreignCoding } from '../caching/vary.ts';
+import { freshenedFields } from '../caching/validators.ts';
+import { hasUnkeyedCoding } from '../caching/vary.ts';
 import { forward } from './pass.ts';
 
 /**
@@ -19,8 +19,8 @@ export async function forwardRange(
   status: string,
   keep = exchange.request.range !== undefined && exchange.request.method === 'GET',
   held?: StoredResponse,
-): Promise<Answered> {
-  const { deps, parts } = context;
+): Promise<Served> {
+  const { deps, partialResponses } = context;
   const { request, resolved } = exchange;
   const ticket = deps.index.begin(resolved.key, resolved.key16, resolved.site.id);
   const requestedAt = deps.demand.now();
@@ -42,10 +42,10 @@ export async function forwardRange(
     },
   );
   if (keep && sent.status === 206 && length <= PART_MAX) {
-    const fetched = { ticket, requestedAt, receivedAt, response: sent.answer };
-    parts.keep(resolved, request, fetched, Buffer.concat(pieces));
+    const fetched = { ticket, requestedAt, receivedAt, response: sent.upstream };
+    partialResponses.keep(resolved, request, fetched, Buffer.concat(pieces));
   }
-  return nothingUsed(sent, 'pass', sent.answer.headers);
+  return notFromStore(sent, 'pass', sent.upstream.headers);
 }
 
 /**
@@ -60,7 +60,7 @@ async function freshenByHead(
 ): Promise<void> {
   if (response.status !== 200 || stored.replica.status !== 200 || request.conditional) return;
   const { headers } = response;
-  if (foreignCoding(headers, request.lines)) return;
+  if (hasUnkeyedCoding(headers, request.lines)) return;
   const received = (['etag', 'last-modified'] as const)
     .map((name) => [firstOf(headers, name), firstOf(stored.headers, name)] as const)
     .filter(([value]) => value !== undefined);
@@ -73,6 +73,6 @@ async function freshenByHead(
   }
   const verdict = storability(request, response, options.heuristic, response.receivedAt);
   if (!verdict.store) return;
-  const fields = renewed(stored.headers, storedFields(response, verdict.omit));
+  const fields = freshenedFields(stored.headers, storedFields(response, verdict.omit));
   await deps.index.refresh(ticket, replica, fields, requestedAt, receivedAt);
 }

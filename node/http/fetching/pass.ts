@@ -5,9 +5,9 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import { coded } from '../../../protocol/errors.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Exchange, ResolvedRequest } from '../cache/request.ts';
-import { bodiless, drained, follow, type Sent } from '../cache/response.ts';
+import { addTrailers, bodiless, drained, type Sent } from '../cache/response.ts';
 import { endToEnd, type Fields } from '../caching/fields.ts';
-import { guarded } from '../caching/policy.ts';
+import { markPrivate } from '../caching/policy.ts';
 import { canonicalEncodings } from '../caching/vary.ts';
 import type { OriginResponse } from '../connections/origin.ts';
 
@@ -101,11 +101,16 @@ export function forwarded(
 }
 
 /** Fields of an answer that goes straight through, as `[name, value, …]`. */
-export function passedHead(context: EdgeContext, site: Site, headers: Fields, cacheStatus: string): string[] {
+export function proxiedHead(
+  context: EdgeContext,
+  site: Site,
+  headers: Fields,
+  cacheStatus: string,
+): string[] {
   const head: string[] = [];
   let via = context.via;
   let status = cacheStatus;
-  for (const [name, value] of site.private ? guarded(headers) : headers) {
+  for (const [name, value] of site.private ? markPrivate(headers) : headers) {
     if (name === 'via') via = `${value}, ${context.via}`;
     else if (name === 'cache-status') status = `${value}, ${cacheStatus}`;
     else head.push(name, value);
@@ -115,7 +120,7 @@ export function passedHead(context: EdgeContext, site: Site, headers: Fields, ca
 }
 
 /** What was passed on; `whole` if that was the body to its end. */
-interface Passed extends Sent {
+interface Proxied extends Sent {
   readonly whole: boolean;
 }
 
@@ -123,31 +128,31 @@ interface Passed extends Sent {
 export async function pass(
   context: EdgeContext,
   { request, response, resolved }: Exchange,
-  answer: OriginResponse,
+  upstream: OriginResponse,
   cacheStatus: string,
   tap?: (chunk: Buffer) => void,
-): Promise<Passed> {
-  const gone = () => answer.body.destroy();
+): Promise<Proxied> {
+  const gone = () => upstream.body.destroy();
   if (response.destroyed) {
     gone();
-    return { status: answer.status, bytes: 0, whole: false };
+    return { status: upstream.status, bytes: 0, whole: false };
   }
   response.once('close', gone);
-  response.writeHead(answer.status, passedHead(context, resolved.site, answer.headers, cacheStatus));
+  response.writeHead(upstream.status, proxiedHead(context, resolved.site, upstream.headers, cacheStatus));
   let bytes = 0;
   let whole = false;
   try {
-    if (request.method === 'HEAD' || bodiless(answer.status)) {
-      for await (const _nothing of answer.body) break;
+    if (request.method === 'HEAD' || bodiless(upstream.status)) {
+      for await (const _nothing of upstream.body) break;
     } else {
-      for await (const chunk of answer.body as AsyncIterable<Buffer>) {
+      for await (const chunk of upstream.body as AsyncIterable<Buffer>) {
         bytes += chunk.length;
         tap?.(chunk);
         if (!response.write(chunk)) await drained(response, context.options.clientTimeoutMs);
         if (response.destroyed) break;
       }
       whole = !response.destroyed;
-      if (whole) follow(response, answer.trailers());
+      if (whole) addTrailers(response, upstream.trailers());
     }
     response.end();
   } catch (error) {
@@ -157,7 +162,7 @@ export async function pass(
   } finally {
     response.off('close', gone);
   }
-  return { status: answer.status, bytes, whole };
+  return { status: upstream.status, bytes, whole };
 }
 
 /**
@@ -168,9 +173,9 @@ export async function forward(
   context: EdgeContext,
   exchange: Exchange,
   cacheStatus: string,
-  before: (answer: OriginResponse) => Promise<void> | undefined = () => undefined,
+  before: (upstream: OriginResponse) => Promise<void> | undefined = () => undefined,
   tap?: (chunk: Buffer) => void,
-): Promise<Passed & { readonly answer: OriginResponse }> {
+): Promise<Proxied & { readonly upstream: OriginResponse }> {
   const { message, request, response, resolved } = exchange;
   const gone = new AbortController();
   const leave = () => {
@@ -183,7 +188,7 @@ export async function forward(
     const hasBody = length === undefined ? unsizedBody(exchange) : length !== '0';
     const headers = [...forwarded(context, exchange, false)];
     if (length !== undefined && hasBody) headers.push(['content-length', length]);
-    const answer = await context.deps.origin.fetch({
+    const upstream = await context.deps.origin.fetch({
       site,
       method: request.method,
       path,
@@ -193,9 +198,9 @@ export async function forward(
       // Not the message itself: undici destroys its body when it is done, and with it the client's connection.
       ...(hasBody && { body: message.pipe(new PassThrough()) }),
     });
-    await before(answer);
-    const sent = await pass(context, exchange, answer, cacheStatus, tap);
-    return { ...sent, answer };
+    await before(upstream);
+    const sent = await pass(context, exchange, upstream, cacheStatus, tap);
+    return { ...sent, upstream };
   } finally {
     response.off('close', leave);
   }

@@ -12,7 +12,7 @@ export const WINDOW_BYTES = 1024 * 1024;
  * the content is stored and goes on from there. If nothing is stored (any more), the origin is held back until all
  * readers have come within the window.
  */
-export class GrowingBody {
+export class StreamingBody {
   readonly #blobs: Pick<Blobs, 'read'>;
   #pieces: Buffer[] = [];
   /** Offset of the first piece that is still in memory, and of the end. */

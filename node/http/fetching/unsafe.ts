@@ -2,14 +2,14 @@ import { PassThrough } from 'node:stream';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup } from '../cache/lookup.ts';
-import { type Answered, nothingUsed } from '../cache/observation.ts';
+import { notFromStore, type Served } from '../cache/observation.ts';
 import type { Exchange, Resolved } from '../cache/request.ts';
 import type { Fetched } from '../cache/stored-response.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
 import { explicitLifetime } from '../caching/freshness.ts';
 import { policyOf } from '../caching/policy.ts';
 import { storability } from '../caching/storability.ts';
-import { foreignCoding } from '../caching/vary.ts';
+import { hasUnkeyedCoding } from '../caching/vary.ts';
 import type { Fills } from './fills.ts';
 import { forward } from './pass.ts';
 
@@ -22,12 +22,12 @@ const WAITING_MAX = 4 * 1024 * 1024;
  * Sends any other method to the origin, and after a success forgets what is stored of the resource and of those that
  * Location and Content-Location name on the same host (RFC 9111 §4.4). Such requests are never repeated.
  */
-export async function changes(
+export async function forwardUnsafe(
   context: EdgeContext,
   lookup: Lookup,
   fills: Fills,
   exchange: Exchange,
-): Promise<Answered> {
+): Promise<Served> {
   const { deps, pop } = context;
   const { request, resolved } = exchange;
   const ticket = deps.index.begin(resolved.key, resolved.key16, resolved.site.id);
@@ -41,9 +41,14 @@ export async function changes(
       if (!SAFE.has(request.method) && response.status < 400)
         await invalidate(context, lookup, fills, resolved, response.headers);
       if (request.method !== 'POST') return;
-      const target = relation(lookup, resolved, firstOf(response.headers, 'content-location') || undefined);
+      const target = relatedKey(lookup, resolved, firstOf(response.headers, 'content-location') || undefined);
       if (target === resolved.key16)
-        copy = keepPosted(fills, exchange, { ticket, requestedAt, receivedAt: deps.demand.now(), response });
+        copy = storePostResponse(fills, exchange, {
+          ticket,
+          requestedAt,
+          receivedAt: deps.demand.now(),
+          response,
+        });
     },
     (chunk) => {
       if (!copy || copy.destroyed) return;
@@ -57,7 +62,7 @@ export async function changes(
   });
   if (sent.whole) copy?.end();
   else copy?.destroy(new PresageError('CANCELLED'));
-  return nothingUsed(sent, 'pass', sent.answer.headers);
+  return notFromStore(sent, 'pass', sent.upstream.headers);
 }
 
 /**
@@ -65,22 +70,22 @@ export async function changes(
  * target as Content-Location, which the caller checks, and states its freshness (RFC 9110 §9.3.3). A POST is never
  * answered from the store. Returns where to copy the body, or `undefined` if the response may not be stored.
  */
-function keepPosted(
+function storePostResponse(
   fills: Fills,
   { request, resolved }: Exchange,
   fetched: Fetched,
 ): PassThrough | undefined {
   const { headers, status, receivedAt } = fetched.response;
-  const { authorised, directives, lines } = request;
+  const { hasAuthorization, directives, lines } = request;
   const lifetime = explicitLifetime(policyOf(headers), headers, receivedAt);
-  if (status !== 200 || !lifetime || foreignCoding(headers, lines)) return undefined;
+  if (status !== 200 || !lifetime || hasUnkeyedCoding(headers, lines)) return undefined;
   if (!storability(request, fetched.response, undefined, receivedAt).store) return undefined;
   const body = new PassThrough();
   body.on('error', () => undefined);
-  fills.take(
+  fills.storeFetched(
     {
-      ...{ resolved, lines, headers: [], authorised, directives, stored: undefined },
-      ...{ standIn: false, source: 'client', askPeers: false, solo: true },
+      ...{ resolved, lines, headers: [], hasAuthorization, directives, stored: undefined },
+      ...{ staleIfError: false, source: 'client', askPeers: false, uncollapsed: true },
     },
     { ...fetched, response: { ...fetched.response, body } },
   );
@@ -98,18 +103,18 @@ async function invalidate(
   const { index } = context.deps;
   const keys = new Set([resolved.key16]);
   for (const name of ['location', 'content-location']) {
-    const related = relation(lookup, resolved, firstOf(headers, name));
+    const related = relatedKey(lookup, resolved, firstOf(headers, name));
     if (related) keys.add(related);
   }
-  for (const other of context.representatives.of(resolved.key, resolved.key16)) keys.add(other.key16);
+  for (const other of context.equivalentUrls.of(resolved.key, resolved.key16)) keys.add(other.key16);
   for (const key16 of keys) {
-    fills.taint(key16);
-    context.parts.drop(key16);
+    fills.invalidate(key16);
+    context.partialResponses.drop(key16);
     for (const { variant } of await index.load(key16)) await index.drop(key16, variant);
   }
 }
 
-function relation(lookup: Lookup, resolved: Resolved, reference: string | undefined) {
+function relatedKey(lookup: Lookup, resolved: Resolved, reference: string | undefined) {
   if (reference === undefined) return undefined;
   try {
     const url = new URL(reference, `http://${resolved.host}${resolved.path}`);

@@ -11,10 +11,19 @@ import { endToEnd, type Fields, trailingFields } from '../../../node/http/cachin
 import { initialAge } from '../../../node/http/caching/freshness.ts';
 import { policyOf } from '../../../node/http/caching/policy.ts';
 import { parseRanges } from '../../../node/http/caching/ranges.ts';
-import { essence, type SearchVariance, searchVariance } from '../../../node/http/caching/search-variance.ts';
+import {
+  type SearchVariance,
+  searchVariance,
+  significantQuery,
+} from '../../../node/http/caching/search-variance.ts';
 import { storability } from '../../../node/http/caching/storability.ts';
-import { evaluate, parseTags, rangeHolds, renewed } from '../../../node/http/caching/validators.ts';
-import { favouriteLanguage, variantOf, varyNames } from '../../../node/http/caching/vary.ts';
+import {
+  evaluate,
+  freshenedFields,
+  ifRangeMatches,
+  parseTags,
+} from '../../../node/http/caching/validators.ts';
+import { preferredLanguage, variantOf, varyNames } from '../../../node/http/caching/vary.ts';
 import { canonicalHost, canonicalTarget } from '../../../protocol/sites/key.ts';
 import { checkSignature, signatureClaim, signatureQuery } from '../../../protocol/sites/signed-url.ts';
 import { checkToken, mintToken } from '../../../protocol/sites/token.ts';
@@ -89,7 +98,7 @@ function requestRead(input: Uint8Array): unknown {
     ['last-modified', 'Sun, 06 Nov 1994 08:49:37 GMT'],
   ];
   evaluate(conditions, 200, stored, NOW);
-  rangeHolds(conditions.ifRange, stored, NOW);
+  ifRangeMatches(conditions.ifRange, stored, NOW);
   for (const name of ['max-age', 'max-stale', 'min-fresh']) directives.seconds(name);
   const ranges = parseRanges(request.range ?? '', 1_000);
   let last = -1;
@@ -97,7 +106,7 @@ function requestRead(input: Uint8Array): unknown {
     mustHold(from < end && end <= 1_000 && from > last, 'ranges overlap or leave the content');
     last = end;
   }
-  favouriteLanguage(request.lines('accept-language'));
+  preferredLanguage(request.lines('accept-language'));
   variantOf(['accept-encoding', 'accept-language', 'cookie'], request.lines);
   const claim = signatureClaim(request.target);
   if (typeof claim === 'object') checkSignature(claim, keys, host, target.path, NOW / 1000);
@@ -107,7 +116,7 @@ function requestRead(input: Uint8Array): unknown {
 /** Everything that the edge reads from the head of an origin's response. */
 function responseRead(input: Uint8Array): unknown {
   const headers = lowered(linesIn(input));
-  const request = { authorised: false, directives: Directives.NONE };
+  const request = { hasAuthorization: false, directives: Directives.NONE };
   const heuristic = { fraction: 0.1, maxSeconds: 3_600 };
   const verdict = storability(request, { status: 200, headers }, heuristic, NOW);
   if (verdict.store)
@@ -116,7 +125,7 @@ function responseRead(input: Uint8Array): unknown {
   varyNames(headers);
   searchVariance(headers);
   trailingFields(Object.fromEntries(headers));
-  const update = renewed(headers, [['etag', '"b"']]);
+  const update = freshenedFields(headers, [['etag', '"b"']]);
   mustHold(update.length <= headers.length + 1, 'an update has grown');
   return verdict.store ? 'stored' : verdict.why;
 }
@@ -125,11 +134,12 @@ function structured(input: Uint8Array): unknown {
   const value = textOf(input);
   policyOf([['cdn-cache-control', value]]);
   const variance = searchVariance([['no-vary-search', value]]) ?? IGNORES_A;
-  const counted = essence(value, variance);
+  const counted = significantQuery(value, variance);
   if (variance.names.size > 0 && !variance.allBut)
     for (const name of variance.names)
       mustHold(
-        essence(`${value}&${encodeURIComponent(name.toWellFormed())}=1`, variance) === counted || name === '',
+        significantQuery(`${value}&${encodeURIComponent(name.toWellFormed())}=1`, variance) === counted ||
+          name === '',
         'a parameter that makes no difference makes one',
       );
   parseTags(value);

@@ -11,8 +11,8 @@ import {
 } from '../../../node/http/caching/freshness.ts';
 import { policyOf } from '../../../node/http/caching/policy.ts';
 import { storability } from '../../../node/http/caching/storability.ts';
-import { tagsOf } from '../../../node/http/caching/surrogate-keys.ts';
-import { renewed, revalidationFields } from '../../../node/http/caching/validators.ts';
+import { surrogateKeysOf } from '../../../node/http/caching/surrogate-keys.ts';
+import { freshenedFields, revalidationFields } from '../../../node/http/caching/validators.ts';
 import { canonicalEncodings, variantOf, varyNames } from '../../../node/http/caching/vary.ts';
 
 const NOW = Date.UTC(2026, 10, 23, 5, 0, 0);
@@ -166,15 +166,15 @@ describe('storability', () => {
     headers: Fields,
     {
       status = 200,
-      authorised = false,
+      hasAuthorization = false,
       directives = Directives.NONE,
     }: {
       readonly status?: number;
-      readonly authorised?: boolean;
+      readonly hasAuthorization?: boolean;
       readonly directives?: Directives;
     } = {},
   ): ReturnType<typeof storability> =>
-    storability({ authorised, directives }, { status, headers }, undefined, NOW);
+    storability({ hasAuthorization, directives }, { status, headers }, undefined, NOW);
   const control = (line: string): Fields => [['cache-control', line]];
   it.each([
     ['no-store', control('max-age=60, no-store'), {}],
@@ -184,7 +184,7 @@ describe('storability', () => {
     ['vary', [...control('max-age=60'), ['vary', 'a, *']], {}],
     ['partial', control('max-age=60'), { status: 206 }],
     ['must-understand', control('max-age=60, must-understand'), { status: 599 }],
-    ['authorization', control('max-age=60'), { authorised: true }],
+    ['authorization', control('max-age=60'), { hasAuthorization: true }],
     [
       'set-cookie',
       [
@@ -201,9 +201,9 @@ describe('storability', () => {
     [60, control('max-age=60'), {}],
     [60, control('max-age=60, no-store, must-understand'), {}],
     [60, control('max-age=60'), { status: 599 }],
-    [60, control('max-age=60, public'), { authorised: true }],
-    [60, control('s-maxage=60'), { authorised: true }],
-    [60, control('max-age=60, must-revalidate'), { authorised: true }],
+    [60, control('max-age=60, public'), { hasAuthorization: true }],
+    [60, control('s-maxage=60'), { hasAuthorization: true }],
+    [60, control('max-age=60, must-revalidate'), { hasAuthorization: true }],
     [60, [...control('max-age=60'), ['set-cookie', 'a=b']], {}],
     [0, [['etag', '"a"']], {}],
     [0, [...control('no-cache, max-age=60'), ['etag', '"a"']], {}],
@@ -268,7 +268,7 @@ describe('validation', () => {
     ]));
   it('renews fields by a 304, but not those that describe the stored bytes', () =>
     expect(
-      renewed(
+      freshenedFields(
         [
           ['a', '1'],
           ['b', '1'],
@@ -297,12 +297,12 @@ describe('validation', () => {
 describe('tags', () => {
   it('reads both fields and bounds them', () => {
     expect(
-      tagsOf([
+      surrogateKeysOf([
         ['surrogate-key', 'a b  c'],
         ['cache-tag', 'd, e f ,a'],
       ]),
     ).toEqual(['a', 'b', 'c', 'd', 'e f']);
     const many = Array.from({ length: 1000 }, (_, n) => `t${n}`).join(' ');
-    expect(tagsOf([['surrogate-key', `${'x'.repeat(200)} ${many}`]])).toHaveLength(64);
+    expect(surrogateKeysOf([['surrogate-key', `${'x'.repeat(200)} ${many}`]])).toHaveLength(64);
   });
 });

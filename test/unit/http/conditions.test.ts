@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Fields } from '../../../node/http/caching/fields.ts';
 import { parseRanges } from '../../../node/http/caching/ranges.ts';
-import { evaluate, parseTags, rangeHolds } from '../../../node/http/caching/validators.ts';
+import { evaluate, ifRangeMatches, parseTags } from '../../../node/http/caching/validators.ts';
 
 const NOW = Date.UTC(2026, 10, 23, 5, 0, 0);
 const at = (seconds: number) => new Date(NOW + seconds * 1000).toUTCString();
@@ -54,13 +54,13 @@ describe('If-Range', () => {
     [at(-3000), true],
     [at(-2999), false],
     ['rubbish', false],
-  ])('%s: %s', (text, expected) => expect(rangeHolds(text, stored, NOW)).toBe(expected));
+  ])('%s: %s', (text, expected) => expect(ifRangeMatches(text, stored, NOW)).toBe(expected));
   it('does not trust a date of the last second', () => {
     const fresh: Fields = [
       ['last-modified', at(0)],
       ['date', at(0)],
     ];
-    expect(rangeHolds(at(0), fresh, NOW)).toBe(false);
+    expect(ifRangeMatches(at(0), fresh, NOW)).toBe(false);
   });
 });
 

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { essence, searchVariance } from '../../../node/http/caching/search-variance.ts';
+import { searchVariance, significantQuery } from '../../../node/http/caching/search-variance.ts';
 
 const read = (...lines: string[]) => searchVariance(lines.map((line) => ['no-vary-search', line] as const));
 /** Whether two queries name one resource under a rule. */
 const one = (rule: string, a: string, b: string): boolean => {
   const variance = read(rule);
-  return variance === undefined ? a === b : essence(a, variance) === essence(b, variance);
+  return variance === undefined ? a === b : significantQuery(a, variance) === significantQuery(b, variance);
 };
 
 describe('No-Vary-Search', () => {

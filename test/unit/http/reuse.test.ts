@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
-import { useOf } from '../../../node/http/cache/lookup.ts';
+import { reuseOf } from '../../../node/http/cache/lookup.ts';
 import { Directives } from '../../../node/http/caching/directives.ts';
 
 /** What a response, born at 0, may do at `now`, ms; `whileRevalidate` in seconds. */
 const useAt = (now: number, lifetimeMs: number, whileRevalidate: number) => {
   const limits = { whileRevalidate, ifError: undefined, forbidden: true };
   const stored = { bornAt: 0, lifetimeMs, limits };
-  return useOf({ stored, standing: 'valid' }, { directives: Directives.NONE }, now);
+  return reuseOf({ stored, standing: 'valid' }, { directives: Directives.NONE }, now);
 };
 
 describe('the use of a stored response', () => {

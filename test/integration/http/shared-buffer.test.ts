@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { type Adopted, adopt } from '../../../node/http/connections/shared-buffer.ts';
+import { readIntoSharedBuffer, type SocketReader } from '../../../node/http/connections/shared-buffer.ts';
 
 /** Without it a connection is heard like any other, as on a system of which Node tells less. */
 const known = (socket: Socket, able: boolean): Socket => {
@@ -10,20 +10,20 @@ const known = (socket: Socket, able: boolean): Socket => {
   return socket;
 };
 
-describe.each([{ able: true }, { able: false }])('a connection that is adopted ($able)', ({ able }) => {
+describe.each([{ able: true }, { able: false }])('a connection that is reader ($able)', ({ able }) => {
   let server: Server;
   let client: Socket;
-  let adopted: Adopted;
+  let reader: SocketReader;
   let received: string;
   beforeEach(async () => {
     received = '';
     server = createServer({ allowHalfOpen: true });
     const accepted = new Promise<void>((resolve) => {
       server.once('connection', (socket) => {
-        adopted = adopt(known(socket, able), server, (bytes, length) => {
+        reader = readIntoSharedBuffer(known(socket, able), server, (bytes, length) => {
           received += bytes.toString('latin1', 0, length);
         });
-        adopted.socket.resume();
+        reader.socket.resume();
         resolve();
       });
     });
@@ -34,7 +34,7 @@ describe.each([{ able: true }, { able: false }])('a connection that is adopted (
   });
   afterEach(() => {
     client.destroy();
-    adopted.socket.destroy();
+    reader.socket.destroy();
     server.close();
   });
 
@@ -42,28 +42,28 @@ describe.each([{ able: true }, { able: false }])('a connection that is adopted (
     const text = Array.from({ length: 30_000 }, (_, n) => `${n},`).join('');
     client.write(text);
     await expect.poll(() => received.length, { timeout: 10_000 }).toBe(text.length);
-    adopted.socket.pause();
+    reader.socket.pause();
     // Whatever was read before it stopped has come by now.
     await new Promise((resolve) => setTimeout(resolve, 50));
     const before = received.length;
     client.write(text);
     await new Promise((resolve) => setTimeout(resolve, 100));
     if (able) expect(received.length).toBe(before);
-    adopted.socket.resume();
-    const ended = once(adopted.socket, 'end');
+    reader.socket.resume();
+    const ended = once(reader.socket, 'end');
     client.end();
     await ended;
     expect(received).toBe(text + text);
-    adopted.socket.end('good bye');
+    reader.socket.end('good bye');
     expect(String(await once(client, 'data'))).toBe('good bye');
   });
 
   it('is left to the listeners of its socket', async () => {
     client.write('mine');
     await expect.poll(() => received).toBe('mine');
-    adopted.leave();
+    reader.leave();
     const parts: Buffer[] = [];
-    adopted.socket.on('data', (part: Buffer) => parts.push(part));
+    reader.socket.on('data', (part: Buffer) => parts.push(part));
     for (const part of ['theirs, ', 'and theirs']) {
       client.write(part);
       await new Promise((resolve) => setTimeout(resolve, 20));
@@ -74,10 +74,10 @@ describe.each([{ able: true }, { able: false }])('a connection that is adopted (
 
   it('counts for its server until it is closed', async () => {
     expect(await new Promise((resolve) => server.getConnections((_, count) => resolve(count)))).toBe(1);
-    expect(adopted.socket.remoteAddress).toBe('127.0.0.1');
+    expect(reader.socket.remoteAddress).toBe('127.0.0.1');
     const closed = once(server, 'close');
     server.close();
-    adopted.socket.destroy();
+    reader.socket.destroy();
     await closed;
   });
 });

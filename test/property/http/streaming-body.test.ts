@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { GrowingBody, WINDOW_BYTES } from '../../../node/http/fetching/streaming-body.ts';
+import { StreamingBody, WINDOW_BYTES } from '../../../node/http/fetching/streaming-body.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
@@ -37,7 +37,7 @@ describe('a growing body', () => {
           const random = seededRandom(seed);
           const content = contentOf(size);
           const hash = createHash('sha256').update(content).digest('hex') as BlobHash;
-          const body = new GrowingBody({
+          const body = new StreamingBody({
             async *read(_hash, start = 0, end = size) {
               for (let at = start; at < Math.min(end, size); at += 65_536) {
                 await turns(1);
