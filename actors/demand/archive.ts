@@ -18,7 +18,7 @@ export interface DemandArchiveDeps {
   readonly metrics: Metrics;
 }
 
-/** Stores what the planner knows: a row for each resource and each tally of accuracy that changed in a window. */
+/** Stores the planner's state, with one row per resource and per accuracy tally. */
 export class DemandArchive {
   readonly #deps: DemandArchiveDeps;
 
@@ -26,7 +26,7 @@ export class DemandArchive {
     this.#deps = deps;
   }
 
-  /** Gives the planner the stored state. Damaged rows are counted and left out. */
+  /** Loads the stored state into the planner. Damaged rows are counted and skipped. */
   async restore(planner: PlannerHandle): Promise<void> {
     const { history, learned, accuracy, log, metrics } = this.#deps;
     const rows: HistoryRow[] = [];
@@ -42,7 +42,7 @@ export class DemandArchive {
     log.info('demand history restored', { resources: rows.length - refused, refused });
   }
 
-  /** Writes what changed since the last call. Never fails. */
+  /** Writes the changes since the last call. Never rejects. */
   async save(planner: PlannerHandle): Promise<void> {
     const { history, learned, accuracy, log, metrics } = this.#deps;
     try {

@@ -27,11 +27,11 @@ import { DemandArchive } from './archive.ts';
 
 export type ForecasterMessage =
   | { readonly type: 'summary'; readonly summary: Summary }
-  /** This PoP has closed its window; the others' are on their way. */
+  /** This PoP has closed its window. The summaries of other PoPs may still be in flight. */
   | { readonly type: 'closed'; readonly epoch: number }
   /** A height was decided. */
   | { readonly type: 'decided'; readonly decision: Decision }
-  /** A charter has come into force; `hash` is that of its document. */
+  /** A charter has taken effect. `hash` is the hash of its document. */
   | { readonly type: 'charter'; readonly charter: Charter; readonly hash: string }
   | { readonly type: 'mirrored'; readonly size: number; readonly source: ReplicaSource }
   | { readonly type: 'signals'; readonly signals: readonly Signal[] }
@@ -51,7 +51,6 @@ export type ForecasterMessage =
       readonly region: RegionId | undefined;
       readonly reply: Reply<readonly Trend[]>;
     };
-/** Private. */
 
 /** The messages above, and those that the actor sends itself. */
 type Message =
@@ -68,13 +67,13 @@ export interface EpochRecord {
   readonly requests: number;
   readonly resources: number;
   readonly forecasts: number;
-  /** What was planned from; `undecided` while the height that it became part of is open. */
+  /** The forecast that the plan is based on; `undecided` until the epoch has a plan. */
   readonly basis: 'agreed' | 'own' | 'undecided';
   readonly decision: Decision | undefined;
   readonly planHash: string | undefined;
   /** Resources that are expected to be requested at this PoP. */
   readonly placements: number;
-  /** Contents mirrored to this PoP, and their bytes; of these, bytes on RISING reports. */
+  /** Number of responses mirrored to this PoP. `speculativeBytes` is the part of `pulledBytes` due to bursts. */
   readonly pulls: number;
   readonly pulledBytes: number;
   readonly speculativeBytes: number;
@@ -82,15 +81,15 @@ export interface EpochRecord {
   readonly tookMs: number;
 }
 
-/** The plan in force, without its parts. */
+/** Metadata of the active plan. */
 export interface PlanState {
   readonly epoch: number;
   readonly madeAt: number;
   readonly basis: 'agreed' | 'own';
-  /** Of the decision, 0 for none. */
+  /** Height of the decision, or 0 if there is none. */
   readonly height: number;
   readonly hash: string;
-  /** The decision was made under a charter that is not here. */
+  /** Whether the decision was made under a different charter than this PoP has. */
   readonly charterDiffers: boolean;
 }
 export interface ListedPlan extends PlanState, PlanList {}
@@ -112,11 +111,11 @@ export interface ForecastExplanation extends Explanation {
 }
 
 export interface ForecasterDeps {
-  /** A fresh one with every start of the actor. */
+  /** Starts a planner thread. Called at every start of the actor. */
   readonly planner: () => PlannerThread;
   /** Parameters of the neural network that assists forecasts, if one has been trained. */
   readonly neuralNetwork: () => Float64Array | undefined;
-  /** The PoPs now certified. */
+  /** Returns the PoPs with a valid certificate. */
   readonly members: () => readonly Member[];
   readonly demand: DemandClock;
   readonly events: Events;
@@ -125,33 +124,33 @@ export interface ForecasterDeps {
   readonly accuracy: Table<AccuracyTally>;
   readonly epochMs: number;
   capacities(): Capacities;
-  /** What this PoP would say is ready to be proposed. */
+  /** Called when this PoP's next proposal is ready. */
   ready(): void;
-  /** A new plan. */
+  /** Called with each new plan. */
   planned(plan: PlanSummary, epoch: number): void;
   prefer(preferred: PlanSummary['preferred']): void;
 }
 
-/** How long the others' windows are waited for: `T_grace` of the agreement. */
+/** How long to wait for the summaries of other PoPs, real ms. */
 const graceMs = (epochMs: number) => Math.min(2_000, epochMs / 5);
 const EPOCHS_KEPT = 120;
 
-/** Folds the windows of all PoPs into demand, has it forecast, and puts plans in force, once an epoch. */
+/** Passes the summaries of all PoPs to the planner. Once per epoch, it requests forecasts and activates a plan. */
 export function createForecaster(deps: ForecasterDeps): CreateBehavior<Message> {
   let starts = 0;
   return async (context) => {
-    const host = deps.planner();
+    const thread = deps.planner();
     const { history, learned, accuracy } = deps;
     const { log, metrics } = context;
     const archive = new DemandArchive({ history, learned, accuracy, log, metrics });
-    await archive.restore(host.remote);
+    await archive.restore(thread.remote);
     starts += 1;
-    return new Forecaster(host, archive, deps, context, starts - 1);
+    return new Forecaster(thread, archive, deps, context, starts - 1);
   };
 }
 
 class Forecaster implements Behavior<Message> {
-  readonly #host: PlannerThread;
+  readonly #thread: PlannerThread;
   readonly #planner: PlannerHandle;
   readonly #archive: DemandArchive;
   readonly #deps: ForecasterDeps;
@@ -171,21 +170,21 @@ class Forecaster implements Behavior<Message> {
   #stopped = false;
 
   constructor(
-    host: PlannerThread,
+    thread: PlannerThread,
     archive: DemandArchive,
     deps: ForecasterDeps,
     context: ActorContext<Message>,
     restarts: number,
   ) {
-    this.#host = host;
-    this.#planner = host.remote;
+    this.#thread = thread;
+    this.#planner = thread.remote;
     this.#archive = archive;
     this.#deps = deps;
     this.#context = context;
     this.#restarts = restarts;
     this.#startedAt = Math.floor(deps.demand.now());
     this.#planned = { epoch: 0, madeAt: 0, basis: 'own', height: 0, hash: '', charterDiffers: false };
-    host.died.catch((error: unknown) => this.#fail(error));
+    thread.died.catch((error: unknown) => this.#fail(error));
   }
 
   receive(message: Message): void | Promise<void> {
@@ -249,10 +248,10 @@ class Forecaster implements Behavior<Message> {
   async stop(): Promise<void> {
     this.#stopped = true;
     await this.#archive.save(this.#planner);
-    await this.#host.terminate();
+    await this.#thread.terminate();
   }
 
-  /** Questions do not hold up what comes after them. */
+  /** Replies when the planner has, without blocking the mailbox. */
   #answer<A, B>(reply: Reply<B>, asked: Promise<A>, shape: (answer: A) => B): void {
     asked.then(
       (answer) => reply.ok(shape(answer)),
@@ -300,7 +299,7 @@ class Forecaster implements Behavior<Message> {
     });
     if (this.#stopped) return;
     this.#record(epoch, now, prepared);
-    if (prepared.plan) this.#enforce(prepared.plan, undefined);
+    if (prepared.plan) this.#activate(prepared.plan, undefined);
     this.#deps.ready();
     await this.#archive.save(this.#planner);
     this.#planning = false;
@@ -315,7 +314,7 @@ class Forecaster implements Behavior<Message> {
       await this.#planner.forecast({ now, windowMs: epochMs * demand.speed, ...(network && { network }) });
     } catch (error) {
       metrics.count('errors_total', { code: codeOf(error) });
-      log.warn('no forecasts this epoch', { code: codeOf(error) });
+      log.warn('forecasts failed for this epoch', { code: codeOf(error) });
     }
     this.#forecastMs = clock.monotonic() - started;
     metrics.observe('forecast_call_seconds', this.#forecastMs / 1000);
@@ -325,14 +324,14 @@ class Forecaster implements Behavior<Message> {
     const plan = await this.#planner.planAgreed();
     this.#deps.events.emit('decision', {
       ...{ height: decision.height, hash: decision.hash, stateHash: decision.stateHash },
-      // A later height may have been decided meanwhile: its plan is its own.
+      // The plan may already belong to a later height.
       planHash: plan?.height === decision.height ? plan.hash : null,
       included: decision.included,
       members: decision.roster.length,
       jumped: decision.jumped,
       again: decision.again,
     });
-    if (plan?.height === decision.height) this.#enforce(plan, decision);
+    if (plan?.height === decision.height) this.#activate(plan, decision);
   }
 
   #record(epoch: number, now: number, { resources, forecasts }: EpochForecast): void {
@@ -348,7 +347,7 @@ class Forecaster implements Behavior<Message> {
     this.#requests = 0;
   }
 
-  #enforce(plan: PlanSummary, decision: Decision | undefined): void {
+  #activate(plan: PlanSummary, decision: Decision | undefined): void {
     const { basis, height, hash, forecasts, preferred, charterDiffers } = plan;
     const { metrics, clock } = this.#context;
     const madeAt = Math.floor(this.#deps.demand.now());

@@ -14,12 +14,12 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 
-/** Observations that wait for the observer; at 100 ms a flush this is 600,000 requests a second. */
+/** Maximum number of buffered observations. With a flush every 100 ms, this allows 650,000 requests per second. */
 const CAPACITY = 65_536;
 
 /**
- * Where the HTTP edge and the log feeds leave what they saw: an append to a list, since a message per request
- * would cost more than the request. The observer empties it several times a second.
+ * Collects the requests that the HTTP edge and the log feeds report, until the observer takes them. One message per
+ * request would cost more than serving the request.
  */
 export class ObservationBuffer {
   readonly #metrics: Metrics;
@@ -29,7 +29,7 @@ export class ObservationBuffer {
     this.#metrics = metrics;
   }
 
-  /** False if there was no room; the request then goes uncounted, and that is counted. */
+  /** Adds an observation. Returns false if the buffer is full; `observations_dropped_total` counts these losses. */
   push(observation: Observation): boolean {
     if (this.#waiting.length >= CAPACITY) {
       this.#metrics.count('observations_dropped_total');
@@ -70,22 +70,22 @@ export interface ObserverDeps {
   readonly peers: Peers;
   readonly demand: DemandClock;
   readonly epochMs: number;
-  /** Number of the first window: above all that this PoP has sent before. */
+  /** Sequence number of the first window. Must exceed all that this PoP has sent before. */
   readonly sequence: number;
   capacities(): Capacities;
   /** How well each rate of demand predicted requests; see `Summary.rateSums`. */
   rateSums(): readonly number[];
-  /** Each batch of requests as they were seen here. */
+  /** Called with each batch of local requests. */
   seen(batch: readonly Observation[]): void;
-  /** Every summary accepted, the own one among them. */
+  /** Called with each accepted summary, including those of this PoP. */
   shared(summary: Summary): void;
-  /** After the own window has been shared. */
+  /** Called after this PoP's summary has been published. */
   closed(epoch: number): void;
 }
 
 const FLUSH_MS = 100;
 
-/** Makes windows of what the edge and the log feeds saw, shares them, and hears those of the others. */
+/** Summarizes local requests once per epoch, and exchanges summaries with the other PoPs. */
 export const createObserver =
   (deps: ObserverDeps): CreateBehavior<Message> =>
   (context) =>
@@ -95,7 +95,7 @@ class Observer implements Behavior<Message> {
   readonly #deps: ObserverDeps;
   readonly #context: ActorContext<Message>;
   readonly #window: DemandWindow;
-  /** Newest window accepted by PoP; gossip repeats and reorders. */
+  /** The newest accepted window of each PoP, because gossip can repeat and reorder messages. */
   readonly #newest = new Map<PopId, { sequence: number; to: number }>();
   readonly #totals = { requests: 0, windows: 0, heard: 0 };
 
@@ -125,7 +125,7 @@ class Observer implements Behavior<Message> {
   #scheduleEpoch(): void {
     const { epochMs } = this.#deps;
     const left = epochMs - (this.#context.clock.now() % epochMs);
-    // A timer may fire a little early, and must not then fire again for the same beat.
+    // A timer may fire slightly early, and must not fire again for the same epoch.
     this.#context.schedule(left < epochMs / 10 ? left + epochMs : left, { type: 'epoch' });
   }
 
@@ -154,10 +154,10 @@ class Observer implements Behavior<Message> {
   #heard(author: PopId, summary: Summary): Verdict {
     const { demand } = this.#deps;
     const broken = validateSummary(summary, author, this.#newest.get(author), demand.now(), demand.speed);
-    // A summary that is late or ahead says more of clocks than of intent: it is left out, not held against anybody.
+    // A late or early summary suggests a wrong clock rather than an attack, so its sender is not penalized.
     if (broken) {
-      const lie = broken === 'WIRE_ORIGIN' || broken === 'WIRE_SCHEMA';
-      return { verdict: lie ? 'reject' : 'ignore', code: broken };
+      const isInvalid = broken === 'WIRE_ORIGIN' || broken === 'WIRE_SCHEMA';
+      return { verdict: isInvalid ? 'reject' : 'ignore', code: broken };
     }
     this.#newest.set(author, { sequence: summary.sequence, to: summary.to });
     this.#totals.heard += 1;

@@ -26,19 +26,19 @@ export interface SentinelDeps {
   readonly peers: Peers;
   readonly events: Events;
   readonly demand: DemandClock;
-  /** What is held of a resource and may be served. */
+  /** Returns a valid stored replica of a resource. */
   held(key16: Key16): Replica | undefined;
   /** Called with each burst that another PoP reports. */
   burst(burst: ReportedDemand): void;
 }
 
 const SECOND_MS = 1_000;
-/** (resource, region) pairs counted within a second; beyond it the second has no hot set worth the name. */
+/** Maximum number of (resource, region) pairs counted per second. Further pairs are ignored. */
 const PAIRS_MAX = 50_000;
-/** A burst is told again while it lasts, but not more often than this, ms: a PoP may have joined since. */
+/** Interval at which an ongoing burst is reported again, ms, because a PoP may have joined since. */
 const REPEAT_MS = 10_000;
 const REPORTED_MAX = 4_096;
-/** What is expected of a burst for the horizon, in seconds of its present rate: bursts that last, last minutes. */
+/** A burst is expected to continue at its current rate for this many seconds. */
 const EXPECTED_SECONDS = 60;
 
 interface Hot {
@@ -47,7 +47,7 @@ interface Hot {
   count: number;
 }
 
-/** The fast path: counts requests by the second, reports bursts, and has copies made when others report them. */
+/** Reacts to bursts between epochs: counts requests per second and exchanges burst reports with other PoPs. */
 export const createSentinel =
   (deps: SentinelDeps): CreateBehavior<Message> =>
   (context) =>
@@ -93,7 +93,7 @@ class Sentinel implements Behavior<Message> {
 
   async #second(): Promise<void> {
     const now = this.#context.clock.monotonic();
-    // Rates are of demand; only what is said and pulled because of them is bound to real time.
+    // Rates use demand time. Only the interval between reports uses real time.
     const since = this.#countedAt;
     const at = this.#deps.demand.now();
     this.#countedAt = at;
@@ -105,7 +105,7 @@ class Sentinel implements Behavior<Message> {
       if (turn !== 'rise' && !this.#deps.bursts.active(id)) continue;
       if (now - (this.#reportedAt.get(key16) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue;
       const replica = this.#deps.held(key16);
-      // Nothing to offer yet: the burst is told once the content is here.
+      // Peers could not copy the resource yet, so the report waits until it is stored.
       if (!replica) continue;
       this.#reportedAt.set(key16, now);
       reports.push({ key16, size: replica.size, expected: count * EXPECTED_SECONDS });

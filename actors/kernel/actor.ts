@@ -3,7 +3,7 @@ import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 
-/** The answer that an ask waits for; the first of `ok` and `fail` counts. */
+/** The reply that an `ask` waits for. Only the first call of `ok` or `fail` has an effect. */
 export interface Reply<R> {
   ok(value: R): void;
   fail(error: PresageError): void;
@@ -12,11 +12,11 @@ export interface Reply<R> {
 /** A handle to an actor. It outlives restarts, so it can be given out before the actor runs. */
 export interface ActorRef<M> {
   readonly name: string;
-  /** Queues a message. False if it was refused or the actor has stopped; either is counted. */
+  /** Queues a message. Returns false, and counts the loss, if the mailbox refuses it or the actor has stopped. */
   tell(message: M): boolean;
   /**
-   * Queues a message that owes an answer. Fails with `ASK_TIMEOUT` at the deadline (real ms), `MAILBOX_FULL`,
-   * `ACTOR_STOPPED`, or what the actor failed it with.
+   * Queues a message and waits for the reply. Throws `ASK_TIMEOUT` after `deadlineMs` (real ms), `MAILBOX_FULL`,
+   * `ACTOR_STOPPED`, or the error that the actor replied with.
    */
   ask<R>(message: (reply: Reply<R>) => M, deadlineMs: number): Promise<R>;
 }
@@ -24,7 +24,10 @@ export interface ActorRef<M> {
 /** Handles the messages of an actor, one after the other. A promise delays the next message until it resolves. */
 export interface Behavior<M> {
   receive(message: M): void | Promise<void>;
-  /** Saves what must not be lost. Has to end before the stop deadline. */
+  /**
+   * Runs before the actor stops or restarts, but not after it has failed. Flush unsaved state here, within the stop
+   * deadline.
+   */
   stop?(): void | Promise<void>;
 }
 
@@ -34,16 +37,16 @@ export interface ActorContext<M> {
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
-  /** Tells `message` to this actor after `delayMs`; the result calls it off. */
+  /** Sends `message` to this actor after `delayMs`. Returns a function that cancels the timer. */
   schedule(delayMs: number, message: M): () => void;
-  /** Tells `message` every `intervalMs`, the first time after one interval; the result ends it. */
+  /** Sends `message` every `intervalMs`, starting after one interval. Returns a function that cancels the timer. */
   every(intervalMs: number, message: M): () => void;
 }
 
 export interface MailboxPolicy {
   readonly capacity: number;
   /**
-   * What a full mailbox does. `drop-oldest` is for data of which only the freshest matters; `refuse` is for commands,
+   * Policy of a full mailbox. `drop-oldest` suits reports, of which the newest matter most. `refuse` suits commands,
    * whose sender then gets `MAILBOX_FULL`.
    */
   readonly overflow: 'drop-oldest' | 'refuse';

@@ -5,7 +5,7 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { ActorContext, ActorRef, Behavior, CreateBehavior, MailboxPolicy, Reply } from './actor.ts';
 import { type Envelope, Mailbox } from './mailbox.ts';
 
-/** The world as the kernel sees it. `yieldTurn` lets the event loop serve I/O between batches of messages. */
+/** Services that the kernel uses. `yieldTurn` lets the event loop handle I/O between batches of messages. */
 export interface KernelDeps {
   readonly clock: Clock;
   readonly log: Log;
@@ -29,7 +29,7 @@ export class Cell<M> implements ActorRef<M> {
   #behavior: Behavior<M> | undefined;
   #state: State = 'new';
   #pumping: Promise<void> | undefined;
-  /** Set by the supervisor; hears of every failure while running. */
+  /** Called when the running actor fails. Set by the supervisor. */
   onFailure: (error: PresageError) => void = () => undefined;
 
   constructor(name: string, mailbox: MailboxPolicy, deps: KernelDeps) {
@@ -39,7 +39,7 @@ export class Cell<M> implements ActorRef<M> {
     this.#labels = { actor: name };
   }
 
-  /** Says what the actor does from its next start on. */
+  /** Sets the behavior, which takes effect at the next start. */
   define(create: CreateBehavior<M>): void {
     this.#create = create;
   }
@@ -48,7 +48,7 @@ export class Cell<M> implements ActorRef<M> {
     return this.#state === 'running';
   }
 
-  /** Messages that wait. */
+  /** Number of queued messages. */
   get backlog(): number {
     return this.#mailbox.length;
   }
@@ -68,7 +68,7 @@ export class Cell<M> implements ActorRef<M> {
       };
       const cancel = this.#deps.clock.after(deadlineMs, () =>
         settle(() =>
-          reject(new PresageError('ASK_TIMEOUT', `${this.name} did not answer in ${deadlineMs} ms`)),
+          reject(new PresageError('ASK_TIMEOUT', `${this.name} did not reply within ${deadlineMs} ms`)),
         ),
       );
       const reply: Reply<R> = {
@@ -108,7 +108,7 @@ export class Cell<M> implements ActorRef<M> {
     await this.#within(finish(), deadlineMs);
   }
 
-  /** `suspend`, then refuses what waits. Final. */
+  /** Stops the actor permanently and refuses the queued messages. */
   async stop(deadlineMs: number): Promise<void> {
     if (this.#state === 'stopped') return;
     await this.suspend(deadlineMs);
@@ -143,7 +143,7 @@ export class Cell<M> implements ActorRef<M> {
   }
 
   async #drain(): Promise<void> {
-    // A turn of the microtask queue first, so that a sender is never re-entered from within its own `tell`.
+    // Wait for a microtask, so that a sender is never re-entered from within its own `tell`.
     await Promise.resolve();
     for (let handled = 1; this.#state === 'running'; handled += 1) {
       const envelope = this.#mailbox.take();
@@ -162,7 +162,8 @@ export class Cell<M> implements ActorRef<M> {
   #fail(thrown: unknown, envelope: Envelope<M>): void {
     const error = coded(thrown, 'ACTOR_FAILED');
     this.#deps.metrics.count('actor_failures_total', { ...this.#labels, code: error.code });
-    this.#deps.log.error(`actor ${this.name} failed`, {
+    this.#deps.log.error('actor failed', {
+      actor: this.name,
       code: error.code,
       error: error.message,
       stack: error.stack,
@@ -216,11 +217,11 @@ export class Cell<M> implements ActorRef<M> {
     });
     const outcome = await Promise.race([
       work.catch((error: unknown) => {
-        this.#deps.log.error(`actor ${this.name} failed to stop`, { error: String(error) });
+        this.#deps.log.error('actor failed to stop', { actor: this.name, error: String(error) });
       }),
       deadline,
     ]);
     cancel();
-    if (outcome === 'late') this.#deps.log.warn(`actor ${this.name} did not stop in ${deadlineMs} ms`);
+    if (outcome === 'late') this.#deps.log.warn('actor stop timed out', { actor: this.name, deadlineMs });
   }
 }

@@ -4,7 +4,10 @@ import type { KernelDeps } from './cell.ts';
 /** `one-for-one` restarts the failed child; `rest-for-one` also those that were started after it. */
 export type Strategy = 'one-for-one' | 'rest-for-one';
 
-/** More than `restarts` within `withinMs` (real ms) is not a passing fault: the supervisor itself fails. */
+/**
+ * Restart limit, as in Erlang/OTP. After `restarts` restarts within `withinMs` (real ms), the next failure fails the
+ * supervisor itself.
+ */
 export interface Intensity {
   readonly restarts: number;
   readonly withinMs: number;
@@ -18,7 +21,7 @@ export interface SupervisorSpec {
   readonly children: readonly Child[];
 }
 
-/** A child is an actor's cell or a supervisor below. */
+/** An actor or a nested supervisor. */
 export interface Child {
   readonly name: string;
   onFailure: (error: PresageError) => void;
@@ -31,8 +34,8 @@ export interface Child {
 const STOP_DEADLINE_MS = 5_000;
 
 /**
- * Starts its children in order, stops them in reverse, and restarts them by its strategy when one fails (after
- * Erlang/OTP's supervisors). Beyond its intensity it stops them all and escalates to `onFailure`.
+ * Starts its children in order, stops them in reverse, and restarts them when one fails, like a supervisor of
+ * Erlang/OTP. When the restart limit is reached, it calls `onFailure`.
  */
 export class Supervisor implements Child {
   readonly name: string;
@@ -109,7 +112,11 @@ export class Supervisor implements Child {
 
   #escalate(error: PresageError): void {
     this.#active = false;
-    this.#deps.log.error(`supervisor ${this.name} gives up`, { code: error.code, error: error.message });
+    this.#deps.log.error('restart limit reached', {
+      supervisor: this.name,
+      code: error.code,
+      error: error.message,
+    });
     this.onFailure(error);
   }
 

@@ -39,7 +39,7 @@ export class ActorSystem {
     return new Supervisor({ name, strategy, intensity, children }, this.#deps);
   }
 
-  /** Starts the tree. `escalated` hears when the root gives up; the process should then end with a non-zero code. */
+  /** Starts the tree. Calls `escalated` if the root reaches its restart limit; the process should then exit. */
   async start(root: Supervisor, escalated: (error: PresageError) => void): Promise<void> {
     this.#root = root;
     root.onFailure = escalated;
@@ -50,7 +50,7 @@ export class ActorSystem {
     await this.#root?.stop(deadlineMs);
   }
 
-  /** Waiting messages by actor, for status and metrics. */
+  /** Returns the number of queued messages by actor. */
   backlogs(): ReadonlyMap<string, number> {
     return new Map(this.#cells.map((cell) => [cell.name, cell.backlog]));
   }

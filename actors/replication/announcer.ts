@@ -13,7 +13,7 @@ import type { Gossip, Verdict } from '../../protocol/ports/gossip.ts';
 import type { Name, Names } from '../../protocol/sites/resources.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 
-/** An announcement that was made here; the name is what the others ask for when they are to fetch it. */
+/** An announcement made on this PoP, with the name that other PoPs need to fetch the resource. */
 export interface OwnAnnouncement {
   readonly announcement: Announcement;
   readonly name: Name;
@@ -26,7 +26,7 @@ export type AnnouncerMessage =
 /** The messages above, and those that the actor sends itself. */
 type Message =
   | AnnouncerMessage
-  | { readonly type: 'heard'; readonly author: PopId; readonly list: readonly Announcement[] }
+  | { readonly type: 'gossip'; readonly author: PopId; readonly list: readonly Announcement[] }
   | { readonly type: 'tick' };
 
 export interface AnnouncerDeps {
@@ -47,7 +47,7 @@ const TICK_MS = 5_000;
 /** Interval at which own announcements are repeated, real ms, because a PoP may have joined or missed them. */
 const REPEAT_MS = 60_000;
 
-/** Keeps the announcements of all PoPs, and has their resources copied in time. */
+/** Tracks the announcements of all PoPs and reports those that are due to the copier. */
 export const createAnnouncer =
   (deps: AnnouncerDeps): CreateBehavior<Message> =>
   async (context) => {
@@ -79,7 +79,7 @@ class Announcer implements Behavior<Message> {
     switch (message.type) {
       case 'announce':
         return this.#announce(message.own, message.reply);
-      case 'heard':
+      case 'gossip':
         this.#announcements.set(message.author, message.list);
         return;
       case 'tick':
@@ -138,7 +138,7 @@ class Announcer implements Behavior<Message> {
   }
 
   #receive(author: PopId, list: readonly Announcement[]): Verdict {
-    const told = this.#context.self.tell({ type: 'heard', author, list });
-    return told ? { verdict: 'accept' } : { verdict: 'ignore', code: 'MAILBOX_FULL' };
+    const isQueued = this.#context.self.tell({ type: 'gossip', author, list });
+    return isQueued ? { verdict: 'accept' } : { verdict: 'ignore', code: 'MAILBOX_FULL' };
   }
 }

@@ -9,7 +9,7 @@ import type { Replica } from '../../protocol/replica.ts';
 import { type ChunkCall, type ChunkFailure, Transfer } from '../../protocol/replication/transfer.ts';
 import type { TransferTokens } from './tokens.ts';
 
-/** A replica whose content is to be fetched, with the SHA-256 of its chunks. */
+/** An offered replica, with the SHA-256 of each chunk of its blob. */
 export interface OfferedContent {
   readonly replica: Replica;
   readonly chunks: readonly BlobHash[];
@@ -25,22 +25,22 @@ export interface TransferDeps {
 }
 
 export interface TransferOptions {
-  /** PoPs that store the content. */
+  /** PoPs that store the blob. */
   readonly holders: readonly PopId[];
-  /** PoPs that are receiving it themselves, and pass on what they have. */
+  /** PoPs that are still receiving the blob, and serve the chunks that they have. */
   readonly receivers: readonly PopId[];
   readonly tokens: TransferTokens;
   readonly encrypted: boolean;
   readonly signal: AbortSignal;
   /** Resolves when `bytes` more may be received; absent if a client waits. */
   readonly pace?: ((bytes: number) => Promise<void>) | undefined;
-  /** Resolves when a client waits, who reads the content from its beginning. */
+  /** Resolves when a client starts to wait. Chunks are then fetched in order. */
   readonly awaited?: Promise<void> | undefined;
-  /** Called when a holder has sent a chunk that does not hash to its name. */
+  /** Called when a holder has sent a chunk with the wrong hash. */
   damaged(holder: PopId, chunk: number): void;
 }
 
-/** Errors after which a holder is treated differently than after a refusal. */
+/** Errors after which the transfer stops using a holder. */
 const REASONS: Partial<Record<ErrorCode, ChunkFailure>> = {
   CONTENT_MISMATCH: 'useless',
   CONTENT_MISSING: 'useless',
@@ -48,7 +48,7 @@ const REASONS: Partial<Record<ErrorCode, ChunkFailure>> = {
   TRANSFER_UNREACHABLE: 'useless',
 };
 
-/** Fetches one content from several PoPs at the same time, chunk by chunk. */
+/** Fetches the chunks of one blob from several PoPs concurrently. */
 export class ContentTransfer {
   /** Resolves when the first chunk has arrived. */
   readonly begun: Promise<void>;
@@ -65,7 +65,7 @@ export class ContentTransfer {
     this.begun = this.#begun.promise;
   }
 
-  /** Resolves when the content is stored. Fails with `CONTENT_MISSING`, `STORE_*` or `CANCELLED`; what arrived is kept. */
+  /** Resolves when the blob is stored. Throws `CONTENT_MISSING`, `STORE_*` or `CANCELLED`; verified chunks are kept. */
   async run(): Promise<void> {
     const { replica, chunks } = this.#content;
     const { holders, receivers, encrypted, awaited } = this.#options;
@@ -92,7 +92,7 @@ export class ContentTransfer {
     }
   }
 
-  /** Copies begin at different places, so that the PoPs that make them can fetch from each other. */
+  /** Returns the position to start at, 0 … 1. It differs between PoPs, so that they can exchange chunks. */
   #start(): number {
     const { self, connected } = this.#deps.peers;
     if (!this.#options.pace) return 0;
@@ -104,7 +104,7 @@ export class ContentTransfer {
   #continue(transfer: Transfer, assembler: BlobAssembler, active: Set<Promise<void>>): void {
     if (this.#options.signal.aborted) throw new PresageError('CANCELLED');
     if (this.#diskFailure) throw this.#diskFailure;
-    if (transfer.exhausted) throw new PresageError('CONTENT_MISSING', 'no holder gave the missing chunks');
+    if (transfer.exhausted) throw new PresageError('CONTENT_MISSING', 'no holder sent the missing chunks');
     for (let call = transfer.next(); call; call = transfer.next()) {
       const work = this.#fetch(transfer, assembler, call);
       active.add(work);
@@ -112,7 +112,7 @@ export class ContentTransfer {
     }
   }
 
-  /** Never rejects: the outcome goes to the schedule. */
+  /** Fetches one chunk and reports the outcome to `transfer`. Never rejects. */
   async #fetch(transfer: Transfer, assembler: BlobAssembler, { source, index }: ChunkCall): Promise<void> {
     const { transfers, metrics, fetchTimes } = this.#deps;
     const { tokens, signal, pace, receivers, damaged } = this.#options;

@@ -45,14 +45,14 @@ export interface CopierDeps extends Omit<CopyQueueDeps, 'clock' | 'metrics' | 'f
   readonly worth: ReplicaWorth;
   readonly peers: Peers;
   readonly demand: DemandClock;
-  /** Saves what replicas are worth. */
+  /** Saves the worth of replicas. */
   save(): Promise<void>;
   copied(request: CopyRequest, replica: Replica): void;
   /** Whether this PoP takes demand for a site: allowed by the site, not drained, and not overloaded. */
   isTarget(site: SiteId): boolean;
 }
 
-/** Interval between two snapshots of the demand, real ms: a crash loses what was counted since. */
+/** Interval between two snapshots of the demand, real ms. A crash loses the requests since the last one. */
 const SAVE_MS = 5 * 60_000;
 /** Interval at which the metrics of copies are updated, real ms. */
 const REPORT_MS = 10_000;
@@ -72,7 +72,7 @@ class Copier implements Behavior<Message> {
     this.#deps = deps;
     this.#metrics = metrics;
     deps.worth.isTarget = (site) => deps.isTarget(site);
-    // After a failure, nobody makes the copies that were ordered before.
+    // The queue does not survive a restart, so earlier orders would stay open forever.
     deps.worth.cancelOrders();
     this.#queue = new CopyQueue({
       ...{ ...deps, clock, metrics },

@@ -23,10 +23,10 @@ export interface CopyQueueDeps {
   readonly clock: Clock;
   readonly metrics: Metrics;
   readonly events: Events;
-  /** Bytes per second that copies may take. */
+  /** Bandwidth limit for copies. */
   readonly bytesPerSecond: number;
   isStored(key16: Key16): boolean;
-  /** Finds out the name of a resource, from other PoPs if need be. */
+  /** Looks up the name of a resource, at other PoPs if necessary. */
   nameOf(key16: Key16): Promise<Name | undefined>;
   /** Fetches a resource into the store, as for a client. Awaits `pace` before it receives more. */
   fetch(
@@ -39,18 +39,18 @@ export interface CopyQueueDeps {
   finished(request: CopyRequest, replica: Replica | undefined): void;
 }
 
-/** Copies at the same time: enough to hide round trips, few enough to leave the event loop to clients. */
+/** Maximum concurrent copies: enough to hide round trips, few enough to leave the event loop to clients. */
 const ACTIVE_MAX = 8;
-/** The same for responses that travel together, because they are small. */
+/** Maximum concurrent copies of small responses, which are requested in batches. */
 const ACTIVE_SMALL_MAX = 256;
 const WAITING_MAX = 20_000;
 /** Time after which a failed copy may be tried again, real ms. */
 const RETRY_MS = 30_000;
-/** The same if the response may not be stored, which rarely changes. */
+/** Retry delay for an uncacheable response, real ms. Cacheability rarely changes. */
 const RETRY_NOT_STORABLE_MS = 3_600_000;
 const RESULTS_MAX = 20_000;
 
-/** Under which source a replica is stored that was copied for this reason. */
+/** Returns the source that is recorded in the replica of a copy. */
 export const sourceOf = ({ kind }: Pick<CopyRequest, 'kind'>): 'plan' | 'speculative' =>
   kind === 'burst' ? 'speculative' : 'plan';
 
@@ -87,12 +87,12 @@ export class CopyQueue {
     this.#advance();
   }
 
-  /** Leaves bandwidth to clients, who use this share of it, 0 … 1. */
+  /** Reduces the bandwidth by the share that clients use, 0 … 1. */
   yieldTo(clientShare: number): void {
     this.#bandwidth.yieldTo(clientShare, this.#deps.clock.monotonic());
   }
 
-  /** Drops what waits. Copies in progress end by themselves. */
+  /** Drops the queued requests. Copies in progress continue. */
   clear(): void {
     const waiting = [...this.#waiting.values()];
     this.#waiting.clear();
@@ -113,7 +113,7 @@ export class CopyQueue {
     }
   }
 
-  /** Found in one pass, because thousands may wait, and usually only one can begin. */
+  /** Scans instead of sorting, because thousands may be queued and usually only one can start. */
   #mostValuable(): CopyRequest | undefined {
     let best: CopyRequest | undefined;
     for (const request of this.#waiting.values()) if (!best || request.value > best.value) best = request;

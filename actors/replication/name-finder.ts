@@ -4,7 +4,7 @@ import type { Streams } from '../../protocol/ports/streams.ts';
 import { NAME_PROTOCOL } from '../../protocol/replication/messages.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
 
-/** PoPs that are asked for a name before the search ends. */
+/** Maximum number of PoPs that are queried for one name. */
 const ASKED_MAX = 3;
 const DEADLINE_MS = 2_000;
 
@@ -19,7 +19,7 @@ export interface NameFinderDeps {
   learn(key16: Key16, key: ResourceKey): Name | undefined;
 }
 
-/** Finds the name of a resource, of which summaries and announcements carry only the key16. */
+/** Looks up the name of a resource. Summaries and announcements carry only its key16. */
 export async function findName(key16: Key16, deps: NameFinderDeps): Promise<Name | undefined> {
   const known = deps.nameOf(key16);
   if (known) return known;

@@ -44,27 +44,30 @@ export interface PullerDeps {
   readonly fetchTimes: FetchTimes;
 }
 
-/** What is wanted, and how urgently. */
+/** A request to fetch a replica from other PoPs. */
 export interface Pull {
   readonly key16: Key16;
   readonly source: ReplicaSource;
   readonly variant?: string;
   /** Set when the receiver may fetch from the origin on our behalf. */
   readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId };
-  /** Resolves when `bytes` of mirroring may be sent for; clients' pulls have none. */
+  /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
   readonly pace?: (bytes: number) => Promise<void>;
-  /** Ends the pull, unless the content is arriving for a client. */
+  /** Cancels the pull, unless a client is already reading the blob. */
   readonly signal?: AbortSignal;
-  /** Resolves when a client waits, who then reads the content while it is arriving. */
+  /** Resolves when a client starts to wait. That client reads the blob while it is arriving. */
   readonly awaited?: Promise<void>;
 }
 
-/** Holders asked for a description before the pull is given up. */
+/** PoPs that store a blob, starting with the one that made the offer. */
+type Holders = readonly [PopId, ...PopId[]];
+
+/** Maximum number of holders from which an offer is requested. */
 const OFFERS_MAX = 4;
 
 /**
- * Pulls one resource's replica from the PoPs that hold it: description and permission by a call, chunks from several
- * holders at once by `Transfers`, then adoption under the fence rule. Nobody pushes.
+ * Fetches replicas from other PoPs. It requests an offer from the nearest holder, then fetches chunks from several
+ * holders concurrently. The replica is stored unless it was fetched from the origin before a matching purge.
  */
 export class Puller {
   readonly #deps: PullerDeps;
@@ -97,7 +100,7 @@ export class Puller {
     return undefined;
   }
 
-  /** A replica whose content is arriving here, and can be passed on chunk by chunk. */
+  /** Returns a replica whose blob is still arriving. Its chunks can already be served to peers. */
   arriving(key16: Key16): OfferedContent | undefined {
     return this.#arriving.get(key16);
   }
@@ -128,7 +131,7 @@ export class Puller {
     }
   }
 
-  /** A peer's word is checked before a byte is asked for: the key is that of the key16, the site is known and ours. */
+  /** Validates the site, key and size of an offer before any chunk is requested. */
   #acceptable(request: Pull, { replica }: OfferedReplica): boolean {
     const site = this.#deps.site(replica.site);
     if (!site || !siteAllows(site, this.#deps.name)) return false;
@@ -152,7 +155,7 @@ export class Puller {
       return stored && arrived(stored);
     }
     if (!blobs.has(replica.content)) return this.#receive(request, replica, offered, [holder, ...holders]);
-    // It may have come by a public site, in the clear.
+    // The blob may have been stored unencrypted for a public site.
     if (this.#isPrivate(replica)) await blobs.encrypt(replica.content);
     const stored = await this.#adopt(replica);
     return stored && arrived(stored);
@@ -163,7 +166,7 @@ export class Puller {
     request: Pull,
     replica: Replica,
     offered: OfferedReplica,
-    holders: readonly PopId[],
+    holders: Holders,
   ): Promise<ArrivingReplica | undefined> {
     const { index, metrics, log } = this.#deps;
     const { key16, source, signal, awaited } = request;
@@ -184,25 +187,24 @@ export class Puller {
       });
     const isRead = awaited && Promise.all([awaited, transfer.begun]).then(() => 'arriving' as const);
     const first = await (isRead ? Promise.race([whole, isRead]) : whole);
-    // A purge or a newer version may be known that the peer did not know.
+    // This PoP may know of a purge or a newer version that the peer did not know of.
     const adopted = first === 'arriving' && index.validity(replica) !== 'valid' ? await whole : first;
     if (adopted !== 'arriving') return adopted && arrived(adopted);
     signal?.removeEventListener('abort', cancel);
     const stored = whole.catch((error: unknown) => {
       const code = codeOf(error);
       metrics.count('pull_failures_total', { code });
-      log.warn('a content did not arrive whole', { key16, code });
+      log.warn('blob transfer failed while a client was reading', { key16, code });
       return undefined;
     });
     return { replica, stored };
   }
 
-  /** `holders` begins with the PoP that made the offer. */
   #transfer(
     { source, pace, awaited }: Pull,
     content: OfferedContent,
     { body, receivers }: OfferedReplica,
-    holders: readonly PopId[],
+    holders: Holders,
     signal: AbortSignal,
   ): ContentTransfer {
     const { peers, clock, log } = this.#deps;
@@ -213,7 +215,7 @@ export class Puller {
       (holder) => this.#offer({ key16, source, variant }, holder, true),
       () => clock.monotonic(),
     );
-    tokens.put(holders[0]!, String(body));
+    tokens.put(holders[0], String(body));
     const connected = new Set(peers.connected());
     return new ContentTransfer(this.#deps, content, {
       ...{ tokens, signal, pace, awaited, encrypted: this.#isPrivate(replica) },
@@ -221,7 +223,7 @@ export class Puller {
       receivers: receivers.filter((pop) => connected.has(pop) && !holders.includes(pop)),
       damaged: (holder, chunk) => {
         log.warn('a peer sent a damaged chunk', { key16, holder, chunk });
-        // So that it does not offer the content for ever.
+        // Report the damage, or the holder would keep offering the blob.
         void this.#requests.send(holder, { key16, variant, damaged: chunk }).catch(() => undefined);
       },
     });
@@ -233,7 +235,7 @@ export class Puller {
 
   async #adopt(replica: Replica): Promise<Replica | undefined> {
     const { blobs, index } = this.#deps;
-    // Of a content that was here before, nothing has been compared with the length that the peer states.
+    // If the blob was already stored, the size that the peer states has not been verified yet.
     if (blobs.size(replica.content) !== replica.size) throw new PresageError('CONTENT_MISMATCH');
     return index.adopt(replica);
   }

@@ -3,10 +3,10 @@ import type { BlobHash, PopId } from '../../protocol/ids.ts';
 import { RECEIVERS_MAX } from '../../protocol/replication/messages.ts';
 
 const CONTENTS_MAX = 1_024;
-/** A PoP renews its permission sooner than this while it is fetching, ms. */
+/** How long a PoP counts as fetching after its last offer, ms. A PoP that is still fetching renews its token sooner. */
 const FETCHING_MS = 60_000;
 
-/** Which PoPs are fetching which contents from this one, so that they can fetch from each other as well. */
+/** Tracks the PoPs that are fetching each blob from this PoP, so that they can also fetch from each other. */
 export class Receivers {
   readonly #contents = new BoundedMap<BlobHash, Map<PopId, number>>(CONTENTS_MAX);
 

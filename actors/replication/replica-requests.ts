@@ -11,11 +11,11 @@ import {
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
 
-/** A holder that does not reply in this time is passed over, real ms. */
+/** Deadline of a call to a holder, real ms. */
 const DEADLINE_MS = 3_000;
-/** A home PoP also waits for its origin. */
+/** Deadline of a call to a home PoP, which may have to wait for the origin, real ms. */
 const OBTAIN_DEADLINE_MS = 20_000;
-/** Calls to one PoP at the same time, so that some travel while others are replied to. */
+/** Maximum concurrent calls per PoP. More than one hides the round trip. */
 const CALLS_MAX = 4;
 
 interface Waiting {
@@ -30,8 +30,8 @@ interface Holder {
 }
 
 /**
- * Requests replicas from other PoPs. While earlier calls to a PoP are in progress, requests to it wait and then travel
- * together, so that small responses cost little more than their bytes.
+ * Requests replicas from other PoPs. Requests that queue up behind calls in progress are sent as one batch, which
+ * reduces the overhead for small responses.
  */
 export class ReplicaRequests {
   readonly #streams: Streams;
@@ -46,7 +46,7 @@ export class ReplicaRequests {
     this.#replied = replied;
   }
 
-  /** Returns `undefined` if the PoP has no such replica. Fails as a call does, or with `PEER_REFUSED`. */
+  /** Returns `undefined` if the PoP has no such replica. Throws `CANCELLED` or any error of `Streams.call`. */
   async send(
     holder: PopId,
     request: ReplicaRequest,
@@ -61,7 +61,7 @@ export class ReplicaRequests {
     throw new PresageError('PEER_REFUSED', `the peer refused: ${code}`, { code });
   }
 
-  /** Travels alone, because the peer may have to fetch the resource first. */
+  /** Sends one request without batching, because the peer may have to fetch the resource first. */
   async #obtain(holder: PopId, request: ReplicaRequest, signal?: AbortSignal): Promise<ReplicaReply> {
     const options = { deadlineMs: OBTAIN_DEADLINE_MS, ...(signal && { signal }) };
     const [reply] = await this.#streams.call(holder, REPLICA_PROTOCOL, [request], options);
@@ -93,7 +93,7 @@ export class ReplicaRequests {
         for (const reply of replies) batch.shift()?.done(reply);
         holder.waiting.unshift(...batch);
       } catch (error) {
-        // Whoever waits for this PoP has others to ask.
+        // Fail the queued requests too, so that their callers can try other holders immediately.
         for (const { fail } of [...batch, ...holder.waiting.splice(0)]) fail(error);
       }
     }

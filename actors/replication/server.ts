@@ -21,7 +21,7 @@ import {
 import type { OfferedContent } from './content-transfer.ts';
 import { Receivers } from './receivers.ts';
 
-/** Replicas that are read from the disk at the same time to begin a reply, before their size is known. */
+/** Number of replicas that are read concurrently at the start of a reply, before their sizes are known. */
 const FIRST_READS = 8;
 
 export interface ReplicaServerDeps {
@@ -39,7 +39,7 @@ export interface ReplicaServerDeps {
   keyOf(key16: Key16): { readonly key: ResourceKey; readonly site: SiteId } | undefined;
   /** Fetches from the origin on a peer's behalf, because this PoP is the key's home. */
   fetchOnBehalf(key: ResourceKey, key16: Key16, site: Site): Promise<Replica | undefined>;
-  /** A replica whose content is arriving here. */
+  /** Returns a replica whose blob is still arriving on this PoP. */
   arriving(key16: Key16): OfferedContent | undefined;
 }
 
@@ -48,8 +48,8 @@ interface Context extends ReplicaServerDeps {
 }
 
 /**
- * Answers what peers ask of this PoP's content: replicas with permission to fetch them, and names. Each answer is given
- * only to a PoP that the site allows, and only of a replica that may be served.
+ * Handles requests of peers for replicas and names. Only valid replicas are offered, and only to PoPs that their site
+ * allows.
  */
 export function serveReplicas(given: ReplicaServerDeps): void {
   const deps = { ...given, receivers: new Receivers() };
@@ -57,7 +57,7 @@ export function serveReplicas(given: ReplicaServerDeps): void {
   deps.streams.handle(NAME_PROTOCOL, (from, keys) => offerNames(deps, from, keys));
 }
 
-/** Offers replicas until the reply is full. A request that is refused does not spoil the others. */
+/** Offers replicas until the reply is full. A refused request does not affect the rest of the batch. */
 async function offerReplicas(
   deps: Context,
   from: PopId,
@@ -73,7 +73,7 @@ async function offerReplicas(
       replies.push(reply);
       bytes += reply.length;
     }
-    // As many as will probably fill the reply, so that it waits for the disk twice at most.
+    // Read enough to fill the reply at the average size so far. It then usually waits for the disk only twice.
     count = Math.ceil(((REPLICA_REPLY_BYTES - bytes) * replies.length) / bytes);
   }
   return replies;
@@ -95,11 +95,11 @@ async function offerReplica(
   if (!isShareable(replica.headers)) return undefined;
   const chunks = replica.body ? [replica.content] : await deps.blobs.chunkHashes(replica.content);
   if (replica.size > INLINE_BYTES) return offerContent(deps, from, { replica, chunks });
-  const body = await whole(deps.blobs, replica);
+  const body = await readBody(deps.blobs, replica);
   return { sentAt: deps.demand.now(), replica, chunks, body, receivers: [] };
 }
 
-/** Permits a peer to fetch a content by a transfer. */
+/** Permits a peer to fetch a blob in chunks. */
 function offerContent(deps: Context, from: PopId, { replica, chunks }: OfferedContent): OfferedReplica {
   allowedSite(deps, from, replica.site);
   const { content } = replica;
@@ -122,11 +122,13 @@ async function fetchForPeer(
   const { key, site: id } = request.fetchOnBehalf;
   const site = allowedSite(deps, from, id);
   if (key16Of(key, site.secret) !== request.key16)
-    throw new PresageError('WIRE_ORIGIN', 'the key is not that of its key16');
+    throw new PresageError('WIRE_ORIGIN', 'key does not match its key16');
   return deps.fetchOnBehalf(key, request.key16, site);
 }
 
-/** Reads a chunk that a peer found damaged. If it is, the store drops the content and reports it lost. */
+/**
+ * Reads a chunk that a peer reported as damaged. The blob store verifies it, and drops the blob if the peer is right.
+ */
 async function checkChunk(
   { index, blobs }: ReplicaServerDeps,
   { key16, variant }: ReplicaRequest,
@@ -155,12 +157,12 @@ function allowedSite(deps: ReplicaServerDeps, peer: PopId, id: SiteId): Site {
   const site = deps.site(id);
   const name = deps.nameOf(peer);
   if (!site || name === undefined || !siteAllows(site, name)) {
-    throw new PresageError('CONTENT_FORBIDDEN', `site ${id} is not for ${name ?? peer}`);
+    throw new PresageError('CONTENT_FORBIDDEN', `site ${id} is not allowed on ${name ?? peer}`);
   }
   return site;
 }
 
-/** The replica to hand out: the variant asked for, or the one that came last; only what may be served as it is. */
+/** Returns the most recently received valid replica, of `variant` if that is given. */
 export function newestReplica(
   index: Pick<ReplicaIndex, 'validity'>,
   replicas: readonly Replica[],
@@ -175,7 +177,7 @@ export function newestReplica(
   return newest;
 }
 
-async function whole(blobs: Blobs, replica: Replica): Promise<Uint8Array> {
+async function readBody(blobs: Blobs, replica: Replica): Promise<Uint8Array> {
   return replica.body ?? blobs.peek(replica.content) ?? collect(blobs.read(replica.content));
 }
 

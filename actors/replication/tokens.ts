@@ -3,10 +3,10 @@ import type { PopId } from '../../protocol/ids.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import type { OfferedReplica } from '../../protocol/replication/messages.ts';
 
-/** A token is renewed after this time, ms; it is good for a minute. */
+/** Age at which a token is renewed, ms. Tokens are valid for one minute. */
 const RENEWED_MS = 45_000;
 
-/** The holders of one content, and the tokens with which it can be fetched from them. */
+/** The tokens that permit fetching one blob, by holder. */
 export class TransferTokens {
   readonly #replica: Pick<Replica, 'content'>;
   readonly #offer: (holder: PopId) => Promise<OfferedReplica | undefined>;
@@ -24,12 +24,12 @@ export class TransferTokens {
     this.#now = now;
   }
 
-  /** Takes the token of an offer that has been accepted. */
+  /** Records the token of an accepted offer. */
   put(holder: PopId, token: string): void {
     this.#tokens.set(holder, { token: Promise.resolve(token), at: this.#now() });
   }
 
-  /** Fails with `CONTENT_MISSING` if the holder has another content or none. */
+  /** Returns a valid token. Throws `CONTENT_MISSING` if the holder does not offer this blob. */
   of(holder: PopId): Promise<string> {
     const known = this.#tokens.get(holder);
     if (known && this.#now() - known.at < RENEWED_MS) return known.token;
@@ -41,7 +41,7 @@ export class TransferTokens {
   async #request(holder: PopId): Promise<string> {
     const offered = await this.#offer(holder);
     if (typeof offered?.body !== 'string' || offered.replica.content !== this.#replica.content)
-      throw new PresageError('CONTENT_MISSING', 'the holder has another content');
+      throw new PresageError('CONTENT_MISSING', 'the holder does not offer this blob');
     return offered.body;
   }
 }

@@ -7,13 +7,13 @@ import { Hysteresis } from '../../protocol/routing/health.ts';
 import { type RoutingPop, RoutingTable } from '../../protocol/routing/table.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 
-/** What routing needs to know of a PoP's certificate. */
+/** The fields of a PoP's certificate that routing needs. */
 export type PopAddresses = Pick<Certificate, 'pop' | 'name' | 'region' | 'addressesV4' | 'addressesV6'>;
 
 export type RouterMessage =
-  /** A PoP's newest word on its load and state. */
+  /** A PoP's latest report of its load and state. */
   | { readonly type: 'capacities'; readonly pop: PopId; readonly capacities: Capacities }
-  /** One round of checks of the service addresses: whether each PoP answered, for those of which it could be told. */
+  /** Results of one round of health checks. PoPs whose check was inconclusive are absent. */
   | { readonly type: 'checked'; readonly answered: ReadonlyMap<PopId, boolean> }
   /** For each site and region the PoP that holds the larger share of the predicted demand. */
   | { readonly type: 'preferred'; readonly preferred: ReadonlyMap<string, PopId> }
@@ -23,7 +23,7 @@ export type RouterMessage =
 type Message =
   | RouterMessage
   | { readonly type: 'peer'; readonly pop: PopId; readonly up: boolean }
-  | { readonly type: 'look' }
+  | { readonly type: 'check-connections' }
   | { readonly type: 'tick' };
 
 export interface RouterDeps {
@@ -33,23 +33,26 @@ export interface RouterDeps {
   certificateOf(pop: PopId): PopAddresses | undefined;
   /** Must not allocate: it is called for every DNS answer about a single resource. */
   holders(key16: Key16): readonly PopId[] | undefined;
-  /** Hands out each new table. */
+  /** Receives each new table. */
   publish(table: RoutingTable): void;
 }
 
-/** How often the table is rebuilt though nothing was heard, ms. */
+/** Longest interval between two tables, ms. */
 const REBUILD_MS = 1_000;
-/** What is heard within that time, ms, makes one new table: when a PoP starts, all its peers come at once. */
+/** Changes within this time share one new table, ms. When a PoP starts, all its peers connect at the same time. */
 const GATHER_MS = 20;
-/** How often connections are looked at, ms. Three looks in vain, the loss itself the first, and a PoP is passed over. */
-const LOOK_MS = 400;
-/** A PoP whose last word on itself is older counts with the middle load, ms. */
-const WORD_VALID_MS = 5 * 60_000;
+/**
+ * Interval between connection checks, ms. After three failures in a row, including the disconnect itself, DNS avoids
+ * the PoP.
+ */
+const CONNECTION_CHECK_MS = 400;
+/** Maximum age of a load report, ms. After that, the PoP is assumed to have `MIDDLE_LOAD`. */
+const REPORT_VALID_MS = 5 * 60_000;
 const MIDDLE_LOAD = 8;
 
 export const preferredKey = (site: SiteId, region: RegionId): string => `${site}\0${region}`;
 
-/** Keeps the table by which DNS answers: who is there, how near, how loaded, and who holds what. */
+/** Maintains the routing table for DNS: the health, load and stored resources of each PoP. */
 export const createRouter =
   (deps: RouterDeps): CreateBehavior<Message> =>
   (context) =>
@@ -58,13 +61,13 @@ export const createRouter =
 class Router implements Behavior<Message> {
   readonly #deps: RouterDeps;
   readonly #context: ActorContext<Message>;
-  readonly #cards = new Map<PopId, PopAddresses>();
+  readonly #addresses = new Map<PopId, PopAddresses>();
   /** Whether PoPs are connected, and whether they answered checks; one late packet changes neither. */
   readonly #connections = new Map<PopId, Hysteresis>();
   readonly #services = new Map<PopId, Hysteresis>();
-  /** Nobody is sick for want of a check where nothing is checked. */
+  /** Whether health checks run. Without them, a missing result does not make a PoP sick. */
   #checked = false;
-  readonly #words = new Map<PopId, { capacities: Capacities; at: number }>();
+  readonly #reports = new Map<PopId, { capacities: Capacities; at: number }>();
   #preferred: ReadonlyMap<string, PopId> = new Map();
   #previous: RoutingTable | undefined;
   #epoch = 0;
@@ -76,7 +79,7 @@ class Router implements Behavior<Message> {
     this.#context = context;
     for (const pop of deps.peers.connected()) this.#learn(pop);
     this.#unwatch = deps.peers.watch((pop, up) => context.self.tell({ type: 'peer', pop, up }));
-    context.every(LOOK_MS, { type: 'look' });
+    context.every(CONNECTION_CHECK_MS, { type: 'check-connections' });
     context.every(REBUILD_MS, { type: 'tick' });
     this.#rebuild();
   }
@@ -84,13 +87,16 @@ class Router implements Behavior<Message> {
   receive(message: Message): void {
     switch (message.type) {
       case 'capacities':
-        this.#words.set(message.pop, { capacities: message.capacities, at: this.#context.clock.monotonic() });
-        // Overload control moves once a window of ours, when most PoPs have spoken.
+        this.#reports.set(message.pop, {
+          capacities: message.capacities,
+          at: this.#context.clock.monotonic(),
+        });
+        // Overload control advances once per local window, in which most PoPs have reported.
         if (message.pop === this.#deps.self.pop) this.#epoch += 1;
         return;
       case 'peer':
         if (message.up) this.#learn(message.pop);
-        if (!this.#cards.has(message.pop)) return;
+        if (!this.#addresses.has(message.pop)) return;
         this.#record(this.#connections, message.pop, message.up);
         this.#rebuildSoon();
         return;
@@ -102,11 +108,11 @@ class Router implements Behavior<Message> {
         for (const [pop, ok] of message.answered) this.#record(this.#services, pop, ok);
         this.#rebuildSoon();
         return;
-      case 'look':
-        if (this.#look()) this.#rebuildSoon();
+      case 'check-connections':
+        if (this.#checkConnections()) this.#rebuildSoon();
         return;
       case 'tick':
-        for (const pop of this.#cards.keys()) if (!this.#deps.certificateOf(pop)) this.#forget(pop);
+        for (const pop of this.#addresses.keys()) if (!this.#deps.certificateOf(pop)) this.#forget(pop);
         this.#rebuildSoon();
         return;
       case 'rebuild':
@@ -126,28 +132,28 @@ class Router implements Behavior<Message> {
   }
 
   #learn(pop: PopId): void {
-    const card = this.#deps.certificateOf(pop);
-    if (!card) return;
-    this.#cards.set(pop, card);
-    // The first look of all decides at once: it is connected.
+    const addresses = this.#deps.certificateOf(pop);
+    if (!addresses) return;
+    this.#addresses.set(pop, addresses);
+    // The first result decides immediately, so a new peer starts as connected.
     if (!this.#connections.has(pop)) this.#record(this.#connections, pop, true);
   }
 
-  /** Whether the health of any PoP has changed. */
-  #look(): boolean {
+  /** Returns whether the health of any PoP has changed. */
+  #checkConnections(): boolean {
     const connected = new Set(this.#deps.peers.connected());
     let changed = false;
-    for (const pop of this.#cards.keys())
+    for (const pop of this.#addresses.keys())
       changed = this.#record(this.#connections, pop, connected.has(pop)) || changed;
     return changed;
   }
 
-  /** It has left the cluster: its clients are no longer anybody's to take over. */
+  /** Removes a PoP that has left the cluster, so that its clients no longer count as overflow. */
   #forget(pop: PopId): void {
-    this.#cards.delete(pop);
+    this.#addresses.delete(pop);
     this.#connections.delete(pop);
     this.#services.delete(pop);
-    this.#words.delete(pop);
+    this.#reports.delete(pop);
   }
 
   #record(states: Map<PopId, Hysteresis>, pop: PopId, ok: boolean): boolean {
@@ -157,16 +163,16 @@ class Router implements Behavior<Message> {
     if (state.record(ok) === before) return false;
     const what = states === this.#services ? 'service' : 'connection';
     this.#context.metrics.count('routing_health_changes_total', { what, to: state.health });
-    this.#context.log.info('the health of a PoP has changed', { peer: pop, what, health: state.health });
+    this.#context.log.info('PoP health changed', { peer: pop, what, health: state.health });
     return true;
   }
 
   #rebuild(): void {
     const { self, holders } = this.#deps;
     const charter = this.#deps.charter();
-    const others = [...this.#cards.values()].filter(({ pop }) => pop !== self.pop);
-    const pops = [self, ...others].map((card) =>
-      this.#pop(card, card === self || this.#connections.get(card.pop)?.health === 'up'),
+    const others = [...this.#addresses.values()].filter(({ pop }) => pop !== self.pop);
+    const pops = [self, ...others].map((addresses) =>
+      this.#pop(addresses, addresses === self || this.#connections.get(addresses.pop)?.health === 'up'),
     );
     this.#previous = RoutingTable.build(
       {
@@ -182,17 +188,17 @@ class Router implements Behavior<Message> {
     this.#context.metrics.gauge('routing_pops', pops.filter((pop) => pop.reachable).length);
   }
 
-  #pop(card: PopAddresses, reachable: boolean): RoutingPop {
-    const word = this.#words.get(card.pop);
-    const fresh = word !== undefined && this.#context.clock.monotonic() - word.at < WORD_VALID_MS;
-    const sick = this.#checked && this.#services.get(card.pop)?.health !== 'up';
+  #pop(addresses: PopAddresses, reachable: boolean): RoutingPop {
+    const report = this.#reports.get(addresses.pop);
+    const fresh = report !== undefined && this.#context.clock.monotonic() - report.at < REPORT_VALID_MS;
+    const sick = this.#checked && this.#services.get(addresses.pop)?.health !== 'up';
     return {
-      id: card.pop,
-      name: card.name,
-      region: card.region,
-      addresses: { v4: card.addressesV4, v6: card.addressesV6 },
-      load: fresh ? word.capacities.load : MIDDLE_LOAD,
-      state: sick ? 'sick' : fresh ? word.capacities.state : 'up',
+      id: addresses.pop,
+      name: addresses.name,
+      region: addresses.region,
+      addresses: { v4: addresses.addressesV4, v6: addresses.addressesV6 },
+      load: fresh ? report.capacities.load : MIDDLE_LOAD,
+      state: sick ? 'sick' : fresh ? report.capacities.state : 'up',
       reachable,
     };
   }

@@ -18,7 +18,7 @@ export async function nextIncarnation(database: Database, now: number): Promise<
   return incarnation;
 }
 
-/** Format of the data directory. Rises with each change after which it cannot be read as before. */
+/** Format version of the data directory. Increase it with each incompatible change. */
 const FORMAT = 2;
 
 /** Throws `STORE_FORMAT` if the data directory was written in another format. */

@@ -68,8 +68,8 @@ export interface NoticeStoreDeps {
 }
 
 /**
- * The notices of this PoP, in memory and on disk. The store outlives restarts of the actors, so that the edge never serves
- * without the purges. Writes are fsynced and happen in the order in which they are requested.
+ * The notices of this PoP, in memory and on disk. The store outlives restarts of the actors, so that the edge never
+ * serves without the purges. Writes are fsynced in the order in which they are requested.
  */
 export class NoticeStore {
   readonly ledger: Ledger;
@@ -83,7 +83,7 @@ export class NoticeStore {
   /** Ids on disk. */
   readonly #stored = new Set<string>();
   #sum = 0n;
-  /** Last own number in the table `meta`. */
+  /** This PoP's last sequence number, as stored in the table `meta`. */
   #storedOwnSeq = 0;
   #queue: PendingWrite[] = [];
   #writing: Promise<void> | undefined;
@@ -118,7 +118,7 @@ export class NoticeStore {
       try {
         const notice = this.ledger.read(row);
         if (keyOf(notice) !== key)
-          throw new PresageError('STORE_CORRUPT', 'a notice under the key of another');
+          throw new PresageError('STORE_CORRUPT', 'notice is stored under the wrong key');
         this.#stored.add(notice.id);
         this.#sum ^= numberOf(notice.id);
         replaced.push(...(this.ledger.apply(notice) ?? [notice]));
@@ -141,7 +141,7 @@ export class NoticeStore {
     if (replaced.length > 0) this.write([], replaced).catch(() => undefined);
   }
 
-  /** Notices that are in effect but not on disk, as after a failure of the actor that had them written. */
+  /** Returns the notices that are active but not on disk, for example because the actor failed before writing them. */
   unwritten(): Notice[] {
     return [...this.ledger.list()].filter(({ id }) => !this.#stored.has(id));
   }
@@ -155,7 +155,7 @@ export class NoticeStore {
     return written;
   }
 
-  /** Writes one batch at a time, so that a removal never overtakes the write that it follows. Queued writes share an fsync. */
+  /** Writes one batch at a time, so that a removal cannot precede an earlier put. Queued writes share an fsync. */
   async #drain(): Promise<void> {
     while (this.#queue.length > 0) {
       const batch = this.#queue;
@@ -167,7 +167,7 @@ export class NoticeStore {
         for (const { reject } of batch) reject(error);
       }
     }
-    // No `await` between the last look at the queue and this line, or a write queued in between would never start.
+    // No `await` between the last queue check and this line, or a write queued in between would never start.
     this.#writing = undefined;
   }
 
@@ -203,7 +203,7 @@ export class NoticeStore {
     this.#storeOwnSeq();
   }
 
-  /** Keeps a second copy of the last own number, in case the last own notice is damaged. */
+  /** Stores this PoP's last sequence number separately, in case its last notice gets damaged. */
   #storeOwnSeq(): void {
     const seq = this.ledger.lastOwnSeq;
     // Most notices come from other PoPs. Each would cost another write.

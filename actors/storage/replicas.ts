@@ -26,13 +26,13 @@ import { Scrubber, type StorageRule } from './scrubber.ts';
 import { CatalogueTables, REPLICA_RECORD, replicaOf } from './tables.ts';
 import { WorthArchive } from './worth-archive.ts';
 
-/** A blob that nothing names is kept so long, real ms: one who reads it may finish, one who brings it again need not. */
+/** How long an unreferenced blob is kept, real ms. Readers can finish, and a new replica can reuse the blob. */
 const UNUSED_MS = 30_000;
 
 export interface ReplicaStoreDeps {
   readonly self: PopId;
   readonly database: Database;
-  /** Contents that are too long for an entry. */
+  /** Bodies that are too large for an entry. */
   readonly blobs: Blobs;
   /** Opens the store of records and small bodies, which asks the policy what to evict. */
   openEntries(policy: EntryPolicy): Promise<Entries>;
@@ -60,8 +60,8 @@ export interface ReplicaStoreDeps {
 }
 
 /**
- * The replicas of this PoP: in memory the valuable ones, on disk all. Changes are durable when they resolve. It outlives
- * restarts of the actors. Order of a change: blob durable, in memory, record durable, announced.
+ * The replicas of this PoP: all on disk, and the valuable ones also in memory. The store outlives restarts of the
+ * actors. A change writes the blob, updates memory, writes the record, and is then announced to peers.
  */
 export class ReplicaStore implements ReplicaIndex {
   readonly catalogue: Catalogue;
@@ -75,9 +75,9 @@ export class ReplicaStore implements ReplicaIndex {
   readonly #loads = new Map<Key16, Promise<readonly HeldReplica[]>>();
   /** Blobs to be deleted, by the real time when they are due. */
   readonly #unused = new Map<BlobHash, number>();
-  /** Something was numbered in the log; the catalogue actor listens. */
+  /** Called when the catalogue's log has new changes. Set by the catalogue actor. */
   onAnnounce: () => void = () => undefined;
-  /** The content of a resource was damaged and has been dropped. */
+  /** Called when a damaged response has been dropped. */
   onDamage: (key16: Key16) => void = () => undefined;
 
   private constructor(deps: ReplicaStoreDeps, entries: Entries, incarnation: number) {
@@ -102,7 +102,7 @@ export class ReplicaStore implements ReplicaIndex {
     this.loaded = this.#loadBlobs([...deps.blobs.list()].map(({ hash }) => hash));
   }
 
-  /** Reads back what is known of replicas; `loaded` brings them into memory later. The purges must have been read before. */
+  /** Restores versions and demand; replicas follow in the background (see `loaded`). Load the purges first. */
   static async open(deps: ReplicaStoreDeps): Promise<ReplicaStore> {
     let index: ReplicaStore | undefined;
     const { blobs, demand, clock, hybrid } = deps;
@@ -131,21 +131,21 @@ export class ReplicaStore implements ReplicaIndex {
     this.onAnnounce();
   }
 
-  /** `stored`: all blobs at the start. Those that no replica names are deleted. */
+  /** Loads the replicas that have a blob, then deletes the blobs in `stored` that no replica refers to. */
   async #loadBlobs(stored: readonly BlobHash[]): Promise<void> {
     const { log, metrics } = this.#deps;
     try {
       for await (const { entries } of this.#entries.scan({ isMarked: true }))
         for (const entry of entries) this.#restore(entry);
     } catch (error) {
-      log.error('some large responses cannot be found', { code: codeOf(error) });
+      log.error('large responses could not be loaded', { code: codeOf(error) });
       return;
     }
     const nameless = stored.filter((hash) => this.catalogue.inventory.references(hash) === 0);
     for (const hash of nameless) this.#discard(hash);
     if (nameless.length > 0) {
       metrics.count('contents_nameless_total', {}, nameless.length);
-      log.warn('some blobs have lost their replicas by a crash; they are deleted', {
+      log.warn('deleting blobs that no replica refers to', {
         blobs: nameless.length,
       });
     }
@@ -189,12 +189,12 @@ export class ReplicaStore implements ReplicaIndex {
       return held;
     }
     this.#deps.metrics.count('replicas_lost_total');
-    this.#deps.log.warn('the content of a replica is lost; it is fetched again when it is requested');
+    this.#deps.log.warn('replica dropped because its body is damaged or missing');
     this.commit(this.catalogue.drop(entry.key)).catch(() => undefined);
     return undefined;
   }
 
-  /** All replicas from a place on, with the place of each. Reads the whole store. */
+  /** Yields the replicas after position `after`, each with its position. May read the whole store. */
   async *scan(after?: number): AsyncGenerator<{ readonly replica: HeldReplica; readonly place: number }> {
     for await (const { entries } of this.#entries.scan(after === undefined ? {} : { after }))
       for (const entry of entries) {
@@ -243,12 +243,12 @@ export class ReplicaStore implements ReplicaIndex {
 
   touch(replica: Replica): void {
     const change = this.catalogue.touch(replica);
-    // If the version cannot be written, peers are told all the same.
+    // Peers learn of the version even if it cannot be written.
     if (change) this.commit(change).catch(() => undefined);
     if (replica instanceof HeldReplica) this.#entries.use(replica.id);
   }
 
-  /** Resolves when this PoP knows what it stores, which takes some seconds after a start with millions of responses. */
+  /** Resolves when the index of entries is loaded, which takes some seconds with millions of responses. */
   get listed(): Promise<void> {
     return this.#entries.loaded;
   }
@@ -268,7 +268,7 @@ export class ReplicaStore implements ReplicaIndex {
     };
   }
 
-  /** Saves the demand for replicas, which must not be counted meanwhile. */
+  /** Saves the demand for replicas. No request may be counted until the promise resolves. */
   saveWorth(): Promise<void> {
     return this.#worth.save(this.catalogue.worth, this.#deps.demand.now());
   }
@@ -283,7 +283,7 @@ export class ReplicaStore implements ReplicaIndex {
     return [...pops].filter((pop) => connected.includes(pop));
   }
 
-  /** Frees `bytes` for a blob: deletes blobs that nothing names, then whatever is worth least. */
+  /** Frees `bytes` for a blob. Deletes unreferenced blobs first, then evicts the replicas of least worth. */
   async freeSpace(bytes: number): Promise<void> {
     const used = () => this.usage().diskBytes;
     const before = used();
@@ -305,14 +305,14 @@ export class ReplicaStore implements ReplicaIndex {
     return true;
   }
 
-  /** For the blobs, which found a content damaged or gone. */
+  /** Drops the replicas of a blob that is damaged or missing. */
   async lost(content: BlobHash): Promise<void> {
     await this.commit(this.catalogue.lost(content));
   }
 
   /**
-   * Makes a change durable, then numbers it to be announced. Fails with `STORE_*`; memory keeps the change, and peers
-   * hear of it all the same.
+   * Writes a change to disk, then appends it to the log for peers. Throws `STORE_*`; the change then still applies in
+   * memory and is still announced.
    */
   async commit(change: CatalogueChange): Promise<void> {
     for (const content of change.unused) this.#discard(content);
@@ -343,7 +343,7 @@ export class ReplicaStore implements ReplicaIndex {
     await this.#write(this.catalogue.describe(replica).id, replica);
   }
 
-  /** Deletes blobs that nothing has named since before `until` (real ms); the bytes that this freed. */
+  /** Deletes the unreferenced blobs that are due by `until` (real ms). Returns the number of bytes freed. */
   async deleteUnused(until = this.#deps.clock.now()): Promise<number> {
     const { blobs, log } = this.#deps;
     let freed = 0;
@@ -392,7 +392,7 @@ export class ReplicaStore implements ReplicaIndex {
     fetched?: Pick<Replica, 'body' | 'content'>,
   ): Promise<Replica | undefined> {
     if (!change) this.#deps.metrics.count('replicas_refused_total');
-    // A blob that was brought here for nothing is nobody's.
+    // The blob of a refused response would otherwise stay on disk until the next start.
     if (
       !change?.replica &&
       fetched &&

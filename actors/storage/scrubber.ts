@@ -33,12 +33,12 @@ export interface ScrubberDeps {
 export interface ScrubOptions {
   /** Whether the content of large responses is read too. */
   readonly readsBlobs: boolean;
-  /** Without it, the store is read as fast as possible. */
+  /** Read rate. Unlimited by default. */
   readonly bytesPerSecond?: number;
   readonly signal?: AbortSignal;
 }
 
-/** What a scrub found. */
+/** Numbers of replicas and bytes that a scrub read, and of replicas that it dropped, by reason. */
 export interface ScrubReport {
   readonly replicas: number;
   readonly bytes: number;
@@ -49,7 +49,7 @@ export interface ScrubReport {
 
 type Finding = 'purged' | 'forbidden' | 'damaged' | undefined;
 
-/** Reads everything that is stored, and drops what is purged, damaged or no longer allowed here. */
+/** Reads the whole store and drops replicas that are purged, damaged or no longer allowed on this PoP. */
 export class Scrubber {
   readonly #deps: ScrubberDeps;
   #cancel: (() => void) | undefined;
@@ -60,7 +60,6 @@ export class Scrubber {
     this.#schedule();
   }
 
-  /** Scrubs the store now. */
   async scrub(options: ScrubOptions): Promise<ScrubReport> {
     const report = { replicas: 0, bytes: 0, purged: 0, forbidden: 0, damaged: 0 };
     for await (const batch of this.#deps.entries.scan()) {
@@ -105,10 +104,10 @@ export class Scrubber {
     for (const key of damaged) this.#deps.refetch(key16OfVariant(key));
     report.damaged += damaged.length;
     report.replicas += entries.length;
-    const findings = entries.map((entry) => this.#inspect(entry));
-    for (const [i, finding] of (await Promise.all(findings)).entries()) {
+    const findings = entries.map(async (entry) => ({ entry, finding: await this.#inspect(entry) }));
+    for (const { entry, finding } of await Promise.all(findings)) {
       if (finding) report[finding] += 1;
-      const replica = readsBlobs && !finding ? replicaOf(entries[i]!, this.#deps.blobs) : undefined;
+      const replica = readsBlobs && !finding ? replicaOf(entry, this.#deps.blobs) : undefined;
       if (!replica || replica.body) continue;
       blobBytes += replica.size;
       if (!(await this.#isReadable(replica))) report.damaged += 1;

@@ -36,7 +36,7 @@ const REPLICA = v.strictTuple([
   fence,
   rows(text(4_096), MAX_TAGS),
   stamp,
-  uint(SOURCES.length - 1),
+  v.picklist([0, 1, 2]),
   uint(),
   uint(),
 ]);
@@ -83,12 +83,12 @@ export const REPLICA_RECORD = {
       ...{ variant, status, headers, content, size, requestedAt, receivedAt, tags, group, rules },
       fence: new Map(covered),
       version: unpackStamp(version),
-      source: SOURCES[source]!,
+      source: SOURCES[source],
     };
   },
 };
 
-/** The replica of an entry. Returns undefined if its record or content is damaged or missing. */
+/** Decodes the replica of an entry. Returns undefined if its record or body is damaged or missing. */
 export function replicaOf({ record, body }: Entry, blobs: Pick<Blobs, 'has'>): Replica | undefined {
   try {
     const replica = REPLICA_RECORD.decode(record);
@@ -117,10 +117,10 @@ export const VERSIONS: TableSpec<Version> = {
 
 type TableRow = Exclude<CatalogueWrite, { readonly table: 'replicas' }>;
 
-/** The catalogue's table in the database, and how changes of it become durable. */
+/** Writes the catalogue's versions to the database in batches. */
 export class CatalogueTables {
   readonly versions: Table<Version>;
-  /** Rows that wait, by table and key; a later one takes the place of an earlier. */
+  /** Queued rows by table and key. A later row replaces an earlier one. */
   #waiting = new Map<string, TableRow>();
   #next: Promise<void> | undefined;
   #current: Promise<void> = Promise.resolve();
@@ -130,9 +130,8 @@ export class CatalogueTables {
   }
 
   /**
-   * Resolves after fsync. One batch at a time, so that an earlier state of a row never overwrites a later; all that
-   * comes while a batch is written shares the next. Fails with `STORE_*`; the rows are then tried again with the
-   * next batch.
+   * Resolves after fsync. Writes one batch at a time, so that an old row never overwrites a newer one. Throws
+   * `STORE_*`; the rows are then retried with the next batch.
    */
   write(writes: readonly TableRow[]): Promise<void> {
     if (writes.length === 0) return Promise.resolve();

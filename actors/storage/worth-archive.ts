@@ -10,14 +10,11 @@ export interface WorthArchiveDeps {
   readonly learned: Table<unknown>;
   readonly log: Log;
   readonly metrics: Metrics;
-  /** Resolves when whatever else waits for the event loop has had a turn. */
+  /** Yields to the event loop. */
   yieldTurn(): Promise<void>;
 }
 
-/**
- * Keeps on disk what replicas are worth. Without it, all of them would be worth nothing after a restart, and eviction
- * would be random.
- */
+/** Saves the worth of replicas. Without it, eviction would be random after a restart. */
 export class WorthArchive {
   readonly #deps: WorthArchiveDeps;
 

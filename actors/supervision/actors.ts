@@ -17,7 +17,7 @@ export interface Actors extends References {
 
 const STOP_DEADLINE_MS = 5_000;
 
-/** Starts the actors of a PoP. `failed` is called when the supervisors have given up. */
+/** Starts the actors of a PoP. Calls `failed` if the root supervisor reaches its restart limit. */
 export async function startActors(
   world: World & { yieldTurn(): Promise<void> },
   parts: PopParts,

@@ -9,7 +9,7 @@ import { findName } from '../replication/name-finder.ts';
 import type { PopParts } from './parts.ts';
 import type { References } from './references.ts';
 
-/** What the copier needs of the other parts of its PoP. */
+/** Connects the copier to the other parts of its PoP. */
 export function copierDeps(
   { forecaster }: References,
   parts: PopParts,
@@ -40,7 +40,7 @@ export function copierDeps(
     copied: (request, { key16, key, size, content }) => {
       const source = sourceOf(request);
       forecaster.tell({ type: 'mirrored', size, source });
-      // Unused copies must not push out of memory what clients request.
+      // Copies that may never be used must not evict requested blobs from memory.
       copying.place(content, request.kind === 'burst' ? 'memory' : 'disk');
       events.emit('mirror', { key16, key, size, source });
     },

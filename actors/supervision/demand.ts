@@ -17,8 +17,8 @@ import { type AgreementMembership, membersOf, type PopParts } from './parts.ts';
 import type { References } from './references.ts';
 
 /**
- * Supervises what follows demand: copies, forecasts, the agreement, bursts and summaries. After a failure, the actors
- * behind the failed one restart too, because each of them sends messages to those before it.
+ * Supervises the actors that follow demand: copies, forecasts, agreement, bursts and summaries. After a failure, all
+ * later actors restart too, because each of them sends messages to earlier ones.
  */
 export function superviseDemand(
   system: ActorSystem,
@@ -140,7 +140,7 @@ function observerOf(
   const { gossip, peers } = network;
   return createObserver({
     ...{ observations, gossip, peers, demand, capacities, epochMs: charter.current().epochMs },
-    // Higher than all that were sent before, even if the disk was lost.
+    // The clock gives a number above all earlier ones, even if the disk was lost.
     sequence: Math.floor(clock.now() / 1_000),
     rateSums: () => storage.replicas.catalogue.worth.rateSums,
     seen: (batch) => {

@@ -27,7 +27,7 @@ import type { PopAddresses } from '../routing/router.ts';
 import type { NoticeStore } from '../storage/notice-store.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
 
-/** What a PoP consists of before its actors start. */
+/** The parts of a PoP that exist before its actors start. */
 export interface PopParts {
   /** This PoP, as its certificate describes it. */
   readonly self: PopAddresses;
@@ -38,9 +38,9 @@ export interface PopParts {
   readonly planning: Planning;
   readonly copying: Copying;
   readonly observations: ObservationBuffer;
-  /** What this PoP can take now. */
+  /** Returns the current load, storage space and bandwidth of this PoP. */
   capacities(): Capacities;
-  /** Hands out each new routing table. */
+  /** Receives each new routing table. */
   publish(table: RoutingTable): void;
 }
 
@@ -88,9 +88,9 @@ export interface Planning {
 /** This PoP's part in the agreement. */
 export interface AgreementMembership {
   readonly setup: Omit<AgreementSetup, 'records'>;
-  /** The request to become a member, repeated while it is none. */
+  /** The join request, repeated until this PoP is a member. */
   readonly joining: Uint8Array | undefined;
-  /** The signed statement that this PoP leaves, valid for the heights `from` to `to`. */
+  /** Signs a leave request that is valid for the heights `from` to `to`. */
   leave(from: number, to: number): Uint8Array;
   decided(decision: Decision): void;
 }
@@ -105,7 +105,7 @@ export interface Copying {
     source: ReplicaSource,
     pace: (bytes: number) => Promise<void>,
   ): Promise<Replica | undefined>;
-  /** Moves a content to or from the memory tier. */
+  /** Moves a blob to or from the memory tier. */
   place(content: BlobHash, tier: Tier): void;
 }
 

@@ -7,7 +7,7 @@ import { INTENSITY } from './intensity.ts';
 import type { PopParts } from './parts.ts';
 import type { References } from './references.ts';
 
-/** Supervises what changes the store. The catalogue comes first, because purges are sent to it. */
+/** Supervises the actors that change the store. The catalogue starts first, because purges are sent to it. */
 export function superviseStorage(
   system: ActorSystem,
   { catalogue, notices }: References,

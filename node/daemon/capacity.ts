@@ -5,7 +5,7 @@ import type { Capacities, PopState } from '../../protocol/demand/summary.ts';
 const BUSY = 0.5;
 const MIB = 1 << 20;
 
-/** Tells by each call the share of time that the event loop has been busy since the one before. */
+/** Returns a function that measures the share of time that the event loop was busy since its previous call. */
 export function eventLoopUtilization(): () => number {
   let last = performance.eventLoopUtilization();
   return () => {
@@ -20,14 +20,14 @@ interface Storage {
   usage(): { readonly diskBytes: number };
 }
 
-/** What this PoP can take, measured: the share of time that it is busy, and the space that is left. */
+/** Measures the load and free storage space of this PoP. */
 export class Capacity {
   readonly #budgetBytes: number;
   readonly #fillKiBps: number;
   readonly #storage: Storage;
   readonly #utilization: () => number;
   #busy = 0;
-  /** Set when the PoP is leaving, or cannot store. */
+  /** Set to `drain` during shutdown. */
   state: PopState = 'up';
 
   constructor(
@@ -41,12 +41,12 @@ export class Capacity {
     this.#utilization = utilization;
   }
 
-  /** To be called at regular intervals; smooths over a few of them. */
+  /** Updates the moving average of the load. Call it at regular intervals. */
   sample(): void {
     this.#busy += (this.#utilization() - this.#busy) / 4;
   }
 
-  /** By how much mirroring is to yield, 0 … 1. */
+  /** Share of the mirroring bandwidth that is left to clients, 0 … 1. */
   get clientShare(): number {
     return Math.max(0, (this.#busy - BUSY) / (1 - BUSY));
   }

@@ -29,14 +29,14 @@ import { type OnClose, type Pop, type PopWorld, startPop } from './pop.ts';
 import { findProblems } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 
-/** Everything that a running daemon consists of; what the RPC's handlers look at. */
+/** The parts of a running daemon. Each RPC method picks those that it needs. */
 export interface Daemon extends Pop {
   readonly config: Config;
   readonly explained: Explained;
   readonly identity: Identity;
   /** Trains the neural network across series. */
   readonly trainer: NetworkTrainer;
-  /** Signals of coming demand from outside. */
+  /** External signals of future demand. */
   readonly signals: SignalSources;
   readonly logDemand: LogDemand;
   readonly clock: Clock;
@@ -44,7 +44,7 @@ export interface Daemon extends Pop {
   readonly metrics: MetricsRegistry;
   readonly log: Log;
   readonly startedAt: number;
-  /** What is missing now, in words with the remedy. */
+  /** Returns the current readiness problems, each with its remedy. */
   lacks(): readonly string[];
 }
 
@@ -53,15 +53,15 @@ export interface DaemonDeps {
   readonly metrics: MetricsRegistry;
   readonly events: EventHub;
   readonly explained: Explained;
-  /** Hears that the actors have given up; the process should end with a non-zero code. */
+  /** Called if the actors reach their restart limit. The process should then exit with a non-zero code. */
   readonly failed: (error: PresageError) => void;
 }
 
-/** A daemon that runs, its listeners open. */
+/** A running daemon with open listeners. */
 export interface Running {
   readonly daemon: Daemon;
   readonly listeners: Listeners;
-  /** Closes in order: listeners first, the database last. True if all went cleanly. */
+  /** Closes the listeners first and the database last. Returns whether every phase succeeded. */
   close(): Promise<boolean>;
 }
 
@@ -76,7 +76,6 @@ export async function openDaemon(config: Config, deps: DaemonDeps): Promise<Runn
   const clock = systemClock;
   const phases: ShutdownPhase[] = [];
   const close = shutdown(phases, { clock, log });
-  /** What is opened later is closed earlier. */
   const onClose: OnClose = (name, run, deadlineMs = 5_000) => void phases.unshift({ name, deadlineMs, run });
   try {
     const { daemon, listeners } = await build(config, deps, clock, onClose);
@@ -188,7 +187,7 @@ async function connect(
     }
     return undefined;
   }
-  // libp2p takes its time and some 40 MB: a PoP alone does without.
+  // Imported on demand: libp2p loads slowly and takes about 40 MB, and a standalone PoP does not need it.
   const { startNetwork } = await import('../network/network.ts');
   const { HttpsTransfers } = await import('../transfer/transfers.ts');
   let peers: Peers | undefined;
@@ -216,13 +215,13 @@ async function connect(
     },
   );
   peers = network.peers;
-  // The newest list that any peer told before the restart holds at once; an older one changes nothing.
+  // Apply the saved revocations now, so that a restart does not readmit a revoked PoP.
   if (known.revocations) {
     try {
       network.revoke(known.revocations);
     } catch (error) {
       deps.metrics.count('errors_total', { code: codeOf(error) });
-      deps.log.warn('the revocations on disk are not of this cluster, or damaged', { code: codeOf(error) });
+      deps.log.warn('saved revocations are damaged or belong to another cluster', { code: codeOf(error) });
     }
   }
   const close = async () => {

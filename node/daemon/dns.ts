@@ -10,15 +10,15 @@ import { createDnsServer, type DnsServer } from '../dns/server/server.ts';
 import { DnsThreads, type DnsThreadsOptions } from '../dns/server/threads.ts';
 import type { OnClose, Pop } from './pop.ts';
 
-/** Longest that opening the listener waits for the first round of checks, real ms: many PoPs may be out of reach. */
+/** Longest wait for the first round of health checks, real ms. Many PoPs may be unreachable. */
 const FIRST_CHECKS_MS = 5_000;
 
-/** Longest that it waits for the first peer, real ms; alone it answers all the same. */
+/** Longest wait for the first peer, real ms. After that, the server starts without one. */
 const FIRST_PEER_MS = 2_000;
-/** How often threads are sent the newest table, ms: about as often as there is one. */
+/** Interval at which a changed routing table is sent to the threads, ms. */
 const TABLE_MS = 500;
 
-/** A PoP, and what its DNS server needs beside it. */
+/** The parts of the daemon that the DNS server needs. */
 export interface DnsDeps extends Pop {
   readonly config: Config;
   readonly identity: Identity;
@@ -28,7 +28,7 @@ export interface DnsDeps extends Pop {
   readonly metrics: Metrics;
 }
 
-/** The DNS server of a daemon, which does not listen yet: its zones are read, and the PoPs checked that it will name. */
+/** Creates the DNS server and waits for the first health checks. The server does not listen yet. */
 export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<DnsServer> {
   const { config, identity, operator, geography, sites, clock, random, log, metrics, zones, store } = daemon;
   const { threads } = config.dns;
@@ -43,17 +43,17 @@ export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<DnsSer
           siteOfName: (name) => sites.ofHost(name)?.id,
         });
   for (const { name, keys } of zones.zones)
-    if (keys) log.info('dns: answers of a zone are signed', { zone: name, keys: keys.length });
+    if (keys) log.info('dns: zone is signed', { zone: name, keys: keys.length });
   const answerTexts = () =>
     store.texts.watch(({ name, value, expiresAt }) =>
       server
         .setText(name, value, expiresAt)
-        .catch((error: unknown) => log.warn('dns: a short-lived record is not answered here', { error })),
+        .catch((error: unknown) => log.warn('dns: short-lived record could not be set', { error })),
     );
   let unwatch = answerTexts();
   const renew = async () => {
-    await renewZones(daemon, server);
-    // Records of a name that only the new zones contain are answered from now on.
+    await reloadZones(daemon, server);
+    // Set all TXT records again, because some may belong to a zone that was just added.
     unwatch();
     unwatch = answerTexts();
   };
@@ -64,13 +64,13 @@ export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<DnsSer
     unwatchCharters();
     unwatch();
   });
-  await somePeer(daemon);
+  await waitForPeer(daemon);
   await startChecks(daemon, onClose);
   return server;
 }
 
-/** Waits until a peer is connected, for a while: who knows nobody would send the clients of all regions to itself. */
-async function somePeer({ config, network, peers, clock }: DnsDeps): Promise<void> {
+/** Waits up to `FIRST_PEER_MS` for a peer. Without peers, this PoP would route all regions to itself. */
+async function waitForPeer({ config, network, peers, clock }: DnsDeps): Promise<void> {
   const expected = config.p2p.bootstrap.length > 0 || (network?.known().length ?? 0) > 0;
   if (!network || !expected || peers.connected().length > 0) return;
   const { promise, resolve } = Promise.withResolvers<void>();
@@ -81,17 +81,17 @@ async function somePeer({ config, network, peers, clock }: DnsDeps): Promise<voi
   unwatch();
 }
 
-/** On SIGHUP and with a new charter: zones as they are now; files that are wrong are left alone. */
-async function renewZones({ log, zones }: DnsDeps, server: DnsServer): Promise<void> {
+/** Reloads the zones. Keeps the previous ones if a file is invalid. */
+async function reloadZones({ log, zones }: DnsDeps, server: DnsServer): Promise<void> {
   try {
     server.setZones(await zones.renew());
-    log.info('dns: the zones have been read anew');
+    log.info('dns: zones reloaded');
   } catch (error) {
-    log.error('dns: the zones stay as they were, as they cannot be read', { error });
+    log.error('dns: zones could not be reloaded; keeping the previous ones', { error });
   }
 }
 
-/** Answers on threads of their own, which are sent every table, and each charter that comes into force. */
+/** Starts the DNS worker threads, and sends them each new routing table and charter. */
 async function openThreads(
   daemon: DnsDeps,
   options: DnsThreadsOptions,
@@ -107,14 +107,14 @@ async function openThreads(
   );
   threads.swap(daemon.table());
   let last = daemon.table();
-  const telling = setInterval(() => {
+  const timer = setInterval(() => {
     if (daemon.table() === last) return;
     last = daemon.table();
     threads.swap(last);
   }, TABLE_MS);
   const unwatch = operator.charters.watch((charter) => threads.setCharter(charter));
   onClose('tables of the DNS threads', () => {
-    clearInterval(telling);
+    clearInterval(timer);
     unwatch();
   });
   return threads;

@@ -12,7 +12,7 @@ import { createRpc, type RpcServer } from '../rpc/server.ts';
 import { type DnsDeps, openDns } from './dns.ts';
 import type { OnClose } from './pop.ts';
 
-/** Where the daemon can be reached, as it turned out. */
+/** The addresses on which the daemon listens, with the ports that were actually bound. */
 export interface Listeners {
   /** `http://HOST:PORT`, if HTTP is served. */
   readonly http: string | undefined;
@@ -31,7 +31,7 @@ export type ListenersDeps = DnsDeps &
     lacks(): readonly string[];
   };
 
-/** Opens RPC, HTTP and DNS, in this order: a client is let in when everything behind the listener works. */
+/** Opens the listeners for RPC, syslog, HTTP and DNS, in this order. */
 export async function openListeners(daemon: ListenersDeps, onClose: OnClose): Promise<Listeners> {
   const { config, clock, log, metrics, edge, logDemand, observations, operator, hub } = daemon;
   const addresses: { http?: string; dns?: string; rpc: string[] } = { rpc: [] };
@@ -75,7 +75,7 @@ export async function openListeners(daemon: ListenersDeps, onClose: OnClose): Pr
       onClose('certificate renewal', () => void process.off('SIGHUP', renew));
     }
   }
-  // Last, because it sends clients to the others.
+  // DNS comes last, because it directs clients to the HTTP listener.
   if (config.dns.listen.length > 0) {
     const dns = await openDns(daemon, onClose);
     onClose('dns', () => dns.close());
@@ -91,13 +91,13 @@ export async function openListeners(daemon: ListenersDeps, onClose: OnClose): Pr
   return { http: addresses.http, dns: addresses.dns, rpc };
 }
 
-/** On SIGHUP: takes renewed files for the connections to come; files that do not fit are left alone. */
+/** Reloads the TLS certificates for new connections. Keeps the previous ones if a file is invalid. */
 async function renewTls({ config, log }: ListenersDeps, listener: Listening): Promise<void> {
   try {
     const tls = await readTls(config);
     if (tls) listener.renew(tls);
-    log.info('the certificates of the HTTP edge have been read anew');
+    log.info('TLS certificates reloaded');
   } catch (error) {
-    log.error('the renewed certificates do not serve; those before stay', { error });
+    log.error('TLS certificates could not be reloaded; keeping the previous ones', { error });
   }
 }

@@ -48,8 +48,8 @@ import { Capacity } from './capacity.ts';
 import { Traffic } from './traffic.ts';
 
 /**
- * Everything that a PoP touches the world through. The daemon gives it libp2p, LevelDB, files, threads and sockets; the
- * simulator gives it a virtual world. Between the two nothing differs.
+ * All access of a PoP to the outside. The daemon provides libp2p, LevelDB, files, threads and sockets. The simulator
+ * provides virtual ones, and runs the same code otherwise.
  */
 export interface PopWorld extends World {
   readonly database: Database;
@@ -58,7 +58,7 @@ export interface PopWorld extends World {
   openDisk(): Promise<Disk>;
   readonly origin: OriginClient;
   readonly countries: CountryLookup | undefined;
-  /** Undefined where this PoP is alone. */
+  /** Joins the network. Returns undefined for a standalone PoP. */
   connect(
     known: KnownPeers,
     operator: ClusterDocuments,
@@ -69,11 +69,11 @@ export interface PopWorld extends World {
   neuralNetwork(): Float64Array | undefined;
   /** Share of time, 0 … 1, that this PoP has been busy since the last call. */
   utilization(): number;
-  /** Lets what waits for the event loop have a turn. */
+  /** Yields to the event loop. */
   yieldTurn(): Promise<void>;
 }
 
-/** A PoP that runs, its listeners closed yet. */
+/** A running PoP, without its listeners. */
 export interface Pop {
   /** Charter, founders and revocations, as they change while the PoP runs. */
   readonly operator: ClusterDocuments;
@@ -98,14 +98,14 @@ export interface Pop {
 
 export type PopConfig = Pick<Config, 'storage' | 'mirror' | 'memory' | 'http' | 'cluster' | 'p2p' | 'dns'>;
 
-/** Has something closed in time: what is opened later is closed earlier. */
+/** Registers a shutdown phase. Phases run in reverse order of registration. */
 export type OnClose = (name: string, run: () => Promise<void> | void, deadlineMs?: number) => void;
 
 const SAMPLE_MS = 500;
-/** Longest that the other members are given to hear that this PoP leaves. */
+/** Longest wait for the leave request to be sent, real ms. */
 const LEAVE_MS = 2_000;
 
-/** Starts a PoP, its store first. `failed` is called when the actors have given up. */
+/** Starts a PoP. Calls `failed` if its actors reach the restart limit. */
 export async function startPop(
   config: PopConfig,
   identity: Identity,
@@ -158,7 +158,7 @@ export async function startPop(
   return pop;
 }
 
-/** How a PoP reaches the others. Alone, it reaches none. */
+/** Connections to other PoPs. A standalone PoP has stubs. */
 type Links = Pick<Pop, 'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf'>;
 
 async function connect(
@@ -179,7 +179,7 @@ async function connect(
   return { gossip, streams, peers, transfers, network, nameOf };
 }
 
-/** Fetches replicas from other PoPs, those of damaged contents too. */
+/** Creates the puller, which also replaces damaged replicas with copies from other PoPs. */
 function createPuller(
   config: PopConfig,
   { name }: Identity,
@@ -276,7 +276,7 @@ function partsOf(
       copy: (key, key16, site, source, pace) =>
         edge.fetchIntoStore(replicas.begin(key, key16, site.id), site, key, source, pace),
       place: (content, tier) => {
-        // The content may have been deleted meanwhile.
+        // The blob may have been deleted meanwhile.
         store.blobs.setTier(content, tier).catch(() => undefined);
       },
     },
@@ -301,7 +301,7 @@ function servePeers(
   });
 }
 
-/** Applies new charters and founders, and proposes what the operator has signed. */
+/** Applies new charters and founders, and proposes the documents that the operator has signed. */
 function followOperator(
   { operator, actors, sites, geography, store }: Pop,
   { events }: Pick<PopWorld, 'events'>,
@@ -327,7 +327,7 @@ function followOperator(
   enter();
 }
 
-/** Calls `sample` at regular intervals; the returned function ends that. */
+/** Calls `sample` every `SAMPLE_MS`. Returns a function that cancels the timer. */
 function sampling(clock: Clock, sample: () => void): () => void {
   let cancel: () => void;
   const again = () => {
@@ -340,9 +340,9 @@ function sampling(clock: Clock, sample: () => void): () => void {
   return () => cancel();
 }
 
-/** Where DNS sends clients of a PoP alone: to the address that it serves on. */
+/** Returns the addresses that DNS gives for a standalone PoP: the one on which it serves HTTP. */
 function standaloneAddresses(config: Pick<Config, 'http'>, family: 4 | 6): readonly string[] {
   const host = config.http.listen?.host;
-  // A wildcard is where to listen, not where to go.
+  // Clients cannot connect to a wildcard address.
   return host !== undefined && isIP(host) === family && !/^(0\.0\.0\.0|::)$/.test(host) ? [host] : [];
 }

@@ -7,28 +7,28 @@ interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'capacity'>
   readonly config: Config;
 }
 
-/** What is missing now, in words with the remedy. */
+/** Returns the current readiness problems, with remedies where the operator can act. */
 export function findProblems({ identity, operator, peers, store, capacity, config }: Checked): string[] {
-  const lacks: string[] = [];
+  const problems: string[] = [];
   if (!operator.founders.origin()) {
-    lacks.push('no list of founders, so that nothing is agreed on: sign one with `presage keys founders`');
+    problems.push('no list of founders, so the PoPs cannot agree: sign one with `presage keys founders`');
   }
   if (operator.founders.disputed)
-    lacks.push(
-      'a peer has another list of founders: give all PoPs the same, or none to those that came later',
+    problems.push(
+      'a peer has a different list of founders: install the same list on all founders, and none on PoPs that joined later',
     );
   if (operator.charters.beatDiffers)
-    lacks.push('the charter has another epoch or horizon than this PoP runs with: start it anew');
+    problems.push('the epoch or horizon in the charter has changed: restart this PoP');
   const lacking = operator.charters.lacking();
   if (lacking !== undefined)
-    lacks.push(`version ${lacking} of the charter, which was decided: no peer has given it yet`);
+    problems.push(`version ${lacking} of the charter was decided, but no peer has sent it yet`);
   if (operator.charters.current().sites.length === 0)
-    lacks.push('no site: start with --origin URL, or give a charter');
+    problems.push('no site: start with --origin URL, or give a charter');
   if (identity.membership && config.p2p.bootstrap.length > 0 && peers.connected().length === 0) {
-    lacks.push('no peer is connected: check p2p.bootstrap and the path to it');
+    problems.push('no peer is connected: check p2p.bootstrap and that its addresses are reachable');
   }
   if (identity.membership && !store.notices.reconciled)
-    lacks.push('purges are not reconciled with any peer yet');
-  if (capacity.report().storageFreeMiB === 0) lacks.push('no storage is free: raise storage.budget');
-  return lacks;
+    problems.push('purges are not reconciled with any peer yet');
+  if (capacity.report().storageFreeMiB === 0) problems.push('no storage is free: raise storage.budget');
+  return problems;
 }

@@ -1,7 +1,7 @@
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 
-/** One step of closing, with the longest it may take, real ms. */
+/** One step of the shutdown, with its deadline in real ms. */
 export interface ShutdownPhase {
   readonly name: string;
   readonly deadlineMs: number;
@@ -9,8 +9,8 @@ export interface ShutdownPhase {
 }
 
 /**
- * Closes in order: observations first, the database last. A phase that fails or is late is logged and passed over, so
- * that what stands behind it is closed all the same. Runs once, however often it is called.
+ * Returns a function that runs the phases in order, once, and returns whether all succeeded. A phase that fails or
+ * times out is logged, and the later phases still run.
  */
 export function shutdown(
   phases: readonly ShutdownPhase[],
@@ -23,10 +23,10 @@ export function shutdown(
       const startedAt = deps.clock.monotonic();
       const outcome = await within(phase, deps.clock);
       const tookMs = Math.round(deps.clock.monotonic() - startedAt);
-      if (outcome === 'done') deps.log.debug(`closed: ${phase.name}`, { tookMs });
+      if (outcome === 'done') deps.log.debug('shutdown phase done', { phase: phase.name, tookMs });
       else {
         clean = false;
-        deps.log.warn(`not closed cleanly: ${phase.name}`, { tookMs, reason: outcome });
+        deps.log.warn('shutdown phase failed', { phase: phase.name, tookMs, reason: outcome });
       }
     }
     return clean;
@@ -40,7 +40,7 @@ export function shutdown(
 async function within(phase: ShutdownPhase, clock: Clock): Promise<string> {
   let cancel: () => void = () => undefined;
   const late = new Promise<string>((resolve) => {
-    cancel = clock.after(phase.deadlineMs, () => resolve(`not within ${phase.deadlineMs} ms`));
+    cancel = clock.after(phase.deadlineMs, () => resolve(`timed out after ${phase.deadlineMs} ms`));
   });
   const work = (async () => {
     await phase.run();

@@ -9,12 +9,12 @@ import { MetricsRegistry } from '../platform/metrics.ts';
 import { EventHub } from '../rpc/events.ts';
 import { openDaemon } from './daemon.ts';
 
-/** Real ms after which a shutdown that hangs is ended all the same. */
+/** Time after which the process exits even if the shutdown hangs, real ms. */
 const SHUTDOWN_MS = 25_000;
 
 /**
  * Runs a PoP until SIGTERM or SIGINT. When it is ready it prints one line on standard output:
- * `ready name=… id=… http=… dns=… rpc=… p2p=…`. A second signal ends it at once.
+ * `ready name=… id=… http=… dns=… rpc=… p2p=…`. A second signal ends it immediately.
  */
 export async function start(config: Config, explained: Explained): Promise<void> {
   const log = openLog({ level: config.log.level, fields: { pop: await readName(config) } });
@@ -22,7 +22,7 @@ export async function start(config: Config, explained: Explained): Promise<void>
   const events = new EventHub(() => systemClock.now());
   const ended = Promise.withResolvers<number>();
   const failed = (error: PresageError) => {
-    log.error('the actors have given up; the daemon ends so that it can be started anew', { error });
+    log.error('actor restart limit reached; exiting', { error });
     ended.resolve(70);
   };
   const { daemon, listeners, close } = await openDaemon(config, { log, metrics, events, failed, explained });
@@ -30,17 +30,17 @@ export async function start(config: Config, explained: Explained): Promise<void>
   const signalled = (signal: NodeJS.Signals) => {
     signals += 1;
     if (signals > 1) process.exit(1);
-    log.info(`${signal}: closing`);
+    log.info('closing', { signal });
     ended.resolve(0);
   };
-  // A promise that nobody awaited is a defect, but no reason to leave clients without a PoP.
+  // An unhandled rejection is a bug, but no reason to stop serving clients.
   process.removeAllListeners('unhandledRejection').on('unhandledRejection', (error) => {
     metrics.count('errors_total', { code: codeOf(error) });
-    log.error('a failure that nobody handled', { error });
+    log.error('unhandled promise rejection', { error });
   });
   process.on('SIGTERM', signalled).on('SIGINT', signalled);
   const { identity, network } = daemon;
-  const said: readonly (readonly [string, string | undefined])[] = [
+  const fields: readonly (readonly [string, string | undefined])[] = [
     ['name', identity.name],
     ['id', identity.self],
     ['http', listeners.http],
@@ -50,7 +50,7 @@ export async function start(config: Config, explained: Explained): Promise<void>
   ];
   releaseStartupMemory();
   process.stdout.write(
-    `ready ${said.flatMap(([key, value]) => (value ? [`${key}=${value}`] : [])).join(' ')}\n`,
+    `ready ${fields.flatMap(([key, value]) => (value ? [`${key}=${value}`] : [])).join(' ')}\n`,
   );
   const tookMs = Math.round(performance.now());
   log.info('ready', { tookMs, peers: daemon.peers.connected().length });
@@ -64,8 +64,8 @@ export async function start(config: Config, explained: Explained): Promise<void>
 }
 
 /**
- * Starting up leaves some 20 MB of garbage, which V8 would keep until there is more: a PoP at rest would never give
- * it back. The collector that a new context shows once the flag is set is the only way to ask for it while running.
+ * Collects the roughly 20 MB of garbage from startup, which V8 would keep as long as the PoP is idle. `--expose-gc`
+ * only affects contexts that are created after it is set.
  */
 function releaseStartupMemory(): void {
   setFlagsFromString('--expose-gc');

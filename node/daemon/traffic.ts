@@ -27,7 +27,7 @@ export class Traffic {
     if (mirrored) this.mirroredHits += 1;
   }
 
-  /** Requests a second over the last minute. */
+  /** Returns the requests per second over the last minute. */
   rate(nowMs: number): number {
     this.#advance(nowMs);
     return this.#perSecond.reduce((sum, count) => sum + count, 0) / RATE_SECONDS;

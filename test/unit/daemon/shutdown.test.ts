@@ -2,20 +2,20 @@ import { describe, expect, it } from 'vitest';
 import { shutdown } from '../../../node/daemon/shutdown.ts';
 import { StepClock, silentLog } from '../../step-clock.ts';
 
-describe('the shutdown', () => {
+describe('shutdown', () => {
   it('runs its phases in order and once', async () => {
     const ran: string[] = [];
     const phase = (name: string) => ({ name, deadlineMs: 100, run: () => void ran.push(name) });
-    const close = shutdown([phase('intake'), phase('actors'), phase('database')], {
+    const close = shutdown([phase('listeners'), phase('actors'), phase('database')], {
       clock: new StepClock(),
       log: silentLog,
     });
     const [first, second] = await Promise.all([close(), close()]);
-    expect(ran).toEqual(['intake', 'actors', 'database']);
+    expect(ran).toEqual(['listeners', 'actors', 'database']);
     expect([first, second]).toEqual([true, true]);
   });
 
-  it('goes on after a phase that fails or never ends, and says that it was not clean', async () => {
+  it('continues after a phase that fails or times out, and returns false', async () => {
     const clock = new StepClock();
     const ran: string[] = [];
     const close = shutdown(

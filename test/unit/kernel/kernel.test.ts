@@ -74,8 +74,8 @@ function summing(
 const read = (ref: ActorRef<Message>) => ref.ask<number>((reply) => ({ type: 'read', reply }), 1_000);
 const generous = { restarts: 3, withinMs: 10_000 };
 
-describe('actors', () => {
-  it('handle messages in order, those told before the start included', async () => {
+describe('Actor', () => {
+  it('handles messages in order, including those sent before it started', async () => {
     const a = actor(summing('a'));
     a.tell({ type: 'add', n: 1 });
     await system.start(system.group('root', 'one-for-one', generous, [a]), () => undefined);
@@ -83,7 +83,7 @@ describe('actors', () => {
     expect(await read(a)).toBe(3);
   });
 
-  it('refuse commands beyond the capacity and answer them', async () => {
+  it('refuses commands when its mailbox is full', async () => {
     const a = actor(summing('a', 2));
     expect(a.tell({ type: 'add', n: 1 })).toBe(true);
     expect(a.tell({ type: 'add', n: 1 })).toBe(true);
@@ -92,7 +92,7 @@ describe('actors', () => {
     expect(metrics.counts.get('mailbox_overflow_total a')).toBe(2);
   });
 
-  it('drop the oldest where the freshest counts', async () => {
+  it('drops the oldest message of a full drop-oldest mailbox', async () => {
     const a = actor(summing('a', 3, 'drop-oldest'));
     for (const n of [1, 10, 100]) a.tell({ type: 'add', n });
     const sum = read(a);
@@ -100,7 +100,7 @@ describe('actors', () => {
     expect(await sum).toBe(110);
   });
 
-  it('answer an ask by its deadline, late or never', async () => {
+  it('fails an ask that has no reply by the deadline', async () => {
     const a = actor(summing('a'));
     await system.start(system.group('root', 'one-for-one', generous, [a]), () => undefined);
     const asked = a.ask<number>((reply) => ({ type: 'silent', reply }), 500);
@@ -109,7 +109,7 @@ describe('actors', () => {
     await failed;
   });
 
-  it('stop after the message in hand, refuse what waits, and count dead letters', async () => {
+  it('finishes the current message and refuses queued ones when it stops', async () => {
     const a = actor(summing('a'));
     await system.start(system.group('root', 'one-for-one', generous, [a]), () => undefined);
     let release: () => void = () => undefined;
@@ -125,7 +125,7 @@ describe('actors', () => {
     expect(metrics.counts.get('dead_letters_total a')).toBe(2);
   });
 
-  it('are left behind when they do not stop in time', async () => {
+  it('does not delay the shutdown beyond the stop deadline', async () => {
     const a = actor(summing('a'));
     await system.start(system.group('root', 'one-for-one', generous, [a]), () => undefined);
     a.tell({ type: 'wait', until: new Promise(() => undefined) });
@@ -137,8 +137,8 @@ describe('actors', () => {
   });
 });
 
-describe('supervision', () => {
-  it('restarts the failed one alone, with fresh state, and keeps its mailbox', async () => {
+describe('Supervisor', () => {
+  it('restarts only the failed actor, with fresh state and the same mailbox', async () => {
     const a = actor(summing('a'));
     const b = actor(summing('b'));
     await system.start(system.group('root', 'one-for-one', generous, [a, b]), () => undefined);
@@ -151,7 +151,7 @@ describe('supervision', () => {
     expect(starts).toEqual(['a', 'b', 'a']);
   });
 
-  it('takes along those started later under rest-for-one', async () => {
+  it('restarts the failed actor and all later ones under rest-for-one', async () => {
     const [a, b, c] = ['a', 'b', 'c'].map((name) => actor(summing(name)));
     await system.start(system.group('root', 'rest-for-one', generous, [a!, b!, c!]), () => undefined);
     b!.tell({ type: 'crash' });
@@ -160,7 +160,7 @@ describe('supervision', () => {
     expect(stops).toEqual(['c']);
   });
 
-  it('escalates beyond its intensity, through each level, to the root', async () => {
+  it('escalates to the root when each level has reached its restart limit', async () => {
     const a = actor(summing('a'));
     const inner = system.group('inner', 'one-for-one', { restarts: 1, withinMs: 10_000 }, [a]);
     let escalated: PresageError | undefined;
@@ -194,7 +194,7 @@ describe('supervision', () => {
     expect(starts).toHaveLength(5);
   });
 
-  it('stops in reverse order, and refuses to start half a tree', async () => {
+  it('stops the started actors if a later one fails to start', async () => {
     const a = actor(summing('a'));
     const bad = actor<Message>({
       name: 'bad',
@@ -209,19 +209,19 @@ describe('supervision', () => {
     expect(stops).toEqual(['a']);
   });
 
-  it('ends timers with the behavior that set them', async () => {
-    const beats: number[] = [];
-    let life = 0;
-    const timed = actor<'beat' | 'crash'>({
+  it('cancels the timers of an actor that fails or stops', async () => {
+    const ticks: number[] = [];
+    let run = 0;
+    const timed = actor<'tick' | 'crash'>({
       name: 'timed',
       mailbox: { capacity: 8, overflow: 'refuse' },
       create: (context) => {
-        const own = ++life;
-        context.every(100, 'beat');
+        const own = ++run;
+        context.every(100, 'tick');
         return {
           receive(message) {
             if (message === 'crash') throw new Error('asked to crash');
-            beats.push(own);
+            ticks.push(own);
           },
         };
       },
@@ -230,9 +230,9 @@ describe('supervision', () => {
     await clock.advance(250);
     timed.tell('crash');
     await clock.advance(250);
-    expect(beats).toEqual([1, 1, 2, 2]);
+    expect(ticks).toEqual([1, 1, 2, 2]);
     await system.stop(100);
     await clock.advance(500);
-    expect(beats).toHaveLength(4);
+    expect(ticks).toHaveLength(4);
   });
 });
