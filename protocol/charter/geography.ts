@@ -33,7 +33,7 @@ export class Geography {
   readonly #countryOf: CountryLookup;
   #charter!: Pick<Charter, 'countries' | 'defaultRegion'>;
   #networks!: { readonly v4: Trie; readonly v6: Trie };
-  /** By number, for the tries. */
+  /** The region of each network. The tries store indexes into this array. */
   #regions: RegionId[] = [];
   /** Cached results, so that `locate` does not allocate memory. */
   #located = new Map<RegionId, Located[]>();
@@ -60,15 +60,13 @@ export class Geography {
       );
     }
     const networks = { v4: new Trie(), v6: new Trie() };
-    const regions = [...new Set(charter.networks.map(({ region }) => region))];
-    const numbers = new Map(regions.map((region, number) => [region, number]));
-    for (const { cidr, region } of charter.networks) {
+    for (const [index, { cidr }] of charter.networks.entries()) {
       const { bytes, length } = parseNetwork(cidr);
-      (bytes.length === 4 ? networks.v4 : networks.v6).add(bytes, length, numbers.get(region)!);
+      (bytes.length === 4 ? networks.v4 : networks.v6).add(bytes, length, index);
     }
     this.#charter = charter;
     this.#networks = networks;
-    this.#regions = regions;
+    this.#regions = charter.networks.map(({ region }) => region);
     this.#located = new Map();
   }
 
@@ -83,14 +81,15 @@ export class Geography {
     const family = address.length - prefix / 8 === 4 ? 'v4' : 'v6';
     const bytes = this.#masked[family];
     for (let i = 0; i < bytes.length; i += 1) {
-      const byte = address[prefix / 8 + i]!;
+      const byte = byteAt(address, prefix / 8 + i);
       const left = prefixLength - prefix - i * 8;
       bytes[i] = left <= 0 ? 0 : left >= 8 ? byte : byte & (0xff00 >> left);
     }
     const found = this.#networks[family].find(bytes);
     const number = Math.floor(found / 256);
     const depth = found - number * 256;
-    if (number >= 0) return this.#result('network', this.#regions[number]!, depth + prefix);
+    const matched = number >= 0 ? this.#regions[number] : undefined;
+    if (matched !== undefined) return this.#result('network', matched, depth + prefix);
     const { country, prefixLength: decided } = this.#countryOf(bytes);
     const region =
       country !== undefined && Object.hasOwn(countries, country) ? countries[country] : undefined;
@@ -127,8 +126,9 @@ class Trie {
     let node = 0;
     for (let depth = 0; depth < length; depth += 1) {
       const slot = node * 2 + bitAt(bytes, depth);
-      if (this.#children[slot] === 0) this.#children[slot] = this.#grow();
-      node = this.#children[slot]!;
+      // `#grow` may replace `#children`, so it must run before the assignment below evaluates its target.
+      node = this.#children[slot] || this.#grow();
+      this.#children[slot] = node;
     }
     this.#values[node] = value;
   }
@@ -151,25 +151,27 @@ class Trie {
    */
   find(bytes: Uint8Array): number {
     let node = 0;
-    let value = this.#values[0]!;
+    let value = intAt(this.#values, 0);
     const bits = bytes.length * 8;
     let depth = 0;
     for (; depth < bits; depth += 1) {
-      const left = this.#children[node * 2]!;
-      const right = this.#children[node * 2 + 1]!;
+      const left = intAt(this.#children, node * 2);
+      const right = intAt(this.#children, node * 2 + 1);
       if (left === 0 && right === 0) break;
       node = bitAt(bytes, depth) === 0 ? left : right;
       if (node === 0) {
         depth += 1;
         break;
       }
-      if (this.#values[node] !== -1) value = this.#values[node]!;
+      if (this.#values[node] !== -1) value = intAt(this.#values, node);
     }
     return value * 256 + depth;
   }
 }
 
-const bitAt = (bytes: ArrayLike<number>, bit: number) => (bytes[bit >> 3]! >> (7 - (bit & 7))) & 1;
+const intAt = (values: Int32Array, index: number) => values[index]!;
+const byteAt = (bytes: ArrayLike<number>, index: number) => bytes[index]!;
+const bitAt = (bytes: ArrayLike<number>, bit: number) => (byteAt(bytes, bit >> 3) >> (7 - (bit & 7))) & 1;
 
 /** Whether 16 bytes are `::ffff:a.b.c.d`. */
 function isMapped(address: Uint8Array): boolean {
