@@ -36,16 +36,16 @@ export function forecastDemand(
   const first = history.first ?? firstRequest(history);
   const seasonal = seasonalForecast(history.id, trimmed(history.hour, first), request, memo);
   const short = (burst = false): HorizonForecast => shortTermForecast(history, request, first, burst);
-  const outlook =
+  const horizon =
     seasonal === undefined
       ? withPrior(short(), history, request, first)
       : adjust(seasonal, history, request, short);
-  const { next, mean, relativeVariance } = outlook;
+  const { next, mean, relativeVariance } = horizon;
   const upper = countQuantile(mean, mean + relativeVariance * mean * mean, request.level);
   return {
     id: history.id,
-    model: outlook.model,
-    class: outlook.class,
+    model: horizon.model,
+    class: horizon.class,
     next: milli(next),
     mean: milli(mean),
     upper: Math.max(milli(mean), milli(upper)),

@@ -46,12 +46,17 @@ export function shortTermForecast(
   const coarser = [history.ten, history.hour].map((ring) => trimmed(ring, first));
   const fine = cleaned(minute.values, 0, minute.values.length);
   const followed = () =>
-    outlook(bursting(fine, Math.min(MINUTES_MAX, stepsTo(minute, request))), 'burst', minute, request);
+    horizonForecast(
+      bursting(fine, Math.min(MINUTES_MAX, stepsTo(minute, request))),
+      'burst',
+      minute,
+      request,
+    );
   if (burst && fine.length > 0) return followed();
   const ring = chosen(minute, coarser, request);
   const values = ring === minute ? fine : cleaned(ring.values, 0, ring.values.length);
   const horizon = stepsTo(ring, request);
-  const selection = select(values, [], horizon, { holdouts: HOLDOUTS, young: true });
+  const selection = select(values, [], horizon, { holdouts: HOLDOUTS, shortSeries: true });
   if (selection.class === 'empty')
     return { model: 'none', class: 'quiet', next: 0, mean: 0, relativeVariance: UNPROVEN };
   const usual = combine(values, selection.models, horizon, [], selection.options);
@@ -59,10 +64,10 @@ export function shortTermForecast(
   // be too recent for the newest step of a coarse ring.
   const [next = 0] = usual.mean;
   if (hasChanged(values, next, BREAK_STEPS))
-    return outlook(bursting(values, horizon), 'burst', ring, request);
+    return horizonForecast(bursting(values, horizon), 'burst', ring, request);
   const perMinute = (next * minute.stepMs) / ring.stepMs;
   if (ring !== minute && fine.length > 0 && hasChanged(fine, perMinute, BREAK_MINUTES)) return followed();
-  return outlook(usual, selection.class === 'counts' ? 'counts' : 'short', ring, request);
+  return horizonForecast(usual, selection.class === 'counts' ? 'counts' : 'short', ring, request);
 }
 
 /** The finest ring that has enough requests and is not too fine for the horizon, else the one with most requests. */
@@ -97,7 +102,7 @@ const bursting = (values: Float64Array, horizon: number): Combination =>
     metric: 'absolute',
   });
 
-function outlook(
+function horizonForecast(
   { model, mean, residuals, fitted }: Combination,
   kind: DemandClass,
   ring: Ring,

@@ -1,4 +1,5 @@
 import type { Model } from './model.ts';
+import { valueAt } from './vectors.ts';
 
 const LEVELS = [0.05, 0.1, 0.2, 0.35, 0.55, 0.8] as const;
 const TRENDS = [0, 0.05, 0.2] as const;
@@ -20,7 +21,7 @@ export function exponentialSmoothing(name: string, damping: number): Model {
       let beta = 0;
       for (const a of LEVELS) {
         for (const b of trends) {
-          let level = values[0]!;
+          let level = valueAt(values, 0);
           let trend = 0;
           let error = 0;
           for (let t = 1; t < first; t++) {
@@ -36,7 +37,7 @@ export function exponentialSmoothing(name: string, damping: number): Model {
           }
         }
       }
-      let level = values[0]!;
+      let level = valueAt(values, 0);
       let trend = 0;
       let t = 1;
       return origins.map((origin) => {

@@ -57,13 +57,13 @@ export function accumulateGram(
   const stride = columns.length;
   const length = Math.max(0, to - from);
   const scaled = new Float64Array(length);
-  for (let i = 0; i < stride; i++) {
-    const left = columns[i]!.of;
-    const late = from - columns[i]!.lag;
+  for (const [i, { of: left, lag }] of columns.entries()) {
+    const late = from - lag;
     if (weights === undefined) for (let k = 0; k < length; k++) scaled[k] = left[k + late]!;
     else for (let k = 0; k < length; k++) scaled[k] = weights[k + from]! * left[k + late]!;
     for (let j = 0; j <= i && j < stride - 1; j++) {
-      gram[i * stride + j]! += dot(scaled, columns[j]!.of, from - columns[j]!.lag);
+      const right = columns[j]!;
+      gram[i * stride + j]! += dot(scaled, right.of, from - right.lag);
     }
   }
 }

@@ -30,7 +30,7 @@ export function ridgeAutoregression(options: RidgeOptions): Model {
     forecast({ values, origins, horizon, seasons }: ModelRequest) {
       const lags = Int32Array.from(options.lags(seasons));
       const size = lags.length;
-      const longest = lags[size - 1]!;
+      const longest = Math.max(...lags);
       const stride = size + 1;
       const [first = 0] = origins;
       // Subtracting the mean replaces an intercept. Only values before the first origin count, so hold-outs stay

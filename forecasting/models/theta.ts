@@ -1,4 +1,5 @@
 import type { Model } from './model.ts';
+import { valueAt } from './vectors.ts';
 
 const CONSTANTS = [0.05, 0.15, 0.3, 0.5, 0.8] as const;
 
@@ -16,7 +17,7 @@ export const theta: Model = {
       const season = seasons.findLast((length) => 2 * length <= origin) ?? 1;
       const { adjusted, shape, slope } = adjust(values, origin, season);
       constant ??= bestConstant(adjusted);
-      let level = adjusted[0]!;
+      let level = valueAt(adjusted, 0);
       for (let i = 1; i < adjusted.length; i++) level += constant * (adjusted[i]! - level);
       const out = new Float64Array(horizon);
       for (let h = 0; h < horizon; h++) out[h] = level + 0.5 * slope * (h + 1) + shape[h % season]!;
@@ -59,7 +60,7 @@ function bestConstant(adjusted: Float64Array): number {
   let best = Number.POSITIVE_INFINITY;
   let chosen: number = CONSTANTS[0];
   for (const constant of CONSTANTS) {
-    let level = adjusted[0]!;
+    let level = valueAt(adjusted, 0);
     let error = 0;
     for (let i = 1; i < adjusted.length; i++) {
       const e = adjusted[i]! - level;

@@ -348,7 +348,9 @@ export class Planner {
       const resource = this.#history.get(key16);
       if (!resource) return [];
       const { site, size } = resource;
-      return [{ key16, site, size, region, forecast: this.#signals.lift(forecast, key16, region, now) }];
+      return [
+        { key16, site, size, region, forecast: this.#signals.applyUplift(forecast, key16, region, now) },
+      ];
     });
     const signalled = this.#signals
       .forecasts({ now, windowMs, level: LEVEL }, (id) => this.#series.has(id))

@@ -30,7 +30,7 @@ const SEASON_SHARE = 1.5;
 export interface ForecastBudget {
   readonly holdouts: number;
   /** Whether to use the models for short series. */
-  readonly young?: boolean;
+  readonly shortSeries?: boolean;
   /** Whether to use only the models that are fast enough for every epoch. */
   readonly lean?: boolean;
 }
@@ -40,7 +40,7 @@ export function select(
   values: Float64Array,
   seasons: readonly number[],
   horizon: number,
-  { holdouts, young = false, lean = false }: ForecastBudget,
+  { holdouts, shortSeries = false, lean = false }: ForecastBudget,
 ): Selection {
   const n = values.length;
   let zeros = 0;
@@ -63,15 +63,15 @@ export function select(
   const usable = [...new Set(seasons)]
     .filter((season) => season > 1 && SEASON_SHARE * season <= n)
     .sort((a, b) => a - b);
-  if (zeros > SPARSE_ZEROS * n || (!young && whole === n && sum < COUNT_MEAN * n)) {
+  if (zeros > SPARSE_ZEROS * n || (!shortSeries && whole === n && sum < COUNT_MEAN * n)) {
     return {
       class: 'counts',
       models: COUNT_MODELS,
       seasons: usable,
-      options: { holdouts, spacing, power: young ? 1 : 3, blocks: 1, metric: 'deviance' },
+      options: { holdouts, spacing, power: shortSeries ? 1 : 3, blocks: 1, metric: 'deviance' },
     };
   }
-  if (young) {
+  if (shortSeries) {
     return {
       class: 'short',
       models: SHORT_MODELS,

@@ -207,7 +207,7 @@ export class Signals {
   }
 
   /** Returns the forecast raised by signals. */
-  lift(forecast: DemandForecast, key16: Key16, region: RegionId, now: number): DemandForecast {
+  applyUplift(forecast: DemandForecast, key16: Key16, region: RegionId, now: number): DemandForecast {
     const factor = this.uplift(key16, region, now, forecast.mean / 1000);
     if (factor === 1) return forecast;
     const raised = (value: number) => Math.min(MILLI_MAX, Math.round(value * factor));

@@ -87,7 +87,7 @@ describe('signals', () => {
       mean: 2_000,
       upper: 4_000,
     } as DemandForecast;
-    const lifted = signals.lift(forecast, key(5_000), eu, now);
+    const lifted = signals.applyUplift(forecast, key(5_000), eu, now);
     const factor = signals.uplift(key(5_000), eu, now, 2);
     expect(lifted).toEqual({
       ...forecast,
@@ -95,9 +95,9 @@ describe('signals', () => {
       mean: Math.round(2_000 * factor),
       upper: Math.round(4_000 * factor),
     });
-    expect(signals.lift(forecast, key(5_000), us, now)).toBe(forecast);
+    expect(signals.applyUplift(forecast, key(5_000), us, now)).toBe(forecast);
     const huge = { ...forecast, upper: 2 ** 31 - 1 };
-    expect(signals.lift(huge, key(5_000), eu, now).upper).toBe(2 ** 31 - 1);
+    expect(signals.applyUplift(huge, key(5_000), eu, now).upper).toBe(2 ** 31 - 1);
   });
 
   it('are not believed where nothing comes of them, nor where chance alone makes some of them right', () => {
