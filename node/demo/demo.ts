@@ -18,15 +18,15 @@ export interface DemoOptions {
   readonly log?: string;
   /** Generated load, if there is no log; `zipf` by default. */
   readonly load?: 'zipf' | 'null';
-  /** Demand time per real time; by default such that the load takes about three minutes. */
+  /** Ratio of demand time to real time. By default, the load takes two to three minutes. */
   readonly speed?: number;
-  /** PoPs, 5 by default. */
+  /** Number of PoPs, 5 by default. */
   readonly pops?: number;
-  /** Every PoP plans from its own forecasts and nothing is agreed on, for comparison. */
+  /** Disables agreement, for comparison: every PoP plans from its own forecasts. */
   readonly ownForecasts?: boolean;
-  /** Drawn at random if absent; the report says which. */
+  /** Random by default. The report includes the seed. */
   readonly seed?: number;
-  /** Keep the directory of the PoPs' data and logs; it is kept in any case when a promise was broken. */
+  /** Whether to keep the data and logs of the PoPs. They are always kept if the demo fails. */
   readonly keep?: boolean;
   readonly json: boolean;
 }
@@ -35,25 +35,24 @@ export interface DemoOptions {
 const HELD = 0;
 const BROKEN = 1;
 const INTERRUPTED = 130;
-/** A terminal that is closed ends the demo as Ctrl-C does. */
+/** With SIGHUP, closing the terminal stops the demo like Ctrl-C. */
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 const DEFAULT_POPS = 5;
-const MOST_POPS = 16;
-/** Generated loads span so much demand time. */
+const MAX_POPS = 16;
+/** Duration of generated loads, in demand time. */
 const GENERATED_HOURS = 8;
-/** Real time for playing the load, s. The start and the trials take some 25 s more. */
+/** Default duration of the load, real seconds. Startup and the trials add about 25 s. */
 const LOAD_SECONDS = { zipf: 160, null: 110, log: 190 } as const;
-/** No load may take longer than this in real time, s. */
-const MOST_LOAD_SECONDS = 225;
+/** Maximum duration of the load, real seconds. */
+const MAX_LOAD_SECONDS = 225;
 /** Monday, 8:00 UTC: the day curve rises in America and falls in Asia within the run. */
 const GENERATED_START = Date.UTC(2026, 0, 5, 8);
 const HOUR_MS = 3_600_000;
 
 /**
- * Runs a cluster of real daemons on this machine under a generated or replayed load and reports what it did.
- * Standard output holds the report alone, as text or as one JSON object; progress goes to standard error.
- * Resolves to the exit code: 0 only if every promise held.
+ * Runs a cluster of real daemons on this machine under a generated or replayed load. Writes the report to standard
+ * output and progress to standard error. Returns the exit code, which is 0 only if every promise held.
  */
 export async function demo(
   options: DemoOptions,
@@ -61,11 +60,8 @@ export async function demo(
 ): Promise<number> {
   const seed = options.seed ?? randomInt(2 ** 31);
   const pops = options.pops ?? DEFAULT_POPS;
-  if (!Number.isInteger(pops) || pops < 2 || pops > MOST_POPS) {
-    throw new PresageError(
-      'CONFIG_INVALID',
-      `--pops ${pops}: expected a whole number from 2 to ${MOST_POPS}`,
-    );
+  if (!Number.isInteger(pops) || pops < 2 || pops > MAX_POPS) {
+    throw new PresageError('CONFIG_INVALID', `--pops ${pops}: expected a whole number from 2 to ${MAX_POPS}`);
   }
   const load = await makeLoad(options, seed, pops);
   const speed = options.speed ?? speedFor(load);
@@ -78,7 +74,7 @@ export async function demo(
   const view: View = new View({ screen, progress: () => run.progress() });
   const run = new Run(
     { load: limited, seed, speed, pops, agree: options.ownForecasts !== true },
-    { signal: interrupted.signal, say: (line) => view.say(line) },
+    { signal: interrupted.signal, print: (line) => view.print(line) },
   );
   const abandon = () => run.abandon();
   process.on('exit', abandon);
@@ -88,10 +84,10 @@ export async function demo(
     const findings = await run.findings();
     view.stop();
     const facts = report(findings);
-    const judged = promises(facts, findings);
-    const held = judged.every((one) => one.held);
+    const verdicts = promises(facts, findings);
+    const held = verdicts.every((one) => one.held);
     io.stdout.write(
-      `${options.json ? JSON.stringify({ ...facts, promises: judged, held }) : text(facts, judged)}\n`,
+      `${options.json ? JSON.stringify({ ...facts, promises: verdicts, held }) : text(facts, verdicts)}\n`,
     );
     code = held ? HELD : BROKEN;
   } catch (error) {
@@ -115,7 +111,7 @@ async function makeLoad(options: DemoOptions, seed: number, pops: number): Promi
   if (options.log !== undefined) {
     let malformed = 0;
     const load = await replayLoad(
-      observations(options.log, () => {
+      logEntries(options.log, () => {
         malformed += 1;
       }),
       { regions, name: basename(options.log) },
@@ -126,18 +122,18 @@ async function makeLoad(options: DemoOptions, seed: number, pops: number): Promi
   return make({ seed, start: GENERATED_START, durationMs: GENERATED_HOURS * HOUR_MS, regions });
 }
 
-async function* observations(file: string, malformed: () => void) {
+async function* logEntries(file: string, malformed: () => void) {
   for await (const batch of readLogFile(file, { malformed })) yield* batch;
 }
 
-/** A whole speed at which the load takes the time that it is given. */
+/** Returns the lowest integer speed at which the load fits into `LOAD_SECONDS`. */
 function speedFor(load: Load): number {
   return Math.max(1, Math.ceil((load.end - load.start) / 1000 / LOAD_SECONDS[load.name]));
 }
 
-/** The part of a load that can be played in time; the rest is counted as left out. */
+/** Truncates a load to `MAX_LOAD_SECONDS`, and counts the remaining requests as skipped. */
 function withinTime(load: Load, speed: number): Load {
-  const end = Math.min(load.end, load.start + MOST_LOAD_SECONDS * 1000 * speed);
+  const end = Math.min(load.end, load.start + MAX_LOAD_SECONDS * 1000 * speed);
   const requests = load.requests.filter(({ at }) => at < end);
   if (requests.length === 0)
     throw new PresageError('INPUT_MALFORMED', 'the log has no request that can be replayed');

@@ -108,7 +108,7 @@ async function call<T>(socketPath: string, method: string, params: object = {}):
   return reply.result as T;
 }
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: Buffer;
@@ -125,7 +125,7 @@ export function http(options: {
   readonly body?: string;
   /** Gives up when nothing has been heard for so long. */
   readonly timeoutMs?: number;
-}): Promise<Answer> {
+}): Promise<HttpResponse> {
   const { url, body, socketPath, path, method = 'GET', headers = {}, timeoutMs = 60_000 } = options;
   const target = url === undefined ? undefined : new URL(url);
   return new Promise((settle, fail) => {

@@ -2,54 +2,51 @@ import { createHash } from 'node:crypto';
 import { Agent, request as httpRequest, type IncomingMessage } from 'node:http';
 import { codeOf } from '../../../protocol/errors.ts';
 import { versionOfEtag } from '../load/content.ts';
-import { DEMO_HOST, type LoadRequest } from '../load/load.ts';
+import { DEMO_HOST, itemAt, type LoadRequest } from '../load/load.ts';
 import { clientAddress } from '../load/places.ts';
 import type { Resolver } from './resolver.ts';
 
-/** What a client saw of one request. */
-export interface Observation {
-  /** Demand time (Unix ms) at which the load had it. */
+/** The result of one request, as the client saw it. */
+export interface ClientResult {
+  /** Scheduled time of the request, Unix ms of demand time. */
   readonly at: number;
-  /** Real ms since the run began: when it was sent, and when its last byte came. */
+  /** When the request was sent and when the last byte arrived, by `Clients.elapsedMs`. */
   readonly sentMs: number;
   readonly doneMs: number;
   readonly region: number;
   readonly path: string;
-  /** Address of the PoP that answered, or that failed last. */
+  /** Address of the PoP that responded, or that failed last. */
   readonly pop: string;
-  /** 0 if nothing answered. */
+  /** 0 if there was no complete response. */
   readonly status: number;
   readonly cacheStatus: CacheStatus;
   readonly bytes: number;
-  /** SHA-256 in hex of the body, and the version that its entity tag names. */
+  /** SHA-256 of the body in hex, and the version in its entity tag. */
   readonly hash: string;
   readonly version: number | undefined;
-  /** Real ms to the first byte of the body. */
+  /** Time until the response headers arrived, real ms. */
   readonly firstByteMs: number;
-  /** Why nothing answered. */
+  /** Why the request failed, if `status` is 0. */
   readonly error?: string;
 }
 
-/** What the PoP said in `Cache-Status` (RFC 9211) about itself: the last member of the list. */
+/** The responding PoP's member of `Cache-Status` (RFC 9211). */
 export interface CacheStatus {
   readonly hit: boolean;
   readonly fwd: string | undefined;
   readonly collapsed: boolean;
-  /** How a hit came to be stored: `client`, `mirrored` or `speculative`. */
+  /** For a hit, why the response was stored: `client`, `mirrored` or `speculative`. */
   readonly detail: string | undefined;
 }
 
-/** Clients give up on a connection after this, real ms. */
-const PATIENCE_MS = 30_000;
-/** Idle connections of a client are closed after this, real ms. */
+/** A request fails after this time without data, real ms. */
+const TIMEOUT_MS = 30_000;
+/** Time after which idle connections are closed, real ms. */
 const IDLE_MS = 1_500;
-/** Requests of one region under way at once; more wait, and the wait is reported as lateness. */
+/** Maximum concurrent requests per region. Further requests wait. */
 const REGION_CONCURRENCY = 64;
 
-/**
- * Reads the member of a `Cache-Status` list that the answering PoP added, which is the last one. A quoted string may
- * hold separators, so that the list is split outside quotes only.
- */
+/** Parses the last member of a `Cache-Status` list, which the responding PoP added. */
 export function readCacheStatus(value: string | undefined): CacheStatus {
   const member = splitOutsideQuotes(value ?? '', ',').at(-1) ?? '';
   const parameters = new Map(
@@ -91,47 +88,52 @@ function splitOutsideQuotes(text: string, separator: string): string[] {
   return parts;
 }
 
-/** Sends requests as the demo's clients: resolves through the region's resolver, keeps connections alive. */
+interface Region {
+  readonly resolver: Resolver;
+  inFlight: number;
+  readonly waiting: (() => void)[];
+}
+
+/** The demo's HTTP clients. They use the resolver of their region and keep connections alive. */
 export class Clients {
-  readonly #resolvers: readonly Resolver[];
+  readonly #regions: readonly Region[];
   readonly #port: number;
   readonly #agent = new Agent({ keepAlive: true, timeout: IDLE_MS, maxFreeSockets: 4 });
-  readonly #began: number;
-  readonly #free: number[];
-  readonly #queues: (() => void)[][];
+  readonly #began = performance.now();
 
-  /** `port`: where every PoP serves HTTP, each on its own address. One resolver per region. */
+  /** `port` is the HTTP port of every PoP. `resolvers` has one resolver per region. */
   constructor(options: { readonly port: number }, dependencies: { readonly resolvers: readonly Resolver[] }) {
     this.#port = options.port;
-    this.#resolvers = dependencies.resolvers;
-    this.#began = performance.now();
-    this.#free = dependencies.resolvers.map(() => REGION_CONCURRENCY);
-    this.#queues = dependencies.resolvers.map(() => []);
+    this.#regions = dependencies.resolvers.map((resolver) => ({ resolver, inFlight: 0, waiting: [] }));
   }
 
-  /** Real ms since this object was made; the clock of `Observation`. */
+  /** Real ms since this object was created. */
   elapsedMs(): number {
     return performance.now() - this.#began;
   }
 
-  /** One request of the load, to the PoP that DNS names for the client. Never rejects: failures are observations. */
-  async send(request: LoadRequest): Promise<Observation> {
-    await this.#enter(request.region);
+  /** Sends a request to the PoP that DNS returns for the client. A failure is a result with status 0. */
+  async send(request: LoadRequest): Promise<ClientResult> {
+    const region = itemAt(this.#regions, request.region);
+    if (region.inFlight < REGION_CONCURRENCY) region.inFlight += 1;
+    else await new Promise<void>((resolve) => region.waiting.push(resolve));
     try {
       const address = clientAddress(request.region, request.client);
-      const resolver = this.#resolvers[request.region]!;
+      const { resolver } = region;
       const first = await this.#try(request, address, resolver);
       if (first.status !== 0) return first;
-      // As browsers do: a connection that failed is tried once more, on what the name says by now.
+      // Like a browser, resolve the name again and retry once.
       resolver.forget();
       return await this.#try(request, address, resolver);
     } finally {
-      this.#leave(request.region);
+      const next = region.waiting.shift();
+      if (next === undefined) region.inFlight -= 1;
+      else next();
     }
   }
 
-  /** One request to a given PoP, whatever DNS says. */
-  ask(pop: string, request: LoadRequest): Promise<Observation> {
+  /** Sends a request to the PoP with the address `pop`, bypassing DNS. */
+  sendTo(pop: string, request: LoadRequest): Promise<ClientResult> {
     return this.#fetch(pop, clientAddress(request.region, request.client), request);
   }
 
@@ -139,7 +141,7 @@ export class Clients {
     this.#agent.destroy();
   }
 
-  async #try(request: LoadRequest, address: string, resolver: Resolver): Promise<Observation> {
+  async #try(request: LoadRequest, address: string, resolver: Resolver): Promise<ClientResult> {
     let pop: string | undefined;
     try {
       pop = (await resolver.resolve(DEMO_HOST, address))[0];
@@ -149,7 +151,7 @@ export class Clients {
     return this.#fetch(pop ?? '', address, request);
   }
 
-  #fetch(pop: string, localAddress: string, request: LoadRequest, fresh = false): Promise<Observation> {
+  #fetch(pop: string, localAddress: string, request: LoadRequest, retried = false): Promise<ClientResult> {
     const sentMs = this.elapsedMs();
     return new Promise((resolve) => {
       const outgoing = httpRequest(
@@ -160,14 +162,14 @@ export class Clients {
           path: request.path,
           headers: { host: DEMO_HOST, 'user-agent': 'presage-demo' },
           agent: this.#agent,
-          timeout: PATIENCE_MS,
+          timeout: TIMEOUT_MS,
         },
         (response) => this.#read(request, pop, sentMs, response).then(resolve),
       );
       outgoing.on('timeout', () => outgoing.destroy(new Error('timeout')));
       outgoing.on('error', (error: NodeJS.ErrnoException) => {
-        // The server may close an idle connection just as it is used again; that says nothing about the PoP.
-        if (outgoing.reusedSocket && error.code === 'ECONNRESET' && !fresh) {
+        // A healthy server may close an idle connection just as the client reuses it.
+        if (outgoing.reusedSocket && error.code === 'ECONNRESET' && !retried) {
           resolve(this.#fetch(pop, localAddress, request, true));
         } else resolve(this.#failure(request, pop, sentMs, error.code ?? error.message));
       });
@@ -180,7 +182,7 @@ export class Clients {
     pop: string,
     sentMs: number,
     response: IncomingMessage,
-  ): Promise<Observation> {
+  ): Promise<ClientResult> {
     const hash = createHash('sha256');
     const firstByteMs = this.elapsedMs() - sentMs;
     let bytes = 0;
@@ -209,7 +211,7 @@ export class Clients {
     };
   }
 
-  #failure(request: LoadRequest, pop: string, sentMs: number, error: string): Observation {
+  #failure(request: LoadRequest, pop: string, sentMs: number, error: string): ClientResult {
     return {
       at: request.at,
       sentMs,
@@ -225,19 +227,5 @@ export class Clients {
       firstByteMs: 0,
       error,
     };
-  }
-
-  #enter(region: number): Promise<void> | undefined {
-    if (this.#free[region]! > 0) {
-      this.#free[region]! -= 1;
-      return undefined;
-    }
-    return new Promise((resolve) => this.#queues[region]!.push(resolve));
-  }
-
-  #leave(region: number): void {
-    const next = this.#queues[region]!.shift();
-    if (next === undefined) this.#free[region]! += 1;
-    else next();
   }
 }

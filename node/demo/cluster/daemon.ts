@@ -4,16 +4,15 @@ import { extname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PresageError } from '../../../protocol/errors.ts';
 
-/** What a daemon of the demo is called and where it stands. */
 export interface DaemonOptions {
   readonly name: string;
   /** Directory with its configuration file `presage.toml`, its data and its log. */
   readonly directory: string;
 }
 
-/** A daemon that is not ready by then has failed, ms. */
+/** Timeout for a daemon to become ready, ms. */
 const READY_MS = 60_000;
-/** A daemon that has not ended by then after SIGTERM is killed, ms. */
+/** Time between SIGTERM and SIGKILL, ms. */
 const STOP_MS = 30_000;
 
 /** The daemon of one PoP as a child process. */
@@ -23,7 +22,7 @@ export class Daemon {
   #child: ChildProcess | undefined;
   #expected = false;
 
-  /** `crashed` hears of every end that nobody asked for. */
+  /** `crashed` is called when the daemon exits unexpectedly. */
   constructor(options: DaemonOptions, dependencies: { readonly crashed: (reason: string) => void }) {
     this.options = options;
     this.#crashed = dependencies.crashed;
@@ -33,12 +32,8 @@ export class Daemon {
     return this.#child !== undefined && this.#child.exitCode === null && this.#child.signalCode === null;
   }
 
-  get dataDir(): string {
-    return join(this.options.directory, 'data');
-  }
-
-  /** Starts it and waits for the line that says it is ready; that line. Fails with `INTERNAL`. */
-  async start(): Promise<string> {
+  /** Starts the daemon and waits for its first line of output, which means that it is ready. Throws `INTERNAL`. */
+  async start(): Promise<void> {
     const self = fileURLToPath(import.meta.url);
     const program = join(self, '../../..', `presage${extname(self)}`);
     const { directory } = this.options;
@@ -46,17 +41,16 @@ export class Daemon {
     const child = spawn(
       process.execPath,
       [program, 'start', '--config', join(directory, 'presage.toml')],
-      // A process group of its own: Ctrl-C in the terminal reaches the demo alone, which then stops the daemons in order.
+      // With a separate process group, Ctrl-C reaches only the demo, which then shuts the daemons down.
       { stdio: ['ignore', 'pipe', log], detached: true, env: environment() },
     );
     closeSync(log);
     this.#child = child;
     this.#expected = false;
     child.on('exit', (code, signal) => {
-      if (!this.#expected) this.#crashed(`${this.options.name} ended (${signal ?? `code ${code}`})`);
+      if (!this.#expected) this.#crashed(`${this.options.name} exited (${signal ?? `code ${code}`})`);
     });
     return new Promise((resolve, reject) => {
-      let output = '';
       const fail = (reason: string) => {
         clearTimeout(timer);
         reject(
@@ -68,30 +62,28 @@ export class Daemon {
       };
       const timer = setTimeout(() => fail(`was not ready within ${READY_MS} ms`), READY_MS);
       child.once('error', (error) => fail(`did not start: ${error.message}`));
-      child.once('exit', (code, signal) => fail(`ended before it was ready (${signal ?? `code ${code}`})`));
+      child.once('exit', (code, signal) => fail(`exited before it was ready (${signal ?? `code ${code}`})`));
       child.stdout?.setEncoding('utf8').on('data', (text: string) => {
-        if (output.includes('\n')) return;
-        output += text;
-        if (!output.includes('\n')) return;
+        if (!text.includes('\n')) return;
         clearTimeout(timer);
-        resolve(output.slice(0, output.indexOf('\n')));
+        resolve();
       });
     });
   }
 
-  /** SIGKILL, as a power cut would. */
+  /** Sends SIGKILL and waits for the exit. */
   async kill(): Promise<void> {
     this.#expected = true;
     await this.#end('SIGKILL');
   }
 
-  /** SIGKILL without waiting, for the last moments of the demo's own process. */
+  /** Sends SIGKILL without waiting, for use in an `exit` handler. */
   abandon(): void {
     this.#expected = true;
     if (this.up) this.#child?.kill('SIGKILL');
   }
 
-  /** SIGTERM; its exit code, `null` if it had to be killed or was not running. */
+  /** Sends SIGTERM. Returns the exit code, or `null` if the daemon had to be killed or was not running. */
   async stop(): Promise<number | null> {
     this.#expected = true;
     const child = this.#child;
@@ -111,7 +103,7 @@ export class Daemon {
   }
 }
 
-/** The demo's environment without Presage's own variables, which would override every PoP's file alike. */
+/** Returns the environment without `PRESAGE_*`, which would override the configuration file of every PoP. */
 function environment(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('PRESAGE_')));
 }

@@ -4,19 +4,16 @@ import type { EventType, PopEvent } from '../../../protocol/ports/events.ts';
 /** One server-sent event of a PoP. `at` is the real time of the event there, Unix ms. */
 export type FeedEvent = PopEvent & { readonly data: { readonly at: number } };
 
-/** A feed that broke is opened again after this, ms. */
+/** Delay before reconnecting, ms. */
 const RETRY_MS = 500;
-/** An event longer than this is not one of ours. */
+/** Maximum length of an incomplete event. Longer ones are discarded. */
 const EVENT_CHARACTERS = 64 * 1024;
 
-/**
- * Follows `GET /events` of a PoP on its Unix socket. After a break it resumes where it was (`Last-Event-ID`), unless
- * the daemon has been started anew, whose numbers begin again.
- */
+/** Follows `GET /events` on the Unix socket of a PoP, and resumes with `Last-Event-ID` after a disconnect. */
 export class EventFeed {
   readonly #socket: string;
   readonly #types: readonly string[];
-  readonly #heard: (event: FeedEvent) => void;
+  readonly #onEvent: (event: FeedEvent) => void;
   #request: ClientRequest | undefined;
   #timer: NodeJS.Timeout | undefined;
   #last = 0;
@@ -24,14 +21,14 @@ export class EventFeed {
 
   constructor(
     options: { readonly socket: string; readonly types: readonly EventType[] },
-    dependencies: { readonly heard: (event: FeedEvent) => void },
+    dependencies: { readonly onEvent: (event: FeedEvent) => void },
   ) {
     this.#socket = options.socket;
     this.#types = options.types;
-    this.#heard = dependencies.heard;
+    this.#onEvent = dependencies.onEvent;
   }
 
-  /** Begins with the daemon's first event. */
+  /** Starts at the daemon's first event. Call it again after a restart, which resets the event ids. */
   open(): void {
     this.#open = true;
     this.#last = 0;
@@ -63,15 +60,15 @@ export class EventFeed {
           }
           if (text.length > EVENT_CHARACTERS) text = '';
         });
-        response.on('close', () => this.#again(outgoing));
+        response.on('close', () => this.#reconnect(outgoing));
       },
     );
     this.#request = outgoing;
-    outgoing.on('error', () => this.#again(outgoing));
+    outgoing.on('error', () => this.#reconnect(outgoing));
     outgoing.end();
   }
 
-  #again(ended: ClientRequest): void {
+  #reconnect(ended: ClientRequest): void {
     if (!this.#open || ended !== this.#request) return;
     this.#request = undefined;
     this.#timer = setTimeout(() => this.#connect(), RETRY_MS);
@@ -87,11 +84,11 @@ export class EventFeed {
     }
     if (type === '' || data === '') return;
     try {
-      // Only daemons that the demo started itself, of this very version, write to the feed.
+      // No validation is needed, because the demo started the daemon from its own code.
       const event = { type, data: JSON.parse(data) } as FeedEvent;
-      if (this.#types.includes(event.type)) this.#heard(event);
+      if (this.#types.includes(event.type)) this.#onEvent(event);
     } catch {
-      // A line that is not JSON is not an event; the next one may be.
+      // Skip events that are not JSON.
     }
   }
 }

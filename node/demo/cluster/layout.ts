@@ -9,11 +9,11 @@ import {
   type PopFiles,
 } from '../../cluster/issue.ts';
 import { DEMO_HOST } from '../load/load.ts';
-import { clientNetwork, distanceTable, places } from '../load/places.ts';
+import { clientNetwork, distanceTable, placeAt, places } from '../load/places.ts';
 import type { DemandTime } from './player.ts';
 import type { PopOptions } from './pop.ts';
 
-/** Ports that are the same at every PoP, each on its own address, as DNS answers hold addresses alone. */
+/** All PoPs use the same ports on different addresses, because A records have no port. */
 export interface Ports {
   readonly http: number;
   readonly dns: number;
@@ -21,29 +21,28 @@ export interface Ports {
   readonly transfer: number;
 }
 
-/** What the files of a cluster follow from. */
 export interface LayoutOptions {
   readonly pops: readonly PopOptions[];
   readonly ports: Ports;
   readonly originPort: number;
   readonly time: DemandTime;
   readonly epochMs: number;
-  /** Whether the PoPs are told whom they agree with; by default they are. */
+  /** Whether to write a founders document, which enables agreement. Default: true. */
   readonly founders?: boolean;
 }
 
 const CLUSTER = 'demo';
-/** Zone of the site; its host lies in it. */
+/** DNS zone that contains `DEMO_HOST`. */
 const ZONE = 'demo.test';
 const HORIZON = '2h';
 const STORAGE = '2GiB';
 const MIRROR_BANDWIDTH = '20MiB/s';
-/** PoPs that the others look for first. */
+/** Number of PoPs in `p2p.bootstrap`. */
 const BOOTSTRAP_POPS = 2;
 
 /**
- * Writes what an operator would write: operator's key, charter, founders, and for each PoP a directory with key, certificate
- * and `presage.toml`.
+ * Writes the files of a cluster: the operator key, the charter, the founders, and one directory per PoP with its key,
+ * certificate and `presage.toml`.
  */
 export async function layOut(directory: string, options: LayoutOptions): Promise<void> {
   const operator = await createOperator({ directory, name: CLUSTER });
@@ -53,7 +52,7 @@ export async function layOut(directory: string, options: LayoutOptions): Promise
     await mkdir(pop.directory, { mode: 0o700 });
     const fields = {
       name: pop.name,
-      region: places(options.pops.length)[pop.region]!.region,
+      region: placeAt(pop.region).region,
       addressesV4: [pop.address],
       http: options.ports.http,
       dns: options.ports.dns,
@@ -77,11 +76,11 @@ function configOf(
   files: PopFiles,
   documents: { readonly charter: string; readonly founders?: string },
   bootstrap: readonly string[],
-  { ports, time, pops }: LayoutOptions,
+  { ports, time }: LayoutOptions,
 ) {
   return {
     name: pop.name,
-    region: places(pops.length)[pop.region]!.region,
+    region: placeAt(pop.region).region,
     dataDir: join(pop.directory, 'data'),
     http: { listen: `${pop.address}:${ports.http}` },
     dns: { listen: `${pop.address}:${ports.dns}` },
@@ -98,7 +97,7 @@ function configOf(
   };
 }
 
-/** The charter of the demo: one site, its clients' networks, and how far the regions are from each other. */
+/** Returns the demo's charter: one site, the client networks and the distances between regions. */
 function charterToml({ pops, originPort, epochMs }: LayoutOptions): string {
   const regions = places(pops.length);
   return stringify({
@@ -113,7 +112,7 @@ function charterToml({ pops, originPort, epochMs }: LayoutOptions): string {
         id: 'demo',
         hosts: [DEMO_HOST],
         origin: `http://127.0.0.1:${originPort}`,
-        // A PoP that was away asks the origin before it serves what could have been purged meanwhile.
+        // After a restart, a PoP must not serve responses whose purge it may have missed.
         cutOff: 'revalidate',
         zone: ZONE,
       },

@@ -1,40 +1,40 @@
-import type { Observation } from './clients.ts';
+import type { ClientResult } from './clients.ts';
 
-/** One replica that a PoP says it pulled without a client having asked for it. */
+/** A replica that a PoP mirrored. */
 export interface MirrorRecord {
   /** Address of the PoP. */
   readonly pop: string;
   readonly path: string;
   readonly size: number;
   readonly source: 'plan' | 'speculative';
-  /** Real ms on the clock of `Observation`, when the PoP said so. */
+  /** Time of the `mirror` event, by `Clients.elapsedMs`. */
   readonly atMs: number;
 }
 
-/** Pulls of one PoP: how many, their bytes, and how many of them were speculative. */
+/** Replicas that one PoP mirrored: their number, their bytes, and the number of speculative ones. */
 export interface MirrorTotals {
   readonly mirrored: number;
   readonly mirroredBytes: number;
   readonly speculative: number;
 }
 
-/** What became of the pulls of one kind. */
+/** Usage of mirrored replicas. */
 export interface MirrorAccount {
-  /** Pairs (resource, PoP) pulled, and their bytes; a second pull of a pair counts again in the bytes. */
+  /** Mirrored (resource, PoP) pairs and their bytes. A repeated transfer counts only in `bytes`. */
   readonly pairs: number;
   readonly bytes: number;
   /** Pairs whose first client request found the replica there. */
   readonly beforeFirstRequest: number;
-  /** Bytes of pulls that no client asked for at that PoP before the run ended. */
+  /** Bytes of replicas that had no hit before the run ended. */
   readonly unusedBytes: number;
-  /** Of those, bytes pulled so late that the run ended before they could be judged. */
+  /** The part of `unusedBytes` that was mirrored too close to the end to be evaluated. */
   readonly unjudgedBytes: number;
 }
 
-/** A mirrored replica is judged by what came in this share of the run after it. */
-const JUDGED_AFTER_SHARE = 0.1;
+/** Replicas that are mirrored in this final share of the run have too little time to be used. */
+const LATE_SHARE = 0.1;
 
-/** The pulls of a run held against its requests. */
+/** Compares the mirrored replicas of a run with its requests. */
 export class MirrorLog {
   readonly #records: MirrorRecord[] = [];
   readonly #pairs = new Set<string>();
@@ -55,20 +55,19 @@ export class MirrorLog {
     return this.#pairs.has(pairOf(pop, path));
   }
 
-  /** What a PoP has pulled so far. */
   totals(pop: string): MirrorTotals {
     return this.#totals.get(pop) ?? { mirrored: 0, mirroredBytes: 0, speculative: 0 };
   }
 
   /**
-   * Accounts for all pulls up to `endMs`. A pair counts as mirrored before its first request only if both sides say
-   * so: the PoP recorded the pull, and the first request's own answer was a hit.
+   * Evaluates the replicas mirrored up to `endMs`. A pair counts in `beforeFirstRequest` only if the PoP reported the
+   * transfer and the first client saw a hit.
    */
   account(
-    observations: readonly Observation[],
+    results: readonly ClientResult[],
     endMs: number,
   ): Readonly<Record<MirrorRecord['source'] | 'all', MirrorAccount>> {
-    const requests = byPair(observations);
+    const requests = byPair(results);
     const all = emptyAccount();
     const accounts = { plan: emptyAccount(), speculative: emptyAccount(), all };
     const seen = new Set<string>();
@@ -86,7 +85,7 @@ export class MirrorLog {
         if (before) account.beforeFirstRequest += 1;
         if (!used) {
           account.unusedBytes += record.size;
-          if (record.atMs > endMs * (1 - JUDGED_AFTER_SHARE)) account.unjudgedBytes += record.size;
+          if (record.atMs > endMs * (1 - LATE_SHARE)) account.unjudgedBytes += record.size;
         }
       }
       seen.add(pair);
@@ -97,22 +96,18 @@ export class MirrorLog {
 
 const emptyAccount = () => ({ pairs: 0, bytes: 0, beforeFirstRequest: 0, unusedBytes: 0, unjudgedBytes: 0 });
 
-/** Whether an answer was a hit on a replica that no client of this PoP had asked for. */
-function isMirrored(request: Observation): boolean {
+/** Whether the response was a hit on a replica that no client of this PoP had requested before. */
+function isMirrored(request: ClientResult): boolean {
   const { hit, detail } = request.cacheStatus;
   return hit && detail !== 'client';
 }
 
 export const pairOf = (pop: string, path: string): string => `${pop} ${path}`;
 
-/** Requests of each pair in the order in which they were sent. */
-function byPair(observations: readonly Observation[]): ReadonlyMap<string, readonly Observation[]> {
-  const pairs = new Map<string, Observation[]>();
-  for (const observation of [...observations].sort((a, b) => a.sentMs - b.sentMs)) {
-    const pair = pairOf(observation.pop, observation.path);
-    const list = pairs.get(pair);
-    if (list === undefined) pairs.set(pair, [observation]);
-    else list.push(observation);
-  }
-  return pairs;
+/** Groups results by pair, in the order in which the requests were sent. */
+function byPair(results: readonly ClientResult[]): ReadonlyMap<string, readonly ClientResult[]> {
+  return Map.groupBy(
+    results.toSorted((a, b) => a.sentMs - b.sentMs),
+    ({ pop, path }) => pairOf(pop, path),
+  );
 }

@@ -8,17 +8,17 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
 import { bodyOf, type DemoFile, etagOf } from '../load/content.ts';
 
-/** How far away the origin is and how fast it sends, in real time. */
+/** Simulated latency and bandwidth of the origin, in real time. */
 export interface OriginPace {
-  /** First byte after a time drawn evenly from this range, ms. */
-  readonly latencyMs: readonly [least: number, most: number];
-  /** Bytes a second of one response. */
+  /** Range of the uniformly distributed time to first byte, ms. */
+  readonly latencyMs: readonly [min: number, max: number];
+  /** Bytes per second, for each response. */
   readonly bandwidth: number;
 }
 
 export const ORIGIN_PACE: OriginPace = { latencyMs: [80, 150], bandwidth: 12_500_000 };
 
-/** What the origin has sent since it started. */
+/** Totals since the origin started. */
 export interface OriginCounts {
   readonly requests: number;
   /** Bytes of bodies. */
@@ -38,13 +38,12 @@ const HEAP_MB = 512;
 export const startOrigin = (options: OriginOptions): Thread<Origin> =>
   startThread<Origin>(import.meta.url, './origin', { heapMb: HEAP_MB, data: options });
 
-/** Sent in pieces of this size, so that the pace holds within a body too. */
+/** Bodies are throttled in pieces of this size. */
 const PIECE_BYTES = 128 * 1024;
 
 /**
- * The demo's origin: a real HTTP server whose bodies follow from path and version, with entity tags, modification
- * times and surrogate keys, as slow as an origin on another continent. It knows nothing of the demand clock: its dates
- * are real ones, as those of any origin.
+ * The demo's origin: an HTTP server that is as slow as one on another continent. Bodies are generated from path and
+ * version. Dates in its headers are real time, not demand time.
  */
 export class Origin {
   readonly #files = new Map<string, { file: DemoFile; version: number; modifiedAt: number }>();
@@ -60,12 +59,12 @@ export class Origin {
       this.#files.set(file.path, { file, version: 1, modifiedAt: Date.now() - 86_400_000 });
     }
     this.#server = createServer((request, response) => {
-      this.#answer(request, response).catch(() => response.destroy());
+      this.#respond(request, response).catch(() => response.destroy());
     });
     this.#server.keepAliveTimeout = 60_000;
   }
 
-  /** Starts to listen on any free port and returns it. */
+  /** Listens on a free port and returns it. */
   async listen(host: string): Promise<number> {
     await new Promise<void>((resolve, reject) => {
       this.#server.once('error', reject);
@@ -74,7 +73,7 @@ export class Origin {
     return (this.#server.address() as AddressInfo).port;
   }
 
-  /** Gives a file new bytes and returns its new version. Fails with `RESOURCE_UNKNOWN`. */
+  /** Changes the content of a file and returns its new version. Throws `RESOURCE_UNKNOWN`. */
   change(path: string): number {
     const entry = this.#files.get(path);
     if (entry === undefined) throw new PresageError('RESOURCE_UNKNOWN', `the demo's origin has no ${path}`);
@@ -87,10 +86,10 @@ export class Origin {
     return { ...this.#counts };
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
     this.#counts.requests += 1;
-    const [least, most] = this.#pace.latencyMs;
-    await delay(least + (most - least) * this.#random.float());
+    const [min, max] = this.#pace.latencyMs;
+    await delay(min + (max - min) * this.#random.float());
     const entry = this.#files.get(request.url ?? '');
     if (entry === undefined || (request.method !== 'GET' && request.method !== 'HEAD')) {
       response.writeHead(entry === undefined ? 404 : 405, { 'cache-control': 'no-store' }).end();

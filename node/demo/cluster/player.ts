@@ -1,5 +1,5 @@
 import type { LoadRequest } from '../load/load.ts';
-import type { Clients, Observation } from './clients.ts';
+import type { ClientResult, Clients } from './clients.ts';
 
 /** The demand clock of a run: demand time = `offset` + `speed` × real time, both in Unix ms. */
 export interface DemandTime {
@@ -17,45 +17,44 @@ export const demandNow = (time: DemandTime, realNow: number): number =>
   Math.round(time.offset + time.speed * realNow);
 
 /** Real time (Unix ms) at which the demand clock shows `demandAt`. */
-export const realAt = (time: DemandTime, demandAt: number): number => (demandAt - time.offset) / time.speed;
+const realAt = (time: DemandTime, demandAt: number): number => (demandAt - time.offset) / time.speed;
 
-/** How far behind its schedule a run was, real ms: what the machine could not keep up with. */
+/** How far requests were behind schedule because the machine could not keep up, real ms. */
 export interface Lateness {
   readonly meanMs: number;
   readonly mostMs: number;
 }
 
 /**
- * Plays requests at their demand times, each when the demand clock shows it, and hands every observation to `seen`.
- * Resolves after the last response, or when `signal` is aborted.
+ * Sends each request at its demand time and passes the result to `onResult`. Resolves after the last response, or when
+ * `signal` is aborted.
  */
 export async function play(
   requests: readonly LoadRequest[],
   time: DemandTime,
   clients: Pick<Clients, 'send'>,
-  options: { readonly seen: (observation: Observation) => void; readonly signal?: AbortSignal },
+  options: { readonly onResult: (result: ClientResult) => void; readonly signal?: AbortSignal },
 ): Promise<Lateness> {
   const pending = new Set<Promise<void>>();
   let sum = 0;
   let most = 0;
   let sent = 0;
-  for (let next = 0; next < requests.length && options.signal?.aborted !== true; ) {
-    const now = Date.now();
-    while (next < requests.length) {
-      const request = requests[next]!;
-      const late = now - realAt(time, request.at);
-      if (late < 0) break;
-      sum += late;
-      most = Math.max(most, late);
-      sent += 1;
-      next += 1;
-      const answer: Promise<void> = clients.send(request).then((observation) => {
-        pending.delete(answer);
-        options.seen(observation);
-      });
-      pending.add(answer);
+  let now = Date.now();
+  for (const request of requests) {
+    const due = realAt(time, request.at);
+    while (now < due && !options.signal?.aborted) {
+      await pause(due - Date.now(), options.signal);
+      now = Date.now();
     }
-    if (next < requests.length) await pause(realAt(time, requests[next]!.at) - Date.now(), options.signal);
+    if (options.signal?.aborted) break;
+    sum += now - due;
+    most = Math.max(most, now - due);
+    sent += 1;
+    const response: Promise<void> = clients.send(request).then((result) => {
+      pending.delete(response);
+      options.onResult(result);
+    });
+    pending.add(response);
   }
   await Promise.race([Promise.all(pending), aborted(options.signal)]);
   return { meanMs: sent === 0 ? 0 : sum / sent, mostMs: most };
@@ -67,7 +66,7 @@ const aborted = (signal: AbortSignal | undefined): Promise<void> =>
     else signal?.addEventListener('abort', () => resolve(), { once: true });
   });
 
-/** Waits, at least for a turn of the event loop; ends at once when `signal` says so. */
+/** Waits for `ms`, but at least 1 ms. Resolves immediately when `signal` is aborted. */
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted === true) return resolve();

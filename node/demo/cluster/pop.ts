@@ -3,33 +3,31 @@ import { type RpcClient, rpcClient } from '../../rpc/client.ts';
 import { Daemon } from './daemon.ts';
 import { EventFeed, type FeedEvent } from './event-feed.ts';
 
-/** A PoP of the demo and where it stands. */
 export interface PopOptions {
   readonly name: string;
   /** Position in `PLACES`. */
   readonly region: number;
-  /** Loopback address on which it serves HTTP and DNS and hears its peers. */
+  /** Loopback address for HTTP, DNS and peers. */
   readonly address: string;
   /** Directory with its configuration, its data and its log. */
   readonly directory: string;
 }
 
-/** What a PoP says of itself, as far as the demo needs it. */
+/** The parts of a PoP's status that the demo needs. */
 export interface PopState {
   readonly peersConnected: number;
   /** Whether it is connected to peers and its purge digest equals that of every one of them. */
   readonly purgesInStep: boolean;
-  readonly purgesApplied: number;
   /** Series in its demand history. */
   readonly series: number;
   readonly replicas: number;
   readonly epoch: number;
 }
 
-/** Longest wait for the acknowledgements of a purge, ms. */
+/** Timeout for the acknowledgments of a purge, ms. */
 const PURGE_MS = 10_000;
 const REPLICA_PAGE = 1000;
-/** An RPC that takes longer than this on one machine has failed, ms. */
+/** Timeout of an RPC call, ms. */
 const CALL_MS = 10_000;
 
 /** A PoP of the demo: its daemon, its RPC and its events. */
@@ -43,7 +41,7 @@ export class Pop {
     options: PopOptions,
     dependencies: {
       readonly crashed: (reason: string) => void;
-      readonly heard: (pop: Pop, event: FeedEvent) => void;
+      readonly onEvent: (pop: Pop, event: FeedEvent) => void;
     },
   ) {
     this.options = options;
@@ -51,8 +49,8 @@ export class Pop {
     this.#daemon = new Daemon(options, { crashed: dependencies.crashed });
     this.#rpc = rpcClient(dataDir);
     this.#feed = new EventFeed(
-      { socket: this.#socket, types: ['mirror', 'decision', 'epoch'] },
-      { heard: (event) => dependencies.heard(this, event) },
+      { socket: join(dataDir, 'rpc.sock'), types: ['mirror', 'decision', 'epoch'] },
+      { onEvent: (event) => dependencies.onEvent(this, event) },
     );
   }
 
@@ -79,12 +77,12 @@ export class Pop {
     await this.#daemon.kill();
   }
 
-  /** Kills it without waiting, for the last moments of the demo's own process. */
+  /** Kills the daemon without waiting, for use in an `exit` handler. */
   abandon(): void {
     this.#daemon.abandon();
   }
 
-  /** Ends it in order; its exit code, `null` if it had to be killed. */
+  /** Shuts the daemon down. Returns its exit code, or `null` if it had to be killed. */
   async stop(): Promise<number | null> {
     this.#feed.close();
     return this.#daemon.stop();
@@ -99,24 +97,23 @@ export class Pop {
     return {
       peersConnected: status.peers.connected,
       purgesInStep: connected.length > 0 && connected.every(({ purgesInStep }) => purgesInStep === true),
-      purgesApplied: status.purges.applied,
       series: status.demand.series,
       replicas: status.storage.replicas,
       epoch: status.epoch.number,
     };
   }
 
-  /** Purges and waits for the acknowledgements; the names of the PoPs that did not send theirs. */
-  async purge(what: { readonly url: string } | { readonly tag: string }): Promise<readonly string[]> {
+  /** Purges and waits for acknowledgments. Returns the name and error code of each PoP that sent none. */
+  async purge(target: { readonly url: string } | { readonly tag: string }): Promise<readonly string[]> {
     const result = await this.#rpc.call(
       'purge',
-      { ...what, wait: true, timeoutMs: PURGE_MS },
+      { ...target, wait: true, timeoutMs: PURGE_MS },
       { timeoutMs: PURGE_MS + CALL_MS },
     );
     return result.missing.map(({ name, code }) => `${name} (${code})`);
   }
 
-  /** All replicas that it holds without a client of its own having asked first: canonical key and size. */
+  /** Lists the canonical key and size of the mirrored replicas. */
   async mirrored(
     source: 'plan' | 'speculative',
   ): Promise<readonly { readonly key: string; readonly size: number }[]> {
@@ -134,20 +131,16 @@ export class Pop {
     return found;
   }
 
-  /** Bytes of content that it has taken from its peers. */
+  /** Returns the bytes that this PoP has pulled from peers. */
   async pulledBytes(): Promise<number> {
     const samples = (await this.#rpc.get('/metrics', { timeoutMs: CALL_MS })).matchAll(
       /^presage_pulled_bytes_total\S* (\S+)$/gm,
     );
     return [...samples].reduce((sum, [, bytes]) => sum + Number(bytes), 0);
   }
-
-  get #socket(): string {
-    return join(this.options.directory, 'data', 'rpc.sock');
-  }
 }
 
-/** Bytes of content that the PoPs have taken from each other; `null` if one of them does not answer. */
+/** Returns the bytes that the PoPs have pulled from each other, or `null` if one does not respond. */
 export async function peerBytes(pops: readonly Pop[]): Promise<number | null> {
   try {
     const bytes = await Promise.all(pops.map((pop) => pop.pulledBytes()));

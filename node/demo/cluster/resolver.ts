@@ -2,18 +2,17 @@ import { createSocket, type Socket } from 'node:dgram';
 import * as dnsPacket from 'dns-packet';
 import { PresageError } from '../../../protocol/errors.ts';
 
-/** Address of a name server. */
 export interface NameServer {
   readonly address: string;
   readonly port: number;
 }
 
-/** A name server that has not answered by then is passed over, ms. */
-const PATIENCE_MS = 400;
-/** Answers are kept for their TTL, but no longer than this real time: the demo's demand clock runs fast. */
-const KEEP_MS = 2_000;
-/** A name server that failed is asked last for this long, ms. */
-const SHUN_MS = 3_000;
+/** Time after which the next name server is tried, ms. */
+const TIMEOUT_MS = 400;
+/** Upper limit of the TTL, real ms. It is short because the demo's demand clock runs fast. */
+const MAX_TTL_MS = 2_000;
+/** How long a name server is tried last after a failure, ms. */
+const BACKOFF_MS = 3_000;
 const CLIENT_PREFIX_BITS = 24;
 
 interface Pending {
@@ -22,14 +21,14 @@ interface Pending {
 }
 
 /**
- * The recursive resolver of one region: asks the cluster's name servers, the nearest first, on behalf of its clients
- * with EDNS client subnet (RFC 7871), and keeps answers for the networks that their scope covers.
+ * The recursive resolver of one region. Queries the cluster's name servers with EDNS Client Subnet (RFC 7871), and
+ * caches each response for the network that its scope covers.
  */
 export class Resolver {
   readonly #servers: readonly NameServer[];
-  readonly #shunnedUntil = new Map<string, number>();
+  readonly #backoffUntil = new Map<string, number>();
   readonly #cache = new Map<string, { addresses: readonly string[]; until: number }>();
-  /** Scope length that the servers gave last for a name; tells under which key an answer is kept. */
+  /** Latest scope prefix length by name. It determines the cache key. */
   readonly #scopes = new Map<string, number>();
   readonly #pending = new Map<number, Pending>();
   readonly #inFlight = new Map<string, Promise<readonly string[]>>();
@@ -37,7 +36,7 @@ export class Resolver {
   #id = 0;
   #queries = 0;
 
-  /** `servers` in the order in which they are preferred. */
+  /** `servers` is in order of preference. */
   constructor(servers: readonly NameServer[]) {
     this.#servers = servers;
   }
@@ -45,7 +44,7 @@ export class Resolver {
   async open(): Promise<void> {
     const socket = createSocket('udp4');
     socket.on('message', (message) => this.#receive(message));
-    // An unreachable server (ICMP) shows as an error on some systems; its query then runs into its deadline.
+    // Some systems report ICMP "unreachable" as a socket error. The query timeout handles that case.
     socket.on('error', () => undefined);
     await new Promise<void>((resolve) => socket.bind(0, '127.0.0.1', resolve));
     this.#socket = socket;
@@ -56,7 +55,7 @@ export class Resolver {
     return this.#queries;
   }
 
-  /** IPv4 addresses of `name` for a client, in the order of the answer. Fails with `PEER_TIMEOUT` if no server answers. */
+  /** Returns the IPv4 addresses of `name` for a client. Throws `PEER_TIMEOUT` if no server returns any. */
   async resolve(name: string, client: string): Promise<readonly string[]> {
     const key = cacheKey(name, client, this.#scopes.get(name) ?? CLIENT_PREFIX_BITS);
     const kept = this.#cache.get(key);
@@ -69,7 +68,7 @@ export class Resolver {
     return query;
   }
 
-  /** Forgets all answers, as when a client could not connect. */
+  /** Clears the cache. */
   forget(): void {
     this.#cache.clear();
   }
@@ -83,29 +82,29 @@ export class Resolver {
 
   async #query(name: string, client: string): Promise<readonly string[]> {
     const now = Date.now();
-    const shunned = (server: NameServer) => (this.#shunnedUntil.get(server.address) ?? 0) > now;
-    const order = [...this.#servers].sort((a, b) => Number(shunned(a)) - Number(shunned(b)));
+    const failedRecently = (server: NameServer) => (this.#backoffUntil.get(server.address) ?? 0) > now;
+    const order = [...this.#servers].sort((a, b) => Number(failedRecently(a)) - Number(failedRecently(b)));
     for (const server of order) {
-      const reply = await this.#ask(server, name, client);
+      const reply = await this.#request(server, name, client);
       const addresses = (reply?.answers ?? []).flatMap((answer) =>
         answer.type === 'A' ? [{ address: answer.data, ttl: answer.ttl ?? 0 }] : [],
       );
       if (reply === undefined || addresses.length === 0) {
-        this.#shunnedUntil.set(server.address, now + SHUN_MS);
+        this.#backoffUntil.set(server.address, now + BACKOFF_MS);
         continue;
       }
       const scope = scopeOf(reply);
       if (scope !== undefined) this.#scopes.set(name, scope);
       const key = cacheKey(name, client, scope ?? CLIENT_PREFIX_BITS);
-      const ttlMs = Math.min(KEEP_MS, ...addresses.map(({ ttl }) => ttl * 1000));
+      const ttlMs = Math.min(MAX_TTL_MS, ...addresses.map(({ ttl }) => ttl * 1000));
       const list = addresses.map(({ address }) => address);
       this.#cache.set(key, { addresses: list, until: Date.now() + ttlMs });
       return list;
     }
-    throw new PresageError('PEER_TIMEOUT', `no name server answered for ${name}`);
+    throw new PresageError('PEER_TIMEOUT', `no name server returned an address for ${name}`);
   }
 
-  #ask(server: NameServer, name: string, client: string): Promise<dnsPacket.DecodedPacket | undefined> {
+  #request(server: NameServer, name: string, client: string): Promise<dnsPacket.DecodedPacket | undefined> {
     const socket = this.#socket;
     if (socket === undefined) return Promise.resolve(undefined);
     this.#id = (this.#id + 1) & 0xffff;
@@ -141,7 +140,7 @@ export class Resolver {
       const timer = setTimeout(() => {
         this.#pending.delete(id);
         resolve(undefined);
-      }, PATIENCE_MS);
+      }, TIMEOUT_MS);
       this.#pending.set(id, { resolve, timer });
       socket.send(packet, server.port, server.address);
     });
@@ -162,7 +161,7 @@ export class Resolver {
   }
 }
 
-/** Scope prefix length of the answer's client-subnet option, if it has one. */
+/** Returns the scope prefix length of the client subnet option, if there is one. */
 function scopeOf(packet: dnsPacket.DecodedPacket): number | undefined {
   for (const additional of packet.additionals ?? []) {
     if (additional.type !== 'OPT') continue;
@@ -173,7 +172,7 @@ function scopeOf(packet: dnsPacket.DecodedPacket): number | undefined {
   return undefined;
 }
 
-/** `address` with all but its first `bits` bits zero. */
+/** Masks an IPv4 address to its first `bits` bits. */
 export function network(address: string, bits: number): string {
   return address
     .split('.')

@@ -2,27 +2,27 @@ import type { Random } from '../../../protocol/ports/random.ts';
 import type { DemoFile } from './content.ts';
 import { below, normal, objectSize } from './load.ts';
 
-/** A page of the generated site and the files that a browser asks for with it. */
+/** A page of the generated site and the files that a browser requests with it. */
 export interface Page {
   readonly path: string;
   /** Paths of images and other files, the shared ones first. */
   readonly companions: readonly string[];
   /** Pages that it links to, by position. */
   readonly links: readonly number[];
-  /** Demand time (Unix ms) from which it can be asked for; what was there before the run has `-Infinity`. */
+  /** Unix ms of demand time, or `-Infinity` for pages that existed before the run. */
   readonly publishedAt: number;
-  /** Zipf weight before taste and age. */
+  /** Zipf weight, before the factors for region and age. */
   readonly weight: number;
-  /** Weight of each region's own taste. */
+  /** Popularity factor by region. */
   readonly taste: readonly number[];
 }
 
-/** A topic that is on everybody's lips: it begins in one region and reaches the others within demand minutes. */
+/** A surge of visits to one page. It begins in one region and reaches the others within minutes of demand time. */
 export interface FlashCrowd {
   readonly page: number;
   /** Demand time (Unix ms) at which it begins in each region. */
   readonly beginsAt: readonly number[];
-  /** Visits that it brings to a region in all. */
+  /** Total visits per region. */
   readonly visits: number;
 }
 
@@ -37,13 +37,13 @@ const SECTIONS = 12;
 /** Share of pages that are published during the run: news, for which no cache can be warm. */
 const FRESH_SHARE = 0.5;
 const ZIPF_EXPONENT = 0.9;
-/** Spread of a region's own taste, as the deviation of the logarithm. */
+/** Standard deviation of the logarithm of `taste`. */
 const TASTE_SIGMA = 0.6;
 const CROWDS = 5;
 const CROWD_VISITS = 50;
 const MINUTE_MS = 60_000;
 
-/** The generated site: a Zipf catalogue with shared and own companions, and the crowds that will come. */
+/** Generates a site: pages with Zipf popularity, their companions, and flash crowds. */
 export function catalogue(
   random: Random,
   span: { readonly start: number; readonly end: number; readonly regions: number },
@@ -97,11 +97,11 @@ function crowdOf(
   random: Random,
   span: { start: number; end: number; regions: number },
   page: number,
-  turn: number,
+  index: number,
 ): FlashCrowd {
   // The crowds are spread over the first nine tenths of the run, so that each can run its course.
   const slot = ((span.end - span.start) * 0.9) / CROWDS;
-  const begin = span.start + slot * (turn + 0.5 + 0.5 * random.float());
+  const begin = span.start + slot * (index + 0.5 + 0.5 * random.float());
   const first = below(random, span.regions);
   const beginsAt = Array.from({ length: span.regions }, (_, region) =>
     region === first ? begin : begin + (2 + 12 * random.float()) * MINUTE_MS,

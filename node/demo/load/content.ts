@@ -3,23 +3,23 @@ import { seededRandom } from '../../../protocol/ports/random.ts';
 
 /** A file of the demo's origin. */
 export interface DemoFile {
-  /** Path and query as they stand in the request line. */
+  /** Path and query, as in the request line. */
   readonly path: string;
   /** Bytes of the body. */
   readonly size: number;
   readonly type: string;
   /** Surrogate keys. */
   readonly tags: readonly string[];
-  /** Seconds of demand time for which a cache may hold it. */
+  /** Freshness lifetime, seconds of demand time. */
   readonly maxAgeS: number;
 }
 
-/** A body repeats a pattern of this length, each turn stamped with its number, so that no two places are alike. */
+/** A body repeats a pattern of this length. Repetitions are numbered, so that misplaced chunks change the hash. */
 const PATTERN_BYTES = 16 * 1024;
 const WORDS =
   'the demand of a region rises before the crowd is there and falls when it has seen enough'.split(' ');
 
-/** The body of one version of a file: the same bytes in every process, text for text types, noise for all others. */
+/** Generates the body of a file version deterministically: words for text types, random bytes otherwise. */
 export function bodyOf(file: Pick<DemoFile, 'path' | 'size' | 'type'>, version: number): Buffer {
   const name = `${file.path} version ${version}\n`;
   const pattern = patternOf(name, file.type.startsWith('text/'), Math.min(PATTERN_BYTES, file.size));
@@ -38,7 +38,7 @@ function patternOf(name: string, text: boolean, length: number): Buffer {
   if (text) {
     let at = 0;
     while (at < pattern.length) {
-      at += pattern.write(`${WORDS[random.uint32() % WORDS.length]!} `, at, 'latin1');
+      at += pattern.write(`${WORDS[random.uint32() % WORDS.length]} `, at, 'latin1');
     }
     return pattern;
   }
@@ -48,20 +48,18 @@ function patternOf(name: string, text: boolean, length: number): Buffer {
   return pattern;
 }
 
-/** SHA-256 in hex of any bytes. */
 export const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 
-/** The validator that the origin gives out for a version. */
 export const etagOf = (path: string, version: number): string =>
   `"v${version}-${createHash('sha256').update(path).digest('hex').slice(0, 8)}"`;
 
-/** Version that an entity tag of the demo's origin names. */
+/** Extracts the version from an entity tag of the demo's origin. */
 export function versionOfEtag(etag: string | undefined): number | undefined {
   const match = /^(?:W\/)?"v(\d{1,9})-[0-9a-f]{8}"$/.exec(etag ?? '');
   return match === null ? undefined : Number(match[1]);
 }
 
-/** What the bytes of each version of each file must hash to; computed once each. */
+/** Computes and caches the expected hash of each file version. */
 export class ExpectedContent {
   readonly #files: ReadonlyMap<string, DemoFile>;
   readonly #hashes = new Map<string, string>();

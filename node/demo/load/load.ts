@@ -12,7 +12,7 @@ export interface LoadRequest {
   readonly path: string;
 }
 
-/** What the clients will ask for, and what the origin has. */
+/** The requests of the clients and the files of the origin. */
 export interface Load {
   readonly name: 'zipf' | 'null' | 'log';
   /** One sentence for the report. */
@@ -23,12 +23,19 @@ export interface Load {
   /** In order of `at`. */
   readonly requests: readonly LoadRequest[];
   readonly files: ReadonlyMap<string, DemoFile>;
-  /** Log lines that were left out, by reason; empty for generated loads. */
+  /** Number of skipped log lines, by reason. Empty for generated loads. */
   readonly skipped: Readonly<Record<string, number>>;
 }
 
-/** Host name under which the origin's files are asked for. */
+/** Host name of the demo's site. */
 export const DEMO_HOST = 'www.demo.test';
+
+/** Returns the item at `index`. Throws a `RangeError` if there is none. */
+export function itemAt<T>(items: ArrayLike<T>, index: number): T {
+  const item = items[index];
+  if (item === undefined) throw new RangeError(`no item at index ${index} of ${items.length}`);
+  return item;
+}
 
 /** Standard normal deviate (Box and Muller 1958). */
 export function normal(random: Random): number {
@@ -40,7 +47,7 @@ export function objectSize(random: Random, median: number, sigma: number, cap: n
   return Math.round(Math.min(cap, Math.max(64, median * Math.exp(sigma * normal(random)))));
 }
 
-/** Poisson deviate: Knuth's product for small means, the rounded normal above, where the two no longer differ. */
+/** Poisson deviate: Knuth's algorithm up to a mean of 50, the normal approximation above. */
 export function poisson(random: Random, mean: number): number {
   if (mean <= 0) return 0;
   if (mean > 50) return Math.max(0, Math.round(mean + Math.sqrt(mean) * normal(random)));
@@ -53,18 +60,18 @@ export function poisson(random: Random, mean: number): number {
 /** Exponential deviate with the given mean. */
 export const exponential = (random: Random, mean: number): number => -mean * Math.log(1 - random.float());
 
-/** A whole number of 0 … `below` − 1. */
+/** Random integer from 0 to `limit` − 1. */
 export const below = (random: Random, limit: number): number => Math.floor(random.float() * limit);
 
 /** Draws positions in proportion to their weights, by binary search in the running sum. */
 export class WeightedChoice {
   readonly #sums: Float64Array;
 
-  constructor(weights: ArrayLike<number>) {
+  constructor(weights: readonly number[]) {
     this.#sums = new Float64Array(weights.length);
     let sum = 0;
-    for (let i = 0; i < weights.length; i += 1) {
-      sum += weights[i]!;
+    for (const [i, weight] of weights.entries()) {
+      sum += weight;
       this.#sums[i] = sum;
     }
   }
@@ -78,7 +85,7 @@ export class WeightedChoice {
     let high = this.#sums.length - 1;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#sums[middle]! > target) high = middle;
+      if (itemAt(this.#sums, middle) > target) high = middle;
       else low = middle + 1;
     }
     return low;

@@ -2,15 +2,16 @@ import { seededRandom } from '../../../protocol/ports/random.ts';
 import type { DemoFile } from './content.ts';
 import { below, exponential, type Load, type LoadRequest, objectSize } from './load.ts';
 
-/**
- * Independent uniform requests over a catalogue large enough that a repetition says nothing about the future: there
- * is nothing to learn, and whatever is mirrored is wasted.
- */
 const CATALOGUE = 15_000;
 const REQUESTS = 9_000;
 const CLIENTS = 4_000;
 
-/** The null load, `durationMs` of demand time long. */
+const pathOf = (index: number): string => `/object/${index}.bin`;
+
+/**
+ * Generates independent, uniform requests over a large catalogue. Past requests do not predict future ones, so
+ * mirroring is wasted. `durationMs` is demand time.
+ */
 export function nullLoad(options: {
   readonly seed: number;
   readonly start: number;
@@ -19,10 +20,8 @@ export function nullLoad(options: {
 }): Load {
   const random = seededRandom(options.seed);
   const files = new Map<string, DemoFile>();
-  const paths: string[] = [];
   for (let i = 0; i < CATALOGUE; i += 1) {
-    const path = `/object/${i}.bin`;
-    paths.push(path);
+    const path = pathOf(i);
     files.set(path, {
       path,
       size: objectSize(random, 16_000, 1, 500_000),
@@ -39,7 +38,7 @@ export function nullLoad(options: {
       at: Math.round(at),
       region: below(random, options.regions),
       client: below(random, CLIENTS),
-      path: paths[below(random, CATALOGUE)]!,
+      path: pathOf(below(random, CATALOGUE)),
     });
   }
   return {

@@ -1,17 +1,18 @@
 import type { RegionId } from '../../../protocol/ids.ts';
+import { itemAt } from './load.ts';
 
-/** Where the demo's clients and PoPs are. */
+/** A region of the demo. */
 export interface Place {
   readonly region: RegionId;
   /** Hours that local time is ahead of UTC; the day curve follows it. */
   readonly utcOffsetH: number;
-  /** Top-level domains of log clients that belong here. */
+  /** Top-level domains by which the clients of a replayed log are assigned to this region. */
   readonly domains: readonly string[];
 }
 
 /**
- * The regions in the order in which a growing cluster opens them. Generic domains (com, net, gov, edu, org, mil, us)
- * are shared out among the two American regions by a hash of the client's name.
+ * The regions, of which a cluster of n PoPs uses the first n. Clients in generic domains, such as com and edu, are
+ * divided between the two US regions by a hash of their name.
  */
 export const PLACES: readonly Place[] = [
   { region: 'us-east' as RegionId, utcOffsetH: -5, domains: ['ca', 'mx'] },
@@ -34,6 +35,8 @@ export const PLACES: readonly Place[] = [
   { region: 'brazil' as RegionId, utcOffsetH: -3, domains: 'br ar cl co pe uy ve cr ec pa'.split(' ') },
   { region: 'india' as RegionId, utcOffsetH: 5.5, domains: ['in', 'lk'] },
 ];
+
+export const placeAt = (index: number): Place => itemAt(PLACES, index);
 
 /**
  * Round trips between the regions in ms, rows and columns in the order of `PLACES`: country means measured by RIPE
@@ -61,7 +64,7 @@ export function places(count: number): readonly Place[] {
   return PLACES.slice(0, Math.max(1, Math.min(count, PLACES.length)));
 }
 
-/** Distances of the charter: region by region. */
+/** Returns the `distances` table of the charter. */
 export function distanceTable(regions: number): Record<string, Record<string, number>> {
   const used = places(regions);
   return Object.fromEntries(
@@ -72,9 +75,9 @@ export function distanceTable(regions: number): Record<string, Record<string, nu
   );
 }
 
-/** Clients that a region can have, each with an address of its own. */
+/** Maximum number of clients with distinct addresses in a region. */
 export const CLIENTS_PER_REGION = 1_000_000;
-/** Networks of length 24 in a region. PoPs tell clients apart by those, so that clients are spread over all of them. */
+/** Number of /24 networks in a region. Clients are spread over all of them, because PoPs count clients by /24. */
 const NETWORKS_PER_REGION = 4096;
 
 /**

@@ -4,7 +4,7 @@ import type { DemoFile } from './content.ts';
 import { DEMO_HOST, type Load, type LoadRequest } from './load.ts';
 import { CLIENTS_PER_REGION, places } from './places.ts';
 
-/** What the replay needs of a line of a request log. */
+/** The fields of a log entry that a replay needs. */
 export interface LogLine {
   /** Unix ms. */
   readonly at: number;
@@ -16,15 +16,14 @@ export interface LogLine {
   readonly bytes: number;
 }
 
-/** Longest file that the demo's origin makes, whatever the log says; larger ones are served at this size. */
-const MOST_BYTES = 8 * 1024 * 1024;
-/** As the charter of the demo has it: nothing is dropped from a query. */
+/** Maximum file size. Larger files in the log are served at this size. */
+const MAX_BYTES = 8 * 1024 * 1024;
+/** Leaves queries unchanged, like the demo's charter. */
 const VERBATIM = { dropParameters: [], sortParameters: false, ignoreQuery: false };
 const SHARED_DOMAINS = new Set(['com', 'net', 'gov', 'edu', 'org', 'mil', 'us', 'int', 'arpa']);
 
 /**
- * A real log as a load: answered GET requests in the order of their time, each client in a region by the top-level
- * domain of its name (by a hash where that tells nothing), each file as large as the log's largest answer for it.
+ * Converts the successful GET requests of a log into a load. Each file gets the size of its largest logged response.
  */
 export async function replayLoad(
   lines: AsyncIterable<LogLine> | Iterable<LogLine>,
@@ -37,34 +36,35 @@ export async function replayLoad(
   const requests: LoadRequest[] = [];
   const sizes = new Map<string, number>();
   const clients = new Map<string, { region: number; client: number }>();
-  const counts: number[] = places(options.regions).map(() => 0);
+  const counts = new Map<number, number>();
   for await (const line of lines) {
     const path = pathOf(line.url);
     if (line.method !== 'GET') skip('not GET');
     else if (line.status !== 200 || line.bytes <= 0) skip('answered without a body');
     else if (path === undefined) skip('path not usable');
     else {
-      let who = clients.get(line.client);
-      if (who === undefined) {
+      let client = clients.get(line.client);
+      if (client === undefined) {
         const region = regionOf(line.client, options.regions);
-        who = { region, client: counts[region]! % CLIENTS_PER_REGION };
-        counts[region]! += 1;
-        clients.set(line.client, who);
+        const count = counts.get(region) ?? 0;
+        client = { region, client: count % CLIENTS_PER_REGION };
+        counts.set(region, count + 1);
+        clients.set(line.client, client);
       }
-      requests.push({ at: line.at, ...who, path });
-      sizes.set(path, Math.max(sizes.get(path) ?? 0, Math.min(MOST_BYTES, line.bytes)));
+      requests.push({ at: line.at, ...client, path });
+      sizes.set(path, Math.max(sizes.get(path) ?? 0, Math.min(MAX_BYTES, line.bytes)));
     }
   }
   requests.sort((a, b) => a.at - b.at);
   const files = new Map<string, DemoFile>();
   for (const [path, size] of sizes) {
-    files.set(path, { path, size, type: typeOf(path), tags: tagsOf(path), maxAgeS: 7 * 86_400 });
+    files.set(path, { path, size, type: typeOf(path), tags: surrogateKeysOf(path), maxAgeS: 7 * 86_400 });
   }
   const start = requests[0]?.at ?? 0;
-  const cut = [...files.values()].filter(({ size }) => size === MOST_BYTES).length;
+  const cut = [...files.values()].filter(({ size }) => size === MAX_BYTES).length;
   return {
     name: 'log',
-    description: `${options.name}: ${requests.length} requests of ${clients.size} clients for ${files.size} files${cut === 0 ? '' : `, ${cut} of them cut to ${MOST_BYTES} bytes`}`,
+    description: `${options.name}: ${requests.length} requests from ${clients.size} clients for ${files.size} files${cut === 0 ? '' : `, ${cut} of them truncated to ${MAX_BYTES} bytes`}`,
     start,
     end: (requests.at(-1)?.at ?? start) + 1000,
     requests,
@@ -73,7 +73,7 @@ export async function replayLoad(
   };
 }
 
-/** The request target in the form in which PoPs ask the origin for it, or `undefined` if it is none. */
+/** Returns the canonical request target, which PoPs send to the origin, or `undefined` if `url` is invalid. */
 function pathOf(url: string): string | undefined {
   try {
     return canonicalTarget(DEMO_HOST, url, VERBATIM).path;
@@ -82,7 +82,7 @@ function pathOf(url: string): string | undefined {
   }
 }
 
-/** Position in `PLACES` of a log's client. */
+/** Assigns a client to a position in `PLACES`: by its top-level domain if possible, otherwise by a hash. */
 export function regionOf(client: string, regions: number): number {
   const used = places(regions);
   const domain = client.slice(client.lastIndexOf('.') + 1).toLowerCase();
@@ -109,13 +109,13 @@ const TYPES: Readonly<Record<string, string>> = {
 };
 
 function typeOf(path: string): string {
-  const file = path.split('?', 1)[0]!;
+  const file = path.replace(/\?.*/, '');
   if (file.endsWith('/')) return 'text/html';
   return TYPES[file.slice(file.lastIndexOf('.') + 1).toLowerCase()] ?? 'application/octet-stream';
 }
 
-/** Tags of a log's file: its first directory and its kind, in characters that a surrogate key may have. */
-function tagsOf(path: string): readonly string[] {
+/** Derives surrogate keys from the first directory and the media type of a file. */
+function surrogateKeysOf(path: string): readonly string[] {
   const directory = (path.split('/')[1] ?? '').replace(/[^A-Za-z0-9_-]/g, '').slice(0, 40);
-  return [`dir-${directory || 'root'}`, `kind-${typeOf(path).split('/')[0]!}`];
+  return [`dir-${directory || 'root'}`, `kind-${typeOf(path).split('/')[0]}`];
 }

@@ -1,28 +1,28 @@
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
 import { type Catalogue, catalogue, type Page } from './catalogue.ts';
-import { below, exponential, type Load, type LoadRequest, poisson, WeightedChoice } from './load.ts';
+import { below, exponential, itemAt, type Load, type LoadRequest, poisson, WeightedChoice } from './load.ts';
 import { places } from './places.ts';
 
-/** Visits in all, those of the flash crowds not counted. */
+/** Expected total of visits, without flash crowds. */
 const VISITS = 1_900;
 const CLIENTS = 250;
-/** Chance that a visitor follows a link, again after every page. */
+/** Probability that a visitor follows a link, after each page. */
 const FOLLOW = 0.4;
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
-/** Popularity is reckoned anew after this time, as pages are published and grow old. */
+/** Interval at which popularity is recomputed, because pages are published and age. */
 const POPULARITY_MS = 10 * MINUTE_MS;
-/** News draws this many times what its rank says when it is new, and halves in this time. */
+/** Popularity factor of a newly published page, and its half-life. */
 const NEWS_FACTOR = 12;
 const NEWS_HALF_LIFE_MS = 1.5 * HOUR_MS;
-/** A crowd grows for so long, then dies away with this time constant. */
+/** Rise time of a flash crowd, and the time constant of its decay. */
 const CROWD_RISE_MS = 6 * MINUTE_MS;
 const CROWD_DECAY_MS = 20 * MINUTE_MS;
 /** Depth of the day curve: the night has (1 − depth) / (1 + depth) of the day's visits. */
 const DAY_DEPTH = 0.6;
 const BUSIEST_HOUR = 15;
 
-/** Zipf popularity, a day curve by region, pages with companions, news, and flash crowds that spread. */
+/** Generates a load with Zipf popularity, a daily cycle per region, companions, news and flash crowds. */
 export function zipfLoad(options: {
   readonly seed: number;
   readonly start: number;
@@ -72,7 +72,7 @@ function steadyVisits(
     regions.forEach((place, region) => {
       const visits = poisson(random, perMinute * dayCurve(minute, place.utcOffsetH));
       for (let n = 0; n < visits; n += 1) {
-        const page = choices[region]!.draw(random);
+        const page = itemAt(choices, region).draw(random);
         if (page >= 0) visitors.visit(region, page, minute + random.float() * MINUTE_MS);
       }
     });
@@ -88,7 +88,7 @@ export function dayCurve(at: number, utcOffsetH: number): number {
 function popularity(page: Page, region: number, at: number): number {
   const age = at - page.publishedAt;
   if (age < 0) return 0;
-  const taste = page.weight * page.taste[region]!;
+  const taste = page.weight * itemAt(page.taste, region);
   return age === Number.POSITIVE_INFINITY ? taste : taste * NEWS_FACTOR * 2 ** (-age / NEWS_HALF_LIFE_MS);
 }
 
@@ -100,13 +100,13 @@ function crowdDelay(random: Random): number {
     : CROWD_RISE_MS + exponential(random, CROWD_DECAY_MS);
 }
 
-/** Turns visits into requests: a page, its companions unless the browser has them, perhaps a link. */
+/** Turns visits into requests for a page, its uncached companions and, sometimes, linked pages. */
 class Visitors {
   readonly requests: LoadRequest[] = [];
   readonly #random: Random;
   readonly #site: Catalogue;
   readonly #end: number;
-  /** What each client's browser holds, by region and client. */
+  /** Paths in each browser cache, by region and client. */
   readonly #browsers = new Map<number, Set<string>>();
 
   constructor(random: Random, site: Catalogue, end: number) {
@@ -120,7 +120,7 @@ class Visitors {
     let here: number | undefined = page;
     let when = at;
     while (here !== undefined && when < this.#end) {
-      const shown: Page = this.#site.pages[here]!;
+      const shown: Page = itemAt(this.#site.pages, here);
       if (shown.publishedAt > when) return;
       this.#load(region, client, shown, when);
       if (this.#random.float() >= FOLLOW) return;
@@ -136,15 +136,15 @@ class Visitors {
       browser = new Set();
       this.#browsers.set(number, browser);
     }
-    this.#ask(region, client, page.path, at);
+    this.#request(region, client, page.path, at);
     for (const path of page.companions) {
       if (browser.has(path)) continue;
       browser.add(path);
-      this.#ask(region, client, path, at + 200 + exponential(this.#random, 900));
+      this.#request(region, client, path, at + 200 + exponential(this.#random, 900));
     }
   }
 
-  #ask(region: number, client: number, path: string, at: number): void {
+  #request(region: number, client: number, path: string, at: number): void {
     if (at < this.#end) this.requests.push({ at: Math.round(at), region, client, path });
   }
 }

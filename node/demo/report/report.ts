@@ -5,7 +5,7 @@ import {
   type RuleOutcome,
   reactive,
 } from '../../policies/hindsight.ts';
-import type { Observation } from '../cluster/clients.ts';
+import type { ClientResult } from '../cluster/clients.ts';
 import type { DecisionComparison } from '../cluster/decision-log.ts';
 import { type MirrorAccount, type MirrorLog, pairOf } from '../cluster/mirror-log.ts';
 import type { Lateness } from '../cluster/player.ts';
@@ -13,9 +13,9 @@ import type { Load } from '../load/load.ts';
 import type { PurgeTrial } from '../trials/purge.ts';
 import type { RestartTrial } from '../trials/restart.ts';
 
-/** Everything that a run of the demo brought to light, before it is judged. */
+/** The raw data of a run. */
 export interface Findings {
-  /** Whether the PoPs decide together; else each plans from its own forecasts. */
+  /** `own`: every PoP planned from its own forecasts. */
   readonly planning: 'agreed' | 'own';
   readonly decisions: DecisionComparison;
   readonly load: Load;
@@ -24,30 +24,30 @@ export interface Findings {
   readonly epochMs: number;
   /** Addresses of the PoPs. */
   readonly pops: readonly string[];
-  readonly observations: readonly Observation[];
-  /** Real ms on the clock of `Observation` at which the load had ended. */
+  readonly results: readonly ClientResult[];
+  /** End of the load, by `Clients.elapsedMs`. */
   readonly loadEndMs: number;
   readonly lateness: Lateness;
   readonly mirrors: MirrorLog;
-  /** Answers whose bytes were not the origin's for the version they named. */
+  /** One message for each response that differed from the origin's content for its version. */
   readonly wrongAnswers: readonly string[];
   readonly originBytes: number;
   readonly originRequests: number;
   /** Share of the epochs, 0 … 1, whose plan followed from a decision. */
   readonly epochsAgreed: number;
-  /** Bytes that PoPs took from each other, mirrors and misses together; `null` if they could not say. */
+  /** Bytes that PoPs pulled from each other, for mirroring and misses; `null` if a PoP did not respond. */
   readonly peerBytes: number | null;
   readonly epochs: number;
   readonly purges: readonly PurgeTrial[];
   readonly restart: RestartTrial | undefined;
-  /** PoPs that ended without having been asked to. */
+  /** One message for each daemon that exited unexpectedly. */
   readonly crashes: readonly string[];
-  /** Exit codes on SIGTERM, by PoP; `null` where a signal ended it. */
+  /** Exit codes after SIGTERM, by PoP; `null` if the daemon was killed. */
   readonly exits: Readonly<Record<string, number | null>>;
   readonly realSeconds: number;
 }
 
-/** Spread of real times, ms. */
+/** Distribution of durations, real ms. */
 export interface Spread {
   readonly mean: number;
   readonly p50: number;
@@ -55,7 +55,7 @@ export interface Spread {
   readonly p99: number;
 }
 
-/** The figures that `presage demo --json` prints. Ratios are 0 … 1, bytes are bodies. */
+/** The figures that `presage demo --json` prints. Ratios are 0 … 1. Byte counts include only bodies. */
 export interface Report {
   readonly load: string;
   readonly description: string;
@@ -70,7 +70,7 @@ export interface Report {
   readonly failedRequests: number;
   readonly pairsRequested: number;
   readonly mirroredBeforeFirstRequest: number;
-  /** Pairs whose first request found a copy that the PoP held as the key's home, having fetched it for another PoP. */
+  /** Pairs whose first request was a hit because the PoP, as the key's home, had fetched it for another PoP. */
   readonly homeBeforeFirstRequest: number;
   readonly hitRatio: number;
   readonly reactiveHitRatio: number;
@@ -80,7 +80,7 @@ export interface Report {
   readonly peerBytes: number | null;
   readonly mirroredBytes: number;
   readonly unusedMirroredBytes: number;
-  /** First requests that found a mirror, per million bytes mirrored; 0 where nothing was mirrored. */
+  /** `mirroredBeforeFirstRequest` per million bytes mirrored; 0 if nothing was mirrored. */
   readonly pairsPerMirroredMB: number;
   readonly mirrored: Readonly<Record<'plan' | 'speculative' | 'all', MirrorAccount>>;
   readonly baselines: {
@@ -108,16 +108,14 @@ export interface Report {
 
 /** Computes the figures of a run. */
 export function report(findings: Findings): Report {
-  const { load, observations } = findings;
-  const answered = [...observations]
-    .filter((observation) => observation.status !== 0)
-    .sort((a, b) => a.sentMs - b.sentMs);
+  const { load, results } = findings;
+  const answered = [...results].filter((result) => result.status !== 0).sort((a, b) => a.sentMs - b.sentMs);
   const served = answered.map(({ path, pop }) => ({
     key: path,
     pop,
     size: load.files.get(path)?.size ?? 0,
   }));
-  const mirrored = findings.mirrors.account(observations, findings.loadEndMs);
+  const mirrored = findings.mirrors.account(results, findings.loadEndMs);
   const baseline = reactive(served);
   const hits = answered.filter(({ cacheStatus }) => cacheStatus.hit);
   const misses = answered.filter(({ cacheStatus }) => !cacheStatus.hit);
@@ -132,8 +130,8 @@ export function report(findings: Findings): Report {
     epochMs: findings.epochMs,
     demandHours: round((load.end - load.start) / 3_600_000, 2),
     realSeconds: round(findings.realSeconds, 1),
-    requests: observations.length,
-    failedRequests: observations.filter(({ status }) => status === 0 || status >= 500).length,
+    requests: results.length,
+    failedRequests: results.filter(({ status }) => status === 0 || status >= 500).length,
     pairsRequested: baseline.pairs,
     mirroredBeforeFirstRequest: mirrored.all.beforeFirstRequest,
     homeBeforeFirstRequest: firstHits(answered) - mirrored.all.beforeFirstRequest,
@@ -190,8 +188,8 @@ function decisionNote({ planning, decisions }: Findings): string {
   );
 }
 
-/** Pairs whose first request was a hit; `answered` in the order in which it was sent. */
-function firstHits(answered: readonly Observation[]): number {
+/** Counts the pairs whose first request was a hit. `answered` must be sorted by `sentMs`. */
+function firstHits(answered: readonly ClientResult[]): number {
   const pairs = new Set<string>();
   let hits = 0;
   for (const { pop, path, cacheStatus } of answered) {
@@ -202,7 +200,7 @@ function firstHits(answered: readonly Observation[]): number {
   return hits;
 }
 
-/** The slowest purge that was acknowledged by all; `null` if one was not, or none was tried. */
+/** Returns the duration of the slowest purge, ms; `null` if there was none or an acknowledgment is missing. */
 function slowestPurge(purges: readonly PurgeTrial[]): number | null {
   if (purges.length === 0 || purges.some(({ acknowledged }) => !acknowledged)) return null;
   return round(Math.max(...purges.map(({ ms }) => ms)), 1);
@@ -214,20 +212,20 @@ function distortionNote(speed: number, epochMs: number): string {
   return (
     `Demand runs ${speed} times as fast as transfers, gossip and the origin: an epoch spans ${epoch} s of demand, ` +
     `a fetch of 100 ms takes ${latency} s of demand. Presage therefore has ${speed} times less time to act than in ` +
-    'production, and requests that would have come after a fetch come during it; the baselines act at once. ' +
-    'Client, PoP and peer are on one machine: only the origin is far away.'
+    'production, and requests that would arrive after a fetch arrive during it. The baselines act instantly. ' +
+    'Clients and PoPs share one machine; only the origin has simulated latency.'
   );
 }
 
 /** Mean and percentiles (nearest rank) of the time to the first byte. */
-function spread(observations: readonly Observation[]): Spread {
-  const sorted = observations.map(({ firstByteMs }) => firstByteMs).sort((a, b) => a - b);
+function spread(results: readonly ClientResult[]): Spread {
+  const sorted = results.map(({ firstByteMs }) => firstByteMs).sort((a, b) => a - b);
   const rank = (p: number) => round(sorted[Math.max(0, Math.ceil(p * sorted.length) - 1)] ?? 0, 2);
   const mean = sorted.length === 0 ? 0 : sorted.reduce((sum, ms) => sum + ms, 0) / sorted.length;
   return { mean: round(mean, 2), p50: rank(0.5), p95: rank(0.95), p99: rank(0.99) };
 }
 
-export function round(value: number, digits: number): number {
+function round(value: number, digits: number): number {
   const scale = 10 ** digits;
   return Math.round(value * scale) / scale;
 }

@@ -1,9 +1,8 @@
 import type { HeldPromise } from './promises.ts';
 import type { Report } from './report.ts';
 
-/** What the live view shows at one moment. */
+/** A snapshot for the live view. */
 export interface Progress {
-  /** What the demo is doing, in a few words. */
   readonly phase: string;
   /** Share of the load that has been played, 0 … 1. */
   readonly done: number;
@@ -23,7 +22,7 @@ export interface PopProgress {
   readonly speculative: number;
 }
 
-/** Where the view is written: standard error, so that standard output holds the report alone. */
+/** The output of the live view. This is standard error, because standard output is reserved for the report. */
 export interface Screen {
   write(text: string): void;
   readonly isTTY: boolean;
@@ -33,10 +32,10 @@ export interface Screen {
 const REDRAW_MS = 250;
 const LINE_MS = 10_000;
 const BAR_CELLS = 30;
-/** Width of a terminal that does not tell its own. */
+/** Default width of the terminal. */
 const COLUMNS = 120;
 
-/** Draws the progress in place on a terminal, and as a line now and then elsewhere. */
+/** Shows progress: redrawn in place on a terminal, otherwise as one line every `LINE_MS`. */
 export class View {
   readonly #screen: Screen;
   readonly #progress: () => Progress;
@@ -55,8 +54,8 @@ export class View {
     this.#draw();
   }
 
-  /** Says at once what begins now. */
-  say(text: string): void {
+  /** Prints a permanent line with the elapsed time. */
+  print(text: string): void {
     this.#erase();
     this.#screen.write(`${this.#clock()} ${text}\n`);
   }
@@ -91,7 +90,7 @@ export class View {
   }
 }
 
-/** The picture on a terminal: a bar, then a row for each PoP. */
+/** Formats progress for a terminal: a bar, then one row per PoP. */
 export function frame(progress: Progress): string[] {
   const filled = Math.round(Math.min(1, progress.done) * BAR_CELLS);
   const demand =
@@ -109,7 +108,7 @@ export function frame(progress: Progress): string[] {
   ];
 }
 
-/** The same on one line, for logs. */
+/** Formats progress as one line, for logs. */
 export function line(progress: Progress): string {
   const total = progress.pops.reduce(
     (sum, pop) => ({
@@ -127,7 +126,7 @@ const hitShare = ({ requests, hits }: { requests: number; hits: number }): strin
 const megabytes = (bytes: number): string => (bytes / 1e6).toFixed(1);
 const percent = (share: number): string => `${(100 * share).toFixed(2)} %`;
 
-/** The report as text. */
+/** Formats the report as text. */
 export function text(report: Report, promises: readonly HeldPromise[]): string {
   const { baselines, mirrored, firstByteMs: times } = report;
   const unused = report.mirroredBytes === 0 ? 0 : report.unusedMirroredBytes / report.mirroredBytes;
@@ -136,22 +135,22 @@ export function text(report: Report, promises: readonly HeldPromise[]): string {
   const skipped = Object.entries(report.skippedLines).map(([reason, count]) => `${count} ${reason}`);
   return [
     `Presage demo: ${report.description}`,
-    `${report.pops} PoPs, seed ${report.seed}, ${report.demandHours} h of demand at ${report.speed} times real time, ${report.realSeconds} s in all, ${report.epochs} epochs of ${report.epochMs} ms`,
-    ...(skipped.length === 0 ? [] : [`Left out of the log: ${skipped.join(', ')}`]),
+    `${report.pops} PoPs, seed ${report.seed}, ${report.demandHours} h of demand at ${report.speed} times real time, ${report.realSeconds} s in total, ${report.epochs} epochs of ${report.epochMs} ms`,
+    ...(skipped.length === 0 ? [] : [`Skipped log lines: ${skipped.join(', ')}`]),
     '',
     `Requests                 ${report.requests} (${report.failedRequests} failed), ${megabytes(report.bytesServed)} MB`,
-    `Pairs (resource, PoP)    ${report.pairsRequested} asked for`,
+    `Pairs (resource, PoP)    ${report.pairsRequested} requested`,
     `Mirrored before the first request`,
-    `  Presage                ${report.mirroredBeforeFirstRequest} pairs, ${megabytes(report.unusedMirroredBytes)} of ${megabytes(report.mirroredBytes)} MB unused (${percent(unused)}; ${megabytes(mirrored.all.unjudgedBytes)} MB of it pulled too late to be judged), ${report.pairsPerMirroredMB} pairs a MB`,
+    `  Presage                ${report.mirroredBeforeFirstRequest} pairs, ${megabytes(report.unusedMirroredBytes)} of ${megabytes(report.mirroredBytes)} MB unused (${percent(unused)}; ${megabytes(mirrored.all.unjudgedBytes)} MB of it mirrored too late to evaluate), ${report.pairsPerMirroredMB} pairs per MB`,
     `    by plan              ${mirrored.plan.beforeFirstRequest} pairs, ${megabytes(mirrored.plan.unusedBytes)} of ${megabytes(mirrored.plan.bytes)} MB unused`,
     `    speculatively        ${mirrored.speculative.beforeFirstRequest} pairs, ${megabytes(mirrored.speculative.unusedBytes)} of ${megabytes(mirrored.speculative.bytes)} MB unused`,
     `  best rule "after k"    ${rule(baselines.threshold)}`,
     `  with a size limit      ${rule(baselines.thresholdSizeLimited)}`,
-    `  (both rules chosen in hindsight on the same requests, at no more mirrored bytes, acting at once)`,
-    `Held as home             ${report.homeBeforeFirstRequest} pairs whose first request found what the PoP had fetched for another one`,
-    `Hit ratio                ${percent(report.hitRatio)}; caches that only react ${percent(report.reactiveHitRatio)}`,
-    `Origin                   ${megabytes(report.originBytes)} MB in ${report.originRequests} requests; reacting ${megabytes(baselines.reactive.originBytes)} MB, with peers ${megabytes(baselines.reactive.originBytesWithPeers)} MB`,
-    `Between PoPs             ${report.peerBytes === null ? 'not known' : `${megabytes(report.peerBytes)} MB`}`,
+    `  (both rules chosen in hindsight for the same requests; they act instantly and mirror no more bytes than Presage)`,
+    `Stored as home           ${report.homeBeforeFirstRequest} pairs whose first request hit a response fetched for another PoP`,
+    `Hit ratio                ${percent(report.hitRatio)}; reactive caches ${percent(report.reactiveHitRatio)}`,
+    `Origin                   ${megabytes(report.originBytes)} MB in ${report.originRequests} requests; reactive caches ${megabytes(baselines.reactive.originBytes)} MB, with peers ${megabytes(baselines.reactive.originBytesWithPeers)} MB`,
+    `Between PoPs             ${report.peerBytes === null ? 'unknown' : `${megabytes(report.peerBytes)} MB`}`,
     `First byte, ms           mean ${times.all.mean}, p50 ${times.all.p50}, p95 ${times.all.p95}, p99 ${times.all.p99}; hits mean ${times.hits.mean}, misses mean ${times.misses.mean}`,
     `Purge                    ${report.purgeMs === null ? 'not acknowledged by all' : `${report.purgeMs} ms until all PoPs had acknowledged`}`,
     `Decisions                ${report.decisionsNote}`,

@@ -2,58 +2,55 @@ import { codeOf } from '../../../protocol/errors.ts';
 import type { Clients } from '../cluster/clients.ts';
 import type { Pop } from '../cluster/pop.ts';
 import type { ExpectedContent } from '../load/content.ts';
-import { DEMO_HOST } from '../load/load.ts';
+import { DEMO_HOST, itemAt } from '../load/load.ts';
 
-/** What a purge did, and what the PoPs answered after it. */
+/** The outcome of a purge and of the requests after it. */
 export interface PurgeTrial {
   readonly kind: 'url' | 'tag';
-  /** What was purged. */
+  /** The purged path or surrogate key. */
   readonly target: string;
   /** Real ms from the call until every PoP had acknowledged. */
   readonly ms: number;
   readonly acknowledged: boolean;
-  /** Names of PoPs that had not. */
+  /** Names of the PoPs that did not acknowledge. */
   readonly missing: readonly string[];
-  /** Requests sent to the PoPs afterwards, and how many of the answers had the origin's new bytes. */
+  /** Number of requests after the purge, and of responses with the new content. */
   readonly asked: number;
   readonly fresh: number;
 }
 
-interface World {
+export interface TrialContext {
   readonly pops: readonly Pop[];
-  readonly clients: Pick<Clients, 'ask'>;
+  readonly clients: Pick<Clients, 'sendTo' | 'send'>;
   readonly expected: ExpectedContent;
-  /** Changes a file at the origin; its new version. */
+  /** Changes a file at the origin and returns its new version. */
   readonly change: (path: string) => Promise<number>;
 }
 
-/**
- * Changes `paths` at the origin after every PoP has stored them, purges them through one PoP, and asks every PoP
- * for each of them.
- */
+/** Caches `paths` on every PoP, changes them at the origin, purges them through one PoP and requests them again. */
 export async function purgeTrial(
   kind: PurgeTrial['kind'],
   target: string,
   paths: readonly string[],
-  world: World,
+  context: TrialContext,
 ): Promise<PurgeTrial> {
-  await askAll(paths, world);
+  await requestFromAll(paths, context);
   const versions = new Map<string, number>();
-  for (const path of paths) versions.set(path, await world.change(path));
-  const through = world.pops[0]!;
+  for (const path of paths) versions.set(path, await context.change(path));
+  const through = itemAt(context.pops, 0);
   const began = performance.now();
   const outcome = await purge(through, kind, target);
   const ms = performance.now() - began;
   let fresh = 0;
-  const answers = await askAll(paths, world);
-  for (const answer of answers) {
-    const hash = world.expected.hash(answer.path, versions.get(answer.path) ?? 0);
-    if (answer.status === 200 && answer.hash === hash) fresh += 1;
+  const responses = await requestFromAll(paths, context);
+  for (const response of responses) {
+    const hash = context.expected.hash(response.path, versions.get(response.path) ?? 0);
+    if (response.status === 200 && response.hash === hash) fresh += 1;
   }
-  return { kind, target, ms, ...outcome, asked: answers.length, fresh };
+  return { kind, target, ms, ...outcome, asked: responses.length, fresh };
 }
 
-/** A purge by RPC that waits for the acknowledgements; never rejects. */
+/** Purges by RPC and waits for the acknowledgments. Never throws. */
 export async function purge(
   pop: Pop,
   kind: PurgeTrial['kind'],
@@ -69,12 +66,15 @@ export async function purge(
   }
 }
 
-/** Asks every PoP for every path. */
-export async function askAll(paths: readonly string[], { pops, clients }: Pick<World, 'pops' | 'clients'>) {
+/** Requests every path from every PoP. */
+export async function requestFromAll(
+  paths: readonly string[],
+  { pops, clients }: Pick<TrialContext, 'pops' | 'clients'>,
+) {
   return Promise.all(
     pops.flatMap((pop) =>
       paths.map((path) =>
-        clients.ask(pop.address, { at: 0, region: pop.options.region, client: 60_000, path }),
+        clients.sendTo(pop.address, { at: 0, region: pop.options.region, client: 60_000, path }),
       ),
     ),
   );

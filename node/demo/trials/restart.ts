@@ -1,25 +1,24 @@
 import type { Random } from '../../../protocol/ports/random.ts';
-import type { Clients, Observation } from '../cluster/clients.ts';
+import type { ClientResult } from '../cluster/clients.ts';
 import { pause } from '../cluster/player.ts';
 import type { Pop, PopState } from '../cluster/pop.ts';
-import type { ExpectedContent } from '../load/content.ts';
-import { below, type LoadRequest } from '../load/load.ts';
-import { askAll, purge } from './purge.ts';
+import { below, itemAt, type LoadRequest } from '../load/load.ts';
+import { purge, requestFromAll, type TrialContext } from './purge.ts';
 
-/** What became of a PoP that was killed, missed a purge, and came back. */
+/** The outcome for a PoP that was killed, missed a purge and restarted. */
 export interface RestartTrial {
   readonly pop: string;
-  /** Real ms from its start until it was ready, and from there until it knew the purges of its peers. */
+  /** Real ms from the restart until the PoP was ready, and from then until its purges were in sync. */
   readonly readyMs: number;
   readonly caughtUpMs: number;
   readonly caughtUp: boolean;
-  /** Requests sent to the cluster while it was down, and how many were answered. */
+  /** Number of requests to the cluster while the PoP was down, and of successful responses. */
   readonly askedMeanwhile: number;
   readonly servedMeanwhile: number;
-  /** Requests for purged content sent to it from its first moment on, and how many old answers it gave. */
+  /** Number of requests to the restarted PoP for the purged path, and of outdated responses. */
   readonly askedAfter: number;
   readonly staleAnswers: number;
-  /** Series in its demand history, and replicas with their versions, before and after. */
+  /** Number of demand series and of replicas, before and after. */
   readonly seriesBefore: number;
   readonly seriesAfter: number;
   readonly replicasBefore: number;
@@ -27,35 +26,35 @@ export interface RestartTrial {
   readonly restored: boolean;
 }
 
-interface World {
-  readonly pops: readonly Pop[];
-  readonly clients: Pick<Clients, 'ask' | 'send'>;
-  readonly expected: ExpectedContent;
-  readonly change: (path: string) => Promise<number>;
+interface RestartContext extends TrialContext {
   readonly random: Random;
-  /** Requests like those of the load, to keep the cluster busy meanwhile. */
+  /** Requests to sample from while the PoP is down. */
   readonly traffic: readonly LoadRequest[];
-  readonly seen: (observation: Observation) => void;
+  readonly onResult: (result: ClientResult) => void;
 }
 
 const CATCH_UP_MS = 30_000;
 const POLL_MS = 100;
-/** How long the PoP is away, real ms, and how often a client asks for something meanwhile. */
+/** Downtime after the purge, and the interval between requests while the PoP is down, real ms. */
 const AWAY_MS = 2_000;
 const TRAFFIC_GAP_MS = 25;
-/** Share of series and replicas that must be back: the newest window may be lost with the process, and some are purged. */
+/** Minimum share of series and replicas to be restored. The last window may be lost, and some replicas are purged. */
 const RESTORED_SHARE = 0.9;
 
-/** Kills a PoP outright, purges `path` without it under traffic, starts it again, and watches what it serves and knows. */
-export async function restartTrial(victim: Pop, path: string, world: World): Promise<RestartTrial> {
-  await askAll([path], world);
+/** Kills a PoP, purges `path` while it is down, restarts it, and checks its responses and its state. */
+export async function restartTrial(
+  victim: Pop,
+  path: string,
+  context: RestartContext,
+): Promise<RestartTrial> {
+  await requestFromAll([path], context);
   const before = await victim.state();
   await victim.kill();
-  const others = world.pops.filter((pop) => pop !== victim);
+  const others = context.pops.filter((pop) => pop !== victim);
   const away = new AbortController();
-  const meanwhile = traffic(world, away.signal);
-  const version = await world.change(path);
-  await purge(others[0]!, 'url', path);
+  const meanwhile = traffic(context, away.signal);
+  const version = await context.change(path);
+  await purge(itemAt(others, 0), 'url', path);
   await pause(AWAY_MS);
   away.abort();
   const served = await meanwhile;
@@ -63,24 +62,24 @@ export async function restartTrial(victim: Pop, path: string, world: World): Pro
   const began = performance.now();
   await victim.start();
   const readyMs = performance.now() - began;
-  const fresh = world.expected.hash(path, version);
+  const fresh = context.expected.hash(path, version);
   let askedAfter = 0;
   let staleAnswers = 0;
   let state: PopState | undefined;
   let caughtUp = false;
   const ready = performance.now();
   while (!caughtUp && performance.now() - ready < CATCH_UP_MS) {
-    const [answer] = await askAll([path], { pops: [victim], clients: world.clients });
+    const [response] = await requestFromAll([path], { pops: [victim], clients: context.clients });
     askedAfter += 1;
-    if (answer?.status === 200 && answer.hash !== fresh) staleAnswers += 1;
+    if (response?.status === 200 && response.hash !== fresh) staleAnswers += 1;
     state = await victim.state().catch(() => undefined);
     caughtUp = state !== undefined && state.peersConnected >= before.peersConnected && state.purgesInStep;
     if (!caughtUp) await pause(POLL_MS);
   }
   const caughtUpMs = performance.now() - ready;
-  const [last] = await askAll([path], { pops: [victim], clients: world.clients });
+  const [last] = await requestFromAll([path], { pops: [victim], clients: context.clients });
   askedAfter += 1;
-  // Once it has caught up, only the new bytes will do.
+  // After the PoP has caught up, an error response also counts as a failure.
   if (last?.hash !== fresh) staleAnswers += 1;
   const seriesAfter = state?.series ?? 0;
   const replicasAfter = state?.replicas ?? 0;
@@ -104,19 +103,19 @@ export async function restartTrial(victim: Pop, path: string, world: World): Pro
 }
 
 async function traffic(
-  world: World,
+  context: RestartContext,
   signal: AbortSignal,
 ): Promise<{ askedMeanwhile: number; servedMeanwhile: number }> {
   let askedMeanwhile = 0;
   let servedMeanwhile = 0;
   const pending: Promise<void>[] = [];
-  while (!signal.aborted && world.traffic.length > 0) {
-    const request = world.traffic[below(world.random, world.traffic.length)]!;
+  while (!signal.aborted && context.traffic.length > 0) {
+    const request = itemAt(context.traffic, below(context.random, context.traffic.length));
     askedMeanwhile += 1;
     pending.push(
-      world.clients.send(request).then((observation) => {
-        if (observation.status === 200) servedMeanwhile += 1;
-        world.seen(observation);
+      context.clients.send(request).then((result) => {
+        if (result.status === 200) servedMeanwhile += 1;
+        context.onResult(result);
       }),
     );
     await pause(TRAFFIC_GAP_MS, signal);

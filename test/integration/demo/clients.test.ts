@@ -3,7 +3,7 @@ import type { AddressInfo } from 'node:net';
 import * as dnsPacket from 'dns-packet';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Thread } from '../../../forecasting/workers/thread.ts';
-import { Clients, type Observation } from '../../../node/demo/cluster/clients.ts';
+import { type ClientResult, Clients } from '../../../node/demo/cluster/clients.ts';
 import { type Origin, startOrigin } from '../../../node/demo/cluster/origin.ts';
 import { demandTime, play } from '../../../node/demo/cluster/player.ts';
 import { type NameServer, network, Resolver } from '../../../node/demo/cluster/resolver.ts';
@@ -101,10 +101,10 @@ describe('clients, resolver and origin of the demo', () => {
       client: i % 7,
       path: `/file-${i % 20}`,
     }));
-    const seen: Observation[] = [];
+    const seen: ClientResult[] = [];
     const began = Date.now();
     const lateness = await play(requests, demandTime(START, began, 100), clients, {
-      seen: (observation) => seen.push(observation),
+      onResult: (result) => seen.push(result),
     });
     const tookMs = Date.now() - began;
     expect(seen).toHaveLength(100);
@@ -126,10 +126,10 @@ describe('clients, resolver and origin of the demo', () => {
 
   it('stops without waiting for responses when it is interrupted', async () => {
     const interrupted = new AbortController();
-    const never = { send: () => new Promise<Observation>(() => undefined) };
+    const never = { send: () => new Promise<ClientResult>(() => undefined) };
     const request = { at: START, region: 0, client: 0, path: '/file-0' };
     const played = play([request], demandTime(START, Date.now(), 100), never, {
-      seen: () => undefined,
+      onResult: () => undefined,
       signal: interrupted.signal,
     });
     interrupted.abort();
@@ -139,9 +139,9 @@ describe('clients, resolver and origin of the demo', () => {
   it('see the new bytes and a new version once a file has changed', async () => {
     const { clients } = await clientsFor([]);
     const request = { at: 0, region: 0, client: 1, path: '/file-3' };
-    const before = await clients.ask('127.0.0.1', request);
+    const before = await clients.sendTo('127.0.0.1', request);
     expect(await origin.remote.change('/file-3')).toBe(2);
-    const after = await clients.ask('127.0.0.1', request);
+    const after = await clients.sendTo('127.0.0.1', request);
     expect([before.version, after.version]).toEqual([1, 2]);
     expect(after.hash).toBe(expected.hash('/file-3', 2));
     expect(before.hash).not.toBe(after.hash);
@@ -161,7 +161,7 @@ describe('clients, resolver and origin of the demo', () => {
       status: 0,
       error: 'PEER_TIMEOUT',
     });
-    const refused = await clients.ask('127.0.0.99', { at: 0, region: 0, client: 5, path: '/file-1' });
+    const refused = await clients.sendTo('127.0.0.99', { at: 0, region: 0, client: 5, path: '/file-1' });
     expect(refused).toMatchObject({ status: 0, error: 'ECONNREFUSED' });
   });
 });

@@ -12,7 +12,7 @@ import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
 describe('feed of a daemon’s events', () => {
   let dataDir: string;
   let rpc: RpcServer | undefined;
-  const heard: FeedEvent[] = [];
+  const onEvent: FeedEvent[] = [];
   let feed: EventFeed;
 
   const serve = async (events: EventHub) => {
@@ -29,11 +29,11 @@ describe('feed of a daemon’s events', () => {
     return rpc;
   };
   beforeEach(async () => {
-    heard.length = 0;
+    onEvent.length = 0;
     dataDir = await mkdtemp(join(tmpdir(), 'presage-feed-'));
     feed = new EventFeed(
       { socket: join(dataDir, 'rpc.sock'), types: ['mirror'] },
-      { heard: (event) => heard.push(event) },
+      { onEvent: (event) => onEvent.push(event) },
     );
   });
   afterEach(async () => {
@@ -56,15 +56,15 @@ describe('feed of a daemon’s events', () => {
     events.emit('mirror', mirror(1));
     events.emit('degraded', { degraded: true });
     feed.open();
-    await vi.waitFor(() => expect(heard).toHaveLength(1), { timeout: 30_000 });
+    await vi.waitFor(() => expect(onEvent).toHaveLength(1), { timeout: 30_000 });
     events.emit('mirror', mirror(2));
-    await vi.waitFor(() => expect(heard).toHaveLength(2), { timeout: 30_000 });
-    expect(heard[1]).toEqual({ type: 'mirror', data: { ...mirror(2), at: 42 } });
+    await vi.waitFor(() => expect(onEvent).toHaveLength(2), { timeout: 30_000 });
+    expect(onEvent[1]).toEqual({ type: 'mirror', data: { ...mirror(2), at: 42 } });
 
     await rpc?.close();
     events.emit('mirror', mirror(3));
     await serve(events);
-    await vi.waitFor(() => expect(heard).toHaveLength(3), { timeout: 30_000 });
-    expect(heard.map(({ data }) => data)).toMatchObject([{ size: 1 }, { size: 2 }, { size: 3 }]);
+    await vi.waitFor(() => expect(onEvent).toHaveLength(3), { timeout: 30_000 });
+    expect(onEvent.map(({ data }) => data)).toMatchObject([{ size: 1 }, { size: 2 }, { size: 3 }]);
   });
 });

@@ -4,7 +4,7 @@ import { recorder } from '../network/cluster.ts';
 import { openPop } from './pop.ts';
 
 /** What the child says is durable: a version stored, or a purge that came back. */
-export type Said =
+export type ChildReport =
   | { readonly kind: 'stored'; readonly name: string; readonly content: string }
   | { readonly kind: 'purged'; readonly scope: 'url' | 'tag'; readonly name: string; readonly seq: number };
 
@@ -19,7 +19,7 @@ if (process.argv[2] === 'run') {
     network: standaloneNetwork,
     alone: true,
   });
-  const say = (said: Said) => process.send?.(said);
+  const say = (said: ChildReport) => process.send?.(said);
   const storing = async (worker: number) => {
     for (let i = 0; ; i += 1) {
       const name = `${worker}-${i % 7}`;

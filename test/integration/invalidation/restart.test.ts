@@ -7,7 +7,7 @@ import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { plainReplica } from '../../../protocol/catalogue/held-replica.ts';
 import { resource, tag, url } from '../../unit/invalidation/pops.ts';
 import { pause, recorder, until } from '../network/cluster.ts';
-import { named, type Said } from './killed.ts';
+import { type ChildReport, named } from './killed.ts';
 import { openPop, withDirectory } from './pop.ts';
 
 const LIVES = 4;
@@ -27,7 +27,7 @@ describe('a PoP that is killed', () => {
   it('again and again, loses no version and no purge that it called durable', async () => {
     await withDirectory(async (directory) => {
       const newest = new Map<string, string[]>();
-      const purges: Extract<Said, { kind: 'purged' }>[] = [];
+      const purges: Extract<ChildReport, { kind: 'purged' }>[] = [];
       for (let life = 0; life < LIVES; life += 1) {
         await liveAndDie(directory, life, (said) => {
           if (said.kind === 'purged') purges.push(said);
@@ -65,11 +65,15 @@ describe('a PoP that is killed', () => {
   });
 });
 
-async function liveAndDie(directory: string, life: number, heard: (said: Said) => void): Promise<void> {
+async function liveAndDie(
+  directory: string,
+  life: number,
+  heard: (said: ChildReport) => void,
+): Promise<void> {
   const child = fork(join(import.meta.dirname, 'killed.ts'), ['run', directory, String(life)]);
   let count = 0;
   const ended = new Promise<void>((resolve) => child.once('close', () => resolve()));
-  child.on('message', (said: Said) => {
+  child.on('message', (said: ChildReport) => {
     count += 1;
     heard(said);
   });

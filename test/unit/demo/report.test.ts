@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Observation } from '../../../node/demo/cluster/clients.ts';
+import type { ClientResult } from '../../../node/demo/cluster/clients.ts';
 import { MirrorLog } from '../../../node/demo/cluster/mirror-log.ts';
 import type { Load } from '../../../node/demo/load/load.ts';
 import { promises } from '../../../node/demo/report/promises.ts';
@@ -14,7 +14,7 @@ const request = (
   pop: string,
   path: string,
   how: 'hit' | 'miss' | 'mirrored',
-): Observation => ({
+): ClientResult => ({
   at: sentMs * 100,
   sentMs,
   doneMs: sentMs + 5,
@@ -58,7 +58,7 @@ const findings = (over: Partial<Findings> = {}): Findings => {
     speed: 100,
     epochMs: 1000,
     pops: [A, B],
-    observations: [
+    results: [
       request(10, A, '/x', 'miss'),
       request(20, B, '/x', 'mirrored'),
       request(30, A, '/x', 'hit'),
@@ -158,7 +158,7 @@ describe('the promises', () => {
   const difference = { height: 7, part: 'state', told: { a: ['0'], b: ['1'] } } as const;
 
   it.each<[string, Partial<Findings>, RegExp]>([
-    ['a failed request', { observations: [{ ...request(1, A, '/x', 'miss'), status: 0 }] }, /answered/],
+    ['a failed request', { results: [{ ...request(1, A, '/x', 'miss'), status: 0 }] }, /answered/],
     ['wrong bytes', { wrongAnswers: ['/x: other bytes'] }, /bytes of the origin/],
     ['an unacknowledged purge', { purges: [{ ...purge, acknowledged: false, missing: ['b'] }] }, /purge/],
     ['an old answer after a purge', { purges: [{ ...purge, fresh: 1 }] }, /purge/],

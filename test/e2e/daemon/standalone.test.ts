@@ -5,7 +5,7 @@ import { connect } from 'node:tls';
 import * as v from 'valibot';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { isMethodName, METHODS, type MethodName } from '../../../node/rpc/methods/methods.ts';
-import { type Answer, type Daemon, http, scratch, startDaemon, until } from '../daemon.ts';
+import { type Daemon, type HttpResponse, http, scratch, startDaemon, until } from '../daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../origin.ts';
 import { resolve } from '../resolver.ts';
 
@@ -26,8 +26,8 @@ afterAll(async () => {
 });
 
 /** The first answer that comes from the store: storing may end after the answer that is stored. */
-async function hit(url: string, headers: Record<string, string> = {}): Promise<Answer> {
-  let answer: Answer | undefined;
+async function hit(url: string, headers: Record<string, string> = {}): Promise<HttpResponse> {
+  let answer: HttpResponse | undefined;
   await until(`${url} is stored`, async () => {
     answer = await http({ url, headers });
     return /; hit/.test(answer.headers['cache-status'] ?? '');
