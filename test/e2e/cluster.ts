@@ -18,15 +18,15 @@ export interface TestCluster {
   readonly names: readonly string[];
   /** Starts PoP `index` again on its data directory. */
   restart(index: number): Promise<Daemon>;
-  /** Signs a further edition of the charter, gives it to PoP `index` alone, and has its daemon read it. */
+  /** Signs a new version of the charter, copies it only to PoP `index` and sends SIGHUP. */
   recharter(index: number, change: (toml: string) => string): Promise<void>;
-  /** Shuts PoP `index` out, and has the daemon of PoP `at` read it. */
+  /** Revokes PoP `index` and sends SIGHUP to PoP `at`. */
   revoke(index: number, at: number): Promise<void>;
-  /** Waits until each running PoP is connected to all others that run. */
+  /** Waits until all running PoPs are connected to each other. */
   meshed(): Promise<void>;
 }
 
-/** Real daemons of one cluster, each in a region of its own: `r0`, `r1`, … All found by the first as bootstrap. */
+/** Starts real daemons in the regions `r0`, `r1`, …, one each. The first is the bootstrap peer. */
 export async function startCluster(
   directory: string,
   count: number,
@@ -35,13 +35,13 @@ export async function startCluster(
     readonly site?: string;
     readonly epoch?: string;
     readonly addresses?: readonly string[];
-    /** Ports of HTTP that stand in the certificates, where DNS checks the PoPs. */
+    /** HTTP ports for the certificates. DNS health checks use them. */
     readonly httpPorts?: readonly number[];
-    /** PoPs that stand in the list of founders, and are given it; the rest ask and join. All by default, `false`: none. */
+    /** Selects the founders; the other PoPs join later. Default: all. `false` disables agreement. */
     readonly founders?: false | ((index: number) => boolean);
-    /** Through which the PoPs reach each other, so that their links can be broken. */
+    /** Proxies between the PoPs, for tests that break links. */
     readonly links?: Links;
-    /** Further flags of a PoP. */
+    /** Additional command-line flags of a PoP. */
     readonly flags?: (index: number) => readonly string[];
   },
 ): Promise<TestCluster> {
@@ -76,11 +76,11 @@ export async function startCluster(
   const isFounder = (index: number) => options.founders !== false && (options.founders?.(index) ?? true);
   const certificates = files.flatMap((file, index) => (isFounder(index) ? [file.certificatePath] : []));
   const founders = certificates.length > 0 ? await createFounders(operator, certificates) : undefined;
-  // A list has to stand there from the start, so that it can be read anew.
+  // The revocation list must exist at startup, so that SIGHUP can reload it.
   const shutOut = (pop: string) => revoke(operator, [pop], { now: Date.now() });
   const revocations = await shutOut(popIdOf(generateKeyPairSync('ed25519').privateKey));
   const { links } = options;
-  /** Where each PoP listens, 0 for any port, and where the others find it. */
+  /** The p2p port of each PoP; 0 for any. */
   const ports: number[] = [];
   for (const index of names.keys()) ports.push(links || index === 0 ? await freePort() : 0);
   const transferPorts = await Promise.all(names.map(() => (links ? freePort() : 0)));

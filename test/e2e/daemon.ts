@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline';
 
 const root = resolve(import.meta.dirname, '../..');
 
-/** Daemons that run: none outlives the tests, however these end. */
+/** Running daemons, which are killed when the test process exits. */
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL');
@@ -18,23 +18,23 @@ process.on('exit', () => {
 export interface Daemon {
   readonly process: ChildProcess;
   readonly dataDir: string;
-  /** What the ready line said: name, id, http, dns, rpc, p2p. */
+  /** Fields of the ready line: name, id, http, dns, rpc, p2p. */
   readonly ready: Readonly<Record<string, string>>;
   readonly readyMs: number;
-  /** Everything it logged so far. */
+  /** Returns the log output so far. */
   log(): string;
   rpc<T>(method: string, params?: object): Promise<T>;
   stop(signal?: NodeJS.Signals): Promise<number | null>;
 }
 
-/** A temporary directory that `finish` removes. */
+/** Creates a temporary directory and registers its removal with `finish`. */
 export function scratch(finish: (fn: () => void) => void): string {
   const directory = mkdtempSync(join(tmpdir(), 'presage-'));
   finish(() => rmSync(directory, { recursive: true, force: true }));
   return directory;
 }
 
-/** Starts `presage start` on free loopback ports and waits for its ready line; `spawned` hears its pid before that. */
+/** Runs `presage start` on free loopback ports, passes the pid to `spawned`, and waits for the ready line. */
 export async function startDaemon(
   dataDir: string,
   flags: readonly string[] = [],
@@ -65,7 +65,7 @@ export async function startDaemon(
   const line = await Promise.race([
     once(createInterface({ input: child.stdout }), 'line').then(([text]) => String(text)),
     exited.then(([code]) => {
-      throw new Error(`the daemon ended with ${code} before it was ready\n${logged}`);
+      throw new Error(`the daemon exited with ${code} before it was ready\n${logged}`);
     }),
   ]);
   const ready = Object.fromEntries(
@@ -85,7 +85,7 @@ export async function startDaemon(
     async stop(signal = 'SIGTERM') {
       if (child.exitCode === null && child.signalCode === null) {
         child.kill(signal);
-        // One that was stopped hears nothing but the kill.
+        // After SIGSTOP, a process handles signals only once it continues.
         if (signal !== 'SIGKILL') child.kill('SIGCONT');
         await exited;
       }
@@ -115,7 +115,7 @@ export interface HttpResponse {
   readonly text: string;
 }
 
-/** One request, whole. */
+/** Sends one request and reads the whole response. */
 export function http(options: {
   readonly url?: string;
   readonly socketPath?: string;
@@ -123,7 +123,7 @@ export function http(options: {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
-  /** Gives up when nothing has been heard for so long. */
+  /** Maximum time without data. Default: 60 s. */
   readonly timeoutMs?: number;
 }): Promise<HttpResponse> {
   const { url, body, socketPath, path, method = 'GET', headers = {}, timeoutMs = 60_000 } = options;
@@ -162,7 +162,10 @@ export function http(options: {
   });
 }
 
-/** Polls until `probe` holds, or fails with what it said last. The deadline is for a slow machine under load. */
+/**
+ * Polls until `probe` returns true. Retries after errors. The default timeout allows
+ * for a slow machine under load.
+ */
 export async function until(
   what: string,
   probe: () => Promise<boolean> | boolean,

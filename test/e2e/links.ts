@@ -2,8 +2,8 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 
 /**
- * `open`: bytes pass. `hole`: nothing passes and nothing is said of it, as where packets are lost; what was under way
- * goes on when it opens. `cut`: connections break and are refused.
+ * `open` forwards data. `hole` stalls silently, like packet loss, until the link opens again. `cut` closes connections
+ * and refuses new ones.
  */
 export type LinkState = 'open' | 'hole' | 'cut';
 
@@ -13,25 +13,25 @@ interface Connection {
   readonly ends: readonly [Socket, Socket];
 }
 
-/** A PoP's pid, by which the caller of a connection is known; undefined while it does not run. */
+/** Returns the pid of a PoP, or undefined if it has not started. */
 type PidOf = (index: number) => number | undefined;
 
-/** Every connection between the PoPs of a test passes here, so that each pair's link can be broken. */
+/** TCP proxies between the PoPs of a test, which can break the link of any pair. */
 export class Links {
   readonly #states = new Map<string, LinkState>();
   readonly #connections = new Set<Connection>();
   readonly #servers: Server[] = [];
   #pids: PidOf = () => undefined;
   #count = 0;
-  /** Hears of bytes that pass between two PoPs. */
+  /** Called for all data that is forwarded between two PoPs. */
   passing: (from: number, to: number, bytes: number) => void = () => undefined;
 
-  /** Who runs as which process, asked for at each connection. */
+  /** Sets the pid lookup that identifies the dialing PoP of each connection. */
   knows(pids: PidOf): void {
     this.#pids = pids;
   }
 
-  /** A door to the PoP that listens on `port`; gives the port of the door. */
+  /** Opens a proxy to the PoP that listens on `port`, and returns the proxy's port. */
   async open(index: number, port: number): Promise<number> {
     const server = createServer({ allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
       socket.on('error', () => undefined);
@@ -84,7 +84,7 @@ export class Links {
       source.on('end', () => sink.end());
       source.on('close', () => {
         this.#connections.delete(connection);
-        // One that is in a hole does not hear of the other's end.
+        // A black hole also swallows the close.
         if (this.#stateOf(from, to) !== 'hole') sink.destroy();
       });
     }
@@ -104,7 +104,7 @@ export class Links {
     return this.#states.get(nameOf(a, b)) ?? 'open';
   }
 
-  /** Which PoP has a connection's other end: the one whose process holds the socket of that local port. */
+  /** Finds the PoP whose process owns the socket with this local port. */
   #callerOf(port: number): number | undefined {
     const hex = port.toString(16).toUpperCase().padStart(4, '0');
     const row = readFileSync('/proc/net/tcp', 'latin1')

@@ -3,10 +3,10 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
-/** An origin whose bodies follow from path and version, so that every byte served can be checked. */
+/** An origin that generates bodies from path and version, so that tests can check every byte. */
 export interface TestOrigin {
   readonly url: string;
-  /** Requests by path. */
+  /** Number of requests by path. */
   readonly asked: Map<string, number>;
   versions: Map<string, number>;
   maxAge: number;

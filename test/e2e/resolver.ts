@@ -5,7 +5,7 @@ import type { Daemon } from './daemon.ts';
 const TRIES = 20;
 const TRY_MS = 1_000;
 
-/** Addresses that a PoP answers for a client of a network, told by EDNS client subnet (RFC 7871). UDP may lose: asks again. */
+/** Queries a PoP for A records, optionally with an EDNS Client Subnet (RFC 7871). Retries lost packets. */
 export async function resolve(pop: Daemon, name: string, subnet?: string): Promise<string[]> {
   const { hostname, port } = new URL(`dns://${pop.ready.dns}`);
   const option = {
@@ -34,7 +34,7 @@ export async function resolve(pop: Daemon, name: string, subnet?: string): Promi
         answer.type === 'A' ? [String(answer.data)] : [],
       );
     }
-    throw new Error(`no answer for ${name}`);
+    throw new Error(`no response for ${name}`);
   } finally {
     socket.close();
   }

@@ -26,7 +26,7 @@ const MODELS: readonly Model[] = [
 const SEASONS = [12, 84];
 const HORIZON = 18;
 const random = seededRandom(9);
-/** A double season with noise; counts, so that count models have their kind of series. */
+/** Two seasonal cycles with noise, rounded so that the count models apply too. */
 const curve = Float64Array.from({ length: 600 }, (_, t) =>
   Math.round(
     20 + 10 * Math.sin((t / 12) * 2 * Math.PI) + 5 * Math.sin((t / 84) * 2 * Math.PI) + 6 * random.float(),
@@ -38,7 +38,7 @@ const originsFor = (model: Model) => {
 };
 
 describe.each(MODELS.map((model) => [model.name, model] as const))('model %s', (_, model) => {
-  it('gives a row of the horizon for each origin, the same each time', () => {
+  it('returns one deterministic forecast per origin', () => {
     const request = { values: curve, origins: originsFor(model), horizon: HORIZON, seasons: SEASONS };
     const rows = model.forecast(request);
     expect(rows.map((row) => row.length)).toEqual([HORIZON, HORIZON, HORIZON]);
@@ -46,19 +46,19 @@ describe.each(MODELS.map((model) => [model.name, model] as const))('model %s', (
     expect(model.forecast(request)).toEqual(rows);
   });
 
-  it('looks at nothing behind the origin that it forecasts from', () => {
+  it('ignores values after the forecast origin', () => {
     const origins = originsFor(model);
     const [first = 0, second = 0] = origins;
     const request = { values: curve, origins, horizon: HORIZON, seasons: SEASONS };
     const [early, middle] = model.forecast(request);
-    // Not above the largest value, for a bound against divergence may come from the whole series.
+    // Stay below the maximum, because a model may derive its divergence bound from the whole series.
     const after = curve.map((value, t) => (t < second ? value : 30 - (t % 5)));
     expect(model.forecast({ ...request, values: after }).slice(0, 2)).toEqual([early, middle]);
     const alone = model.forecast({ ...request, values: curve.slice(0, first), origins: [first] });
     expect(alone).toEqual([early]);
   });
 
-  it('stays within reach of a constant, and of the scale of what it was shown', () => {
+  it('stays close to a constant series, and scales with its input', () => {
     const values = new Float64Array(600).fill(7);
     const [row = new Float64Array()] = model.forecast({
       values,
@@ -71,16 +71,16 @@ describe.each(MODELS.map((model) => [model.name, model] as const))('model %s', (
     const request = { origins: [600], horizon: HORIZON, seasons: SEASONS };
     const [small = row] = model.forecast({ ...request, values: curve });
     const [large = row] = model.forecast({ ...request, values: many });
-    // Models with a prior in requests come nearer to their data with more of it.
+    // The tolerance is for models with a prior, which matters less for large counts.
     large.forEach((value, h) => {
       expect(Math.abs(value / 1e6 - small[h]!)).toBeLessThan(0.2 * small[h]! + 1);
     });
   });
 });
 
-describe('accuracy on a curve without surprises', () => {
+describe('Model accuracy on a noiseless curve', () => {
   const names = ['arima', 'log-analogue', 'log-ridge-wide', 'log-ridge-seasonal', 'log-ets-slow', 'profile'];
-  it.each(names)('%s foresees a double season', (name) => {
+  it.each(names)('%s beats the seasonal naive forecast on a double season', (name) => {
     const clean = Float64Array.from(
       { length: 600 },
       (_, t) => 50 + 20 * Math.sin((t / 12) * 2 * Math.PI) + 10 * Math.cos((t / 84) * 2 * Math.PI),

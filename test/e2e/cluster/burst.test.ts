@@ -5,14 +5,14 @@ import { bodyOf, startOrigin } from '../origin.ts';
 
 const HOST = 'files.example';
 
-describe('a burst', () => {
-  it('at one PoP is followed by another before a client requests it there', async () => {
+describe('Burst reports', () => {
+  it('make another PoP mirror a resource before its first request there', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const cluster = await startCluster(scratch(onTestFinished), 3, {
       origin: origin.url,
       epoch: '3s',
-      // The detector learns what is usual for two minutes of demand before it reports: here six seconds.
+      // The detector needs two minutes of demand time to learn a baseline: six seconds at this speed.
       flags: () => ['--clock-speed', '20', '--clock-offset', `${-19 * Date.now()}ms`],
     });
     onTestFinished(async () => {
@@ -20,7 +20,7 @@ describe('a burst', () => {
     });
     await cluster.meshed();
     const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];
-    // Each attempt is another resource: at the end of an epoch, other PoPs copy it because of the counts alone.
+    // If an epoch ends first, the plan mirrors the resource. The test then retries with a new one.
     let attempt = 0;
     let path = '/viral/0';
     const fetch = (pop: Daemon, wanted: string) =>
@@ -43,7 +43,7 @@ describe('a burst', () => {
     })();
     const speculativeBytes = async (pop: Daemon) =>
       (await pop.rpc<{ mirror: { speculativeBytes: number } }>('status')).mirror.speculativeBytes;
-    await until('another PoP serves it on report alone', async () => {
+    await until('another PoP serves a speculative replica', async () => {
       for (const pop of [second, third]) {
         const by = await source(pop);
         if (by === 'plan') {

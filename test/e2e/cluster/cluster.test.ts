@@ -29,8 +29,8 @@ const get = (pop: Daemon, path: string) => http({ url: `${pop.ready.http}${path}
 const serves = async (pop: Daemon, path: string, version: number) =>
   (await get(pop, path)).body.equals(bodyOf(path, version, origin.sizeOf(path)));
 
-describe('a cluster of three', () => {
-  it('asks the origin once for what all are asked for', async () => {
+describe('A cluster of three PoPs', () => {
+  it('sends one origin request for a resource that all PoPs serve', async () => {
     const path = '/shared/once';
     for (const pop of cluster.pops) expect(await serves(pop, path, 1)).toBe(true);
     expect(origin.asked.get(path)).toBe(1);
@@ -41,13 +41,13 @@ describe('a cluster of three', () => {
     expect(origin.asked.get(path)).toBe(1);
   });
 
-  it('pulls a content of several chunks whole', async () => {
+  it('pulls a blob of several chunks', async () => {
     origin.sizeOf = (path) => (path.startsWith('/large/') ? 3_000_000 : 4_000);
     for (const pop of cluster.pops) expect(await serves(pop, '/large/a', 1)).toBe(true);
     expect(origin.asked.get('/large/a')).toBe(1);
   });
 
-  it('purges everywhere before the purge is answered', async () => {
+  it('applies a purge on all PoPs before the call returns', async () => {
     for (const [path, purge] of [
       ['/purged/url', { url: `http://${HOST}/purged/url` }],
       ['/bytag/x', { tag: 'dir-bytag' }],
@@ -70,12 +70,12 @@ describe('a cluster of three', () => {
     }
   });
 
-  it('makes an update that one PoP notices the version of all', async () => {
+  it('spreads a new version that one PoP has fetched', async () => {
     const path = '/updated/z';
     const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];
     for (const pop of cluster.pops) expect(await serves(pop, path, 1)).toBe(true);
     origin.versions.set(path, 2);
-    // The first learns of it as its client insists on a fresh answer.
+    // `no-cache` makes the first PoP revalidate.
     const insisting = await http({
       url: `${first.ready.http}${path}`,
       headers: { host: HOST, 'cache-control': 'no-cache' },
@@ -84,7 +84,7 @@ describe('a cluster of three', () => {
     for (const pop of [second, third]) await until('the new version is served', () => serves(pop, path, 2));
   });
 
-  it('names who has not acknowledged, and the PoP that was killed catches up before it serves', async () => {
+  it('reports a killed PoP as missing from a purge, which it applies after a restart', async () => {
     const path = '/away/k';
     const victim = cluster.pops[2]!;
     for (const pop of cluster.pops) expect(await serves(pop, path, 1)).toBe(true);
@@ -129,7 +129,7 @@ describe('a cluster of three', () => {
     await until('its use is counted', async () => ((await copies())?.usedBytes ?? 0) > 0);
   });
 
-  it('asks the origin once for what is announced to all PoPs', async () => {
+  it('sends one origin request for a resource that is announced to all PoPs', async () => {
     const path = '/everywhere';
     await cluster.pops[0]!.rpc('announce', { url: `http://${HOST}${path}`, at: Date.now() + 60_000 });
     const total = async (pop: Daemon) =>
@@ -141,7 +141,7 @@ describe('a cluster of three', () => {
     expect(origin.asked.get(path)).toBe(1);
   });
 
-  it('explains itself', async () => {
+  it('explains why a resource is stored, and lists its holders', async () => {
     const answer = await cluster.pops[1]!.rpc<{ here: boolean; answer: string; steps: unknown[] }>(
       'explain',
       {
@@ -158,7 +158,7 @@ describe('a cluster of three', () => {
     });
   });
 
-  it('ends every daemon cleanly on SIGTERM', async () => {
+  it('shuts every daemon down cleanly on SIGTERM', async () => {
     expect(await Promise.all(cluster.pops.map((pop) => pop.stop()))).toEqual([0, 0, 0]);
   });
 });

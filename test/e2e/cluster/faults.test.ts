@@ -4,7 +4,7 @@ import { type Daemon, http, scratch, until } from '../daemon.ts';
 import { Links } from '../links.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../origin.ts';
 
-/** Whose site serves what it holds while a PoP is cut off, and whose has it validated with the origin first. */
+/** Hosts of the sites with `cutOff = "serve-stale"` and `cutOff = "revalidate"`. */
 const STALE = 'files.example';
 const STRICT = 'strict.example';
 /** The smallest cluster that decides without one member, and not without two. */
@@ -65,7 +65,7 @@ const heightOf = async (index: number) => (await statusOf(index)).agreement.heig
 /** Waits until these PoPs have decided `heights` more heights, in a roster of `members`. */
 async function decideOn(which: readonly number[], members = SIZE, heights = 2): Promise<void> {
   const from = Math.max(...(await Promise.all(which.map(heightOf))));
-  await until(`PoPs ${which} decide on`, async () => {
+  await until(`PoPs ${which} decide further heights`, async () => {
     const found = await Promise.all(which.map(statusOf));
     return found.every(
       ({ mode, agreement }) =>
@@ -74,10 +74,10 @@ async function decideOn(which: readonly number[], members = SIZE, heights = 2): 
   });
 }
 
-/** Waits until all PoPs have told of one height alike: `statusOf` fails on two states of one height. */
+/** Waits until all PoPs have reported the same height. `statusOf` checks that their hashes match. */
 async function sameState(): Promise<void> {
   const seen = new Map<number, Set<number>>();
-  await until('all PoPs tell of one height', async () => {
+  await until('all PoPs report the same height', async () => {
     for (const index of all) {
       const height = await heightOf(index);
       seen.set(height, (seen.get(height) ?? new Set()).add(index));
@@ -121,8 +121,8 @@ const holds = async (index: number, path: string): Promise<boolean> => {
 };
 
 /**
- * A content that PoP 0 was asked for and PoP 1 lacks: had it come through PoP 1 as its home, it would be held there,
- * or be soon; so it is one that another PoP was home to, or, if none shows in time, PoP 0 itself.
+ * Requests resources from PoP 0 and returns the first that PoP 1 does not store. PoP 1 stores those for which it is the
+ * home PoP, so each attempt waits up to a second to see which PoP that is.
  */
 async function lackedBySecond(prefix: string): Promise<string> {
   for (let n = 0; ; n += 1) {
@@ -137,7 +137,7 @@ async function lackedBySecond(prefix: string): Promise<string> {
   }
 }
 
-/** Requests a large resource until its body is whole. A body may break off, but no wrong byte is served. */
+/** Requests a large resource until its body is complete. A body may break off, but a complete one must be correct. */
 async function servedWhole(index: number, path: string): Promise<void> {
   const answer = await get(index, path).catch(() => undefined);
   if (answer?.body.length === LARGE) expect(answer.body.equals(bodyOf(path, 1, LARGE))).toBe(true);
@@ -145,8 +145,8 @@ async function servedWhole(index: number, path: string): Promise<void> {
 }
 
 /**
- * Requests a large resource from PoP 1, which has to fetch it, and calls `fault` with the sending PoP after the first
- * megabyte. PoP 1 may have copied the resource before the request; then nothing is transferred, and another is requested.
+ * Requests a large resource from PoP 1, and calls `fault` with the sending PoP after the first megabyte. Retries with
+ * another resource if PoP 1 had already mirrored it.
  */
 async function faultInTransfer(
   prefix: string,
@@ -188,7 +188,7 @@ describe('A cluster with broken links and processes', () => {
     });
   });
 
-  it('with one cut off: it serves by each site’s rule and says that it is degraded; the rest decide on', async () => {
+  it('keeps deciding while a partitioned PoP is degraded and serves under each site’s `cutOff` rule', async () => {
     for (const host of [STALE, STRICT])
       for (const index of all)
         await until('stored', async () => (await versionAt(index, '/page', host)) === 1);
@@ -205,7 +205,7 @@ describe('A cluster with broken links and processes', () => {
       expect(missing.map(({ name }) => name)).toEqual([`pop${LAST}`]);
       for (const index of others(LAST)) expect(await versionAt(index, '/page', host)).toBe(2);
     }
-    // It cannot know of the purge. The one site would rather be answered, the other rather be right.
+    // The partitioned PoP has missed the purge, so only the site that revalidates gets the new version.
     expect(await versionAt(LAST, '/page', STALE)).toBe(1);
     expect(await versionAt(LAST, '/page', STRICT)).toBe(2);
 
@@ -216,12 +216,12 @@ describe('A cluster with broken links and processes', () => {
     expect(await heightOf(LAST)).toBe(height);
   });
 
-  it('when they heal: the purge is there before the old version could be served again, and all states are one', async () => {
+  it('serves no purged content and converges after the partition heals', async () => {
     let connected = false;
     let asked = 0;
     links.between([LAST], 'open');
     await until('it is back', async () => {
-      // Whoever was connected before it was asked must not have served what was purged.
+      // Once the PoP is connected again, it must not serve the purged version.
       const version = await versionAt(LAST, '/page', STALE);
       if (connected) {
         asked += 1;
@@ -235,7 +235,7 @@ describe('A cluster with broken links and processes', () => {
     await sameState();
   });
 
-  it('in two parts without a quorum: neither decides, a purge from one reaches the other later, and both go on', async () => {
+  it('degrades in a split without a quorum, then spreads purges and resumes after it heals', async () => {
     const [some, rest] = [all.slice(2), all.slice(0, 2)];
     for (const index of all) await until('stored', async () => (await versionAt(index, '/side')) === 1);
     links.between(some, 'cut');
@@ -259,12 +259,12 @@ describe('A cluster with broken links and processes', () => {
 
     links.between(some, 'open');
     const renewed = new Set<number>();
-    await until('all serve what is new', async () => {
+    await until('all PoPs serve the new version', async () => {
       for (const index of all) {
         const version = await versionAt(index, '/side');
         if (version === 2) renewed.add(index);
-        // From the purge's coming on there is no way back.
-        else expect(renewed.has(index), `PoP ${index} served what was purged`).toBe(false);
+        // A PoP must never return to the old version.
+        else expect(renewed.has(index), `PoP ${index} served the purged version`).toBe(false);
       }
       return renewed.size === SIZE;
     });
@@ -274,7 +274,7 @@ describe('A cluster with broken links and processes', () => {
     expect(Math.min(...(await Promise.all(all.map(heightOf))))).toBeGreaterThan(Math.max(...heights));
   });
 
-  it('with one that is killed in the middle: it comes back to the same states', async () => {
+  it('converges after a PoP is killed and restarted', async () => {
     await pop(2).stop('SIGKILL');
     await decideOn(others(2));
     await cluster!.restart(2);
@@ -283,7 +283,7 @@ describe('A cluster with broken links and processes', () => {
     await sameState();
   });
 
-  it('with one that is stopped in order: it leaves the roster, and is admitted again', async () => {
+  it('removes a PoP from the roster on shutdown and readmits it after a restart', async () => {
     expect(await pop(3).stop('SIGTERM')).toBe(0);
     await decideOn(others(3), SIZE - 1);
     await cluster!.restart(3);
@@ -301,7 +301,7 @@ describe('A cluster with broken links and processes', () => {
     await cluster!.meshed();
   });
 
-  it('serves a whole body and decides on although the sending PoP freezes, which then catches up', async () => {
+  it('completes a transfer and keeps deciding while the sending PoP is frozen', async () => {
     const { sender, served } = await faultInTransfer('/large/frozen', (from) => {
       pop(from).process.kill('SIGSTOP');
     });

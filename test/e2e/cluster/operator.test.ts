@@ -20,7 +20,7 @@ beforeAll(async () => {
   cluster = await startCluster(
     scratch((fn) => cleanups.push(fn)),
     3,
-    // The last PoP has to ask the others who founded the cluster, and to be let in by them.
+    // The last PoP must learn the founders from its peers and request admission.
     { origin: origin.url, founders: (index) => index < 2 },
   );
   await cluster.meshed();
@@ -39,13 +39,13 @@ const film = (pop: Daemon, path: string) =>
 const servesFilms = async (pop: Daemon, path: string) =>
   (await film(pop, path)).body.equals(bodyOf(`/films${path}`, 1, origin.sizeOf(path)));
 
-it('logs carry the names of the PoPs in their certificates', () => {
+it('logs the PoP name from the certificate', () => {
   const names = cluster.pops.map((pop) => /"pop":"([^"]+)"/.exec(pop.log())?.[1]);
   expect(names).toEqual(cluster.names);
 });
 
-describe('a charter', () => {
-  it('that is newer at one PoP is soon in force at all, and after a restart with the old file', async () => {
+describe('A new charter', () => {
+  it('spreads from one PoP to all, and survives a restart with the old file', async () => {
     for (const pop of cluster.pops) expect(await servesFilms(pop, '/before')).toBe(false);
     await cluster.recharter(
       1,
@@ -65,7 +65,7 @@ describe('a charter', () => {
   });
 });
 
-it('an identity that one PoP reads to be revoked is off the wire and off the roster at all', async () => {
+it('disconnects a revoked PoP everywhere and removes it from the roster', async () => {
   const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];
   const standing = async (pop: Daemon) => {
     const { peers, agreement } = await pop.rpc<Status>('status');

@@ -10,7 +10,7 @@ import { type Daemon, http, scratch, until } from '../daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../origin.ts';
 
 const HOST = 'films.example';
-/** Several chunks, and one. */
+/** `LARGE` has several chunks, `SMALL` one. */
 const LARGE = '/large/film';
 const SMALL = '/small/poster';
 
@@ -51,8 +51,8 @@ const statuses = (path: string, headers = {}) =>
   Promise.all(cluster.pops.map(async (pop) => (await get(pop, path, headers)).status));
 const pops = () => cluster.pops as [Daemon, Daemon, Daemon];
 
-describe('a private site in a cluster', () => {
-  it('is served to those who were let in, at the PoPs that may hold it', async () => {
+describe('A private site in a cluster', () => {
+  it('serves only authorized clients, and only from allowed PoPs', async () => {
     const [first, second, stranger] = pops();
     expect(await statuses(LARGE)).toEqual([401, 401, 421]);
     for (const path of [LARGE, SMALL]) {
@@ -65,7 +65,7 @@ describe('a private site in a cluster', () => {
       expect((await get(second, signed)).body.equals(body)).toBe(true);
       expect(origin.asked.get(path)).toBe(1);
       expect((await get(stranger, signed)).status).toBe(421);
-      // With the bytes here, still nobody gets in without credentials.
+      // Cache hits need credentials too.
       expect(await statuses(path)).toEqual([401, 401, 421]);
       expect(await statuses(path, { range: 'bytes=0-9' })).toEqual([401, 401, 421]);
     }
@@ -75,7 +75,7 @@ describe('a private site in a cluster', () => {
     expect(await statuses(SMALL, headers)).toEqual([403, 403, 421]);
   });
 
-  it('stands on no disk in the clear, and on that of the third PoP not at all', async () => {
+  it('stores only encrypted content, and none on a PoP that is not allowed', async () => {
     const held = await Promise.all(
       pops().map(async ({ dataDir }) => {
         const entries = await readdir(dataDir, { recursive: true, withFileTypes: true });
@@ -93,13 +93,13 @@ describe('a private site in a cluster', () => {
           .map((file) => file.endsWith('.sealed'));
       }),
     );
-    // The small one is in the log of responses.
+    // The small response is stored in a segment, not as a blob.
     expect(held).toEqual([[true], [true], []]);
     const listed = await pops()[2].rpc<{ total: number }>('replicas', {});
     expect(listed.total).toBe(0);
   });
 
-  it('refuses what has expired or was altered', async () => {
+  it('rejects expired and altered signatures', async () => {
     const { key, secret = '' } = await sign(SMALL, '--show-key');
     const access = { id: key, secret: new Uint8Array(Buffer.from(secret, 'hex')) };
     const now = Math.floor(Date.now() / 1000);
@@ -110,23 +110,23 @@ describe('a private site in a cluster', () => {
     expect(await statuses(at(now + 600).replace(SMALL, LARGE))).toEqual([403, 403, 421]);
   });
 
-  it('takes new keys and lets go of old ones while it serves', async () => {
+  it('rotates access keys without a restart', async () => {
     const old = await signedPath(SMALL);
     await cluster.recharter(0, (toml) => toml.replace('["old"]', '["new", "old"]'));
     const renewed = await signedPath(SMALL);
     expect(renewed).toContain('presage-key=new');
-    await until('the new key opens at both', async () => `${await statuses(renewed)}` === '200,200,421');
+    await until('the new key works on both PoPs', async () => `${await statuses(renewed)}` === '200,200,421');
     expect(await statuses(old)).toEqual([200, 200, 421]);
     await cluster.recharter(1, (toml) => toml.replace('["new", "old"]', '["new"]'));
-    await until('the old key opens nowhere', async () => `${await statuses(old)}` === '403,403,421');
+    await until('the old key is rejected', async () => `${await statuses(old)}` === '403,403,421');
     expect(await statuses(renewed)).toEqual([200, 200, 421]);
   });
 
-  it('is let go of by a PoP that may not hold it any more', async () => {
+  it('deletes its replicas from a PoP that is no longer allowed', async () => {
     const total = async () => (await pops()[1].rpc<{ total: number }>('replicas', {})).total;
     expect(await total()).toBe(2);
     await cluster.recharter(0, (toml) => toml.replace('["pop0", "pop1"]', '["pop0"]'));
-    await until('the second has let go of it', async () => (await total()) === 0);
+    await until('the second PoP has deleted its replicas', async () => (await total()) === 0);
     expect(await statuses(await signedPath(SMALL))).toEqual([200, 421, 421]);
   });
 });

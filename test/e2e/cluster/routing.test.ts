@@ -8,7 +8,7 @@ const HOST = 'files.example';
 const ADDRESSES = ['127.0.3.1', '127.0.3.2', '127.0.3.3'];
 
 describe('PoP selection', () => {
-  it('sends clients to the nearest PoP that lives, and for one resource to one that holds it', async () => {
+  it('routes to the nearest healthy PoP, or to the nearest holder of a resource', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const cluster = await startCluster(scratch(onTestFinished), 3, {
@@ -22,12 +22,12 @@ describe('PoP selection', () => {
     const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];
     for (const [region, address] of ADDRESSES.entries()) {
       await until(
-        'the nearest is answered',
+        'DNS returns the nearest PoP',
         async () => (await resolve(first, 'cdn.test', `10.${region}.7.0`))[0] === address,
       );
     }
 
-    // Only the third is asked for it, so only it (and the home PoP, through which it came) holds it.
+    // After this request, only the third PoP and the key's home PoP store the resource.
     const path = '/routed/one';
     await http({ url: `${third.ready.http}${path}`, headers: { host: HOST } });
     const { name, link } = await third.rpc<{ name: string; link: string }>('link', {
@@ -43,13 +43,13 @@ describe('PoP selection', () => {
       );
       return ADDRESSES.filter((_, index) => held[index] === 1);
     };
-    await until('a holder is answered to a far client', async () => {
+    await until('DNS returns a holder to a distant client', async () => {
       const [address] = await resolve(second, name, '10.0.7.0');
       return (await holders()).includes(address ?? '');
     });
-    // What each PoP holds is announced by itself, so the home PoP's copy may be known before the third's.
+    // PoPs announce their replicas independently, so the home PoP's may be known first.
     await until(
-      'the nearest holder is answered',
+      'DNS returns the nearest holder',
       async () => (await resolve(second, name, '10.2.7.0'))[0] === ADDRESSES[2],
     );
     const [address] = ADDRESSES.slice(2);

@@ -4,7 +4,7 @@ import { startCluster } from '../cluster.ts';
 import { http, scratch, until } from '../daemon.ts';
 import { startOrigin } from '../origin.ts';
 
-it('a signal that one PoP is told is weighed by the others', async () => {
+it('relays a signal from one PoP to the others', async () => {
   const origin = await startOrigin();
   onTestFinished(() => origin.close());
   const cluster = await startCluster(scratch(onTestFinished), 2, { origin: origin.url, founders: false });
@@ -16,11 +16,11 @@ it('a signal that one PoP is told is weighed by the others', async () => {
   const url = `${told!.ready.http}/films/a.mp4`;
   expect((await http({ url })).status).toBe(200);
   const sources = async () => (await other!.rpc<Result<'accuracy'>>('accuracy')).signals;
-  // Gossip may lose the first message of a young mesh; a stronger signal is passed on again.
+  // A new gossip mesh may lose messages. The retry must be stronger, or it is dropped as a repeat.
   for (let strength = 1; strength < 1e6; strength *= 2) {
     expect(await told!.rpc<Result<'signal'>>('signal', { url, strength })).toMatchObject({ taken: true });
     const heard = await until(
-      'the other weighs it',
+      'the other PoP has received the signal',
       async () => (await sources()).some(({ source, open }) => source === 'rpc@pop0' && open === 1),
       3_000,
     ).then(

@@ -36,7 +36,7 @@ const storedCount = async (daemon: Daemon) =>
 const metrics = async (daemon: Daemon) =>
   (await http({ socketPath: join(daemon.dataDir, 'rpc.sock'), path: '/metrics' })).text;
 
-/** Overwrites a stretch in the middle of every file below a directory. */
+/** Overwrites 32 bytes in the middle of each matching file. Returns the number of damaged files. */
 function damage(directory: string, wanted: (name: string) => boolean): number {
   let damaged = 0;
   for (const name of readdirSync(directory, { recursive: true, encoding: 'utf8' })) {
@@ -54,11 +54,11 @@ function damage(directory: string, wanted: (name: string) => boolean): number {
 
 const blobFile = (name: string) => /[0-9a-f]{64}/.test(name);
 
-describe('a daemon in hardship', () => {
+describe('Daemon', () => {
   it.each([
     { name: 'small', size: 4_000, directory: 'responses', wanted: (file: string) => file.endsWith('.log') },
     { name: 'large', size: 100_000, directory: 'blobs', wanted: blobFile },
-  ])('never serves a damaged $name response: it is noticed, counted and fetched again', async (kind) => {
+  ])('detects, counts and refetches a damaged $name response', async (kind) => {
     const { size } = kind;
     const { origin, start } = await world();
     origin.sizeOf = () => size;
@@ -70,7 +70,7 @@ describe('a daemon in hardship', () => {
     expect(damaged).toBeGreaterThan(0);
     const second = await start();
     for (let n = 0; n < 5; n += 1) {
-      // Bytes on their way cannot be called back: an answer is cut, or whole and right, and the next is right.
+      // Damage may be detected after sending has begun. The response then breaks off, and a later one is correct.
       const answer = await get(second, `/d/${n}`).catch(() => undefined);
       if (answer?.body.length === size) expect(answer.body.equals(bodyOf(`/d/${n}`, 1, size))).toBe(true);
       await until('it is served again', () => serves(second, `/d/${n}`, size));
@@ -82,14 +82,14 @@ describe('a daemon in hardship', () => {
     );
   });
 
-  it('starts over a damaged database and says so', async () => {
+  it('starts with a damaged database and logs the damage', async () => {
     const { start } = await world();
     const first = await start();
     for (let n = 0; n < 50; n += 1) expect(await serves(first, `/d/${n}`)).toBe(true);
     await first.rpc('purge', { url: `http://${HOST}/d/0`, wait: true });
     await first.stop('SIGKILL');
     expect(damage(join(first.dataDir, 'db'), (name) => /\.(ldb|log)$/.test(name))).toBeGreaterThan(0);
-    // The name of the file in which LevelDB lists the others.
+    // `CURRENT` names LevelDB's manifest.
     writeFileSync(join(first.dataDir, 'db', 'CURRENT'), 'damaged');
     const second = await start();
     for (let n = 0; n < 50; n += 1) expect(await serves(second, `/d/${n}`)).toBe(true);
@@ -97,7 +97,7 @@ describe('a daemon in hardship', () => {
     expect(await second.stop()).toBe(0);
   });
 
-  it('passes on what it has no room to store', async () => {
+  it('keeps serving when the storage budget is full', async () => {
     const { origin, start } = await world([
       '--storage-budget',
       '300KiB',
@@ -113,7 +113,7 @@ describe('a daemon in hardship', () => {
     expect(storage.diskBytes).toBeLessThanOrEqual(300 * 1024);
   });
 
-  it('serves what it validly can when the origin is gone', async () => {
+  it('serves stale responses while the origin is down', async () => {
     const { origin, start } = await world();
     origin.maxAge = 1;
     const daemon = await start();
@@ -125,7 +125,7 @@ describe('a daemon in hardship', () => {
     expect((await get(daemon, '/never')).status).toBeGreaterThanOrEqual(502);
   });
 
-  it('answers garbage at every door by a code, and goes on serving', async () => {
+  it('keeps serving and counts errors when every listener receives garbage', async () => {
     const { start } = await world(['--rpc', '127.0.0.1:0']);
     const daemon = await start();
     expect(await serves(daemon, '/before')).toBe(true);
@@ -169,8 +169,8 @@ describe('a daemon in hardship', () => {
   });
 });
 
-describe('a PoP whose clock is wrong', () => {
-  it('is not believed about demand, and serves and purges like any other', async () => {
+describe('A PoP with a wrong clock', () => {
+  it('still serves and purges while its demand reports are rejected', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const cluster = await startCluster(scratch(onTestFinished), 2, {

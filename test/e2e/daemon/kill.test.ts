@@ -6,12 +6,12 @@ import { bodyOf, startOrigin } from '../origin.ts';
 const ROUNDS = 2;
 
 describe('kill -9 under load', () => {
-  it('loses and changes no version, tag or purge', async () => {
+  it('loses no acknowledged purge', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const dataDir = scratch(onTestFinished);
     const host = 'files.example';
-    /** What the daemon has acknowledged: the version that must be served from then on. */
+    /** By path, the version that must be served because its purge was acknowledged. */
     const acknowledged = new Map<string, number>();
     let purges = 0;
     for (let round = 0; round < ROUNDS; round += 1) {
@@ -40,7 +40,7 @@ describe('kill -9 under load', () => {
           try {
             await get(path);
             origin.versions.set(path, version);
-            // From here until the acknowledgement either version may be served.
+            // Until the purge is acknowledged, either version may be served.
             acknowledged.delete(path);
             const result = await daemon.rpc<{ seq: number }>('purge', {
               url: `http://${host}${path}`,
@@ -64,7 +64,7 @@ describe('kill -9 under load', () => {
     expect(purges).toBeGreaterThan(ROUNDS);
   });
 
-  it('keeps what forecasts have been worth', async () => {
+  it('keeps the accuracy statistics of forecasts', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const dataDir = scratch(onTestFinished);
@@ -75,12 +75,12 @@ describe('kill -9 under load', () => {
     onTestFinished(async () => void (await daemon.stop('SIGKILL')));
     for (let n = 0; n < 30; n += 1) await http({ url: `${daemon.ready.http}/asked/often` });
     let judged = 0;
-    await until('forecasts have come due', async () => {
+    await until('forecasts have been evaluated', async () => {
       judged = await samplesOf(daemon);
       return judged >= 3;
     });
-    // An epoch is written before the next is judged.
-    await until('another has', async () => (await samplesOf(daemon)) > judged);
+    // The results of an epoch are saved before the next epoch is evaluated.
+    await until('another epoch has been evaluated', async () => (await samplesOf(daemon)) > judged);
     await daemon.stop('SIGKILL');
     const again = await startDaemon(dataDir, ['--origin', origin.url]);
     onTestFinished(async () => void (await again.stop('SIGKILL')));

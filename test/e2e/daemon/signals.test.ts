@@ -16,8 +16,8 @@ afterAll(() => origin.close());
 
 const SECRET = 'a secret of some length';
 
-describe('signals', () => {
-  it('come from a Mastodon server, the webhook and RPC, and wait for what comes of them', async () => {
+describe('Signal sources', () => {
+  it('accept signals from Mastodon, the webhook and RPC, and track their outcomes', async () => {
     let trends: unknown[] = [];
     const mastodon = createServer((_, response) => {
       response.setHeader('content-type', 'application/json');
@@ -41,7 +41,7 @@ describe('signals', () => {
     const daemon = await startDaemon(directory, flags);
     onTestFinished(async () => void (await daemon.stop('SIGKILL')));
     const url = `${daemon.ready.http}/films/a.mp4`;
-    // A site for every host name knows as its own only what was asked for.
+    // A wildcard site accepts signals only for resources that clients have requested.
     expect(
       await daemon.rpc<Result<'signal'>>('signal', { url }).catch((error: unknown) => error),
     ).toBeInstanceOf(Error);
@@ -73,7 +73,7 @@ describe('signals', () => {
       ['rpc', 'listening', 1, 0],
       ['webhook', 'listening', 1, 0],
     ]);
-    await until('the mind watches what comes of them', async () => {
+    await until('the planner tracks the signals', async () => {
       const accuracy = await daemon.rpc<Result<'accuracy'>>('accuracy');
       return (
         accuracy.signals.length === 2 &&
@@ -83,7 +83,7 @@ describe('signals', () => {
     expect(await daemon.stop()).toBe(0);
   });
 
-  it('are not taken by a webhook without a secret', async () => {
+  it('refuse to start a webhook without a secret', async () => {
     const flags = ['--origin', origin.url, '--signals-webhook-listen', '127.0.0.1:1'];
     await expect(startDaemon(scratch(onTestFinished), flags)).rejects.toThrow(/signals\.webhook\.secret/);
   });

@@ -25,7 +25,7 @@ afterAll(async () => {
   for (const clean of cleanups) clean();
 });
 
-/** The first answer that comes from the store: storing may end after the answer that is stored. */
+/** Repeats a request until it is a hit, because a response may be stored only after it was sent. */
 async function hit(url: string, headers: Record<string, string> = {}): Promise<HttpResponse> {
   let answer: HttpResponse | undefined;
   await until(`${url} is stored`, async () => {
@@ -41,7 +41,7 @@ async function requestsPerHour(from: Daemon, resource: string): Promise<number> 
   return steps.find(({ facts }) => 'requestsPerHour' in facts)?.facts.requestsPerHour ?? 0;
 }
 
-describe('a lone daemon', () => {
+describe('A standalone daemon', () => {
   // It takes 138 MB on an idle machine, and up to 25 MB more where the garbage collector gets little processor time.
   it('starts with less than 200 MB of memory', async () => {
     const status = readFileSync(`/proc/${daemon.process.pid}/status`, 'utf8');
@@ -49,7 +49,7 @@ describe('a lone daemon', () => {
     expect(rssKiB * 1024).toBeLessThan(200e6);
   });
 
-  it('answers health, metrics, discovery and events on its socket alone, which others cannot open', async () => {
+  it('serves health, metrics and discovery on a socket that only its owner can open', async () => {
     const socketPath = join(daemon.dataDir, 'rpc.sock');
     expect(statSync(socketPath).mode & 0o777).toBe(0o600);
     expect((await http({ socketPath, path: '/healthz' })).status).toBe(200);
@@ -88,7 +88,7 @@ describe('a lone daemon', () => {
     }
   });
 
-  it('forgets what is purged, by URL, tag and prefix, and revalidates what is purged softly', async () => {
+  it('purges by URL, surrogate key and prefix, and revalidates after a soft purge', async () => {
     const get = (path: string) => http({ url: `${daemon.ready.http}${path}` });
     const host = new URL(daemon.ready.http ?? '').host;
     for (const path of ['/p/1', '/p/2', '/q/1', '/s/1']) await get(path);
@@ -105,7 +105,7 @@ describe('a lone daemon', () => {
     expect(origin.asked.get('/s/1')).toBe(asked + 1);
   });
 
-  it('serves HTTPS and takes a renewed certificate on SIGHUP', async () => {
+  it('reloads its TLS certificate on SIGHUP', async () => {
     const directory = scratch(onTestFinished);
     const files = { certificate: join(directory, 'tls.pem'), key: join(directory, 'tls.key') };
     const make = (name: string) =>
@@ -152,14 +152,14 @@ describe('a lone daemon', () => {
     expect(await resolve(daemon, 'any.example')).toEqual(['127.0.0.1']);
   });
 
-  it('refuses a data directory that is in use, and configuration that is wrong, with a word on the remedy', async () => {
+  it('refuses to start with a locked data directory or an invalid configuration', async () => {
     await expect(startDaemon(daemon.dataDir, ['--origin', origin.url])).rejects.toThrow(/STORE_LOCKED/);
     await expect(startDaemon(scratch(onTestFinished), ['--storage-budget', 'plenty'])).rejects.toThrow(
       /storage\.budget/,
     );
   });
 
-  it('is a caching reverse proxy that survives SIGTERM with its cache and what that is worth', async () => {
+  it('keeps its cache and request rates across a restart', async () => {
     const url = `${daemon.ready.http}/pictures/a.bin`;
     const miss = await http({ url });
     expect(miss.status).toBe(200);

@@ -11,7 +11,7 @@ const PRESAGE = join(import.meta.dirname, '../../../node/presage.ts');
 const SPAN_MS = 1_800_000;
 const START = Date.UTC(2015, 4, 17, 10);
 
-/** A combined log of half an hour in which a few pages with pictures are asked for from three parts of the world. */
+/** Generates half an hour of requests for 30 pages and their images, in the combined log format. */
 function combinedLog(lines: number): string {
   const random = seededRandom(5);
   const hosts = ['a.ac.uk', 'b.co.jp', 'c.com.au', 'd.ca', 'e.com', 'f.net', 'g.org', 'h.de'];
@@ -45,7 +45,7 @@ describe('presage demo', () => {
       });
       child.stderr.setEncoding('utf8').on('data', (text: string) => {
         stderr += text;
-        // Once: a second Ctrl-C means that the first was not enough.
+        // Send SIGINT only once, to test that one Ctrl-C is enough.
         if (interruptAt === undefined || interrupted || !stderr.includes(interruptAt)) return;
         interrupted = child.kill('SIGINT');
       });
@@ -81,14 +81,14 @@ describe('presage demo', () => {
     expect(report.epochs).toBeGreaterThanOrEqual(8);
     expect(report.epochsAgreed).toBeGreaterThan(0);
     expect(report.originBytes).toBeGreaterThan(0);
-    // Whether so short a log lets anything be learned is not promised; all that holds on any load is.
+    // The log is too short to learn from, so the promises about mirroring may fail.
     const broken = report.promises.filter(({ held }) => !held).map(({ name }) => name);
-    const learned = ['mirrored', 'hit ratio', 'plain rule'];
+    const learned = ['mirrored', 'hit ratio'];
     expect(broken.filter((name) => !learned.some((word) => name.includes(word)))).toEqual([]);
     expect(code).toBe(broken.length === 0 ? 0 : 1);
   });
 
-  it('ends everything on Ctrl-C and leaves no directory behind', async () => {
+  it('stops on Ctrl-C and leaves no directory behind', async () => {
     const { code, stdout } = await run(['--pops', '2', '--json'], 'All PoPs are connected');
     expect([code, stdout]).toEqual([130, '']);
     const { readdir } = await import('node:fs/promises');

@@ -11,7 +11,7 @@ const root = resolve(import.meta.dirname, '../../..');
 const cleanups: (() => void)[] = [];
 let directory: string;
 
-/** What a newcomer has: a copy of the repository, and an npm that installs below `directory`. */
+// Set up a fresh copy of the repository, and an npm that installs below `directory`.
 beforeAll(() => {
   directory = scratch((fn) => cleanups.push(fn));
   const copied = ['package.json', 'package-lock.json', 'tsconfig.json', 'tsconfig.build.json'];
@@ -78,7 +78,7 @@ async function run(script: string): Promise<{ code: number | null; output: strin
 }
 
 it.each([[['README.md', 'docs/cluster.md']], [['docs/install.md']]])(
-  '%s: all commands work as they are',
+  'runs all commands in %s as written',
   async (pages) => {
     const scripts = [DEFAULT_PORTS, ...pages.map((page) => scriptOf(readFileSync(join(root, page), 'utf8')))];
     const { code, output } = await run(await withFreePorts(scripts.join('\n')));

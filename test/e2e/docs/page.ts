@@ -1,9 +1,9 @@
 /** Turns the commands of a page into a bash script that runs them as they are, in order. */
 
-/** Maximum time until a command prints what the page shows, s. It is for a slow machine under load. */
+/** Timeout for a command to print the documented output, s. It allows for a slow machine under load. */
 const PATIENCE_S = 120;
 
-/** Runs a block again and again until it prints the expected text. */
+/** A shell function that repeats a block until it prints the expected text. */
 const EXPECT = `
 expect() {
   local deadline=$((SECONDS + ${PATIENCE_S}))
@@ -19,7 +19,7 @@ expect() {
 interface Block {
   readonly language: string;
   readonly text: string;
-  /** Whether a comment before the block says \`not run\`. */
+  /** Whether the block follows a `not run` comment. */
   readonly skipped: boolean;
 }
 
@@ -30,7 +30,7 @@ const blocksOf = (page: string): Block[] =>
 
 const quoted = (text: string) => `'${text.replaceAll("'", "'\\''")}'`;
 
-/** `…` stands for any text. The output may go on after the expected text. */
+/** Converts expected output to a glob. `…` matches any text, and more output may follow. */
 const pattern = (text: string) =>
   `${text
     .trim()

@@ -9,7 +9,7 @@ import { founderOf, Member } from './member.ts';
 
 const SIZE = 4;
 const EPOCH_MS = 1_000;
-/** A forecast of one resource that no two PoPs make alike. */
+/** Returns a random forecast for one resource, so that the proposals of the PoPs differ. */
 const viewAt = (at: number): LocalForecast => ({
   ...{ at, window: at, windowMs: EPOCH_MS },
   cap: { storageBudgetMiB: 100, fillKiBps: 1_000, load: 0, state: 'up' },
@@ -30,8 +30,8 @@ const viewAt = (at: number): LocalForecast => ({
 
 const operator = createOperator();
 
-describe('four PoPs on a real network, with real keys and disks', () => {
-  it('decide the same heights, one of them through a restart', async () => {
+describe('Agreement over a real network', () => {
+  it('decides identical heights on four PoPs while one of them restarts', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'presage-agreement-'));
     const view = () => viewAt(Date.now());
     const members = Array.from(
@@ -54,7 +54,7 @@ describe('four PoPs on a real network, with real keys and disks', () => {
       await until('heights without it', () => others.every(({ height }) => height >= away + 2), 90_000);
       await up(last!);
       await until('all together', () => members.every(({ height }) => height >= away + 5), 90_000);
-      // It votes again, it does not just follow.
+      // The restarted PoP must vote again, not only catch up.
       const voted = () =>
         last!.decided.some(({ height, jumped, again }) => height > away && !jumped && !again);
       await until('a vote after the restart', voted, 90_000);

@@ -20,16 +20,16 @@ import { certify, type Operator, startPop, systemRandom, type TestPop, testLog }
 export interface MemberOptions {
   readonly operator: Operator;
   readonly key: KeyObject;
-  /** Where the databases of all members are. */
+  /** Parent directory of the members' databases. */
   readonly directory: string;
   readonly epochMs: number;
-  /** What this PoP forecasts. */
+  /** Returns this PoP's forecast. */
   readonly view: (state: DecidedState) => LocalForecast | undefined;
-  /** Hears of a height as soon as it is decided and durable. */
+  /** Called when a height is decided and durable. */
   readonly heard?: (decision: Decision) => void;
 }
 
-/** The certificate of a PoP as every member holds it. */
+/** Converts a signed certificate to an entry of the founders list. */
 export function founderOf(operator: Operator, signed: Uint8Array): AgreementSetup['founders'][number] {
   return { certificate: inspectCertificate(signed, operator.cluster.operatorKey, operator.genesis), signed };
 }
@@ -64,12 +64,12 @@ export class Member {
     return this.#network?.addresses().slice(0, 1) ?? [];
   }
 
-  /** The beat: what its next proposal is made of is ready. */
+  /** Signals that the forecast for the next proposal is ready. */
   propose(): void {
     this.#agreement?.tell({ type: 'propose' });
   }
 
-  /** Only the network, so that a cluster can come together before it begins to decide. */
+  /** Starts only the network, so that a cluster can connect before agreement begins. */
   async connect(bootstrap: readonly string[]): Promise<TestPop> {
     const { operator, key } = this.#options;
     this.#network = await startPop(operator, { privateKey: key, certificate: this.signed, bootstrap });

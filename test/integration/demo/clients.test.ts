@@ -20,7 +20,7 @@ const files: DemoFile[] = Array.from({ length: 20 }, (_, i) => ({
 const expected = new ExpectedContent(new Map(files.map((file) => [file.path, file])));
 const START = Date.UTC(1995, 7, 1, 4);
 
-/** A name server that gives every query the same address, and records whom it was asked for. */
+/** Starts a name server that returns a fixed address, or stays silent, and records the client subnets. */
 async function nameServer(answer: string | undefined, scope: number) {
   const socket: Socket = createSocket('udp4');
   const subnets: string[] = [];
@@ -66,7 +66,7 @@ async function nameServer(answer: string | undefined, scope: number) {
   return { server: { address, port } as NameServer, subnets, close: () => socket.close() };
 }
 
-describe('clients, resolver and origin of the demo', () => {
+describe('Demo clients', () => {
   let origin: Thread<Origin>;
   let port: number;
   const closing: (() => void)[] = [];
@@ -91,7 +91,7 @@ describe('clients, resolver and origin of the demo', () => {
     return { clients, resolvers };
   };
 
-  it('play a load at the pace of the demand clock and see the bytes that the origin must have', async () => {
+  it('play a load at the speed of the demand clock and receive the origin’s content', async () => {
     const dns = await nameServer('127.0.0.1', 12);
     closing.push(dns.close);
     const { clients, resolvers } = await clientsFor([dns.server]);
@@ -111,20 +111,20 @@ describe('clients, resolver and origin of the demo', () => {
     for (const { path, status, version, hash } of seen) {
       expect([status, version, hash]).toEqual([200, 1, expected.hash(path, 1)]);
     }
-    // 99 × 400 ms of demand time at 100 times real time are some 400 ms, and 40 s at real pace.
+    // 99 × 400 ms of demand time take about 400 ms at speed 100, and 40 s at speed 1.
     expect(tookMs).toBeGreaterThan(390);
     expect(tookMs).toBeLessThan(30_000);
     expect(lateness.meanMs).toBeLessThan(20_000);
     expect(Math.min(...seen.map(({ firstByteMs }) => firstByteMs))).toBeGreaterThanOrEqual(19);
     const bytes = seen.reduce((sum, one) => sum + one.bytes, 0);
     expect(await origin.remote.counts()).toEqual({ requests: 100, bytes });
-    // One answer of scope 12 serves a whole region; before it is known, one query for each of its networks.
+    // A response with scope 12 covers a whole region. Until it arrives, each /24 needs its own query.
     const regions = new Set(dns.subnets.map((subnet) => network(subnet, 12)));
     expect(regions).toEqual(new Set(['127.16.0.0', '127.32.0.0']));
     expect(resolvers[0]!.queries).toBeLessThanOrEqual(7);
   });
 
-  it('stops without waiting for responses when it is interrupted', async () => {
+  it('stop without waiting for responses when interrupted', async () => {
     const interrupted = new AbortController();
     const never = { send: () => new Promise<ClientResult>(() => undefined) };
     const request = { at: START, region: 0, client: 0, path: '/file-0' };
@@ -136,7 +136,7 @@ describe('clients, resolver and origin of the demo', () => {
     expect(await played).toMatchObject({ meanMs: expect.any(Number) });
   });
 
-  it('see the new bytes and a new version once a file has changed', async () => {
+  it('receive the new version after a file has changed', async () => {
     const { clients } = await clientsFor([]);
     const request = { at: 0, region: 0, client: 1, path: '/file-3' };
     const before = await clients.sendTo('127.0.0.1', request);
@@ -148,7 +148,7 @@ describe('clients, resolver and origin of the demo', () => {
     await expect(origin.remote.change('/nothing')).rejects.toThrow('has no /nothing');
   });
 
-  it('ask the next name server when the first is silent, and report what nobody answers', async () => {
+  it('try the next name server after a timeout, and report failures as results', async () => {
     const silent = await nameServer(undefined, 0);
     const dns = await nameServer('127.0.0.1', 0);
     closing.push(silent.close, dns.close);

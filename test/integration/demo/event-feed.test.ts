@@ -9,7 +9,7 @@ import { EventHub } from '../../../node/rpc/events.ts';
 import { createRpc, type RpcServer } from '../../../node/rpc/server.ts';
 import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
 
-describe('feed of a daemon’s events', () => {
+describe('EventFeed', () => {
   let dataDir: string;
   let rpc: RpcServer | undefined;
   const onEvent: FeedEvent[] = [];
@@ -42,7 +42,7 @@ describe('feed of a daemon’s events', () => {
     await rm(dataDir, { recursive: true, force: true });
   });
 
-  it('hears the events of its types, those before it came too, and none twice after a break', async () => {
+  it('delivers past and new events of its types exactly once across a reconnect', async () => {
     const events = new EventHub(() => 42);
     const mirror = (size: number) => ({
       ...{

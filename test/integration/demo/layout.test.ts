@@ -6,14 +6,14 @@ import { decodeCertificateFile, fromPem, readText } from '../../../node/cluster/
 import { loadConfig } from '../../../node/config/config.ts';
 import { layOut } from '../../../node/demo/cluster/layout.ts';
 
-describe('files of a demo cluster', () => {
+describe('layOut', () => {
   let directory: string;
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), 'presage-layout-'));
   });
   afterEach(() => rm(directory, { recursive: true, force: true }));
 
-  it('are what the daemon reads: configuration, certificate, bootstrap list without the PoP itself', async () => {
+  it('writes a valid configuration, certificate and bootstrap list for each PoP', async () => {
     const pops = ['us-east', 'us-west', 'europe'].map((name, region) => ({
       name,
       region,

@@ -9,9 +9,9 @@ const m4 = m4Hourly();
 const nasa = nasaHourly();
 const shop = shopCounts();
 
-describe('accuracy', () => {
+describe('Forecast accuracy', () => {
   it.skipIf(m4 === undefined)(
-    m4 ? 'holds on M4 Hourly what is promised' : absent('m4-hourly-train.csv'),
+    m4 ? 'meets the targets on M4 Hourly' : absent('m4-hourly-train.csv'),
     { timeout: 300_000 },
     () => {
       const scores = SHIFTS.map((shift) => scoreM4(m4 ?? [], shift, presage));
@@ -45,7 +45,7 @@ describe('accuracy', () => {
   );
 
   it.skipIf(shop === undefined)(
-    shop ? 'beats exponential smoothing on daily counts, with honest intervals' : absent('the shop log'),
+    shop ? 'beats exponential smoothing on daily counts, with calibrated intervals' : absent('the shop log'),
     { timeout: 300_000 },
     () => {
       const busy = (shop ?? []).filter(({ values }) => values.reduce((sum, y) => sum + y, 0) >= 30);

@@ -26,7 +26,7 @@ const HOUR = 3_600_000;
 const NOW = 400 * HOUR;
 const TRIAL = { series: 1, without: 2, with: 1 };
 
-/** Counts that follow a rule (the logistic map) of which no linear model has a notion. */
+/** Counts from the logistic map, which no linear model can predict. */
 const ruled = (): Series[] =>
   Array.from({ length: 24 }, (_, i) => {
     let x = 0.3 + 0.01 * i;
@@ -71,7 +71,7 @@ describe('NetworkTrainer', () => {
     const { status, parameters: network } = first;
     expect(status).toMatchObject({ state: 'in-use', trainedAt: NOW, adopted: 1 });
     expect(status.trial?.with).toBeLessThan(0.7 * (status.trial?.without ?? 0));
-    // It takes part where it has earned it: in series that follow the rule, and not in a plain daily curve.
+    // The neural network should be selected for the nonlinear series, but not for a plain daily curve.
     const empty = { start: 336 * HOUR, stepMs: 60_000, values: [] };
     const curve = Float64Array.from({ length: 336 }, (_, t) => 1000 + 300 * Math.sin((t / 12) * Math.PI));
     const request = { now: 336 * HOUR, windowMs: 30_000, horizonMs: 2 * HOUR, level: 0.9, network: network! };

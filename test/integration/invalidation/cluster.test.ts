@@ -54,8 +54,8 @@ class Testbed {
   }
 }
 
-describe('three PoPs on a real network', () => {
-  it('purge everywhere, catch up after an absence, and tell each other of versions and holders', async () => {
+describe('Invalidation over a real network', () => {
+  it('spreads purges, versions and holders, also to a PoP that was down', async () => {
     await withDirectory(async (directory) => {
       const bed = new Testbed(directory, 3);
       const [a, b] = [await bed.up(0), await bed.up(1)];
@@ -79,7 +79,7 @@ describe('three PoPs on a real network', () => {
         expect(b.validity(page)).toBe('absent');
         expect([a, b, c].map((pop) => pop.validity(image))).toEqual(['valid', 'valid', 'valid']);
 
-        // c is away while a tag is purged and an update is noticed.
+        // PoP c misses a purge by surrogate key and a new version.
         for (const pop of [a, b, c]) await pop.fetched(page, 'new');
         await bed.down(2);
         await bed.connected(2);
@@ -95,7 +95,7 @@ describe('three PoPs on a real network', () => {
         await until('b knows of the new version', () => b.validity(image) === 'stale');
         expect(a.validity(image)).toBe('valid');
 
-        // A replica handed over by a peer is taken only if its fence covers what is known here.
+        // A replica from a peer is accepted only if its purge fence covers the purges that this PoP knows.
         const fresh = (await a.fetched(page, 'newest'))!;
         await c.blobs.put(Buffer.from('newest'));
         expect(await c.replicas.adopt({ ...fresh, fence: new Map() })).toBeUndefined();
@@ -109,7 +109,7 @@ describe('three PoPs on a real network', () => {
     });
   });
 
-  it('a PoP that has lost all its peers revalidates until it has one again', async () => {
+  it('revalidates while a PoP has no peers', async () => {
     await withDirectory(async (directory) => {
       const bed = new Testbed(directory, 2);
       const a = await bed.up(0);
@@ -120,7 +120,7 @@ describe('three PoPs on a real network', () => {
         await a.fetched(page, 'body');
         expect(a.validity(page)).toBe('valid');
         await bed.down(1);
-        await until('cut off', () => a.validity(page) === 'stale');
+        await until('partitioned', () => a.validity(page) === 'stale');
         await bed.up(1);
         await until('reconciled again', () => a.validity(page) === 'valid');
       } finally {

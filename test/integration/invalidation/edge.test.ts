@@ -17,7 +17,7 @@ interface Bench {
   get(path: string): Promise<string>;
 }
 
-/** A real edge over real replicas before a scripted origin. */
+/** Runs a test with a real edge and replica store in front of a scripted origin. */
 async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>): Promise<void> {
   await withDirectory(async (directory) => {
     const scripted = await startOrigin(handler);
@@ -65,9 +65,9 @@ const SCOPES: readonly [name: string, scope: PurgeScope, hits: boolean][] = [
   ['another URL', url('a.example/other'), false],
 ];
 
-describe('a purge while the origin is answering', () => {
+describe('A purge during an origin request', () => {
   it.each(SCOPES)(
-    'by %s: who asks after it gets what the origin says after it',
+    'prevents request collapsing only if it matches (purge by %s)',
     async (_name, scope, hits) => {
       let asked = 0;
       const held: (() => void)[] = [];
@@ -81,7 +81,7 @@ describe('a purge while the origin is answering', () => {
         });
         response.write(body.slice(0, 4));
         const finish = () => response.end(body.slice(4));
-        // The first answer is held back until the test lets it go.
+        // Stall the first response until the test releases it.
         if (asked === 1) held.push(finish);
         else finish();
       };
@@ -100,7 +100,7 @@ describe('a purge while the origin is answering', () => {
     },
   );
 
-  it('before the headers have come, by tag: nobody is given what was asked for before it', async () => {
+  it('discards the response if a purge by surrogate key precedes its headers', async () => {
     let asked = 0;
     const held: (() => void)[] = [];
     const handler: Handler = (_request, response) => {
@@ -124,7 +124,7 @@ describe('a purge while the origin is answering', () => {
     });
   });
 
-  it('while the origin is failing: what was purged does not stand in', async () => {
+  it('prevents serving the purged response stale on error', async () => {
     for (const purge of [false, true]) {
       let whole = 0;
       const failing: (() => void)[] = [];

@@ -3,14 +3,14 @@ import { resource, tag, url } from '../../unit/invalidation/pops.ts';
 import { recorder } from '../network/cluster.ts';
 import { openPop } from './pop.ts';
 
-/** What the child says is durable: a version stored, or a purge that came back. */
+/** A stored version or an acknowledged purge, which the child process reports as durable. */
 export type ChildReport =
   | { readonly kind: 'stored'; readonly name: string; readonly content: string }
   | { readonly kind: 'purged'; readonly scope: 'url' | 'tag'; readonly name: string; readonly seq: number };
 
 export const named = (name: string) => resource(`a.example/${name}`, [`tag-${name}`]);
 
-// Stores and purges without pause, telling the parent of all that is durable. It is killed in the middle.
+// Stores and purges continuously until the parent process kills it.
 if (process.argv[2] === 'run') {
   const life = Number(process.argv[4]);
   const pop = await openPop(0, {

@@ -49,11 +49,11 @@ export interface PopOptions {
   readonly roster?: () => readonly PopId[];
   readonly cutOff?: 'serve-stale' | 'revalidate';
   readonly budgetBytes?: number;
-  /** Hears of purges that have just come into force. */
+  /** Called with purges that have just taken effect. */
   readonly applied?: (purges: readonly PurgeNotice[]) => void;
 }
 
-/** What this part of a PoP is made of, for real: level, blobs, actors. */
+/** The storage side of a PoP, with a real database, blob store and actors. */
 export interface Pop {
   readonly self: PopId;
   readonly database: Database;
@@ -66,9 +66,9 @@ export interface Pop {
     options?: { soft?: boolean; wait?: boolean; waitMs?: number },
   ): Promise<Acknowledged>;
   begin(resource: Purgeable): FetchTicket;
-  /** Stores `body` as what the origin has just served. */
+  /** Stores `body` as a blob, as if the origin had just sent it. */
   fetched(resource: Purgeable, body: string, ticket?: FetchTicket): Promise<Replica | undefined>;
-  /** The same for a response that is stored with its body. */
+  /** Like `fetched`, but stores the body inline with the response. */
   fetchedSmall(resource: Purgeable, body: string): Promise<Replica | undefined>;
   validity(resource: Purgeable): Validity | 'absent';
   close(): Promise<void>;
@@ -76,7 +76,7 @@ export interface Pop {
 
 export const quiet: Log = testLog();
 
-/** Opens PoP `n` on a directory; what an earlier life has left there is read back. */
+/** Opens PoP `n` and restores any state in its directory. */
 export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const self = popOf(n);
   const { directory, metrics, alone = false } = options;
@@ -187,7 +187,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   };
 }
 
-/** A directory that is gone when `run` has ended. */
+/** Calls `run` with a temporary directory and deletes it afterwards. */
 export async function withDirectory<T>(run: (directory: string) => Promise<T>): Promise<T> {
   const directory = await mkdtemp(join(tmpdir(), 'presage-invalidation-'));
   try {

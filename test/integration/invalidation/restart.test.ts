@@ -23,8 +23,8 @@ const alone = (directory: string) =>
     metrics: recorder(),
   }) as const;
 
-describe('a PoP that is killed', () => {
-  it('again and again, loses no version and no purge that it called durable', async () => {
+describe('A killed PoP', () => {
+  it('loses no version or purge that it reported as durable', async () => {
     await withDirectory(async (directory) => {
       const newest = new Map<string, string[]>();
       const purges: Extract<ChildReport, { kind: 'purged' }>[] = [];
@@ -43,10 +43,10 @@ describe('a PoP that is killed', () => {
           for (const [name, contents] of newest) {
             const held = pop.replicas.get(named(name).key16)[0];
             const version = pop.replicas.catalogue.versions.get(named(name).key16);
-            // The last that was called durable, or one that was stored after it and not told any more.
+            // The replica is the last one reported, or a later one that the child could not report before the kill.
             expect(held, name).toBeDefined();
             expect(contents.slice(0, -1)).not.toContain(held!.content);
-            // Killed between the two, a version is known whose replica is not there: the older one is validated first.
+            // After a kill between writing the version and its replica, the older replica must be revalidated.
             if (version?.content !== held!.content) {
               expect(contents).not.toContain(version?.content);
               expect(pop.replicas.validity(held!)).toBe('stale');
@@ -86,8 +86,8 @@ async function liveAndDie(
   }
 }
 
-describe('what is read back', () => {
-  it('replicas, versions, purges and numbers survive an orderly restart', async () => {
+describe('A restarted PoP', () => {
+  it('restores replicas, versions, purges and sequence numbers', async () => {
     await withDirectory(async (directory) => {
       let pop = await openPop(0, alone(directory));
       const old = pop.begin(page);
@@ -109,7 +109,7 @@ describe('what is read back', () => {
     });
   });
 
-  it('a damaged purge is noticed as missing: nothing stored is served unvalidated', async () => {
+  it('revalidates stored responses if a purge record is damaged', async () => {
     await withDirectory(async (directory) => {
       let pop = await openPop(0, alone(directory));
       await pop.fetched(page, 'page');
@@ -120,7 +120,7 @@ describe('what is read back', () => {
       try {
         expect(pop.notices.damaged).toBe(true);
         expect(pop.validity(page)).toBe('stale');
-        // It goes on issuing, with numbers above the one that was lost.
+        // New purges can still be issued.
         expect((await pop.purge(url(other.key))).seq).toBeGreaterThan(0);
       } finally {
         await pop.close();
@@ -128,7 +128,7 @@ describe('what is read back', () => {
     });
   });
 
-  it('a damaged replica or version costs that one alone; a content that nothing names is deleted', async () => {
+  it('loses only the damaged replica, and deletes unreferenced blobs', async () => {
     await withDirectory(async (directory) => {
       let pop = await openPop(0, alone(directory));
       await pop.fetched(page, 'page');
@@ -150,7 +150,7 @@ describe('what is read back', () => {
     });
   });
 
-  it('under a lowered budget what is worth least goes, and its bytes are freed', async () => {
+  it('evicts replicas and their blobs to fit a lower budget', async () => {
     await withDirectory(async (directory) => {
       let pop = await openPop(0, alone(directory));
       for (let i = 0; i < 10; i += 1) await pop.fetched(named(String(i)), `${i}`.repeat(100_000));

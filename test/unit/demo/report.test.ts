@@ -158,21 +158,21 @@ describe('the promises', () => {
   const difference = { height: 7, part: 'state', told: { a: ['0'], b: ['1'] } } as const;
 
   it.each<[string, Partial<Findings>, RegExp]>([
-    ['a failed request', { results: [{ ...request(1, A, '/x', 'miss'), status: 0 }] }, /answered/],
-    ['wrong bytes', { wrongAnswers: ['/x: other bytes'] }, /bytes of the origin/],
+    ['a failed request', { results: [{ ...request(1, A, '/x', 'miss'), status: 0 }] }, /got a response/],
+    ['wrong bytes', { wrongAnswers: ['/x: other bytes'] }, /content of the origin/],
     ['an unacknowledged purge', { purges: [{ ...purge, acknowledged: false, missing: ['b'] }] }, /purge/],
     ['an old answer after a purge', { purges: [{ ...purge, fresh: 1 }] }, /purge/],
     ['no purge at all', { purges: [] }, /purge/],
     ['a stale answer after a restart', { restart: { ...restart, staleAnswers: 1 } }, /caught up/],
     ['a lost history', { restart: { ...restart, restored: false } }, /caught up/],
     ['no restart', { restart: undefined }, /caught up/],
-    ['a crash', { crashes: ['b ended'] }, /on its own/],
+    ['a crash', { crashes: ['b ended'] }, /unexpectedly/],
     ['a bad exit', { exits: { a: 0, b: null } }, /SIGTERM/],
     ['a missing exit', { exits: { a: 0 } }, /SIGTERM/],
     ['no shared height', { decisions: { ...decisions, sharedHeights: 0 } }, /decisions/],
     ['a difference', { decisions: { ...decisions, differing: [difference] } }, /decisions/],
-    ['nothing mirrored', { mirrors: new MirrorLog() }, /before it was asked for/],
-    ['much mirrored on a null load', { load: load('null') }, /next to nothing/],
+    ['nothing mirrored', { mirrors: new MirrorLog() }, /before it was requested/],
+    ['much mirrored on a null load', { load: load('null') }, /almost nothing/],
   ])('%s breaks one', (_what, over, name) => {
     expect(broken(over).join()).toMatch(name);
   });
@@ -195,9 +195,9 @@ describe('the promises', () => {
     const mirrors = new MirrorLog();
     mirrors.add({ pop: B, path: '/x', size: 100, source: 'plan', atMs: 15 });
     expect(broken({ load: load('log'), mirrors })).toEqual([
-      'more pairs than the best plain rule "mirror everywhere after k requests" at equal bytes',
+      'more pairs were mirrored in time than by the best rule "mirror everywhere after k requests" at equal bytes',
     ]);
-    expect(broken({ load: load('log') }).join()).toContain('most of what was mirrored');
+    expect(broken({ load: load('log') }).join()).toContain('unused mirrored bytes');
   });
 });
 
@@ -205,8 +205,8 @@ describe('the view', () => {
   it('writes the whole report as text', () => {
     const crashed = findings({ crashes: ['b ended (SIGSEGV)'] });
     const shown = text(report(crashed), promises(report(crashed), crashed));
-    expect(shown).toContain('BROKEN no daemon ended on its own');
-    expect(shown).toContain('held   every daemon ended with 0');
+    expect(shown).toContain('BROKEN no daemon exited unexpectedly');
+    expect(shown).toContain('held   every daemon exited with 0');
     expect(shown).toContain('seed 3');
   });
 
