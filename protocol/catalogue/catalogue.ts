@@ -30,16 +30,15 @@ export interface CatalogueOptions {
   readonly budgetBytes: number;
   /** Memory for replicas that are stored with their bodies. */
   readonly memoryBytes: number;
-  /** Where replicas are stored. */
   readonly entries: Pick<Entries, 'bytes' | 'countOf' | 'random'>;
   /** Whether purges are reconciled with the peers. */
   readonly reconciled: () => boolean;
-  /** The site's rule while they are not. */
+  /** Returns a site's `cutOff` rule, which applies while purges are not reconciled. */
   readonly cutOff: (site: SiteId) => 'serve-stale' | 'revalidate';
-  /** Rises with each start. */
+  /** Number of this process run. Increases with each start. */
   readonly incarnation: number;
   readonly random: Random;
-  /** Resources whose demand is counted for `worth`. */
+  /** Maximum number of resources whose demand is counted for `worth`. */
   readonly trackedResources: number;
   readonly maxVersions?: number;
 }
@@ -47,19 +46,21 @@ export interface CatalogueOptions {
 const NO_FENCE: PurgeFence = new Map();
 
 const versionOf = ({ content, size, headers, version: stamp }: Replica): Version => ({
-  ...{ content, size, validator: validatorOf(headers), stamp },
+  content,
+  size,
+  validator: validatorOf(headers),
+  stamp,
 });
 
-/** Everything that this PoP knows of what is held, here and elsewhere, and in which version. */
+/** Tracks which replicas this PoP and its peers store, and the newest version of each. */
 export class Catalogue {
   readonly log: HoldingsLog;
   readonly peers = new PeerHoldings();
   readonly versions: Versions;
   readonly #options: CatalogueOptions;
   readonly #purges: PurgeSet;
-  /** What is in memory. */
   readonly inventory: Inventory;
-  /** What is evicted first, and what should be copied here. */
+  /** Decides which replicas are evicted first and which resources are copied to this PoP. */
   readonly worth: ReplicaWorth;
 
   constructor(options: CatalogueOptions) {
@@ -78,7 +79,7 @@ export class Catalogue {
     return this.inventory.get(key16);
   }
 
-  /** Whether a resource is stored here, as far as memory tells. Now and then, it mistakes one resource for another. */
+  /** Whether a resource is stored here, without reading the disk. Hash collisions cause rare false positives. */
   has(key16: Key16): boolean {
     return this.inventory.get(key16).length > 0 || this.#options.entries.countOf(key16) > 0;
   }
@@ -93,7 +94,7 @@ export class Catalogue {
     return 'valid';
   }
 
-  /** What purges say of a replica; those that it was checked against before are not looked at again. */
+  /** Returns the validity according to purges alone. Checks only the purges applied since the last call. */
   #purged(held: HeldReplica): Validity {
     const { ordinal } = this.#purges;
     if (held.checkedAt !== ordinal) {
@@ -114,14 +115,17 @@ export class Catalogue {
     return { key, key16, site, ordinal: this.#purges.ordinal };
   }
 
-  /** Whether what a ticket's request brings may not be given to those who ask now. */
+  /** See `ReplicaIndex.purgedSince`. */
   purgedSince({ key, key16, site, ordinal }: FetchTicket, tags: readonly string[] | undefined): boolean {
     if (ordinal >= this.#purges.ordinal) return false;
     const handle = this.#purges.handle({ key, key16, site, tags: tags ?? [] });
     return this.#purges.purgedSince(ordinal, handle, tags !== undefined);
   }
 
-  /** Stores what came from the origin. `undefined` if a purge has overtaken the request, or there is no room. */
+  /**
+   * Stores a response of the origin. Returns undefined if it was requested before a matching purge, and a change
+   * without `replica` if it exceeds the storage budget.
+   */
   store(ticket: FetchTicket, response: FetchedResponse, now: Moment): CatalogueChange | undefined {
     const { key, key16, site } = ticket;
     const handle = this.#purges.handle({ key, key16, site, tags: response.tags });
@@ -131,7 +135,7 @@ export class Catalogue {
     const draft = new Draft();
     const id = variantId(key16, variantHash(variant));
     if (!this.#freeSpace(response, id, now, draft)) return draft;
-    const version = this.#isQuiet(response, id)
+    const version = this.#isUnannounced(response, id)
       ? this.#options.clock.next(now.real)
       : this.#note(id, { content, size, validator: validatorOf(headers) }, now, draft).stamp;
     const replica: Replica = {
@@ -143,7 +147,10 @@ export class Catalogue {
     return draft;
   }
 
-  /** Takes a replica from a peer. `undefined` if a purge or a newer version is known, or there is no room. */
+  /**
+   * Stores a replica from a peer. Returns undefined if it is purged, outdated or stamped too far in the future, and a
+   * change without `replica` if it exceeds the storage budget.
+   */
   adopt(replica: Replica, now: Moment): CatalogueChange | undefined {
     const handle = this.#purges.handle(replica);
     if (this.#purges.check(replica.fence, handle) !== 'valid') return undefined;
@@ -159,20 +166,20 @@ export class Catalogue {
       }
     }
     if (!this.#freeSpace(replica, id, now, draft)) return draft;
-    if (!this.#isQuiet(replica, id)) this.#merge(id, versionOf(replica), draft);
+    if (!this.#isUnannounced(replica, id)) this.#merge(id, versionOf(replica), draft);
     this.#put(new HeldReplica(replica, handle), now.demand, draft);
     return draft;
   }
 
   /**
-   * Whether peers are not told of a replica. Most small responses are requested once, and telling of all of them would
-   * take more than it saves: peers find them at the home PoP of the key.
+   * Whether a replica is stored without announcing it. Most small responses are requested only once, so announcing all
+   * of them would cost more than it saves. Peers find them at the home PoP of the key.
    */
-  #isQuiet({ body, source }: Pick<Replica, 'body' | 'source'>, id: VariantId): boolean {
+  #isUnannounced({ body, source }: Pick<Replica, 'body' | 'source'>, id: VariantId): boolean {
     return body !== undefined && source === 'client' && !this.versions.get(id);
   }
 
-  /** Renews a replica after 304. `undefined` if it is gone, or a purge has overtaken the request. */
+  /** Freshens a replica after a 304. Returns undefined if it was deleted, replaced or purged during the request. */
   refresh(
     ticket: FetchTicket,
     replica: Replica,
@@ -213,12 +220,12 @@ export class Catalogue {
     return draft;
   }
 
-  /** Numbers what peers must be told because the store has removed an entry by itself. */
+  /** Logs a change for the peers after the store has evicted or lost the entry with this tag. */
   removed(tag: number): void {
     for (const id of this.log.withTag(tag)) this.log.append(id);
   }
 
-  /** Counts a use. The first one makes the replica worth telling peers of. */
+  /** Counts a use. The first use announces the replica to the peers, unless its version is already known. */
   touch(replica: Replica): CatalogueChange | undefined {
     if (!(replica instanceof HeldReplica) || replica.dropped) return undefined;
     replica.uses += 1;
@@ -229,41 +236,41 @@ export class Catalogue {
   }
 
   /**
-   * Drops what these purges have made unusable, and withdraws what they have made stale, as far as their key16 tells;
-   * `sweep` finds the rest.
+   * Deletes the replicas that URL purges match, or withdraws them if the purge is soft. `sweep` applies purges by
+   * surrogate key or prefix.
    */
   purged(purges: readonly PurgeNotice[]): CatalogueChange {
     const draft = new Draft();
     for (const purge of purges) {
       const key16 = key16OfPurge(purge.body);
-      if (key16) for (const held of [...this.get(key16)]) this.#heed(held, draft);
+      if (key16) for (const held of [...this.get(key16)]) this.#applyPurges(held, draft);
     }
     return draft;
   }
 
-  /** Checks the next `count` replicas of an iteration over the inventory; `done` when there are no more. */
+  /** Applies all purges to the next `count` replicas. `done` is true when the iterator is exhausted. */
   sweep(replicas: Iterator<HeldReplica>, count: number): { change: CatalogueChange; done: boolean } {
     const draft = new Draft();
     for (let i = 0; i < count; i += 1) {
       const next = replicas.next();
       if (next.done) return { change: draft, done: true };
-      this.#heed(next.value, draft);
+      this.#applyPurges(next.value, draft);
     }
     return { change: draft, done: false };
   }
 
-  #heed(held: HeldReplica, draft: Draft): void {
+  #applyPurges(held: HeldReplica, draft: Draft): void {
     if (held.dropped) return;
     const validity = this.#purged(held);
     if (validity === 'gone') this.#remove(held, draft);
-    // It is given to nobody until the origin has confirmed it: peers that do not know its tags have to be told.
+    // Peers do not know the surrogate keys, so they cannot work out that this replica needs revalidation.
     else if (validity === 'stale' && !held.withdrawn) {
       held.withdrawn = true;
-      draft.tell(held.id);
+      draft.addAnnouncement(held.id);
     }
   }
 
-  /** What peers have told: versions that are news here. `early`: what was left aside, as one of the clocks is wrong. */
+  /** Merges the versions that a peer reported. `early` lists the rows skipped for a timestamp too far in the future. */
   learn(rows: readonly CatalogueRow[], now: Moment): { change: CatalogueChange; early: CatalogueRow[] } {
     const draft = new Draft();
     const early: CatalogueRow[] = [];
@@ -281,7 +288,7 @@ export class Catalogue {
     return { change: draft, early };
   }
 
-  /** Peers whose copy of a variant is, for all that is known, the newest version and covered by its fence. */
+  /** Returns the peers whose replica of a resource is not known to be outdated or purged. */
   holders(key16: Key16): readonly Holder[] {
     return this.peers.holders(key16).filter(({ variant, content, fence }) => {
       const id = variantId(key16, variant);
@@ -311,33 +318,33 @@ export class Catalogue {
     this.log.include(id);
   }
 
-  /** Brings a stored replica into memory. Returns undefined if it may never be used again. */
+  /** Loads a stored replica into memory. Returns undefined if a hard purge matches it. */
   restoreReplica(replica: Replica, demandNow: number): HeldReplica | undefined {
     const held = new HeldReplica(replica, this.#purges.handle(replica));
     const known = this.inventory.find(held.id);
     if (known) return known;
     if (this.#purged(held) === 'gone') return undefined;
-    // Versions of all small responses would be too many.
-    const isQuiet = held.body !== undefined && !this.versions.get(held.id);
-    const isNews = !isQuiet && this.versions.merge(held.id, versionOf(replica));
+    // There are too many small responses to track a version for each.
+    const isUnannounced = held.body !== undefined && !this.versions.get(held.id);
+    const isNewer = !isUnannounced && this.versions.merge(held.id, versionOf(replica));
     held.outdated = isOutdated(held, this.versions.get(held.id));
-    if (held.body) this.#makeMemory(demandNow);
-    const told = this.#row(held.id).held;
+    if (held.body) this.#freeMemory(demandNow);
+    const announced = this.#row(held.id).held;
     this.inventory.add(held);
-    if (isQuiet) return held;
+    if (isUnannounced) return held;
     this.log.include(held.id);
-    // Peers were told of this replica before, unless the guess about it was wrong or a crash has lost its version.
-    if (isNews || told?.content !== held.content || held.fence.size > 0) this.log.append(held.id);
+    // Announce the replica again only if `#holding` guessed wrong, or if a crash lost its version.
+    if (isNewer || announced?.content !== held.content || held.fence.size > 0) this.log.append(held.id);
     return held;
   }
 
-  /** The replica as it is in memory, or would be. */
+  /** Returns the in-memory form of a replica without adding it to the inventory. */
   describe(replica: Replica): HeldReplica {
     const held = new HeldReplica(replica, this.#purges.handle(replica));
     return this.inventory.find(held.id) ?? held;
   }
 
-  /** The blob that is worth least. */
+  /** Returns the least valuable replica in a random sample of those that have a blob. */
   leastBlob(demandNow: number): { readonly replica: HeldReplica; readonly worth: number } | undefined {
     const replica = this.inventory.leastWorth('blob', (held) => this.worth.of(held, demandNow));
     return replica && { replica, worth: this.worth.of(replica, demandNow) };
@@ -349,7 +356,7 @@ export class Catalogue {
     return draft;
   }
 
-  /** Drops every replica of a content that is damaged or gone. */
+  /** Drops all replicas of a damaged or missing blob. */
   lost(content: BlobHash): CatalogueChange {
     const draft = new Draft();
     for (const held of this.inventory) if (held.content === content) this.#remove(held, draft);
@@ -362,7 +369,7 @@ export class Catalogue {
     return { id, ...this.#holding(id, held, version), ...(version && { version }) };
   }
 
-  /** What peers are told of a replica. If it is not in memory, the newest version is the best guess. */
+  /** Returns the holding to announce. A replica that is only on disk is assumed to have the newest version. */
   #holding(
     id: VariantId,
     held: HeldReplica | undefined,
@@ -383,7 +390,7 @@ export class Catalogue {
   }
 
   #merge(id: VariantId, version: Version, draft: Draft): void {
-    // Peers that know a resource are also told who stores it.
+    // Peers that know a version of the resource should also learn that this PoP stores it.
     const isFirst = !this.versions.get(id) && this.has(key16OfVariant(id));
     if (this.versions.merge(id, version)) this.#versionChanged(id, version, draft, isFirst);
   }
@@ -391,7 +398,7 @@ export class Catalogue {
   #versionChanged(id: VariantId, version: Version, draft: Draft, announce = true): void {
     this.log.include(id);
     draft.writes.push({ table: 'versions', key: id, value: version });
-    if (announce) draft.tell(id);
+    if (announce) draft.addAnnouncement(id);
     const held = this.inventory.find(id);
     if (held) held.outdated = isOutdated(held, version);
   }
@@ -399,7 +406,7 @@ export class Catalogue {
   #put(held: HeldReplica, demandNow: number, draft: Draft): void {
     const previous = this.inventory.find(held.id);
     if (previous) {
-      // One who still holds the previous object may serve it, as long as it names the same content.
+      // Requests in progress may keep using the old replica object, unless its blob has changed.
       previous.dropped = previous.content !== held.content;
       if (this.inventory.remove(previous)) draft.unused.push(previous.content);
     } else {
@@ -407,7 +414,7 @@ export class Catalogue {
       if (surplus) this.#remove(surplus, draft);
     }
     held.outdated = isOutdated(held, this.versions.get(held.id));
-    if (held.body) this.#makeMemory(demandNow);
+    if (held.body) this.#freeMemory(demandNow);
     this.inventory.add(held);
     this.worth.stored(held.key16, demandNow);
     draft.reclaim(held.content);
@@ -415,7 +422,7 @@ export class Catalogue {
     draft.writes.push({ table: 'replicas', key: held.id, value: held });
     if (!this.versions.get(held.id)) return;
     this.log.include(held.id);
-    draft.tell(held.id);
+    draft.addAnnouncement(held.id);
   }
 
   #remove(held: HeldReplica, draft: Draft): void {
@@ -426,11 +433,11 @@ export class Catalogue {
 
   #delete(id: VariantId, draft: Draft): void {
     draft.writes.push({ table: 'replicas', key: id, value: undefined });
-    if (this.versions.get(id)) draft.tell(id);
+    if (this.versions.get(id)) draft.addAnnouncement(id);
     else this.log.exclude(id);
   }
 
-  /** Evicts blobs until that of a response fits. Returns false if it is larger than the storage. */
+  /** Evicts blobs until the blob of a response fits. Returns false if it exceeds the whole budget. */
   #freeSpace(
     { content, size, body }: Pick<Replica, 'content' | 'size' | 'body'>,
     id: VariantId,
@@ -455,14 +462,14 @@ export class Catalogue {
     this.#remove(victim, draft);
   }
 
-  /** Replicas leave memory until one more fits. They stay on disk. */
-  #makeMemory(demandNow: number): void {
+  /** Unloads replicas until memory use is within its budget. They stay on disk. */
+  #freeMemory(demandNow: number): void {
     while (this.inventory.memoryBytes > this.#options.memoryBytes) {
       const victim = this.inventory.leastWorth('body', (held) => this.worth.of(held, demandNow));
       if (!victim) return;
       this.inventory.remove(victim);
       if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
-      // The store has evicted it before.
+      // The store had already evicted the entry, so this PoP no longer holds the replica at all.
       else if (!this.has(victim.key16)) this.log.append(victim.id);
     }
   }

@@ -3,7 +3,7 @@ import type { BlobHash } from '../ids.ts';
 import type { FetchedResponse, PurgeFence, Replica } from '../replica.ts';
 import type { VariantId, Version } from './versions.ts';
 
-/** Fields that a 304 does not renew (RFC 9111 §3.2): they describe the stored bytes or the connection. */
+/** Fields that a 304 does not update (RFC 9111 §3.2), because they describe the stored bytes or the connection. */
 const NOT_RENEWED = new Set([
   'connection',
   'content-encoding',
@@ -17,18 +17,18 @@ const NOT_RENEWED = new Set([
   'upgrade',
 ]);
 
-/** Both times at which something happens: real and demand, Unix ms. */
+/** A point in real time and in demand time, Unix ms. */
 export interface Moment {
   readonly real: number;
   readonly demand: number;
 }
 
-/** A replica or a row of the database to be written, or removed where `value` is absent. */
+/** A replica or version to write. An undefined `value` deletes it. */
 export type CatalogueWrite =
   | { readonly table: 'replicas'; readonly key: VariantId; readonly value: Replica | undefined }
   | { readonly table: 'versions'; readonly key: VariantId; readonly value: Version | undefined };
 
-/** What a change asks of the shell: write, then announce; contents that nothing names any more may be deleted. */
+/** Effects of a change. The caller writes first and then announces. It may delete the `unused` blobs. */
 export interface CatalogueChange {
   readonly replica?: Replica | undefined;
   readonly writes: readonly CatalogueWrite[];
@@ -36,19 +36,18 @@ export interface CatalogueChange {
   readonly unused: readonly BlobHash[];
 }
 
-/** A change while it is made. */
+/** A change under construction. */
 export class Draft implements CatalogueChange {
   readonly writes: CatalogueWrite[] = [];
   readonly announce: VariantId[] = [];
   readonly unused: BlobHash[] = [];
   replica: Replica | undefined;
 
-  /** The variant is to be told of, once. */
-  tell(id: VariantId): void {
+  addAnnouncement(id: VariantId): void {
     if (!this.announce.includes(id)) this.announce.push(id);
   }
 
-  /** A content that was given up in this very change is wanted again. */
+  /** Keeps a blob that an earlier step of this change marked as unused. */
   reclaim(content: BlobHash): void {
     const at = this.unused.indexOf(content);
     if (at >= 0) this.unused.splice(at, 1);
@@ -64,14 +63,14 @@ export const isOutdated = (
   newest.content !== replica.content &&
   compareStamps(newest.stamp, replica.version) > 0;
 
-/** The fence of content that the origin has confirmed after more purges: per issuer the higher of both. */
+/** Returns the higher purge number of the two fences for each issuer. */
 export function mergeFences(fence: PurgeFence, by: PurgeFence): PurgeFence {
   const higher = new Map(fence);
   for (const [issuer, seq] of by) higher.set(issuer, Math.max(seq, higher.get(issuer) ?? 0));
   return higher;
 }
 
-/** Stored fields with those of a 304 in place of theirs (RFC 9111 §3.2). */
+/** Returns the stored header fields, updated with those of a 304 (RFC 9111 §3.2). */
 export function freshen(stored: Replica['headers'], fresh: FetchedResponse['headers']): Replica['headers'] {
   const renewed = fresh.filter(([name]) => !NOT_RENEWED.has(name));
   const names = new Set(renewed.map(([name]) => name));

@@ -3,7 +3,7 @@ import type { PurgeHandle } from '../invalidation/scopes.ts';
 import type { PurgeFence, Replica, ReplicaSource, Stamp, Validity } from '../replica.ts';
 import { type VariantId, variantHash, variantId } from './versions.ts';
 
-/** A replica in memory, with what the catalogue remembers of it so that a look-up costs one comparison. */
+/** A replica in memory. It caches its validity, so that a look-up usually costs one comparison. */
 export class HeldReplica implements Replica {
   readonly key: ResourceKey;
   readonly key16: Key16;
@@ -25,18 +25,18 @@ export class HeldReplica implements Replica {
 
   readonly id: VariantId;
   readonly handle: PurgeHandle;
-  /** Position of the last purge that it was checked against, and what the check said. */
+  /** Ordinal of the last purge that the replica was checked against. `purged` is the result. */
   checkedAt = -1;
   purged: Validity = 'valid';
-  /** Peers were told that it waits for the origin's word. */
+  /** Whether this PoP has announced that it does not offer the replica until it is revalidated. */
   withdrawn = false;
-  /** A newer version with other content is known. */
+  /** Whether a newer version with other content is known. */
   outdated = false;
-  /** It has left the catalogue. */
+  /** Whether the replica was removed from the catalogue. */
   dropped = false;
   /** Index in one of the inventory's lists. */
   place = 0;
-  /** Uses since it was brought into memory. */
+  /** Number of uses since the replica was loaded into memory. */
   uses = 0;
 
   constructor(replica: Replica, handle: PurgeHandle) {
@@ -62,7 +62,7 @@ export class HeldReplica implements Replica {
   }
 }
 
-/** The plain record of a replica, without what the catalogue remembers of it. */
+/** Returns only the `Replica` fields, without the state that `HeldReplica` adds. */
 export function plainReplica(replica: Replica): Replica {
   const { key, key16, site, variant, status, headers, content, size, body, requestedAt, receivedAt } =
     replica;

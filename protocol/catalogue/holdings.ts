@@ -14,27 +14,27 @@ import {
 } from './messages.ts';
 import { hashOfVariant, key16OfVariant, type VariantId } from './versions.ts';
 
-/** Changes remembered for peers that missed some; one that missed more asks for everything. */
+/** Number of recent changes kept for peers that missed some. A peer that missed more needs a full exchange. */
 const LOG_LENGTH = 16_384;
-/** Variants remembered of all peers, some 250 bytes each; the peers share evenly, and what was told longest ago goes first. */
+/** Maximum holdings of all peers, about 250 bytes each. Each peer gets an equal share and loses its oldest first. */
 export const MAX_HOLDINGS = 262_144;
 const MAX_HOLDINGS_PER_PEER = 32_768;
 const MIN_HOLDINGS_PER_PEER = 512;
-/** Peers remembered, connected or not. */
+/** Maximum number of tracked peers, connected or not. */
 const MAX_PEERS = 512;
 
-/** The numbered log of what changes here; states are looked up when they are told, so a row is never out of date. */
+/** Numbered log of the variants that changed at this PoP. Rows are built when they are sent, so they are current. */
 export class HoldingsLog {
   readonly incarnation: number;
   readonly #log: VariantId[] = [];
-  /** Without holes: most of them are empty, and all are walked through. */
+  /** Filled with undefined, because a full exchange visits every shard and sparse arrays are slow. */
   readonly #shards = new Array<Set<VariantId> | undefined>(SHARDS).fill(undefined);
   readonly #rowOf: (id: VariantId) => CatalogueRow;
   readonly #replyRows: number;
   #first = 1;
   #published = 0;
 
-  /** `rowOf`: what is to be said of a variant now. */
+  /** `rowOf` returns the current state of a variant. */
   constructor(incarnation: number, rowOf: (id: VariantId) => CatalogueRow, replyRows = MAX_REPLY_ROWS) {
     this.#replyRows = replyRows;
     this.incarnation = incarnation;
@@ -46,12 +46,12 @@ export class HoldingsLog {
     return this.#first + this.#log.length - 1;
   }
 
-  /** Changes that are not gossiped yet. */
+  /** Number of changes that have not been gossiped yet. */
   get unpublished(): number {
     return this.position - this.#published;
   }
 
-  /** A variant that is held or whose version is known, for the full exchange. */
+  /** Includes a variant in full exchanges, because it is stored here or its version is known. */
   include(id: VariantId): void {
     const shard = shardOf(id);
     const set = this.#shards[shard];
@@ -70,7 +70,7 @@ export class HoldingsLog {
     return shard ? [...shard].filter((id) => id.startsWith(prefix)) : [];
   }
 
-  /** Numbers a change. */
+  /** Records a change of a variant at the next position. */
   append(id: VariantId): void {
     this.#log.push(id);
     if (this.#log.length < 2 * LOG_LENGTH) return;
@@ -79,7 +79,7 @@ export class HoldingsLog {
     this.#first += dropped;
   }
 
-  /** The next changes to be gossiped, or `undefined` when all are. */
+  /** Returns the next changes to gossip, or undefined if there are none. */
   publish(maxRows = MAX_GOSSIPED_ROWS): CatalogueDelta | undefined {
     if (this.#published >= this.position) return undefined;
     const after = Math.max(this.#published, this.#first - 1);
@@ -88,7 +88,7 @@ export class HoldingsLog {
     return delta;
   }
 
-  /** A delta without changes: who missed the last one learns from its position that there is something to ask for. */
+  /** Returns an empty delta. Its position lets a peer notice that it missed the last one. */
   reminder(): CatalogueDelta {
     return { incarnation: this.incarnation, after: this.#published, upTo: this.#published, rows: [] };
   }
@@ -120,10 +120,10 @@ export class HoldingsLog {
 
 const shardOf = (id: VariantId): number => Number.parseInt(id.slice(0, 3), 16);
 
-/** A peer that says that it holds a variant of a resource. */
+/** A peer that has announced a replica of one variant. */
 export interface Holder {
   readonly pop: PopId;
-  /** Hash of the variant, empty where nothing varies. */
+  /** Hash of the variant; empty for responses without `Vary`. */
   readonly variant: string;
   readonly content: BlobHash;
   readonly size: number;
@@ -131,23 +131,23 @@ export interface Holder {
 }
 
 interface Held extends Holder {
-  /** Which full exchange has confirmed it last. */
+  /** Number of the last full exchange that confirmed this holding. */
   readonly round: number;
 }
 
 interface Peer {
   incarnation: number;
-  /** The shard from which a full exchange goes on that was begun and not finished. */
+  /** Shard at which an unfinished full exchange resumes. */
   pending: number | undefined;
   position: number;
   round: number;
   readonly ids: Set<VariantId>;
 }
 
-/** What is to be asked of a peer next; `undefined` when it is known to the last change. */
+/** The next request to a peer, or undefined if its holdings are up to date. */
 export type NextCall = CatalogueCall | undefined;
 
-/** Which peer holds what, as far as each has said. It may be out of date: a fetch that fails tells. */
+/** The replicas that each peer has announced. They can be out of date, so a fetch from a holder can fail. */
 export class PeerHoldings {
   readonly #byKey = new Map<Key16, Map<string, Held>>();
   readonly #peers = new Map<PopId, Peer>();
@@ -157,7 +157,6 @@ export class PeerHoldings {
     this.#max = max;
   }
 
-  /** Peers said to hold a resource. */
   holders(key16: Key16): readonly Holder[] {
     const held = this.#byKey.get(key16);
     return held ? [...held.values()] : [];
@@ -167,7 +166,7 @@ export class PeerHoldings {
     return this.#peers.get(pop)?.ids.size ?? 0;
   }
 
-  /** What to ask of a peer that has just connected. */
+  /** Returns the first request to a peer that has just connected. */
   first(pop: PopId): CatalogueCall {
     const peer = this.#peers.get(pop);
     if (!peer || peer.incarnation === 0) return { kind: 'page', shard: 0 };
@@ -175,17 +174,17 @@ export class PeerHoldings {
     return { kind: 'log', incarnation: peer.incarnation, after: peer.position };
   }
 
-  /** A gossiped delta; the result is what to ask for if something was missed before it. */
+  /** Applies a gossiped delta. Returns a request if earlier changes were missed. */
   heard(pop: PopId, delta: CatalogueDelta): NextCall {
     const peer = this.#peerOf(pop);
     if (peer.incarnation !== delta.incarnation) {
       if (delta.incarnation < peer.incarnation) return undefined;
-      this.#take(pop, peer, delta.rows);
+      this.#apply(pop, peer, delta.rows);
       return { kind: 'page', shard: 0 };
     }
-    // States older than those known must not come back; a late message tells nothing new.
+    // A late message must not overwrite newer states.
     if (delta.upTo <= peer.position) return undefined;
-    this.#take(pop, peer, delta.rows);
+    this.#apply(pop, peer, delta.rows);
     if (delta.after > peer.position) {
       return { kind: 'log', incarnation: peer.incarnation, after: peer.position };
     }
@@ -193,7 +192,7 @@ export class PeerHoldings {
     return undefined;
   }
 
-  /** A reply to a call; the result is the next call. */
+  /** Applies the reply to a call. Returns the next call. */
   answered(pop: PopId, call: CatalogueCall, reply: CatalogueReply): NextCall {
     const peer = this.#peerOf(pop);
     switch (reply.kind) {
@@ -201,9 +200,9 @@ export class PeerHoldings {
         return call.kind === 'log' ? { kind: 'page', shard: 0 } : undefined;
       case 'log':
         if (reply.incarnation !== peer.incarnation || call.kind !== 'log') return undefined;
-        // Gossip may have overtaken it: states older than those known must not come back.
+        // Newer gossip may have arrived before this reply, and must not be overwritten.
         if (reply.upTo > peer.position) {
-          this.#take(pop, peer, reply.rows);
+          this.#apply(pop, peer, reply.rows);
           peer.position = reply.upTo;
         }
         return reply.more && reply.upTo > call.after
@@ -218,13 +217,13 @@ export class PeerHoldings {
     if (shard === 0) {
       peer.round += 1;
       peer.incarnation = reply.incarnation;
-      // Later pages are newer than the first; changes since then are asked for again at the end.
+      // Changes after the first page are requested from the log when the exchange ends.
       peer.position = reply.upTo;
     } else if (reply.incarnation !== peer.incarnation) return { kind: 'page', shard: 0 };
-    // What gossip has told since the page was made is asked for again, as the page takes it back.
+    // The page overwrites gossip that arrived after it was built, so those changes must be requested again.
     const isBehind = reply.upTo < peer.position;
     if (isBehind) peer.position = reply.upTo;
-    this.#take(pop, peer, reply.rows);
+    this.#apply(pop, peer, reply.rows);
     if (reply.next < SHARDS) {
       peer.pending = reply.next;
       return reply.next > shard ? { kind: 'page', shard: reply.next } : undefined;
@@ -250,14 +249,15 @@ export class PeerHoldings {
   #peerOf(pop: PopId): Peer {
     let peer = this.#peers.get(pop);
     if (!peer) {
-      if (this.#peers.size >= MAX_PEERS) this.forget(this.#peers.keys().next().value!);
+      const [oldest] = this.#peers.keys();
+      if (oldest && this.#peers.size >= MAX_PEERS) this.forget(oldest);
       peer = { incarnation: 0, pending: undefined, position: 0, round: 0, ids: new Set() };
       this.#peers.set(pop, peer);
     }
     return peer;
   }
 
-  #take(pop: PopId, peer: Peer, rows: readonly CatalogueRow[]): void {
+  #apply(pop: PopId, peer: Peer, rows: readonly CatalogueRow[]): void {
     const even = Math.floor(this.#max / this.#peers.size);
     const share = Math.min(MAX_HOLDINGS_PER_PEER, Math.max(MIN_HOLDINGS_PER_PEER, even));
     for (const { id, held } of rows) {
@@ -286,12 +286,12 @@ export class PeerHoldings {
 
 const slotOf = (pop: PopId, id: VariantId): string => pop + hashOfVariant(id);
 
-/** Rows kept, some 300 bytes each; a PoP whose clock is wrong cannot have more remembered. */
+/** Maximum number of postponed rows, about 300 bytes each. */
 const MAX_ROWS = 4_096;
 
 /**
- * What peers have told of versions whose stamps lie too far ahead: the clock of who stamped them was wrong, or the own
- * is. Nobody tells of them again by themselves, so they are kept until time has caught up with them.
+ * Versions whose timestamps are too far in the future, because their author's clock or the local one is wrong. Peers do
+ * not resend these versions, so they are kept until the local clock catches up.
  */
 export class PostponedRows {
   readonly #rows = new BoundedMap<VariantId, CatalogueRow>(MAX_ROWS);
@@ -300,7 +300,7 @@ export class PostponedRows {
     return this.#rows.size;
   }
 
-  /** Of each variant the newest version is kept; of too many, those that were told first go. */
+  /** Keeps the newest version of each variant. Above `MAX_ROWS`, the oldest rows are evicted. */
   add(rows: readonly CatalogueRow[]): void {
     for (const row of rows) {
       const { id, version } = row;
@@ -310,7 +310,7 @@ export class PostponedRows {
     }
   }
 
-  /** All of them, to be tried again. */
+  /** Removes and returns all rows. */
   take(): CatalogueRow[] {
     const rows = [...this.#rows.values()];
     this.#rows.clear();

@@ -4,23 +4,20 @@ import type { Random } from '../ports/random.ts';
 import type { HeldReplica } from './held-replica.ts';
 import { key16OfVariant, type VariantId } from './versions.ts';
 
-/** Variants of one resource; a Vary that makes more is a fault of the origin, and the oldest give way. */
+/** Maximum number of variants per resource. If an origin's `Vary` creates more, the oldest is evicted. */
 const MAX_VARIANTS = 64;
-/** What a replica takes in memory beside its body, bytes. */
+/** Estimated memory use of a replica without its body, bytes. */
 const RECORD_BYTES = 4_096;
 
 const NONE: readonly HeldReplica[] = [];
 
-/** What a replica is worth to this PoP. The least valuable replicas are evicted first. */
+/** Returns the worth of a replica. The least valuable replicas are evicted first. */
 export type WorthOf = (replica: HeldReplica) => number;
 
-/**
- * The replicas in memory: all whose content is a blob, and of those that are stored with their bodies the most valuable
- * ones.
- */
+/** The replicas in memory: all that have a blob, and the most valuable of those with an inline body. */
 export class Inventory {
   readonly #replicas = new Map<Key16, HeldReplica[]>();
-  /** Number of replicas that name a blob. */
+  /** Number of replicas that refer to each blob. */
   readonly #references = new Map<BlobHash, number>();
   /** Replicas in no particular order, for random samples. */
   readonly #withBlob: HeldReplica[] = [];
@@ -62,7 +59,7 @@ export class Inventory {
     for (const variants of this.#replicas.values()) yield* [...variants];
   }
 
-  /** How many replicas name a blob. */
+  /** Returns the number of replicas that refer to a blob. */
   references(content: BlobHash): number {
     return this.#references.get(content) ?? 0;
   }
@@ -83,7 +80,7 @@ export class Inventory {
     if (references === 0) this.#blobBytes += replica.size;
   }
 
-  /** Takes a replica off; true if no other names its blob. */
+  /** Removes a replica. Returns true if that leaves its blob unused. */
   remove(replica: HeldReplica): boolean {
     const variants = this.#replicas.get(replica.key16) ?? [];
     const at = variants.indexOf(replica);
@@ -110,7 +107,7 @@ export class Inventory {
     return true;
   }
 
-  /** The variant that must go for another of the same resource to come. */
+  /** Returns the variant to evict before another is added, if the resource has `MAX_VARIANTS`. */
   surplusVariant(key16: Key16): HeldReplica | undefined {
     const variants = this.get(key16);
     return variants.length >= MAX_VARIANTS ? variants[0] : undefined;

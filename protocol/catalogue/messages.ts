@@ -9,26 +9,26 @@ import { within } from '../wire/limits.ts';
 import { blobHash, bytes, key16, popId, rows, uint } from '../wire/schemas.ts';
 import { hashOfVariant, key16OfVariant, type VariantId, type Version, variantId } from './versions.ts';
 
-/** Rows in one gossip message; 200 with ordinary fences take some 30 KB of its 64. */
+/** Maximum rows per gossip message. With typical fences, they take about 30 KB. */
 export const MAX_GOSSIPED_ROWS = 200;
-/** Rows in one reply; 12,000 with ordinary fences take some 2 MB of its 4. */
+/** Maximum rows per reply. With typical fences, they take about 2 MB. */
 export const MAX_REPLY_ROWS = 12_000;
-/** PurgeFence entries of one row. A longer fence is not told; such content is then not asked for at this holder. */
+/** Maximum fence entries per row. A replica with a longer fence is announced as not held. */
 export const MAX_FENCE_ROWS = 16;
-/** The key16s are cut into this many shards by their first three hex digits; a full exchange goes shard by shard. */
+/** Number of shards in a full exchange. The first three hex digits of a key16 select its shard. */
 export const SHARDS = 4096;
 const MAX_POPS = 4096;
 
-/** What one PoP says of one variant: what it holds, or that it holds nothing; and the newest version that it knows. */
+/** State of one variant at one PoP: its replica, if any, and the newest version that it knows. */
 export interface CatalogueRow {
   readonly id: VariantId;
   readonly held?: { readonly content: BlobHash; readonly size: number; readonly fence: PurgeFence };
   readonly version?: Version;
 }
 
-/** Changes after position `after` of the speaker's log up to `upTo`; the states are those of the moment of speaking. */
+/** Current state of the variants that changed in the sender's log after position `after`, up to `upTo`. */
 export interface CatalogueDelta {
-  /** Rises with each start of the speaker; positions of different incarnations do not compare. */
+  /** Increases with each start of the sender. Positions of different incarnations cannot be compared. */
   readonly incarnation: number;
   readonly after: number;
   readonly upTo: number;
@@ -36,17 +36,17 @@ export interface CatalogueDelta {
 }
 
 export type CatalogueCall =
-  /** What changed after a position. */
+  /** Requests the changes after a position. */
   | { readonly kind: 'log'; readonly incarnation: number; readonly after: number }
-  /** All there is, from a shard on. */
+  /** Requests one page of a full exchange, starting at a shard. */
   | { readonly kind: 'page'; readonly shard: number };
 
 export type CatalogueReply =
-  /** `more`: ask again from `upTo`. */
+  /** If `more` is true, further changes follow `upTo`. */
   | ({ readonly kind: 'log'; readonly more: boolean } & CatalogueDelta)
-  /** The position asked for is of another incarnation or no longer kept: ask for all pages. */
+  /** The position belongs to another incarnation or is too old. The caller must start a full exchange. */
   | { readonly kind: 'lost' }
-  /** `next` is the shard to ask for, `SHARDS` at the end; `upTo` the position when the page was made. */
+  /** `next` is the shard to request next, or `SHARDS` at the end. `upTo` is the sender's log position. */
   | {
       readonly kind: 'page';
       readonly incarnation: number;
@@ -70,7 +70,7 @@ const pops = rows(popId, MAX_POPS);
 const GOSSIP_BYTES = 64 * 1024;
 const REPLY_BYTES = 4 << 20;
 
-/** Rows on the wire name PoPs by their place in a list. */
+/** Encodes rows. To save bytes, they refer to PoPs by an index into the returned list. */
 function pack(list: readonly CatalogueRow[]): [PopId[], unknown[]] {
   const index = new Map<PopId, number>();
   const of = (pop: PopId) => {
@@ -103,7 +103,7 @@ function pack(list: readonly CatalogueRow[]): [PopId[], unknown[]] {
 function unpack(names: readonly PopId[], list: readonly v.InferOutput<typeof row>[]): CatalogueRow[] {
   const nameOf = (index: number): PopId => {
     const name = names[index];
-    if (name === undefined) throw new PresageError('WIRE_SCHEMA', 'catalogue: a PoP outside the list');
+    if (name === undefined) throw new PresageError('WIRE_SCHEMA', 'catalogue: PoP index out of range');
     return name;
   };
   return list.map(([key, variant, holds, knows]) => ({
@@ -126,7 +126,7 @@ function unpack(names: readonly PopId[], list: readonly v.InferOutput<typeof row
   }));
 }
 
-/** What PoPs hold, and the newest versions that they know. */
+/** Announces the replicas of a PoP and the newest versions that it knows. */
 export const CATALOGUE_TOPIC = gossipTopic({
   ...{ name: 'catalogue', id: 'catalogue/1', flood: false },
   message: messageCodec(
@@ -137,7 +137,10 @@ export const CATALOGUE_TOPIC = gossipTopic({
     ),
     (delta: CatalogueDelta) => [1, delta.incarnation, delta.after, delta.upTo, ...pack(delta.rows)],
     ([, incarnation, after, upTo, names, list]): CatalogueDelta => ({
-      ...{ incarnation, after, upTo, rows: unpack(names, list) },
+      incarnation,
+      after,
+      upTo,
+      rows: unpack(names, list),
     }),
   ),
 });

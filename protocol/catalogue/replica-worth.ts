@@ -12,7 +12,7 @@ import { type EntrySummary, tagOf } from '../ports/entries.ts';
 import type { PeerHoldings } from './holdings.ts';
 import { restoreSnapshot, takeSnapshot, type WorthSnapshot, type WorthState } from './worth-snapshot.ts';
 
-/** Assumptions about sources from which nothing was fetched yet: first byte, ms, and 10 MiB/s. */
+/** Defaults for sources without measurements: time to first byte, ms, and time per byte at 10 MiB/s. */
 const PEER_MS = 50;
 const ORIGIN_MS = 200;
 const BYTE_MS = 1000 / (10 * 2 ** 20);
@@ -36,7 +36,7 @@ export interface WorthExplanation {
   /** Latency that a stored byte saves, ms per second. */
   readonly worth: number;
   readonly lastEvicted: number | undefined;
-  /** Undefined if a client's request brought the replica. */
+  /** Undefined if the replica was stored for a client's request. */
   readonly copy: CopyExplanation | undefined;
 }
 
@@ -67,25 +67,23 @@ interface Requests {
   readonly clients: Set<number>;
 }
 
-/** What the worth has to know of the stored replicas. */
+/** The view of the store that `ReplicaWorth` needs. */
 export interface StoredReplicas {
   readonly budgetBytes: number;
   has(key16: Key16): boolean;
-  /** A random replica. */
   random(): EntrySummary | undefined;
 }
 
 /**
- * Worth of an untracked resource that was used once and takes one byte, ms per second. Resources are tracked when clients
- * request them, so the others are worth less than nearly all that are.
+ * Worth of one use of an untracked one-byte resource, ms per second. Recently requested resources are tracked, so this
+ * value ranks untracked ones below nearly all of them.
  */
 const UNTRACKED_WORTH = 1e-6;
 
-/** Applies the order of worth to the replicas of this PoP. Times are demand time, ms. */
+/** Ranks resources by worth, to decide which ones this PoP evicts and copies. Times are demand time, ms. */
 export class ReplicaWorth {
-  /** How long fetches took lately. */
   readonly fetchTimes = new FetchTimes();
-  /** Whether this PoP takes demand for a site. If not, it copies nothing because of demand elsewhere. */
+  /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
   isTarget: (site: SiteId) => boolean = () => true;
   readonly #self: PopId;
   readonly #stored: StoredReplicas;
@@ -94,13 +92,13 @@ export class ReplicaWorth {
   readonly #sizes: Float64Array;
   /** Resources by the tags of their entries. */
   readonly #byTag = new Map<number, number>();
-  /** When the replica was stored, or the resource was first requested; 0 if neither is known. */
+  /** Time at which each replica was stored; 0 if unknown. */
   readonly #storedAt: Float64Array;
   readonly #sites: (SiteId | undefined)[] = [];
   readonly #cluster: ClusterDemand;
   readonly #worth: Worth;
   readonly #sums = new Map<PopId, RateSums>();
-  /** Worth of the replica that was evicted last; undefined until one was. */
+  /** Worth of the last evicted replica; undefined before the first eviction. */
   #lastEvicted: number | undefined;
   /** Copies that were ordered and have not arrived. */
   readonly #ordered = new Set<Key16>();
@@ -135,13 +133,13 @@ export class ReplicaWorth {
     });
   }
 
-  /** What this PoP reports in its next summary: how well each rate predicted requests. */
+  /** Sums for this PoP's next summary, which show how well each rate predicted requests. */
   get rateSums(): readonly number[] {
     const { actual, predicted } = this.#worth.weights.sums;
     return [...actual, ...predicted].map((sum) => Math.round(sum * MILLI));
   }
 
-  /** What the copies of each kind brought. */
+  /** Outcome of the copies, by kind. */
   get copies(): readonly (CopyOutcome & { readonly kind: CopyKind })[] {
     return COPY_KINDS.map((kind) => ({ kind, ...this.#worth.copies.outcomeOf(kind) }));
   }
@@ -156,7 +154,7 @@ export class ReplicaWorth {
       resources.set(key16, known);
       known.size = Math.max(known.size, size);
       known.count += 1;
-      // What was meant for one client is no companion for others.
+      // A private response must not become a companion, because other clients cannot use it.
       if (shareable) known.clients.add(clientPrefix);
     }
     return [...resources].flatMap(([key16, { site, size, count, clients }]) => {
@@ -184,7 +182,8 @@ export class ReplicaWorth {
       this.#sums.set(pop, { actual: sums.subarray(0, RATES), predicted: sums.subarray(RATES) });
     }
     if (pop === this.#self) {
-      // Once per epoch is enough: in large clusters, the medians of all PoPs take a while. Own visits are counted already.
+      // Update the weights only once per epoch, because medians over many PoPs are expensive. `request` has already
+      // counted this PoP's visits.
       this.#worth.weights.replace(weightsOf([...this.#sums.values()]));
       return [];
     }
@@ -220,12 +219,12 @@ export class ReplicaWorth {
     return order ? this.#order([order], now / 1000) : [];
   }
 
-  /** Whether a copy of the resource is on its way. */
+  /** Whether a copy of the resource was ordered and has not arrived yet. */
   isOrdered(key16: Key16): boolean {
     return this.#ordered.has(key16);
   }
 
-  /** A copy that was ordered has been stored. */
+  /** Records that an ordered copy was stored. */
   copied(key16: Key16, size: number, now: number): void {
     this.#ordered.delete(key16);
     const resource = this.#numbers.find(key16);
@@ -234,14 +233,14 @@ export class ReplicaWorth {
     this.#worth.arrived(resource, now / 1000);
   }
 
-  /** A copy that was ordered could not be made. */
+  /** Records that an ordered copy failed. */
   notCopied(key16: Key16): void {
     this.#ordered.delete(key16);
     const resource = this.#numbers.find(key16);
     if (resource !== undefined) this.#worth.copies.cancelled(resource);
   }
 
-  /** Returns what a restart must not lose. See `takeSnapshot`. */
+  /** Returns the state to keep across restarts. See `takeSnapshot`. */
   save(now: number): Generator<undefined, WorthSnapshot> {
     return takeSnapshot(this.#state, now / 1000);
   }
@@ -253,12 +252,12 @@ export class ReplicaWorth {
     for (const { resource } of unused) if (!this.#isStored(resource)) this.#worth.copies.evicted(resource);
   }
 
-  /** None of the copies that are still on order will be made. */
+  /** Cancels all copies that have not arrived yet. */
   cancelOrders(): void {
     for (const key16 of this.#ordered) this.notCopied(key16);
   }
 
-  /** Why a resource is or is not worth its place. */
+  /** Returns the factors of a resource's worth, or undefined if it is not tracked. */
   explain(key16: Key16, now: number): WorthExplanation | undefined {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return undefined;
@@ -280,7 +279,7 @@ export class ReplicaWorth {
     return this.#worth.worth(resource, now / 1000);
   }
 
-  /** The same for a replica. */
+  /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
   of({ key16 }: { readonly key16: Key16 }, now: number): number {
     const resource = this.#numbers.find(key16);
     return resource === undefined ? 0 : this.#worth.worth(resource, now / 1000);

@@ -3,14 +3,14 @@ import { compareStamps } from '../hybrid-clock.ts';
 import type { BlobHash, Key16 } from '../ids.ts';
 import type { FetchedResponse, Stamp } from '../replica.ts';
 
-/** Versions kept, some 300 bytes each; the longest unheard of go first, those of held replicas last. */
+/** Maximum number of versions, about 300 bytes each. The oldest are evicted, unless their replica is in memory. */
 export const MAX_VERSIONS = 200_000;
-/** Contents remembered per resource to notice flapping: two origins behind one name alternate between two. */
+/** Number of earlier hashes kept per variant to detect flapping, as when two origin servers have different files. */
 const RECENT_CONTENTS = 4;
-/** How often a resource may return to a recent content before it counts as flapping; once is a rollback. */
+/** Number of consecutive returns to a recent hash that counts as flapping. A single return is a rollback. */
 const MAX_RETURNS = 3;
 
-/** Which content a variant of a resource has, as told by the PoP that learned of it. */
+/** The content of a variant, stamped by the PoP that fetched it from the origin. */
 export interface Version {
   readonly content: BlobHash;
   readonly size: number;
@@ -19,10 +19,10 @@ export interface Version {
   readonly stamp: Stamp;
 }
 
-/** A variant of a resource: key16, then the variant's own hash, or nothing where nothing varies. */
+/** Id of a variant: the key16 of the resource, followed by `variantHash`. */
 export type VariantId = string;
 
-/** 16 hex digits that stand for a variant; empty for the empty variant. */
+/** Returns 16 hex digits that identify a variant, or the empty string for the empty variant. */
 export const variantHash = (variant: string): string =>
   variant === '' ? '' : createHash('sha256').update(variant).digest('hex').slice(0, 16);
 
@@ -30,7 +30,7 @@ export const variantId = (key16: Key16, hash: string): VariantId => key16 + hash
 export const key16OfVariant = (id: VariantId): Key16 => id.slice(0, 32) as Key16;
 export const hashOfVariant = (id: VariantId): string => id.slice(32);
 
-/** Hash of what the origin validates by. Weak and strong forms of one ETag count as one (RFC 9110 §8.8.3.2). */
+/** Hashes the ETag, or else Last-Modified. Weak and strong forms of an ETag are equal (RFC 9110 §8.8.3.2). */
 export function validatorOf(headers: FetchedResponse['headers']): string {
   const field = (name: string) => headers.find(([key]) => key === name)?.[1];
   const value = field('etag')?.replace(/^W\//, '') ?? field('last-modified');
@@ -38,8 +38,8 @@ export function validatorOf(headers: FetchedResponse['headers']): string {
 }
 
 /**
- * The newer of two versions: the greater in a total order, so that merging is commutative, associative and
- * idempotent. Stamps decide; the rest matters only if one PoP gave one stamp twice.
+ * Returns the newer of two versions. The order is total, so merging is commutative, associative and idempotent. Fields
+ * other than the timestamp matter only if a PoP issued the same timestamp twice.
  */
 export function newer(a: Version, b: Version): Version {
   const order =
@@ -54,12 +54,12 @@ const compare = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0);
 
 interface Entry {
   version: Version;
-  /** Earlier contents that this PoP itself was served, latest last. */
+  /** Hashes that this PoP's own fetches have superseded, latest last. */
   recent: BlobHash[];
   returns: number;
 }
 
-/** What a fetch says of the version: the first known, the one known, a new one, or a flapping origin's. */
+/** Result of comparing a fetched response with the newest known version. */
 export type VersionCheck = 'first' | 'same' | 'new' | 'flapping';
 
 /** The newest known version of each variant, held here or elsewhere. */
@@ -87,9 +87,8 @@ export class Versions {
   }
 
   /**
-   * What the origin has just served. It is a new version only if both the content and the validator differ from
-   * the newest known: the same content under another validator is a flapping ETag, another content under the same
-   * validator is what the origin itself calls equivalent.
+   * Records a response of the origin. It is a new version only if both content and validator have changed. A new
+   * validator alone is an unstable ETag. With an unchanged validator, the origin declares the content equivalent.
    */
   note(
     id: VariantId,
@@ -115,7 +114,7 @@ export class Versions {
     return { noted: 'new', version: entry.version };
   }
 
-  /** Takes a version that another PoP has told; whether it is newer than what was known. */
+  /** Merges a version. Returns true if it is the first one or newer than the known one. */
   merge(id: VariantId, version: Version): boolean {
     const entry = this.#entries.get(id);
     if (!entry) {
@@ -127,7 +126,7 @@ export class Versions {
     return true;
   }
 
-  /** Drops what exceeds the bound, looking at `scan` entries at most; returns what was dropped. */
+  /** Evicts versions above the limit, examining at most `scan` entries. Returns the evicted ids. */
   trim(scan: number): VariantId[] {
     const dropped: VariantId[] = [];
     let scanned = 0;

@@ -9,20 +9,20 @@ import type { ResourceNumbers } from '../placement/resource-numbers.ts';
 import type { Worth } from '../placement/worth.ts';
 
 const KEY_BYTES = 16;
-/** Size, visits, then what `DecayingCounts` saves of this PoP and of the cluster. */
+/** Fields of a resource: size, visits, then the `DecayingCounts` of this PoP and of the cluster. */
 const OWN_COUNTS = 2;
 const CLUSTER_COUNTS = OWN_COUNTS + 1 + SPEEDS;
 const RESOURCE_FIELDS = CLUSTER_COUNTS + 1 + SPEEDS;
 /** Resource, companion, visits in which it followed, and the PoPs that reported it. */
 const COMPANION_FIELDS = 4;
-/** Pairs that were seen less often are not worth their bytes. */
+/** Minimum number of visits for a pair of companions to be saved. */
 const COMPANION_VISITS_MIN = 2;
 
 const finite = v.pipe(v.number(), v.finite());
 const count = v.pipe(finite, v.minValue(0));
 const rates = v.pipe(v.array(count), v.length(RATES));
 
-/** Demand as it is stored. Resources are numbered by their place in `keys`, the longest unused one first. */
+/** Stored form of the demand counts. Resources are numbered by their index in `keys`, least recently used first. */
 const SNAPSHOT = v.pipe(
   v.strictObject({
     /** Demand time, s. */
@@ -58,7 +58,7 @@ const SNAPSHOT = v.pipe(
 
 export type WorthSnapshot = v.InferOutput<typeof SNAPSHOT>;
 
-/** What a snapshot is taken of. */
+/** The state that a snapshot covers. */
 export interface WorthState {
   readonly numbers: ResourceNumbers<Key16>;
   readonly sizes: Float64Array;
@@ -66,12 +66,12 @@ export interface WorthState {
   readonly worth: Worth;
 }
 
-/** Resources after which a snapshot yields. */
+/** Number of resources that `takeSnapshot` handles before it yields. */
 const SLICE = 4_096;
 
 /**
- * Takes a snapshot at demand time `now`, s. It yields now and then, so that the caller can let others have a turn; until
- * it returns, the state must not change.
+ * Takes a snapshot at demand time `now`, s. Yields regularly, so that the caller need not block the event loop. The
+ * state must not change until the generator returns.
  */
 export function* takeSnapshot(
   { numbers, sizes, cluster, worth }: WorthState,
@@ -130,7 +130,7 @@ export function restoreSnapshot(
     worth.counts.restore(resource, at, resources, first + OWN_COUNTS);
     cluster.counts.restore(resource, at, resources, first + CLUSTER_COUNTS);
   });
-  // Fewer resources may be tracked than before, so some are forgotten again by now.
+  // If the capacity was lowered since the snapshot, some of its resources have already been evicted.
   const resourceAt = (place: number): number | undefined => {
     const key16 = tracked[place];
     return key16 && numbers.find(key16);
