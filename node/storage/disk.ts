@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { Disk, DiskFile } from '../../protocol/ports/disk.ts';
 import { diskError, writeExactly } from './blobs/files.ts';
 
-/** Opens a directory, which it creates if it is absent. */
+/** Opens a directory, creating it if necessary. */
 export async function openDirectory(path: string): Promise<Disk> {
   await inDirectory(path, () => mkdir(path, { recursive: true }));
   return new Directory(path);

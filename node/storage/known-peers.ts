@@ -4,10 +4,10 @@ import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import { recordTable } from './record-table.ts';
 
-const CARDS = recordTable('pops', v.instance(Uint8Array));
+const PEER_RECORDS = recordTable('pops', v.instance(Uint8Array));
 const REVOCATIONS = '~revocations';
 
-/** The PoPs that this one has met, on disk: after a restart it finds them though the bootstrap list is out of reach. */
+/** Stores signed peer records and revocations, so that a restarted PoP finds its peers without the bootstrap list. */
 export class KnownPeers {
   readonly #table: Table<Uint8Array>;
   readonly #log: Log;
@@ -27,7 +27,7 @@ export class KnownPeers {
   }
 
   static async open(database: Database, { log }: { log: Log }): Promise<KnownPeers> {
-    const table = database.table(CARDS);
+    const table = database.table(PEER_RECORDS);
     const cards: Uint8Array[] = [];
     let revocations: Uint8Array | undefined;
     for await (const [key, value] of table.entries()) {
@@ -47,7 +47,7 @@ export class KnownPeers {
 
   #write(key: string, value: Uint8Array): void {
     this.#table.put(key, new Uint8Array(value)).catch((error: unknown) => {
-      this.#log.warn('a PoP could not be remembered', { reason: String(error) });
+      this.#log.warn('peer record or revocation list could not be saved', { reason: String(error) });
     });
   }
 }

@@ -14,22 +14,22 @@ import {
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 
-/** Prefix of damaged records that were moved aside; no number in `TABLES` may reach it. */
+/** Key prefix of quarantined records. All numbers in `TABLES` must be lower. */
 const QUARANTINE_PREFIX = 0xff;
-/** Damaged records that are kept for inspection; what comes beyond is deleted. */
+/** Maximum number of damaged records kept for inspection. Further ones are deleted. */
 const QUARANTINE_RECORDS_MAX = 1000;
 /** CRC-32 before each value, over key and value: LevelDB does not verify its block checksums on ordinary reads. */
 const CHECKSUM_BYTES = 4;
-/** Entries an iterator fetches from LevelDB at once. */
+/** Number of entries that an iterator fetches per call to LevelDB. */
 const ITERATOR_BATCH = 256;
-/** How often, after a failed write, it is tried whether the disk takes writes again. */
+/** Minimum interval between attempts to recover from a failed write, ms. */
 const RECOVER_MS = 1000;
-/** Written and removed to try it: more than LevelDB needs to recover its log into a table. */
+/** Size of the test file that recovery writes first. It exceeds the space that LevelDB needs to replay its log. */
 const PROBE_BYTES = 8 << 20;
 
 type Store = Level<string, Uint8Array>;
-/** A static of classic-level that the types of `level` leave out. */
-type Repairing = { repair(location: string): Promise<void> };
+/** In Node, `Level` is classic-level, whose `repair` the types of `level` omit. */
+type Repairing = typeof Level & { repair(location: string): Promise<void> };
 type Raw = { type: 'put'; key: string; value: Uint8Array } | { type: 'del'; key: string };
 
 export interface LevelOptions {
@@ -38,9 +38,8 @@ export interface LevelOptions {
 }
 
 /**
- * Opens the database in `directory`, creating it if absent. Group commit is LevelDB's own: concurrent `sync` writes
- * share an fsync. Damage that LevelDB notices at opening is repaired, with a warning.
- * Fails with `STORE_LOCKED`, `STORE_CORRUPT` (beyond repair) or `STORE_IO`.
+ * Opens or creates the database in `directory`. LevelDB lets concurrent `sync` writes share an fsync. Repairs damage
+ * that LevelDB detects, and logs a warning. Throws `STORE_LOCKED`, `STORE_CORRUPT` (beyond repair) or `STORE_IO`.
  */
 export async function openLevel(directory: string, { log, metrics }: LevelOptions): Promise<Database> {
   const store: Store = new Level(directory, { keyEncoding: 'utf8', valueEncoding: 'view' });
@@ -54,13 +53,13 @@ export async function openLevel(directory: string, { log, metrics }: LevelOption
     });
     metrics.count('errors_total', { code: 'STORE_CORRUPT' });
     try {
-      await (Level as unknown as Repairing).repair(directory);
+      await (Level as Repairing).repair(directory);
       await store.open();
     } catch (failure) {
       throw new PresageError(
         'STORE_CORRUPT',
         `the database in ${directory} cannot be repaired: ${reasonOf(failure)}. ` +
-          'Move the directory away; the PoP then fetches its state anew.',
+          'Move the directory away; the PoP then fetches its state again.',
         { directory },
         failure,
       );
@@ -75,11 +74,11 @@ class LevelDatabase implements Database {
   readonly #directory: string;
   readonly #log: Log;
   readonly #metrics: Metrics;
-  /** Writes under way; a quarantine move and a reopening wait for them. */
+  /** Writes in progress. Exclusive operations wait for them. */
   readonly #writes = new Set<Promise<void>>();
-  /** While set, nothing new begins. */
+  /** The exclusive operation in progress. New reads and writes wait for it. */
   #pause: Promise<void> | undefined;
-  /** The failure of a write, until the store has been opened afresh. */
+  /** Error of a failed write. Cleared when the store is reopened. */
   #broken: PresageError | undefined;
   #triedAt = 0;
   #quarantined: number | undefined;
@@ -136,7 +135,7 @@ class LevelDatabase implements Database {
     while (this.#pause) await this.#pause;
     this.#refuseClosed();
     if (this.#broken) throw this.#broken;
-    // Nothing may await from here until the write is on the list.
+    // No `await` until the write is in `#writes`: exclusive operations wait only for the writes listed there.
     const writing = this.#store.batch([...writes], { sync });
     const settled = writing.then(
       () => undefined,
@@ -151,28 +150,25 @@ class LevelDatabase implements Database {
       if (!this.#closed && !this.#broken) {
         this.#broken = failure;
         this.#triedAt = performance.now();
-        this.#log.error('the database cannot be written; reads go on', { error: failure });
+        this.#log.error('the database cannot be written; reads continue', { error: failure });
       }
     } finally {
       this.#writes.delete(settled);
     }
-    // What was written behind a torn record in LevelDB's log would be lost at the next start.
+    // Also fail if a concurrent write failed: data after a torn record in LevelDB's log is lost at the next start.
     if (this.#broken) throw this.#broken;
   }
 
-  /**
-   * Sets a damaged record aside. Writes to the key that came since are respected: the record is read again when no
-   * write is under way, and moved only if it is still the damaged one.
-   */
+  /** Quarantines a damaged record, unless it has been overwritten since it was read. */
   async quarantine(table: string, key: string, damaged: Uint8Array, error: unknown): Promise<void> {
     this.#metrics.count('errors_total', { code: 'STORE_CORRUPT' });
-    this.#log.error('a record is damaged; it was set aside and counts as absent', {
+    this.#log.error('damaged record quarantined', {
       table,
       key: key.slice(2, 100),
       reason: reasonOf(error),
     });
     if (this.#broken) return;
-    await this.#alone(async () => {
+    await this.#exclusively(async () => {
       const current = await this.#store.get(key);
       if (!current || Buffer.compare(current, damaged) !== 0) return;
       this.#quarantined ??= await this.#countQuarantined();
@@ -183,7 +179,7 @@ class LevelDatabase implements Database {
         { type: 'del' as const, key },
       ]);
     }).catch((failure: unknown) =>
-      this.#log.error('a damaged record could not be set aside', { table, reason: reasonOf(failure) }),
+      this.#log.error('damaged record could not be quarantined', { table, reason: reasonOf(failure) }),
     );
   }
 
@@ -197,8 +193,8 @@ class LevelDatabase implements Database {
   }
 
   /**
-   * A failed write leaves a torn record in LevelDB's log, behind which nothing is safe. Nothing more is written until
-   * the disk takes writes again and the store has been opened afresh, which begins a new log; reads go on meanwhile.
+   * Reopens the store if the disk accepts writes again, which starts a new log. Until then only reads are allowed,
+   * because a failed write leaves a torn record in LevelDB's log and later records would be lost.
    */
   async #recover(): Promise<void> {
     if (performance.now() - this.#triedAt < RECOVER_MS) return;
@@ -211,7 +207,7 @@ class LevelDatabase implements Database {
     } finally {
       await rm(probe, { force: true }).catch(() => undefined);
     }
-    await this.#alone(async () => {
+    await this.#exclusively(async () => {
       if (!this.#broken) return;
       try {
         await this.#store.close();
@@ -224,8 +220,8 @@ class LevelDatabase implements Database {
     });
   }
 
-  /** Runs `work` while no write is under way and nothing new begins. */
-  async #alone(work: () => Promise<void>): Promise<void> {
+  /** Runs `work` after all writes in progress, and delays new operations until it ends. */
+  async #exclusively(work: () => Promise<void>): Promise<void> {
     while (this.#pause) await this.#pause;
     this.#refuseClosed();
     const done = (async () => {
@@ -270,7 +266,7 @@ class LevelTable<V> implements Table<V> {
       gte: prefixed(prefix, range.gte ?? ''),
       lt: range.lt === undefined ? prefixed(prefix + 1, '') : prefixed(prefix, range.lt),
       reverse: range.reverse ?? false,
-      // A damaged record does not count against the limit, so that it is counted here.
+      // The loop below applies the limit, because damaged records must not count toward it.
       limit: -1,
     });
     if (limit === 0) return;
@@ -311,7 +307,7 @@ class LevelTable<V> implements Table<V> {
     return stored;
   }
 
-  /** The value of a stored record; a damaged one is set aside and gives `undefined`. */
+  /** Decodes a stored record. Quarantines a damaged one and returns undefined. */
   async #open(key: string, stored: Uint8Array): Promise<V | undefined> {
     try {
       const view = Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength);
@@ -327,7 +323,7 @@ class LevelTable<V> implements Table<V> {
   }
 }
 
-/** Two hex digits, then the key: the order of keys within a table is kept. */
+/** Prefixes a key with two hex digits, which preserves the order of keys within a table. */
 const prefixed = (prefix: number, key: string): string =>
   (prefix > QUARANTINE_PREFIX ? 'g' : prefix.toString(16).padStart(2, '0')) + key;
 

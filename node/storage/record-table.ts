@@ -12,13 +12,13 @@ const packr = new Packr({
 });
 
 /**
- * A table of plain data, written as msgpackr records (maps and sets included). What does not fit `schema` when it
- * is read counts as damaged. For what we wrote ourselves only; nothing from a peer passes here.
+ * Declares a table of plain data, including maps and sets, stored as msgpackr records. A record that does not match
+ * `schema` counts as damaged. Never use this decoder for untrusted bytes.
  */
 export function recordTable<S extends v.GenericSchema>(
   name: TableName,
   schema: S,
-  /** What is written for a value, where the schema transforms what is read. */
+  /** Converts a value to its stored form. Needed if the schema transforms its input. */
   written: (value: v.InferOutput<S>) => unknown = (value) => value,
 ): TableSpec<v.InferOutput<S>> {
   return {

@@ -33,7 +33,7 @@ import { openLevel } from './level.ts';
 import { recordTable } from './record-table.ts';
 import { SegmentStore } from './segments/store.ts';
 
-/** Demand history, a row a resource, and what was learned from it. */
+/** Demand history, one row per resource. `LEARNED` holds the state derived from it. */
 export const HISTORY: TableSpec<readonly unknown[]> = recordTable('history', v.array(v.unknown()));
 export const LEARNED: TableSpec<unknown> = recordTable('learned', v.unknown());
 const finite = v.pipe(v.number(), v.finite());
@@ -43,7 +43,7 @@ const ACCURACY_SUMS = v.strictObject({
   ...{ signed: finite, actual: sum, covered: sum, pinball: sum },
 });
 
-/** How right forecasts have been, a row a model, class of series and region. */
+/** Forecast accuracy, one row per model, class of series and region. */
 export const ACCURACY: TableSpec<AccuracyTally> = recordTable(
   'accuracy',
   v.strictObject({
@@ -53,7 +53,7 @@ export const ACCURACY: TableSpec<AccuracyTally> = recordTable(
 );
 export const NEURAL_NETWORK: TableSpec<SavedNetwork> = recordTable('neuralNetwork', SAVED_NETWORK);
 
-/** Announcements that were made here, with the names that others will ask for. */
+/** Announcements made at this PoP, with the resource names that peers will request. */
 export const ANNOUNCEMENTS: TableSpec<OwnAnnouncement> = recordTable(
   'announcements',
   v.pipe(
@@ -67,7 +67,7 @@ export const ANNOUNCEMENTS: TableSpec<OwnAnnouncement> = recordTable(
   ({ announcement, name }) => [ANNOUNCEMENT_TOPIC.message.encode([announcement]), name.key, name.site],
 );
 
-/** What this PoP keeps on disk. Opened before anything that could change it, closed after everything. */
+/** The persistent state of this PoP. It is opened before its users and closed after them. */
 export interface Store {
   readonly database: Database;
   readonly blobs: Blobs;
@@ -77,32 +77,32 @@ export interface Store {
   readonly texts: TextRecords;
   readonly purges: PurgeSet;
   readonly replicas: ReplicaStore;
-  /** Brings what is stored in line with the sites of the charter that is in force now. */
+  /** Deletes replicas that the charter no longer allows here, and encrypts those whose site has become private. */
   obey(): Promise<void>;
 }
 
-/** Opens the blob store; it asks for room and tells of losses. */
+/** Opens the blob store, which calls `hooks` to free space and to report lost blobs. */
 export type OpenBlobs = (
   hooks: Required<Pick<BlobDependencies, 'freeSpace' | 'lost' | 'usedElsewhere'>>,
 ) => Promise<Blobs>;
 
-/** Headers, unfinished contents and what awaits deletion take the rest of `storage.budget`. */
+/** Share of `storage.budget` for replicas. File headers, partial blobs and pending deletions take the rest. */
 const CONTENT_SHARE = 0.95;
 /** Share of `storage.memory` for small responses. The rest is for blobs. */
 const SMALL_SHARE = 0.5;
-/** Part of `memory.history` for each resource whose demand is counted: a quarter of it serves as counts. */
+/** Bytes of `memory.history` per tracked resource. Its request counts take a quarter of them. */
 const HISTORY_BYTES_PER_RESOURCE = 1_024;
-/** Least number of counted resources. A summary has at most half as many, so its resources all fit at the same time. */
+/** Minimum number of tracked resources. A summary has at most half as many, so all of its resources fit. */
 const TRACKED_RESOURCES_MIN = 8_192;
 
-/** Makes the data directory and locks it. Fails with `STORE_LOCKED` or `STORE_IO`. */
+/** Creates the data directory and opens the database, which locks it. Throws `STORE_LOCKED` or `STORE_IO`. */
 export async function openDatabase(config: Config, deps: { log: Log; metrics: Metrics }): Promise<Database> {
   try {
     await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
   } catch (error) {
     throw new PresageError(
       'STORE_IO',
-      `dataDir: ${config.dataDir} cannot be made: ${(error as Error).message}`,
+      `dataDir: ${config.dataDir} cannot be created: ${(error as Error).message}`,
       {},
       error,
     );
@@ -118,7 +118,7 @@ export const blobPlace = (
   encryptionKey: encryptionKey(privateKey),
 });
 
-/** Blobs in files, under the budgets of the configuration. */
+/** Returns a function that opens the file-based blob store with the configured budgets. */
 export const openBlobFiles =
   (
     config: Pick<Config, 'dataDir' | 'storage'>,
@@ -136,12 +136,12 @@ export const openBlobFiles =
       { ...deps, ...hooks },
     );
 
-/** Opens blobs, purges and replicas, and reads back what was there. */
+/** Opens the stores of blobs, notices and replicas, and restores their state. */
 export async function openStore(
   { storage, memory }: Pick<Config, 'storage' | 'memory'>,
   identity: Identity,
   sites: Sites,
-  /** There is no PoP to reconcile purges with. */
+  /** Whether this PoP is standalone, and so has no peer to reconcile purges with. */
   alone: boolean,
   database: Database,
   deps: {
@@ -151,7 +151,7 @@ export async function openStore(
     readonly demand: DemandClock;
     readonly random: Random;
     readonly openBlobs: OpenBlobs;
-    /** Where small responses are stored. */
+    /** Opens the directory of the segment files. */
     openDisk(): Promise<Disk>;
     yieldTurn(): Promise<void>;
   },
@@ -160,7 +160,7 @@ export async function openStore(
   const { self, privateKey } = identity;
   await checkFormat(database);
   let replicas: ReplicaStore | undefined;
-  const failed = (error: unknown) => log.error('the store could not be tidied', { error: String(error) });
+  const failed = (error: unknown) => log.error('store cleanup failed', { error: String(error) });
   const blobs = await deps.openBlobs({
     freeSpace: async (bytes) => replicas?.freeSpace(bytes),
     lost: (hash) => void replicas?.lost(hash).catch(failed),
@@ -203,13 +203,13 @@ export async function openStore(
   return { database, blobs, hybrid, notices, purges, texts, replicas, obey };
 }
 
-/** Key under which contents of private sites stand on disk; it lasts as long as the PoP's own. */
+/** Derives the key that encrypts the content of private sites on disk from this PoP's private key. */
 function encryptionKey(privateKey: KeyObject): Uint8Array {
   const seed = Buffer.from(privateKey.export({ format: 'jwk' }).d ?? '', 'base64url');
   return new Uint8Array(hkdfSync('sha256', seed, '', 'presage/blobs/1', 32));
 }
 
-/** After a change of the sites, drops what may no longer be stored here, and encrypts the content of private sites. */
+/** Scrubs the store if the storage rules of the sites have changed since the last call, even across restarts. */
 async function obeyCharter(
   { scrubber }: ReplicaStore,
   sites: Sites,

@@ -22,21 +22,20 @@ import {
 } from './format.ts';
 import type { WriterHost } from './writer.ts';
 
-/** Assemblers since the start. */
+/** Number of assemblers that this process has created. */
 let assemblers = 0;
 
-/** What an assembler needs of the store beside what a writer needs. */
+/** The parts of the store that an assembler uses. */
 export interface AssemblerHost extends Omit<WriterHost, 'cipher'> {
-  /** Cipher of a file by its salt, a new one without; absent if the content is not to be encrypted. */
+  /** Returns the cipher for a salt, or for a new random salt. Undefined if the blob is not encrypted. */
   readonly cipherOf: ((salt?: Buffer) => ChunkCipher) | undefined;
-  /** Called once when the assembler is finished or called off. */
+  /** Called once, when the assembler has finished or was aborted. */
   closed(): Promise<void>;
 }
 
 /**
- * Keeps account of a content whose chunks a transfer writes into the partial area (`ChunkFile`). Which chunks a file
- * of an earlier run contains is learned by hashing them. `abort` keeps the chunks on disk for a later `resume`; the
- * store deletes those that nobody resumes.
+ * Tracks the chunks of a partial blob while a transfer writes them through `ChunkFile`. Chunks left by an earlier
+ * attempt are recognized by their hashes. `abort` keeps the file for a later `resume`.
  */
 export class ChunkAssembler implements BlobAssembler {
   readonly #number = ++assemblers;
@@ -65,7 +64,7 @@ export class ChunkAssembler implements BlobAssembler {
     this.#reserved = reserved;
   }
 
-  /** Opens or resumes a partial content. The space of the whole is reserved at once. Fails with `STORE_FULL`. */
+  /** Creates or resumes a partial blob, and reserves space for all of it. Throws `STORE_FULL`. */
   static async open(
     host: AssemblerHost,
     manifest: Manifest,
@@ -92,7 +91,7 @@ export class ChunkAssembler implements BlobAssembler {
     } catch (error) {
       host.space.release(reserved);
       await rm(host.path, { force: true }).catch(() => undefined);
-      throw diskError(error, 'Opening a partial content');
+      throw diskError(error, 'opening a partial blob');
     }
   }
 
@@ -103,7 +102,7 @@ export class ChunkAssembler implements BlobAssembler {
   request(index: number): ChunkRequest {
     const { hash: content, size, chunks } = this.#manifest;
     const hash = chunks[index];
-    if (hash === undefined) throw new PresageError('INTERNAL', `the content has no chunk ${index}`);
+    if (hash === undefined) throw new PresageError('INTERNAL', `the blob has no chunk ${index}`);
     return { content, size, index, hash, encrypted: this.#cipher !== undefined, assembler: this.#number };
   }
 
@@ -112,8 +111,8 @@ export class ChunkAssembler implements BlobAssembler {
   }
 
   /**
-   * Reads a chunk, and waits for it if it is missing. The one after the last is empty. `undefined` once the content is
-   * finished or called off. Fails with `CONTENT_MISMATCH`.
+   * Reads a chunk, waiting for it if necessary. Returns an empty buffer for the index after the last chunk, and
+   * undefined once the assembler has finished or was aborted. Throws `CONTENT_MISMATCH`.
    */
   async chunk(index: number): Promise<Buffer | undefined> {
     if (index === this.#manifest.chunks.length) return Buffer.alloc(0);
@@ -123,10 +122,10 @@ export class ChunkAssembler implements BlobAssembler {
       if (!this.#closed) {
         const chunk = await this.#read(index);
         if (chunkHashOf(chunk) === this.#manifest.chunks[index]) return chunk;
-        throw new PresageError('CONTENT_MISMATCH', `Chunk ${index} of a partial content is damaged`);
+        throw new PresageError('CONTENT_MISMATCH', `chunk ${index} of a partial blob is damaged`);
       }
     } catch (error) {
-      if (!this.#closed) throw diskError(error, 'Reading a partial content');
+      if (!this.#closed) throw diskError(error, 'reading a partial blob');
     }
     await this.#finishing?.catch(() => undefined);
     return undefined;
@@ -155,7 +154,7 @@ export class ChunkAssembler implements BlobAssembler {
     for (const resolve of waiting) resolve();
   }
 
-  /** The bytes of a chunk as the file has them. */
+  /** Reads and decrypts a chunk without verifying its hash. */
   async #read(index: number): Promise<Buffer> {
     const shape = { size: this.#manifest.size, encrypted: this.#cipher !== undefined };
     const stored = await readExactly(
@@ -170,14 +169,14 @@ export class ChunkAssembler implements BlobAssembler {
     try {
       return chunkHashOf(await this.#read(index)) === this.#manifest.chunks[index];
     } catch (error) {
-      // A chunk that does not open was never written, or with another key.
+      // Decryption fails if the chunk was never written, or was written with another key.
       if (codeOf(error) === 'CONTENT_MISMATCH') return false;
       throw error;
     }
   }
 
   async #finish(): Promise<void> {
-    if (this.#closed) throw new PresageError('CANCELLED', 'The assembly was called off');
+    if (this.#closed) throw new PresageError('CANCELLED', 'the partial blob was aborted');
     this.#closed = true;
     this.#wake();
     const shape = { size: this.#manifest.size, encrypted: this.#cipher !== undefined };
@@ -189,19 +188,19 @@ export class ChunkAssembler implements BlobAssembler {
       await this.#file.sync();
       await this.#file.close();
       const frame = { ...this.#manifest, salt: this.#cipher?.salt };
-      await this.#host.adopt(frame, this.#host.path, this.#reserved, undefined);
+      await this.#host.commit(frame, this.#host.path, this.#reserved, undefined);
     } catch (error) {
       await this.#file.close().catch(() => undefined);
       await rm(this.#host.path, { force: true }).catch(() => undefined);
       this.#host.space.release(this.#reserved);
-      throw diskError(error, 'Finishing a content');
+      throw diskError(error, 'finishing a blob');
     } finally {
       await this.#host.closed();
     }
   }
 }
 
-/** The cipher that a partial file was begun with; the salt of a new one is written before anything is encrypted. */
+/** Returns the cipher of a partial file. For a new file, writes the salt before any chunk is encrypted. */
 async function cipherOf(
   file: FileHandle,
   present: number,
@@ -209,7 +208,7 @@ async function cipherOf(
 ): Promise<ChunkCipher> {
   if (present >= HEADER_BYTES) {
     const salt = await readExactly(file, SALT_AT, SALT_BYTES);
-    // A hole where the salt should be: after a loss of power the chunks may be there without it.
+    // After a power failure, the chunks may be on disk while the salt is still all zeros.
     if (salt.some((byte) => byte !== 0)) return make(salt);
   }
   const cipher = make();
@@ -217,7 +216,7 @@ async function cipherOf(
   return cipher;
 }
 
-/** What `resume` returns for a content that is stored already. */
+/** The assembler for a blob that is already stored. */
 export const FINISHED: BlobAssembler = {
   missing: () => [],
   request: () => {
@@ -228,7 +227,7 @@ export const FINISHED: BlobAssembler = {
   abort: async () => undefined,
 };
 
-/** Throws `CONTENT_TOO_LARGE`, or `CONTENT_MISMATCH` for a manifest whose chunks do not make up the content. */
+/** Throws `CONTENT_TOO_LARGE`, or `CONTENT_MISMATCH` if the chunk hashes do not match the blob's size and hash. */
 export function checkManifest({ size, hash, chunks }: Manifest, maxObjectBytes: number): void {
   if (size > maxObjectBytes) throw new PresageError('CONTENT_TOO_LARGE', undefined, { size });
   const sound =
@@ -237,5 +236,5 @@ export function checkManifest({ size, hash, chunks }: Manifest, maxObjectBytes: 
     chunks.length === chunkCount(size) &&
     chunks.every(isBlobHash) &&
     blobHashOf(size, chunks) === hash;
-  if (!sound) throw new PresageError('CONTENT_MISMATCH', 'The chunks do not make up the content', { hash });
+  if (!sound) throw new PresageError('CONTENT_MISMATCH', 'the manifest does not match the blob', { hash });
 }

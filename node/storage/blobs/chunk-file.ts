@@ -6,21 +6,21 @@ import { ChunkCipher, SALT_BYTES } from './cipher.ts';
 import { BlobFiles, diskError, readExactly, readInto, writeExactly } from './files.ts';
 import { type BlobName, chunkPosition, SALT_AT, storedLength } from './format.ts';
 
-/** Where blobs are stored, and the secret that contents of private sites are encrypted with. */
+/** The directory of the blobs, and the key that encrypts those of private sites. */
 export interface BlobPlace {
   readonly directory: string;
   readonly encryptionKey: Uint8Array;
 }
 
 /**
- * The file of a content as the transfer thread uses it: a whole one, or a partial one that `ChunkAssembler` has begun.
- * Chunks are compared with their hashes when they are written, but not when they are read, because the receiver does that.
+ * The transfer thread's handle to a complete blob, or to a partial one that `ChunkAssembler` has created. Writes verify
+ * the hash of each chunk. Reads do not, because the receiving PoP does.
  */
 export class ChunkFile {
   readonly size: number;
   readonly #file: FileHandle;
   readonly #cipher: ChunkCipher | undefined;
-  /** Chunks that have been written; undefined for a whole content. */
+  /** Chunks that have been written; undefined for a complete blob. */
   readonly #written: Set<number> | undefined;
 
   private constructor(size: number, file: FileHandle, cipher: ChunkCipher | undefined, isWhole: boolean) {
@@ -30,7 +30,7 @@ export class ChunkFile {
     this.#written = isWhole ? undefined : new Set();
   }
 
-  /** Opens a whole content. Fails with `CONTENT_MISSING` or `STORE_IO`. */
+  /** Opens a complete blob. Throws `CONTENT_MISSING` or `STORE_IO`. */
   static async openWhole(place: BlobPlace, hash: BlobHash): Promise<ChunkFile> {
     const files = new BlobFiles(place.directory);
     try {
@@ -38,11 +38,11 @@ export class ChunkFile {
       if (!name) throw new PresageError('CONTENT_MISSING', undefined, { hash });
       return await ChunkFile.#open(place, files.path(name), name, true);
     } catch (error) {
-      throw diskError(error, 'Opening a blob');
+      throw diskError(error, 'opening a blob');
     }
   }
 
-  /** Opens a partial content. Fails with `STORE_IO`. */
+  /** Opens a partial blob. Throws `STORE_IO`. */
   static async openPartial(
     place: BlobPlace,
     { content: hash, size, encrypted }: ChunkRequest,
@@ -51,7 +51,7 @@ export class ChunkFile {
     try {
       return await ChunkFile.#open(place, new BlobFiles(place.directory).partial(name), name, false);
     } catch (error) {
-      throw diskError(error, 'Opening a partial content');
+      throw diskError(error, 'opening a partial blob');
     }
   }
 
@@ -73,7 +73,7 @@ export class ChunkFile {
     return true;
   }
 
-  /** Bytes from `start` to `end` (exclusive), or to the end of the chunk if that comes first, in `buffer` or another. */
+  /** Reads from `start` to `end` (exclusive), but not beyond the chunk. Uses `buffer` unless the blob is encrypted. */
   async read(buffer: Buffer, start: number, end: number): Promise<Buffer> {
     const index = Math.floor(start / CHUNK_BYTES);
     const base = index * CHUNK_BYTES;
@@ -89,14 +89,14 @@ export class ChunkFile {
     return part;
   }
 
-  /** Writes a chunk if it is the one that was requested. Fails with `CONTENT_MISMATCH` or `STORE_*`. */
+  /** Verifies and writes a chunk. Throws `CONTENT_MISMATCH` or `STORE_*`. */
   async write({ content, index, hash }: ChunkRequest, bytes: Uint8Array): Promise<void> {
     if (chunkHashOf(bytes) !== hash)
-      throw new PresageError('CONTENT_MISMATCH', `Chunk ${index} does not hash to its name`, { content });
+      throw new PresageError('CONTENT_MISMATCH', `chunk ${index} does not match its hash`, { content });
     const stored = this.#cipher?.encrypt(index, bytes) ?? bytes;
     await writeExactly(this.#file, chunkPosition(index, this.#cipher !== undefined), stored).catch(
       (error) => {
-        throw diskError(error, 'Writing a chunk');
+        throw diskError(error, 'writing a chunk');
       },
     );
     this.#written?.add(index);

@@ -1,16 +1,16 @@
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { PresageError } from '../../../protocol/errors.ts';
 
-/** What encrypting adds to each chunk: the tag of AES-GCM. */
+/** Size of the AES-GCM authentication tag that follows each encrypted chunk. */
 export const TAG_BYTES = 16;
-/** Salt of a file's key; stands in its header. */
+/** Size of the salt in a file's header. */
 export const SALT_BYTES = 16;
 const NONCE_BYTES = 12;
 
 /**
- * Seals the chunks of one file: AES-256-GCM (NIST SP 800-38D) under a key of the file's own, which HKDF-SHA-256
- * (RFC 5869) makes of the store's key and a random salt. The nonce is the chunk's index: unique, since no two files
- * share a key and a chunk that is written again has, by its hash, the same bytes.
+ * Encrypts the chunks of one file with AES-256-GCM (NIST SP 800-38D). HKDF-SHA-256 (RFC 5869) derives the file's key
+ * from the store's key and a random salt. The nonce is the chunk index. That is safe because no two files share a key,
+ * and a rewritten chunk has the same hash and so the same bytes.
  */
 export class ChunkCipher {
   readonly salt: Buffer;
@@ -27,7 +27,7 @@ export class ChunkCipher {
     return Buffer.concat([cipher.update(plain), cipher.final(), cipher.getAuthTag()]);
   }
 
-  /** The plain chunk. Fails with `CONTENT_MISMATCH` if it was not encrypted so, or with another key. */
+  /** Throws `CONTENT_MISMATCH` if the chunk is damaged or was encrypted with another key or index. */
   decrypt(index: number, encrypted: Buffer): Buffer {
     const end = encrypted.length - TAG_BYTES;
     try {
@@ -38,7 +38,7 @@ export class ChunkCipher {
       cipher.final();
       return plain;
     } catch (error) {
-      throw new PresageError('CONTENT_MISMATCH', 'A encrypted chunk does not open with this key', {}, error);
+      throw new PresageError('CONTENT_MISMATCH', 'a chunk cannot be decrypted', {}, error);
     }
   }
 }

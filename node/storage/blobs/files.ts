@@ -5,11 +5,11 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { type BlobHash, isBlobHash } from '../../../protocol/ids.ts';
 import { type BlobName, chunkCount, decodeFrame, type Frame, HEADER_BYTES, tablePosition } from './format.ts';
 
-/** Damaged files that are kept for a look before the oldest goes. */
+/** Maximum number of damaged files kept for inspection. */
 const QUARANTINE_MAX = 16;
 const SHARDS = 256;
 
-/** Any failure of the file system as a coded error: no space is `STORE_FULL`, all else `STORE_IO`. */
+/** Converts a file system error to `STORE_FULL` if space ran out, or else to `STORE_IO`. */
 export function diskError(error: unknown, what: string): PresageError {
   if (error instanceof PresageError) return error;
   const code = (error as NodeJS.ErrnoException).code;
@@ -18,9 +18,11 @@ export function diskError(error: unknown, what: string): PresageError {
 }
 
 /**
- * The directory of the blobs: `<first two digits>/<hash>.<size in base 36>` for whole contents, with `.sealed` behind
- * for encrypted ones, so that a listing alone rebuilds the index, `temp/` for what streams in, `partial/` for what is assembled from chunks, and
- * `quarantine/` for what did not hash to its name.
+ * The directory of the blobs. File names alone are enough to rebuild the index.
+ * - `<first two digits>/<hash>.<size in base 36>`: complete blobs, with the suffix `.sealed` if encrypted
+ * - `temp/`: blobs that are being streamed in
+ * - `partial/`: blobs that are being assembled from chunks
+ * - `quarantine/`: damaged blobs
  */
 export class BlobFiles {
   readonly #root: string;
@@ -49,13 +51,13 @@ export class BlobFiles {
     return join(this.#root, 'partial', fileName(name));
   }
 
-  /** The file of a whole content, if there is one. */
+  /** The file of a complete blob, if there is one. */
   async find(hash: BlobHash): Promise<BlobName | undefined> {
     const names = await readdir(join(this.#root, hash.slice(0, 2)));
     return names.flatMap((name) => (name.startsWith(hash) ? (parseName(name) ?? []) : [])).at(-1);
   }
 
-  /** Every whole content by its file's name; files of other names are left alone. */
+  /** Lists all complete blobs. Ignores files with other names. */
   async list(): Promise<BlobName[]> {
     const found: BlobName[] = [];
     const shards = Array.from({ length: SHARDS }, (_, shard) => shard.toString(16).padStart(2, '0'));
@@ -67,14 +69,14 @@ export class BlobFiles {
         }
       }),
     );
-    // A crash while a content was being encrypted leaves it in both forms.
+    // A crash while a blob was being encrypted leaves it in both forms.
     const encrypted = new Set(found.filter((name) => name.encrypted).map(({ hash }) => hash));
     const plain = found.filter((name) => !name.encrypted && encrypted.has(name.hash));
     await Promise.all(plain.map((name) => this.remove(name)));
     return plain.length === 0 ? found : found.filter((name) => name.encrypted || !encrypted.has(name.hash));
   }
 
-  /** Empties the temp area, drops partial contents older than `maxAgeMs` and returns the bytes of the others. */
+  /** Empties `temp/` and deletes partial blobs older than `maxAgeMs`. Returns the disk usage of the remaining ones. */
   async sweep(now: number, maxAgeMs: number): Promise<Map<BlobHash, number>> {
     const kept = new Map<BlobHash, number>();
     for (const entry of await this.#entries('temp')) await rm(this.temp(entry.name), { force: true });
@@ -89,7 +91,7 @@ export class BlobFiles {
     return kept;
   }
 
-  /** Header and chunk table of an open file, proved whole. */
+  /** Reads and verifies the header and chunk table. Throws `CONTENT_MISMATCH`. */
   async frame(file: FileHandle, { hash, size, encrypted }: BlobName): Promise<Frame> {
     const header = await readExactly(file, 0, HEADER_BYTES);
     const table = await readExactly(file, tablePosition({ size, encrypted }), 32 * chunkCount(size));
@@ -97,13 +99,13 @@ export class BlobFiles {
     if (manifest.size !== size || (manifest.salt !== undefined) !== encrypted)
       throw new PresageError(
         'CONTENT_MISMATCH',
-        `Blob ${hash}: another length or encoding than its name says`,
+        `blob ${hash}: size or encoding differs from the file name`,
         { hash },
       );
     return manifest;
   }
 
-  /** Puts a synced file in its place for good. */
+  /** Durably renames a synced file to its final path. */
   async commit(from: string, name: BlobName): Promise<void> {
     await rename(from, this.path(name));
     await this.syncDirectory(join(this.#root, name.hash.slice(0, 2)));
@@ -111,11 +113,11 @@ export class BlobFiles {
 
   async remove(name: BlobName): Promise<void> {
     await unlink(this.path(name)).catch((error: NodeJS.ErrnoException) => {
-      if (error.code !== 'ENOENT') throw diskError(error, 'Removing a blob');
+      if (error.code !== 'ENOENT') throw diskError(error, 'removing a blob');
     });
   }
 
-  /** Drops the partial files of a content, whatever length they name, except one. */
+  /** Deletes all partial files of a blob except `kept`. */
   async removePartial(hash: BlobHash, kept?: BlobName): Promise<void> {
     const keep = kept && fileName(kept);
     for (const entry of await this.#entries('partial'))
@@ -123,7 +125,7 @@ export class BlobFiles {
         await rm(join(this.#root, 'partial', entry.name), { force: true });
   }
 
-  /** Sets a damaged file aside; keeps the last few. */
+  /** Moves a damaged file to `quarantine/`, which keeps at most `QUARANTINE_MAX` files. */
   async quarantine(name: BlobName): Promise<void> {
     const area = join(this.#root, 'quarantine');
     await rename(this.path(name), join(area, name.hash)).catch(() => undefined);
@@ -134,7 +136,7 @@ export class BlobFiles {
 
   /**
    * Makes the names of a directory durable. Calls that arrive while a sync runs share the next one, so that many
-   * small contents cost few syncs.
+   * small blobs cost few syncs.
    */
   syncDirectory(path: string): Promise<void> {
     const state = this.#syncing.get(path);
@@ -168,25 +170,24 @@ export class BlobFiles {
   }
 }
 
-/** Reads exactly `length` bytes; a shorter file is a damaged one. */
+/** Reads exactly `length` bytes. Throws `CONTENT_MISMATCH` if the file is too short. */
 export async function readExactly(file: FileHandle, position: number, length: number): Promise<Buffer> {
   const buffer = Buffer.allocUnsafeSlow(length);
   await readInto(file, position, buffer);
   return buffer;
 }
 
-/** Fills `buffer`. Fails with `CONTENT_MISMATCH` if the file ends before. */
+/** Fills `buffer`. Throws `CONTENT_MISMATCH` if the file is too short. */
 export async function readInto(file: FileHandle, position: number, buffer: Buffer): Promise<void> {
   let filled = 0;
   while (filled < buffer.length) {
     const { bytesRead } = await file.read(buffer, filled, buffer.length - filled, position + filled);
-    if (bytesRead === 0)
-      throw new PresageError('CONTENT_MISMATCH', 'A blob file is shorter than its content');
+    if (bytesRead === 0) throw new PresageError('CONTENT_MISMATCH', 'a blob file is truncated');
     filled += bytesRead;
   }
 }
 
-/** Writes all of `bytes` at `position`. A nearly full disk takes a part, and reports the error for the rest. */
+/** Writes all of `bytes`. On a nearly full disk, a write can be partial and only the next one reports the error. */
 export async function writeExactly(file: FileHandle, position: number, bytes: Uint8Array): Promise<void> {
   let written = 0;
   while (written < bytes.length) {

@@ -5,34 +5,34 @@ import { CHUNK_BYTES, type Manifest, type Tier } from '../../../protocol/ports/b
 import { SALT_BYTES, TAG_BYTES } from './cipher.ts';
 
 /**
- * The file of a content: a header of fixed length, the body, the SHA-256 of each chunk of the body.
+ * The file of a blob: a header of fixed length, the body, the SHA-256 of each chunk of the body.
  *
  *     0  magic "PRSGBLOB"        8
  *     8  version                 u16, little endian as all numbers here
  *    10  tier                    u8   0 disk, 1 memory
- *    11  encoding                u8   0, stored as it is; 1, each chunk encrypted, its tag behind it
+ *    11  encoding                u8   0 plain, 1 each chunk encrypted and followed by its tag
  *    12  chunk length            u32
  *    16  size of the body        u64
- *    24  name of the content     32
+ *    24  hash of the blob        32
  *    56  group                   u32  reserved: companions that are replicated together
- *    60  manifest                u32  reserved: 0, the chunk table stands in this file
+ *    60  manifest                u32  reserved: 0, the chunk table is in this file
  *    64  rules                   u32  reserved
  *    68  salt                    16   of the file's key, if it is encrypted
  *    84  zero                    12
- *    96  checksum                    32   SHA-256 of bytes 0 … 95 and the chunk table
+ *    96  checksum                32   SHA-256 of bytes 0 … 95 and the chunk table
  *   128  body, then the chunk table
  */
 export const HEADER_BYTES = 128;
 export const BLOB_VERSION = 2;
 const CHECKSUM_AT = 96;
 const HASH_BYTES = 32;
-/** Where the salt stands in the header. */
+/** Offset of the salt in the header. */
 export const SALT_AT = 68;
 const MAGIC = Buffer.from('PRSGBLOB', 'latin1');
 
 export const chunkCount = (size: number): number => Math.ceil(size / CHUNK_BYTES);
 
-/** What is in a file: a content by its hash and length, encrypted or as it is. */
+/** The properties of a blob that its file name encodes. */
 export interface BlobName {
   readonly hash: BlobHash;
   readonly size: number;
@@ -42,32 +42,32 @@ type Shape = Pick<BlobName, 'size' | 'encrypted'>;
 
 const overhead = (encrypted: boolean): number => (encrypted ? TAG_BYTES : 0);
 
-/** Where chunk `index` begins in its file. */
+/** File offset of chunk `index`. */
 export const chunkPosition = (index: number, encrypted: boolean): number =>
   HEADER_BYTES + index * (CHUNK_BYTES + overhead(encrypted));
 
-/** Length of chunk `index` of a content of `size` bytes, in the clear. */
+/** Plaintext length of chunk `index` in a blob of `size` bytes. */
 export const chunkLength = (size: number, index: number): number =>
   Math.min(CHUNK_BYTES, size - index * CHUNK_BYTES);
 
-/** Length of that chunk in its file. */
+/** Length of chunk `index` on disk. */
 export const storedLength = ({ size, encrypted }: Shape, index: number): number =>
   chunkLength(size, index) + overhead(encrypted);
 
-/** Where the chunk table begins. */
+/** File offset of the chunk table. */
 export const tablePosition = ({ size, encrypted }: Shape): number =>
   HEADER_BYTES + size + overhead(encrypted) * chunkCount(size);
 
-/** Length of the file that holds a content of `size` bytes. */
+/** Length of the file that holds a blob of `size` bytes. */
 export const fileBytes = (shape: Shape): number => tablePosition(shape) + HASH_BYTES * chunkCount(shape.size);
 
-/** A manifest as its file states it. */
+/** The decoded header and chunk table of a file. */
 export interface Frame extends Manifest {
   /** Salt of the file's key, if it is encrypted. */
   readonly salt: Buffer | undefined;
 }
 
-/** Header and chunk table of a content. */
+/** Header and chunk table of a blob. */
 export function encodeFrame(
   manifest: Manifest,
   tier: Tier,
@@ -87,23 +87,23 @@ export function encodeFrame(
   return { header, table };
 }
 
-/** What header and table say, once both have proved whole. Throws `CONTENT_MISMATCH`. */
+/** Verifies and decodes a header and chunk table. Throws `CONTENT_MISMATCH`. */
 export function decodeFrame(header: Buffer, table: Buffer, expected: BlobHash): Frame {
   const damaged = (why: string): never => {
-    throw new PresageError('CONTENT_MISMATCH', `Blob ${expected}: ${why}`, { hash: expected });
+    throw new PresageError('CONTENT_MISMATCH', `blob ${expected}: ${why}`, { hash: expected });
   };
   if (header.length < HEADER_BYTES || !header.subarray(0, 8).equals(MAGIC)) return damaged('no blob header');
   if (header.readUInt16LE(8) !== BLOB_VERSION) return damaged('unknown blob version');
   if (header.readUInt32LE(12) !== CHUNK_BYTES) return damaged('unknown chunk length');
   if (!checksum(header, table).equals(header.subarray(CHECKSUM_AT, HEADER_BYTES)))
-    return damaged('broken checksum of the header');
+    return damaged('wrong header checksum');
   const hash = header.toString('hex', 24, 24 + HASH_BYTES) as BlobHash;
-  if (hash !== expected) return damaged('header of another content');
+  if (hash !== expected) return damaged('header of another blob');
   const size = Number(header.readBigUInt64LE(16));
   const chunks: BlobHash[] = [];
   for (let at = 0; at < table.length; at += HASH_BYTES)
     chunks.push(table.toString('hex', at, at + HASH_BYTES) as BlobHash);
-  if (chunks.length !== chunkCount(size)) return damaged('chunk table of another length');
+  if (chunks.length !== chunkCount(size)) return damaged('wrong length of the chunk table');
   const encoding = header.readUInt8(11);
   if (encoding > 1) return damaged('unknown encoding');
   const salt = encoding === 1 ? Buffer.from(header.subarray(SALT_AT, SALT_AT + SALT_BYTES)) : undefined;

@@ -6,21 +6,21 @@ import type { BlobFiles } from './files.ts';
 import { fileBytes } from './format.ts';
 import type { BlobSpace } from './space.ts';
 
-/** A content that is being put together, and by how many. */
+/** A blob that is being assembled, and the number of callers that share it. */
 interface Running {
   readonly hash: BlobHash;
   readonly opening: Promise<ChunkAssembler>;
   users: number;
 }
 
-/** Contents that are being put together from chunks, and those that were called off and may be resumed. */
+/** Manages partial blobs: those being assembled from chunks, and aborted ones that can be resumed. */
 export class BlobPartials {
   readonly #files: BlobFiles;
   readonly #space: BlobSpace;
   readonly #running = new Map<BlobHash, Running>();
-  /** Assemblies that were just called off and whose bytes are being counted. */
+  /** Assemblers that have just closed and whose disk usage is still being measured. */
   readonly #closing = new Map<BlobHash, Promise<void>>();
-  /** Bytes on disk of partial contents that no assembler has open. */
+  /** Bytes on disk of partial blobs that no assembler has open. */
   readonly #idle: Map<BlobHash, number>;
 
   constructor(files: BlobFiles, space: BlobSpace, found: Map<BlobHash, number>) {
@@ -30,10 +30,7 @@ export class BlobPartials {
     for (const bytes of found.values()) space.add(bytes);
   }
 
-  /**
-   * Begins or resumes a content; two who want the same share one assembler, which is called off when the last of them
-   * calls it off.
-   */
+  /** Starts or resumes a blob. Concurrent callers share one assembler, which is aborted when all have aborted. */
   async open(
     manifest: Manifest,
     host: Omit<AssemblerHost, 'path' | 'closed'>,
@@ -50,10 +47,7 @@ export class BlobPartials {
     return this.#share(running);
   }
 
-  /**
-   * Reads a chunk of a content that is being put together, and waits for it if it is missing. `undefined` if the content
-   * is not being put together (any more).
-   */
+  /** Reads a chunk, waiting for it if necessary. Returns undefined if the blob is not being assembled. */
   async chunk(hash: BlobHash, index: number): Promise<Buffer | undefined> {
     const assembler = await this.#running.get(hash)?.opening.catch(() => undefined);
     return assembler?.chunk(index);
@@ -70,12 +64,12 @@ export class BlobPartials {
     const counted = this.#idle.get(hash) ?? 0;
     this.#idle.delete(hash);
     const closed = () => this.#closed(hash, path, fileBytes(name), isStored);
-    // What an earlier run left in the clear must not outlive the site's becoming private.
+    // If the site has become private, a plaintext file from an earlier attempt must not remain on disk.
     const cleared = counted > 0 ? this.#files.removePartial(hash, name) : Promise.resolve();
     return cleared.then(() => ChunkAssembler.open({ ...host, path, closed }, manifest, counted));
   }
 
-  /** The same assembler for one more. */
+  /** Returns one caller's handle to a shared assembler. */
   async #share(running: Running): Promise<BlobAssembler> {
     running.users += 1;
     const assembler = await running.opening;
@@ -89,20 +83,20 @@ export class BlobPartials {
         if (over) return;
         over = true;
         running.users -= 1;
-        if (running.users === 0) await this.#callOff(running.hash, assembler);
+        if (running.users === 0) await this.#abort(running.hash, assembler);
       },
     };
   }
 
-  /** Who wants the same from now on waits until it is over. */
-  async #callOff(hash: BlobHash, assembler: ChunkAssembler): Promise<void> {
+  /** Aborts an assembler. New calls of `open` for the same blob wait until it has closed. */
+  async #abort(hash: BlobHash, assembler: ChunkAssembler): Promise<void> {
     const ending = assembler.abort();
     this.#closing.set(hash, ending);
     await ending;
     if (this.#closing.get(hash) === ending) this.#closing.delete(hash);
   }
 
-  /** Drops partial contents until `lacking` says that enough is free. */
+  /** Deletes idle partial blobs while `lacking`, the number of bytes still needed, is positive. */
   async freeSpace(lacking: () => number): Promise<void> {
     await Promise.all(this.#closing.values());
     for (const [hash, bytes] of [...this.#idle]) {
@@ -122,7 +116,7 @@ export class BlobPartials {
     this.#running.delete(hash);
     const counting = (async () => {
       const left = await stat(path).catch(() => undefined);
-      // A file that is still there was called off, not finished: it keeps the bytes that it really takes.
+      // If the file still exists, the assembler was aborted. Shrink its reservation to the actual disk usage.
       if (left && !isStored()) {
         const bytes = left.blocks * 512;
         this.#space.release(reserved - bytes);

@@ -1,9 +1,9 @@
 import { PresageError } from '../../../protocol/errors.ts';
 
-/** Asks the owner of the contents to delete some until `bytes` more fit; it may free less, or nothing. */
+/** Evicts blobs to free `bytes`. May free less, or nothing. */
 export type FreeSpace = (bytes: number) => Promise<void>;
 
-/** Bytes on disk against the budget. Space is reserved before it is written. */
+/** Tracks disk usage against the budget. Writers reserve space before they write. */
 export class BlobSpace {
   readonly #budget: number;
   readonly #freeSpace: FreeSpace | undefined;
@@ -21,7 +21,7 @@ export class BlobSpace {
     return this.#used;
   }
 
-  /** Takes note of what is on disk already. */
+  /** Counts bytes that are already on disk. */
   add(bytes: number): void {
     this.#used += bytes;
   }
@@ -30,7 +30,7 @@ export class BlobSpace {
     this.#used -= bytes;
   }
 
-  /** Reserves `bytes`, asking the owner to make room first if they do not fit. Fails with `STORE_FULL`. */
+  /** Reserves `bytes`, evicting first if they do not fit. Throws `STORE_FULL`. */
   async reserve(bytes: number): Promise<void> {
     const excess = () => this.#used + this.#usedElsewhere() + bytes - this.#budget;
     if (excess() > 0) await this.freeSpace(excess());
@@ -42,7 +42,7 @@ export class BlobSpace {
     this.#used += bytes;
   }
 
-  /** Asks the owner for room; a failing owner frees nothing. */
+  /** Tries to free `bytes`. Never throws. */
   async freeSpace(bytes: number): Promise<void> {
     await this.#freeSpace?.(bytes).catch(() => undefined);
   }

@@ -25,27 +25,27 @@ import { BlobPartials } from './partials.ts';
 import { BlobSpace, type FreeSpace } from './space.ts';
 import { StreamWriter } from './writer.ts';
 
-/** A content takes at most this share of the memory tier, so that one large content cannot empty it. */
+/** One blob may take at most an eighth of the memory tier, so that it cannot displace all others. */
 const MEMORY_SHARE = 8;
-/** And never more than this: above it the cost of hashing from disk is small against sending the bytes. */
+/** Maximum size of a blob in memory, bytes. For larger ones, reading and hashing cost little compared with sending. */
 const MEMORY_OBJECT_MAX = 8 * 1024 * 1024;
-/** What an entry of the memory tier costs beside its bytes. */
+/** Estimated overhead per entry of the memory tier. */
 const MEMORY_ENTRY_BYTES = 256;
-/** Chunk hashes kept in memory, over all contents; 64 hex digits each. */
+/** Maximum number of chunk hashes cached for all blobs, 64 hex digits each. */
 const MANIFEST_CHUNKS_MAX = 65_536;
-/** Partial contents that nobody resumed for this long are dropped at the next start. */
+/** Age at which an unused partial blob is deleted at startup. */
 const PARTIAL_AGE_MS = 24 * 60 * 60 * 1000;
 
 export interface BlobOptions {
-  /** Directory of the blobs; made if absent. One process at a time (the data directory's lock sees to it). */
+  /** Directory of the blobs, created if necessary. The lock of the data directory keeps other processes out. */
   readonly directory: string;
-  /** Bytes on disk, headers and unfinished contents included. */
+  /** Bytes on disk, headers and unfinished blobs included. */
   readonly budgetBytes: number;
   /** Bytes of the memory tier. */
   readonly memoryBytes: number;
-  /** Largest content; larger ones fail with `CONTENT_TOO_LARGE`. */
+  /** Maximum size of a blob. Writing a larger one throws `CONTENT_TOO_LARGE`. */
   readonly maxObjectBytes: number;
-  /** Secret under which private contents are encrypted; by default one that dies with the process, and they with it. */
+  /** Key for encrypted blobs. The default is a random key, which makes them unreadable after a restart. */
   readonly encryptionKey?: Uint8Array;
 }
 
@@ -53,22 +53,22 @@ export interface BlobDependencies {
   readonly log: Log;
   readonly metrics: Metrics;
   readonly random: Random;
-  /** Called before a write fails for lack of space, so that the owner may delete contents. */
+  /** Called before a write fails for lack of space, so that the owner may delete blobs. */
   readonly freeSpace?: FreeSpace;
   /** Bytes of the budget that are used for other things than blobs. */
   readonly usedElsewhere?: () => number;
-  /** Called when a content that was stored turned out damaged or gone; it is no longer listed. */
+  /** Called after a damaged or missing blob was removed from the index. */
   readonly lost?: (hash: BlobHash) => void;
 }
 
 interface Entry extends BlobName {
-  /** Whole reads from disk so far; the second one brings a larger content into memory. */
+  /** Number of complete reads from disk. A blob above `PIECE_BYTES` is cached in memory on its second read. */
   reads: number;
 }
 
 /**
- * Opens the blob store: contents on disk by SHA-256, verified chunk by chunk whenever they are read, the hot ones in
- * memory. The index is rebuilt from a listing of the directory.
+ * Opens the blob store. Blobs are stored by hash and verified chunk by chunk on every read from disk. Popular ones are
+ * cached in memory. The index is rebuilt from a listing of the directory.
  *
  * @example
  * const blobs = await openBlobs({ directory, budgetBytes: 10e9, memoryBytes: 256e6, maxObjectBytes: 1e9 }, deps);
@@ -81,7 +81,7 @@ export async function openBlobs(options: BlobOptions, deps: BlobDependencies): P
     const partials = await files.sweep(Date.now(), PARTIAL_AGE_MS);
     return new FileBlobs(options, deps, files, await files.list(), partials);
   } catch (error) {
-    throw diskError(error, `Opening the blob store in ${options.directory}`);
+    throw diskError(error, `opening the blob store in ${options.directory}`);
   }
 }
 
@@ -95,8 +95,8 @@ class FileBlobs implements Blobs {
   readonly #frames: LRUCache<BlobHash, Frame>;
   readonly #partials: BlobPartials;
   readonly #encryptionKey: Uint8Array;
-  /** Changes of one content's file, one after the other. */
-  readonly #turns = new Map<BlobHash, Promise<void>>();
+  /** The last queued file operation of each blob. Operations on one blob run in order. */
+  readonly #operations = new Map<BlobHash, Promise<void>>();
   readonly #memoryObjectMax: number;
   #closed = false;
 
@@ -173,11 +173,11 @@ class FileBlobs implements Blobs {
         const stored = await readExactly(file, position, storedLength(entry, index));
         const chunk = cipher?.decrypt(index, stored) ?? stored;
         if (chunkHashOf(chunk) !== chunks[index])
-          throw new PresageError('CONTENT_MISMATCH', `Chunk ${index} of ${hash} is damaged`, { hash, index });
+          throw new PresageError('CONTENT_MISMATCH', `chunk ${index} of ${hash} is damaged`, { hash, index });
         keep?.push(chunk);
         yield* piecesOf(chunk, index * CHUNK_BYTES, start, last);
       }
-      if (keep && this.#index.has(hash)) this.#remember(hash, keep);
+      if (keep && this.#index.has(hash)) this.#cache(hash, keep);
     } catch (error) {
       throw await this.#failed(hash, error);
     } finally {
@@ -231,7 +231,7 @@ class FileBlobs implements Blobs {
       : undefined;
     const assembler = await this.#partials.open(manifest, { ...this.#host(), cipherOf }, stored);
     if (!options?.encrypted) return assembler;
-    // It may be shared with one who wants it in the clear.
+    // The assembler may be shared with a caller that started it without encryption.
     return { ...assembler, finish: () => assembler.finish().then(() => this.encrypt(manifest.hash)) };
   }
 
@@ -250,7 +250,7 @@ class FileBlobs implements Blobs {
   async delete(hash: BlobHash): Promise<void> {
     const entry = this.#forget(hash);
     if (!entry) return;
-    await this.#inTurn(hash, () => this.#files.remove(entry));
+    await this.#serialized(hash, () => this.#files.remove(entry));
     this.#space.release(fileBytes(entry));
     this.#report();
   }
@@ -262,7 +262,7 @@ class FileBlobs implements Blobs {
     } else if (!this.#memory.has(hash) && entry.size <= this.#memoryObjectMax) {
       const pieces: Uint8Array[] = [];
       for await (const piece of this.read(hash)) pieces.push(piece);
-      if (this.#index.has(hash)) this.#remember(hash, pieces);
+      if (this.#index.has(hash)) this.#cache(hash, pieces);
     }
   }
 
@@ -282,7 +282,7 @@ class FileBlobs implements Blobs {
   async close(): Promise<void> {
     this.#closed = true;
     await this.#partials.close();
-    await Promise.all(this.#turns.values());
+    await Promise.all(this.#operations.values());
     this.#memory.clear();
   }
 
@@ -290,12 +290,12 @@ class FileBlobs implements Blobs {
     return {
       space: this.#space,
       maxObjectBytes: this.#options.maxObjectBytes,
-      adopt: (frame: Frame, from: string, reserved: number, whole: Buffer | undefined) =>
-        this.#inTurn(frame.hash, () => this.#adopt(frame, from, reserved, whole)),
+      commit: (frame: Frame, from: string, reserved: number, whole: Buffer | undefined) =>
+        this.#serialized(frame.hash, () => this.#commit(frame, from, reserved, whole)),
     };
   }
 
-  async #adopt(frame: Frame, from: string, reserved: number, whole: Buffer | undefined): Promise<void> {
+  async #commit(frame: Frame, from: string, reserved: number, whole: Buffer | undefined): Promise<void> {
     const { hash, size } = frame;
     const name = { hash, size, encrypted: frame.salt !== undefined };
     const before = this.#index.get(hash);
@@ -315,7 +315,7 @@ class FileBlobs implements Blobs {
     this.#report();
   }
 
-  /** Partial contents go before anything whole does. */
+  /** Deletes idle partial blobs first, and evicts complete ones only if that is not enough. */
   async #freeSpace(bytes: number): Promise<void> {
     const before = this.#space.used;
     const lacking = () => bytes - (before - this.#space.used);
@@ -328,7 +328,7 @@ class FileBlobs implements Blobs {
     return entry.size <= this.#memoryObjectMax && (entry.size <= PIECE_BYTES || entry.reads > 1);
   }
 
-  #remember(hash: BlobHash, pieces: readonly Uint8Array[]): void {
+  #cache(hash: BlobHash, pieces: readonly Uint8Array[]): void {
     const only = pieces.length === 1 ? pieces[0] : undefined;
     const bytes = only instanceof Buffer ? only : Buffer.concat(pieces);
     this.#memory.set(hash, bytes);
@@ -347,17 +347,17 @@ class FileBlobs implements Blobs {
     try {
       return await open(this.#files.path(entry), 'r');
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw diskError(error, 'Opening a blob');
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw diskError(error, 'opening a blob');
       if (this.#index.get(hash) === entry) this.#lose(hash, 'CONTENT_MISSING');
-      throw new PresageError('CONTENT_MISSING', `Blob ${hash} has no file`, { hash }, error);
+      throw new PresageError('CONTENT_MISSING', `blob ${hash} has no file`, { hash }, error);
     }
   }
 
-  /** A damaged content leaves the index at once, so that it is never read again, and its file is set aside. */
+  /** Handles a read error. A damaged blob is removed from the index immediately, and its file is quarantined. */
   async #failed(hash: BlobHash, error: unknown): Promise<PresageError> {
-    const failure = diskError(error, 'Reading a blob');
+    const failure = diskError(error, 'reading a blob');
     const entry = failure.code === 'CONTENT_MISMATCH' ? this.#lose(hash, failure.code) : undefined;
-    if (entry) await this.#inTurn(hash, () => this.#files.quarantine(entry));
+    if (entry) await this.#serialized(hash, () => this.#files.quarantine(entry));
     return failure;
   }
 
@@ -366,7 +366,7 @@ class FileBlobs implements Blobs {
     if (!entry) return undefined;
     this.#space.release(fileBytes(entry));
     this.#deps.metrics.count('blobs_lost_total', { code });
-    this.#deps.log.warn('A stored content is damaged or gone', { hash, code });
+    this.#deps.log.warn('blob is damaged or missing', { hash, code });
     this.#report();
     this.#deps.lost?.(hash);
     return entry;
@@ -380,12 +380,12 @@ class FileBlobs implements Blobs {
     return entry;
   }
 
-  #inTurn(hash: BlobHash, work: () => Promise<void>): Promise<void> {
-    const turn = (this.#turns.get(hash) ?? Promise.resolve()).then(work);
+  #serialized(hash: BlobHash, work: () => Promise<void>): Promise<void> {
+    const turn = (this.#operations.get(hash) ?? Promise.resolve()).then(work);
     const settled = turn.catch(() => undefined);
-    this.#turns.set(hash, settled);
+    this.#operations.set(hash, settled);
     void settled.then(() => {
-      if (this.#turns.get(hash) === settled) this.#turns.delete(hash);
+      if (this.#operations.get(hash) === settled) this.#operations.delete(hash);
     });
     return turn;
   }
@@ -397,7 +397,7 @@ class FileBlobs implements Blobs {
   }
 
   #assertOpen(): void {
-    if (this.#closed) throw new PresageError('CANCELLED', 'The blob store is closed');
+    if (this.#closed) throw new PresageError('CANCELLED', 'the blob store is closed');
   }
 
   #report(): void {
@@ -407,7 +407,7 @@ class FileBlobs implements Blobs {
   }
 }
 
-/** Bytes `start` … `end` of a content, as far as they lie in `chunk`, which begins at `base`. */
+/** Yields the part of `chunk` between the blob offsets `start` and `end`. `base` is the offset of the chunk. */
 function* piecesOf(chunk: Buffer, base: number, start: number, end: number): Generator<Uint8Array> {
   const last = Math.min(chunk.length, end - base);
   for (let at = Math.max(0, start - base); at < last; at += PIECE_BYTES)

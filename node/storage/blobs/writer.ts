@@ -7,21 +7,20 @@ import { diskError, writeExactly } from './files.ts';
 import { chunkPosition, encodeFrame, type Frame, HEADER_BYTES, tablePosition } from './format.ts';
 import type { BlobSpace } from './space.ts';
 
-/** What a writer needs of the store. */
+/** The parts of the store that a writer uses. */
 export interface WriterHost {
   readonly space: BlobSpace;
   readonly maxObjectBytes: number;
   readonly path: string;
-  /** Puts the synced file in its place, unless the content is there already; takes over its reserved bytes. */
-  adopt(frame: Frame, path: string, reserved: number, whole: Buffer | undefined): Promise<void>;
-  /** Seals what is written; without it the bytes stand on disk as they are. */
+  /** Commits a synced file, or discards it if the blob is already stored. Takes over the reserved bytes. */
+  commit(frame: Frame, path: string, reserved: number, whole: Buffer | undefined): Promise<void>;
+  /** Undefined if the blob is not encrypted. */
   readonly cipher: ChunkCipher | undefined;
 }
 
 /**
- * Streams an unknown content into the temp area. Bytes are gathered into chunks, hashed and written chunk by chunk;
- * a content of one chunk is written at once with its header and table. Buffers that are handed in must not be
- * changed afterwards. Calls must not overlap.
+ * Streams a blob whose hash is not yet known into `temp/`, chunk by chunk. A blob below one chunk takes a single write.
+ * Callers must not modify a buffer after passing it in, and calls must not overlap.
  */
 export class StreamWriter implements BlobWriter {
   readonly #host: WriterHost;
@@ -38,7 +37,7 @@ export class StreamWriter implements BlobWriter {
   }
 
   async write(bytes: Uint8Array): Promise<void> {
-    if (this.#closed) throw new PresageError('INTERNAL', 'Write to a finished blob');
+    if (this.#closed) throw new PresageError('INTERNAL', 'write to a finished blob');
     if (this.#size + bytes.length > this.#host.maxObjectBytes)
       throw new PresageError('CONTENT_TOO_LARGE', undefined, { limit: this.#host.maxObjectBytes });
     this.#size += bytes.length;
@@ -57,7 +56,7 @@ export class StreamWriter implements BlobWriter {
   }
 
   async finish(): Promise<{ hash: BlobHash; size: number; chunks: readonly BlobHash[] }> {
-    if (this.#closed) throw new PresageError('INTERNAL', 'A blob was finished twice');
+    if (this.#closed) throw new PresageError('INTERNAL', 'a blob was finished twice');
     this.#closed = true;
     try {
       const single = this.#file === undefined;
@@ -83,11 +82,11 @@ export class StreamWriter implements BlobWriter {
       await file.close();
       this.#file = undefined;
       const frame = { ...manifest, salt: cipher?.salt };
-      await this.#host.adopt(frame, this.#host.path, this.#reserved, single ? last : undefined);
+      await this.#host.commit(frame, this.#host.path, this.#reserved, single ? last : undefined);
       return manifest;
     } catch (error) {
       await this.#discard();
-      throw diskError(error, 'Storing a content');
+      throw diskError(error, 'storing a blob');
     }
   }
 
@@ -97,7 +96,7 @@ export class StreamWriter implements BlobWriter {
     await this.#discard();
   }
 
-  /** The gathered bytes as one buffer of their own, which may outlive the pieces. */
+  /** Moves the buffered pieces into one newly allocated buffer. */
   #take(): Buffer {
     const buffer = Buffer.allocUnsafeSlow(this.#gathered);
     let at = 0;
@@ -122,7 +121,7 @@ export class StreamWriter implements BlobWriter {
     } catch (error) {
       this.#closed = true;
       await this.#discard();
-      throw diskError(error, 'Writing a content');
+      throw diskError(error, 'writing a blob');
     }
   }
 
@@ -131,7 +130,7 @@ export class StreamWriter implements BlobWriter {
     this.#reserved += bytes;
   }
 
-  /** Writes, and once more after the owner was asked for room if the disk itself is full. */
+  /** Writes bytes. If the disk is full, frees space and retries once. */
   async #write(file: FileHandle, position: number, bytes: Buffer): Promise<void> {
     try {
       await writeExactly(file, position, bytes);

@@ -3,19 +3,19 @@ import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
 import { ChunkCipher, SALT_BYTES } from '../blobs/cipher.ts';
 import { COMPRESSED, ENCRYPTED } from './format.ts';
 
-/** Shorter bodies are not compressed, because that would save next to nothing, bytes. */
+/** Minimum size of a body to compress, bytes. Shorter bodies would save almost nothing. */
 const COMPRESSIBLE_MIN = 1_024;
 /** Part of a longer body that is compressed to find out whether the whole will shrink, bytes. */
 const SAMPLE_BYTES = 4_096;
-/** Share to which a body must shrink, or expanding it again would take more time than it is worth. */
+/** Maximum ratio of compressed to original size. A smaller saving does not justify the time to decompress. */
 const SHRUNK_SHARE = 7 / 8;
-/** Bytes in the middle of a body that show whether it is compressed already, and how many different ones that takes. */
+/** A body counts as already compressed if its middle `PROBE_BYTES` have more than `PROBE_DIFFERENT` values. */
 const PROBE_BYTES = 512;
 const PROBE_DIFFERENT = 200;
-/** Level 1 compresses some 500 MB/s. */
+/** Level 1 compresses about 500 MB/s. */
 const LEVEL = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
 
-/** How bodies are stored: compressed with zstd (RFC 8878) if they shrink, and encrypted on request. */
+/** Compresses bodies with zstd (RFC 8878) if they shrink, and encrypts them on request. */
 export class BodyCodec {
   readonly #secret: Uint8Array;
 
@@ -54,13 +54,12 @@ function compress(body: Uint8Array): Buffer | undefined {
   return compressed.length <= SHRUNK_SHARE * body.length ? compressed : undefined;
 }
 
-/** Whether bytes look like those of an image or an archive. Trying to compress them costs 50 times as much time. */
+/** Whether a body looks already compressed. This test is 50 times faster than trying to compress it. */
 function isDense(body: Uint8Array): boolean {
   const seen = new Uint8Array(256);
   const start = (body.length - PROBE_BYTES) >> 1;
   let different = 0;
-  for (let at = start; at < start + PROBE_BYTES; at += 1) {
-    const byte = body[at]!;
+  for (const byte of body.subarray(start, start + PROBE_BYTES)) {
     if (seen[byte] === 0) different += 1;
     seen[byte] = 1;
   }

@@ -6,23 +6,23 @@ import { positionOf, type SegmentLog } from './log.ts';
 import type { Segment } from './segment.ts';
 import type { EntryTable } from './table.ts';
 
-/** Entries that are compared for an eviction. */
+/** Number of random entries that are compared for an eviction. */
 const SAMPLE = 64;
-/** Entries that leave a full table at a time, since drawing a sample costs more than storing an entry. */
+/** Number of entries evicted per sample, because drawing a sample costs more than storing an entry. */
 const EVICTED_AT_ONCE = 8;
-/** Share of a segment that is appended again at most, so that cleaning always frees space. */
+/** Maximum share of a segment that is kept, so that cleaning always frees space. */
 const KEPT_SHARE = 0.75;
-/** Segments for which there is always room, however much space other things take. */
+/** Minimum budget, in segments, even if blobs take all of the space. */
 const SEGMENTS_MIN = 3;
 
 export interface CleanerOptions {
   readonly random: Random;
-  /** Maximum size on disk, including indexes and what is no longer used. */
+  /** Maximum size on disk, including indexes and dead entries. */
   readonly budgetBytes: number;
   readonly policy: EntryPolicy;
 }
 
-/** Frees space: removes the oldest segment after it has appended again the entries that are worth options. */
+/** Frees space: copies the valuable entries of the oldest segment to the end of the log, then deletes the segment. */
 export class Cleaner {
   readonly #options: CleanerOptions;
   readonly #log: SegmentLog;
@@ -49,7 +49,7 @@ export class Cleaner {
     await this.#cleaning;
   }
 
-  /** Makes room in a full table: removes the entries that are worth least. Their bytes are freed with their segments. */
+  /** Evicts the least valuable entries of a sample from a full table. Their bytes are freed with their segments. */
   evictFromTable(): void {
     const { policy } = this.#options;
     const sample = this.#sample().map((entry) => ({ ...entry, worth: policy.worthOf(entry.summary) }));
@@ -104,7 +104,7 @@ export class Cleaner {
     let room = KEPT_SHARE * segment.bytes;
     const isHere = (row: IndexRow) => this.#table.find(row) === positionOf(segment, row.unit);
     for await (const batch of segment.entries(isHere)) {
-      // Look-ups and copies in one turn, so that the log has the order in which the table changes.
+      // No `await` in this loop, so that the log and the table change in the same order.
       for (const { row, bytes } of batch) {
         const summary = isHere(row) ? this.#table.summary(row) : undefined;
         if (!summary) continue;
@@ -116,7 +116,7 @@ export class Cleaner {
       }
       await this.#log.flush();
     }
-    // The copies must be durable before the originals go.
+    // The copies must be durable before the originals are deleted.
     await this.#log.flush(true);
     await this.#log.remove(segment);
   }
@@ -125,11 +125,12 @@ export class Cleaner {
     return summary.bytes <= room && this.#options.policy.worthOf(summary) > floor;
   }
 
-  /** Half of the stored bytes are worth less, judging from a random sample. */
+  /** Estimates the median worth of the stored bytes from a random sample. */
   #medianWorth(): number {
     const { policy } = this.#options;
     const sample = this.#sample().map(({ summary }) => ({
-      ...{ worth: policy.worthOf(summary), bytes: summary.bytes },
+      worth: policy.worthOf(summary),
+      bytes: summary.bytes,
     }));
     // Worth may be infinite, so a difference would not always be a number.
     sample.sort((a, b) => (a.worth < b.worth ? -1 : 1));

@@ -30,10 +30,10 @@ export const COMPRESSED = 1;
 export const ENCRYPTED = 2;
 export const MARKED = 4;
 
-/** Set in the 16 bits of a size if the entry is marked. The others are the length in units; a deletion has size 0. */
+/** Flag of marked entries in a 16-bit size. The other bits are the length in units; a deletion has size 0. */
 const MARKED_SIZE = 0x8000;
 
-/** Where the table finds a key: 32 bits of the resource, and 16 bits that tell variants and resources apart. */
+/** Hash of a key in the table. `tag` has 32 bits of the resource; `mark` has 16 more, mixed with the variant. */
 export interface KeyHash {
   readonly tag: number;
   readonly mark: number;

@@ -2,7 +2,7 @@ import { crc32 } from 'node:zlib';
 import type { DiskFile } from '../../../protocol/ports/disk.ts';
 import type { KeyHash } from './format.ts';
 
-/** Where an entry or a deletion (`size` 0) starts in its segment. */
+/** Location of an entry or a deletion (`size` 0) in its segment. */
 export interface IndexRow extends KeyHash {
   /** Units from the start of the segment. */
   readonly unit: number;
@@ -12,11 +12,11 @@ export interface IndexRow extends KeyHash {
 /** A row: tag, then unit, then size and mark in 16 bits each. */
 const ROW_WORDS = 3;
 const ROW_BYTES = 4 * ROW_WORDS;
-/** Rows between two checksums. Reading that many into the table takes about a millisecond. */
+/** Number of rows per checksum. Loading one block into the table takes about a millisecond. */
 const BLOCK_ROWS = 4_096;
 const CRC_BYTES = 4;
 const BLOCK_BYTES = CRC_BYTES + BLOCK_ROWS * ROW_BYTES;
-/** CRC-32 of the number that follows, then the number of rows. */
+/** The header has the CRC-32 of the row count, then the row count. */
 const HEADER_BYTES = 8;
 
 /** The rows of one segment, in the order of its entries. */
@@ -68,7 +68,7 @@ export class IndexRows {
 
 /**
  * Reads an index file in blocks, the last rows first if `isReversed`. Returns false if the file is damaged or
- * incomplete; the rows before that are right.
+ * incomplete; the rows yielded until then are valid.
  */
 export async function* readIndex(
   file: DiskFile,
@@ -92,10 +92,11 @@ export async function* readIndex(
 }
 
 function rowsOf(words: Uint32Array): IndexRow[] {
+  const word = (at: number) => words[at]!;
   const rows: IndexRow[] = [];
   for (let at = 0; at < words.length; at += ROW_WORDS) {
-    const last = words[at + 2]!;
-    rows.push({ tag: words[at]!, unit: words[at + 1]!, size: last >>> 16, mark: last & 0xffff });
+    const last = word(at + 2);
+    rows.push({ tag: word(at), unit: word(at + 1), size: last >>> 16, mark: last & 0xffff });
   }
   return rows;
 }

@@ -9,7 +9,7 @@ import { Segment } from './segment.ts';
 /** A position has 12 bits for the segment, from 1 on, and 20 for the unit in it. */
 const POSITION_UNITS = 2 ** 20;
 const SEGMENT_NUMBERS = 4_095;
-/** Number of segments above which the oldest must go, whatever they contain. */
+/** Number of segments above which the cleaner removes the oldest, even within the budget. */
 const SEGMENTS_MAX = 4_000;
 /** Longest segment, bytes. */
 export const SEGMENT_BYTES_MAX = POSITION_UNITS * UNIT;
@@ -27,14 +27,14 @@ export interface SegmentLogOptions {
 export class SegmentLog {
   readonly #options: SegmentLogOptions;
   readonly #segmentUnits: number;
-  /** By the first part of their positions, the oldest first. */
+  /** Segments by the upper 12 bits of their positions, oldest first. */
   readonly #segments: Map<number, Segment>;
   /** Bytes of all segments except the head. */
   #closedBytes = 0;
   #head: Segment;
   /** Full segments that are not completely written, then the head. */
   #unfinished: Segment[];
-  /** The write in progress, and the one that will write what has been appended since. */
+  /** The write in progress. `#nextWrite` follows it with the entries appended in the meantime. */
   #writing: Promise<void> = Promise.resolve();
   #nextWrite: Promise<void> | undefined;
   #mustSync = false;
@@ -77,7 +77,7 @@ export class SegmentLog {
     return oldest && !this.#unfinished.includes(oldest) ? oldest : undefined;
   }
 
-  /** Whether there are so many segments that positions will run out. */
+  /** Whether segment numbers are about to run out. */
   get isCrowded(): boolean {
     return this.#segments.size > SEGMENTS_MAX;
   }
@@ -91,15 +91,15 @@ export class SegmentLog {
     return positionOf(this.#head, this.#head.append(entry, hash, size));
   }
 
-  /** Reads `units` from a position on. Returns fewer bytes if they are not there any more. */
+  /** Reads `units` at a position. Returns fewer bytes if the segment was deleted or truncated. */
   async read(position: number, units: number): Promise<Buffer> {
     const segment = this.#segments.get(Math.floor(position / POSITION_UNITS));
     return segment ? segment.read(position % POSITION_UNITS, units) : Buffer.alloc(0);
   }
 
   /**
-   * Writes what has been appended. Calls during a write share the next one. Throws `STORE_FULL` or `STORE_IO`; the
-   * entries then stay in memory and are written once the disk works again.
+   * Writes the appended entries. Calls during a write share the next one. Throws `STORE_FULL` or `STORE_IO`; the
+   * entries then stay in memory and are written once the disk recovers.
    */
   flush(isSynced = false): Promise<void> {
     this.#mustSync ||= isSynced;
@@ -155,7 +155,7 @@ export class SegmentLog {
       const failure = coded(error, 'STORE_IO');
       if (!this.#failure) this.#report(failure);
       this.#failure = failure;
-      // The next attempt.
+      // The sync timer retries the write.
       this.#scheduleSync(false);
       throw failure;
     }

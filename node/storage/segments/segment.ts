@@ -4,7 +4,7 @@ import { type IndexRow, IndexRows, readIndex } from './index-file.ts';
 
 /** Units that are read in one piece: 1 MiB, more than the longest entry. */
 const WINDOW_UNITS = 16_384;
-/** Entries of one piece. Handling them takes a few milliseconds. */
+/** Maximum number of entries per read. Handling them takes a few milliseconds. */
 const WINDOW_ENTRIES = 2_048;
 /** Unwanted units between two entries for which one read is still faster than two. */
 const GAP_UNITS = 512;
@@ -72,7 +72,7 @@ export class Segment {
     return unit;
   }
 
-  /** Writes what was appended. After a failure, the next call writes the same bytes to the same place. */
+  /** Writes the appended entries. After a failure, the next call writes the same bytes to the same position. */
   async write(isSynced: boolean): Promise<void> {
     if (this.units === 0) return;
     this.#file ??= await this.#disk.open(logName(this.number));
@@ -183,7 +183,7 @@ export class Segment {
   /** Deletes the files. Reads in progress still complete. */
   async remove(): Promise<void> {
     this.#isRemoved = true;
-    // The index first: a log without an index is read, but nothing would ever delete an index without a log.
+    // Delete the index first. After a crash in between, nothing would ever delete an index without a log.
     await this.#disk.remove(indexName(this.number));
     await this.#disk.remove(logName(this.number));
     await this.#closeUnused();

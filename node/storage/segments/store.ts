@@ -38,15 +38,15 @@ import { type EntryPlace, EntryTable } from './table.ts';
 /** A segment takes a sixteenth of the budget, but at least this, bytes. */
 const SEGMENT_BYTES_MIN = 256 * 1024;
 const SEGMENTS_PER_BUDGET = 16;
-/** Longest wait of a look-up for the table, ms. */
+/** Maximum time that a look-up waits for the table to load, ms. */
 const LOAD_WAIT_MS = 1_000;
-/** Attempts to read entries that change again and again. */
+/** Maximum attempts to read entries that keep moving. */
 const READS_MAX = 4;
 /** Slots that are searched for deletions at a time: about a millisecond. */
 const SWEEP_SLOTS = 1_000_000;
 /** Largest number of units in a segment. */
 const SEGMENT_UNITS = SEGMENT_BYTES_MAX / UNIT;
-/** Deletions that wait for a failed disk, bytes. */
+/** Maximum size of the deletions that are buffered while the disk fails, bytes. */
 const DELETIONS_WAITING_MAX = 8 * 1024 * 1024;
 const EMPTY = new Uint8Array();
 
@@ -63,8 +63,8 @@ interface FoundEntry extends Entry {
 }
 
 /**
- * Stores entries in a log of segment files, which a table in memory finds. One mechanism, the cleaner, evicts, deletes and
- * compacts. Since the oldest segment always goes first, a deletion outlives every entry that it deletes.
+ * Stores entries in a log of segment files, indexed by a hash table in memory. The cleaner both evicts and compacts. It
+ * always removes the oldest segment, so a deletion record outlives every entry that it deletes.
  */
 export class SegmentStore implements Entries {
   readonly loaded: Promise<void>;
@@ -85,7 +85,7 @@ export class SegmentStore implements Entries {
     this.loaded = this.#load(log.segments.filter(({ units }) => units > 0).reverse());
   }
 
-  /** Ready at once. The table is loaded in the background, the newest entries first. */
+  /** Opens the store without waiting for the table, which loads in the background, newest entries first. */
   static async open(options: SegmentStoreOptions): Promise<SegmentStore> {
     const bytes = Math.floor(options.budgetBytes / SEGMENTS_PER_BUDGET);
     const segmentBytes = Math.min(SEGMENT_BYTES_MAX, Math.max(SEGMENT_BYTES_MIN, bytes));
@@ -181,7 +181,7 @@ export class SegmentStore implements Entries {
       const place = { ...row, position: positionOf(segment, row.unit), units: unitsOfSize(row.size) };
       const entry = this.#decode(bytes, place);
       if (entry) entries.push({ ...entry, place: scanPlace(segment, row.unit) });
-      // The key of a damaged entry is right if the table found it there.
+      // The key of a damaged entry can be trusted if it matches the hash in the index.
       else if (isSameHash(keyAt(bytes, 0), row)) damaged.push(keyAt(bytes, 0));
     }
     return { entries, damaged, bytes: length };
@@ -198,7 +198,7 @@ export class SegmentStore implements Entries {
     await this.#log.close();
   }
 
-  /** Appends an entry in the same turn in which the table changes, so that the log has the order of the changes. */
+  /** Appends an entry and updates the table synchronously, so that both change in the same order. */
   #append(entry: Parameters<typeof encodeEntry>[0]): void {
     const bytes = encodeEntry(entry);
     const hash = hashOf(entry.key);
@@ -212,7 +212,7 @@ export class SegmentStore implements Entries {
     return this.#decode(bytes, place);
   }
 
-  /** Forgets an entry that is damaged, unless it has only been moved. */
+  /** Decodes an entry. If that fails, removes it from the table as damaged, unless it was moved during the read. */
   #decode(bytes: Buffer, place: EntryPlace): FoundEntry | undefined {
     const { position } = place;
     const stored = decodeEntry(bytes);
@@ -231,7 +231,7 @@ export class SegmentStore implements Entries {
     }
   }
 
-  /** Newest first: the first row of a key is the latest, and older ones are ignored. */
+  /** Loads the table from the newest row to the oldest. Only the first row of each key counts. */
   async #load(segments: readonly Segment[]): Promise<void> {
     const { clock, log } = this.#options;
     const pause = () => new Promise<void>((resolve) => void clock.after(0, resolve));
@@ -244,8 +244,8 @@ export class SegmentStore implements Entries {
         if (this.#table.isFull || this.#isClosed) break;
       }
     } catch (error) {
-      // Older segments may contain what this one has deleted.
-      log.error('a part of the store cannot be read; what is older is not used', { error });
+      // Stop here, because older segments may contain entries that the unreadable one deletes.
+      log.error('segment cannot be read; older segments are ignored', { error });
     }
     for (let slot: number | undefined = 0; slot !== undefined; await pause())
       slot = this.#table.forgetDeletions(slot, SWEEP_SLOTS);
@@ -260,5 +260,5 @@ export class SegmentStore implements Entries {
   }
 }
 
-/** Place of an entry in a scan. Unlike positions in the table, places never return to smaller numbers. */
+/** Returns the scan cursor of an entry. Unlike positions in the table, it never wraps around. */
 const scanPlace = ({ number }: Segment, unit: number): number => number * SEGMENT_UNITS + unit;

@@ -3,23 +3,26 @@ import type { EntrySummary } from '../../../protocol/ports/entries.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import { isMarkedSize, type KeyHash, UNIT, unitsOfSize } from './format.ts';
 
-/** Share of the slots that are used at most. Above it, searches take longer and longer. */
+/** Maximum load factor. Above it, linear probing becomes slow. */
 const LOAD = 0.8;
-/** Slots beyond that share, for entries that arrive while old ones are being evicted. */
+/** Extra slots for entries that arrive while old ones are being evicted. */
 const SPARE_SLOTS = 8_192;
 const USES_MAX = 255;
 /** Random slots that are tried for each entry of a sample, in case the table is nearly empty. */
 const TRIES = 1_024;
 
-/** Where an entry is. */
+/** Reads one field of a slot. Slot numbers are always in range. */
+const at = (field: Uint32Array | Uint16Array | Uint8Array, slot: number): number => field[slot]!;
+
+/** Location of an entry in the log. */
 export interface EntryPlace extends KeyHash {
   readonly position: number;
   readonly units: number;
 }
 
 /**
- * Finds entries by 48 bits of their key, with 13 bytes per slot. Slots are searched one after the other from the one that
- * the tag selects, so variants of a resource are neighbors. Positions are never 0.
+ * Hash table that finds entries by 48 bits of their key, with 13 bytes per slot. Linear probing starts at the slot that
+ * the tag selects, so the variants of a resource are neighbors. Positions are never 0.
  */
 export class EntryTable {
   readonly capacity: number;
@@ -28,13 +31,13 @@ export class EntryTable {
   readonly #marks: Uint16Array;
   /** 0 in an empty slot. */
   readonly #positions: Uint32Array;
-  /** 0 for a deletion that is kept. */
+  /** 0 for a deletion (tombstone). */
   readonly #sizes: Uint16Array;
   readonly #uses: Uint8Array;
   /** Used slots, including those of deletions. */
   #used = 0;
   #deletions = 0;
-  /** Whether deletions are kept, so that `addOlder` does not bring back what they deleted. */
+  /** Whether deletions leave tombstones, so that `addOlder` does not restore deleted entries. */
   #keepsDeletions = true;
 
   constructor(capacity: number) {
@@ -58,17 +61,19 @@ export class EntryTable {
   /** Position of an entry, or 0. */
   find(hash: KeyHash): number {
     const slot = this.#slotOf(hash);
-    return slot < 0 || this.#sizes[slot] === 0 ? 0 : this.#positions[slot]!;
+    return slot < 0 || this.#sizes[slot] === 0 ? 0 : at(this.#positions, slot);
   }
 
   withTag(tag: number): EntryPlace[] {
     const found: EntryPlace[] = [];
     for (let slot = this.#home(tag); this.#positions[slot] !== 0; slot = this.#next(slot)) {
-      const size = this.#sizes[slot]!;
+      const size = at(this.#sizes, slot);
       if (this.#tags[slot] === tag && size > 0)
         found.push({
-          ...{ tag, mark: this.#marks[slot]! },
-          ...{ position: this.#positions[slot]!, units: unitsOfSize(size) },
+          tag,
+          mark: at(this.#marks, slot),
+          position: at(this.#positions, slot),
+          units: unitsOfSize(size),
         });
     }
     return found;
@@ -111,22 +116,22 @@ export class EntryTable {
   }
 
   /**
-   * Ends the time in which deletions are kept: empties their slots among the next `count` from `from` on. Returns where to
-   * continue, or undefined if none is left.
+   * Stops keeping tombstones, and clears those in the `count` slots starting at `from`. Returns the slot at which to
+   * continue, or undefined if no tombstone is left.
    */
   forgetDeletions(from: number, count: number): number | undefined {
     this.#keepsDeletions = false;
     const end = Math.min(this.#slots, from + count);
     for (let slot = from; slot < end && this.#deletions > 0; slot += 1)
       while (this.#positions[slot] !== 0 && this.#sizes[slot] === 0) this.#empty(slot);
-    // Entries that move up meanwhile may take a deletion with them, so another round can follow.
+    // A removal between two calls can shift a tombstone into the cleared range, so another round may be needed.
     if (this.#deletions === 0) return undefined;
     return end === this.#slots ? 0 : end;
   }
 
   use(hash: KeyHash): void {
     const slot = this.#slotOf(hash);
-    if (slot >= 0 && this.#uses[slot]! < USES_MAX) this.#uses[slot]! += 1;
+    if (slot >= 0) this.#uses[slot] = Math.min(USES_MAX, at(this.#uses, slot) + 1);
   }
 
   /** Up to `count` random entries, with repetitions. Marked ones are only included on request. */
@@ -138,17 +143,17 @@ export class EntryTable {
     const sample: { hash: KeyHash; summary: EntrySummary }[] = [];
     for (let tries = count * TRIES; tries > 0 && sample.length < Math.min(count, this.count); tries -= 1) {
       const slot = Math.floor(random.float() * this.#slots);
-      const size = this.#sizes[slot]!;
+      const size = at(this.#sizes, slot);
       if (this.#positions[slot] === 0 || size === 0 || (isMarkedSize(size) && !includesMarked)) continue;
-      const hash = { tag: this.#tags[slot]!, mark: this.#marks[slot]! };
+      const hash = { tag: at(this.#tags, slot), mark: at(this.#marks, slot) };
       sample.push({ hash, summary: this.#summaryAt(slot) });
     }
     return sample;
   }
 
   #summaryAt(slot: number): EntrySummary {
-    const bytes = unitsOfSize(this.#sizes[slot]!) * UNIT;
-    return { tag: this.#tags[slot]!, bytes, uses: this.#uses[slot]! };
+    const bytes = unitsOfSize(at(this.#sizes, slot)) * UNIT;
+    return { tag: at(this.#tags, slot), bytes, uses: at(this.#uses, slot) };
   }
 
   #is(slot: number, { tag, mark }: KeyHash): boolean {
@@ -174,14 +179,14 @@ export class EntryTable {
     this.#used -= 1;
     if (this.#sizes[gap] === 0) this.#deletions -= 1;
     for (let slot = this.#next(gap); this.#positions[slot] !== 0; slot = this.#next(slot)) {
-      const home = this.#home(this.#tags[slot]!);
+      const home = this.#home(at(this.#tags, slot));
       const isReachable = gap <= slot ? home > gap && home <= slot : home > gap || home <= slot;
       if (isReachable) continue;
-      this.#tags[gap] = this.#tags[slot]!;
-      this.#marks[gap] = this.#marks[slot]!;
-      this.#positions[gap] = this.#positions[slot]!;
-      this.#sizes[gap] = this.#sizes[slot]!;
-      this.#uses[gap] = this.#uses[slot]!;
+      this.#tags[gap] = at(this.#tags, slot);
+      this.#marks[gap] = at(this.#marks, slot);
+      this.#positions[gap] = at(this.#positions, slot);
+      this.#sizes[gap] = at(this.#sizes, slot);
+      this.#uses[gap] = at(this.#uses, slot);
       gap = slot;
     }
     this.#positions[gap] = 0;

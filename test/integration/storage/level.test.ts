@@ -131,7 +131,7 @@ describe('the database on a disk that misbehaves', () => {
     expect(await new Promise((resolve) => child.on('close', resolve))).toBe(0);
     expect(reports).toMatchObject([{ code: 'STORE_FULL', readable: true }, { readable: true }]);
     expect(reports[1]?.lines).toEqual([
-      'the database cannot be written; reads go on',
+      'the database cannot be written; reads continue',
       'the database can be written again',
     ]);
     const stored = Number(reports[0]?.stored);
