@@ -34,11 +34,11 @@ export const ERRORS = {
   ],
   ADMIT_EXPIRED: [
     'A certificate has expired.',
-    'Renew the certificate with `presage keys pop --key NAME.key`, then restart that PoP.',
+    'Renew the certificate with `presage keys pop --key NAME.key`, install it, and restart the PoP.',
   ],
   ADMIT_IDENTITY: [
     'A certificate belongs to another key than that of the PoP.',
-    'Install a key and certificate that were issued together. Each PoP needs its own pair.',
+    'Install a key and certificate that were issued together by `presage keys pop`. Each PoP needs its own pair.',
   ],
   ADMIT_REVOKED: [
     'The operator has revoked this identity.',
@@ -54,7 +54,7 @@ export const ERRORS = {
   ],
   CHARTER_INVALID: [
     'A charter is malformed, inconsistent or was not signed by the operator of this cluster.',
-    'Correct the TOML file and sign it again with `presage keys charter`.',
+    'Correct the TOML file of the charter and sign it again with `presage keys charter`.',
   ],
   FOUNDERS_INVALID: [
     'The list of founders is malformed or was not signed by the operator of this cluster.',
@@ -64,27 +64,30 @@ export const ERRORS = {
     'The peer is not connected or not admitted.',
     'Wait for the connection. `presage peers` shows the state of each PoP.',
   ],
-  PEER_TIMEOUT: ['A peer did not respond in time.', 'Check the load of that PoP and the network path to it.'],
+  PEER_TIMEOUT: [
+    'A peer did not respond in time.',
+    'Check the load of the peer with `presage status` on its machine, and the round trip to it with `presage peers`.',
+  ],
   PEER_BUSY: [
     'A peer refused a request because its queue is full.',
     'No action needed; Presage tries another PoP.',
   ],
   PEER_REFUSED: [
     'A peer refused a request.',
-    'Look up the error code in the message. It is the reason that the peer gave.',
+    'The message contains the error code that the peer returned. Look it up in `docs/errors.md`.',
   ],
   // Transfers between PoPs
   TRANSFER_UNREACHABLE: [
     'The transfer port of a peer cannot be reached.',
-    'Open the `p2p.transfer` port of that PoP to the other PoPs, or correct its `p2p.announce`.',
+    'Open the `p2p.transfer` port of the peer to the other PoPs, or correct its `p2p.announce`.',
   ],
   TRANSFER_IDENTITY: [
     'The TLS certificate at a transfer port is not the one that the peer announced.',
-    'No action needed if the PoP has just restarted. Otherwise, check which machine uses that address.',
+    'No action needed if the peer has just restarted. Otherwise, check that its `p2p.announce` and `p2p.transfer` lead to no other machine.',
   ],
   TRANSFER_TOKEN: [
     'The token of a transfer is missing, forged or expired, or belongs to another PoP.',
-    'No action needed; the peer requests a new one.',
+    'No action needed; the peer requests a new token.',
   ],
   TRANSFER_RANGE: [
     'A peer requested a range outside of the content.',
@@ -93,20 +96,23 @@ export const ERRORS = {
   // Stored content
   CONTENT_MISSING: [
     'The content is not stored here.',
-    'No action needed; another PoP or the origin provides it.',
+    'No action needed; another PoP or the origin provides the content.',
   ],
   CONTENT_MISMATCH: [
     'Content does not match its hash.',
     'No action needed; the data is discarded and fetched again. If this recurs, check the disk.',
   ],
-  CONTENT_TOO_LARGE: ['A response is too large to be stored.', 'Raise `storage.maxObject` to store it.'],
+  CONTENT_TOO_LARGE: [
+    'A response is too large to be stored.',
+    'Raise `storage.maxObject` to store larger responses.',
+  ],
   CONTENT_FENCED: [
     'The content was requested before a purge that covers it.',
-    'No action needed; it is fetched again.',
+    'No action needed; the content is fetched again.',
   ],
   CONTENT_FORBIDDEN: [
     'The site does not allow this PoP to store its content.',
-    'To allow it, add the PoP to `allow` of the site in the charter.',
+    'To store the site on this PoP, add the PoP to `allow` of the site in the charter, and sign a new version with `presage keys charter`.',
   ],
   STORE_FULL: [
     'The disk or the storage budget is full.',
@@ -122,7 +128,7 @@ export const ERRORS = {
   ],
   STORE_FORMAT: [
     'Another version of Presage wrote the data directory.',
-    'Delete its folders `db`, `blobs` and `responses`, or choose another directory with `--data-dir`.',
+    'Delete the folders `db`, `blobs` and `responses` in the data directory, or choose another directory with `--data-dir`.',
   ],
   STORE_IO: [
     'The disk refused an operation.',
@@ -131,7 +137,7 @@ export const ERRORS = {
   // Origins
   ORIGIN_UNREACHABLE: [
     'The origin cannot be reached.',
-    'Check the address of the origin, and request it from this machine with `curl -v`.',
+    'Check the `origin` URL in the configuration or the charter, and request it from this machine with `curl -v`.',
   ],
   ORIGIN_TIMEOUT: [
     'The origin did not respond in time.',
@@ -176,11 +182,11 @@ export const ERRORS = {
   RPC_TOO_LARGE: ['A call is larger than its limit.', 'Split the call into several smaller ones.'],
   RPC_UNREACHABLE: [
     'No daemon responds.',
-    'Start it, or name its data directory with `--data-dir` or its configuration file with `--config`.',
+    'Start the daemon with `presage start`, or name its data directory with `--data-dir` or its configuration file with `--config`.',
   ],
   CONFIG_INVALID: [
     'A configuration value is wrong.',
-    'Correct the value. The message names the key and what it expects.',
+    'Correct the value that the message names. `presage start --help` describes all configuration keys.',
   ],
   CONFIG_UNKNOWN: [
     'A configuration key does not exist.',
@@ -200,16 +206,16 @@ export const ERRORS = {
   ],
   SIGNAL_SOURCE: [
     'A source of signals does not respond as expected.',
-    'Check its address in the configuration. Presage keeps trying.',
+    'Check the address of the source in the `signals` section of the configuration. Presage keeps trying.',
   ],
   // Inside the daemon
   ASK_TIMEOUT: [
     'A part of the daemon did not respond in time.',
-    'Try again. If this recurs, the PoP is overloaded; check its CPU load.',
+    'Try again. If this recurs, the PoP is overloaded; check its CPU load and `presage status`.',
   ],
   MAILBOX_FULL: [
     'A part of the daemon refused a command because its queue is full.',
-    'Try again. If this recurs, the PoP is overloaded; check its CPU load.',
+    'Try again. If this recurs, the PoP is overloaded; check its CPU load and `presage status`.',
   ],
   ACTOR_STOPPED: [
     'A part of the daemon has stopped.',
@@ -217,23 +223,26 @@ export const ERRORS = {
   ],
   ACTOR_FAILED: [
     'A part of the daemon failed and was restarted.',
-    'No action needed. If this recurs, report it with the log.',
+    'No action needed. If this recurs, file a bug report with the log.',
   ],
   WORKER_FAILED: [
     'A worker thread failed and was restarted.',
-    'No action needed. If this recurs, report it with the log.',
+    'No action needed. If this recurs, file a bug report with the log.',
   ],
   CLOCK_SKEW: [
     'The clock jumped, or differs from those of the peers.',
     'Synchronize the clocks of all PoPs with NTP.',
   ],
   CANCELLED: ['The operation was cancelled.', 'No action needed.'],
-  INTERNAL: ['Presage has a defect.', 'Report this with the log.'],
+  INTERNAL: [
+    'Presage has a defect.',
+    'File a bug report with the log and the output of `presage --version`.',
+  ],
 } as const satisfies Record<string, readonly [meaning: string, remedy: string]>;
 
 export type ErrorCode = keyof typeof ERRORS;
 
-/** An error that was foreseen: a code of the table, what exactly happened, and data for the log. */
+/** An expected error: a code from `ERRORS`, a specific message and structured data for the log. */
 export class PresageError extends Error {
   override readonly name = 'PresageError';
   readonly code: ErrorCode;
@@ -251,12 +260,12 @@ export class PresageError extends Error {
   }
 }
 
-/** The code of anything thrown: its own if it was foreseen, else `fallback`. */
+/** Returns the code of a `PresageError`, or `fallback` for any other thrown value. */
 export function codeOf(error: unknown, fallback: ErrorCode = 'INTERNAL'): ErrorCode {
   return error instanceof PresageError ? error.code : fallback;
 }
 
-/** Any thrown value as an error with a code. */
+/** Returns a `PresageError` unchanged, and wraps any other thrown value in one with the code `fallback`. */
 export function coded(error: unknown, fallback: ErrorCode = 'INTERNAL'): PresageError {
   if (error instanceof PresageError) return error;
   return new PresageError(fallback, error instanceof Error ? error.message : String(error), {}, error);

@@ -45,7 +45,7 @@ export class HybridClock {
   observe(stamp: Stamp, wallMs: number): void {
     if (this.tooFarAhead(stamp, wallMs)) {
       const aheadMs = stamp.time - Math.floor(wallMs);
-      throw new PresageError('CLOCK_SKEW', `a stamp of ${stamp.pop} is ${aheadMs} ms ahead`, { aheadMs });
+      throw new PresageError('CLOCK_SKEW', `a timestamp of ${stamp.pop} is ${aheadMs} ms ahead`, { aheadMs });
     }
     if (stamp.time > this.#time) {
       this.#time = stamp.time;

@@ -25,7 +25,7 @@ export type SiteId = Brand<string, 'SiteId'>;
 export type ResourceKey = Brand<string, 'ResourceKey'>;
 
 const KEY16 = /^[0-9a-f]{32}$/;
-const CONTENT_HASH = /^[0-9a-f]{64}$/;
+const BLOB_HASH = /^[0-9a-f]{64}$/;
 const REGION = /^[a-z0-9][a-z0-9-]{0,31}$/;
 
 const secretKeys = new WeakMap<Uint8Array, KeyObject>();
@@ -45,7 +45,7 @@ export function key16Of(key: ResourceKey, siteSecret: Uint8Array): Key16 {
 }
 
 export const isKey16 = (text: string): text is Key16 => KEY16.test(text);
-export const isBlobHash = (text: string): text is BlobHash => CONTENT_HASH.test(text);
+export const isBlobHash = (text: string): text is BlobHash => BLOB_HASH.test(text);
 export const isRegionId = (text: string): text is RegionId => REGION.test(text);
 
 export const key16FromBytes = (bytes: Uint8Array): Key16 => Buffer.from(bytes).toString('hex') as Key16;

@@ -1,8 +1,8 @@
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from './ids.ts';
 
 /**
- * Per issuer of purges, the highest matching purge that the fetcher had applied before it sent the request to the
- * origin. Content may be stored, served or taken from a peer only if its fence covers every matching purge known.
+ * For each issuing PoP, the number of the last matching purge that was applied before the origin request. A replica is
+ * valid only if its fence covers every known purge that matches it.
  */
 export type PurgeFence = ReadonlyMap<PopId, number>;
 
@@ -18,20 +18,20 @@ export interface Replica {
   readonly key: ResourceKey;
   readonly key16: Key16;
   readonly site: SiteId;
-  /** Canonical values of the request header fields that `Vary` names; empty where nothing varies. */
+  /** Canonical values of the request header fields that `Vary` names; empty without `Vary`. */
   readonly variant: string;
   readonly status: number;
   /** End-to-end header fields as the origin sent them, names in lower case, in order. */
   readonly headers: readonly (readonly [name: string, value: string])[];
   readonly content: BlobHash;
   readonly size: number;
-  /** The content, if it is stored with the replica. Larger ones are blobs. */
+  /** The body, if it is small enough to be stored inline. Larger bodies are blobs. */
   readonly body?: Uint8Array | undefined;
   /** Demand time (ms) at which the request was sent and the response arrived, for the age of RFC 9111 §4.2.3. */
   readonly requestedAt: number;
   readonly receivedAt: number;
   readonly fence: PurgeFence;
-  /** Surrogate keys by which purges find it. */
+  /** Surrogate keys. */
   readonly tags: readonly string[];
   readonly version: Stamp;
   readonly source: ReplicaSource;
@@ -54,10 +54,10 @@ export interface ArrivingReplica {
   readonly stored: Promise<Replica | undefined>;
 }
 
-/** A replica whose content has arrived. */
+/** Wraps a replica that is already stored. */
 export const arrived = (replica: Replica): ArrivingReplica => ({ replica, stored: Promise.resolve(replica) });
 
-/** A response on its way into the store. Its content is `body`, or a blob. */
+/** A response to store. Without `body`, its content is a blob. */
 export interface FetchedResponse {
   readonly variant: string;
   readonly status: number;
@@ -71,7 +71,7 @@ export interface FetchedResponse {
   readonly source: ReplicaSource;
 }
 
-/** Taken before a request is sent to the origin: fixes which purges were applied by then. */
+/** Records which purges had been applied when a request was sent to the origin. */
 export interface FetchTicket {
   readonly key: ResourceKey;
   readonly key16: Key16;
@@ -81,30 +81,32 @@ export interface FetchTicket {
 }
 
 /**
- * Whether a replica may be served now. `valid`: as its freshness says. `stale`: only after revalidation with the
- * origin (soft purge, or not reconciled yet under the site's `revalidate` rule). `gone`: never again.
+ * Whether a replica may be served.
+ * - `valid`: while it is fresh.
+ * - `stale`: only after revalidation, because of a soft purge, a newer version or the site's `cutOff` rule.
+ * - `gone`: never again.
  */
 export type Validity = 'valid' | 'stale' | 'gone';
 
-/** What the HTTP edge and the mirror see of the catalogue: synchronous look-ups in memory, the rest asynchronous. */
+/** The catalogue as the HTTP edge and the mirror use it. Synchronous methods never touch the disk. */
 export interface ReplicaIndex {
   /** Variants of a resource that are in memory. */
   get(key16: Key16): readonly Replica[];
-  /** All variants of a resource that are stored here. Never rejects: what cannot be read counts as missing. */
+  /** Loads all stored variants of a resource. Never rejects; unreadable variants count as missing. */
   load(key16: Key16): Promise<readonly Replica[]>;
   validity(replica: Replica): Validity;
-  /** To be called before the origin request is sent. */
+  /** Returns the ticket for an origin request. Call this before sending the request. */
   begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket;
   /**
-   * Whether a purge has overtaken the ticket's request: what it brings may then not be given to those who ask now.
-   * While `tags` are not known, any purge by tag on the site counts.
+   * Whether a matching purge was applied after the ticket was issued. If so, new requests must not share the response.
+   * Without `tags`, every purge by surrogate key on the site matches.
    */
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean;
-  /** Stores what a ticket's request brought, unless a purge has overtaken it: then `undefined`. Durable when it resolves. */
+  /** Stores a response, and resolves once it is written. Returns undefined if it was purged since or does not fit. */
   store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined>;
   /** Adopts a replica from a peer if its fence covers all purges known here and no newer version is known. */
   adopt(replica: Replica): Promise<Replica | undefined>;
-  /** After 304: the stored header fields renewed (RFC 9111 §4.3.4), the fence raised to the ticket's. */
+  /** Updates the header fields after a 304 (RFC 9111 §4.3.4), and advances the purge fence to the ticket. */
   refresh(
     ticket: FetchTicket,
     replica: Replica,
@@ -112,8 +114,8 @@ export interface ReplicaIndex {
     requestedAt: number,
     receivedAt: number,
   ): Promise<Replica | undefined>;
-  /** Forgets one variant (eviction or invalidation by an unsafe method). */
+  /** Deletes one variant (eviction or invalidation by an unsafe method). */
   drop(key16: Key16, variant: string): Promise<void>;
-  /** Marks use, for eviction and for the worth of mirrored bytes. */
+  /** Counts a use, which affects eviction and the statistics of mirrored bytes. */
   touch(replica: Replica): void;
 }

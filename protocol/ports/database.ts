@@ -1,7 +1,4 @@
-/**
- * Number of each table on disk, where it is the first byte of a key. From version 1.0 on append-only: a number is
- * never used again.
- */
+/** Number of each table, which prefixes its keys on disk. From version 1.0 on, numbers must never be reused. */
 export const TABLES = {
   versions: 2,
   notices: 3,

@@ -22,7 +22,7 @@ export interface Entry {
   readonly isEncrypted: boolean;
 }
 
-/** What is known of an entry without reading the disk. */
+/** The properties of an entry that are known without reading the disk. */
 export interface EntrySummary {
   /** See `tagOf`. */
   readonly tag: number;
@@ -32,7 +32,7 @@ export interface EntrySummary {
   readonly uses: number;
 }
 
-/** What the owner of the entries decides. */
+/** Callbacks through which the owner of the entries controls eviction. */
 export interface EntryPolicy {
   /** An entry is evicted before all that are worth more. */
   worthOf(entry: EntrySummary): number;
@@ -40,7 +40,7 @@ export interface EntryPolicy {
   removed(entry: Pick<EntrySummary, 'tag'>, reason: 'evicted' | 'damaged'): void;
   /** Bytes of the budget that are used for other things than entries. */
   usedElsewhere(): number;
-  /** Frees some of those bytes if they are worth less than `worth`. Returns false if they are not. */
+  /** Frees some of the bytes used elsewhere if they are worth less than `worth`. Returns false otherwise. */
   evictElsewhere(worth: number): Promise<boolean>;
 }
 
@@ -56,7 +56,7 @@ export interface EntryOptions {
 export interface ScanOptions {
   /** Only marked entries. */
   readonly isMarked?: boolean;
-  /** Continues after the entry that had this place. */
+  /** Resumes after the entry with this `place`. */
   readonly after?: number;
 }
 
@@ -67,7 +67,7 @@ export interface ScanOptions {
 export interface Entries {
   /** Number of entries. Grows while the table is being loaded after a start. */
   readonly count: number;
-  /** Bytes on disk, including indexes and what is no longer used. */
+  /** Bytes on disk, including indexes and dead entries. */
   readonly bytes: number;
   /** Resolves when the table is complete. */
   readonly loaded: Promise<void>;
@@ -81,21 +81,19 @@ export interface Entries {
   isCurrent(entry: Entry): boolean;
   /** Resolves when the entry survives the end of the process, and about a second before it survives a power failure. */
   put(key: EntryKey, record: Uint8Array, body: Uint8Array, options?: EntryOptions): Promise<void>;
-  /** Resolves when nothing can bring the entry back. */
+  /** Resolves when the deletion is durable. */
   delete(key: EntryKey): Promise<void>;
   /** Counts a use of an entry. */
   use(key: EntryKey): void;
   /** Frees space if half of the stored bytes are worth less than `worth`. Returns false if they are not. */
   evictBelow(worth: number): Promise<boolean>;
-  /**
-   * All entries in batches of at most some MiB, oldest first. Entries that change meanwhile may come twice or never.
-   */
+  /** Yields all entries in batches, oldest first. Entries that change meanwhile may be repeated or skipped. */
   scan(options?: ScanOptions): AsyncIterable<ScannedBatch>;
   close(): Promise<void>;
 }
 
 export interface ScannedEntry extends Entry {
-  /** Rises from entry to entry. */
+  /** Cursor for `ScanOptions.after`. Increases from entry to entry. */
   readonly place: number;
 }
 

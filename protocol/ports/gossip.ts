@@ -35,7 +35,7 @@ export interface Gossip {
   subscribe<Message>(topic: GossipTopic<Message>, receive: GossipReceiver<Message>): void;
 }
 
-/** Broadcasts as a network carries them. */
+/** Gossip of encoded messages, which a network implements. */
 export interface ByteGossip {
   publish(topic: GossipTopic, bytes: Uint8Array): Promise<void>;
   subscribe(topic: GossipTopic, receive: GossipReceiver<Uint8Array>): void;

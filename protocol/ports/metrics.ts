@@ -104,11 +104,14 @@ export const METRICS = {
 
   copies: gauge('Copies made before a client requested them, by reason. Restarts do not reset it.', 'kind'),
   copied_bytes: gauge(
-    'Bytes of these copies, by reason and state: used by a client, evicted without use, or waiting.',
+    'Bytes copied before a client requested them, by reason and state: used by a client, evicted without use, or waiting.',
     'kind',
     'state',
   ),
-  copy_trust: gauge('How far the promised chance of use is believed, from 0 to 1, by reason.', 'kind'),
+  copy_trust: gauge(
+    'Trust in the predicted probability that a copy is used, from 0 to 1, by reason.',
+    'kind',
+  ),
   mirror_outcomes_total: counter(
     'Attempts to mirror a resource, by outcome and source (plan or speculative).',
     'outcome',
@@ -118,7 +121,7 @@ export const METRICS = {
   pull_failures_total: counter('Failed attempts to pull a replica from a peer, by error code.', 'code'),
   chunk_failures_total: counter('Failed requests for a chunk of a blob, by error code.', 'code'),
   transfers_refused_total: counter(
-    'Requests and connections of peers that the transfer port refused or gave up, by error code.',
+    'Requests and connections of peers that the transfer port refused or aborted, by error code.',
     'code',
   ),
 
@@ -160,7 +163,7 @@ export const METRICS = {
   dns_checks_total: counter('Health checks of other PoPs, by outcome (answered or failed).', 'outcome'),
   routing_pops: gauge('PoPs that DNS can send clients to.'),
   routing_health_changes_total: counter(
-    'Changes in the health of PoPs, by what was checked (service or connection) and new state.',
+    'Changes in the health of PoPs, by type of check (service or connection) and new state.',
     'what',
     'to',
   ),

@@ -1,4 +1,4 @@
-/** Seeded in the simulator and the tests, from the system's entropy in the daemon. */
+/** A random generator: seeded in the simulator and in tests, and from system entropy in the daemon. */
 export interface Random {
   /** Uniform in [0, 1). */
   float(): number;

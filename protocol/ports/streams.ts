@@ -24,7 +24,7 @@ export interface CallOptions {
 }
 
 /**
- * Unary calls to admitted peers. Fails with `PEER_UNKNOWN`, `PEER_TIMEOUT`, `PEER_BUSY`, `PEER_REFUSED` or `WIRE_*`.
+ * Unary calls to admitted peers. Throws `PEER_UNKNOWN`, `PEER_TIMEOUT`, `PEER_BUSY`, `PEER_REFUSED` or `WIRE_*`.
  */
 export interface Streams {
   call<Request, Reply>(
@@ -40,7 +40,7 @@ export interface Streams {
   ): void;
 }
 
-/** Calls as a network carries them. */
+/** Calls with encoded messages, which a network implements. */
 export interface ByteStreams {
   call(peer: PopId, protocol: StreamProtocol, request: Uint8Array, options: CallOptions): Promise<Uint8Array>;
   handle(protocol: StreamProtocol, handler: (from: PopId, request: Uint8Array) => Promise<Uint8Array>): void;

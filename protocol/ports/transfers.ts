@@ -2,16 +2,16 @@ import type { ErrorCode } from '../errors.ts';
 import type { BlobHash, PopId } from '../ids.ts';
 import type { ChunkRequest } from './blobs.ts';
 
-/** Moves contents between the blob stores of PoPs. */
+/** Moves blobs between the blob stores of PoPs. */
 export interface Transfers {
-  /** Returns a token with which `peer` may fetch a content of this PoP for a minute. */
+  /** Returns a token with which `peer` may fetch a blob of this PoP for a minute. */
   permit(peer: PopId, content: BlobHash): string;
   /**
-   * Fetches a chunk from a peer that returned `token`, verifies it and writes it to the partial content. Resolves with
-   * the time from its first byte to its last one, ms. Fails with `CONTENT_MISMATCH`, `TRANSFER_*`, `PEER_*`, `WIRE_*`,
+   * Fetches a chunk from a peer that returned `token`, verifies it and writes it to the partial blob. Resolves with
+   * the time from its first byte to its last one, ms. Throws `CONTENT_MISMATCH`, `TRANSFER_*`, `PEER_*`, `WIRE_*`,
    * `STORE_*`, `WORKER_FAILED` or `CANCELLED`.
    */
   fetch(peer: PopId, token: string, chunk: ChunkRequest, signal?: AbortSignal): Promise<number>;
-  /** Why the last connection to a peer's transfer port failed; `undefined` if it did not. */
+  /** Returns the error of the last connection to a peer's transfer port, or undefined if it succeeded. */
   problem(peer: PopId): ErrorCode | undefined;
 }

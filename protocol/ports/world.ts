@@ -4,7 +4,7 @@ import type { Log } from './log.ts';
 import type { Metrics } from './metrics.ts';
 import type { Random } from './random.ts';
 
-/** What every part of a PoP may use. */
+/** The ports that every part of a PoP may use. */
 export interface World {
   readonly clock: Clock;
   readonly demand: DemandClock;

@@ -153,7 +153,9 @@ describe('commands that ask the daemon', () => {
     const env = { PRESAGE_DATA_DIR: join(directory, 'none') };
     const human = await run(['status'], { env });
     expect([human.code, human.out]).toEqual([1, '']);
-    expect(human.err).toMatch(/^error: cannot connect to the daemon in .*\nRPC_UNREACHABLE: Start it/);
+    expect(human.err).toMatch(
+      /^error: cannot connect to the daemon in .*\nRPC_UNREACHABLE: Start the daemon/,
+    );
     const machine = await run(['status', '--json'], { env });
     expect(JSON.parse(machine.err).error).toMatchObject({ code: 'RPC_UNREACHABLE' });
   });
