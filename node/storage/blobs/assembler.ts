@@ -72,9 +72,11 @@ export class ChunkAssembler implements BlobAssembler {
   ): Promise<ChunkAssembler> {
     const encrypted = host.cipherOf !== undefined;
     const reserved = fileBytes({ size: manifest.size, encrypted });
-    await host.space.reserve(Math.max(0, reserved - alreadyCounted));
-    if (alreadyCounted > reserved) host.space.release(alreadyCounted - reserved);
+    let counted = alreadyCounted;
     try {
+      await host.space.reserve(Math.max(0, reserved - alreadyCounted));
+      if (alreadyCounted > reserved) host.space.release(alreadyCounted - reserved);
+      counted = reserved;
       const file = await open(host.path, 'a+', 0o600).then(async (created) => {
         await created.close();
         return open(host.path, 'r+');
@@ -89,7 +91,7 @@ export class ChunkAssembler implements BlobAssembler {
       }
       return assembler;
     } catch (error) {
-      host.space.release(reserved);
+      host.space.release(counted);
       await rm(host.path, { force: true }).catch(() => undefined);
       throw diskError(error, 'opening a partial blob');
     }

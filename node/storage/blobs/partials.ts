@@ -31,16 +31,12 @@ export class BlobPartials {
   }
 
   /** Starts or resumes a blob. Concurrent callers share one assembler, which is aborted when all have aborted. */
-  async open(
-    manifest: Manifest,
-    host: Omit<AssemblerHost, 'path' | 'closed'>,
-    isStored: () => boolean,
-  ): Promise<BlobAssembler> {
+  async open(manifest: Manifest, host: Omit<AssemblerHost, 'path' | 'closed'>): Promise<BlobAssembler> {
     const { hash } = manifest;
     await this.#closing.get(hash);
     let running = this.#running.get(hash);
     if (!running) {
-      running = { hash, opening: this.#begin(manifest, host, isStored), users: 0 };
+      running = { hash, opening: this.#begin(manifest, host), users: 0 };
       this.#running.set(hash, running);
       running.opening.catch(() => this.#running.delete(hash));
     }
@@ -53,17 +49,13 @@ export class BlobPartials {
     return assembler?.chunk(index);
   }
 
-  #begin(
-    manifest: Manifest,
-    host: Omit<AssemblerHost, 'path' | 'closed'>,
-    isStored: () => boolean,
-  ): Promise<ChunkAssembler> {
+  #begin(manifest: Manifest, host: Omit<AssemblerHost, 'path' | 'closed'>): Promise<ChunkAssembler> {
     const { hash, size } = manifest;
     const name = { hash, size, encrypted: host.cipherOf !== undefined };
     const path = this.#files.partial(name);
     const counted = this.#idle.get(hash) ?? 0;
     this.#idle.delete(hash);
-    const closed = () => this.#closed(hash, path, fileBytes(name), isStored);
+    const closed = () => this.#closed(hash, path, fileBytes(name));
     // If the site has become private, a plaintext file from an earlier attempt must not remain on disk.
     const cleared = counted > 0 ? this.#files.removePartial(hash, name) : Promise.resolve();
     return cleared.then(() => ChunkAssembler.open({ ...host, path, closed }, manifest, counted));
@@ -112,12 +104,12 @@ export class BlobPartials {
       await opening.then((it) => it.abort()).catch(() => undefined);
   }
 
-  #closed(hash: BlobHash, path: string, reserved: number, isStored: () => boolean): Promise<void> {
+  #closed(hash: BlobHash, path: string, reserved: number): Promise<void> {
     this.#running.delete(hash);
     const counting = (async () => {
       const left = await stat(path).catch(() => undefined);
       // If the file still exists, the assembler was aborted. Shrink its reservation to the actual disk usage.
-      if (left && !isStored()) {
+      if (left) {
         const bytes = left.blocks * 512;
         this.#space.release(reserved - bytes);
         this.#idle.set(hash, bytes);

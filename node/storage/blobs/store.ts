@@ -221,15 +221,14 @@ class FileBlobs implements Blobs {
   async resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler> {
     this.#assertOpen();
     checkManifest(manifest, this.#options.maxObjectBytes);
-    const stored = () => this.#index.has(manifest.hash);
-    if (stored()) {
+    if (this.#index.has(manifest.hash)) {
       if (options?.encrypted) await this.encrypt(manifest.hash);
       return FINISHED;
     }
     const cipherOf = options?.encrypted
       ? (salt?: Buffer) => new ChunkCipher(this.#encryptionKey, salt)
       : undefined;
-    const assembler = await this.#partials.open(manifest, { ...this.#host(), cipherOf }, stored);
+    const assembler = await this.#partials.open(manifest, { ...this.#host(), cipherOf });
     if (!options?.encrypted) return assembler;
     // The assembler may be shared with a caller that started it without encryption.
     return { ...assembler, finish: () => assembler.finish().then(() => this.encrypt(manifest.hash)) };

@@ -142,6 +142,30 @@ describe('blob store', () => {
     expect(blobs.usage().diskBytes).toBeLessThan(2 * CHUNK_BYTES);
   });
 
+  it('reclaims the space of a transfer that is aborted after another writer stored the blob', async () => {
+    const bytes = randomBytes(CHUNK_BYTES * 2);
+    const budgetBytes = 2 * fileBytes({ size: bytes.length, encrypted: false });
+    const blobs = await start({ budgetBytes });
+    const assembler = await blobs.resume(manifestOf(bytes));
+    await writeChunk(directory, NO_KEY, assembler.request(0), chunkOf(bytes, 0));
+    await blobs.put(bytes);
+    await assembler.abort();
+    await blobs.put(randomBytes(bytes.length));
+    expect(blobs.usage()).toMatchObject({ contents: 2, diskBytes: budgetBytes });
+  });
+
+  it('reclaims the space of a partial blob that cannot be resumed for lack of space', async () => {
+    const bytes = randomBytes(CHUNK_BYTES * 3);
+    const blobs = await start({ budgetBytes: CHUNK_BYTES * 4 });
+    const assembler = await blobs.resume(manifestOf(bytes));
+    await writeChunk(directory, NO_KEY, assembler.request(0), chunkOf(bytes, 0));
+    await assembler.abort();
+    await blobs.put(randomBytes(CHUNK_BYTES * 2));
+    await expect(blobs.resume(manifestOf(bytes))).rejects.toMatchObject({ code: 'STORE_FULL' });
+    expect(blobs.usage().diskBytes).toBe(fileBytes({ size: CHUNK_BYTES * 2, encrypted: false }));
+    expect(await readdir(join(directory, 'partial'))).toEqual([]);
+  });
+
   it('refuses a content above the limit and leaves nothing of it', async () => {
     const blobs = await start({ maxObjectBytes: CHUNK_BYTES * 2 });
     const writer = await blobs.create();
