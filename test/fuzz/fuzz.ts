@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { Finding, Report } from './engine.ts';
-import type { LaneOrder, LaneWord } from './lane.ts';
 import { TARGETS } from './targets.ts';
+import type { WorkerReport, WorkerRequest } from './worker.ts';
 
 /** A decoder's process gets this much memory, and no more: whoever needs it all is found. */
 const HEAP_MIB = 512;
@@ -29,17 +29,17 @@ if (chosen.length === 0) {
   process.exit(2);
 }
 
-let lane: ChildProcess | undefined;
-process.on('exit', () => lane?.kill('SIGKILL'));
+let worker: ChildProcess | undefined;
+process.on('exit', () => worker?.kill('SIGKILL'));
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => process.exit(130));
 
 /** Runs an order in a process of its own; gives its report, or how far it came and how it ended. */
-function run(order: LaneOrder): Promise<Report | { readonly from: number; readonly how: string }> {
-  const child = fork(join(import.meta.dirname, 'lane.ts'), {
+function run(order: WorkerRequest): Promise<Report | { readonly from: number; readonly how: string }> {
+  const child = fork(join(import.meta.dirname, 'worker.ts'), {
     execArgv: [`--max-old-space-size=${HEAP_MIB}`],
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
   });
-  lane = child;
+  worker = child;
   child.send(order);
   return new Promise((resolve) => {
     let from = 0;
@@ -50,7 +50,7 @@ function run(order: LaneOrder): Promise<Report | { readonly from: number; readon
       child.kill('SIGKILL');
     };
     let watch = setTimeout(silent, HANG_MS);
-    child.on('message', (word: LaneWord) => {
+    child.on('message', (word: WorkerReport) => {
       clearTimeout(watch);
       if (word.type === 'done') report = word.report;
       else {

@@ -1,7 +1,7 @@
 import type { Target } from './target.ts';
 import { agreedTargets } from './targets/agreed.ts';
-import { doorTargets } from './targets/doors.ts';
 import { inputTargets } from './targets/input.ts';
+import { listenerTargets } from './targets/listeners.ts';
 import { signalTargets } from './targets/signals.ts';
 import { signedTargets } from './targets/signed.ts';
 import { storedTargets } from './targets/stored.ts';
@@ -12,7 +12,7 @@ export const TARGETS: readonly Target[] = [
   ...wireTargets,
   ...signedTargets,
   ...agreedTargets,
-  ...doorTargets,
+  ...listenerTargets,
   ...inputTargets,
   ...storedTargets,
   ...signalTargets,

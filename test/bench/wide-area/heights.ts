@@ -13,7 +13,7 @@ import { encodeState } from '../../../protocol/decision/state-codec.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
-import { originOf, TRUST } from '../../sim/agreement/operator.ts';
+import { genesisOf, TRUST } from '../../sim/agreement/operator.ts';
 import { decodeOnce, popOf, SimulatedPop } from '../../sim/agreement/pop.ts';
 import { Witness } from '../../sim/agreement/witness.ts';
 import { AgreementWorld } from '../../sim/world/agreement-world.ts';
@@ -146,7 +146,7 @@ export function decideHeights(options: HeightsOptions): Heights {
   const forecasts = new SharedForecasts(TRUST, founders[0]!, (height, pop, id) =>
     watch.vouched(height, pop, id),
   );
-  const state = originOf(founders, 1_000);
+  const state = genesisOf(founders, 1_000);
   const origin = encodeState({
     ...state,
     charter: { ...NO_CHARTER, epochMs: EPOCH_MS, ...(!committees && { committee: 0 }) },

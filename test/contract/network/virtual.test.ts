@@ -1,6 +1,6 @@
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { popOf, readRevocations } from '../../sim/cluster/operator.ts';
-import { Life, VirtualClock } from '../../sim/world/clock.ts';
+import { ProcessLife, VirtualClock } from '../../sim/world/clock.ts';
 import { PERFECT, VirtualNetwork } from '../../sim/world/links.ts';
 import { ClusterNetwork } from '../../sim/world/network.ts';
 import { networkContract } from './suite.ts';
@@ -24,7 +24,7 @@ networkContract('the simulated network', async (count) => {
     }
   };
   void goOn();
-  const lives = Array.from({ length: count }, () => new Life());
+  const lives = Array.from({ length: count }, () => new ProcessLife());
   const pops = lives.map((life, index) => network.join(index, popOf(index).certificate, life));
   return {
     pops,

@@ -9,7 +9,7 @@ import {
 import { Tally } from '../../../protocol/agreement/tally.ts';
 import { applyOperations } from '../../../protocol/decision/roster.ts';
 import { PresageError } from '../../../protocol/errors.ts';
-import { admission, banishment, farewell, originOf, TRUST } from '../../sim/agreement/operator.ts';
+import { admission, genesisOf, leaveRequest, revocation, TRUST } from '../../sim/agreement/operator.ts';
 import { popOf } from '../../sim/agreement/pop.ts';
 
 const digest = fc.uint8Array({ minLength: 32, maxLength: 32 }).map((b) => Buffer.from(b).toString('hex'));
@@ -127,7 +127,7 @@ describe('the roster', () => {
     const pop = fc.integer({ min: 0, max: 15 }).map(popOf);
     const operation = fc.oneof(
       fc.uint8Array({ minLength: 1, maxLength: 60 }),
-      fc.tuple(fc.constantFrom(admission, farewell, banishment), pop).map(([make, one]) => make(one)),
+      fc.tuple(fc.constantFrom(admission, leaveRequest, revocation), pop).map(([make, one]) => make(one)),
     );
     fc.assert(
       fc.property(
@@ -136,7 +136,7 @@ describe('the roster', () => {
         fc.uniqueArray(fc.integer({ min: 0, max: 11 })),
         (n, operations, away) => {
           const pops = Array.from({ length: n }, (_, index) => popOf(index));
-          const state = { ...originOf(pops, 5), height: 3 };
+          const state = { ...genesisOf(pops, 5), height: 3 };
           const members = state.members.map((one, at) => ({ ...one, missed: away.includes(at) ? 5 : 0 }));
           const one = applyOperations({ ...state, members }, operations, TRUST);
           const other = applyOperations({ ...state, members }, operations.toReversed(), TRUST);
@@ -149,7 +149,7 @@ describe('the roster', () => {
           const asked = new Set(operations.map((each) => Buffer.from(each).toString('hex')));
           const has = (each: Uint8Array) => asked.has(Buffer.from(each).toString('hex'));
           const evicted = pops.filter(
-            (member) => !roster.includes(member) && !has(farewell(member)) && !has(banishment(member)),
+            (member) => !roster.includes(member) && !has(leaveRequest(member)) && !has(revocation(member)),
           );
           if (evicted.length > 0) expect(roster.length - joined.length).toBeGreaterThanOrEqual(4);
         },

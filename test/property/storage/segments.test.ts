@@ -5,9 +5,9 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import type { Entry, EntryKey } from '../../../protocol/ports/entries.ts';
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
 import { usePolicy } from '../../entry-policy.ts';
-import { Life, lifeClock, VirtualClock } from '../../sim/world/clock.ts';
+import { lifeClock, ProcessLife, VirtualClock } from '../../sim/world/clock.ts';
 import { VirtualDisk } from '../../sim/world/disk.ts';
-import { Dice } from '../../sim/world/random.ts';
+import { SeededDraws } from '../../sim/world/random.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
 
 const SECRET = new Uint8Array(32).fill(7);
@@ -34,20 +34,20 @@ class World {
   readonly clock = new VirtualClock();
   readonly disk = new VirtualDisk();
   readonly random: Random;
-  readonly dice: Dice;
+  readonly draws: SeededDraws;
   readonly histories = new Map<EntryKey, History>();
   readonly budgetBytes: number;
   refuses = false;
-  life = new Life();
+  life = new ProcessLife();
 
   constructor(seed: number, budgetBytes: number) {
     this.random = seededRandom(seed);
-    this.dice = new Dice(seed + 1);
+    this.draws = new SeededDraws(seed + 1);
     this.budgetBytes = budgetBytes;
   }
 
   async open(): Promise<SegmentStore> {
-    this.life = new Life();
+    this.life = new ProcessLife();
     const clock = lifeClock(this.life, this.clock, () => 0);
     const conditions = () => ({ minMs: 0.5, maxMs: 5 });
     let store: SegmentStore | undefined;
@@ -86,14 +86,14 @@ class World {
   /** One writer changes only keys of its own, so the order of their versions is known. */
   async write(store: SegmentStore, writer: number): Promise<void> {
     for (;;) {
-      const resource = writer + WRITERS * this.dice.between(0, RESOURCES / WRITERS);
-      const key = keyOf(resource, this.dice.between(0, 3));
+      const resource = writer + WRITERS * this.draws.between(0, RESOURCES / WRITERS);
+      const key = keyOf(resource, this.draws.between(0, 3));
       const history = this.historyOf(key);
       const version = ++history.begun;
-      const isDeletion = this.dice.chance(0.2);
+      const isDeletion = this.draws.chance(0.2);
       if (isDeletion) history.deletions.add(version);
       const before = [...this.histories.values()].map((other) => [other, other.acknowledged] as const);
-      const isEncrypted = this.dice.chance(0.3);
+      const isEncrypted = this.draws.chance(0.3);
       await (isDeletion
         ? store.delete(key)
         : store.put(key, Buffer.from(String(version)), bodyOf(key, version), { isEncrypted }));
@@ -163,7 +163,7 @@ describe.each(cases)('A segment store $name', ({ budgetBytes, mayEvict }) => {
         await world.settle(store.loaded);
         if (life > 0) found += await check(world, store, isPowerLost, mayEvict);
         for (let writer = 0; writer < WRITERS; writer += 1) void world.write(store, writer);
-        await world.clock.runSettled(world.dice.between(10, 600));
+        await world.clock.runSettled(world.draws.between(10, 600));
         world.life.end();
         world.disk.crash(world.random, isPowerLost);
       }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { ATTACKS, attacksOn } from './attack.ts';
-import { DEFECTS, prepare } from './defects.ts';
+import { MUTATIONS, prepare } from './defects.ts';
 import { Scenario, type ScenarioOptions } from './scenario.ts';
 
 const again = (seed: number) => `npm run sim -- --world agreement --seeds 1 --from ${seed}`;
@@ -57,8 +57,8 @@ describe('agreement under attack', () => {
 });
 
 describe('the simulation notices', () => {
-  it.each(DEFECTS)('$name', async (defect) => {
-    const play = await prepare(defect);
+  it.each(MUTATIONS)('$name', async (mutation) => {
+    const play = await prepare(mutation);
     const seeds = Array.from({ length: 20 }, (_, index) => index + 1);
     expect(seeds.some((seed) => play(seed) !== undefined)).toBe(true);
   });

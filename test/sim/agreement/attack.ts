@@ -90,7 +90,7 @@ export class Attack {
   }
 
   /** What a liar says instead of what an honest machine would. */
-  twist(from: number, to: number, message: AgreementMessage): AgreementMessage[] {
+  tamper(from: number, to: number, message: AgreementMessage): AgreementMessage[] {
     const hidden = this.kind !== 'gag' && this.#victims.has(to);
     switch (message.kind) {
       case 'propose':

@@ -4,7 +4,7 @@ import { quorumOf } from '../../../protocol/agreement/quorum.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { AgreementWorld } from '../world/agreement-world.ts';
 import { firstState, SimulatedApplication } from './application.ts';
-import { admission, originOf } from './operator.ts';
+import { admission, genesisOf } from './operator.ts';
 import { decodeOnce, popOf, SimulatedPop } from './pop.ts';
 import { Witness } from './witness.ts';
 
@@ -28,7 +28,7 @@ class Cluster {
     const founders = Array.from({ length: size }, (_, index) => popOf(index));
     this.witness = new Witness(founders, new Set(founders), (members) => quorumOf(members).quorum);
     const { world, witness } = this;
-    const origin = firstState(originOf(founders, HOUR));
+    const origin = firstState(genesisOf(founders, HOUR));
     this.pops = founders.map((self, index) => {
       const random = seededRandom(world.random.uint32());
       return new SimulatedPop({

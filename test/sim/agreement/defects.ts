@@ -1,11 +1,11 @@
 import { type Edit, loadMutant } from './mutant.ts';
 import { Scenario, type ScenarioOptions } from './scenario.ts';
 
-/** A defect put in on purpose: the simulation must notice it, or it proves nothing. */
-export interface DeliberateDefect
+/** A mutation put in on purpose: the simulation must notice it, or it proves nothing. */
+export interface Mutation
   extends Pick<ScenarioOptions, 'included' | 'forgetful' | 'extraLiars' | 'lies' | 'attack'> {
   readonly name: string;
-  /** Changes of the source, if the defect is there and not in the simulated world. */
+  /** Changes of the source, if the mutation is there and not in the simulated world. */
   readonly edits?: readonly Edit[];
   /** Sizes of the cluster, in turn. */
   readonly pops: readonly number[];
@@ -28,7 +28,7 @@ const quorum = (code: string, included: ScenarioOptions['included']) => ({
 });
 const tooSmall = quorum('2 * sound.maxFaulty + 1', ({ maxFaulty }) => 2 * maxFaulty + 1);
 
-export const DEFECTS: readonly DeliberateDefect[] = [
+export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'quorum one short',
     ...quorum('Math.max(1, sound.quorum - 1)', (sound) => sound.quorum - 1),
@@ -111,11 +111,11 @@ export const DEFECTS: readonly DeliberateDefect[] = [
   { name: 'one liar too many, n = 7', extraLiars: 1, attack: 'camps', pops: [7], target: 0.946 },
 ];
 
-/** Prepares a defect. The result plays one seed, with the defect or without it, and returns what was broken. */
+/** Prepares a mutation. The result plays one seed, with the mutation or without it, and returns what was broken. */
 export async function prepare(
-  defect: DeliberateDefect,
+  mutation: Mutation,
 ): Promise<(seed: number, isSound?: boolean) => string | undefined> {
-  const { edits, included, forgetful, extraLiars, lies, attack } = defect;
+  const { edits, included, forgetful, extraLiars, lies, attack } = mutation;
   const machine = edits && (await loadMutant(edits));
   const world = { ...(lies && { lies }), ...(attack && { attack }) };
   const broken = {
@@ -125,7 +125,7 @@ export async function prepare(
     ...(extraLiars && { extraLiars }),
   };
   return (seed, isSound = false) => {
-    const pops = defect.pops[seed % defect.pops.length]!;
+    const pops = mutation.pops[seed % mutation.pops.length]!;
     return new Scenario({ seed, pops, ...world, ...(isSound ? {} : broken) }).run().broken;
   };
 }

@@ -8,7 +8,7 @@ import {
   type VoteMessage,
 } from '../../../protocol/agreement/messages.ts';
 import type { Genesis } from '../../../protocol/membership/genesis.ts';
-import type { Dice } from '../world/random.ts';
+import type { SeededDraws } from '../world/random.ts';
 
 /** Kinds of lies; a liar draws some of them for its whole life. `twins` is done by running two machines. */
 export const LIES = [
@@ -30,7 +30,7 @@ export type Lie = (typeof LIES)[number];
 /** Whose name a liar goes by, and what it has to know. */
 export interface LiarOptions {
   readonly genesis: Genesis;
-  readonly dice: Dice;
+  readonly draws: SeededDraws;
   readonly lies: ReadonlySet<Lie>;
   /** Members of the cluster. */
   readonly size: number;
@@ -44,7 +44,7 @@ export interface LiarOptions {
 /** Turns what an honest machine would have said into lies, another for each receiver. */
 export class Liar {
   readonly #genesis: Genesis;
-  readonly #world: Dice;
+  readonly #world: SeededDraws;
   readonly #lies: ReadonlySet<Lie>;
   readonly #size: number;
   readonly #side: readonly number[];
@@ -53,8 +53,8 @@ export class Liar {
   #seq = 1_000;
   readonly #bodies = new Map<string, Uint8Array>();
 
-  constructor({ genesis, dice, lies, size, side, sign, decode = decodeAgreement }: LiarOptions) {
-    [this.#genesis, this.#world, this.#lies, this.#size, this.#side] = [genesis, dice, lies, size, side];
+  constructor({ genesis, draws, lies, size, side, sign, decode = decodeAgreement }: LiarOptions) {
+    [this.#genesis, this.#world, this.#lies, this.#size, this.#side] = [genesis, draws, lies, size, side];
     this.#sign = sign;
     this.#decode = decode;
   }
@@ -69,12 +69,12 @@ export class Liar {
     if (this.#lies.has('mute')) return [];
     if (this.#lies.has('silent') && world.chance(0.5)) return [];
     const message = this.#decode(bytes);
-    const lies = this.#twist(message, to).map((lie) => encodeAgreement(lie));
+    const lies = this.#tamper(message, to).map((lie) => encodeAgreement(lie));
     if (this.#lies.has('poison') && world.chance(0.1)) lies.push(this.#garbage(bytes));
     return lies;
   }
 
-  #twist(message: AgreementMessage, to: number): AgreementMessage[] {
+  #tamper(message: AgreementMessage, to: number): AgreementMessage[] {
     const world = this.#world;
     switch (message.kind) {
       case 'propose': {

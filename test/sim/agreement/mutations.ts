@@ -1,7 +1,7 @@
 import { parseArgs } from 'node:util';
-import { DEFECTS, prepare } from './defects.ts';
+import { MUTATIONS, prepare } from './defects.ts';
 
-/** Runs every deliberate defect and tells how often it was noticed, by which promise, and how often it must be. */
+/** Runs every deliberate mutation and tells how often it was noticed, by which promise, and how often it must be. */
 const { values } = parseArgs({
   options: {
     seeds: { type: 'string', default: '100' },
@@ -12,29 +12,29 @@ const { values } = parseArgs({
 
 const row = (cells: readonly string[]) => process.stdout.write(`| ${cells.join(' | ')} |\n`);
 const percent = (share: number) => `${(100 * share).toFixed(1)} %`;
-row(['defect', 'attack', 'noticed', 'share', 'prototype', 'by', 'first seed', 'wrong without it']);
+row(['mutation', 'attack', 'noticed', 'share', 'prototype', 'by', 'first seed', 'wrong without it']);
 row(['---', '---', '---', '---', '---', '---', '---', '---']);
-const chosen = DEFECTS.filter(({ name }) => values.only === undefined || name.includes(values.only));
+const chosen = MUTATIONS.filter(({ name }) => values.only === undefined || name.includes(values.only));
 const from = Number(values.from);
 const seeds = Array.from({ length: Number(values.seeds) }, (_, index) => from + index);
 let short = 0;
-for (const defect of chosen) {
-  const play = await prepare(defect);
+for (const mutation of chosen) {
+  const play = await prepare(mutation);
   const noticed = seeds.flatMap((seed) => {
     const broken = play(seed);
     return broken === undefined ? [] : [{ seed, promise: broken.split(':')[0]! }];
   });
   const blamed = seeds.filter((seed) => play(seed, true) !== undefined);
   const share = noticed.length / seeds.length;
-  if (share < defect.target || blamed.length > 0) short += 1;
+  if (share < mutation.target || blamed.length > 0) short += 1;
   const promises = Object.entries(Object.groupBy(noticed, ({ promise }) => promise));
   row([
     ...[
-      defect.name,
-      defect.attack ?? defect.lies?.join() ?? 'at random',
+      mutation.name,
+      mutation.attack ?? mutation.lies?.join() ?? 'at random',
       `${noticed.length} of ${seeds.length}`,
     ],
-    ...[percent(share), percent(defect.target)],
+    ...[percent(share), percent(mutation.target)],
     promises.map(([promise, all = []]) => `${promise} ${all.length}`).join(', '),
     String(noticed[0]?.seed ?? ''),
     blamed.length > 0 ? `seeds ${blamed.join()}` : '0',

@@ -38,7 +38,7 @@ function certified(pop: PopId): Certified {
 }
 
 /** The state before the first height; `missesAllowed`: heights without inclusion after which a PoP is evicted. */
-export function originOf(founders: readonly PopId[], missesAllowed: number): DecidedState {
+export function genesisOf(founders: readonly PopId[], missesAllowed: number): DecidedState {
   return genesisState(GENESIS, founders.map(certified), {
     ...NO_CHARTER,
     epochMs: Math.max(1, Math.floor(HOUR_MS / missesAllowed)),
@@ -50,14 +50,14 @@ export const admission = (pop: PopId): Uint8Array =>
   encodeOperation({ kind: 'join', certificate: certified(pop).signed });
 
 /** How a PoP says that it goes. */
-export function farewell(pop: PopId): Uint8Array {
+export function leaveRequest(pop: PopId): Uint8Array {
   const to = 1_000_000;
   const signature = signatureOf(pop, leaveStatement(GENESIS, 0, to));
   return encodeOperation({ kind: 'leave', pop, from: 0, to, signature });
 }
 
 /** How the operator shuts a PoP out. */
-export function banishment(pop: PopId): Uint8Array {
+export function revocation(pop: PopId): Uint8Array {
   const revoked = [{ pop, at: 0, reason: 'simulated' }];
   const revocations = issueRevocations({ genesis: GENESIS, version: 1, revoked }, operator);
   return encodeOperation({ kind: 'ban', revocations });

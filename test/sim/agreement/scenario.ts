@@ -9,7 +9,7 @@ import { firstState, SimulatedApplication } from './application.ts';
 import { Attack, type AttackKind, attacksOn } from './attack.ts';
 import { SimulatedForecasts } from './forecasts.ts';
 import { LIES, Liar, type Lie } from './liar.ts';
-import { admission, banishment, farewell, originOf } from './operator.ts';
+import { admission, genesisOf, leaveRequest, revocation } from './operator.ts';
 import type { Outcome } from './outcome.ts';
 import { type Carrier, decodeOnce, GENESIS, popOf, SimulatedPop, signatureOf } from './pop.ts';
 import { Broken, Witness } from './witness.ts';
@@ -165,7 +165,7 @@ export class Scenario {
       this.#liars.set(index, liar);
     }
     const machines: SimulatedPop[] = [];
-    const state = originOf(founders, this.#missesAllowed);
+    const state = genesisOf(founders, this.#missesAllowed);
     const origin = this.#forecasts ? encodeState(state) : firstState(state);
     for (let twin = 0; twin < (twins ? 2 : 1); twin += 1) {
       const random = seededRandom(world.random.uint32());
@@ -194,7 +194,7 @@ export class Scenario {
     return new Liar({
       ...{
         genesis: GENESIS,
-        dice: this.#world,
+        draws: this.#world,
         lies,
         size: this.#size,
         side: this.#side,
@@ -256,7 +256,7 @@ export class Scenario {
   #told(from: number, to: number, bytes: Uint8Array): Uint8Array[] {
     if (!this.#liars.has(from)) return [bytes];
     if (this.#attack?.scripted) {
-      return this.#attack.twist(from, to, decodeOnce(bytes)).map((message) => encodeAgreement(message));
+      return this.#attack.tamper(from, to, decodeOnce(bytes)).map((message) => encodeAgreement(message));
     }
     return this.#liars.get(from)?.tell(bytes, to) ?? [bytes];
   }
@@ -349,7 +349,7 @@ export class Scenario {
   #leave(atOnce: boolean): void {
     const leaver = this.#machines.flat().find(({ pop }) => pop === this.#leaver);
     if (!leaver?.up || !this.#leaver) return;
-    const operation = farewell(this.#leaver);
+    const operation = leaveRequest(this.#leaver);
     leaver.step(atOnce ? { type: 'leaving', operation } : { type: 'operation', operation });
     if (atOnce) leaver.crash();
   }
@@ -359,7 +359,7 @@ export class Scenario {
     const bearers = this.#machines.flat().filter(({ index, up }) => up && !this.#liars.has(index));
     const bearer = bearers.length > 0 ? this.#world.pick(bearers) : undefined;
     if (this.#banned)
-      bearer?.step({ type: 'operation', operation: banishment(this.#banned), purpose: 'ban' });
+      bearer?.step({ type: 'operation', operation: revocation(this.#banned), purpose: 'ban' });
   }
 
   /** The windows close at about the same time everywhere; not all PoPs are done with their forecasts in time. */

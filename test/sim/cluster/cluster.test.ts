@@ -4,7 +4,7 @@ import type { SimulatedPop } from '../world/pop.ts';
 import { BoundsChecker } from './checkers/bounds.ts';
 import { FAULTS, type Fault } from './draw.ts';
 import { Broken } from './facts.ts';
-import { hunt, SABOTAGES } from './sabotage.ts';
+import { hunt, MUTATIONS } from './sabotage.ts';
 import { Scenario } from './scenario.ts';
 
 const again = (seed: number) => `npm run sim -- --seeds 1 --from ${seed} --verbose`;
@@ -17,7 +17,7 @@ const PINNED_SIZES = [
   [25000031, 3],
 ] as const;
 
-/** Seeds in which a defect must be noticed at least once. */
+/** Seeds in which a mutation must be noticed at least once. */
 const NOTICED_WITHIN = 2;
 
 describe('whole clusters under faults', () => {
@@ -81,8 +81,8 @@ describe('whole clusters under faults', () => {
 });
 
 describe('the simulation of clusters notices', () => {
-  it.each(SABOTAGES)('$name', async (sabotage) => {
-    expect((await hunt(sabotage, NOTICED_WITHIN, sabotage.seed)).caught).toBeGreaterThan(0);
+  it.each(MUTATIONS)('$name', async (mutation) => {
+    expect((await hunt(mutation, NOTICED_WITHIN, mutation.seed)).caught).toBeGreaterThan(0);
   });
 });
 

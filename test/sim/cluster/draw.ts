@@ -2,7 +2,7 @@ import { quorumOf } from '../../../protocol/agreement/quorum.ts';
 import type { DiskConditions } from '../world/database.ts';
 import type { NetworkConditions } from '../world/links.ts';
 import type { OriginConditions, OriginResource } from '../world/origin.ts';
-import type { Dice } from '../world/random.ts';
+import type { SeededDraws } from '../world/random.ts';
 import { REGIONS, STALE_HOST, STRICT_HOST } from './operator.ts';
 
 /** What can go wrong; a seed draws which of it does. */
@@ -70,14 +70,14 @@ const SMALL = [1, 2, 3, 3, 4, 4, 4, 5, 5, 6, 7, 7, 8, 9, 10];
 const LARGE = [...Array<number>(48).fill(100), 200, 300];
 
 /** Sizes as the whole run is to have them: 95 % small, 4 % of 30, 1 % large. */
-function sizeOf(dice: Dice): number {
+function sizeOf(dice: SeededDraws): number {
   const share = dice.random.float();
   if (share < 0.95) return dice.pick(SMALL);
   return share < 0.99 ? 30 : dice.pick(LARGE);
 }
 
 export function draw(
-  dice: Dice,
+  dice: SeededDraws,
   wanted: { readonly pops?: number; readonly faults?: ReadonlySet<Fault> },
 ): Draw {
   const drawn = sizeOf(dice);
@@ -138,7 +138,7 @@ export function draw(
 }
 
 /** Most become known one after the other, and in one region before the others: so there is something to foresee. */
-function resourcesOf(dice: Dice, hostileMs: number): DrawnResource[] {
+function resourcesOf(dice: SeededDraws, hostileMs: number): DrawnResource[] {
   return Array.from({ length: dice.between(5, 20) }, (_, at) => {
     const born = dice.chance(0.3) ? 0 : dice.between(0, hostileMs);
     return {

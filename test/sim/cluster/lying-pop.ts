@@ -4,9 +4,9 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { HOSTILE_METADATA } from '../../hostile-metadata.ts';
 import { LIES, Liar, type Lie } from '../agreement/liar.ts';
-import type { Twist } from '../world/network.ts';
-import type { PlannerTwists, SharedWork } from '../world/planner.ts';
-import type { Dice } from '../world/random.ts';
+import type { Tampering } from '../world/network.ts';
+import type { PlannerTamperings, SharedWork } from '../world/planner.ts';
+import type { SeededDraws } from '../world/random.ts';
 import { lie } from './lie.ts';
 import { GENESIS, popOf } from './operator.ts';
 
@@ -22,10 +22,10 @@ const FORGERIES = Object.values(HOSTILE_METADATA);
 /** Messages that are kept to be said again. */
 const REPLAYED = 50;
 
-/** A Byzantine PoP: an honest one whose words are twisted on their way out, and whose forecasts may be nonsense. */
+/** A Byzantine PoP: an honest one whose words are tampered on their way out, and whose forecasts may be nonsense. */
 export function lyingPop(
   index: number,
-  dice: Dice,
+  draws: SeededDraws,
   cluster: {
     readonly size: number;
     readonly side: readonly number[];
@@ -33,24 +33,24 @@ export function lyingPop(
     readonly work: SharedWork;
     readonly wild: boolean;
   },
-): PlannerTwists & { readonly network: Twist } {
-  const drawn = dice.shuffled(VICES).slice(0, dice.between(1, 4));
+): PlannerTamperings & { readonly network: Tampering } {
+  const drawn = draws.shuffled(VICES).slice(0, draws.between(1, 4));
   const vices = new Set<Vice>(cluster.wild ? ['wild'] : drawn);
   // Two machines under one name are for the scenario of the agreement alone.
-  const lies = new Set(dice.shuffled(LIES.filter((one) => one !== 'twins')).slice(0, dice.between(1, 4)));
-  const network = new TwistedNetwork(dice, vices, liarOf(index, dice, lies, cluster));
+  const lies = new Set(draws.shuffled(LIES.filter((one) => one !== 'twins')).slice(0, draws.between(1, 4)));
+  const network = new TamperedNetwork(draws, vices, liarOf(index, draws, lies, cluster));
   if (!vices.has('wild')) return { network };
   const { sites, regions } = cluster.charter;
   const fill = (key: Uint8Array) =>
     key.forEach((_, at) => {
-      key[at] = dice.between(0, 256);
+      key[at] = draws.between(0, 256);
     });
   return { network, view: (view) => lie(view, sites[0]!.id, regions, fill) };
 }
 
 function liarOf(
   index: number,
-  dice: Dice,
+  draws: SeededDraws,
   lies: ReadonlySet<Lie>,
   {
     size,
@@ -60,37 +60,37 @@ function liarOf(
 ): Liar {
   const { key } = popOf(index);
   const signed = (message: Uint8Array) => new Uint8Array(sign(null, message, key));
-  return new Liar({ ...{ genesis: GENESIS, dice, lies, size, side, decode: work.decode }, sign: signed });
+  return new Liar({ ...{ genesis: GENESIS, draws, lies, size, side, decode: work.decode }, sign: signed });
 }
 
-class TwistedNetwork implements Twist {
-  readonly #dice: Dice;
+class TamperedNetwork implements Tampering {
+  readonly #draws: SeededDraws;
   readonly #vices: ReadonlySet<Vice>;
   readonly #liar: Liar;
   readonly #said = new Map<string, Uint8Array[]>();
   #forgeries = 0;
 
-  constructor(dice: Dice, vices: ReadonlySet<Vice>, liar: Liar) {
-    [this.#dice, this.#vices, this.#liar] = [dice, vices, liar];
+  constructor(draws: SeededDraws, vices: ReadonlySet<Vice>, liar: Liar) {
+    [this.#draws, this.#vices, this.#liar] = [draws, vices, liar];
   }
 
   gossip(topic: string, bytes: Uint8Array, to: number): readonly Uint8Array[] {
     const said = topic === 'agree' && this.#vices.has('votes') ? this.#votes(bytes, to) : [bytes];
-    if (this.#vices.has('garbage') && this.#dice.chance(0.2)) said.push(this.#garbage(bytes));
+    if (this.#vices.has('garbage') && this.#draws.chance(0.2)) said.push(this.#garbage(bytes));
     if (this.#vices.has('replay')) said.push(...this.#replayed(topic, bytes));
     return said;
   }
 
   request(protocol: string, bytes: Uint8Array, to: number): Uint8Array | undefined {
     if (protocol === 'agreeSync' && this.#vices.has('votes')) return this.#votes(bytes, to)[0];
-    return this.#vices.has('garbage') && this.#dice.chance(0.2) ? this.#garbage(bytes) : bytes;
+    return this.#vices.has('garbage') && this.#draws.chance(0.2) ? this.#garbage(bytes) : bytes;
   }
 
   reply(protocol: string, bytes: Uint8Array): Uint8Array | undefined {
-    if (this.#vices.has('deaf') && this.#dice.chance(0.5)) return undefined;
-    const corrupts = this.#vices.has('corrupt') && CONTENT.has(protocol) && this.#dice.chance(0.7);
+    if (this.#vices.has('deaf') && this.#draws.chance(0.5)) return undefined;
+    const corrupts = this.#vices.has('corrupt') && CONTENT.has(protocol) && this.#draws.chance(0.7);
     if (corrupts && protocol === 'replica') return this.#forged(bytes);
-    return corrupts || (this.#vices.has('garbage') && this.#dice.chance(0.2)) ? this.#garbage(bytes) : bytes;
+    return corrupts || (this.#vices.has('garbage') && this.#draws.chance(0.2)) ? this.#garbage(bytes) : bytes;
   }
 
   /** The replicas that a peer asked for, with their true contents and metadata that no origin could have sent. */
@@ -112,7 +112,7 @@ class TwistedNetwork implements Twist {
     try {
       return this.#liar.tell(bytes, to);
     } catch (error) {
-      // What was twisted before may not decode any more.
+      // What was tampered before may not decode any more.
       if (!(error instanceof PresageError)) throw error;
       return [bytes];
     }
@@ -123,16 +123,16 @@ class TwistedNetwork implements Twist {
     this.#said.set(topic, said);
     said.push(bytes);
     if (said.length > REPLAYED) said.shift();
-    return this.#dice.chance(0.2) ? [this.#dice.pick(said)] : [];
+    return this.#draws.chance(0.2) ? [this.#draws.pick(said)] : [];
   }
 
   #garbage(bytes: Uint8Array): Uint8Array {
-    if (bytes.length === 0) return Uint8Array.of(this.#dice.between(0, 256));
+    if (bytes.length === 0) return Uint8Array.of(this.#draws.between(0, 256));
     const garbage = bytes.slice(
       0,
-      this.#dice.chance(0.3) ? this.#dice.between(1, bytes.length + 1) : undefined,
+      this.#draws.chance(0.3) ? this.#draws.between(1, bytes.length + 1) : undefined,
     );
-    garbage[this.#dice.between(0, garbage.length)]! ^= this.#dice.between(1, 256);
+    garbage[this.#draws.between(0, garbage.length)]! ^= this.#draws.between(1, 256);
     return garbage;
   }
 }

@@ -2,7 +2,7 @@ import type { VirtualClock } from '../world/clock.ts';
 import type { ClusterNetwork } from '../world/network.ts';
 import type { VirtualOrigin } from '../world/origin.ts';
 import type { SimulatedPop } from '../world/pop.ts';
-import type { Dice } from '../world/random.ts';
+import type { SeededDraws } from '../world/random.ts';
 import type { Draw, Fault } from './draw.ts';
 import { revocationsOf } from './operator.ts';
 
@@ -15,7 +15,7 @@ const FLOOD = 9_000;
 
 export interface MischiefDeps {
   readonly drawn: Draw;
-  readonly dice: Dice;
+  readonly draws: SeededDraws;
   readonly clock: VirtualClock;
   readonly network: ClusterNetwork;
   readonly origin: VirtualOrigin;
@@ -50,7 +50,7 @@ export class Mischief {
   }
 
   begin(): void {
-    const { drawn, dice, pops } = this.#deps;
+    const { drawn, draws, pops } = this.#deps;
     const { hostileMs } = drawn;
     const has = (fault: Fault) => drawn.faults.has(fault);
     const some = (fault: Fault, meanMs: number, act: () => void) => {
@@ -60,38 +60,38 @@ export class Mischief {
     const pace = size > 10 ? 3 : 1;
     some('partition', 6_000 * pace, () => this.#partition());
     some('one-way', 5_000 * pace, () => this.#blackHole());
-    some('flapping', 900 * pace, () => (dice.chance(0.5) ? this.#partition() : this.#mend()));
-    some('crash', 4_000 * pace, () => this.#crash(dice.pick(pops)));
+    some('flapping', 900 * pace, () => (draws.chance(0.5) ? this.#partition() : this.#mend()));
+    some('crash', 4_000 * pace, () => this.#crash(draws.pick(pops)));
     some('slow-disk', 4_000, () =>
-      this.#for(dice.pick(pops), (pop, on) => {
-        pop.diskFactor = on ? dice.pick([5, 30]) : 1;
+      this.#for(draws.pick(pops), (pop, on) => {
+        pop.diskFactor = on ? draws.pick([5, 30]) : 1;
       }),
     );
     some('full-disk', 5_000, () =>
-      this.#for(dice.pick(pops), (pop, on) => {
+      this.#for(draws.pick(pops), (pop, on) => {
         pop.diskFails = on;
         this.disksFailed = true;
       }),
     );
     some('damage', 3_000, () => {
-      const pop = dice.pick(pops);
-      return dice.chance(0.5) ? pop.blobs.damage(dice.random) : pop.disk.damage(dice.random);
+      const pop = draws.pick(pops);
+      return draws.chance(0.5) ? pop.blobs.damage(draws.random) : pop.disk.damage(draws.random);
     });
     this.#readClocks();
     some('jump', 4_000, () => {
-      dice.pick(pops).skewMs += dice.pick([-5_000, -500, 500, 5_000]);
+      draws.pick(pops).skewMs += draws.pick([-5_000, -500, 500, 5_000]);
       this.#readClocks();
     });
     some('origin', 6_000, () => this.#cutOrigin());
-    some('flood', 5_000, () => this.#flood(dice.pick(pops)));
-    if (drawn.leaver !== undefined && dice.chance(0.5)) this.#once(() => this.#leave(), hostileMs);
+    some('flood', 5_000, () => this.#flood(draws.pick(pops)));
+    if (drawn.leaver !== undefined && draws.chance(0.5)) this.#once(() => this.#leave(), hostileMs);
     if (drawn.revoked !== undefined) this.#once(() => this.#revoke(), hostileMs);
   }
 
   /** At an fsync: whether this is the moment to crash. */
   tear(pop: SimulatedPop): void {
-    const { drawn, dice } = this.#deps;
-    if (this.#over || drawn.tear === 0 || !dice.chance(drawn.tear)) return;
+    const { drawn, draws } = this.#deps;
+    if (this.#over || drawn.tear === 0 || !draws.chance(drawn.tear)) return;
     this.#crash(pop);
   }
 
@@ -135,12 +135,12 @@ export class Mischief {
 
   /** The operator's list is put beside the certificate of somebody who is up, and a signal sent. */
   #revoke(): void {
-    const { drawn, pops, dice } = this.#deps;
+    const { drawn, pops, draws } = this.#deps;
     const banned = pops[drawn.revoked!]!;
     const bearers = pops.filter((pop) => pop !== banned && !this.gone.has(pop) && pop.running);
     if (this.gone.has(banned) || bearers.length === 0) return;
     this.gone.add(banned);
-    const bearer = dice.pick(bearers);
+    const bearer = draws.pick(bearers);
     bearer.revocations = revocationsOf([banned.id]);
     bearer.running?.network?.revoke(bearer.revocations);
   }
@@ -153,8 +153,8 @@ export class Mischief {
   }
 
   #nowAndThen(meanMs: number, act: () => void): void {
-    const { clock, dice } = this.#deps;
-    clock.after(-meanMs * Math.log(1 - dice.random.float()), () => {
+    const { clock, draws } = this.#deps;
+    clock.after(-meanMs * Math.log(1 - draws.random.float()), () => {
       if (this.#over) return;
       act();
       this.#nowAndThen(meanMs, act);
@@ -162,38 +162,38 @@ export class Mischief {
   }
 
   #once(act: () => void, withinMs: number): void {
-    const { clock, dice } = this.#deps;
-    clock.after(dice.between(0, withinMs), () => this.#over || act());
+    const { clock, draws } = this.#deps;
+    clock.after(draws.between(0, withinMs), () => this.#over || act());
   }
 
   #for(pop: SimulatedPop, set: (pop: SimulatedPop, on: boolean) => void): void {
-    const { clock, dice } = this.#deps;
+    const { clock, draws } = this.#deps;
     set(pop, true);
-    clock.after(dice.between(200, 4_000), () => this.#over || set(pop, false));
+    clock.after(draws.between(200, 4_000), () => this.#over || set(pop, false));
   }
 
   #crash(pop: SimulatedPop): void {
     if (!pop.up || this.gone.has(pop)) return;
-    const { dice, clock, crash, start } = this.#deps;
+    const { draws, clock, crash, start } = this.#deps;
     crash(pop);
-    clock.after(dice.pick(AWAY_MS), () => {
+    clock.after(draws.pick(AWAY_MS), () => {
       if (!this.#over && !this.gone.has(pop)) start(pop);
     });
   }
 
   #partition(): void {
-    const { network, pops, dice, clock } = this.#deps;
-    network.links.partition(pops.map(() => dice.between(0, 2)));
+    const { network, pops, draws, clock } = this.#deps;
+    network.links.partition(pops.map(() => draws.between(0, 2)));
     network.cut();
-    clock.after(dice.between(300, 9_000), () => this.#over || this.#mend());
+    clock.after(draws.between(300, 9_000), () => this.#over || this.#mend());
   }
 
   #blackHole(): void {
-    const { network, pops, dice, clock } = this.#deps;
-    for (let holes = dice.between(1, 1 + Math.ceil(pops.length / 2)); holes > 0; holes -= 1)
-      network.links.blackHole(dice.between(0, pops.length), dice.between(0, pops.length));
+    const { network, pops, draws, clock } = this.#deps;
+    for (let holes = draws.between(1, 1 + Math.ceil(pops.length / 2)); holes > 0; holes -= 1)
+      network.links.blackHole(draws.between(0, pops.length), draws.between(0, pops.length));
     network.cut();
-    clock.after(dice.between(300, 8_000), () => this.#over || this.#mend());
+    clock.after(draws.between(300, 8_000), () => this.#over || this.#mend());
   }
 
   #mend(): void {
@@ -201,10 +201,10 @@ export class Mischief {
   }
 
   #cutOrigin(): void {
-    const { origin, clock, dice } = this.#deps;
+    const { origin, clock, draws } = this.#deps;
     origin.down = true;
     this.originFailed = true;
-    clock.after(dice.between(200, 4_000), () => {
+    clock.after(draws.between(200, 4_000), () => {
       origin.down = false;
     });
   }

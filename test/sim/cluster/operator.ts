@@ -15,7 +15,7 @@ import { type Cluster, genesisOf } from '../../../protocol/membership/genesis.ts
 import { popIdOf, rawPublicKey } from '../../../protocol/membership/pop-key.ts';
 import { issueRevocations, verifyRevocations } from '../../../protocol/membership/revocation.ts';
 import { keyOf } from '../../property/decision/cluster.ts';
-import type { Papers } from '../world/pop.ts';
+import type { Credentials } from '../world/pop.ts';
 
 const operator = keyOf('operator of the simulated cluster');
 const operatorKey = rawPublicKey(operator);
@@ -30,7 +30,7 @@ export const STALE_HOST = 'files.example';
 export const STRICT_HOST = 'strict.example';
 
 interface Certified extends Founder {
-  readonly key: Papers['key'];
+  readonly key: Credentials['key'];
 }
 const certified = new Map<number, Certified>();
 
@@ -91,7 +91,7 @@ export const signedCharter = (charter: Charter) =>
   openCharter(encodeCharter(charter, GENESIS, operator), operatorKey, GENESIS);
 
 /** What the operator gave each of a cluster's PoPs; those after the first `founders` came later. */
-export function papersOf(pops: number, founders: number, charter: Charter): Papers[] {
+export function credentialsOf(pops: number, founders: number, charter: Charter): Credentials[] {
   const list = Array.from({ length: founders }, (_, index) => popOf(index)).sort((a, b) =>
     a.certificate.pop < b.certificate.pop ? -1 : 1,
   );
@@ -104,7 +104,7 @@ export function papersOf(pops: number, founders: number, charter: Charter): Pape
           GENESIS,
           operator,
         );
-  return Array.from({ length: pops }, (_, index): Papers => {
+  return Array.from({ length: pops }, (_, index): Credentials => {
     const { key, certificate, signed } = popOf(index);
     const founding = index < founders;
     return {

@@ -1,6 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
-import { Dice } from '../world/random.ts';
+import { SeededDraws } from '../world/random.ts';
 import { draw, FAULTS, type Fault } from './draw.ts';
 import { type Outcome, Scenario } from './scenario.ts';
 
@@ -103,7 +103,7 @@ function batchesOf({ from, seeds, pops, faults, verbose }: RunOptions): Batch[] 
   const small: number[] = [];
   const large: { readonly seed: number; readonly size: number }[] = [];
   for (let seed = from; seed < from + seeds; seed += 1) {
-    const size = pops ?? draw(new Dice(seed), {}).pops;
+    const size = pops ?? draw(new SeededDraws(seed), {}).pops;
     if (size > LARGE) large.push({ seed, size });
     else small.push(seed);
   }

@@ -1,11 +1,11 @@
 import type { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
-import type { Twist } from '../world/network.ts';
+import type { Tampering } from '../world/network.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import type { Draw, Fault } from './draw.ts';
 import { type Outcome, Scenario } from './scenario.ts';
 
-/** A defect that is put in on purpose: a checker must notice it, or the simulation proves nothing. */
-export interface Sabotage {
+/** A mutation that is put in on purpose: a checker must notice it, or the simulation proves nothing. */
+export interface Mutation {
   readonly name: string;
   /** The checker that is to notice it. */
   readonly by: string;
@@ -16,7 +16,7 @@ export interface Sabotage {
   /** What the seed drew, changed. */
   redraw?(drawn: Draw): Partial<Draw>;
   /** What honest PoPs send in place of what they should. */
-  readonly twist?: Twist;
+  readonly tampering?: Tampering;
   /** Once, before the PoP starts for the first time. */
   build?(pop: SimulatedPop): void;
   /** Before each start. */
@@ -25,7 +25,7 @@ export interface Sabotage {
   running?(pop: SimulatedPop): void;
 }
 
-const withoutCalls = (silenced: string): Twist => ({
+const withoutCalls = (silenced: string): Tampering => ({
   gossip: (topic, bytes) => (topic === silenced ? [] : [bytes]),
   request: (protocol, bytes) => (protocol === silenced ? undefined : bytes),
   reply: (_protocol, bytes) => bytes,
@@ -33,7 +33,7 @@ const withoutCalls = (silenced: string): Twist => ({
 
 const purgesOf = (pop: SimulatedPop): PurgeSet | undefined => pop.running?.store.purges;
 
-export const SABOTAGES: readonly Sabotage[] = [
+export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'a disk that says that it has written before it has',
     ...{ seed: 1, by: 'agreement', pops: 4, faults: ['crash', 'torn'] },
@@ -116,12 +116,12 @@ export const SABOTAGES: readonly Sabotage[] = [
   {
     name: 'purges travel by no other way than gossip, and that is lost',
     ...{ seed: 1, by: 'progress', pops: 4, faults: [] },
-    twist: withoutCalls('notices'),
+    tampering: withoutCalls('notices'),
   },
   {
     name: 'nobody tells what it holds',
     ...{ seed: 1, by: 'catalogues', pops: 4, faults: [] },
-    twist: withoutCalls('catalogue'),
+    tampering: withoutCalls('catalogue'),
   },
   {
     name: 'more liars than can be borne, all with wild forecasts',
@@ -130,9 +130,9 @@ export const SABOTAGES: readonly Sabotage[] = [
   },
 ];
 
-/** Seeds with the defect, and how many of them it was noticed in by the checker that is to notice it. */
+/** Seeds with the mutation, and how many of them it was noticed in by the checker that is to notice it. */
 export async function hunt(
-  sabotage: Sabotage,
+  mutation: Mutation,
   seeds: number,
   from = 1,
 ): Promise<{
@@ -144,9 +144,9 @@ export async function hunt(
   let caught = 0;
   let first: number | undefined;
   for (let seed = from; seed < from + seeds; seed += 1) {
-    const { pops, faults } = sabotage;
-    const outcome = await new Scenario({ seed, pops, faults: new Set(faults), sabotage }).run();
-    if (outcome.broken?.includes(`${sabotage.by}: `)) {
+    const { pops, faults } = mutation;
+    const outcome = await new Scenario({ seed, pops, faults: new Set(faults), mutation }).run();
+    if (outcome.broken?.includes(`${mutation.by}: `)) {
       caught += 1;
       first ??= seed;
     } else if (outcome.broken) others.push(outcome);

@@ -1,7 +1,7 @@
 import { parseArgs } from 'node:util';
-import { hunt, SABOTAGES } from './sabotage.ts';
+import { hunt, MUTATIONS } from './sabotage.ts';
 
-/** Plays seeds with each deliberate defect, and tells how often the checker for it noticed. */
+/** Plays seeds with each deliberate mutation, and tells how often the checker for it noticed. */
 const { values } = parseArgs({
   options: {
     seeds: { type: 'string', default: '20' },
@@ -10,16 +10,16 @@ const { values } = parseArgs({
   },
 });
 const seeds = Number(values.seeds);
-process.stdout.write('| defect | PoPs | noticed by | in | first seed |\n| --- | --- | --- | --- | --- |\n');
+process.stdout.write('| mutation | PoPs | noticed by | in | first seed |\n| --- | --- | --- | --- | --- |\n');
 let unnoticed = 0;
-for (const sabotage of SABOTAGES.filter(
+for (const mutation of MUTATIONS.filter(
   ({ name }) => values.only === undefined || name.includes(values.only),
 )) {
-  const { caught, others, first } = await hunt(sabotage, seeds, Number(values.from));
+  const { caught, others, first } = await hunt(mutation, seeds, Number(values.from));
   if (caught === 0) unnoticed += 1;
   const also = others.length > 0 ? `, others in ${others.length}: ${others[0]!.broken}` : '';
   process.stdout.write(
-    `| ${sabotage.name} | ${sabotage.pops} | ${sabotage.by} | ${caught} of ${seeds}${also} | ${first ?? ''} |\n`,
+    `| ${mutation.name} | ${mutation.pops} | ${mutation.by} | ${caught} of ${seeds}${also} | ${first ?? ''} |\n`,
   );
 }
 process.exitCode = unnoticed > 0 ? 1 : 0;

@@ -1,13 +1,13 @@
 import { loadConfig } from '../../../node/config/config.ts';
 import { MAX_DRIFT_MS } from '../../../protocol/hybrid-clock.ts';
 import type { PopEvent } from '../../../protocol/ports/events.ts';
-import { Moments, VirtualClock } from '../world/clock.ts';
+import { CoalescingClock, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
 import { ClusterNetwork } from '../world/network.ts';
 import { VirtualOrigin } from '../world/origin.ts';
 import { SharedWork } from '../world/planner.ts';
 import { SimulatedPop, type SimulatedPopOptions } from '../world/pop.ts';
-import { Dice } from '../world/random.ts';
+import { SeededDraws } from '../world/random.ts';
 import { AgreementChecker } from './checkers/agreement.ts';
 import { BoundsChecker } from './checkers/bounds.ts';
 import { BudgetChecker } from './checkers/budgets.ts';
@@ -22,8 +22,8 @@ import { type Draw, draw, type Fault } from './draw.ts';
 import type { Scene } from './facts.ts';
 import { lyingPop } from './lying-pop.ts';
 import { Mischief } from './mischief.ts';
-import { charterOf, key16In, papersOf, readRevocations } from './operator.ts';
-import type { Sabotage } from './sabotage.ts';
+import { charterOf, credentialsOf, key16In, readRevocations } from './operator.ts';
+import type { Mutation } from './sabotage.ts';
 import { Watch } from './watch.ts';
 import { Workload } from './workload.ts';
 
@@ -44,8 +44,8 @@ export interface ScenarioOptions {
   readonly pops?: number;
   /** Instead of those that the seed draws. */
   readonly faults?: ReadonlySet<Fault>;
-  /** A deliberate defect that somebody must notice. */
-  readonly sabotage?: Sabotage | undefined;
+  /** A deliberate mutation that somebody must notice. */
+  readonly mutation?: Mutation | undefined;
   /** Keep logs. */
   readonly verbose?: boolean;
 }
@@ -74,7 +74,7 @@ export interface Outcome {
 export class Scenario {
   readonly #options: ScenarioOptions;
   readonly #drawn: Draw;
-  readonly #dice: Dice;
+  readonly #draws: SeededDraws;
   readonly #clock = new VirtualClock();
   readonly #network: ClusterNetwork;
   readonly #pops: SimulatedPop[];
@@ -88,18 +88,18 @@ export class Scenario {
 
   constructor(options: ScenarioOptions) {
     this.#options = options;
-    const dice = new Dice(options.seed);
-    const asDrawn = draw(dice, options);
-    const drawn = { ...asDrawn, ...options.sabotage?.redraw?.(asDrawn) };
+    const draws = new SeededDraws(options.seed);
+    const asDrawn = draw(draws, options);
+    const drawn = { ...asDrawn, ...options.mutation?.redraw?.(asDrawn) };
     this.#drawn = drawn;
-    this.#dice = dice;
+    this.#draws = draws;
     const clock = this.#clock;
     const { resources } = drawn;
-    const origin = new VirtualOrigin(resources, dice.apart().random, drawn.origin);
-    const links = new VirtualNetwork(new Moments(clock), dice.apart().random, drawn.network);
+    const origin = new VirtualOrigin(resources, draws.apart().random, drawn.origin);
+    const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, drawn.network);
     const byId = (id: string) => this.#pops.find((pop) => pop.id === id && !drawn.liars.has(pop.index));
     this.#network = new ClusterNetwork(links, {
-      ...{ clock, random: dice.apart().random, revocations: { read: readRevocations } },
+      ...{ clock, random: draws.apart().random, revocations: { read: readRevocations } },
       tap: {
         replied: (from, _to, protocol, reply) => {
           const pop = protocol === 'notices' && byId(from);
@@ -134,14 +134,14 @@ export class Scenario {
       ],
       () => clock.now,
     );
-    this.#pops = this.#build(dice.apart(), origin);
+    this.#pops = this.#build(draws.apart(), origin);
     const honest = this.#pops.filter(({ index }) => !drawn.liars.has(index));
     this.#workload = new Workload({
-      ...{ drawn, clock, watch: this.#watch, dice: dice.apart() },
+      ...{ drawn, clock, watch: this.#watch, draws: draws.apart() },
       pops: () => honest.filter((pop) => pop.running),
     });
     this.#mischief = new Mischief({
-      ...{ drawn, clock, origin, network: this.#network, pops: this.#pops, dice: dice.apart() },
+      ...{ drawn, clock, origin, network: this.#network, pops: this.#pops, draws: draws.apart() },
       start: (pop) => this.#start(pop),
       crash: (pop) => this.#crash(pop),
       stop: (pop) => void pop.stop(),
@@ -170,7 +170,7 @@ export class Scenario {
     return this.#pops.map((pop) => `--- PoP ${pop.index} ${pop.id}\n${pop.log.lines.join('\n')}`).join('\n');
   }
 
-  #build(dice: Dice, origin: VirtualOrigin): SimulatedPop[] {
+  #build(draws: SeededDraws, origin: VirtualOrigin): SimulatedPop[] {
     const {
       pops,
       joiner,
@@ -201,27 +201,37 @@ export class Scenario {
     };
     const work = new SharedWork();
     const count = pops + (joiner === undefined ? 0 : 1);
-    const side = Array.from({ length: count }, () => dice.between(0, 2));
-    return papersOf(count, pops, charter).map((papers, index) => {
+    const side = Array.from({ length: count }, () => draws.between(0, 2));
+    return credentialsOf(count, pops, charter).map((credentials, index) => {
       const lies = liars.has(index)
-        ? lyingPop(index, dice.apart(), { size: pops, side, charter, work, wild })
+        ? lyingPop(index, draws.apart(), { size: pops, side, charter, work, wild })
         : undefined;
       const pop = new SimulatedPop({
-        ...{ index, papers, config, clock: this.#clock, network: this.#network, origin, work, disk, speed },
-        ...{ random: dice.apart().random, logLines: this.#options.verbose ? 2_000 : 20 },
+        ...{
+          index,
+          credentials,
+          config,
+          clock: this.#clock,
+          network: this.#network,
+          origin,
+          work,
+          disk,
+          speed,
+        },
+        ...{ random: draws.apart().random, logLines: this.#options.verbose ? 2_000 : 20 },
         lies: lies ?? this.#honestly(index),
         happened: (one, event) => this.#happened(one, event),
         synced: (one) => this.#mischief.tear(one),
       });
       pop.skewMs = skews[index]!;
-      this.#options.sabotage?.build?.(pop);
+      this.#options.mutation?.build?.(pop);
       return pop;
     });
   }
 
   #honestly(index: number): SimulatedPopOptions['lies'] {
     return {
-      network: this.#options.sabotage?.twist,
+      network: this.#options.mutation?.tampering,
       decided: (state, bytes) => this.#watch.tell('stands', this.#pops[index]!, state, bytes),
     };
   }
@@ -238,10 +248,10 @@ export class Scenario {
 
   #start(pop: SimulatedPop): void {
     if (pop.up) return;
-    this.#options.sabotage?.start?.(pop);
+    this.#options.mutation?.start?.(pop);
     if (!this.#drawn.liars.has(pop.index)) this.#watch.tell('started', pop);
     const running = pop.start().then(() => {
-      this.#options.sabotage?.running?.(pop);
+      this.#options.mutation?.running?.(pop);
       if (pop.up && !this.#drawn.liars.has(pop.index)) this.#watch.tell('running', pop);
     });
     running.catch((error: unknown) => {
@@ -259,10 +269,10 @@ export class Scenario {
   }
 
   async #play(): Promise<number> {
-    const [drawn, clock, watch, dice] = [this.#drawn, this.#clock, this.#watch, this.#dice];
+    const [drawn, clock, watch, draws] = [this.#drawn, this.#clock, this.#watch, this.#draws];
     for (const pop of this.#pops) {
       const late = pop.index === drawn.joiner ? drawn.hostileMs / 3 : drawn.faults.size > 0 ? 2_000 : 50;
-      clock.after(dice.between(0, late), () => this.#start(pop));
+      clock.after(draws.between(0, late), () => this.#start(pop));
     }
     this.#workload.start();
     if (drawn.faults.size > 0) this.#mischief.begin();

@@ -4,7 +4,7 @@ import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts'
 import type { VirtualClock } from '../world/clock.ts';
 import type { OriginResource } from '../world/origin.ts';
 import type { SimulatedPop } from '../world/pop.ts';
-import type { Dice } from '../world/random.ts';
+import type { SeededDraws } from '../world/random.ts';
 import type { Draw } from './draw.ts';
 import type { Ordered } from './facts.ts';
 import { addressIn, REGIONS, STRICT_HOST } from './operator.ts';
@@ -19,7 +19,7 @@ const CROWD_MS = 1_500;
 
 export interface WorkloadDeps {
   readonly drawn: Draw;
-  readonly dice: Dice;
+  readonly draws: SeededDraws;
   readonly clock: VirtualClock;
   readonly watch: Watch;
   /** Who may be asked now. */
@@ -38,11 +38,11 @@ export class Workload {
   }
 
   start(): void {
-    const { drawn, dice } = this.#deps;
+    const { drawn, draws } = this.#deps;
     this.#begunAt = this.#deps.clock.now;
     this.#every(drawn.requestMs, () => this.#request());
     this.#every(drawn.purgeMs, () => this.#purge());
-    this.#every(5_000, () => dice.chance(0.5) && this.#crowd());
+    this.#every(5_000, () => draws.chance(0.5) && this.#crowd());
     this.#every(4_000, () => this.#announce());
     this.#every(3_000, () => this.#setText());
   }
@@ -60,13 +60,13 @@ export class Workload {
   /** One client's request at a PoP. */
   async ask(pop: SimulatedPop | undefined, resource: OriginResource): Promise<void> {
     if (!pop?.running) return;
-    const { clock, dice, watch, drawn } = this.#deps;
+    const { clock, draws, watch, drawn } = this.#deps;
     const startedAt = clock.now;
     const { reconciled } = pop.running.store.notices;
     const slash = resource.key.indexOf('/');
     const response = await pop.request({
       ...{ host: resource.key.slice(0, slash), path: resource.key.slice(slash) },
-      address: addressIn(dice.chance(0.8) ? pop.index : dice.between(0, drawn.pops), dice.between(0, 200)),
+      address: addressIn(draws.chance(0.8) ? pop.index : draws.between(0, drawn.pops), draws.between(0, 200)),
     });
     if (!response?.whole) return;
     const { status, body, headers } = response;
@@ -77,8 +77,8 @@ export class Workload {
   }
 
   #every(meanMs: number, act: () => unknown): void {
-    const { clock, dice } = this.#deps;
-    clock.after(-meanMs * Math.log(1 - dice.random.float()), () => {
+    const { clock, draws } = this.#deps;
+    clock.after(-meanMs * Math.log(1 - draws.random.float()), () => {
       if (this.#ended) return;
       this.#every(meanMs, act);
       act();
@@ -87,42 +87,42 @@ export class Workload {
 
   #somebody(): SimulatedPop | undefined {
     const pops = this.#deps.pops();
-    return pops.length > 0 ? this.#deps.dice.pick(pops) : undefined;
+    return pops.length > 0 ? this.#deps.draws.pick(pops) : undefined;
   }
 
   /** What is known in a PoP's region is asked for there, some of it far more than the rest. */
   #request(): void {
-    const { drawn, clock, dice } = this.#deps;
+    const { drawn, clock, draws } = this.#deps;
     const pop = this.#somebody();
     if (!pop) return;
     const now = clock.now - this.#begunAt;
     const { region } = pop.certificate;
     const known = drawn.resources.filter(({ askedFrom }) => askedFrom[region]! <= now);
-    const popular = known[Math.floor(dice.random.float() ** 2 * known.length)];
+    const popular = known[Math.floor(draws.random.float() ** 2 * known.length)];
     if (popular) void this.ask(pop, popular);
   }
 
   #crowd(): void {
-    const { dice, clock, drawn } = this.#deps;
+    const { draws, clock, drawn } = this.#deps;
     const pop = this.#somebody();
-    const resource = dice.pick(drawn.resources);
+    const resource = draws.pick(drawn.resources);
     for (let one = 0; one < CROWD; one += 1)
-      clock.after(dice.between(0, CROWD_MS), () => this.ask(pop, resource));
+      clock.after(draws.between(0, CROWD_MS), () => this.ask(pop, resource));
   }
 
   /** The operator says that something will be asked for soon: its region is to have it before. */
   #announce(): void {
-    const { dice, drawn, watch } = this.#deps;
+    const { draws, drawn, watch } = this.#deps;
     const pop = this.#somebody();
     if (this.#stopped || !pop?.running) return;
-    const resource = dice.pick(drawn.resources);
+    const resource = draws.pick(drawn.resources);
     const key = resource.key as ResourceKey;
     const site = pop.running.sites.ofKey(key);
     if (!site) return;
-    const region = dice.chance(0.5) ? undefined : dice.pick(REGIONS);
+    const region = draws.chance(0.5) ? undefined : draws.pick(REGIONS);
     const announcement = {
       ...{ key16: key16Of(key, site.secret), expect: 0, region },
-      at: pop.demandNow + dice.between(0, 4 * drawn.epochMs * drawn.speed),
+      at: pop.demandNow + draws.between(0, 4 * drawn.epochMs * drawn.speed),
     };
     watch.tell('announced');
     pop.running.actors.announcer
@@ -136,10 +136,10 @@ export class Workload {
 
   /** An ACME client sets a record that all PoPs are to answer with. */
   #setText(): void {
-    const { dice, watch } = this.#deps;
+    const { draws, watch } = this.#deps;
     const pop = this.#somebody();
     if (this.#stopped || !pop?.running) return;
-    const value = String(dice.between(0, 1_000));
+    const value = String(draws.between(0, 1_000));
     const record = {
       name: '_acme-challenge.files.example',
       value,
@@ -155,25 +155,25 @@ export class Workload {
 
   #purge(): void {
     if (this.#stopped) return;
-    const { dice, drawn, clock, watch } = this.#deps;
+    const { draws, drawn, clock, watch } = this.#deps;
     const pop = this.#somebody();
-    const resource = dice.pick(drawn.resources);
+    const resource = draws.pick(drawn.resources);
     const strict = resource.key.startsWith(STRICT_HOST);
     const scope = this.#scopeOf(resource);
     const hit = drawn.resources.filter(
       (one) => one.key.startsWith(STRICT_HOST) === strict && matches(scope, one),
     );
-    if (dice.chance(0.85)) for (const one of hit) if (dice.chance(0.8)) one.version += 1;
-    if (!pop?.running || dice.chance(0.1)) return;
+    if (draws.chance(0.85)) for (const one of hit) if (draws.chance(0.8)) one.version += 1;
+    if (!pop?.running || draws.chance(0.1)) return;
     const ordered: Ordered = {
-      ...{ scope, soft: dice.chance(0.15), at: clock.now },
+      ...{ scope, soft: draws.chance(0.15), at: clock.now },
       floors: new Map(hit.map(({ key, version }) => [key, version])),
     };
     const { notices, purges } = pop.running.store;
     watch.tell('ordered', ordered);
     const site = (strict ? 'strict' : 'files') as SiteId;
     const bodies = purges.purgesFor(site, scope, ordered.soft);
-    const request = { kind: purges.name, bodies, wait: dice.chance(0.5), waitMs: WAIT_MS };
+    const request = { kind: purges.name, bodies, wait: draws.chance(0.5), waitMs: WAIT_MS };
     pop.running.actors.notices
       .ask<Acknowledged>((reply) => ({ type: 'issue', request, reply }), 3 * WAIT_MS)
       .then(
@@ -189,10 +189,10 @@ export class Workload {
   }
 
   #scopeOf({ key, tags }: OriginResource): PurgeScope {
-    const { dice } = this.#deps;
-    const kind = dice.pick(['url', 'url', 'tag', 'prefix'] as const);
+    const { draws } = this.#deps;
+    const kind = draws.pick(['url', 'url', 'tag', 'prefix'] as const);
     if (kind === 'url') return { kind, key: key as ResourceKey };
-    if (kind === 'tag') return { kind, tag: dice.pick(tags) };
+    if (kind === 'tag') return { kind, tag: draws.pick(tags) };
     return { kind, prefix: key.slice(0, key.lastIndexOf('/') + 1) };
   }
 }

@@ -2,7 +2,7 @@ import type { AgreementRecords, AgreementTable, AgreementWrite } from '../../../
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { VirtualClock } from './clock.ts';
 import { type NetworkConditions, PERFECT, VirtualNetwork } from './links.ts';
-import { Dice } from './random.ts';
+import { SeededDraws } from './random.ts';
 
 /** A disk whose writes last a while, and which keeps what was complete when the power went. */
 export class VirtualDisk {
@@ -25,14 +25,14 @@ export class VirtualDisk {
     }
   }
 
-  /** All of it is gone: a fault that only a deliberate defect may bring. */
+  /** All of it is gone: a fault that only a deliberate mutation may bring. */
   forget(): void {
     for (const table of Object.values(this.#tables)) table.clear();
   }
 }
 
-/** One seed's world: time, network and dice. */
-export class AgreementWorld extends Dice {
+/** One seed's world: time, network and draws. */
+export class AgreementWorld extends SeededDraws {
   readonly clock = new VirtualClock();
   readonly network: VirtualNetwork;
 

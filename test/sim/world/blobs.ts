@@ -76,7 +76,7 @@ export class VirtualBlobs {
   readonly #partials = new Map<BlobHash, Partial>();
   #life = 0;
 
-  /** A deliberate defect: bytes are handed out as they are found. */
+  /** A deliberate mutation: bytes are handed out as they are found. */
   verifies = true;
 
   open(world: BlobWorld): OpenBlobs {

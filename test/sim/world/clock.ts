@@ -112,7 +112,7 @@ export class VirtualClock {
 }
 
 /** The same clock in whole ms: what many are told at about the same time comes as one event. */
-export class Moments {
+export class CoalescingClock {
   readonly #clock: VirtualClock;
   readonly #due = new Map<number, (() => void)[]>();
 
@@ -144,7 +144,7 @@ const EPOCH_MS = 1_700_000_000_000;
  * One run of a simulated PoP, from its start to its end or crash. Nothing of it goes on after that: timers do not fire,
  * and what was asked of disk or network is never answered.
  */
-export class Life {
+export class ProcessLife {
   #alive = true;
 
   get alive(): boolean {
@@ -164,7 +164,7 @@ export class Life {
 }
 
 /** The clock of one PoP in one life; its time of day may be wrong, and jump. */
-export const lifeClock = (life: Life, clock: VirtualClock, skewMs: () => number): Clock => ({
+export const lifeClock = (life: ProcessLife, clock: VirtualClock, skewMs: () => number): Clock => ({
   now: () => Math.floor(EPOCH_MS + clock.now + skewMs()),
   monotonic: () => clock.now,
   after: (delayMs, run) => clock.after(delayMs, life.while(run)),

@@ -57,7 +57,7 @@ export class VirtualDatabase {
   #flushing = false;
   #life = 0;
 
-  /** A deliberate defect: an fsync that answers before anything is on disk. */
+  /** A deliberate mutation: an fsync that answers before anything is on disk. */
   liesAboutSync = false;
 
   open(world: DatabaseWorld): Database {
@@ -95,7 +95,7 @@ export class VirtualDatabase {
     this.#flushing = false;
   }
 
-  /** A table is gone, as no disk loses one: a fault that only a deliberate defect may bring. */
+  /** A table is gone, as no disk loses one: a fault that only a deliberate mutation may bring. */
   forget(table: TableName): void {
     this.#durable.delete(table);
     this.#view.delete(table);

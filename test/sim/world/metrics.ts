@@ -32,7 +32,7 @@ export class Tallies implements Metrics {
 const keyOf = (name: string, labels: Labels): string => [name, ...Object.values(labels)].join(' ');
 
 /** The last lines that a simulated PoP has logged, for those who look into a failing seed. */
-export class Diary implements Log {
+export class RecentLog implements Log {
   readonly #lines: string[];
   readonly #at: () => number;
   readonly #most: number;
@@ -62,7 +62,7 @@ export class Diary implements Log {
   }
 
   child(): Log {
-    return new Diary(this.#at, this.#most, this.#lines);
+    return new RecentLog(this.#at, this.#most, this.#lines);
   }
 
   #write(level: string, message: string, fields: object | undefined): void {

@@ -6,11 +6,11 @@ import { Topology } from '../../../protocol/membership/topology.ts';
 import { type GossipReceiver, type GossipTopic, typedGossip } from '../../../protocol/ports/gossip.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import { type CallOptions, type StreamProtocol, typedStreams } from '../../../protocol/ports/streams.ts';
-import type { Life, VirtualClock } from './clock.ts';
+import type { ProcessLife, VirtualClock } from './clock.ts';
 import type { VirtualNetwork } from './links.ts';
 
 /** What a PoP that lies puts in the place of what it would have sent. */
-export interface Twist {
+export interface Tampering {
   gossip(topic: string, bytes: Uint8Array, to: number): readonly Uint8Array[];
   /** Undefined: nothing comes. */
   request(protocol: string, bytes: Uint8Array, to: number): Uint8Array | undefined;
@@ -52,9 +52,9 @@ interface Lane {
 interface Node {
   readonly index: number;
   readonly pop: PopId;
-  readonly life: Life;
+  readonly life: ProcessLife;
   readonly certificate: Certificate;
-  readonly twist: Twist | undefined;
+  readonly tampering: Tampering | undefined;
   readonly onRevocations: ((list: Uint8Array) => void) | undefined;
   readonly receivers: Map<string, GossipReceiver<Uint8Array>>;
   readonly handlers: Map<string, Handler>;
@@ -99,12 +99,15 @@ export class ClusterNetwork {
   join(
     index: number,
     certificate: Certificate,
-    life: Life,
-    own: { readonly twist?: Twist | undefined; readonly onRevocations?: (list: Uint8Array) => void } = {},
+    life: ProcessLife,
+    own: {
+      readonly tampering?: Tampering | undefined;
+      readonly onRevocations?: (list: Uint8Array) => void;
+    } = {},
   ): Network {
     const { pop } = certificate;
     const node: Node = {
-      ...{ index, pop, life, certificate, twist: own.twist, onRevocations: own.onRevocations },
+      ...{ index, pop, life, certificate, tampering: own.tampering, onRevocations: own.onRevocations },
       ...{ receivers: new Map(), handlers: new Map(), watchers: new Set() },
       ...{ links: new Set(), lanes: new Map(), revocations: NONE },
     };
@@ -273,7 +276,7 @@ export class ClusterNetwork {
     this.#tap.published?.(node.pop, topic.name, copy);
     for (const to of this.#nodes.values()) {
       if (to === node) continue;
-      const said = node.twist ? node.twist.gossip(topic.name, copy, to.index) : [copy];
+      const said = node.tampering ? node.tampering.gossip(topic.name, copy, to.index) : [copy];
       for (const message of said)
         this.links.carry(node.index, to.index, () => this.#hear(to, node.pop, topic, message));
     }
@@ -356,7 +359,7 @@ export class ClusterNetwork {
     answered: (reply: Uint8Array) => void,
     failed: (error: PresageError) => void,
   ): void {
-    const said = from.twist ? from.twist.request(protocol.name, request, to.index) : request;
+    const said = from.tampering ? from.tampering.request(protocol.name, request, to.index) : request;
     if (!said) return;
     const back = (act: () => void) => {
       if (this.#lives(to)) this.links.stream(to.index, from.index, act);
@@ -373,7 +376,7 @@ export class ClusterNetwork {
       handler(from.pop, said).then((reply) => {
         if (reply.length > protocol.reply.maxBytes) return refused(new PresageError('WIRE_TOO_LARGE'));
         const copy = new Uint8Array(reply);
-        const told = to.twist ? to.twist.reply(protocol.name, copy, from.index) : copy;
+        const told = to.tampering ? to.tampering.reply(protocol.name, copy, from.index) : copy;
         if (!told) return;
         if (this.#lives(to)) this.#tap.replied?.(to.pop, from.pop, protocol.name, told);
         back(() => answered(told));

@@ -12,32 +12,32 @@ import type { DecidedState } from '../../../protocol/decision/state.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import { publicKeyFromRaw, publicKeyOf } from '../../../protocol/membership/pop-key.ts';
-import type { Life } from './clock.ts';
+import type { ProcessLife } from './clock.ts';
 
 /** How a PoP's proposals come about; a liar's view is another. */
-export type ViewTwist = (view: LocalForecast) => LocalForecast;
+export type ViewTampering = (view: LocalForecast) => LocalForecast;
 
-export interface PlannerTwists {
-  readonly view?: ViewTwist | undefined;
+export interface PlannerTamperings {
+  readonly view?: ViewTampering | undefined;
   /** Sees the state that each decision leads to, and how large the demand history is by then, bytes. */
   readonly decided?: ((state: DecidedState, historyBytes: number) => void) | undefined;
 }
 
-/** The planner of a simulated PoP, with its twists. */
+/** The planner of a simulated PoP, with its tamperings. */
 class SimulatedPlanner {
   readonly #planner: Planner;
-  readonly #twists: PlannerTwists;
+  readonly #tamperings: PlannerTamperings;
   #participant: Participant | undefined;
 
-  constructor(options: PlannerOptions, twists: PlannerTwists, seams: AgreementSeams) {
-    this.#twists = twists;
+  constructor(options: PlannerOptions, tamperings: PlannerTamperings, seams: AgreementSeams) {
+    this.#tamperings = tamperings;
     this.#planner = new Planner(options, {
       participate: (setup, view) => {
-        const twisted = (state: DecidedState) => {
+        const tampered = (state: DecidedState) => {
           const honest = view(state);
-          return honest && twists.view ? twists.view(honest) : honest;
+          return honest && tamperings.view ? tamperings.view(honest) : honest;
         };
-        this.#participant = new Participant(options.self, setup, twisted, seams);
+        this.#participant = new Participant(options.self, setup, tampered, seams);
         return this.#participant;
       },
     });
@@ -54,7 +54,7 @@ class SimulatedPlanner {
 
   #report(effects: readonly MachineEffect[]): void {
     if (this.#participant && effects.some(({ type }) => type === 'decided'))
-      this.#twists.decided?.(this.#participant.state, this.#planner.status().historyBytes);
+      this.#tamperings.decided?.(this.#participant.state, this.#planner.status().historyBytes);
   }
 }
 
@@ -104,11 +104,11 @@ export class SharedWork {
 /** A planner for one run of a PoP. It has no thread: calls return when the current event is over. */
 export function simulatedPlanner(
   options: PlannerOptions,
-  life: Life,
+  life: ProcessLife,
   { decode, verify }: SharedWork,
-  twists: PlannerTwists,
+  tamperings: PlannerTamperings,
 ): PlannerThread {
-  const planner = new SimulatedPlanner(options, twists, { decode, verify });
+  const planner = new SimulatedPlanner(options, tamperings, { decode, verify });
   const later =
     (name: string | symbol) =>
     async (...given: unknown[]) => {

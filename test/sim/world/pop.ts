@@ -14,17 +14,17 @@ import type { PopEvent } from '../../../protocol/ports/events.ts';
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
 import { type OpenBlobs, VirtualBlobs } from './blobs.ts';
 import { ask, type ClientRequest, type ClientResponse, type Connections } from './client.ts';
-import { Life, lifeClock, type VirtualClock } from './clock.ts';
+import { lifeClock, ProcessLife, type VirtualClock } from './clock.ts';
 import { type DiskConditions, VirtualDatabase } from './database.ts';
 import { VirtualDisk } from './disk.ts';
-import { Diary, Tallies } from './metrics.ts';
-import type { ClusterNetwork, Twist } from './network.ts';
+import { RecentLog, Tallies } from './metrics.ts';
+import type { ClusterNetwork, Tampering } from './network.ts';
 import type { VirtualOrigin } from './origin.ts';
-import { type PlannerTwists, type SharedWork, simulatedPlanner } from './planner.ts';
+import { type PlannerTamperings, type SharedWork, simulatedPlanner } from './planner.ts';
 import { virtualTransfers } from './transfers.ts';
 
 /** What the operator gave a PoP. */
-export interface Papers {
+export interface Credentials {
   readonly key: KeyObject;
   readonly own: Founder;
   readonly cluster: Cluster;
@@ -38,7 +38,7 @@ export interface Papers {
 
 export interface SimulatedPopOptions {
   readonly index: number;
-  readonly papers: Papers;
+  readonly credentials: Credentials;
   readonly config: Config;
   readonly clock: VirtualClock;
   readonly network: ClusterNetwork;
@@ -50,7 +50,7 @@ export interface SimulatedPopOptions {
   readonly speed: number;
   /** Lines of its log that are kept. */
   readonly logLines: number;
-  readonly lies?: (PlannerTwists & { readonly network?: Twist | undefined }) | undefined;
+  readonly lies?: (PlannerTamperings & { readonly network?: Tampering | undefined }) | undefined;
   /** Hears what the PoP makes known, as by `GET /events`. */
   readonly happened: (pop: SimulatedPop, event: PopEvent) => void;
   /** Called at each fsync that succeeded, before anybody was told; a good moment to crash. */
@@ -66,7 +66,7 @@ export class SimulatedPop {
   /** Small responses. */
   readonly disk = new VirtualDisk();
   readonly metrics = new Tallies();
-  readonly log: Diary;
+  readonly log: RecentLog;
   /** The operator's list of revocations, in a file that it reads when it starts; a crash takes it from nobody. */
   revocations: Uint8Array | undefined;
   /** How wrong its time of day is, ms. */
@@ -78,7 +78,7 @@ export class SimulatedPop {
   /** That its actors have given up, or it could not start. */
   failure: PresageError | undefined;
   readonly #options: SimulatedPopOptions;
-  #life = new Life();
+  #life = new ProcessLife();
   #connections: Connections = new Map();
   #pop: Pop | undefined;
   #phases: ShutdownPhase[] = [];
@@ -87,8 +87,8 @@ export class SimulatedPop {
   constructor(options: SimulatedPopOptions) {
     this.#options = options;
     this.index = options.index;
-    this.certificate = options.papers.own.certificate;
-    this.log = new Diary(() => options.clock.now, options.logLines);
+    this.certificate = options.credentials.own.certificate;
+    this.log = new RecentLog(() => options.clock.now, options.logLines);
   }
 
   get id(): Certificate['pop'] {
@@ -119,12 +119,12 @@ export class SimulatedPop {
   async start(): Promise<void> {
     if (this.#up) return;
     this.#up = true;
-    const life = new Life();
+    const life = new ProcessLife();
     this.#life = life;
     this.#phases = [];
     const {
       index,
-      papers,
+      credentials,
       config,
       clock: virtual,
       network,
@@ -151,7 +151,7 @@ export class SimulatedPop {
     let blobs: OpenBlobs | undefined;
     const pop = await startPop(
       config,
-      identityOf(papers),
+      identityOf(credentials),
       {
         ...{ clock, random, log, metrics, demand: demandClock(clock, { speed }) },
         events: {
@@ -174,7 +174,7 @@ export class SimulatedPop {
         countries: undefined,
         connect: async (known, operator) => {
           const made = network.join(index, this.certificate, life, {
-            twist: lies?.network,
+            tampering: lies?.network,
             onRevocations: (list) => {
               known.putRevocations(list);
               operator.revocations.learned(list);
@@ -228,7 +228,15 @@ export class SimulatedPop {
   }
 }
 
-function identityOf({ key, own, cluster, genesis, charter, founders, sealedFounders }: Papers): Identity {
+function identityOf({
+  key,
+  own,
+  cluster,
+  genesis,
+  charter,
+  founders,
+  sealedFounders,
+}: Credentials): Identity {
   const { certificate, signed } = own;
   const { operatorKey } = cluster;
   return {

@@ -1,7 +1,7 @@
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
 
 /** Draws from one seed. */
-export class Dice {
+export class SeededDraws {
   readonly random: Random;
 
   constructor(seed: number) {
@@ -28,8 +28,8 @@ export class Dice {
     return order;
   }
 
-  /** Further dice, whose draws do not disturb these. */
-  apart(): Dice {
-    return new Dice(this.random.uint32());
+  /** Further draws, whose draws do not disturb these. */
+  apart(): SeededDraws {
+    return new SeededDraws(this.random.uint32());
   }
 }

@@ -15,7 +15,7 @@ import { MAILBOX } from '../../mailbox.ts';
 import { VirtualBlobs } from '../../sim/world/blobs.ts';
 import { VirtualDatabase } from '../../sim/world/database.ts';
 import { VirtualDisk } from '../../sim/world/disk.ts';
-import { Dice } from '../../sim/world/random.ts';
+import { SeededDraws } from '../../sim/world/random.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
 import { popOf, purgesOf, resource } from '../invalidation/pops.ts';
 
@@ -39,7 +39,7 @@ async function pair(aheadMs = 0) {
     const [self, peer] = [popOf(n), popOf(other)];
     const metrics = new CountingMetrics();
     const demand = { speed: 1, now: () => clock.now(), at: (real: number) => real };
-    const disk = { clock, random: new Dice(n).random, conditions: () => ({ minMs: 1, maxMs: 2 }) };
+    const disk = { clock, random: new SeededDraws(n).random, conditions: () => ({ minMs: 1, maxMs: 2 }) };
     const database = new VirtualDatabase().open(disk);
     const sizes = { budgetBytes: 1 << 20, memoryBytes: 1 << 18, maxObjectBytes: 1 << 18 };
     const blobs = new VirtualBlobs().open({

@@ -171,7 +171,7 @@ mx MX 10 mail
 `;
 
 /** What clients, resolvers and origins send, and what operators write for the name server. */
-export const doorTargets: readonly Target[] = [
+export const listenerTargets: readonly Target[] = [
   {
     name: 'dns-query',
     share: 4,

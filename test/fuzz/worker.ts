@@ -3,20 +3,20 @@ import { fuzz, type Report } from './engine.ts';
 import { TARGETS } from './targets.ts';
 
 /** What a process of its own is told to do, so that a decoder that takes all memory takes only this process along. */
-export interface LaneOrder {
+export interface WorkerRequest {
   readonly target: string;
   readonly inputs: number;
   readonly seed: number;
   /** From this input on, each is written to a file before it is decoded: the last one is what killed the process. */
   readonly trace?: { readonly from: number; readonly file: string };
 }
-export type LaneWord =
+export type WorkerReport =
   { readonly type: 'progress'; readonly inputs: number } | { readonly type: 'done'; readonly report: Report };
 
 const PROGRESS_EVERY = 1_000;
 
-const say = (word: LaneWord) => process.send?.(word);
-process.on('message', async ({ target, inputs, seed, trace }: LaneOrder) => {
+const say = (word: WorkerReport) => process.send?.(word);
+process.on('message', async ({ target, inputs, seed, trace }: WorkerRequest) => {
   // Traces are made for every refusal and looked at for defects alone.
   Error.stackTraceLimit = 6;
   let count = 0;
