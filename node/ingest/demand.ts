@@ -11,14 +11,13 @@ import type { ServedRequest } from '../http/cache/observation.ts';
 import { prefixOf } from '../platform/address.ts';
 import type { LogEntry } from './formats/entry.ts';
 
-/** What turns requests, seen at the edge or read from a log, into demand. */
 export interface DemandParts {
   readonly sites: Sites;
   readonly geography: Geography;
   readonly names: Names;
 }
 
-/** Demand of a request that the edge served. */
+/** Converts a request that the edge served into an observation of demand, and records its key in `names`. */
 export function demandOfEdge(seen: ServedRequest, names: Names): Observation {
   names.learn(seen.key16, { key: seen.key, site: seen.site.id });
   return {
@@ -36,10 +35,10 @@ export function demandOfEdge(seen: ServedRequest, names: Names): Observation {
   };
 }
 
-/** Logged requests that say nothing about what could be mirrored. */
+/** Reasons why a valid log entry does not count as demand. */
 export type NoDemand = 'method-not-cached' | 'status-not-success';
 
-/** Reads requests from logs of caches in front; client addresses end here, as keyed hashes of their prefix. */
+/** Converts log entries into observations of demand. Replaces client addresses with a keyed hash of their prefix. */
 export class LogDemand {
   readonly #parts: DemandParts;
   readonly #secret = randomBytes(32);
@@ -48,7 +47,7 @@ export class LogDemand {
     this.#parts = parts;
   }
 
-  /** The demand of a logged request, or a coded reason why it is none. */
+  /** Returns the observation for a log entry, or the reason why the entry does not count. */
   of(seen: LogEntry, defaultHost: string | undefined): Observation | ErrorCode | NoDemand {
     const { sites, geography, names } = this.#parts;
     if (seen.method !== 'GET' && seen.method !== 'HEAD') return 'method-not-cached';

@@ -1,16 +1,16 @@
 import { createGunzip } from 'node:zlib';
 
-/** A line longer than this is not kept; it counts as malformed. */
+/** Maximum length of a line, bytes. Longer lines are discarded and count as malformed. */
 export const LINE_LENGTH_MAX = 64 * 1024;
 
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
 const GZIP = [0x1f, 0x8b] as const;
 
-/** A line without its end; `undefined` stands for one that was too long. */
+/** A line without its terminator, or `undefined` if it was too long. */
 export type Line = string | undefined;
 
-/** Lines of a stream of bytes, in batches of one piece each; never holds more than a line and a piece. */
+/** Splits a byte stream into lines, one batch per chunk. Buffers at most one line and one chunk. */
 export async function* linesOf(
   pieces: AsyncIterable<Uint8Array>,
   lengthMax = LINE_LENGTH_MAX,
@@ -37,7 +37,7 @@ export async function* linesOf(
         overlong = true;
         rest = [];
       } else {
-        // A copy, so that a short rest does not keep its whole piece alive.
+        // Copy, so that a short remainder does not keep the whole chunk in memory.
         rest.push(Buffer.from(buffer.subarray(from)));
       }
     }
@@ -54,7 +54,7 @@ function textOf(parts: readonly Buffer[]): string {
   return line.toString('utf8', 0, end);
 }
 
-/** The stream itself, or what it decompresses to if it begins as gzip (RFC 1952) does. */
+/** Decompresses a stream that starts with the gzip signature (RFC 1952). Yields any other stream unchanged. */
 export async function* decompressed(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const iterator = pieces[Symbol.asyncIterator]();
   let head = Buffer.alloc(0);

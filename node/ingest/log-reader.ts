@@ -8,22 +8,21 @@ import { decompressed, LINE_LENGTH_MAX, linesOf } from './lines.ts';
 
 export type LogFormat = 'combined' | 'json' | 'tsv';
 
-/** Bytes read from a file at once. */
+/** Size of one read from a file. */
 const PIECE_BYTES = 256 * 1024;
 
 export interface ReadLogOptions {
-  /** By default judged by the first line that is not empty. */
+  /** By default, detected from the first non-empty line. */
   readonly format?: LogFormat | 'auto';
-  /** Host name of lines that carry none. */
+  /** Default host name, for lines without one. */
   readonly host?: string;
-  /** Hears of each line that could not be read; counted from 1. */
+  /** Called for each malformed line. Line numbers start at 1. */
   readonly malformed?: (line: number, reason: string) => void;
 }
 
 /**
- * Requests of a log, gzip or plain, in batches, in the order of the log. Lines that cannot be read are told to
- * `malformed` and skipped. Memory is bounded by a piece of the file. Fails with `INPUT_MALFORMED` if the log is
- * damaged gzip.
+ * Streams the entries of a plain or gzipped log in batches, in order. Reports malformed lines to `malformed` and skips
+ * them. Throws `INPUT_MALFORMED` if the gzip data is damaged.
  */
 export async function* readLog(
   pieces: AsyncIterable<Uint8Array>,
@@ -72,7 +71,7 @@ export async function* readLog(
   }
 }
 
-/** As `readLog`, of a file. Fails with `STORE_IO` if it cannot be read. */
+/** Runs `readLog` on a file. Throws `STORE_IO` if the file cannot be read. */
 export async function* readLogFile(file: string, options: ReadLogOptions = {}): AsyncGenerator<LogEntry[]> {
   const stream = createReadStream(file, { highWaterMark: PIECE_BYTES });
   try {
@@ -92,7 +91,7 @@ export async function* readLogFile(file: string, options: ReadLogOptions = {}): 
   }
 }
 
-/** What the first line tells; combined where nothing else fits. */
+/** Detects the format from the first line. Defaults to `combined`. */
 export function detect(line: string): LogFormat {
   if (line.trimStart().startsWith('{')) return 'json';
   return parseTsvHeader(line) ? 'tsv' : 'combined';

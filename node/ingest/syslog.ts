@@ -9,10 +9,10 @@ import { parseCombined } from './formats/combined.ts';
 import type { LogEntry } from './formats/entry.ts';
 import { parseJsonLine } from './formats/json-lines.ts';
 
-/** Observations that wait for the next delivery; what comes beyond is dropped and counted. */
+/** Maximum number of entries per delivery. Further entries are dropped and counted. */
 const WAITING_MAX = 5000;
 const DELIVERY_MS = 250;
-/** At most so many malformed messages are logged a minute; all are counted. */
+/** Maximum number of malformed messages logged per minute. The metric counts all of them. */
 const COMPLAINTS_MAX = 3;
 const COMPLAINTS_MS = 60_000;
 
@@ -20,12 +20,12 @@ const PRIORITY = /^<\d{1,3}>/;
 /** RFC 5424, 6: version, timestamp, host, application, process, message id, structured data. */
 const MODERN =
   /^1 \S{1,48} \S{1,255} \S{1,48} \S{1,128} \S{1,32} (?:-|(?:\[(?:[^\]\\]|\\.){0,4096}\])+)(?: |$)/;
-/** RFC 3164, 4.1: timestamp, and unless the sender leaves it out the host; then the tag. */
+/** RFC 3164, 4.1: timestamp, optional host, tag. */
 const LEGACY = /^[A-Z][a-z]{2} [ \d]\d \d\d:\d\d:\d\d (?:[^\s:[]{1,255} )?[^\s:[]{1,64}(?:\[\d{1,10}\])?: ?/;
 
 export interface SyslogOptions {
   readonly listen: Endpoint;
-  /** Host name of requests that carry none. */
+  /** Default host name, for lines without one. */
   readonly host?: string | undefined;
 }
 
@@ -33,7 +33,7 @@ export interface SyslogParts {
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
-  /** Takes what came since the last delivery; must not throw. */
+  /** Called with the entries received since the last delivery. Must not throw. */
   receive(observations: readonly LogEntry[]): void;
 }
 
@@ -42,10 +42,7 @@ export interface SyslogListener {
   close(): Promise<void>;
 }
 
-/**
- * The access log line in a syslog message of RFC 3164 or RFC 5424; the whole message where there is no header.
- * nginx sends the former: `access_log syslog:server=…`.
- */
+/** Strips the header, if any, from a syslog message (RFC 3164, which nginx sends, or RFC 5424). */
 export function payloadOf(message: string): string {
   const body = message.replace(PRIORITY, '');
   const header = MODERN.exec(body) ?? LEGACY.exec(body);
@@ -57,9 +54,8 @@ export function payloadOf(message: string): string {
 }
 
 /**
- * Hears access logs (combined or JSON) over UDP from caches that stand in front. Whoever reaches the address can
- * invent demand, so that it belongs on loopback or a private network. Fails with `CONFIG_INVALID` if the address
- * cannot be had.
+ * Receives access logs (combined or JSON) over UDP from caches in front of Presage. Senders are not authenticated and
+ * can fake demand, so listen only on loopback or a private network. Throws `CONFIG_INVALID` if it cannot listen.
  */
 export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): Promise<SyslogListener> {
   const { clock, log, metrics, receive } = parts;

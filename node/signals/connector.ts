@@ -3,31 +3,31 @@ import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 
-/** A URL that a source speaks of. */
+/** A URL that a source reports, before validation. */
 export interface Mention {
   readonly url: string;
   /** On the source's own scale, above zero. */
   readonly strength: number;
-  /** When it was said, demand time, ms; now where it is absent. */
+  /** Time of the mention, demand ms. Defaults to now. */
   readonly at?: number;
   readonly region?: string;
 }
 
-/** What a connector is doing, for `status`. */
+/** State of a connector, for `status`. */
 export interface ConnectorStatus {
   readonly source: string;
-  /** `waiting` before the first answer. */
+  /** `waiting` until the first success or failure. */
   readonly state: 'waiting' | 'connected' | 'failing';
-  /** Real time of the last answer, ms. */
+  /** Real time of the last success, ms. */
   readonly lastAt: number | undefined;
-  /** URLs that it spoke of, of whatever site. */
+  /** Number of URLs received, including those of other sites. */
   readonly heard: number;
   readonly failures: number;
   /** Code of the last failure. */
   readonly code: string | undefined;
 }
 
-/** A source of signals that this PoP asks or listens to. */
+/** A signal source that this PoP polls or subscribes to. */
 export interface Connector {
   status(): ConnectorStatus;
   close(): Promise<void> | void;
@@ -38,12 +38,12 @@ export interface ConnectorDeps {
   readonly random: Random;
   readonly log: Log;
   readonly metrics: Metrics;
-  /** Whether a URL is of a site of ours; what is not need not be remembered. */
+  /** Whether a URL belongs to one of our sites. Connectors need not track other URLs. */
   concerns(url: string): boolean;
   take(source: string, heard: readonly Mention[]): void;
 }
 
-/** ± this share of every wait, so that the PoPs of a cluster do not ask all at once. */
+/** Delays vary by up to this fraction, so that the PoPs of a cluster do not contact a source at the same time. */
 const JITTER = 0.2;
 
 export const jittered = (ms: number, random: Random): number => ms * (1 + JITTER * (2 * random.float() - 1));
@@ -62,7 +62,7 @@ export class ConnectorState {
     this.source = source;
   }
 
-  /** Failures since the last answer. */
+  /** Number of failures since the last success. */
   get inRow(): number {
     return this.#inRow;
   }

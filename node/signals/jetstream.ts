@@ -4,21 +4,21 @@ import { PresageError } from '../../protocol/errors.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
 import { type Connector, type ConnectorDeps, ConnectorState, jittered, type Mention } from './connector.ts';
 
-/** Links remembered; the one that was shared longest ago is forgotten first. */
+/** Maximum number of tracked links. The least recently shared one is evicted first. */
 const LINKS_MAX = 2_000;
-/** Accounts of one link that are told apart. */
+/** Maximum number of accounts counted per link. */
 const ACCOUNTS_MAX = 256;
-/** A link nobody has shared for so long begins anew, ms. */
+/** A link's count is reset after this time without a share. */
 const FORGET_MS = 3_600_000;
 
 interface Link {
-  /** Hashes of their names, which are not kept. */
+  /** Hashes of the account identifiers. The identifiers themselves are not stored. */
   readonly accounts: Set<number>;
   last: number;
   told: number;
 }
 
-/** How many accounts shared a link of late. Bounded; one account counts once. */
+/** Counts the distinct accounts that recently shared each link, in bounded memory. */
 export class LinkTally {
   readonly #links = new BoundedMap<string, Link>(LINKS_MAX);
 
@@ -36,7 +36,7 @@ export class LinkTally {
     this.#links.set(url, known);
   }
 
-  /** The links that more accounts have shared than were told of the last time. */
+  /** Returns the links whose count has grown since the last call. */
   take(at: number): Mention[] {
     const heard: Mention[] = [];
     for (const [url, link] of this.#links) {
@@ -53,28 +53,27 @@ export class LinkTally {
 export interface JetstreamOptions {
   /** Such as `wss://jetstream2.us-east.bsky.network/subscribe`. */
   readonly url: string;
-  /** Real ms between deliveries of what was counted. */
+  /** Interval between deliveries of the counts, real ms. */
   readonly everyMs?: number;
 }
 
 const EVERY_MS = 10_000;
-/** First wait before it connects again; doubles to the second. */
+/** Initial reconnection delay. It doubles with each failure, up to `RETRY_MS_MAX`. */
 const RETRY_MS = 1_000;
 const RETRY_MS_MAX = 60_000;
-/** Posts come many times a second: a connection as silent as this is dead. */
+/** A connection counts as dead after this time without a message. Normally, many posts arrive per second. */
 const SILENCE_MS = 60_000;
-/** A post and its links; the server is asked to leave out what is longer. */
+/** Maximum size of a message. The server is asked to omit larger ones. */
 const MESSAGE_MAX = 64 * 1024;
-/** After a loss it begins so much before the last post, for times are those of another machine. */
+/** A new connection resumes this long before the last post, because the clocks of Jetstream servers may differ. */
 const OVERLAP_US = 2_000_000;
-/** What was missed for longer is let go. */
+/** After a longer outage, missed posts are not replayed. */
 const MISSED_US_MAX = 300_000_000;
-/** Links of one post that are looked at. */
 const POST_LINKS_MAX = 8;
 const URL_MAX = 2048;
 
 const uri = v.pipe(v.string(), v.maxLength(URL_MAX));
-/** `app.bsky.feed.post` in a commit as Jetstream gives it; what else stands in it is of no concern. */
+/** The fields that we use of a Jetstream commit of `app.bsky.feed.post`. */
 const post = v.object({
   kind: v.literal('commit'),
   did: v.pipe(v.string(), v.maxLength(256)),
@@ -99,7 +98,7 @@ const facets = v.pipe(
 );
 const link = v.object({ $type: v.literal('app.bsky.richtext.facet#link'), uri });
 
-/** Links of a post: the card that it shows, and those in its text. */
+/** Returns the distinct links in a post's preview card and text. */
 export function linksOf(record: { readonly embed?: unknown; readonly facets?: unknown }): string[] {
   const found = new Set<string>();
   const card = v.safeParse(external, record.embed);
@@ -114,15 +113,16 @@ export function linksOf(record: { readonly embed?: unknown; readonly facets?: un
   return [...found].slice(0, POST_LINKS_MAX);
 }
 
-/** A new post, as far as it is of concern. */
 export interface Post {
   readonly did: string;
-  /** When Jetstream had it, Unix µs. */
+  /** When Jetstream received the post, Unix µs. */
   readonly timeUs: number;
   readonly links: readonly string[];
 }
 
-/** A message of Jetstream; undefined where it is no new post. Fails with `INPUT_MALFORMED` if it is not JSON. */
+/**
+ * Parses a Jetstream message. Returns undefined unless it is a new post. Throws `INPUT_MALFORMED` if it is not JSON.
+ */
 export function readPost(data: string): Post | undefined {
   let message: unknown;
   try {
@@ -137,9 +137,8 @@ export function readPost(data: string): Post | undefined {
 }
 
 /**
- * Listens to Bluesky's Jetstream (JSON over WebSocket) for new posts, and counts the accounts that link to sites of
- * ours. The strength of a link is how many have done so of late. A connection that is lost or silent is opened again,
- * from a little before where it ended.
+ * Subscribes to new posts on Bluesky's Jetstream (JSON over WebSocket). The strength of a link to one of our sites is
+ * the number of accounts that recently shared it. Reconnects and resumes if the connection is lost or silent.
  */
 export function listenJetstream(options: JetstreamOptions, deps: ConnectorDeps): Connector {
   const { clock, random, log, metrics } = deps;

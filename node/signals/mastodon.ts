@@ -5,7 +5,7 @@ import { type Connector, type ConnectorDeps, ConnectorState, jittered, type Ment
 export interface MastodonOptions {
   /** Base URL of the server, such as `https://mastodon.example`. */
   readonly server: string;
-  /** Real ms between questions. */
+  /** Polling interval, real ms. */
   readonly everyMs?: number;
 }
 
@@ -13,9 +13,9 @@ export interface MastodonOptions {
 const EVERY_MS = 300_000;
 const FAILED_MS_MAX = 3_600_000;
 const ANSWER_MS = 15_000;
-/** Twenty preview cards with their texts take some 60 KB. */
+/** Twenty preview cards take about 60 KB. */
 const BODY_BYTES_MAX = 1 << 20;
-/** The most that the API gives at once. */
+/** Maximum page size of the API. */
 const LINKS_MAX = 20;
 const URL_MAX = 2048;
 /** Days whose accounts are counted: today, which may have just begun, and the day before. */
@@ -27,9 +27,8 @@ const trend = v.object({
 });
 
 /**
- * Asks a Mastodon server for its trending links (`GET /api/v1/trends/links`, Mastodon 3.5 and later, no token
- * needed), at most once in five minutes, with the entity tag of the last answer. The strength of a link is how many
- * accounts shared it today and yesterday.
+ * Polls a Mastodon server for trending links with conditional requests (`GET /api/v1/trends/links`, Mastodon 3.5 and
+ * later, no token needed). The strength of a link is the number of accounts that shared it today and yesterday.
  */
 export function pollMastodon(
   { server, everyMs = EVERY_MS }: MastodonOptions,
@@ -73,7 +72,7 @@ async function fetchTrends(server: string, etag: string | undefined, closing: Ab
   const signal = AbortSignal.any([closing, AbortSignal.timeout(ANSWER_MS)]);
   const response = await fetch(`${server}/api/v1/trends/links?limit=${LINKS_MAX}`, {
     headers: { accept: 'application/json', ...(etag === undefined ? {} : { 'if-none-match': etag }) },
-    // What is asked is what was configured, and nothing that an answer points to.
+    // Following redirects would let the server direct requests at internal addresses.
     redirect: 'error',
     signal,
   });

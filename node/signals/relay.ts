@@ -19,26 +19,25 @@ export interface SignalRelayDeps {
   readonly clock: Clock;
   readonly demand: DemandClock;
   readonly metrics: Metrics;
-  /** What the author of a message is called. */
   nameOf(pop: PopId): string;
   regions(): readonly RegionId[];
   horizonMs(): number;
-  /** Whether a resource may be spoken of to other PoPs. */
+  /** Whether signals for a resource may be sent to other PoPs. */
   shareable(key16: Key16): boolean;
   deliver(signals: readonly Signal[]): void;
 }
 
-/** Signals of one author in a minute; what comes beyond is left out. */
+/** Rate limit per sending PoP. Further signals are dropped. */
 const RATE = { perSecond: 10, burst: 600 };
-/** Authors whose rate is kept; a cluster has fewer. */
+/** Maximum number of PoPs whose rate is tracked; more than any cluster has. */
 const AUTHORS_MAX = 1_024;
-/** How far ahead a signal may be dated, demand ms, for clocks differ. */
+/** How far in the future a signal may be dated, demand ms, to allow for clock skew. */
 const AHEAD_MS = 300_000;
 
 /**
- * Tells the other PoPs what this one was told by webhook or RPC: a forecast that one PoP alone makes counts for
- * nothing in a decision. What comes from feeds that every PoP can listen to itself is not repeated. Each author's
- * word has a gate of its own (`webhook@fra1`), and a rate.
+ * Gossips signals received by webhook or RPC, because the forecast of a single PoP cannot change the cluster's
+ * decision. Signals from public feeds are not relayed, since every PoP can subscribe to those. Each sender counts as a
+ * separate source (`webhook@fra1`), with its own trust and rate limit.
  */
 export class SignalRelay {
   readonly #deps: SignalRelayDeps;
@@ -49,7 +48,7 @@ export class SignalRelay {
     deps.gossip.subscribe(SIGNAL_TOPIC, (author, told) => this.#heard(author, told));
   }
 
-  /** Passes on those of these that were given to this PoP. Never fails. */
+  /** Publishes the signals that this PoP received by webhook or RPC. Never throws. */
   async tell(signals: readonly Signal[]): Promise<void> {
     const { gossip, metrics, shareable } = this.#deps;
     const told = signals.flatMap(({ source, key16, site, strength, at, region }): SharedSignal[] => {
@@ -90,7 +89,7 @@ export class SignalRelay {
     return { verdict: 'accept' };
   }
 
-  /** How many of an author's signals there is room for now. */
+  /** Takes up to `wanted` tokens from the author's rate limit and returns their number. */
   #allowed(author: PopId, wanted: number): number {
     const now = this.#deps.clock.monotonic();
     const allowance = this.#allowances.get(author) ?? new TokenBucket(RATE, now);

@@ -19,19 +19,19 @@ export interface SignalSourcesDeps extends SignalValidatorDeps {
   readonly random: Random;
 }
 
-/** For `status`: a source, whether it can be reached, and what it sent. */
+/** State and counts of a source, for `status`. */
 export interface SignalSourceRow extends SourceCounts {
-  /** `listening` where this PoP waits to be told. */
+  /** `listening` for sources that call this PoP: the webhook and RPC. */
   readonly state: ConnectorStatus['state'] | 'listening';
   readonly failures: number;
   readonly code: string | undefined;
 }
 
-/** Shorter secrets are guessed. */
+/** Minimum length of the webhook secret, characters. Shorter secrets can be guessed by brute force. */
 const SECRET_LEAST = 16;
 const RPC = 'rpc';
 
-/** All sources of signals that are configured; none by default. What is told by RPC is taken in any case. */
+/** The configured signal sources; none by default. Signals can always be sent by RPC. */
 export class SignalSources {
   readonly #validator: SignalValidator;
   readonly #connectors: Connector[] = [];
@@ -41,7 +41,7 @@ export class SignalSources {
     this.#validator = validator;
   }
 
-  /** Opens what is configured. Fails with `CONFIG_INVALID`. */
+  /** Opens the configured sources. Throws `CONFIG_INVALID`. */
   static async open(config: Config['signals'], deps: SignalSourcesDeps): Promise<SignalSources> {
     const validator = new SignalValidator(deps);
     const sources = new SignalSources(validator);
@@ -51,7 +51,7 @@ export class SignalSources {
       concerns: (url: string) => validator.concerns(url),
       take: (source: string, heard: readonly Mention[]) => void validator.take(source, heard),
     };
-    // What is not configured is not loaded either.
+    // The imports are dynamic, so that unused sources are never loaded.
     const { listen, secret } = config.webhook;
     if (listen !== undefined) {
       if (secret === undefined) {
@@ -76,19 +76,19 @@ export class SignalSources {
     return sources;
   }
 
-  /** Where the webhook listens, if it does. */
+  /** Address of the webhook, if it is configured. */
   get webhook(): Endpoint | undefined {
     return this.#webhook?.address;
   }
 
-  /** A signal by RPC, and what became of it. Fails as `SignalValidator.resolve` does. */
+  /** Submits a signal received by RPC. Throws the errors of `SignalValidator.resolve`. */
   tell(heard: Mention): { readonly resource: SignaledResource; readonly verdict: SignalVerdict } {
     const resource = this.#validator.resolve(heard.url);
     const [verdict = 'INTERNAL'] = this.#validator.take(RPC, [heard]);
     return { resource, verdict };
   }
 
-  /** By name. */
+  /** Returns one row per source, sorted by name. */
   rows(): SignalSourceRow[] {
     const rows = new Map<string, SignalSourceRow>();
     const none = { taken: 0, repeated: 0, refused: 0, lastAt: undefined };

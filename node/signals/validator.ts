@@ -17,17 +17,15 @@ import type { Sites } from '../../protocol/sites/sites.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
 import type { Mention } from './connector.ts';
 
-/** Signals of one source in a minute; what comes beyond is refused. */
+/** Rate limit per source. Further signals are rejected. */
 const RATE = { perSecond: 10, burst: 600 };
-/** Sources told apart. */
 const SOURCES_MAX = 64;
-/** Signals remembered, so that what a source repeats is taken once. */
+/** Maximum number of signals remembered for detecting duplicates. */
 const REMEMBERED_MAX = 20_000;
-/** … unless it has grown by this factor since. */
+/** A repeated signal is accepted again if its strength has grown by this factor. */
 const GROWTH = 2;
-/** How far ahead a signal may date itself, demand ms; what lies beyond is an announcement. */
+/** How far in the future a signal may be dated, demand ms. Later demand needs an announcement. */
 const AHEAD_MS = 300_000;
-/** No source's scale needs more. */
 const STRENGTH_MAX = 1e9;
 
 /** A resource that a URL names. */
@@ -41,7 +39,7 @@ export interface SignalValidatorDeps {
   readonly sites: Pick<Sites, 'ofHost'>;
   readonly names: Pick<Names, 'get' | 'learn'>;
   regions(): readonly RegionId[];
-  /** Demand ms for which a signal is in force. */
+  /** How long a signal stays active, demand ms. */
   horizonMs(): number;
   readonly clock: Clock;
   readonly demand: DemandClock;
@@ -49,16 +47,16 @@ export interface SignalValidatorDeps {
   deliver(signals: readonly Signal[]): void;
 }
 
-/** What became of a URL: `taken`, `repeated`, or why it was refused. */
+/** The outcome of a mention: accepted (`taken`), a duplicate (`repeated`), or the reason for rejecting it. */
 export type SignalVerdict = 'taken' | 'repeated' | ErrorCode;
 
-/** What a source has sent, for `status`. */
+/** Counts of a source's signals by outcome, for `status`. */
 export interface SourceCounts {
   readonly source: string;
   readonly taken: number;
   readonly repeated: number;
   readonly refused: number;
-  /** Real time of the last one taken, ms. */
+  /** Real time of the last accepted signal, ms. */
   readonly lastAt: number | undefined;
 }
 
@@ -67,13 +65,13 @@ interface Source {
   repeated: number;
   refused: number;
   lastAt: number | undefined;
-  /** Signals that it may still send, in monotonic time. */
+  /** Rate limit, on the monotonic clock. */
   readonly allowance: TokenBucket;
 }
 
 /**
- * Where signals of all sources come in: maps URLs to resources of configured sites, bounds what each source may send,
- * leaves out what it repeats, and counts the rest. Never throws.
+ * Turns mentions from all sources into signals: maps URLs to resources, drops duplicates, limits each source's rate and
+ * counts the outcomes.
  */
 export class SignalValidator {
   readonly #deps: SignalValidatorDeps;
@@ -85,8 +83,8 @@ export class SignalValidator {
   }
 
   /**
-   * The resource that an absolute URL names. Fails with `INPUT_MALFORMED`, `HTTP_MALFORMED`, `HTTP_TOO_LARGE`,
-   * `HTTP_FORBIDDEN` for one that bears a signature, or `HTTP_UNKNOWN_SITE`.
+   * Returns the resource that an absolute URL names. Throws `INPUT_MALFORMED`, `HTTP_MALFORMED`, `HTTP_TOO_LARGE`,
+   * `HTTP_UNKNOWN_SITE` or, for a signed URL, `HTTP_FORBIDDEN`.
    */
   resolve(text: string): SignaledResource {
     const url = URL.canParse(text) ? new URL(text) : undefined;
@@ -99,13 +97,13 @@ export class SignalValidator {
     const { key, signed } = canonicalTarget(host, `${url.pathname}${url.search}`, site.normalise);
     if (signed) throw new PresageError('HTTP_FORBIDDEN', 'the URL bears a signature');
     const key16 = key16Of(key, site.secret);
-    // A site for every host name would make the whole web ours: there it must have been asked for here before.
+    // A catch-all site would match every URL on the web, so accept only resources that this PoP already knows.
     if (!site.hosts.includes(hostName(host)) && names.get(key16) === undefined)
       throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host} by name`);
     return { key16, key, site: site.id };
   }
 
-  /** Whether a URL is of a site of ours. */
+  /** Whether a URL belongs to one of our sites. */
   concerns(url: string): boolean {
     try {
       this.resolve(url);
@@ -115,7 +113,7 @@ export class SignalValidator {
     }
   }
 
-  /** Takes in what a source says; what became of each URL, in order. */
+  /** Validates mentions and delivers the accepted ones. Returns one verdict per mention, in order. */
   take(source: string, heard: readonly Mention[]): SignalVerdict[] {
     const { clock, metrics } = this.#deps;
     const known = this.#source(source);
@@ -134,7 +132,7 @@ export class SignalValidator {
     return verdicts;
   }
 
-  /** By name. */
+  /** Returns the counts, sorted by source. */
   counts(): SourceCounts[] {
     return [...this.#sources]
       .map(([source, { taken, repeated, refused, lastAt }]) => ({ source, taken, repeated, refused, lastAt }))
@@ -174,7 +172,7 @@ export class SignalValidator {
     this.#remembered.set(id, { strength, until: now + this.#deps.horizonMs() });
   }
 
-  /** Undefined where there are too many sources. */
+  /** Returns the state of a source, creating it if necessary. Returns undefined if there are too many sources. */
   #source(name: string): Source | undefined {
     const known = this.#sources.get(name);
     if (known !== undefined || this.#sources.size >= SOURCES_MAX) return known;

@@ -10,17 +10,17 @@ import type { Endpoint } from '../config/units.ts';
 import type { Mention } from './connector.ts';
 import type { SignalVerdict } from './validator.ts';
 
-/** How far the sender's clock may be off, and how long a signature can be replayed at most, ms. */
+/** Maximum difference between a call's timestamp and the local clock. */
 export const WINDOW_MS = 300_000;
-/** Signatures remembered, which bounds the calls of a window. */
+/** Maximum number of signatures remembered for detecting replays. Further calls fail with `MAILBOX_FULL`. */
 const REMEMBERED_MAX = 20_000;
 
-/** HMAC-SHA-256 of timestamp, a dot and the body, as it stands in the header: `sha256=` and 64 hex digits. */
+/** Returns the value of `X-Presage-Signature`: `sha256=` and the HMAC-SHA-256 of `<timestamp>.<body>` in hex. */
 export function signatureOf(secret: Uint8Array, timestamp: string, body: Uint8Array): string {
   return `sha256=${createHmac('sha256', secret).update(`${timestamp}.`).update(body).digest('hex')}`;
 }
 
-/** Checks signatures of calls, each of which is good once and for a few minutes. */
+/** Verifies the signatures of webhook calls. Each is valid only once, and only within `WINDOW_MS`. */
 export class SignatureCheck {
   readonly #secret: Uint8Array;
   readonly #seen = new Map<string, number>();
@@ -29,10 +29,7 @@ export class SignatureCheck {
     this.#secret = secret;
   }
 
-  /**
-   * @param now Unix time, ms
-   * @throws PresageError `SIGNAL_SIGNATURE`, `MAILBOX_FULL`
-   */
+  /** Throws `SIGNAL_SIGNATURE` or `MAILBOX_FULL`. `now` is in Unix ms. */
   check(timestamp: unknown, signature: unknown, body: Uint8Array, now: number): void {
     if (typeof timestamp !== 'string' || !/^\d{1,12}$/.test(timestamp) || typeof signature !== 'string')
       throw new PresageError('SIGNAL_SIGNATURE', 'X-Presage-Timestamp or X-Presage-Signature is missing');
@@ -54,7 +51,7 @@ export class SignatureCheck {
 
 export interface WebhookOptions {
   readonly listen: Endpoint;
-  /** Shared with those who call. */
+  /** HMAC key, shared with the callers. */
   readonly secret: Uint8Array;
 }
 
@@ -98,9 +95,8 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
 };
 
 /**
- * A listener of its own for hints of coming demand: `POST /signal` with a JSON body `{url, strength?, at?, region?}`
- * or `{signals: […]}`, signed as `SignatureCheck` says. Answers 202 with what became of each. Fails with
- * `CONFIG_INVALID` if the address cannot be had.
+ * Serves `POST /signal` with the JSON body `{url, strength?, at?, region?}` or `{signals: […]}`, signed with
+ * `signatureOf`. Responds with 202 and one verdict per signal. Throws `CONFIG_INVALID` if it cannot listen.
  */
 export async function listenWebhook(options: WebhookOptions, deps: WebhookDeps): Promise<Webhook> {
   const { clock, log, metrics } = deps;
@@ -144,7 +140,7 @@ export async function listenWebhook(options: WebhookOptions, deps: WebhookDeps):
           metrics.count('errors_total', { code: error.code });
           if (error.code === 'INTERNAL') log.error('a webhook call failed', { error });
           const message = error.code === 'INTERNAL' ? 'internal error' : error.message;
-          // What is left of a body that was refused is not read.
+          // An error response closes the connection, so the rest of the body is never read.
           reply(response, STATUS[error.code] ?? (error.code === 'INTERNAL' ? 500 : 400), {
             ...{ code: error.code, message, remedy: error.remedy },
           });

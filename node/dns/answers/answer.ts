@@ -1,23 +1,23 @@
 import type { RecordSet } from '../records/record-set.ts';
 import type { Query } from './query.ts';
 
-/** Answers are written one after another into a slab, so that each costs no buffer of its own. */
+/** Responses are written one after another into a slab, which saves a buffer allocation for each. */
 const SLAB_BYTES = 256 * 1024;
 const HEADER_BYTES = 12;
 const FLAG_QR = 0x8000;
 export const FLAG_AA = 0x0400;
 const FLAG_TC = 0x0200;
-/** Opcode, RD and CD are given back as they came (RFC 1035 §4.1.1, RFC 4035 §3.2.2). */
+/** Opcode, RD and CD are copied from the query (RFC 1035 §4.1.1, RFC 4035 §3.2.2). */
 const ECHOED_FLAGS = 0x7910;
 
 /**
- * Writes one answer. Sections must be written in order: `records`, `authority`, `additional`, OPT. Positions given in
- * and out are offsets within the message.
+ * Writes one response at a time. Sections must be written in order: `records`, `authority`, `additional`, OPT. An
+ * `owner` is the offset of the owner name within the message.
  */
 export class Answer {
   out: Buffer = Buffer.allocUnsafeSlow(SLAB_BYTES);
   rcode = 0;
-  /** Flags beside those echoed. */
+  /** Header flags in addition to `ECHOED_FLAGS`. */
   flags = 0;
   truncated = false;
   /** Where the message begins in `out`. */
@@ -31,7 +31,7 @@ export class Answer {
   #additionals = 0;
   #query: Query | undefined;
 
-  /** Begins the answer to a query: at most `limit` bytes, of which `reserved` are kept for OPT. */
+  /** Starts the response to a query. It has at most `limit` bytes, of which `reserved` are kept for OPT. */
   begin(query: Query, limit: number, reserved: number): void {
     const base = this.#at;
     if (base + limit > SLAB_BYTES) {
@@ -49,20 +49,20 @@ export class Answer {
     this.#end = this.#base + limit - reserved;
   }
 
-  /** Begins the same answer anew. */
+  /** Discards everything written since `begin`. */
   restart(): void {
     this.empty();
     this.rcode = this.flags = 0;
     this.truncated = false;
   }
 
-  /** Takes all records back, as a truncated answer must look. */
+  /** Removes all records but keeps the question and the flags. */
   empty(): void {
     this.#at = this.#bodyAt;
     this.#answers = this.#authorities = this.#additionals = 0;
   }
 
-  /** Adds answers whose owner stands at `owner`. Gives where the first one's data stands, or −1 if they do not fit. */
+  /** Adds records to the answer section. Returns the message offset of the first RDATA, or −1 if they do not fit. */
   records(set: RecordSet, owner: number): number {
     const at = this.#copy(set, owner);
     if (at >= 0) this.#answers += set.rdata.length;
@@ -75,7 +75,7 @@ export class Answer {
     return at;
   }
 
-  /** As the others, but what does not fit is left out without a word: these records only spare a question. */
+  /** Adds records to the additional section. If they do not fit, omits them without marking the response truncated. */
   additional(set: RecordSet, owner: number): void {
     const before = this.truncated;
     if (this.#copy(set, owner) >= 0) this.#additionals += set.rdata.length;
@@ -121,7 +121,7 @@ export class Answer {
     this.#additionals += 1;
   }
 
-  /** Begins an option; gives where in `out` its data goes. */
+  /** Writes the header of an EDNS option. Returns the offset in `out` for its data. */
   option(code: number, length: number): number {
     const { out } = this;
     let at = this.#at;
@@ -133,7 +133,7 @@ export class Answer {
     return at;
   }
 
-  /** The client subnet as it came, with the scope for which the answer holds (RFC 7871 §7.2.1). */
+  /** Echoes the client subnet, with the prefix length for which the response is valid (RFC 7871 §7.2.1). */
   optSubnet(family: number, source: number, scope: number, address: Uint8Array): void {
     const bytes = (source + 7) >> 3;
     const at = this.option(8, 4 + bytes);
@@ -151,7 +151,7 @@ export class Answer {
     this.out[this.#optAt + 1] = length & 255;
   }
 
-  /** The finished message: a view that stays unchanged, because no later answer writes where it lies. */
+  /** Writes the header and returns the message. Later responses never overwrite it. */
   finish(): Uint8Array {
     const query = this.#query!;
     const { out } = this;

@@ -10,21 +10,21 @@ import { type Answer, FLAG_AA } from './answer.ts';
 import { FAMILY_NONE, FAMILY_V4, HEADER_BYTES, type Query, RCODE } from './query.ts';
 import type { Found, Resolution } from './resolution.ts';
 
-/** Links of a chain of aliases that are followed within our zones. */
+/** Maximum number of CNAME records to follow within our zones. */
 const MAX_CHAIN = 8;
-/** TTL of answers that name a PoP, seconds: how soon clients follow a change. */
+/** TTL of a PoP's address records, seconds. It determines how soon clients follow a routing change. */
 const ANSWER_TTL_SECONDS = 30;
-/** Addresses of one PoP in an answer: more would only lengthen it. */
+/** Maximum number of a PoP's addresses in one response. */
 const MAX_ADDRESSES = 8;
-/** Address records kept from table to table; dropped whole when there are more, as after many changes. */
+/** Maximum number of address record sets that are cached across routing tables. */
 const MAX_ADDRESS_SETS = 16_384;
-/** Says in a denial that the name does not exist (RFC 9824 §2); never asked for. */
+/** Marks a nonexistent name in an NSEC record (RFC 9824 §2). */
 const TYPE_NXNAME = 128;
 const TYPE_IXFR = 251;
 const TYPE_AXFR = 252;
 const TYPE_ANY = 255;
 const CLASS_IN = 1;
-/** RFC 8482 §4.2: what a question for everything gets. */
+/** The minimal answer to an ANY query (RFC 8482 §4.2). */
 const ANY_ANSWER = recordSet(TYPE.HINFO, 3600, [Buffer.from('\u0007RFC8482\u0000', 'latin1')]);
 
 export interface ComposerDeps {
@@ -35,26 +35,23 @@ export interface ComposerDeps {
   readonly regionOf: (address: Uint8Array, prefixLength: number) => Pick<Located, 'region' | 'scope'>;
 }
 
-/**
- * Whether zones that sign do so: not at all, with signatures that are remembered (an answer that needs another is
- * truncated), or with whatever is needed.
- */
+/** How to sign a response from a signed zone. With `cached`, a response that needs a new signature is truncated. */
 export type Signing = 'no' | 'remembered' | 'yes';
 
-/** Finds what a question is answered with, and writes it: records, the PoP for this client, referrals, denials. */
+/** Writes the records of a response: static records, the addresses of the client's PoP, referrals and denials. */
 export class Composer {
-  /** Of the last answer: for how much of the client's subnet it holds. */
+  /** Prefix length of the client subnet for which the last response is valid. */
   scope = 0;
-  /** Of the last answer: whether a zone that it is from signs. */
+  /** Whether the last response drew on a signed zone. */
   signable = false;
-  /** Signatures that were made for the last answer. */
+  /** Number of signatures computed for the last response. */
   signatures = 0;
   readonly #deps: ComposerDeps;
   readonly #answer: Answer;
   #table: RoutingTable | undefined;
   /** Prepared address records of the table's PoPs: index × 2, plus 1 for IPv6. */
   #addresses: (RecordSet | undefined)[] = [];
-  /** The same by content, so that a table that says the same has the same records, and signatures of them hold. */
+  /** Address records by content. Reusing them for a new routing table keeps their cached signatures valid. */
   readonly #addressSets = new BoundedMap<string, RecordSet>(MAX_ADDRESS_SETS);
   readonly #mergers = new WeakMap<RecordSet, { readonly own: RecordSet; readonly merged: RecordSet }>();
   #turn = 0;
@@ -62,7 +59,7 @@ export class Composer {
   #client: Uint8Array = new Uint8Array(4);
   #nowMs = 0;
   #signing: Signing = 'no';
-  /** Names of the chain that is followed. */
+  /** Names in the current CNAME chain. */
   readonly #chain: NameKey[] = [];
 
   constructor(answer: Answer, deps: ComposerDeps) {
@@ -70,13 +67,13 @@ export class Composer {
     this.#deps = deps;
   }
 
-  /** Before an answer that may have no question. */
+  /** Clears the results of the last response. Needed for responses that skip `compose`. */
   reset(): void {
     this.scope = this.signatures = 0;
     this.signable = false;
   }
 
-  /** Writes all sections but OPT into the answer that has begun. */
+  /** Writes all records except OPT. Call `ResponseWriter.begin` first. */
   compose(query: Query, client: Uint8Array, nowMs: number, signing: Signing): void {
     this.#query = query;
     this.#client = client;
@@ -86,7 +83,7 @@ export class Composer {
     const answer = this.#answer;
     if (query.class !== CLASS_IN || query.type === TYPE_AXFR || query.type === TYPE_IXFR)
       answer.rcode = RCODE.REFUSED;
-    // OPT is no type of data, and NXNAME never asked for (RFC 9824 §3.5).
+    // OPT and NXNAME are not valid query types (RFC 9824 §3.5).
     else if (query.type === 41 || query.type === TYPE_NXNAME) answer.rcode = RCODE.FORMERR;
     else if (query.type > TYPE_NXNAME && query.type < TYPE_ANY) answer.rcode = RCODE.NOTIMP;
     else this.#follow();
@@ -95,7 +92,7 @@ export class Composer {
   #follow(): void {
     const { type } = this.#query;
     let { key } = this.#query;
-    /** Where the name `key` stands in the answer. */
+    /** Offset of the name `key` in the response. */
     let owner = HEADER_BYTES;
     for (let link = 0; ; link += 1) {
       const found = this.#deps.resolution.find(key, this.#nowMs);
@@ -128,12 +125,12 @@ export class Composer {
       this.#chain[link] = key;
       owner = dataAt;
       key = nameKey(alias.rdata[0]!);
-      // A circle is shown once: no record may stand in an answer twice.
+      // Stop at a CNAME loop, because a record must not appear twice in a response.
       for (let at = 0; at <= link; at += 1) if (this.#chain[at] === key) return;
     }
   }
 
-  /** What the last name of a chain has of the type, or that it has none. */
+  /** Writes the records of the last name in a CNAME chain, or a denial if it has none of the queried type. */
   #conclude(found: Found, zone: Zone, key: NameKey, owner: number): void {
     const { type } = this.#query;
     const answer = this.#answer;
@@ -165,7 +162,7 @@ export class Composer {
     this.#deny(zone, key, owner, this.#typesOf(found, zone, key, type));
   }
 
-  /** Records of a name that stand in its zone, or that its signer makes. */
+  /** Returns a name's static, short-lived or DNSSEC records of one type. */
   #setOf(found: Found, zone: Zone, key: NameKey, type: number): RecordSet | undefined {
     const { signer } = zone;
     if (signer) {
@@ -181,7 +178,7 @@ export class Composer {
     return type === TYPE.TXT && found.text ? this.#merged(found.text, own) : own;
   }
 
-  /** Texts that were set beside those of the zone: one set, as a name has but one of each type. */
+  /** Merges short-lived TXT records with static ones, because a name has only one record set per type. */
   #merged(text: RecordSet, own: RecordSet | undefined): RecordSet {
     if (!own) return text;
     const known = this.#mergers.get(text);
@@ -191,7 +188,7 @@ export class Composer {
     return merged;
   }
 
-  /** Types that a name has, without the one that was asked for in vain. */
+  /** Returns the types to list in a name's NSEC record, except `asked`. */
   #typesOf(found: Found, zone: Zone, key: NameKey, asked: number): number[] {
     if (this.#signing === 'no' || !zone.signer) return [];
     const types = [...(found.sets?.keys() ?? [])];
@@ -202,17 +199,17 @@ export class Composer {
     return types.filter((one) => one !== asked).sort((a, b) => a - b);
   }
 
-  /** The SOA record that bounds how long a denial is remembered, and for who verifies the proof (RFC 9824 §3). */
+  /** Writes a negative response: the SOA record and, when signing, the NSEC proof (RFC 9824 §3). */
   #deny(zone: Zone, key: NameKey, owner: number, types: readonly number[]): void {
     this.#authority(zone.negative, zone, zone.key, owner + key.length - zone.key.length);
     const { signer } = zone;
     if (this.#signing === 'no' || !signer) return;
     this.#authority(signer.nsec(key, types), zone, key, owner);
-    // The name is said to exist without data; who knows of this form is told the truth besides (RFC 9824 §5).
+    // A compact denial claims that the name exists. Only clients that set the CO flag get NXDOMAIN (RFC 9824 §5).
     if (this.#answer.rcode === RCODE.NXDOMAIN && !this.#query.compactOk) this.#answer.rcode = RCODE.NOERROR;
   }
 
-  /** DS records of a zone of ours stand in the zone above, if that is ours too (RFC 4035 §3.1.4.1). */
+  /** Answers a DS query for an apex from the parent zone (RFC 4035 §3.1.4.1). Returns false if that is not ours. */
   #delegated(key: NameKey, owner: number): boolean {
     const parent = key.length > 1 ? this.#deps.zones.zoneOf(key.slice(parentAt(key))) : undefined;
     if (!parent) return false;
@@ -224,7 +221,10 @@ export class Composer {
     return true;
   }
 
-  /** Addresses of the PoP for this client: written, or there is none of this family, or there is none at all. */
+  /**
+   * Writes the addresses of the client's PoP. Returns `none` if only the other address family has a PoP, and `failed`
+   * if neither has.
+   */
   #route(found: Found, zone: Zone, key: NameKey, owner: number): 'answered' | 'none' | 'failed' {
     const { table: current, regionOf } = this.#deps;
     const query = this.#query;
@@ -243,7 +243,7 @@ export class Composer {
     const { region, scope } = regionOf(address, subnet ? query.subnetSource : address.length * 8);
     if (subnet) this.scope = scope;
     const family = query.type === TYPE.A ? 'v4' : 'v6';
-    // A signed answer is the same as the unsigned one before it, whose turn it has.
+    // A signed response is composed twice. Both passes must choose the same PoP, so only the first one advances.
     if (this.#signing === 'no') this.#turn = (this.#turn + 1) & 0x3fff_ffff;
     const site = found.site!;
     let pop = table.pick(region, site, found.key16, family, this.#turn);
@@ -276,8 +276,8 @@ export class Composer {
   }
 
   /**
-   * Name servers of a zone below ours, with the addresses of those that lie in it (RFC 1034 §4.3.2), and with the proof
-   * of which keys that zone has, or that it has none (RFC 4035 §3.1.4).
+   * Writes a referral: the name servers of the child zone and their glue records (RFC 1034 §4.3.2). When signing, adds
+   * the DS records or the proof that there are none (RFC 4035 §3.1.4).
    */
   #refer(found: Found, zone: Zone, owner: number, link: number): void {
     const answer = this.#answer;
@@ -324,7 +324,7 @@ export class Composer {
     if (!signer || this.#signing === 'no') return undefined;
     const nowSeconds = Math.floor(this.#nowMs / 1000);
     if (this.#signing === 'remembered' && !signer.remembers(set, key, nowSeconds)) {
-      // Who comes again by TCP is no forgery, and is worth a signature.
+      // A real client retries over TCP, where its address cannot be spoofed, and gets the signature then.
       this.#answer.truncated = true;
       return undefined;
     }

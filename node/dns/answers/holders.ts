@@ -1,23 +1,23 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16, PopId } from '../../../protocol/ids.ts';
 
-/** Resources whose holders a thread remembers, some 200 bytes each. */
+/** Maximum number of cached resources per thread, about 200 bytes each. */
 const REMEMBERED = 65_536;
-/** After this long what is remembered is asked for anew, and answered with meanwhile. */
+/** Age at which an entry is refreshed. The stale entry is used during the refresh. */
 const STALE_MS = 5_000;
-/** How long questions are gathered before they are asked at once. */
+/** How long lookups are collected into one batch. */
 const GATHER_MS = 20;
-/** Questions that wait; beyond them a flood of names that nobody holds is not asked about. */
+/** Maximum lookups per batch, so that a flood of random names cannot overload the main thread. */
 const WAITING = 1_024;
 
 export type Held = readonly (readonly [key16: Key16, pops: readonly PopId[]])[];
 
-/** Looks holders up where they are known: on the main thread. */
+/** Looks up the holders of resources on the main thread. */
 export type AskHolders = (keys: readonly Key16[]) => Promise<Held>;
 
 /**
- * Who holds what, as far as a thread has been asked for it. The first answer about a resource is that of its site; the
- * thread then learns who holds it, and the next answer leads there.
+ * A worker thread's cache of which PoPs store a resource. The first query for a resource is routed like its site and
+ * starts a lookup. Later queries are routed to a holder.
  */
 export class HeldByOthers {
   readonly #ask: AskHolders;
@@ -52,7 +52,7 @@ export class HeldByOthers {
       const at = this.#now();
       for (const [key16, pops] of await this.#ask(keys)) this.#known.set(key16, { pops, at });
     } catch {
-      // The main thread is closing; or it is busy, and the next question asks again.
+      // The main thread is closing or busy. The next query retries the lookup.
     }
   }
 }

@@ -1,4 +1,4 @@
-/** Reads queries in place: no object is made of a packet, every length is checked before it is used. */
+/** Parses queries in place, without creating an object per packet. Every length is checked before it is used. */
 
 export const RCODE = {
   NOERROR: 0,
@@ -13,12 +13,12 @@ export const RCODE = {
 } as const;
 export type Rcode = (typeof RCODE)[keyof typeof RCODE];
 
-/** What `Query.parse` says of a packet that must not be answered at all. */
+/** Result of `Query.parse` for a packet that must get no response. */
 export const DROP = -1;
 
 export const HEADER_BYTES = 12;
 const MAX_NAME = 255;
-/** Records behind the question that are looked at for OPT; a query has one or two. */
+/** Maximum number of records in the additional section. Real queries have at most two. */
 const MAX_EXTRA_RECORDS = 8;
 
 const TYPE_OPT = 41;
@@ -32,10 +32,10 @@ export const FAMILY_NONE = 0;
 export const FAMILY_V4 = 1;
 export const FAMILY_V6 = 2;
 
-/** Scratch in which a name is folded to lower case; the whole daemon reads one packet at a time. */
+/** Scratch buffer for converting a name to lower case. A thread parses one packet at a time. */
 const folded = Buffer.alloc(MAX_NAME + 1);
 
-/** One query, read anew by each `parse`; fields hold only until the next. */
+/** A parsed query. Each call of `parse` overwrites the fields. */
 export class Query {
   bytes: Uint8Array = new Uint8Array(0);
   id = 0;
@@ -49,14 +49,14 @@ export class Query {
   type = 0;
   class = 0;
   edns = false;
-  /** Payload size that the client takes by UDP, at least 512. */
+  /** Largest UDP response that the client accepts, bytes; at least 512. */
   udpSize = 512;
   dnssecOk = false;
-  /** Whether the client takes a denial in compact form for what it is, and wants the true code beside it (RFC 9824 §5). */
+  /** The CO flag: whether the client understands compact denials and wants NXDOMAIN with them (RFC 9824 §5). */
   compactOk = false;
   nsid = false;
   keepalive = false;
-  /** Whether there is a client subnet option; then its family, prefix length and masked address. */
+  /** Whether the query has a client subnet option. The `subnet…` fields are valid only if it does. */
   hasSubnet = false;
   subnetFamily = FAMILY_NONE;
   subnetSource = 0;
@@ -66,7 +66,7 @@ export class Query {
   cookieAt = 0;
   cookieLength = 0;
 
-  /** Reads a packet. Gives the response code that it deserves (`NOERROR`: go on), or `DROP`. */
+  /** Parses a packet. Returns `NOERROR` for a valid query, otherwise the response code or `DROP`. */
   parse(bytes: Uint8Array): Rcode | typeof DROP {
     this.bytes = bytes;
     this.questionEnd = HEADER_BYTES;
@@ -79,7 +79,7 @@ export class Query {
     if (bytes.length < HEADER_BYTES) return DROP;
     this.id = (bytes[0]! << 8) | bytes[1]!;
     this.flags = (bytes[2]! << 8) | bytes[3]!;
-    // Never answer an answer: two servers would otherwise talk for ever.
+    // Never respond to a response, or two servers could loop forever.
     if (this.flags & 0x8000) return DROP;
     this.opcode = (this.flags >> 11) & 15;
     if (this.opcode !== 0) return RCODE.NOTIMP;
@@ -117,12 +117,12 @@ export class Query {
     return RCODE.NOERROR;
   }
 
-  /** Reads the question; gives where it ends, or −1. */
+  /** Parses the question. Returns its end offset, or −1 if it is malformed. */
   #question(bytes: Uint8Array): number {
     let at = HEADER_BYTES;
     for (;;) {
       const length = bytes[at];
-      // A label of more than 63 bytes is a pointer or an obsolete form; neither may stand in a question.
+      // A length above 63 marks a pointer or an obsolete label type. Neither is allowed in a question.
       if (length === undefined || length > 63) return -1;
       const end = at + 1 + length;
       if (end - HEADER_BYTES > MAX_NAME || end > bytes.length) return -1;
@@ -157,7 +157,7 @@ export class Query {
         if (!this.#subnet(at, length)) return RCODE.FORMERR;
       } else if (option === OPTION_COOKIE) {
         if (length !== 8 && (length < 16 || length > 40)) return RCODE.FORMERR;
-        // Of several cookies the first counts (RFC 7873 §5.2).
+        // Only the first cookie counts (RFC 7873 §5.2).
         if (this.cookieLength === 0) {
           this.cookieAt = at;
           this.cookieLength = length;
@@ -169,7 +169,7 @@ export class Query {
     return RCODE.NOERROR;
   }
 
-  /** Reads a client subnet (RFC 7871 §6): exactly the bytes of its prefix, nothing set beyond it, no scope. */
+  /** Parses a client subnet (RFC 7871 §6). Returns false if it has surplus bytes or bits, or is otherwise invalid. */
   #subnet(at: number, length: number): boolean {
     const { bytes } = this;
     if (length < 4 || this.hasSubnet) return false;
@@ -192,7 +192,7 @@ export class Query {
   }
 }
 
-/** Where a name ends that stands at `at`, or −1. A pointer ends it; where it points to does not matter here. */
+/** Returns the end offset of the name at `from`, or −1 if it is malformed. Does not follow pointers. */
 function skipName(bytes: Uint8Array, from: number): number {
   let at = from;
   for (;;) {

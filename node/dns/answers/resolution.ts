@@ -7,17 +7,17 @@ import type { RecordSet } from '../records/record-set.ts';
 import type { Texts } from '../zones/text-records.ts';
 import type { Node, Zone, Zones } from '../zones/zone.ts';
 
-/** Names whose site is remembered. */
+/** Maximum number of names whose site is cached. */
 const REMEMBERED_SITES = 8192;
 
-/** What a name stands for. The fields hold until the next look-up. */
+/** The result of a name lookup, valid until the next lookup. */
 export interface Found {
   readonly kind: 'name' | 'absent' | 'referral' | 'outside';
   readonly zone: Zone | undefined;
   readonly sets: ReadonlyMap<number, RecordSet> | undefined;
-  /** At a referral the node where authority ends. */
+  /** The zone cut. Set only for a referral. */
   readonly cut: Node | undefined;
-  /** If a PoP is the answer to questions for addresses. */
+  /** Set if address queries are routed to a PoP of this site. */
   readonly site: SiteId | undefined;
   readonly key16: Key16 | undefined;
   readonly rank: number;
@@ -26,7 +26,7 @@ export interface Found {
 
 type Fields = { -readonly [K in keyof Found]: Found[K] };
 
-/** Finds what names stand for: records, sites, resources of `<label>.r.<site zone>`, wildcards, other zones. */
+/** Resolves names to records, sites, resources (`<label>.r.<site zone>`), wildcards or delegations. */
 export class Resolution {
   readonly #zones: Zones;
   readonly #texts: Texts;
@@ -49,12 +49,12 @@ export class Resolution {
     this.#siteOfName = siteOfName;
   }
 
-  /** Forgets what was remembered of sites, because the charter may have changed. */
+  /** Clears the cached sites. Call it when the charter may have changed. */
   forget(): void {
     this.#sites.clear();
   }
 
-  /** `nowMs` is for records that expire. The result is overwritten by the next call. */
+  /** Looks up a name. `nowMs` expires short-lived records. The next call overwrites the result. */
   find(key: NameKey, nowMs: number): Found {
     const found = this.#found;
     found.site = found.key16 = found.text = found.sets = found.cut = undefined;
@@ -77,14 +77,14 @@ export class Resolution {
       found.text = this.#texts.get(key, nowMs);
       if (found.text || this.#texts.isAbove(key, nowMs)) {
         found.kind = 'name';
-        // A name that exists is none that a wildcard stands for (RFC 4592 §2.2.1).
+        // A wildcard does not match a name that exists (RFC 4592 §2.2.1).
         if (!node) found.sets = undefined;
       }
     }
     return found;
   }
 
-  /** The name of a resource, found by its form: the common case, which one look-up decides. */
+  /** Fast path for resource names, which start with a label of 26 characters and the label `r`. */
   #resource(key: NameKey, nowMs: number): boolean {
     if (key.charCodeAt(0) !== 26 || key.charCodeAt(28) !== LETTER_R || key.charCodeAt(27) !== 1) return false;
     const above = this.#zones.node(key.slice(27));
@@ -99,7 +99,7 @@ export class Resolution {
     return true;
   }
 
-  /** A name that is not in the zones: below a site, a wildcard or nothing. */
+  /** Resolves a name that has no node, starting from its closest existing ancestor. */
   #search(key: NameKey): void {
     const found = this.#found;
     let at = 0;

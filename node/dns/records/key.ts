@@ -6,7 +6,7 @@ import type { NameKey } from './name.ts';
 export const ALGORITHM = 13;
 /** Digest of DS and CDS records: SHA-256 (RFC 4509). */
 const DIGEST = 2;
-/** Zone key and secure entry point: one key signs all, the keys too (RFC 4034 §2.1.1). */
+/** Zone key and secure entry point: one key signs all records, including DNSKEY (RFC 4034 §2.1.1). */
 const FLAGS = 257;
 const PROTOCOL = 3;
 
@@ -14,11 +14,11 @@ const PROTOCOL = 3;
 export class ZoneKey {
   /** Data of its DNSKEY record. */
   readonly dnskey: Uint8Array;
-  /** Tells keys of one zone apart at a glance (RFC 4034 appendix B). */
+  /** Key tag, a checksum that distinguishes the keys of a zone (RFC 4034 appendix B). */
   readonly tag: number;
   readonly #key: KeyObject;
 
-  /** Takes a private key in PEM. Fails with `CONFIG_INVALID`, `what` named. */
+  /** Parses a private key in PEM. Throws `CONFIG_INVALID` with `what` in the message. */
   constructor(pem: string, what: string) {
     try {
       this.#key = createPrivateKey(pem);
@@ -40,7 +40,7 @@ export class ZoneKey {
     return privateKey.export({ type: 'pkcs8', format: 'pem' }) as string;
   }
 
-  /** Signature as it stands in an RRSIG record: two numbers of 32 bytes (RFC 6605 §4). */
+  /** Returns a signature in RRSIG format: two numbers of 32 bytes (RFC 6605 §4). */
   sign(bytes: Uint8Array): Uint8Array {
     return sign('sha256', bytes, { key: this.#key, dsaEncoding: 'ieee-p1363' });
   }
@@ -61,7 +61,7 @@ function keyTag(dnskey: Uint8Array): number {
   return (sum + ((sum >> 16) & 0xffff)) & 0xffff;
 }
 
-/** DS and DNSKEY records in presentation format, for the parent zone's keeper. */
+/** Returns the DS and DNSKEY records in presentation format, for the operator of the parent zone. */
 export function printKey(name: string, apex: NameKey, key: ZoneKey): { ds: string; dnskey: string } {
   const hex = Buffer.from(key.ds(apex).subarray(4)).toString('hex').toUpperCase();
   const base64 = Buffer.from(key.dnskey.subarray(4)).toString('base64');

@@ -5,14 +5,14 @@ const MAX_LABEL = 63;
 const MAX_NAME = 255;
 
 /**
- * Names as the server keeps them: wire form with ASCII letters in lower case, as a string of one character a byte.
- * Other bytes are not folded (RFC 4343 §3.2). Such a key ends in the zero byte of the root.
+ * A name in wire form as a Latin-1 string, including the final zero byte. Only ASCII letters are converted to lower
+ * case (RFC 4343 §3.2).
  */
 export type NameKey = string;
 
 /**
- * Wire form of a name in presentation format (RFC 1035 §5.1, `\X` and `\DDD` escapes), case kept. A name without a
- * final dot is completed with `origin`, or taken as absolute if there is none. Fails with `CONFIG_INVALID`.
+ * Converts a name from presentation format (RFC 1035 §5.1) to wire form, preserving case. Appends `origin`, if given,
+ * to a name without a final dot. Throws `CONFIG_INVALID`.
  */
 export function nameBytes(text: string, origin?: Uint8Array): Uint8Array {
   const fail = (why: string) =>
@@ -54,26 +54,22 @@ export function nameBytes(text: string, origin?: Uint8Array): Uint8Array {
   return Uint8Array.from([...out, ...suffix]);
 }
 
-/** The key of a name in wire form. */
 export function nameKey(wire: Uint8Array): NameKey {
   const folded = Buffer.from(wire);
   for (let i = 0; i < folded.length; i += 1) {
-    // Length bytes are at most 63, below the letters, so that folding the whole name touches letters alone.
+    // Length bytes are at most 63, so they cannot be mistaken for letters.
     if (folded[i]! >= 0x41 && folded[i]! <= 0x5a) folded[i]! += 32;
   }
   return folded.toString('latin1');
 }
 
-/** Key of a name in text. Fails with `CONFIG_INVALID`. */
+/** Returns the key of a name in presentation format. Throws `CONFIG_INVALID`. */
 export const keyOfText = (text: string): NameKey => nameKey(nameBytes(text));
 
-/** Where the parent's name begins in a key; the root has no parent and gives its own length. */
+/** Returns the offset of the parent of the name at `at`. For the root, returns the length of the key. */
 export const parentAt = (key: NameKey, at = 0): number => at + 1 + key.charCodeAt(at);
 
-/**
- * The host name that a key stands for, without the final dot; bytes that no host name has become `\DDD`. The root is
- * the empty string.
- */
+/** Converts a key to a name without the final dot. Escapes special bytes as `\DDD`. The root is the empty string. */
 export function keyText(key: NameKey): string {
   let text = '';
   let at = 0;

@@ -24,13 +24,13 @@ export const TYPE = {
   HTTPS: 65,
   CAA: 257,
 } as const;
-/** Any other type is written as RFC 3597 has it: `TYPE99`, with `\\# 4 0a000001` for data. */
+/** Other types use the generic syntax of RFC 3597: `TYPE99`, with data such as `\# 4 0a000001`. */
 export type TypeName = keyof typeof TYPE | `TYPE${number}`;
 
 /** RRSIG, NSEC, DNSKEY, NSEC3, NSEC3PARAM, CDS, CDNSKEY. */
 const MADE_HERE = new Set([46, 47, 48, 50, 51, 59, 60]);
 
-/** The number of a type, or nothing if there is none of that name or it may not stand in a zone. */
+/** Returns the number of a type, or undefined if the type is unknown or not allowed in a zone. */
 export function typeNumber(name: string): number | undefined {
   const upper = name.toUpperCase();
   const numbered = /^TYPE(\d{1,5})$/.exec(upper);
@@ -39,23 +39,22 @@ export function typeNumber(name: string): number | undefined {
     : numbered
       ? Number(numbered[1])
       : 0;
-  // OPT and the types for questions are no data; keys, signatures and denials are made here.
+  // OPT and the query types (128 to 255) carry no zone data. DNSSEC records come from the signer.
   const stored = number > 0 && number <= 0xffff && number !== 41 && (number < 128 || number > 255);
   return stored && !MADE_HERE.has(number) ? number : undefined;
 }
 
-/** Record data of one record at most. */
+/** Maximum size of one record's data, bytes. */
 const MAX_RDATA = 4096;
 /** Parameters of SVCB and HTTPS by name (RFC 9460 §14.3.2). */
 const SVC_KEYS = ['mandatory', 'alpn', 'no-default-alpn', 'port', 'ipv4hint', 'ech', 'ipv6hint', 'dohpath'];
 
-/** A field of record data: bare or quoted, escapes still in it. */
 export interface Field {
   readonly text: string;
   readonly quoted: boolean;
 }
 
-/** Splits presentation format into fields at white space, minding quotes and escapes (RFC 1035 §5.1). */
+/** Splits presentation format into fields (RFC 1035 §5.1). Removes enclosing quotes but keeps escapes. */
 export function fieldsOf(value: string): Field[] {
   const fields: Field[] = [];
   const field = /"((?:[^"\\]|\\.)*)"|((?:[^\s"\\]|\\.)(?:[^\s\\"]|\\.|"(?:[^"\\]|\\.)*")*)|(\S)/gs;
@@ -68,8 +67,8 @@ export function fieldsOf(value: string): Field[] {
 }
 
 /**
- * Wire form of a record's data from presentation format, also the general one of RFC 3597; relative names are completed with `origin`. Names in it
- * are not compressed. Fails with `CONFIG_INVALID`.
+ * Converts record data from presentation format, or the generic syntax of RFC 3597, to uncompressed wire form. Appends
+ * `origin` to relative names. Throws `CONFIG_INVALID`.
  */
 export function rdataBytes(type: TypeName, value: string, origin: Uint8Array): Uint8Array {
   const generic = /^\\#\s+(\d{1,5})((?:\s+[0-9a-f]+)*)\s*$/i.exec(value);
@@ -163,7 +162,7 @@ export function rdataBytes(type: TypeName, value: string, origin: Uint8Array): U
   return bytes;
 }
 
-/** Strings for a TXT record from any text: cut into pieces of 255 bytes. */
+/** Encodes text as the data of a TXT record, in strings of at most 255 bytes. */
 export function textRdata(text: string): Uint8Array {
   const bytes = Buffer.from(text, 'utf8');
   const pieces: Buffer[] = [];
@@ -174,7 +173,7 @@ export function textRdata(text: string): Uint8Array {
   return Buffer.concat(pieces);
 }
 
-/** Seconds, plain or with units as zone files have them (`1h30m`). */
+/** Parses a duration in a zone file, such as `5400` or `1h30m`, into seconds. */
 export function seconds(text: string, fail: (why: string) => PresageError): number {
   const units: Record<string, number> = { s: 1, m: 60, h: 3600, d: 86_400, w: 604_800 };
   let total = 0;
@@ -195,7 +194,7 @@ function wide(value: number, bytes: 2 | 4): Uint8Array {
   return out;
 }
 
-/** Bytes of a field with its `\X` and `\DDD` escapes undone. */
+/** Decodes the `\X` and `\DDD` escapes of a field. */
 function unescaped(text: string): number[] {
   const out: number[] = [];
   const bytes = Buffer.from(text, 'utf8');

@@ -1,20 +1,19 @@
-/** Records of one name and type, ready to be copied into an answer whose question is the owner. */
+/** The records of one name and type (an RRset), ready to be copied into a response. */
 export interface RecordSet {
-  /** No two sets have the same number; what is remembered of a set is remembered by it. */
+  /** Unique number of this set, used as a cache key. */
   readonly number: number;
   readonly type: number;
   readonly ttl: number;
   readonly rdata: readonly Uint8Array[];
-  /** All records in wire form, their owner a pointer to the question. */
+  /** All records in wire form. Their owner name is a pointer to the question. */
   readonly wire: Uint8Array;
 }
 
-/** A pointer to the question's name: where every owner of an answer stands (RFC 1035 §4.1.4). */
+/** Compression pointer to the name in the question (RFC 1035 §4.1.4). */
 const QUESTION_POINTER = [0xc0, 0x0c];
 
 let numbers = 0;
 
-/** Records in wire form with the question as their owner. */
 export function recordSet(type: number, ttl: number, rdata: readonly Uint8Array[]): RecordSet {
   const parts = rdata.map((data) => {
     const head = Buffer.alloc(12);

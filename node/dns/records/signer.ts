@@ -6,16 +6,15 @@ import { type RecordSet, recordSet } from './record-set.ts';
 
 /** Longest name in wire form (RFC 1035 §2.3.4). */
 const MAX_NAME = 255;
-/** Signatures remembered for one zone, some 1 KB each. What is asked for often is signed once a day. */
+/** Maximum number of cached signatures per zone, about 1 KB each. */
 const REMEMBERED_SIGNATURES = 16_384;
-/** Denials remembered; random names are denied once each, and soon forgotten. */
+/** Maximum number of cached NSEC records per zone. */
 const REMEMBERED_DENIALS = 4_096;
-/** Since when signatures hold, before they are made, seconds: the clocks of those who verify may be late. */
+/** Signatures are backdated because a validator's clock may be slow. */
 const BACKDATED_SECONDS = 3 * 3_600;
-/** How long they hold, and after which time they are made anew: far before a TTL could outlive them. */
+/** Signatures are renewed days before they expire, so that they stay valid in resolver caches. */
 const VALID_SECONDS = 4 * 86_400;
 const RENEW_SECONDS = 86_400;
-/** TTL of the zone's keys. */
 const KEY_TTL_SECONDS = 3_600;
 
 interface Signature {
@@ -23,15 +22,14 @@ interface Signature {
   readonly renewAt: number;
 }
 
-/** Signs the answers of one zone as they are given, and denies by minimal lies (RFC 9824). */
+/** Signs the responses of one zone on demand, with compact denial of existence (RFC 9824). */
 export class ZoneSigner {
   readonly dnskey: RecordSet;
-  /** What the parent should hold, for parents that look (RFC 7344). */
+  /** The DS records that the parent zone should publish, for parents that poll for them (RFC 7344). */
   readonly cds: RecordSet;
   readonly cdnskey: RecordSet;
-  /** The DS records of this zone. */
   readonly ds: RecordSet;
-  /** Signatures made so far. */
+  /** Number of signatures computed so far. */
   made = 0;
   readonly #apex: NameKey;
   readonly #key: ZoneKey;
@@ -39,7 +37,7 @@ export class ZoneSigner {
   readonly #signatures = new LRUCache<string, Signature>({ max: REMEMBERED_SIGNATURES });
   readonly #denials = new LRUCache<string, RecordSet>({ max: REMEMBERED_DENIALS });
 
-  /** The first key signs; others are published for a change of keys. `negativeTtl` is that of denials, seconds. */
+  /** The first key signs; the others are only published, for a key rollover. `negativeTtl` is in seconds. */
   constructor(apex: NameKey, keys: readonly [ZoneKey, ...ZoneKey[]], negativeTtl: number) {
     this.#apex = apex;
     [this.#key] = keys;
@@ -52,7 +50,7 @@ export class ZoneSigner {
     this.ds = recordSet(TYPE.DS, KEY_TTL_SECONDS, ds);
   }
 
-  /** The signature over a set at a name, as the answer gives it: its own owner, no wildcard. Made if it is not remembered. */
+  /** Returns the RRSIG record of a set, cached if possible. For a wildcard match, `owner` is the expanded name. */
   rrsig(set: RecordSet, owner: NameKey, nowSeconds: number): RecordSet {
     const cacheKey = `${set.number} ${owner}`;
     const known = this.#signatures.get(cacheKey);
@@ -63,7 +61,7 @@ export class ZoneSigner {
     head[2] = ALGORITHM;
     head[3] = labelsOf(owner);
     head.writeUInt32BE(set.ttl, 4);
-    // Times are of 32 bits and compared as serial numbers (RFC 4034 §3.1.5).
+    // Timestamps have 32 bits and wrap around (RFC 4034 §3.1.5).
     head.writeUInt32BE((nowSeconds + VALID_SECONDS) >>> 0, 8);
     head.writeUInt32BE((nowSeconds - BACKDATED_SECONDS) >>> 0, 12);
     head.writeUInt16BE(this.#key.tag, 16);
@@ -74,7 +72,7 @@ export class ZoneSigner {
     return made;
   }
 
-  /** Whether the signature is remembered, and costs nothing. */
+  /** Whether `rrsig` would return a cached signature. */
   remembers(set: RecordSet, owner: NameKey, nowSeconds: number): boolean {
     const known = this.#signatures.peek(`${set.number} ${owner}`);
     return known !== undefined && nowSeconds < known.renewAt;
@@ -91,7 +89,9 @@ export class ZoneSigner {
   }
 }
 
-/** Where in the data of a type its names begin; they are signed in lower case (RFC 4034 §6.2, RFC 6840 §5.1). */
+/**
+ * Offset of the first name in each type's data. These names are signed in lower case (RFC 4034 §6.2, RFC 6840 §5.1).
+ */
 const NAMES_AT = new Map<number, number>([
   [TYPE.NS, 0],
   [TYPE.CNAME, 0],
@@ -101,14 +101,13 @@ const NAMES_AT = new Map<number, number>([
   [TYPE.SRV, 6],
 ]);
 
-/** Record data in canonical form. */
 function canonicalRdata(type: number, rdata: Uint8Array): Uint8Array {
   const from = NAMES_AT.get(type);
   if (from === undefined) return rdata;
   const folded = Uint8Array.from(rdata);
   let at = from;
   for (let names = type === TYPE.SOA ? 2 : 1; names > 0 && at < folded.length; names -= 1) {
-    // Length bytes are below the letters, so that a name can be folded as a whole.
+    // Data in the generic syntax is not validated, so a name may have no final zero byte.
     while (folded[at] !== 0) {
       const end = at + 1 + folded[at]!;
       for (at += 1; at < end; at += 1) if (folded[at]! >= 0x41 && folded[at]! <= 0x5a) folded[at]! += 32;
@@ -118,7 +117,7 @@ function canonicalRdata(type: number, rdata: Uint8Array): Uint8Array {
   return folded;
 }
 
-/** The records of a set as they are signed: canonical, in canonical order, each whole (RFC 4034 §6.3). */
+/** Encodes a set for signing: uncompressed records in canonical form and order (RFC 4034 §6.3). */
 function canonicalRecords(set: RecordSet, owner: NameKey): Uint8Array {
   const head = Buffer.concat([Buffer.from(owner, 'latin1'), Buffer.alloc(10)]);
   head.writeUInt16BE(set.type, head.length - 10);
@@ -134,7 +133,7 @@ function canonicalRecords(set: RecordSet, owner: NameKey): Uint8Array {
   );
 }
 
-/** Labels of a name as RRSIG counts them: neither the root nor a wildcard's asterisk (RFC 4034 §3.1.3). */
+/** Counts the labels of a name, except the root and a wildcard's asterisk (RFC 4034 §3.1.3). */
 function labelsOf(owner: NameKey): number {
   let labels = 0;
   for (let at = 0; owner.charCodeAt(at) !== 0; at = parentAt(owner, at)) labels += 1;
@@ -142,22 +141,23 @@ function labelsOf(owner: NameKey): number {
 }
 
 /**
- * The first name that can follow a name in canonical order (RFC 4034 §6.1), so that an NSEC record from one to the other
- * denies nothing else (RFC 9824 §3.1): a label of one zero byte before it. Where that has no room, the first name beyond
- * it of the same length or less.
+ * Returns the successor of a name in canonical order (RFC 4034 §6.1), so that its NSEC record covers no other name (RFC
+ * 9824 §3.1). This is `\000.<name>`, unless that would be too long.
  */
 export function nameAfter(owner: NameKey): NameKey {
   return owner.length + 2 <= MAX_NAME ? `\u0001\u0000${owner}` : raised(owner);
 }
 
-/** The name with the last byte of its first label raised that can be: beyond the name and all below it. */
+/**
+ * Increments the first label. The result sorts after the name and all its descendants, and is not longer than the name.
+ */
 function raised(owner: NameKey): NameKey {
   const length = owner.charCodeAt(0);
   if (length === 0) return owner;
   for (let at = length; at > 0; at -= 1) {
     const code = owner.charCodeAt(at);
     if (code === 255) continue;
-    // Letters are compared in lower case, so that what would become a capital letter goes beyond them.
+    // Skip the capital letters, because names are compared in lower case.
     const next = code === 0x40 ? 0x5b : code + 1;
     return String.fromCharCode(at) + owner.slice(1, at) + String.fromCharCode(next) + owner.slice(length + 1);
   }

@@ -3,7 +3,7 @@ import { sipHash24 } from './siphash.ts';
 /** How old a server cookie may be, and how far in the future, in seconds (RFC 9018 §4.3). */
 const COOKIE_LIFETIME_SECONDS = 3600;
 const COOKIE_AHEAD_SECONDS = 300;
-/** Client part and server part as this server makes them. */
+/** Size of the client cookie (8) plus our server cookie (16). */
 export const COOKIE_BYTES = 24;
 
 /**
@@ -12,7 +12,7 @@ export const COOKIE_BYTES = 24;
  */
 export class Cookies {
   readonly #key: Uint32Array;
-  /** Client cookie 8, version 1, reserved 3, time 4, address 4 or 16. */
+  /** Hash input, bytes: client cookie 8, version 1, reserved 3, time 4, address 4 or 16. */
   readonly #input = new Uint8Array(32);
 
   /** `secret` is 16 bytes. */
@@ -32,7 +32,7 @@ export class Cookies {
     return read32(bytes, at + 16) === swap(low) && read32(bytes, at + 20) === swap(high);
   }
 
-  /** Writes the whole cookie for the client cookie at `from` to `to` in `out`. */
+  /** Copies the client cookie at `bytes[from]` to `out[to]` and appends a new server cookie. */
   write(
     out: Uint8Array,
     to: number,
@@ -67,6 +67,6 @@ function write32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 3] = value;
 }
 
-/** SipHash gives its result in little-endian order. */
+/** Reverses the byte order, because the result of SipHash is little-endian. */
 const swap = (value: number) =>
   ((value << 24) | ((value & 0xff00) << 8) | ((value >>> 8) & 0xff00) | (value >>> 24)) >>> 0;

@@ -11,40 +11,39 @@ import type { Metrics } from '../../../protocol/ports/metrics.ts';
 /** How a service address is checked: not at all, by a connection, or by a request. */
 export type CheckKind = 'off' | 'tcp' | 'http' | 'https';
 
-/** What is checked of a PoP: the addresses that DNS answers with and the ports of its certificate. */
+/** The addresses and ports at which a PoP serves clients. */
 export type CheckTarget = Pick<Certificate, 'pop' | 'addressesV4' | 'addressesV6' | 'ports'>;
 
 export interface CheckOptions {
   readonly kind: Exclude<CheckKind, 'off'>;
-  /** Real ms that one check may take; 2 s by default. */
+  /** Timeout of one check, real ms; 2 s by default. */
   readonly timeoutMs?: number | undefined;
 }
 
 export interface CheckDeps {
-  /** All PoPs that DNS may name, this one among them. */
+  /** All PoPs that DNS may route to, including this one. */
   readonly targets: () => readonly CheckTarget[];
-  /** Hears of each round: which PoPs answered, and which did not. Those of which nothing can be told are left out. */
+  /** Called after each round with whether each PoP responded. Omits PoPs whose checks were all inconclusive. */
   readonly checked: (answered: ReadonlyMap<PopId, boolean>) => void;
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
 }
 
-/** Between rounds, real ms. */
+/** Pause between rounds, real ms. */
 const INTERVAL_MS = 5_000;
 const TIMEOUT_MS = 2_000;
-/** Checks under way at once. */
 const AT_ONCE = 64;
-/** What a server says that wants to be left alone (RFC 9110 §15.6.4); any other answer shows that it serves. */
+/** The only HTTP status that fails a check (RFC 9110 §15.6.4). */
 const UNAVAILABLE = 503;
-/** Errors of our own network, which say nothing of the PoP: this machine has no route of that family, or no ports left. */
+/** Local network errors, such as no route or no free port. They make a check inconclusive. */
 const OURS = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EMFILE', 'ENOBUFS', 'EAFNOSUPPORT', 'EINVAL']);
 
 type Outcome = boolean | undefined;
 
 /**
- * Checks the service addresses of all PoPs at regular intervals, as their clients would reach them. One failure changes
- * nothing: who hears of the rounds counts them (`protocol/hysteresis.ts`).
+ * Periodically checks the service addresses of all PoPs, the way clients reach them. A single failure does not change
+ * routing; see `Hysteresis` in `protocol/routing/health.ts`.
  */
 export class ServiceChecks {
   readonly #options: CheckOptions;
@@ -57,7 +56,7 @@ export class ServiceChecks {
     this.#deps = deps;
   }
 
-  /** Resolves after the first round, so that nothing is answered that has not been looked at; goes on by itself. */
+  /** Starts the periodic checks. Resolves after the first round, so that DNS need not route to unchecked PoPs. */
   async start(): Promise<void> {
     await this.round();
     this.#schedule();
@@ -79,7 +78,7 @@ export class ServiceChecks {
     });
   }
 
-  /** Checks every address of every PoP once. A PoP has answered if each address of which it can be told has. */
+  /** Checks every address of every PoP once. A PoP passes if all its conclusive checks pass. */
   async round(): Promise<void> {
     const { kind } = this.#options;
     const jobs = this.#deps.targets().flatMap((target) => {
@@ -92,7 +91,7 @@ export class ServiceChecks {
     const work = async () => {
       while (next < jobs.length) {
         const { pop, host, port } = jobs[next++]!;
-        // A service that does not run is no service that answers.
+        // Port 0 means that the PoP does not offer this service.
         const outcome = port === 0 ? false : await this.#check(host, port);
         if (outcome === undefined) continue;
         this.#deps.metrics.count('dns_checks_total', { outcome: outcome ? 'answered' : 'failed' });
@@ -107,7 +106,7 @@ export class ServiceChecks {
     const { kind, timeoutMs = TIMEOUT_MS } = this.#options;
     const { promise, resolve } = Promise.withResolvers<Outcome>();
     const failed = (error: NodeJS.ErrnoException) => resolve(OURS.has(error.code ?? '') ? undefined : false);
-    // Asks after the server itself, not a resource (RFC 9110 §9.3.7): no origin hears of it.
+    // `OPTIONS *` addresses the server itself (RFC 9110 §9.3.7), so the check never reaches an origin.
     const options = { host, port, path: '*', method: 'OPTIONS', agent: false, timeout: timeoutMs };
     const probe =
       kind === 'tcp'
@@ -117,7 +116,7 @@ export class ServiceChecks {
             .on('response', ({ statusCode }) => resolve(statusCode !== UNAVAILABLE))
             .end();
     probe.on('error', failed).on('timeout', () => resolve(false));
-    // A connection that trickles is never idle.
+    // The socket's idle timeout would never fire for a response that trickles in.
     const cancel = this.#deps.clock.after(timeoutMs, () => resolve(false));
     return promise.finally(() => {
       cancel();

@@ -1,23 +1,26 @@
-/** Buckets; two clients that fall into one share it, which the hash's secret keeps from being arranged. */
+/** Clients whose hashes collide share a bucket. The secret seed keeps attackers from arranging collisions. */
 const BUCKETS = 1 << 16;
-/** A client prefix is one household or one network: what can be forged together (RFC 7871 §11.1 uses the same cut). */
+/** Clients are grouped by /24 or /56, typically one network or household (as in RFC 7871 §11.1). */
 const V4_BYTES = 3;
 const V6_BYTES = 7;
 
 export interface RateLimitOptions {
-  /** Answers a second to one client prefix (/24, /56); 0 for no limit. Large resolvers send thousands. */
+  /** NOERROR responses per second and client prefix; 0 for no limit. Large resolvers need thousands. */
   readonly answersPerSecond: number;
-  /** Errors and denials a second to one client prefix; 0 for no limit. */
+  /** Error responses, including NXDOMAIN, per second and client prefix; 0 for no limit. */
   readonly errorsPerSecond: number;
-  /** Every how many-th refused answer is sent truncated, so that a real client comes back by TCP; 0 for never. */
+  /**
+   * Send every n-th rate-limited response truncated, so that real clients retry over TCP (`slip` in BIND); 0 drops them
+   * all.
+   */
   readonly slip: number;
 }
 
 export type RateVerdict = 'send' | 'truncate' | 'drop';
 
 /**
- * Response rate limiting: a token bucket per client prefix and kind of answer, of one second's depth. Fixed memory,
- * nothing allocated. Only for UDP without a valid cookie, whose sender may be forged.
+ * Response rate limiting for UDP queries without a valid cookie, whose source may be spoofed. Each client prefix has
+ * one token bucket for errors and one for other responses, with a burst of one second. Uses fixed memory.
  */
 export class RateLimit {
   readonly #options: RateLimitOptions;
@@ -32,7 +35,7 @@ export class RateLimit {
     this.#seed = seed;
   }
 
-  /** What to do with an answer to `client`. Loopback is never limited. A clock that is set back costs a refill, no more. */
+  /** Counts a response to `client` and decides whether to send it. Loopback addresses are never limited. */
   judge(client: Uint8Array, error: boolean, nowMs: number): RateVerdict {
     const rate = error ? this.#options.errorsPerSecond : this.#options.answersPerSecond;
     if (rate === 0 || isLoopback(client)) return 'send';

@@ -7,16 +7,16 @@ import type { RateLimit } from './rate-limit.ts';
 
 export type Transport = 'udp' | 'tcp';
 
-/** Answers a packet of a client whose address is 4 or 16 bytes, or drops it. The answer's memory is reused by the next. */
+/** Returns the response to a packet, or undefined to drop it. `client` is an address of 4 or 16 bytes. */
 export type Respond = (bytes: Uint8Array, client: Uint8Array, transport: Transport) => Uint8Array | undefined;
 
-/** Largest answer by UDP, bytes, whatever the client offers: no path fragments it (DNS Flag Day 2020). */
+/** Maximum size of a UDP response, chosen to avoid IP fragmentation (DNS Flag Day 2020). */
 const MAX_UDP_BYTES = 1232;
 
 export interface ResponderOptions {
-  /** Sent to who asks for it (RFC 5001). */
+  /** Server identifier, sent on request (RFC 5001). */
   readonly nsid?: string | undefined;
-  /** Told to TCP clients that ask (RFC 7828), in ms. */
+  /** Idle timeout, ms, sent to TCP clients on request (RFC 7828). */
   readonly tcpIdleMs: number;
 }
 
@@ -27,7 +27,7 @@ export interface ResponderDeps extends ComposerDeps {
   readonly now: () => number;
 }
 
-/** Indices of `Responder.tally` behind those of the response codes, which end at 23. */
+/** Indices into `Responder.tally`. Indices up to 23 are response codes. */
 export const TALLY = {
   malformed: 24,
   limited: 25,
@@ -36,24 +36,24 @@ export const TALLY = {
 const TALLY_SIZE = 27;
 
 /**
- * Signatures a second that are made for who may be forged. One costs some 70 microseconds, so that a flood of new names
- * takes a seventh of a core, and real clients beyond it come by TCP or with a cookie.
+ * Limit on new signatures for clients whose address may be spoofed. A signature takes about 70 µs, so a flood of new
+ * names uses a seventh of a core. Beyond the limit, real clients retry over TCP or with a cookie.
  */
 const SIGNATURES_PER_SECOND = 2_000;
 
 /**
- * Answers one packet at a time, with no lock and next to no allocation: the question is copied as it came (which
- * keeps its case, against forgery), records are copied from prepared wire forms, owners are pointers.
+ * Responds to one packet at a time and allocates almost nothing: records are copied from prepared wire forms. The
+ * question is echoed byte for byte, because resolvers randomize its case to detect spoofing.
  */
 export class Responder {
-  /** Answers by response code, and the counts named in `TALLY`. Read and reset by the owner. */
+  /** Counts of responses by response code, and of the events in `TALLY`. The server reads and resets them. */
   readonly tally = new Float64Array(TALLY_SIZE);
   readonly #options: ResponderOptions;
   readonly #deps: ResponderDeps;
   readonly #query = new Query();
   readonly #answer = new Answer();
   readonly #composer: Composer;
-  /** Signatures that may be made; trusted clients may overdraw it. */
+  /** Budget for new signatures. Trusted clients may overdraw it. */
   readonly #budget = new TokenBucket({ perSecond: SIGNATURES_PER_SECOND, burst: SIGNATURES_PER_SECOND }, 0);
   readonly #nsid: Uint8Array | undefined;
 
@@ -64,7 +64,7 @@ export class Responder {
     this.#nsid = options.nsid ? Buffer.from(options.nsid, 'utf8').subarray(0, 128) : undefined;
   }
 
-  /** The answer to a packet from `client` (4 or 16 bytes), or nothing if it deserves none. Never throws on input. */
+  /** Returns the response to a packet from `client` (4 or 16 bytes), or undefined to drop it. Accepts any input. */
   respond(bytes: Uint8Array, client: Uint8Array, transport: Transport): Uint8Array | undefined {
     const query = this.#query;
     const { tally } = this;
@@ -93,7 +93,7 @@ export class Responder {
       }
       if (query.questionEnd > HEADER_BYTES) this.#composer.compose(query, client, nowMs, 'no');
     } else answer.rcode = parsed;
-    // Signing is dear: only what will be sent whole is composed again with signatures.
+    // Signing is expensive, so a response is composed again with signatures only if it passes the rate limit.
     let sign = parsed === RCODE.NOERROR && query.dnssecOk && this.#composer.signable;
     if (!trusted && this.#deps.rateLimit) {
       const verdict = this.#deps.rateLimit.judge(client, answer.rcode !== RCODE.NOERROR, nowMs);
@@ -108,7 +108,7 @@ export class Responder {
       answer.restart();
       const left = this.#budget.available(nowMs);
       this.#composer.compose(query, client, nowMs, trusted || left > 0 ? 'yes' : 'remembered');
-      // At most a second's signatures in debt, so that others wait no longer than that.
+      // Cap the debt, so that untrusted clients wait at most one second for new signatures.
       this.#budget.spend(nowMs, Math.min(this.#composer.signatures, left + SIGNATURES_PER_SECOND));
     }
     if (answer.truncated) {
@@ -131,7 +131,7 @@ export class Responder {
     return length;
   }
 
-  /** The OPT record (RFC 6891 §6): our size, the upper bits of the code, the DO bit as it came, options asked for. */
+  /** Writes the OPT record (RFC 6891 §6) and, if `withOptions` is true, the options that the client requested. */
   #writeOpt(client: Uint8Array, nowMs: number, withOptions: boolean, transport: Transport): void {
     const query = this.#query;
     const answer = this.#answer;

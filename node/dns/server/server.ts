@@ -17,16 +17,16 @@ import { Responder, TALLY } from './responder.ts';
 import { listenTcp, type TcpOptions } from './tcp.ts';
 import { listenUdp } from './udp.ts';
 
-/** How often counts go to the metrics: a call per packet would cost more than the answer. */
+/** Interval between metric updates. One update per packet would cost more than the response. */
 const FLUSH_MS = 1000;
-/** Tries to find a port that is free by UDP and TCP when the system chooses. */
+/** Maximum attempts to find a port that is free for both UDP and TCP. */
 const PORT_TRIES = 16;
 
 export interface DnsServerOptions {
   readonly zones: readonly ZoneConfig[];
-  /** Name of this server for who asks (RFC 5001), usually the PoP's name. */
+  /** Server identifier (RFC 5001), usually the PoP's name. */
   readonly nsid?: string | undefined;
-  /** 16 bytes that servers of one address share (RFC 9018); by default drawn at start. */
+  /** Secret of 16 bytes, shared by all servers at one address (RFC 9018). Random by default. */
   readonly cookieSecret?: Uint8Array | undefined;
   readonly rateLimit?: Partial<RateLimitOptions> | undefined;
   readonly tcp?: Partial<TcpOptions> | undefined;
@@ -35,10 +35,10 @@ export interface DnsServerOptions {
 }
 
 export interface DnsServerDeps {
-  /** The routing table of now. Swapped in whole: the next packet sees the new one. */
+  /** Returns the current routing table. */
   readonly table: () => RoutingTable;
   readonly regionOf: (address: Uint8Array, prefixLength: number) => Pick<Located, 'region' | 'scope'>;
-  /** The site of a host name in lower case without the final dot, if any. What it gives is remembered until the table changes. */
+  /** Returns the site of a host name (lower case, no final dot). Results are cached until the table changes. */
   readonly siteOfName: (name: string) => SiteId | undefined;
   readonly clock: Clock;
   readonly log: Log;
@@ -53,15 +53,14 @@ export interface DnsListener {
 
 export interface DnsServer {
   /**
-   * Listens by UDP and TCP. Port 0 takes one that is free for both. A wildcard host answers from whichever address
-   * the system picks: on a machine with several, listen on each.
+   * Listens on UDP and TCP. Port 0 picks a port that is free for both. With a wildcard host, the system chooses the
+   * source address of responses, so on a machine with several addresses, listen on each.
    */
   listen(host: string, port: number): Promise<DnsListener>;
-  /** A TXT record until a time, Unix ms; see `Texts.put`. Resolves when every thread answers with it. */
+  /** Sets a short-lived TXT record; see `TextRecords.put`. Resolves when every thread serves it. */
   setText(name: string, value: string, expiresAtMs: number): Promise<void>;
-  /** Other zones, whole. Fails with `CONFIG_INVALID` and then keeps the old ones. */
+  /** Replaces all zones. On failure, throws `CONFIG_INVALID` and keeps the previous ones. */
   setZones(zones: readonly ZoneConfig[]): void;
-  /** Stops listening everywhere. */
   close(): Promise<void>;
 }
 
@@ -102,7 +101,7 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
     try {
       return responder.respond(bytes, client, transport);
     } catch (error) {
-      // A defect, not the client's doing; the next packet must be answered all the same.
+      // This is a bug in the server. Drop the packet and keep serving.
       deps.metrics.count('errors_total', { code: 'INTERNAL' });
       deps.log.error('dns: answering failed', { error });
       return undefined;

@@ -6,20 +6,20 @@ import { senderAddress } from '../../platform/address.ts';
 import type { Respond } from './responder.ts';
 import type { Listening } from './udp.ts';
 
-/** A query is a name and a few options; nothing that we answer is longer. */
+/** Maximum size of a query. Real ones hold only a name and a few options. */
 const MAX_QUERY_BYTES = 4096;
-/** Answers that a client has not taken yet, bytes; above it no more of its queries are read. */
+/** Backpressure: no further queries are read from a client that has more unsent response bytes than this. */
 const MAX_UNREAD_BYTES = 256 * 1024;
 
 export interface TcpOptions {
-  /** Connections at once, and at once from one address. */
+  /** Maximum number of concurrent connections. */
   readonly connections: number;
   readonly connectionsPerClient: number;
-  /** Real ms after which a connection on which nothing moves is closed (RFC 7766 §6.2.3). */
+  /** Idle timeout, real ms (RFC 7766 §6.2.3). */
   readonly idleMs: number;
 }
 
-/** Answers queries by TCP: each behind its length, several in a connection (RFC 7766). */
+/** Serves length-prefixed, pipelined queries over TCP (RFC 7766). Throws `CONFIG_INVALID` if it cannot listen. */
 export function listenTcp(
   options: TcpOptions & { readonly host: string; readonly port: number; readonly reusePort: boolean },
   respond: Respond,
@@ -90,7 +90,7 @@ function serve(
       const answer = respond(pending.subarray(2, 2 + length), client, 'tcp');
       pending = pending.subarray(2 + length);
       if (!answer) {
-        // What deserves no answer by UDP is not spoken to any further by TCP.
+        // Over UDP, this packet would be dropped. Over TCP, close the connection.
         socket.destroy();
         return;
       }
@@ -101,7 +101,7 @@ function serve(
       if (socket.writableLength > MAX_UNREAD_BYTES) socket.pause();
     }
   };
-  // Bytes that trickle keep a connection from being idle, so that a query begun must also end in that time.
+  // A query that trickles in would never trigger the idle timeout, so each query also has a deadline.
   let deadline: NodeJS.Timeout | undefined;
   const judge = () => {
     if (pending.length === 0 || socket.isPaused()) {

@@ -14,7 +14,7 @@ import { type AskHolders, HeldByOthers } from '../answers/holders.ts';
 import type { ZoneConfig } from '../zones/zone.ts';
 import { createDnsServer, type DnsListener, type DnsServer, type DnsServerOptions } from './server.ts';
 
-/** What a thread needs to know of the cluster; no secrets. */
+/** The part of the charter that a thread needs. It contains no secrets. */
 export interface ThreadCharter extends Pick<Charter, 'networks' | 'countries' | 'defaultRegion'> {
   readonly sites: readonly { readonly id: SiteId; readonly hosts: readonly string[] }[];
 }
@@ -27,7 +27,7 @@ export interface ThreadOptions {
   readonly seed: number;
 }
 
-/** A DNS server in a worker thread: it owns its sockets, its table is sent whole, its counts are asked for. */
+/** A DNS server in a worker thread, with its own sockets. The main thread sends it updates and polls its metrics. */
 export class DnsThread {
   #server: DnsServer | undefined;
   readonly #listeners = new Set<DnsListener>();
@@ -56,7 +56,7 @@ export class DnsThread {
     );
   }
 
-  /** Listens; gives the port. A foreseen failure comes back as data, since errors lose their code on the way. */
+  /** Listens and returns the port. Expected errors are returned as data, because Comlink drops error codes. */
   async listen(host: string, port: number): Promise<number | { readonly message: string }> {
     try {
       const listener = await this.#running().listen(host, port);
@@ -68,7 +68,6 @@ export class DnsThread {
     }
   }
 
-  /** Stops listening at one address. */
   async silence(host: string, port: number): Promise<void> {
     for (const listener of this.#listeners) {
       if (listener.address.host !== host || listener.address.port !== port) continue;
@@ -81,7 +80,6 @@ export class DnsThread {
     this.#table = RoutingTable.fromData(data, (key16) => this.#held?.get(key16));
   }
 
-  /** Clients are placed by this charter from now on. */
   setCharter(charter: ThreadCharter): void {
     this.#geography = new Geography(charter, this.#countryOf);
     this.#sites = new Sites(charter as unknown as Charter);

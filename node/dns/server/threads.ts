@@ -34,7 +34,7 @@ export interface DnsThreadsDeps {
   readonly log: Log;
   readonly metrics: Metrics;
   readonly random: Random;
-  /** Tests pass their own, so that they can end threads. */
+  /** Lets tests intercept threads in order to terminate them. */
   readonly startThread?: typeof startDnsThread | undefined;
 }
 
@@ -42,9 +42,9 @@ export const startDnsThread = (): Thread<DnsThread> =>
   startThread<DnsThread>(import.meta.url, './thread', { heapMb: HEAP_MB });
 
 /**
- * DNS servers on threads of their own, away from the work of the main thread. The system spreads clients over them.
- * Threads share nothing, so each is sent zones, charter, routing table and short-lived records. A thread that dies is
- * replaced.
+ * Runs DNS servers in worker threads, so that a busy main thread does not delay responses. The operating system
+ * distributes clients among them. Each thread gets its own copy of the zones, charter, routing table and short-lived
+ * records. A thread that dies is replaced.
  */
 export class DnsThreads implements DnsServer {
   readonly #options: DnsThreadsOptions;
@@ -96,7 +96,7 @@ export class DnsThreads implements DnsServer {
     void this.#tell((remote) => remote.swap(data));
   }
 
-  /** Every thread places clients by this charter from now on. */
+  /** Sends every thread the new charter, without its secrets. */
   setCharter(charter: ThreadCharter): void {
     this.#charter = withoutSecrets(charter);
     void this.#tell((remote) => remote.setCharter(this.#charter));
@@ -130,7 +130,7 @@ export class DnsThreads implements DnsServer {
     try {
       const options = { server: { ...server, zones: [] }, geoDatabase, seed: random.uint32() };
       await remote.start(options, Comlink.proxy(ask));
-      // From here on it is sent every change. What changed before is sent now.
+      // The thread receives all updates from here on. Next, send it the current state.
       this.#threads.add(thread);
       await remote.setCharter(this.#charter);
       await remote.setZones(this.#zoneConfigs);
@@ -158,7 +158,7 @@ export class DnsThreads implements DnsServer {
     });
   }
 
-  /** Calls every thread. One that dies meanwhile hears of it when it is replaced. */
+  /** Calls every thread. Failures are only logged, because a dead thread's replacement gets the current state. */
   async #tell(call: (remote: Remote<DnsThread>) => Promise<unknown>): Promise<void> {
     await Promise.all(
       [...this.#threads].map(({ remote }) =>
@@ -182,7 +182,6 @@ export class DnsThreads implements DnsServer {
   }
 }
 
-/** What a thread needs of the charter. The secrets of sites stay here. */
 function withoutSecrets({ networks, countries, defaultRegion, sites }: ThreadCharter): ThreadCharter {
   return { networks, countries, defaultRegion, sites: sites.map(({ id, hosts }) => ({ id, hosts })) };
 }

@@ -21,7 +21,7 @@ export interface UdpOptions {
   readonly reusePort: boolean;
 }
 
-/** Answers datagrams. Fails with `CONFIG_INVALID` if the address cannot be had. */
+/** Serves queries over UDP. Throws `CONFIG_INVALID` if it cannot listen. */
 export function listenUdp(
   options: UdpOptions,
   respond: Respond,
@@ -30,7 +30,7 @@ export function listenUdp(
   const socket = createSocket({
     type: options.family === 6 ? 'udp6' : 'udp4',
     reusePort: options.reusePort,
-    // Answers go to the address that a packet came from, so nothing is ever looked up; this spares a tick each.
+    // Responses always go to IP addresses. Skipping the default lookup saves one tick per response.
     lookup: (host, _options, found) => found(null, host, options.family),
   });
   socket.on('message', (bytes, sender) => {
@@ -50,7 +50,7 @@ export function listenUdp(
     socket.bind({ address: options.host, port: options.port, exclusive: true }, () => {
       socket.off('error', refused);
       socket.on('error', (error) => {
-        // Such as a destination that cannot be reached; the client asks again.
+        // For example, the destination is unreachable. The client will retry.
         deps.metrics.count('dns_send_failures_total');
         deps.log.debug('dns: sending failed', { error: coded(error).message });
       });

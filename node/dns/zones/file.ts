@@ -3,14 +3,13 @@ import { nameBytes } from '../records/name.ts';
 import { seconds, type TypeName, typeNumber } from '../records/rdata.ts';
 import type { RecordConfig } from './zone.ts';
 
-/** Size of one zone file; a million records have some 60 MB. */
+/** Maximum size of a zone file. A million records take about 60 MB. */
 const MAX_FILE_CHARACTERS = 128 << 20;
 const MAX_TTL_SECONDS = 0x7fff_ffff;
 
 /**
- * Reads a zone file (RFC 1035 §5): `$ORIGIN`, `$TTL`, parentheses, comments, quotes, empty owners. `$INCLUDE` and
- * `$GENERATE` are refused. Names and the names in the data come out absolute. Fails with `CONFIG_INVALID`, the line
- * named.
+ * Parses a zone file (RFC 1035 §5) and makes all names absolute. Supports `$ORIGIN` and `$TTL`, but not `$INCLUDE` or
+ * `$GENERATE`. Throws `CONFIG_INVALID` with the line number.
  */
 export function parseZoneFile(text: string, zone: string): RecordConfig[] {
   if (text.length > MAX_FILE_CHARACTERS)
@@ -80,7 +79,7 @@ interface Entry {
   readonly fields: readonly string[];
 }
 
-/** Logical lines: fields with their quotes and escapes, parentheses joined, comments gone, empty lines left out. */
+/** Yields logical lines: joins lines in parentheses, and skips comments and empty lines. Keeps quotes and escapes. */
 function* entriesOf(text: string): Generator<Entry> {
   const token =
     /"(?:[^"\\\n]|\\[^\n])*"|;[^\n]*|[()]|\r?\n|[ \t]+|(?:[^\s"();\\]|\\[^\n])+(?:"(?:[^"\\\n]|\\[^\n])*")?|./gy;

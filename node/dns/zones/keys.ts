@@ -6,16 +6,16 @@ import { keyOfText } from '../records/name.ts';
 import type { ZoneConfig } from './zone.ts';
 
 /**
- * Keys lie in one directory, `cdn.example.net.key` for the zone `cdn.example.net`; the same file at every PoP. A key in
- * `cdn.example.net.standby.key` is published and signs nothing: it takes the other's place once resolvers and the parent
- * zone know it.
+ * The key of the zone `cdn.example.net` is stored in `cdn.example.net.key`, which must be the same at every PoP. A key
+ * in `cdn.example.net.standby.key` is published but signs nothing. The operator can make it the active key once
+ * resolvers and the parent zone know it.
  */
 const SUFFIX = '.key';
 const STANDBY_SUFFIX = '.standby.key';
 
 const bareName = (name: string) => name.toLowerCase().replace(/\.$/, '') || 'root';
 
-/** The zones, with keys for those that have any in the directory. Fails with `CONFIG_INVALID`, the file named. */
+/** Returns the zones with the keys that the directory has for them. Throws `CONFIG_INVALID` with the file name. */
 export async function readZoneKeys(directory: string, zones: readonly ZoneConfig[]): Promise<ZoneConfig[]> {
   const read = async (file: string): Promise<string | undefined> => {
     const path = join(directory, file);
@@ -40,7 +40,7 @@ export async function readZoneKeys(directory: string, zones: readonly ZoneConfig
   );
 }
 
-/** The key of a zone in a directory, made if there is none. Fails with `CONFIG_INVALID`. */
+/** Reads a zone's key from a directory, or creates it there. Throws `CONFIG_INVALID`. */
 export async function obtainZoneKey(
   directory: string,
   zone: string,

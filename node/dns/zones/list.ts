@@ -11,7 +11,7 @@ const SUFFIX = '.zone';
 const MAX_FILE_BYTES = 64 << 20;
 const MAX_FILES = 10_000;
 
-/** The zones of this PoP: those of the charter, of `dns.zones`, and of the zone files; with the keys that sign them. */
+/** The zones from the charter, `dns.zones` and the zone files, with their signing keys. */
 export class ZoneList {
   readonly #config: Pick<Config, 'dns'>;
   readonly #charter: () => Pick<Charter, 'sites'>;
@@ -23,7 +23,7 @@ export class ZoneList {
     this.#charter = charter;
   }
 
-  /** Fails with `CONFIG_INVALID`, file and line named. */
+  /** Throws `CONFIG_INVALID` if a zone file or key cannot be read or parsed. */
   static async read(config: Pick<Config, 'dns'>, charter: () => Pick<Charter, 'sites'>): Promise<ZoneList> {
     const list = new ZoneList(config, charter);
     await list.renew();
@@ -38,7 +38,7 @@ export class ZoneList {
     return this.#apexes;
   }
 
-  /** Reads charter, zone files and keys again. Fails with `CONFIG_INVALID`, and then keeps what was there. */
+  /** Reloads the zones and keys. On failure, throws `CONFIG_INVALID` and keeps the previous zones. */
   async renew(): Promise<readonly ZoneConfig[]> {
     const { zones, zoneFiles, dnssec } = this.#config.dns;
     const named = zones.map((name) => ({ name }));
@@ -51,9 +51,8 @@ export class ZoneList {
 }
 
 /**
- * Adds the records of zone files to zones: `cdn.example.zone` in the directory belongs to the zone `cdn.example.`, which
- * is added if it is not among them. A directory that is not there has no files. Fails with `CONFIG_INVALID`, file and
- * line named.
+ * Adds the records of a directory's zone files to `zones`. The file `cdn.example.zone` extends or creates the zone
+ * `cdn.example.`. A missing directory counts as empty. Throws `CONFIG_INVALID`.
  */
 export async function readZones(directory: string, zones: readonly ZoneConfig[]): Promise<ZoneConfig[]> {
   const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {

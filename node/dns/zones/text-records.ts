@@ -4,13 +4,10 @@ import { TYPE, textRdata } from '../records/rdata.ts';
 import { type RecordSet, recordSet } from '../records/record-set.ts';
 import { isWithin, type Zones } from './zone.ts';
 
-/** An ACME client sets one or two at a time for each name of a certificate. */
+/** Limits on names and on values per name. An ACME client sets one or two values for each name in a certificate. */
 const MAX_NAMES = 1024;
 const MAX_VALUES = 16;
-/**
- * TTL of answers, seconds. Who asks does so once; a resolver that remembered a set for longer would not see the second
- * value that a wildcard's validation puts beside the first.
- */
+/** The TTL is short so that resolvers see the second value that validating a wildcard adds to the same name. */
 const ANSWER_TTL_SECONDS = 5;
 
 interface Text {
@@ -19,13 +16,13 @@ interface Text {
 }
 
 /**
- * Short-lived TXT records, such as an ACME client's for DNS-01 (RFC 8555 §8.4). Several values of one name live beside
- * one another; each is gone when its time has passed.
+ * Short-lived TXT records, for example for ACME DNS-01 challenges (RFC 8555 §8.4). A name can have several values,
+ * which expire separately.
  */
 export class Texts {
   readonly #names = new Map<NameKey, { texts: Text[]; set: RecordSet; untilMs: number }>();
 
-  /** How many names with texts lie below a name. */
+  /** For each name, the number of its descendants that have records. */
   readonly #below = new Map<NameKey, number>();
 
   get size(): number {
@@ -33,8 +30,8 @@ export class Texts {
   }
 
   /**
-   * Adds a value until a time (Unix ms), or renews it. Fails with `RPC_PARAMS` if no zone here holds the name or a limit
-   * is reached.
+   * Adds a value or changes its expiry (Unix ms). Throws `RPC_PARAMS` if the name is outside `zones` or a limit is
+   * reached.
    */
   put(name: string, value: string, expiresAtMs: number, zones: Zones, nowMs: number): void {
     const fail = (why: string) => new PresageError('RPC_PARAMS', `dns set ${name}: ${why}`);
@@ -51,7 +48,6 @@ export class Texts {
     this.#store(key, texts);
   }
 
-  /** All values that still live. */
   *living(nowMs: number): Generator<{ name: string; value: string; expiresAtMs: number }> {
     for (const [key, { texts }] of this.#names) {
       for (const { value, expiresAtMs } of texts)
@@ -59,7 +55,7 @@ export class Texts {
     }
   }
 
-  /** The records of a name that still live, if any; the same object for as long as they are the same. */
+  /** Returns the unexpired records of a name. The object stays the same until the records change. */
   get(key: NameKey, nowMs: number): RecordSet | undefined {
     const entry = this.#names.get(key);
     if (!entry || nowMs < entry.untilMs) return entry?.set;
@@ -69,7 +65,7 @@ export class Texts {
     );
   }
 
-  /** Whether a name that lives lies below this one, which then exists too, though it is empty (RFC 8020). */
+  /** Whether a descendant has unexpired records, which makes this name exist too (RFC 8020). */
   isAbove(key: NameKey, nowMs: number): boolean {
     if (!this.#below.has(key)) return false;
     this.#expire(nowMs);

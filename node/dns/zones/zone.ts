@@ -7,7 +7,7 @@ import { rdataBytes, seconds, TYPE, type TypeName, typeNumber } from '../records
 import { type RecordSet, recordSet } from '../records/record-set.ts';
 import { ZoneSigner } from '../records/signer.ts';
 
-/** Static records of all zones together. */
+/** Maximum number of static records in all zones together. */
 const MAX_RECORDS = 1_000_000;
 const DEFAULT_TTL_SECONDS = 300;
 
@@ -21,16 +21,16 @@ export interface RecordConfig {
 }
 
 /**
- * A zone that is answered with authority. Without NS records it has `ns1` and `ns2`, answered with the nearest and the
- * second nearest PoP; without a SOA record, one in which resolvers remember for a minute that a name does not exist.
+ * A zone for which this server is authoritative. The NS records default to `ns1` and `ns2`, which resolve to the
+ * nearest and second nearest PoP. The default SOA record has a negative TTL of one minute.
  */
 export interface ZoneConfig {
-  /** Apex, such as `cdn.example.`; `.` answers every name (a lone daemon, a demo). */
+  /** Apex, such as `cdn.example.`. The zone `.` covers every name, for a standalone PoP or the demo. */
   readonly name: string;
-  /** Site whose PoPs the apex and `<label>.r.<apex>` are answered with. */
+  /** The site to whose PoPs the apex and `<label>.r.<apex>` resolve. */
   readonly site?: SiteId | undefined;
   readonly records?: readonly RecordConfig[] | undefined;
-  /** Private keys in PEM, ECDSA on P-256: the first signs answers, others are published for a change of keys. */
+  /** Private keys in PEM, ECDSA on P-256. The first one signs; the others are only published, for a key rollover. */
   readonly keys?: readonly string[] | undefined;
 }
 
@@ -43,34 +43,34 @@ const DEFAULT_SOA: RecordConfig = {
   value: 'ns1 hostmaster 1 3600 600 604800 60',
 };
 
-/** A name of which something is known. */
+/** A name that exists in a zone. */
 export interface Node {
   readonly zone: Zone;
   readonly key: NameKey;
   readonly sets: Map<number, RecordSet>;
-  /** Where authority ends, if it ends at this name or above it: the node with the name servers of the zone below. */
+  /** The zone cut at or above this name, if any: the node with the NS records of the child zone. */
   cut: Node | undefined;
-  /** Whether it is the `r` of a site's zone, and no name below it stands in the zone. */
+  /** Whether this is `r.<site zone>` and has no static names below it, which enables the fast path for resources. */
   resources: boolean;
-  /** A PoP is the answer: the nearest of the site (0) or the one after that (1). */
+  /** Set if the name resolves to a PoP of the site: the nearest (rank 0) or the second nearest (rank 1). */
   routed: { readonly site: SiteId; readonly rank: number } | undefined;
 }
 
 export interface Zone {
   readonly key: NameKey;
   readonly site: SiteId | undefined;
-  /** The SOA record for negative answers, whose TTL is bounded by its minimum (RFC 2308 §3). Owner: see `RecordSet`. */
+  /** The SOA record for negative responses. Its TTL is capped by its minimum field (RFC 2308 §3). */
   readonly negative: RecordSet;
-  /** Absent where answers are not signed. */
+  /** Undefined for an unsigned zone. */
   readonly signer: ZoneSigner | undefined;
 }
 
-/** All zones of a server, compiled. Immutable after it is built: a change of configuration builds another. */
+/** The compiled zones of a server. Immutable: a configuration change creates a new instance. */
 export class Zones {
   readonly #nodes = new Map<NameKey, Node>();
   readonly #zones = new Map<NameKey, Zone>();
 
-  /** Fails with `CONFIG_INVALID`, the record named. */
+  /** Throws `CONFIG_INVALID` with the name of the invalid zone or record. */
   constructor(configs: readonly ZoneConfig[]) {
     let records = 0;
     for (const config of configs) {
@@ -81,7 +81,7 @@ export class Zones {
       this.#add(config);
     }
     for (const [key, node] of this.#nodes) {
-      // What a parent zone says below the apex of a zone that is ours too does not count.
+      // If we serve both a zone and its child, ignore the parent's records within the child.
       if (this.zoneOf(key) !== node.zone) this.#nodes.delete(key);
       else node.cut = this.#cutAbove(node);
     }
@@ -95,7 +95,7 @@ export class Zones {
     }
   }
 
-  /** The highest node between a name and its apex at which name servers of another zone stand. */
+  /** Returns the highest delegation between a name and its apex. */
   #cutAbove(node: Node): Node | undefined {
     let cut: Node | undefined;
     for (let key = node.key; key !== node.zone.key; key = key.slice(parentAt(key))) {
@@ -105,7 +105,7 @@ export class Zones {
     return cut;
   }
 
-  /** The node of exactly this name; also of empty names between others. */
+  /** Returns the node of exactly this name, which may be an empty non-terminal. */
   node(key: NameKey): Node | undefined {
     return this.#nodes.get(key);
   }
@@ -157,7 +157,7 @@ export class Zones {
     if (config.site !== undefined) this.#route(zone, config.site, !ownServers);
   }
 
-  /** Answers the names of a site's zone with its PoPs: the apex, and the name servers if they are the default ones. */
+  /** Routes a zone's apex to the site's PoPs. If `servers` is true, also routes the default name servers. */
   #route(zone: Zone, site: SiteId, servers: boolean): void {
     const apex = this.#make(zone.key, zone);
     if (!apex.sets.has(TYPE.A) && !apex.sets.has(TYPE.AAAA)) apex.routed = { site, rank: 0 };
@@ -169,11 +169,11 @@ export class Zones {
     });
   }
 
-  /** The node of a name, made if need be, with all empty ones up to the apex. */
+  /** Returns the node of a name. Creates it and its ancestors up to the apex if necessary. */
   #make(key: NameKey, zone: Zone): Node {
     const known = this.#nodes.get(key);
     if (known && known.zone === zone) return known;
-    // A zone's own apex replaces what a parent zone says of that name, apart from the delegation it may hold.
+    // If two zones have a node for the name, the more specific zone wins.
     const node: Node = { zone, key, sets: new Map(), cut: undefined, resources: false, routed: undefined };
     if (!known || known.zone.key.length < zone.key.length) this.#nodes.set(key, node);
     if (key !== zone.key) this.#make(key.slice(parentAt(key)), zone);
@@ -186,7 +186,7 @@ interface CompiledSet {
   readonly rdata: Uint8Array[];
 }
 
-/** Records by name and type, in wire form. Fails with `CONFIG_INVALID`. */
+/** Groups records by name and type and encodes their data. Throws `CONFIG_INVALID`. */
 function compileRecords(
   zone: string,
   origin: Uint8Array,
@@ -206,7 +206,7 @@ function compileRecords(
     sets.set(key, types);
     const set = types.get(number) ?? { ttl, rdata: [] };
     types.set(number, set);
-    // Records of one set have one TTL, the least that was given (RFC 2181 §5.2).
+    // All records of a set must have the same TTL, so use the lowest (RFC 2181 §5.2).
     set.ttl = Math.min(set.ttl, ttl);
     if (!set.rdata.some((other) => Buffer.compare(other, data) === 0)) set.rdata.push(data);
   }
@@ -222,9 +222,9 @@ export function isWithin(key: NameKey, apex: NameKey): boolean {
 }
 
 /**
- * Zones as configured, completed with one for each site of the charter that names a zone. A configured zone keeps
- * its records; without a site it takes the one whose zone or host it is, or else the site for all hosts. If there is no
- * zone at all but a site for all hosts, as at a PoP alone, that site is answered for every name: zone `.`.
+ * Returns the configured zones plus those that the charter's sites name. A configured zone without a site gets the site
+ * with that zone or host name, or else the catch-all site. If there are no zones, as on a standalone PoP, the catch-all
+ * site gets the root zone.
  */
 export function zonesOfCharter(
   charter: Pick<Charter, 'sites'>,

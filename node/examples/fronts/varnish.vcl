@@ -4,8 +4,8 @@ vcl 4.1;
 #
 #   presage start --origin https://origin.example.net --http 127.0.0.1:8080 --syslog 127.0.0.1:5514
 #
-# Varnish with `varnishd -a :8000 -f …/varnish.vcl`, and beside it what tells Presage of the requests that Varnish
-# answers by itself (those that go on to Presage are counted there, so that a request counts once):
+# and Varnish with `varnishd -a :8000 -f …/varnish.vcl`. Presage counts Varnish's misses itself. To report the cache
+# hits as well, run
 #
 #   varnishncsa -q 'VCL_call eq "HIT"' -F '%{Host}i %h %l %u %t "%m %U%q %H" %s %b "%{Referer}i" "%{User-agent}i"' |
 #     logger --server 127.0.0.1 --port 5514 --udp --rfc3164 --tag varnish
@@ -16,8 +16,8 @@ backend default {
 }
 
 sub vcl_backend_response {
-  # Varnish hears nothing of purges. Ten seconds are enough to carry a crowd, and a purge is felt after them: kept
-  # copies are then confirmed by a 304, or replaced. What is private or not to be stored the built-in rules leave alone.
+  # Varnish does not receive purges, so it caches for only ten seconds. That absorbs bursts, and a purge takes effect at
+  # the next revalidation. The built-in VCL keeps private and no-store responses out of the cache.
   if (beresp.ttl > 10s) {
     set beresp.ttl = 10s;
   }

@@ -11,7 +11,7 @@ const TIME = /^(\d{2})\/([A-Z][a-z]{2})\/(\d{4}):(\d{2}):(\d{2}):(\d{2}) ([+-])(
 const HEAD = /^(?:([^\s"[]+) )?(\S+) \S+ (\S+(?: [^\s[][^[]{0,200})?) \[([^\]]{20,40})\] "/;
 const TAIL = /^" (\d{3}|-) (\d{1,16}|-)(?: "([^"]*)")?/;
 
-/** Reads one line; a text is the reason why it is malformed. */
+/** Parses one line. If it is malformed, returns the reason as a string. */
 export function parseCombined(line: string, defaultHost: string): LogEntry | string {
   const head = HEAD.exec(line);
   if (!head) return 'not a combined log line';
@@ -41,7 +41,7 @@ export function parseCombined(line: string, defaultHost: string): LogEntry | str
   );
 }
 
-/** `17/May/2015:10:05:03 +0000` as Unix ms; `NaN` if it is not. */
+/** Converts a time such as `17/May/2015:10:05:03 +0000` to Unix ms. Returns `NaN` for other formats. */
 function parseTime(text: string): number {
   const match = TIME.exec(text);
   const month = MONTHS.indexOf(match?.[2] ?? '');
@@ -52,7 +52,7 @@ function parseTime(text: string): number {
   return sign === '-' ? utc + zone : utc - zone;
 }
 
-/** Where the quoted request ends; quotes inside are escaped with a backslash. */
+/** Returns the index of the next unescaped quote, or −1. */
 function closingQuote(line: string, from: number): number {
   for (let at = line.indexOf('"', from); at >= 0; at = line.indexOf('"', at + 1)) {
     let slashes = 0;
@@ -62,7 +62,7 @@ function closingQuote(line: string, from: number): number {
   return -1;
 }
 
-/** `\xHH`, `\"` and `\\` as Apache and nginx write them. */
+/** Decodes the escapes of Apache and nginx: `\xHH`, `\"` and `\\`. */
 const unescaped = (text: string): string =>
   text.includes('\\')
     ? text.replace(/\\(?:x([0-9a-fA-F]{2})|(.))/g, (_, hex: string | undefined, other: string | undefined) =>

@@ -1,6 +1,6 @@
-/** One request that another cache, or a log, tells of. */
+/** One request in an access log. */
 export interface LogEntry {
-  /** When it was made, Unix ms. */
+  /** Time of the request, Unix ms. */
   readonly at: number;
   /** Address or name of the client, as logged. */
   readonly client: string;
@@ -8,16 +8,16 @@ export interface LogEntry {
   readonly method: string;
   /** Path and query, beginning with `/`. */
   readonly url: string;
-  /** Lower case, without port; empty where neither the line nor the options name one. */
+  /** Lower case, without port. Empty if neither the line nor the options name a host. */
   readonly host: string;
-  /** 0 where the log has none. */
+  /** HTTP status; 0 if it was not logged. */
   readonly status: number;
-  /** Bytes of the answer's body; 0 where the log has none. */
+  /** Size of the response body; 0 if it was not logged. */
   readonly bytes: number;
   readonly referer?: string;
 }
 
-/** Longest path and query that is taken; browsers and servers stop well before. */
+/** Maximum length of a URL, characters. */
 const URL_LENGTH_MAX = 8192;
 const CLIENT_LENGTH_MAX = 255;
 /** From 1980 to 2200: anything else is a misread field. */
@@ -25,7 +25,7 @@ const AT_MIN = 315_532_800_000;
 const AT_MAX = 7_258_118_400_000;
 
 const METHOD = /^[A-Z][A-Z-]{0,31}$/;
-// biome-ignore lint/suspicious/noControlCharactersInRegex: those are what is looked for
+// biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern is meant to find control characters
 const UNPRINTABLE = /[\u0000-\u0020\u007f]/;
 const UNPRINTABLES = new RegExp(UNPRINTABLE, 'g');
 const HOST = /^[a-z0-9._-]{1,253}$|^\[[0-9a-f:.]{2,45}\]$/;
@@ -43,7 +43,7 @@ export interface RawLogEntry {
   readonly referer?: string | undefined;
 }
 
-/** Checks and normalises; a text is the reason why the line is malformed. */
+/** Validates and normalizes the fields of a line. If they are malformed, returns the reason as a string. */
 export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | string {
   const { at, client, status, bytes } = raw;
   if (!(at >= AT_MIN && at <= AT_MAX)) return 'no valid time';

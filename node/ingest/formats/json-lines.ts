@@ -1,8 +1,8 @@
 import { type LogEntry, toLogEntry } from './entry.ts';
 
 /**
- * One JSON object a line. Field names of Presage's own observations, of common nginx and Apache JSON formats, of
- * Caddy (a `request` object) and of the Elastic Common Schema in dotted form are understood.
+ * One JSON object per line. Supports the field names of `LogEntry`, common nginx and Apache formats, Caddy (a `request`
+ * object) and the Elastic Common Schema in dotted form.
  */
 
 const NAMES = {
@@ -18,10 +18,10 @@ const NAMES = {
 
 type Row = Readonly<Record<string, unknown>>;
 
-/** Numbers below this are seconds since 1970, those above are ms: both until the year 2286. */
+/** Smaller timestamps are Unix seconds, larger ones Unix ms. This works until the year 2286. */
 const SECONDS_MAX = 10_000_000_000;
 
-/** Reads one line; a text is the reason why it is malformed. */
+/** Parses one line. If it is malformed, returns the reason as a string. */
 export function parseJsonLine(line: string, defaultHost: string): LogEntry | string {
   let parsed: unknown;
   try {

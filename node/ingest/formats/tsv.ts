@@ -1,8 +1,8 @@
 import { type LogEntry, toLogEntry } from './entry.ts';
 
 /**
- * Tab-separated log with a header line that names the columns, as the NASA log of the Internet Traffic Archive is
- * distributed: host (the client), logname, time (Unix seconds), method, url, response, bytes, referer, useragent.
+ * Column indices by name, from the header line of a tab-separated log. The names follow the NASA log of the Internet
+ * Traffic Archive: host (the client), logname, time (Unix seconds), method, url, response, bytes, referer, useragent.
  */
 export type TsvColumns = Readonly<Record<string, number>>;
 
@@ -15,7 +15,7 @@ export function parseTsvHeader(line: string): TsvColumns | undefined {
   return Object.fromEntries(names.map((name, index) => [name, index]));
 }
 
-/** Reads one line; a text is the reason why it is malformed. */
+/** Parses one line. If it is malformed, returns the reason as a string. */
 export function parseTsv(line: string, columns: TsvColumns, defaultHost: string): LogEntry | string {
   const parts = line.split('\t');
   const cell = (name: string): string => {
@@ -30,7 +30,7 @@ export function parseTsv(line: string, columns: TsvColumns, defaultHost: string)
       at: Number(time) * 1000,
       client: cell('host'),
       method: cell('method') || 'GET',
-      // Requests of early clients lack the leading slash now and then.
+      // Some early HTTP clients omitted the leading slash.
       target: url.startsWith('/') || /^https?:/i.test(url) ? url : `/${url}`,
       host: cell('vhost'),
       status: integer(cell('response') || cell('status')),

@@ -20,7 +20,7 @@ const there = (program: string) =>
   );
 const installed = (await Promise.all(['pebble', 'dehydrated', 'openssl'].map(there))).every(Boolean);
 
-/** Let's Encrypt's test authority, which validates by asking one PoP; gives the URL of its directory. */
+/** Starts Pebble, the test CA of Let's Encrypt, with one PoP as its DNS server. */
 async function startAuthority(directory: string, dns: string): Promise<{ url: string; root: string }> {
   const [key, certificate] = [join(directory, 'ca.key'), join(directory, 'ca.pem')];
   await run('openssl', [
@@ -58,7 +58,7 @@ async function startAuthority(directory: string, dns: string): Promise<{ url: st
 
 describe('DNS-01', () => {
   it.runIf(installed)(
-    'is passed by an ACME client with names and a wildcard, validated at another PoP',
+    'lets an ACME client obtain a wildcard certificate when the CA queries another PoP',
     async () => {
       const origin = await startOrigin();
       onTestFinished(() => origin.close());
@@ -84,7 +84,7 @@ describe('DNS-01', () => {
       };
       const dehydrated = (...args: string[]) => run('dehydrated', ['--config', config, ...args], { env });
       await dehydrated('--register', '--accept-terms');
-      // The name and its wildcard are proven by two values of one name.
+      // Validating a name and its wildcard needs two TXT values under the same name.
       await dehydrated(
         '--cron',
         '--domain',

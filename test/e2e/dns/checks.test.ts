@@ -9,7 +9,7 @@ import { addressesFor } from './resolver.ts';
 
 const ADDRESSES = ['127.0.4.1', '127.0.4.2'];
 
-/** What stands before a PoP's HTTP, and may fail though the PoP does not. */
+/** Starts a stand-in for a proxy in front of a PoP, which can fail independently of it. */
 async function front(host: string, port: number): Promise<Server> {
   const server = createServer((_, response) => void response.end());
   server.listen(port, host);
@@ -18,8 +18,8 @@ async function front(host: string, port: number): Promise<Server> {
   return server;
 }
 
-describe('checks of the service addresses', () => {
-  it('keep clients away from a PoP whose front is down, from the first answer on, and bring them back', async () => {
+describe('DNS health checks', () => {
+  it('routes clients away from a PoP until its front proxy is up', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const [near, far] = ADDRESSES as [string, string];
@@ -33,7 +33,7 @@ describe('checks of the service addresses', () => {
       await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));
     });
     const [, second] = cluster.pops as [Daemon, Daemon];
-    // Clients of the first PoP's region: its front has never answered.
+    // The client is in the region of the first PoP, whose proxy is not running yet.
     const chosen = async () => (await addressesFor(second, 'cdn.test', '10.0.7.0'))[0];
     expect(await chosen()).toBe(far);
     await cluster.meshed();

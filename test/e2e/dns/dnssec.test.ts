@@ -20,8 +20,8 @@ async function askSigned(pop: Daemon, name: string, type: string): Promise<Messa
   return parse(bytes);
 }
 
-describe('a signed zone', () => {
-  it('is signed with one key by all PoPs, routed names, resources, denials and short-lived records alike', async () => {
+describe('DNSSEC in a cluster', () => {
+  it('signs every kind of response with the same key at all PoPs', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const directory = scratch(onTestFinished);

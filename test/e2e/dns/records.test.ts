@@ -14,11 +14,11 @@ interface Set {
 const NAME = '_acme-challenge.www.cdn.test';
 const names = (rows: readonly { name: string }[]) => rows.map(({ name }) => name).sort();
 
-describe('short-lived records', () => {
-  it('are answered by every PoP when --wait returns, kept over a restart, and told to who was away', async () => {
+describe('Short-lived TXT records', () => {
+  it('serves a record at every PoP, including one that was down when it was set', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
-    // One answers on threads of their own, which must have the record too.
+    // One PoP runs DNS in worker threads, which must receive the record too.
     const flags = (index: number) => (index === 1 ? ['--dns-threads', '2'] : []);
     const cluster = await startCluster(scratch(onTestFinished), 3, { origin: origin.url, flags });
     onTestFinished(async () => {
@@ -34,7 +34,7 @@ describe('short-lived records', () => {
     expect(names(told.acknowledged)).toEqual(['pop0', 'pop1', 'pop2']);
     for (const pop of cluster.pops) expect(await textsAt(pop, NAME)).toEqual(['one']);
 
-    // A wildcard's validation wants a second value beside the first.
+    // Validating a wildcard needs a second value under the same name.
     expect(await set(second, 'two')).toMatchObject({ complete: true });
     for (const pop of cluster.pops) expect(await textsAt(pop, NAME)).toEqual(['one', 'two']);
     await expect(first.rpc('dns.set', { name: 'other.example', value: 'x' })).rejects.toThrow(
@@ -42,7 +42,7 @@ describe('short-lived records', () => {
     );
     await expect(first.rpc('dns.set', { name: 'a b.cdn.test', value: 'x' })).rejects.toThrow(/domain name/);
 
-    // Who is killed and away is named, and learns of it when it is back.
+    // A PoP that is down is reported as missing, and catches up after its restart.
     await third.stop('SIGKILL');
     await until('the loss is seen', async () => {
       const { peers } = await first.rpc<{ peers: { connected: number } }>('status');
@@ -52,7 +52,7 @@ describe('short-lived records', () => {
     expect(without).toMatchObject({ complete: true, missing: [{ name: 'pop2', code: 'PEER_UNKNOWN' }] });
     expect(await set(second, 'brief', { ttlSeconds: 2 })).toMatchObject({ complete: true });
     const back = await cluster.restart(2);
-    // At once what it had on disk; then what it missed.
+    // Records on disk are served immediately. Missed ones arrive later.
     expect(await textsAt(back, NAME)).toEqual(expect.arrayContaining(['one', 'two']));
     await until('it learns what it missed', async () => {
       const texts = await textsAt(back, NAME);
@@ -61,8 +61,8 @@ describe('short-lived records', () => {
   });
 });
 
-describe('zone files', () => {
-  it('are answered beside routed names, and read anew on SIGHUP; a bad one changes nothing', async () => {
+describe('Zone files', () => {
+  it('reloads a zone file on SIGHUP unless it is invalid', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const directory = scratch(onTestFinished);

@@ -2,7 +2,7 @@ import { createSocket } from 'node:dgram';
 import * as packets from 'dns-packet';
 import type { Daemon } from '../daemon.ts';
 
-/** What a PoP answers to one question by UDP, decoded by an independent codec. */
+/** Queries a PoP over UDP and decodes the response with an independent codec. */
 export async function ask(
   pop: Daemon,
   name: string,
@@ -25,7 +25,7 @@ export async function ask(
   }
 }
 
-/** The addresses that a PoP answers for a client of a network, told by its subnet (RFC 7871). */
+/** Returns the addresses that a PoP chooses for a client subnet (RFC 7871). */
 export async function addressesFor(pop: Daemon, name: string, network: string): Promise<string[]> {
   const { answers = [] } = await ask(pop, name, 'A', [
     { code: 'CLIENT_SUBNET', family: 1, sourcePrefixLength: 24, scopePrefixLength: 0, ip: network } as never,
@@ -33,7 +33,7 @@ export async function addressesFor(pop: Daemon, name: string, network: string): 
   return answers.flatMap((one) => (one.type === 'A' ? [one.data] : []));
 }
 
-/** The texts of a name at a PoP, sorted. */
+/** Returns the sorted TXT values of a name at a PoP. */
 export async function textsAt(pop: Daemon, name: string): Promise<string[]> {
   const { answers = [] } = await ask(pop, name, 'TXT');
   return answers

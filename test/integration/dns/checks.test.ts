@@ -33,8 +33,8 @@ async function check(kind: 'tcp' | 'http', targets: CheckTarget[], timeoutMs = 2
   return Object.fromEntries(answered);
 }
 
-describe('checks of service addresses', () => {
-  it('tell who serves from who does not', async () => {
+describe('ServiceChecks', () => {
+  it('passes a PoP only if all its addresses respond', async () => {
     const seen: string[] = [];
     const serving = await listen(
       createHttp((request, response) => {
@@ -64,15 +64,15 @@ describe('checks of service addresses', () => {
       none: false,
       half: false,
     });
-    // The server itself is asked, never a resource.
+    // A check must not request a resource, which could reach the origin.
     expect(new Set(seen)).toEqual(new Set(['OPTIONS *']));
     expect(await check('tcp', targets, 500)).toMatchObject({ serving: true, mute: true, gone: false });
   });
 
-  it('say nothing of a PoP that this machine has no way to', async () => {
+  it('does not pass a PoP to which there is no route', async () => {
     const nowhere = target('nowhere', 80, { addressesV4: [], addressesV6: ['2001:db8::1'] });
     const outcome = await check('tcp', [nowhere], 300);
-    // Without IPv6 there is no route; with it nobody answers from the documentation's network.
+    // Without IPv6, the check is inconclusive. With IPv6, it fails, because the address is reserved for documentation.
     expect([undefined, false]).toContain(outcome.nowhere);
   });
 });

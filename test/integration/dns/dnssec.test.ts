@@ -28,7 +28,7 @@ interface Shown {
   readonly dnskey: string;
 }
 
-describe('keys of zones', () => {
+describe('Zone keys', () => {
   let directory: string;
   beforeAll(async () => {
     directory = await mkdtemp(join(tmpdir(), 'presage-zone-keys-'));
@@ -43,7 +43,7 @@ describe('keys of zones', () => {
     return JSON.parse(out) as Shown;
   }
 
-  it('are made once, for their owner alone to read, and shown again', async () => {
+  it('creates a key only once, in a file that only its owner can read', async () => {
     const made = await keysZone('cdn.example');
     expect(made).toMatchObject({ path: join(directory, 'cdn.example.key'), made: true });
     expect((await stat(made.path)).mode & 0o777).toBe(0o600);
@@ -59,7 +59,7 @@ describe('keys of zones', () => {
     await rm(join(directory, 'child.cdn.example.key'));
   });
 
-  describe('sign what BIND validates', () => {
+  describe('Validation with delv from BIND', () => {
     let server: DnsServer;
     let port: number;
     let anchors: string;
@@ -96,7 +96,7 @@ describe('keys of zones', () => {
       ['static.cdn.example', 'AAAA', 'negative response, fully validated'],
       ['sub.cdn.example', 'DS', 'negative response, fully validated'],
       ['child.cdn.example', 'DS', 'negative response, fully validated'],
-    ])('%s %s: %s', async (name, type, verdict) => {
+    ])('reports %s %s as "%s"', async (name, type, verdict) => {
       const args = ['@127.0.0.1', '-p', `${port}`, '-a', anchors, '+root=cdn.example', name, type];
       const { stdout } = await run('delv', args);
       expect(stdout).toContain(`; ${verdict}`);

@@ -51,7 +51,7 @@ async function available(program: string, version: string): Promise<boolean> {
 }
 const has = { dig: await available('dig', '-v'), kdig: await available('kdig', '-V') };
 
-describe('the server on sockets', () => {
+describe('DNS server', () => {
   const metrics = new CountingMetrics();
   let server: DnsServer;
   let v4: DnsListener;
@@ -75,7 +75,7 @@ describe('the server on sockets', () => {
   });
   afterAll(() => server.close());
 
-  /** Sends packets and gives the first answer to the last of them. */
+  /** Sends packets and returns the first response to the last one. */
   function byUdp(bytes: readonly Uint8Array[], listener = v4): Promise<packets.DecodedPacket> {
     const { host, port } = listener.address;
     const socket = createSocket(host.includes(':') ? 'udp6' : 'udp4');
@@ -96,7 +96,7 @@ describe('the server on sockets', () => {
     }).finally(() => socket.close());
   }
 
-  /** Writes bytes and gives all messages that come back until the server or the count ends it. */
+  /** Writes bytes and collects responses until there are `count` or the server closes the connection. */
   function byTcp(
     bytes: Uint8Array,
     count: number,
@@ -122,14 +122,14 @@ describe('the server on sockets', () => {
   const framed = (bytes: Uint8Array) =>
     Buffer.concat([Buffer.from([bytes.length >> 8, bytes.length & 255]), bytes]);
 
-  it('answers by UDP over IPv4 and IPv6', async () => {
+  it('responds over UDP on IPv4 and IPv6', async () => {
     for (const listener of [v4, v6]) {
       const answer = await byUdp([query('cdn.example', 'A')], listener);
       expect(answer.answers).toMatchObject([{ name: 'cdn.example', data: '192.0.2.1' }]);
     }
   });
 
-  it('gives everyone of a crowd the own answer', async () => {
+  it('does not mix up the responses of concurrent clients', async () => {
     for (const listener of [v4, v6]) {
       const { host, port } = listener.address;
       const clients = Array.from({ length: 8 }, () => createSocket(host.includes(':') ? 'udp6' : 'udp4'));
@@ -164,7 +164,7 @@ describe('the server on sockets', () => {
     }
   });
 
-  it('answers several queries of one TCP connection, in whatever pieces they come', async () => {
+  it('responds to pipelined and fragmented TCP queries', async () => {
     const many = Array.from({ length: 200 }, (_, id) => framed(query(`n${id}.cdn.example`, 'A', { id })));
     const all = await byTcp(Buffer.concat(many), 200);
     all.socket.destroy();
@@ -182,7 +182,7 @@ describe('the server on sockets', () => {
     socket.destroy();
   });
 
-  it('closes TCP connections that say nothing, are too many, or speak of too much', async () => {
+  it('closes TCP connections that stall, announce an oversized query or exceed the client limit', async () => {
     expect(await byTcp(Uint8Array.of(0, 30, 1), 1)).toMatchObject({ answers: [], closed: true });
     expect(await byTcp(Buffer.concat([Uint8Array.of(0xff, 0xff), Buffer.alloc(100)]), 1)).toMatchObject({
       closed: true,
@@ -203,7 +203,7 @@ describe('the server on sockets', () => {
     socket.write(Uint8Array.of(0, 200));
     await new Promise((resolve) => socket.once('close', resolve));
     clearInterval(trickle);
-    // All of what it announced would take twenty seconds.
+    // The announced 200 bytes would take 20 seconds.
     expect(performance.now() - started).toBeLessThan(15_000);
   });
 
@@ -228,13 +228,13 @@ describe('the server on sockets', () => {
     expect(metrics.counts.get('errors_total INTERNAL')).toBeUndefined();
   });
 
-  it('answers what comes beside datagrams that are empty, or longer than any query', async () => {
+  it('keeps responding between empty and oversized datagrams', async () => {
     const socket = createSocket('udp4');
     const { host, port } = v4.address;
     const long = query('www.cdn.example', 'A', { id: 77 });
     for (let round = 0; round < 20; round += 1) {
       for (const length of [0, 1, 2047, 2048, 2049, 9000, 60_000]) {
-        // It begins like a query, so that it must be judged by its length.
+        // Start with a valid query, so that only the length makes the packet invalid.
         const bytes = Buffer.alloc(length, 0xff);
         long.copy(bytes, 0, 0, Math.min(length, long.length));
         for (let i = 0; i < 4; i += 1) socket.send(bytes, port, host);
@@ -246,7 +246,7 @@ describe('the server on sockets', () => {
     expect(metrics.counts.get('errors_total INTERNAL')).toBeUndefined();
   });
 
-  it('takes new zones whole and keeps the old ones if the new are wrong', async () => {
+  it('replaces its zones unless the new ones are invalid', async () => {
     expect(() => server.setZones([{ name: 'a..b' }])).toThrow(
       expect.objectContaining({ code: 'CONFIG_INVALID' }),
     );
@@ -261,7 +261,7 @@ describe('the server on sockets', () => {
     expect(text.answers).toMatchObject([{ data: [Buffer.from('token')] }]);
   });
 
-  it('says which address it could not have', async () => {
+  it('throws CONFIG_INVALID if it cannot listen on an address', async () => {
     await expect(server.listen('127.0.0.1', v4.address.port)).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
     });
@@ -291,13 +291,13 @@ describe('the server on sockets', () => {
     return stdout;
   };
 
-  it.runIf(has.dig)('is understood by dig', async () => {
+  it.runIf(has.dig)('works with dig', async () => {
     expect(await dig('+short', 'cdn.example')).toBe('192.0.2.1\n');
     const mixed = await dig('+subnet=198.51.100.0/24', 'CDN.exaMPLE');
     expect(mixed).toMatch(/CLIENT-SUBNET: 198\.51\.100\.0\/24\/24/);
     expect(mixed).toMatch(/COOKIE: [0-9a-f]{48} \(good\)/);
     expect(mixed).toMatch(/^CDN\.exaMPLE\.\s+30\s+IN\s+A\s+192\.0\.2\.2$/m);
-    // Truncated by UDP, so dig comes back by TCP of itself.
+    // The UDP response is truncated, so dig retries over TCP.
     const long = await dig('long.cdn.example', 'TXT');
     expect(long).toMatch(/Truncated, retrying in TCP mode/);
     expect(long).toMatch(/ANSWER: 60/);
@@ -314,7 +314,7 @@ describe('the server on sockets', () => {
     expect(await dig('+noednsnegotiation', '+edns=1', 'cdn.example')).toMatch(/status: BADVERS/);
   });
 
-  it.runIf(has.kdig)('is understood by kdig', async () => {
+  it.runIf(has.kdig)('works with kdig', async () => {
     expect(await kdig('+short', 'cdn.example', 'AAAA')).toBe('2001:db8:f::1\n');
     expect(await kdig('+nsid', 'cdn.example')).toMatch(/NSID: .*"pop-1"/);
     expect(await kdig('+tcp', '+keepopen', 'cdn.example', 'A', 'www.cdn.example', 'A')).toMatch(

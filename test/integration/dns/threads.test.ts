@@ -22,7 +22,7 @@ const pop = (name: string, at: number, n: number, state: RoutingPop['state'] = '
 const tableOf = (...pops: RoutingPop[]) =>
   RoutingTable.build({ charter, pops, holders: () => undefined, preferred: () => undefined, epoch: 1 });
 
-describe('the server on threads', () => {
+describe('DnsThreads', () => {
   const metrics = new CountingMetrics();
   const sites = [{ id: shop, hosts: ['www.cdn.example'] }];
   const held = new Map([[heldInBoston, ['id-boston' as never]]]);
@@ -51,7 +51,7 @@ describe('the server on threads', () => {
   });
   afterAll(() => threads.close());
 
-  /** From many ports, so that the system spreads the queries over the threads; answers that did not come are undefined. */
+  /** Queries from many source ports in order to reach all threads. A lost response yields undefined. */
   async function ask(name: string, type = 'A', times = 24): Promise<unknown[]> {
     return Promise.all(
       Array.from({ length: times }, (_, id) => {
@@ -78,7 +78,7 @@ describe('the server on threads', () => {
   const all = (value: string) => async (name: string, type?: string) =>
     (await ask(name, type)).every((answer) => answer === value);
 
-  it('answers from the table that every thread was sent, whole', async () => {
+  it('sends a new routing table to every thread', async () => {
     threads.swap(tableOf(pop('paris', 0, 1), pop('boston', 1, 2)));
     expect(await eventually(() => all('192.0.2.1')('www.cdn.example'))).toBe(true);
     threads.swap(tableOf(pop('paris', 0, 1, 'sick'), pop('boston', 1, 2)));
@@ -87,14 +87,14 @@ describe('the server on threads', () => {
     expect(await eventually(() => all('192.0.2.1')('www.cdn.example'))).toBe(true);
   });
 
-  it('knows who holds what, from the start and as it changes', async () => {
+  it('routes a resource to its current holder', async () => {
     const name = `${labelOfKey16(heldInBoston)}.r.cdn.example`;
     expect(await eventually(() => all('192.0.2.2')(name))).toBe(true);
     held.delete(heldInBoston);
     expect(await eventually(() => all('192.0.2.1')(name))).toBe(true);
   });
 
-  it('places clients by the charter that is in force', async () => {
+  it('locates clients with the active charter', async () => {
     const here = { cidr: '127.0.0.0/8', region: charter.regions[1]! };
     threads.setCharter({ ...charter, networks: [here], sites });
     expect(await eventually(() => all('192.0.2.2')('www.cdn.example'))).toBe(true);
@@ -102,7 +102,7 @@ describe('the server on threads', () => {
     expect(await eventually(() => all('192.0.2.1')('www.cdn.example'))).toBe(true);
   });
 
-  it('has short-lived records on every thread, and counts what all have answered', async () => {
+  it('serves short-lived records and collects metrics on every thread', async () => {
     await threads.setText('_acme-challenge.cdn.example', 'token', Date.now() + 60_000);
     expect(await all('token')('_acme-challenge.cdn.example', 'TXT')).toBe(true);
     await expect(threads.setText('other.example', 'token', Date.now() + 60_000)).rejects.toMatchObject({
@@ -111,11 +111,11 @@ describe('the server on threads', () => {
     expect(await eventually(async () => (metrics.counts.get('dns_queries_total udp') ?? 0) > 100)).toBe(true);
   });
 
-  it('replaces a thread that dies, with all that it knew', async () => {
+  it('replaces a dead thread and restores its state', async () => {
     expect(started.length).toBe(2);
     await started[0]!.terminate();
     await started[1]!.terminate();
-    // Both are gone, so that whatever answers now is a replacement.
+    // Both original threads have exited, so any response comes from a replacement.
     expect(await eventually(() => all('192.0.2.1')('www.cdn.example'))).toBe(true);
     expect(await eventually(() => all('token')('_acme-challenge.cdn.example', 'TXT'))).toBe(true);
     expect(started.length).toBeGreaterThanOrEqual(4);

@@ -7,7 +7,7 @@ import { CountingMetrics, silentLog } from '../../step-clock.ts';
 
 const LINE = '192.0.2.7 - - [17/May/2015:10:05:03 +0000] "GET /a HTTP/1.1" 200 5 "-" "agent"';
 
-describe('the syslog listener', () => {
+describe('listenSyslog', () => {
   let listener: SyslogListener;
   let metrics: CountingMetrics;
   let received: LogEntry[];
@@ -29,7 +29,7 @@ describe('the syslog listener', () => {
     socket.close();
   };
 
-  it('takes what nginx sends, and counts what it cannot read', async () => {
+  it('accepts messages from nginx and counts malformed ones', async () => {
     await send([
       `<190>May 17 10:05:03 edge nginx: ${LINE}`,
       '<190>May 17 10:05:03 edge nginx: rubbish',
@@ -42,10 +42,10 @@ describe('the syslog listener', () => {
     await expect.poll(() => metrics.counts.get('errors_total INPUT_MALFORMED')).toBe(3);
   });
 
-  it('delivers what waits when it closes', async () => {
+  it('delivers queued entries when it closes', async () => {
     await send([LINE]);
     await new Promise((resolve) => setTimeout(resolve, 50));
-    // A process that was held up reads in the turns after it.
+    // If the process was stalled, the timer fires before the datagram is read.
     for (let turn = 0; turn < 20; turn += 1) await new Promise((resolve) => setImmediate(resolve));
     await listener.close();
     expect(received).toHaveLength(1);
@@ -55,7 +55,7 @@ describe('the syslog listener', () => {
     );
   });
 
-  it('says which key is wrong where the address is taken', async () => {
+  it('throws CONFIG_INVALID if the address is in use', async () => {
     const parts = { clock: systemClock, log: silentLog, metrics, receive: () => undefined };
     await expect(listenSyslog({ listen: listener.address }, parts)).rejects.toMatchObject({
       code: 'CONFIG_INVALID',

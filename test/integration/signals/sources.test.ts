@@ -78,7 +78,7 @@ async function httpServer(listener: RequestListener): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-/** A trend as Mastodon 4 gives it, shortened. */
+/** A shortened trending link in the format of Mastodon 4. */
 const trend = (url: string, accounts: readonly number[]) => ({
   url,
   title: 'A title',
@@ -96,8 +96,8 @@ const connecting = (take: (source: string, heard: readonly unknown[]) => void) =
   concerns: (url: string) => url.includes('www.example.net'),
 });
 
-describe('trending links of Mastodon', () => {
-  it('become signals of the resources that are ours', async () => {
+describe('pollMastodon', () => {
+  it('turns trending links to our sites into signals', async () => {
     const asked: string[] = [];
     const server = await httpServer((request, response) => {
       asked.push(request.url ?? '');
@@ -119,7 +119,7 @@ describe('trending links of Mastodon', () => {
     expect(opened.rows()).toMatchObject([{ source, state: 'connected', taken: 1, refused: 1 }]);
   });
 
-  it('are asked for with the tag of the last answer', async () => {
+  it('sends the ETag of the last response', async () => {
     const tags: (string | undefined)[] = [];
     const server = await httpServer((request, response) => {
       tags.push(request.headers['if-none-match']);
@@ -139,7 +139,7 @@ describe('trending links of Mastodon', () => {
     expect(connector.status()).toMatchObject({ state: 'connected', failures: 0 });
   });
 
-  it('that fail, are too large, or lead elsewhere are counted, and asked for again', async () => {
+  it('retries after errors, redirects and invalid or oversized responses', async () => {
     const answers: RequestListener[] = [
       (_, response) => response.writeHead(503).end('no'),
       (_, response) => response.writeHead(302, { location: 'http://127.0.0.1:1/' }).end(),
@@ -162,7 +162,7 @@ describe('trending links of Mastodon', () => {
   });
 });
 
-describe('posts of Jetstream', () => {
+describe('JetstreamConnector', () => {
   const post = (did: string, timeUs: number, url?: string) =>
     JSON.stringify({
       did,
@@ -181,7 +181,7 @@ describe('posts of Jetstream', () => {
       },
     });
 
-  it('are counted by account, and heard again after the connection was lost', async () => {
+  it('counts the distinct accounts of a link across a reconnection', async () => {
     const clients: WebSocketClient[] = [];
     const server = await webSocketServer((client) => clients.push(client));
     closing.push(() => server.close());
@@ -218,7 +218,7 @@ describe('posts of Jetstream', () => {
     expect(errors).toContain('INPUT_MALFORMED');
   });
 
-  it('reach the intake, and a server that is not there is tried again', async () => {
+  it('connects when configured and reports a failing server', async () => {
     const clients: WebSocketClient[] = [];
     const server = await webSocketServer((client) => clients.push(client));
     closing.push(() => server.close());
@@ -233,7 +233,7 @@ describe('posts of Jetstream', () => {
   });
 });
 
-describe('the webhook', () => {
+describe('Webhook', () => {
   const SECRET = 'a secret of some length';
   async function webhook() {
     const directory = await mkdtemp(join(tmpdir(), 'presage-signals-'));
@@ -258,7 +258,7 @@ describe('the webhook', () => {
     return { ...made, call };
   }
 
-  it('takes signed signals, one or several', async () => {
+  it('accepts signed signals, singly or in a batch', async () => {
     const { call, keys, delivered } = await webhook();
     const one = await call('{"url":"https://www.example.net/a","strength":5,"region":"eu"}');
     expect(one).toEqual({ status: 202, answer: { verdicts: ['taken'] } });
@@ -268,7 +268,7 @@ describe('the webhook', () => {
     expect(delivered[0]).toMatchObject({ source: 'webhook', strength: 5, region: 'eu' });
   });
 
-  it('refuses what is not signed, not now, not JSON, too large or elsewhere', async () => {
+  it('rejects calls with a wrong signature, timestamp, body, size or path', async () => {
     const { call, delivered } = await webhook();
     const body = '{"url":"https://www.example.net/a"}';
     expect(await call(body, { 'x-presage-signature': `sha256=${'0'.repeat(64)}` })).toMatchObject({
@@ -288,7 +288,7 @@ describe('the webhook', () => {
     expect(delivered).toEqual([]);
   });
 
-  it('does not open without a secret, or with one that is too short', async () => {
+  it('does not start without a readable secret', async () => {
     const listen = { host: '127.0.0.1', port: 0 };
     await expect(sources({ webhook: { listen, secret: undefined } })).rejects.toMatchObject({
       code: 'CONFIG_INVALID',

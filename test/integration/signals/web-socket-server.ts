@@ -3,7 +3,6 @@ import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { Duplex } from 'node:stream';
 
-/** One client of the server below. */
 export interface WebSocketClient {
   readonly request: IncomingMessage;
   send(text: string): void;
@@ -11,7 +10,7 @@ export interface WebSocketClient {
   cut(): void;
 }
 
-/** A small WebSocket server (RFC 6455): it speaks text frames, and hears nothing but the end. */
+/** Starts a minimal WebSocket server (RFC 6455). It sends text frames and ignores all input except close frames. */
 export async function webSocketServer(connected: (client: WebSocketClient) => void) {
   const open = new Set<Duplex>();
   const server = createServer((_, response) => response.writeHead(426).end());
@@ -25,7 +24,7 @@ export async function webSocketServer(connected: (client: WebSocketClient) => vo
     socket.on('error', () => undefined);
     socket.on('close', () => open.delete(socket));
     socket.on('data', (bytes: Buffer) => {
-      // A close frame of the client is answered, so that its handshake ends.
+      // Complete the client's closing handshake.
       if ((bytes[0]! & 0x0f) === 8) socket.end(Buffer.from([0x88, 0]));
     });
     connected({ request, send: (text) => void socket.write(frame(text)), cut: () => socket.destroy() });

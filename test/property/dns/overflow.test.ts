@@ -3,9 +3,9 @@ import { describe, expect, it } from 'vitest';
 import { nextControl, smoothSchedule, spreadOverflow } from '../../../protocol/routing/overflow.ts';
 
 const SEED = 20261123;
-/** Up to where helpers are filled, in sixteenths of a PoP's capacity. */
+/** Load up to which a PoP accepts overflow, in sixteenths of its capacity. */
 const TARGET = 11;
-/** Answers by which a PoP may be ahead of or behind its share at any time. */
+/** Maximum number of responses by which a PoP may deviate from its share at any time. */
 const LAG = 1.5;
 
 const worlds = fc
@@ -25,8 +25,8 @@ const worlds = fc
     }),
   );
 
-describe('overflow', () => {
-  it('never fills a helper beyond its target, sends nothing to the unavailable, and keeps shares whole', () => {
+describe('Overflow', () => {
+  it('sends overflow only to available PoPs, up to their target load', () => {
     fc.assert(
       fc.property(worlds, ({ pops, rows }) => {
         const control = nextControl(pops, 1, undefined);
@@ -40,7 +40,7 @@ describe('overflow', () => {
           expect(list[0]![0]).toBe(rows[row]!.order[0]);
           expect(list.reduce((sum, [, share]) => sum + share, 0)).toBeCloseTo(1, 6);
           for (const [pop, share] of list) expect(share >= 0 && pops[pop]!.available).toBe(true);
-          // The first keeps what it should, and more only where there was no room elsewhere.
+          // The nearest PoP keeps at least its planned share.
           expect(list[0]![1]).toBeGreaterThanOrEqual(keep.get(pops[list[0]![0]]!.id)! - 1e-6);
         }
       }),
@@ -48,7 +48,7 @@ describe('overflow', () => {
     );
   });
 
-  it('gives the demand of the lost to the nearest that have room, and fills none beyond its target while one has', () => {
+  it('moves the demand of a lost PoP to the nearest PoPs with spare capacity', () => {
     fc.assert(
       fc.property(worlds, fc.array(fc.nat(15), { minLength: 12, maxLength: 12 }), ({ pops, rows }, loads) => {
         const before = { ...nextControl([], 0, undefined), received: new Map<string, number>() };
@@ -62,7 +62,7 @@ describe('overflow', () => {
           expect(list.reduce((sum, [, share]) => sum + share, 0)).toBeCloseTo(1, 6);
           for (const [pop, share] of list) expect(share >= 0 && pops[pop]!.available).toBe(true);
           if (gone < 0) continue;
-          // A farther one takes a part only where every nearer one is full.
+          // A PoP gets a share only if all nearer ones are full.
           const { order } = orphans[row]!;
           const farthest = Math.max(...list.map(([pop]) => order.indexOf(pop)));
           for (const pop of order.slice(0, farthest)) {
@@ -78,7 +78,7 @@ describe('overflow', () => {
     );
   });
 
-  it('is interleaved so that every run of answers is close to its shares', () => {
+  it('interleaves PoPs so that each stays close to its share', () => {
     const shares = fc.array(fc.integer({ min: 1, max: 100 }), { minLength: 1, maxLength: 6 });
     fc.assert(
       fc.property(shares, (weights) => {

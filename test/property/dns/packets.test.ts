@@ -57,7 +57,7 @@ const queries = fc
   })
   .map(({ name, type, flags, id, edns }) => query(name, type, { flags, id, ...(edns && { edns }) }));
 
-/** A query with bytes changed, cut, repeated or put in. */
+/** A query with bytes changed, removed, repeated or inserted. */
 const damaged = fc
   .tuple(queries, fc.array(fc.tuple(fc.nat(600), fc.nat(255), fc.nat(3)), { minLength: 1, maxLength: 8 }))
   .map(([bytes, edits]) => {
@@ -72,7 +72,7 @@ const damaged = fc
     return out;
   });
 
-describe('the responder', () => {
+describe('Responder', () => {
   const plain = createWorld();
   const signed = createWorld({ zones: zones.map((zone) => ({ ...zone, keys: [ZoneKey.generate()] })) });
   const client = fc.constantFrom('203.0.113.5', '198.51.100.9', '2001:db8:100::1');
@@ -88,13 +88,13 @@ describe('the responder', () => {
       return;
     }
     expect(answer.length).toBeLessThanOrEqual(over === 'udp' ? 1232 : 65_535);
-    // Id, opcode and RD come back, QR is set, neither RA nor Z nor AD.
+    // ID, opcode and RD are echoed. QR is set; RA, Z and AD are not.
     expect([...answer.subarray(0, 2)]).toEqual([...bytes.subarray(0, 2)]);
     expect(answer[2]! & 0xf9).toBe(0x80 | (bytes[2]! & 0x79));
     expect(answer[3]! & 0xe0).toBe(0);
     const decoded = packets.decode(Buffer.from(answer));
     expect(packets.decode.bytes).toBe(answer.length);
-    // A question that comes back is the same, byte for byte.
+    // The question must be echoed byte for byte.
     if (decoded.questions!.length > 0) {
       let length = 12;
       while (answer[length] !== 0) length += 1 + answer[length]!;
@@ -103,11 +103,11 @@ describe('the responder', () => {
     }
   };
 
-  it('answers every well-formed query with a well-formed answer within its bounds', () => {
+  it('returns a well-formed response within the size limit for every query', () => {
     fc.assert(fc.property(queries, client, transport, worlds, holds), runs(2_000));
   });
 
-  it('signs whatever it answers to who asks for it', () => {
+  it('signs every response if the DO flag is set', () => {
     const anchors = zones.map(({ name }) => ({
       apex: Buffer.from(keyOfText(name), 'latin1').toString('hex'),
       dnskey: Buffer.from(signed.zones.zone(keyOfText(name))!.signer!.dnskey.rdata[0]!),
@@ -143,7 +143,7 @@ describe('the responder', () => {
     );
   });
 
-  it('does not change answers that were given while it writes later ones', () => {
+  it('does not overwrite earlier responses', () => {
     const world = plain;
     const first = world.raw(query('cdn.example', 'A', { id: 1 }))!;
     const copy = Buffer.from(first);
@@ -153,8 +153,8 @@ describe('the responder', () => {
   });
 });
 
-describe('parsers', () => {
-  it('read a client subnet exactly when it is canonical', () => {
+describe('DNS parsers', () => {
+  it('accepts a client subnet only if it is canonical', () => {
     const reader = new Query();
     fc.assert(
       fc.property(
@@ -178,7 +178,7 @@ describe('parsers', () => {
     );
   });
 
-  it('lead from keys to labels and back', () => {
+  it('converts keys to labels and back', () => {
     fc.assert(
       fc.property(fc.uint8Array({ minLength: 16, maxLength: 16 }), (bytes) => {
         const key = Buffer.from(bytes).toString('hex') as Key16;
@@ -188,7 +188,7 @@ describe('parsers', () => {
     );
   });
 
-  it('lead from names to text and back', () => {
+  it('converts names to text and back', () => {
     const label = fc.uint8Array({ minLength: 1, maxLength: 30 });
     fc.assert(
       fc.property(fc.array(label, { minLength: 1, maxLength: 6 }), (labels) => {
@@ -203,7 +203,7 @@ describe('parsers', () => {
     );
   });
 
-  it('of zone files fail with a coded error or give records', () => {
+  it('throws only CONFIG_INVALID for arbitrary zone files', () => {
     const words = fc.constantFrom(
       '@',
       'a',
@@ -238,9 +238,9 @@ describe('parsers', () => {
   });
 });
 
-describe('geography', () => {
-  it('gives the region of the longest network, and scopes within which no address has another', () => {
-    // A small world of 12 bits, so that every address in a scope can be looked at.
+describe('Geography', () => {
+  it('returns the region of the longest prefix, with a scope that contains no other region', () => {
+    // The address space has only 12 bits, so that every address in a scope can be checked.
     const network = fc.tuple(fc.nat(4095), fc.nat(12), fc.constantFrom('a', 'b', 'c'));
     const addressOf = (value: number) => Uint8Array.of(10, 32 + (value >> 8), value & 255, 0);
     fc.assert(

@@ -8,7 +8,7 @@ import { createWorld, optionOf, query } from './world.ts';
 const hex = (text: string) => Buffer.from(text, 'hex');
 
 describe('SipHash-2-4', () => {
-  it('gives the values of its reference implementation', () => {
+  it('matches the reference test vectors', () => {
     const key = Uint32Array.from([0x03020100, 0x07060504, 0x0b0a0908, 0x0f0e0d0c]);
     const input = Uint8Array.from({ length: 64 }, (_, i) => i);
     const at = (length: number) =>
@@ -26,7 +26,7 @@ describe('SipHash-2-4', () => {
 });
 
 describe('DNS cookies', () => {
-  it('are those of RFC 9018 appendix A.1', () => {
+  it('matches the test vector of RFC 9018 appendix A.1', () => {
     const cookies = new Cookies(hex('e5e973e5a6b2a43f48e7dc849e37bfcf'));
     const out = new Uint8Array(COOKIE_BYTES);
     const client = addressBytes('198.51.100.100')!;
@@ -35,7 +35,7 @@ describe('DNS cookies', () => {
     expect(cookies.valid(out, 0, COOKIE_BYTES, client, 1_559_731_985 + 1800)).toBe(true);
   });
 
-  it('hold for one client and one hour', () => {
+  it('accepts a cookie only from the same client within one hour', () => {
     const cookies = new Cookies(hex('e5e973e5a6b2a43f48e7dc849e37bfcf'));
     const out = new Uint8Array(COOKIE_BYTES);
     const client = addressBytes('2001:db8::1')!;
@@ -49,13 +49,13 @@ describe('DNS cookies', () => {
     for (let i = 0; i < COOKIE_BYTES; i += 1) {
       const forged = Uint8Array.from(out);
       forged[i]! ^= 1;
-      // The reserved bytes are hashed as they came (RFC 9018 §4.2), the others decide directly.
+      // This includes the reserved bytes, which are hashed as received (RFC 9018 §4.2).
       expect(cookies.valid(forged, 0, COOKIE_BYTES, client, 10_000), `byte ${i}`).toBe(false);
     }
     expect(cookies.valid(out, 0, 16, client, 10_000)).toBe(false);
   });
 
-  it('are given to who sends a client cookie, and are not longer than they may be', () => {
+  it('returns a server cookie if the client sends a cookie of valid length', () => {
     const world = createWorld();
     const ask = (data: Uint8Array) => world.ask('cdn.example', 'A', { edns: { options: [[10, data]] } });
     const given = optionOf(ask(hex('0102030405060708')), 10)!;
@@ -64,7 +64,7 @@ describe('DNS cookies', () => {
     for (const length of [0, 1, 7, 9, 15, 41])
       expect(ask(Buffer.alloc(length)).rcode, `${length}`).toBe('FORMERR');
     expect(ask(Buffer.alloc(40)).rcode).toBe('NOERROR');
-    // A question for nothing but a cookie (RFC 7873 §5.4).
+    // A query without a question only requests a cookie (RFC 7873 §5.4).
     const bare = query('x', 'A', { edns: { options: [[10, hex('0102030405060708')]] } });
     const bytes = Buffer.concat([bare.subarray(0, 12), bare.subarray(12 + 3 + 4)]);
     bytes.writeUInt16BE(0, 4);
@@ -74,10 +74,10 @@ describe('DNS cookies', () => {
   });
 });
 
-describe('response rate limiting', () => {
+describe('RateLimit', () => {
   const limits = { answersPerSecond: 10, errorsPerSecond: 2, slip: 2 };
 
-  it('drops answers beyond the rate of a client prefix, and cuts every second one', () => {
+  it('alternately drops and truncates responses above the rate of a client prefix', () => {
     const world = createWorld({ rateLimit: limits });
     const outcome = (name = 'cdn.example', client = '203.0.113.5') => {
       const answer = world.raw(query(name, 'A'), client);
@@ -100,7 +100,7 @@ describe('response rate limiting', () => {
     ).toEqual(['sent', 'sent', 'cut']);
   });
 
-  it('spares TCP, valid cookies and the machine itself', () => {
+  it('exempts TCP, valid cookies and loopback', () => {
     const world = createWorld({ rateLimit: limits });
     const cookie = optionOf(
       world.ask('cdn.example', 'A', { edns: { options: [[10, hex('0102030405060708')]] } }),
@@ -122,7 +122,7 @@ describe('response rate limiting', () => {
     expect(refused).toBeGreaterThan(20);
   });
 
-  it('is off at rate 0', () => {
+  it('does not limit responses if the rate is 0', () => {
     const limit = new RateLimit({ answersPerSecond: 0, errorsPerSecond: 0, slip: 0 }, 1);
     for (let i = 0; i < 1000; i += 1)
       expect(limit.judge(Uint8Array.of(203, 0, 113, 1), i % 2 === 0, 5)).toBe('send');

@@ -61,7 +61,7 @@ const NXDOMAIN = 3;
 const answers = (message: ReturnType<typeof parse>) =>
   message.records.filter(({ section, type }) => section === 'answer' && type !== 46);
 
-describe('signed answers', () => {
+describe('Signed responses', () => {
   const { ask, world } = client();
 
   it.each([
@@ -84,13 +84,13 @@ describe('signed answers', () => {
     ['x.child.cdn.example', 'A', 1],
     ['cdn.example', 'ANY', 1],
     [`${labelOfKey16(heldInBoston)}.r.cdn.example`, 'A', 1],
-  ])('verify: %s %s', (name, type, count) => {
+  ])('signs the response to %s %s', (name, type, count) => {
     const message = ask(name, type);
     expect(message.rcode).toBe(0);
     expect(answers(message).length).toBe(count);
   });
 
-  it('verify whichever PoP a client is sent to, and whatever short-lived records a name has', () => {
+  it('signs routed addresses and changing short-lived records', () => {
     expect(answers(ask('cdn.example', 'A'))[0]!.data).toEqual(Buffer.from([192, 0, 2, 1]));
     expect(answers(ask('cdn.example', 'A', { from: '198.51.100.9' }))[0]!.data).toEqual(
       Buffer.from([192, 0, 2, 2]),
@@ -101,14 +101,14 @@ describe('signed answers', () => {
     expect(answers(ask('_acme-challenge.cdn.example', 'TXT')).length).toBe(1);
     put('_acme-challenge.cdn.example', 'two');
     expect(answers(ask('_acme-challenge.cdn.example', 'TXT')).length).toBe(2);
-    // Beside a record of the zone they are one set.
+    // Static and short-lived records of one name form a single set.
     put('long.cdn.example', 'three');
     expect(answers(ask('long.cdn.example', 'TXT')).length).toBe(61);
     world.time.nowMs += 61_000;
     expect(answers(ask('long.cdn.example', 'TXT')).length).toBe(60);
   });
 
-  it('are made anew long before they expire, and not before', () => {
+  it('reuses a signature for a day and renews it before it expires', () => {
     const fresh = client();
     const signatureOf = () =>
       fresh.ask('static.cdn.example', 'A').records.find(({ type }) => type === 46)!.data;
@@ -122,7 +122,7 @@ describe('signed answers', () => {
     }
   });
 
-  it('carry no signatures for who does not ask for them, and none where the zone has no key', () => {
+  it('omits signatures without the DO flag or a zone key', () => {
     const plain = ask('static.cdn.example', 'A', { dnssecOk: false });
     expect(plain.records.some(({ type }) => type === 46)).toBe(false);
     const missing = ask('nothing.cdn.example', 'A', { dnssecOk: false });
@@ -135,7 +135,7 @@ describe('signed answers', () => {
     expect(parse(bytes).records.filter(({ type }) => type === 46)).toEqual([]);
   });
 
-  it('keep within the limits of UDP: what does not fit is asked for by TCP', () => {
+  it('truncates a signed response that exceeds the UDP size', () => {
     const bytes = world.raw(query('long.cdn.example', 'TXT', { edns: { dnssecOk: true, size: 1232 } }))!;
     expect(bytes.length).toBeLessThan(1232);
     expect(bytes[2]! & 2).toBe(2);
@@ -144,13 +144,13 @@ describe('signed answers', () => {
   });
 });
 
-describe('a flood of names that exist', () => {
+describe('Signature budget', () => {
   const rateLimit = { answersPerSecond: 0, errorsPerSecond: 0, slip: 2 };
   const dnssec = { edns: { dnssecOk: true, size: 4096 } };
   const nameOf = (i: number) => `${labelOfKey16(i.toString(16).padStart(32, '0') as never)}.r.cdn.example`;
   const isCut = (bytes: Uint8Array | undefined) => (bytes![2]! & 2) !== 0;
 
-  it('is worth so many signatures a second; who is known to be real has its own all the same', () => {
+  it('limits new signatures per second for unverified clients only', () => {
     const flooded = createWorld({ zones: signed, rateLimit });
     const known = query(nameOf(0), 'A', dnssec);
     expect(isCut(flooded.raw(known))).toBe(false);
@@ -158,7 +158,7 @@ describe('a flood of names that exist', () => {
     for (let i = 1; i < 4_000; i += 1) whole += isCut(flooded.raw(query(nameOf(i), 'A', dnssec))) ? 0 : 1;
     expect(whole).toBeGreaterThan(1_900);
     expect(whole).toBeLessThan(2_100);
-    // What is remembered costs nothing, TCP is no forgery, and the unsigned are not concerned.
+    // The limit does not apply to cached signatures, TCP or unsigned responses.
     expect(isCut(flooded.raw(known))).toBe(false);
     const byTcp = parse(flooded.raw(query(nameOf(3_999), 'A', dnssec), undefined, 'tcp')!);
     validate(byTcp, anchors, Math.floor(flooded.time.nowMs / 1000));
@@ -168,7 +168,7 @@ describe('a flood of names that exist', () => {
   });
 });
 
-describe('signed denials', () => {
+describe('Signed denials', () => {
   const { ask, world } = client();
 
   it.each([
@@ -184,18 +184,18 @@ describe('signed denials', () => {
     ['www.cdn.example', 'MX', 'nodata'],
     ['r.cdn.example', 'A', 'nodata'],
     [`${labelOfKey16(heldInBoston)}.r.cdn.example`, 'MX', 'nodata'],
-  ])('prove that there is no %s %s: %s', (name, type, what) => {
+  ])('proves that there is no %s %s (%s)', (name, type, what) => {
     const message = ask(name, type);
     expect(message.rcode).toBe(0);
     expect(answers(message)).toEqual([]);
     expect(denied(message, name, TYPE[type as keyof typeof TYPE])).toBe(what);
-    // Who knows the compact form is told the true code beside the same proof (RFC 9824 §5).
+    // With the CO flag, the same proof comes with the real response code (RFC 9824 §5).
     const compact = ask(name, type, { compactOk: true });
     expect(compact.rcode).toBe(what === 'nxname' ? NXDOMAIN : 0);
     expect(denied(compact, name, TYPE[type as keyof typeof TYPE])).toBe(what);
   });
 
-  it('name the types that are there, so that nobody concludes too much', () => {
+  it('lists the existing types in the NSEC record', () => {
     const typesAt = (name: string, type: string) => {
       const nsec = ask(name, type).records.find((rr) => rr.type === 47)!;
       return nsecOf(nsec).types;
@@ -206,13 +206,13 @@ describe('signed denials', () => {
     expect(typesAt('b.deep.cdn.example', 'A')).toEqual([46, 47]);
   });
 
-  it('end an alias that leads nowhere', () => {
+  it('denies the target of a dangling CNAME', () => {
     const message = ask('dangling.cdn.example', 'A');
     expect(answers(message).map(({ type }) => type)).toEqual([5]);
     expect(denied(message, 'missing.cdn.example', 1)).toBe('nxname');
   });
 
-  it('are answers themselves where NSEC is asked for; NXNAME is not to be asked for', () => {
+  it('answers NSEC queries and rejects NXNAME queries', () => {
     const [nsec] = answers(ask('static.cdn.example', 'NSEC'));
     expect(nsecOf(nsec!).types).toEqual([1, 46, 47]);
     expect(denied(ask('nothing.cdn.example', 'NSEC'), 'nothing.cdn.example', 99)).toBe('nxname');
@@ -221,7 +221,7 @@ describe('signed denials', () => {
     expect(world.raw(bytes)![3]! & 15).toBe(1);
   });
 
-  it('count as denials where answers are rationed, and cost no signature then', () => {
+  it('counts the denial of a name toward the error rate limit', () => {
     const rateLimit = { answersPerSecond: 1_000, errorsPerSecond: 2, slip: 0 };
     const rationed = createWorld({ zones: signed, rateLimit });
     const sent = Array.from({ length: 20 }, (_, i) =>
@@ -231,10 +231,10 @@ describe('signed denials', () => {
   });
 });
 
-describe('delegations', () => {
+describe('Signed delegations', () => {
   const { ask } = client();
 
-  it('to signed zones carry their keys, others the proof that there are none', () => {
+  it('includes the DS records, or a proof that there are none', () => {
     const safe = ask('www.safe.cdn.example', 'A');
     const authority = safe.records.filter((rr) => rr.section === 'authority').map(({ type }) => type);
     expect(authority).toEqual([2, 43, 46]);
@@ -246,7 +246,7 @@ describe('delegations', () => {
     expect(denied(ask('sub.cdn.example', 'DS'), 'sub.cdn.example', 43)).toBe('nodata');
   });
 
-  it('between zones of ours are answered from the upper one', () => {
+  it('answers a DS query from the parent if it serves both zones', () => {
     const [ds] = answers(ask('child.cdn.example', 'DS'));
     const [, anchor] = anchors;
     expect(ds!.data.subarray(4).toString('hex')).toBe(dsOf(anchor!));
@@ -259,13 +259,13 @@ describe('delegations', () => {
   });
 });
 
-describe('keys and names', () => {
-  it('take no other kind of key', () => {
+describe('DNSSEC keys and NSEC records', () => {
+  it('rejects text that is not a private key', () => {
     for (const pem of ['nonsense', ZoneKey.generate().replace('PRIVATE', 'PUBLIC')])
       expect(() => new ZoneKey(pem, 'key')).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }));
   });
 
-  it('deny one name and nothing else, however long it is', () => {
+  it('finds a valid successor even for names of maximum length', () => {
     const long = Array.from({ length: 3 }, () => 'a'.repeat(63)).join('.');
     const names = ['a.cdn.example', `${long}.${'b'.repeat(61)}`, `@.${long}.${'b'.repeat(59)}`];
     for (const name of names) {

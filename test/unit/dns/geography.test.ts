@@ -22,11 +22,11 @@ const charter = {
 };
 const bytes = (text: string) => addressBytes(text)!;
 
-describe('geography', () => {
+describe('Geography', () => {
   const geography = new Geography(charter);
   const where = (text: string, prefix?: number) => geography.locate(bytes(text), prefix);
 
-  it('takes the longest network that holds the address', () => {
+  it('chooses the network with the longest matching prefix', () => {
     expect(where('10.1.3.9').region).toBe('lab');
     expect(where('10.1.4.9').region).toBe('campus');
     expect(where('2001:db8:5::1').region).toBe('lab');
@@ -35,7 +35,7 @@ describe('geography', () => {
     expect(where('192.0.2.6')).toMatchObject({ region: 'world', by: 'default' });
   });
 
-  it('gives a scope within which no other network lies', () => {
+  it('returns a scope that contains no other network', () => {
     expect(where('10.1.3.9')).toEqual({ region: 'lab', scope: 24, by: 'network' });
     // 10.1.2.0/24 and 10.1.3.0/24 share 23 bits.
     expect(where('10.1.2.0', 24).scope).toBe(24);
@@ -45,13 +45,13 @@ describe('geography', () => {
     expect(where('192.0.2.6').scope).toBe(32);
   });
 
-  it('counts only the bits that are known', () => {
+  it('ignores address bits beyond the prefix length', () => {
     expect(where('10.1.3.9', 8).region).toBe('campus');
     expect(where('10.1.3.9', 8).scope).toBeGreaterThan(8);
     expect(where('10.1.3.9', 0).region).toBe('world');
   });
 
-  it('has scope 0 where there is nothing to tell regions apart', () => {
+  it('returns scope 0 if no networks or countries are configured', () => {
     const plain = new Geography({ networks: [], countries: {}, defaultRegion: region('world') });
     expect(plain.locate(bytes('203.0.113.1'))).toEqual({ region: 'world', scope: 0, by: 'default' });
   });
@@ -62,14 +62,14 @@ describe('geography', () => {
     expect(senderAddress('::ffff:10.1.3.9')).toEqual(Uint8Array.of(10, 1, 3, 9));
   });
 
-  it('puts text that is no address into the default region', () => {
+  it('returns the default region for an invalid address', () => {
     for (const text of ['', 'nonsense', '10.1.3', '10.1.3.9.1', '::g']) {
       expect(geography.locateText(text)).toMatchObject({ region: 'world', scope: 0 });
     }
     expect(geography.locateText('10.1.3.9').region).toBe('lab');
   });
 
-  it('goes by country where no network decides, with the wider of both scopes kept narrow enough', () => {
+  it('falls back to the country if no network matches', () => {
     const geo = new Geography(charter, (address) =>
       address[0] === 10 || address[0] === 81 ? { country: 'FR', prefixLength: 7 } : { prefixLength: 3 },
     );
@@ -81,7 +81,7 @@ describe('geography', () => {
     ).toBe('default');
   });
 
-  it('refuses what is no network', () => {
+  it('rejects invalid CIDR notation', () => {
     for (const cidr of [
       '',
       '10.0.0.0/33',
@@ -97,8 +97,8 @@ describe('geography', () => {
   });
 });
 
-describe('addresses', () => {
-  it('are read and written', () => {
+describe('IP addresses', () => {
+  it('parses and prints valid addresses only', () => {
     for (const text of ['0.0.0.0', '255.255.255.255', '192.0.2.1'])
       expect(addressText(bytes(text))).toBe(text);
     expect(addressText(bytes('2001:db8::1'))).toBe('2001:db8:0:0:0:0:0:1');
@@ -118,11 +118,11 @@ describe('addresses', () => {
   });
 });
 
-describe('country database', () => {
+describe('Country database', () => {
   const dir = mkdtempSync(join(tmpdir(), 'presage-geoip-'));
   afterAll(() => rmSync(dir, { recursive: true }));
 
-  it('gives country and deciding prefix of both families', async () => {
+  it('returns the country and prefix length for IPv4 and IPv6', async () => {
     const path = join(dir, 'countries.mmdb');
     writeFileSync(
       path,
@@ -146,7 +146,7 @@ describe('country database', () => {
     expect(geography.locateText('2a01:e0a::1').region).toBe('eu');
   });
 
-  it('fails with a coded error if it cannot be read', async () => {
+  it('throws CONFIG_INVALID if the file is missing or corrupt', async () => {
     const path = join(dir, 'broken.mmdb');
     writeFileSync(path, 'not a database');
     await expect(openGeoip(path)).rejects.toMatchObject({ code: 'CONFIG_INVALID' });

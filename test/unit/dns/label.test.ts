@@ -4,19 +4,19 @@ import { key16OfHost, key16OfLabel, labelOfKey16, resourceHost } from '../../../
 
 const key = '00112233445566778899aabbccddeeff' as Key16;
 
-describe('labels of resources', () => {
-  it('are base32 of the key as RFC 4648 has it, in lower case and without padding', () => {
+describe('Resource labels', () => {
+  it('encodes a key as lower-case base32 without padding (RFC 4648)', () => {
     expect(labelOfKey16(key)).toBe('aaisem2ekvthpcezvk54zxpo74');
     expect(labelOfKey16('f'.repeat(32) as Key16)).toBe(`${'7'.repeat(25)}4`);
     expect(labelOfKey16('0'.repeat(32) as Key16)).toBe('a'.repeat(26));
   });
 
-  it('lead back to the key in either case', () => {
+  it('decodes a label in either case', () => {
     expect(key16OfLabel('aaisem2ekvthpcezvk54zxpo74')).toBe(key);
     expect(key16OfLabel('AAISEM2EKVTHPCEZVK54ZXPO74')).toBe(key);
   });
 
-  it('are told from other labels', () => {
+  it('rejects labels that do not encode a key', () => {
     const label = labelOfKey16(key);
     for (const wrong of [
       '',
@@ -30,7 +30,7 @@ describe('labels of resources', () => {
     }
   });
 
-  it('stand in host names below r of the zone of the site', () => {
+  it('converts between keys and <label>.r.<zone> host names', () => {
     expect(resourceHost(key, 'cdn.example.')).toBe('aaisem2ekvthpcezvk54zxpo74.r.cdn.example');
     expect(key16OfHost('AAISEM2ekvthpcezvk54zxpo74.R.CDN.example', 'cdn.example')).toBe(key);
     expect(key16OfHost('aaisem2ekvthpcezvk54zxpo74.r.cdn.example.', 'cdn.example.')).toBe(key);

@@ -5,12 +5,12 @@ interface Entry {
   readonly country: string;
 }
 
-/** A country database in MaxMind's format (version 2.0 of its specification), IPv4 below ::/96, records of 24 bits. */
+/** Builds a country database in MaxMind DB format 2.0, with 24-bit records and IPv4 under ::/96. */
 export function mmdb(entries: readonly Entry[]): Buffer {
   const data: Buffer[] = [];
   let dataBytes = 0;
   const nodes: [left: number, right: number][] = [[-1, -1]];
-  // Leaves are kept as −2 − offset until the number of nodes is known; −1 is nothing.
+  // Leaves are stored as −2 − offset until the number of nodes is known; −1 means no data.
   for (const { network, country } of entries) {
     const { bytes, length } = parseNetwork(network);
     const bits = [...(bytes.length === 4 ? new Array(12).fill(0) : []), ...bytes].flatMap((byte: number) =>

@@ -6,10 +6,10 @@ import { type Asked, createWorld, heldInBoston, optionOf, query, rcodeOf, shop, 
 const data = (answer: Asked) => (answer.answers ?? []).map((record) => record.data);
 const us = subnet(1, 24, [198, 51, 100]);
 
-describe('routed names', () => {
+describe('Responder: routed names', () => {
   const world = createWorld();
 
-  it('are answered with the nearest PoP of the client, in both families', () => {
+  it('returns the PoP nearest to the client, for IPv4 and IPv6', () => {
     expect(data(world.ask('cdn.example', 'A'))).toEqual(['192.0.2.1']);
     expect(data(world.ask('www.cdn.example', 'AAAA'))).toEqual(['2001:db8:f::1']);
     expect(data(world.ask('cdn.example', 'A', { client: '198.51.100.9' }))).toEqual(['192.0.2.2']);
@@ -19,7 +19,7 @@ describe('routed names', () => {
     expect(flag_aa).toBe(true);
   });
 
-  it('lead to a holder when they are of one resource, and to the PoP of the site when nothing is known of it', () => {
+  it('routes a resource to its holder, or like its site if it has none', () => {
     const held = `${labelOfKey16(heldInBoston)}.r.cdn.example`;
     expect(data(world.ask(held, 'A'))).toEqual(['192.0.2.2']);
     expect(data(world.ask(held.toUpperCase(), 'A'))).toEqual(['192.0.2.2']);
@@ -31,14 +31,14 @@ describe('routed names', () => {
     expect(world.ask('r.cdn.example', 'A')).toMatchObject({ rcode: 'NOERROR', answers: [] });
   });
 
-  it('serve as name servers: the nearest PoP and the second nearest', () => {
+  it('resolves ns1 and ns2 to the two nearest PoPs', () => {
     expect(data(world.ask('cdn.example', 'NS'))).toEqual(['ns1.cdn.example', 'ns2.cdn.example']);
     expect(data(world.ask('ns1.cdn.example', 'A'))).toEqual(['192.0.2.1']);
     expect(data(world.ask('ns2.cdn.example', 'A'))).toEqual(['192.0.2.2']);
     expect(data(world.ask('ns2.cdn.example', 'AAAA'))).toEqual(['2001:db8:f::2']);
   });
 
-  it('follow the table when it is swapped', () => {
+  it('follows a new routing table', () => {
     const moving = createWorld();
     expect(data(moving.ask('cdn.example', 'A'))).toEqual(['192.0.2.1']);
     moving.rebuild({ paris: { state: 'sick' } });
@@ -50,7 +50,7 @@ describe('routed names', () => {
     expect(data(moving.ask('cdn.example', 'A'))).toEqual(['192.0.2.77', '192.0.2.78']);
   });
 
-  it('have no records of a family that no near PoP has, and fail when there is no PoP at all', () => {
+  it('returns no data for a missing address family, and SERVFAIL without any PoP', () => {
     const none = { addresses: { v4: ['192.0.2.9'], v6: [] } };
     const answer = createWorld({ paris: none, boston: none }).ask('cdn.example', 'AAAA');
     expect(answer).toMatchObject({ rcode: 'NOERROR', answers: [] });
@@ -59,7 +59,7 @@ describe('routed names', () => {
     expect(empty).toMatchObject({ rcode: 'SERVFAIL', answers: [], flag_aa: false });
   });
 
-  it('are all names where the zone is the root', () => {
+  it('routes every name when the zone is the root', () => {
     const lone = createWorld({ zones: [{ name: '.', site: shop }], siteOfName: () => shop });
     for (const name of ['anything.test', 'a.b.c.d.example.com', 'com']) {
       expect(data(lone.ask(name, 'A'))).toEqual(['192.0.2.1']);
@@ -67,7 +67,7 @@ describe('routed names', () => {
     expect(lone.ask('com', 'TXT').authorities![0]).toMatchObject({ type: 'SOA' });
   });
 
-  it('do not make the server remember every name that is asked for', () => {
+  it('still caches site lookups after a flood of names', () => {
     let asked = 0;
     const counting = createWorld({
       siteOfName: () => {
@@ -82,37 +82,37 @@ describe('routed names', () => {
   });
 });
 
-describe('client subnets (RFC 7871)', () => {
+describe('Responder: client subnets (RFC 7871)', () => {
   const world = createWorld();
   const scopeOf = (answer: Asked) => optionOf(answer, 8)?.[3];
   const withSubnet = (option: ReturnType<typeof subnet>, client?: string) =>
     world.ask('cdn.example', 'A', { edns: { options: [option] }, ...(client ? { client } : {}) });
 
-  it('decide instead of the resolver, with the scope that decided', () => {
+  it('routes by the subnet instead of the resolver address', () => {
     const near = withSubnet(us);
     expect(data(near)).toEqual(['192.0.2.2']);
     expect(optionOf(near, 8)).toEqual(Buffer.from([0, 1, 24, 24, 198, 51, 100]));
     const far = withSubnet(subnet(1, 24, [203, 0, 113]), '198.51.100.9');
     expect(data(far)).toEqual(['192.0.2.1']);
-    // 203.0.113.0 leaves 198.51.100.0 at the fifth bit.
+    // 203.0.113.0 and 198.51.100.0 first differ in the fifth bit.
     expect(scopeOf(far)).toBe(5);
     const six = withSubnet(subnet(2, 56, [0x20, 0x01, 0x0d, 0xb8, 0x01, 0, 0]));
     expect(data(six)).toEqual(['192.0.2.2']);
     expect(scopeOf(six)).toBe(40);
   });
 
-  it('with too few bits get a scope that asks for more', () => {
+  it('returns a longer scope if the prefix is too short to decide', () => {
     const answer = withSubnet(subnet(1, 16, [198, 51]));
     expect(scopeOf(answer)).toBeGreaterThan(16);
   });
 
-  it('of length 0 mean the resolver itself, with scope 0', () => {
+  it('routes by the resolver address if the prefix length is 0', () => {
     const answer = withSubnet(subnet(1, 0, []), '198.51.100.9');
     expect(data(answer)).toEqual(['192.0.2.2']);
     expect(optionOf(answer, 8)).toEqual(Buffer.from([0, 1, 0, 0]));
   });
 
-  it('get scope 0 where the answer is the same for all', () => {
+  it('returns scope 0 if all clients get the same response', () => {
     const at = (name: string, type: string) => world.ask(name, type, { edns: { options: [us] } });
     expect(scopeOf(at('static.cdn.example', 'A'))).toBe(0);
     expect(scopeOf(at('nothing.cdn.example', 'A'))).toBe(0);
@@ -121,7 +121,7 @@ describe('client subnets (RFC 7871)', () => {
     expect(scopeOf(at('toward.cdn.example', 'A'))).toBe(24);
   });
 
-  it('are not answered where they were not sent', () => {
+  it('omits the option if the query has none', () => {
     expect(optionOf(world.ask('cdn.example', 'A', { edns: {} }), 8)).toBeUndefined();
   });
 
@@ -133,15 +133,15 @@ describe('client subnets (RFC 7871)', () => {
     ['an unknown family', subnet(3, 8, [1])],
     ['a scope in the query', subnet(1, 24, [198, 51, 100], 24)],
     ['no header', [8, Uint8Array.of(0, 1)] as const],
-  ])('with %s are malformed', (_, option) => {
+  ])('returns FORMERR for a subnet with %s', (_, option) => {
     expect(withSubnet(option as typeof us)).toMatchObject({ rcode: 'FORMERR', answers: [] });
   });
 });
 
-describe('static names', () => {
+describe('Responder: static names', () => {
   const world = createWorld();
 
-  it('have their records, with the least TTL of the set', () => {
+  it('returns a record set with its lowest TTL', () => {
     const answer = world.ask('static.cdn.example', 'A');
     expect(data(answer)).toEqual(['203.0.113.7', '203.0.113.8']);
     expect(answer.answers!.map(({ ttl }) => ttl)).toEqual([60, 60]);
@@ -149,7 +149,7 @@ describe('static names', () => {
     expect(data(world.ask('x.child.cdn.example', 'A'))).toEqual(['203.0.113.12']);
   });
 
-  it('follow chains of aliases within our zones, to routed names too', () => {
+  it('follows CNAME chains within our zones, also to routed names', () => {
     const chain = world.ask('alias2.cdn.example', 'A');
     expect(chain.answers!.map(({ name, type }) => [name, type])).toEqual([
       ['alias2.cdn.example', 'CNAME'],
@@ -163,7 +163,7 @@ describe('static names', () => {
     expect(data(world.ask('alias.cdn.example', 'CNAME'))).toEqual(['static.cdn.example']);
   });
 
-  it('end chains that dangle or turn in circles', () => {
+  it('stops at dangling and circular CNAME chains', () => {
     const dangling = world.ask('dangling.cdn.example', 'A');
     expect(dangling.rcode).toBe('NXDOMAIN');
     expect(data(dangling)).toEqual(['missing.cdn.example']);
@@ -173,7 +173,7 @@ describe('static names', () => {
     expect(data(loop)).toEqual(['loop2.cdn.example', 'loop1.cdn.example']);
   });
 
-  it('match wildcards, which stop at names that exist', () => {
+  it('matches wildcards only for names that do not exist', () => {
     expect(data(world.ask('x.wild.cdn.example', 'TXT'))[0]).toEqual([Buffer.from('any name')]);
     expect(world.ask('x.y.wild.cdn.example', 'TXT').answers!.length).toBe(1);
     expect(world.ask('x.wild.cdn.example', 'A')).toMatchObject({ rcode: 'NOERROR', answers: [] });
@@ -181,12 +181,12 @@ describe('static names', () => {
     expect(world.ask('x.real.wild.cdn.example', 'TXT').rcode).toBe('NXDOMAIN');
   });
 
-  it('exist between other names though they are empty', () => {
+  it('returns NOERROR for an empty non-terminal', () => {
     expect(world.ask('b.deep.cdn.example', 'A')).toMatchObject({ rcode: 'NOERROR', answers: [] });
     expect(world.ask('c.deep.cdn.example', 'A').rcode).toBe('NXDOMAIN');
   });
 
-  it('below a delegation are referred, with the addresses of servers that lie there', () => {
+  it('returns a referral with glue for delegated names', () => {
     for (const name of ['sub.cdn.example', 'x.y.sub.cdn.example', 'ns.sub.cdn.example']) {
       const answer = world.ask(name, 'A');
       expect(answer).toMatchObject({ rcode: 'NOERROR', flag_aa: false, answers: [] });
@@ -201,13 +201,13 @@ describe('static names', () => {
     expect(world.ask('sub.cdn.example', 'DS')).toMatchObject({ flag_aa: true, answers: [] });
   });
 
-  it('that are not there are denied with the SOA record, its TTL bounded by its minimum', () => {
+  it('returns NXDOMAIN with an SOA record whose TTL is capped by its minimum', () => {
     const answer = world.ask('nothing.child.cdn.example', 'A');
     expect(answer).toMatchObject({ rcode: 'NXDOMAIN', flag_aa: true, answers: [] });
     expect(answer.authorities).toMatchObject([{ type: 'SOA', name: 'child.cdn.example', ttl: 60 }]);
   });
 
-  it('live only as long as they were set for', () => {
+  it('serves short-lived TXT records until they expire', () => {
     const put = (name: string, value: string, seconds: number) =>
       world.texts.put(name, value, world.time.nowMs + seconds * 1000, world.zones, world.time.nowMs);
     put('_acme-challenge.cdn.example', 'one', 60);
@@ -221,7 +221,7 @@ describe('static names', () => {
     world.time.nowMs += 61_000;
     expect(ask().rcode).toBe('NXDOMAIN');
     expect(() => put('other.example', 'x', 60)).toThrow(expect.objectContaining({ code: 'RPC_PARAMS' }));
-    // Below a wildcard they are names of their own, and so are the names above them, which minimising resolvers ask first.
+    // The name and its ancestors now exist and hide the wildcard. QNAME minimization queries the ancestors first.
     put('_acme-challenge.x.cname.cdn.example', 'three', 60);
     expect(data(world.ask('_acme-challenge.x.cname.cdn.example', 'TXT'))).toEqual([[Buffer.from('three')]]);
     expect(world.ask('x.cname.cdn.example', 'A')).toMatchObject({ rcode: 'NOERROR', answers: [] });
@@ -238,10 +238,10 @@ describe('static names', () => {
   });
 });
 
-describe('what is refused', () => {
+describe('Responder: unsupported queries', () => {
   const world = createWorld();
 
-  it('is a name outside our zones, another class, a transfer', () => {
+  it('refuses names outside our zones, other classes and zone transfers', () => {
     expect(world.ask('other.example', 'A')).toMatchObject({ rcode: 'REFUSED', flag_aa: false });
     expect(world.ask('example', 'A').rcode).toBe('REFUSED');
     expect(world.ask('version.bind', 'TXT', { class: 'CH' }).rcode).toBe('REFUSED');
@@ -255,7 +255,7 @@ describe('what is refused', () => {
     }
   });
 
-  it('is every other operation', () => {
+  it('returns NOTIMP for other opcodes and obsolete query types', () => {
     for (const opcode of [1, 2, 4, 5, 6, 15]) {
       const bytes = query('cdn.example', 'A', { flags: opcode << 11 });
       const answer = world.raw(bytes)!;
@@ -268,17 +268,17 @@ describe('what is refused', () => {
     expect(world.raw(bytes)![3]! & 15).toBe(4);
   });
 
-  it('is everything at once: one small record instead (RFC 8482)', () => {
+  it('answers ANY with a single HINFO record (RFC 8482)', () => {
     const answer = world.ask('cdn.example', 'ANY');
     expect(answer.answers).toMatchObject([{ type: 'HINFO', data: { cpu: 'RFC8482', os: '' } }]);
     expect(world.ask('nothing.cdn.example', 'ANY').rcode).toBe('NXDOMAIN');
   });
 });
 
-describe('the form of an answer', () => {
+describe('Responder: message format', () => {
   const world = createWorld();
 
-  it('keeps id, case of the question, RD and CD, and offers no recursion', () => {
+  it('echoes the ID, question, RD and CD without offering recursion', () => {
     const answer = world.ask('CdN.eXaMpLe', 'A', { flags: 0x0110 });
     expect(answer.questions![0]!.name).toBe('CdN.eXaMpLe');
     expect(answer.answers![0]!.name).toBe('CdN.eXaMpLe');
@@ -293,7 +293,7 @@ describe('the form of an answer', () => {
     expect(world.ask('cdn.example', 'A')).toMatchObject({ flag_rd: false, flag_cd: false });
   });
 
-  it('is cut with TC when it does not fit, to 512 bytes without EDNS, and whole by TCP', () => {
+  it('truncates an oversized response over UDP but not over TCP', () => {
     const plain = world.ask('long.cdn.example', 'TXT');
     expect(plain).toMatchObject({ flag_tc: true, answers: [] });
     expect(plain.bytes.length).toBeLessThan(512);
@@ -304,7 +304,7 @@ describe('the form of an answer', () => {
     expect(world.ask('static.cdn.example', 'A', { edns: { size: 20 } })).toMatchObject({ flag_tc: false });
   });
 
-  it('has OPT exactly when the query has it, with our size and the DO bit as it came', () => {
+  it('includes an OPT record only if the query has one', () => {
     expect(world.ask('cdn.example', 'A').additionals).toEqual([]);
     const [opt] = world.ask('cdn.example', 'A', { edns: { dnssecOk: true } }).additionals!;
     expect(opt).toMatchObject({
@@ -318,7 +318,7 @@ describe('the form of an answer', () => {
     expect(world.ask('other.example', 'A', { edns: {} }).additionals!.length).toBe(1);
   });
 
-  it('says BADVERS to versions of EDNS to come, and passes over options that it does not know', () => {
+  it('returns BADVERS for unknown EDNS versions but ignores unknown options', () => {
     const bytes = world.raw(query('cdn.example', 'A', { edns: { version: 1 } }))!;
     expect(rcodeOf(bytes)).toBe(16);
     expect(
@@ -326,7 +326,7 @@ describe('the form of an answer', () => {
     ).toEqual(['192.0.2.1']);
   });
 
-  it('names the server to who asks (RFC 5001), and the patience of its TCP side (RFC 7828)', () => {
+  it('sends its NSID (RFC 5001) and TCP idle timeout (RFC 7828) on request', () => {
     const asked = {
       edns: {
         options: [
@@ -342,7 +342,7 @@ describe('the form of an answer', () => {
     );
   });
 
-  it('is never longer than a few times the query, and errors are never longer at all', () => {
+  it('keeps the amplification factor below 3, and at most 1 for refused queries', () => {
     for (const [name, type] of [
       ['cdn.example', 'A'],
       ['cdn.example', 'ANY'],
@@ -363,7 +363,7 @@ describe('the form of an answer', () => {
   });
 });
 
-describe('malformed packets', () => {
+describe('Responder: malformed packets', () => {
   const world = createWorld();
   const good = query('cdn.example', 'A', { edns: { options: [us] } });
   const rcode = (bytes: Uint8Array) => {
@@ -371,7 +371,7 @@ describe('malformed packets', () => {
     return answer && answer[3]! & 15;
   };
 
-  it('that cannot be answered or are answers themselves are dropped and counted', () => {
+  it('drops and counts responses and incomplete headers', () => {
     const before = world.responder.tally[TALLY.malformed]!;
     for (let length = 0; length < 12; length += 1) expect(rcode(good.subarray(0, length))).toBeUndefined();
     const answer = Buffer.from(good);
@@ -380,14 +380,14 @@ describe('malformed packets', () => {
     expect(world.responder.tally[TALLY.malformed]! - before).toBe(13);
   });
 
-  it('cut short anywhere, or with bytes behind them, are format errors', () => {
+  it('returns FORMERR for missing or trailing bytes', () => {
     for (let length = 12; length < good.length; length += 1)
       expect(rcode(good.subarray(0, length)), `${length}`).toBe(1);
     expect(rcode(Buffer.concat([good, Buffer.alloc(1)]))).toBe(1);
     expect(rcode(good)).toBe(0);
   });
 
-  it('with counts that no query has are format errors', () => {
+  it('returns FORMERR for invalid section counts', () => {
     const counted = (at: number, value: number) => {
       const bytes = Buffer.from(good);
       bytes.writeUInt16BE(value, at);
@@ -401,7 +401,7 @@ describe('malformed packets', () => {
     expect(counted(10, 65_535)).toBe(1);
   });
 
-  it('with pointers, long labels or long names in the question are format errors', () => {
+  it('returns FORMERR for pointers, long labels or long names in the question', () => {
     const named = (name: readonly number[]) =>
       rcode(Buffer.from([0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, ...name, 0, 1, 0, 1]));
     const label = (length: number) => [length, ...new Array<number>(length).fill(97)];
@@ -413,7 +413,7 @@ describe('malformed packets', () => {
     expect(named([0])).toBe(5);
   });
 
-  it('with two OPT records, or one that is not at the root, are format errors', () => {
+  it('returns FORMERR for a second OPT record, or one whose owner is not the root', () => {
     const opt = good.subarray(good.length - 22);
     const twice = Buffer.concat([good, opt]);
     twice.writeUInt16BE(2, 10);
@@ -422,7 +422,7 @@ describe('malformed packets', () => {
     expect(rcode(named)).toBe(1);
   });
 
-  it('with a signature that cannot be checked are not authorised', () => {
+  it('returns NOTAUTH for a query with TSIG', () => {
     const tsig = Buffer.from([0, 0, 250, 0, 255, 0, 0, 0, 0, 0, 0]);
     const bytes = Buffer.concat([query('cdn.example', 'A'), tsig]);
     bytes.writeUInt16BE(1, 10);

@@ -57,14 +57,14 @@ const names = (pops: readonly RoutingPop[]) => pops.map(({ name }) => name);
 const chosen = (table: RoutingTable, at: RegionId, target: { site: SiteId; key16?: Key16 } = { site }) =>
   names(table.choose(at, target));
 
-describe('choice of a PoP', () => {
-  it('is the nearest, the others behind it by distance', () => {
+describe('RoutingTable: choice of a PoP', () => {
+  it('orders PoPs by distance', () => {
     const table = RoutingTable.build(input(four()));
     expect(chosen(table, eu)).toEqual(['paris', 'berlin', 'boston', 'tokyo']);
     expect(chosen(table, asia)).toEqual(['tokyo', 'boston', 'berlin', 'paris']);
   });
 
-  it('takes the default region for one that it does not know, and has no PoP for a site that it does not know', () => {
+  it('uses the default for an unknown region, and no PoP for an unknown site', () => {
     const table = RoutingTable.build(input(four()));
     expect(chosen(table, region('mars'))[0]).toBe('paris');
     expect(table.choose(eu, { site: 'nobody' as SiteId })).toEqual([]);
@@ -72,7 +72,7 @@ describe('choice of a PoP', () => {
     expect(RoutingTable.empty().pick(eu, site, key, 'v4', 0)).toBe(-1);
   });
 
-  it('leaves out PoPs that the site does not allow, whatever happens to the others', () => {
+  it('never chooses a PoP that the site does not allow', () => {
     const table = RoutingTable.build(
       input(four({ paris: { state: 'sick' }, boston: { reachable: false } }), {
         holders: () => ['id-berlin' as PopId],
@@ -82,7 +82,7 @@ describe('choice of a PoP', () => {
     expect(chosen(table, eu, { site: other, key16: key })).toEqual(['paris', 'boston']);
   });
 
-  it('passes over sick, unreachable and draining PoPs, and turns to draining ones before it has none', () => {
+  it('uses draining, sick and unreachable PoPs only as a last resort', () => {
     const sick = RoutingTable.build(input(four({ paris: { state: 'sick' }, berlin: { state: 'drain' } })));
     expect(chosen(sick, eu)).toEqual(['boston', 'tokyo', 'berlin']);
     const cut = RoutingTable.build(input(four({ paris: { reachable: false } })));
@@ -115,7 +115,7 @@ describe('choice of a PoP', () => {
     }
   });
 
-  it('looks up holders only when a resource is asked for', () => {
+  it('looks up holders only for resource queries', () => {
     const asked: Key16[] = [];
     const table = RoutingTable.build(
       input(four(), {
@@ -131,7 +131,7 @@ describe('choice of a PoP', () => {
     expect(asked).toEqual([key]);
   });
 
-  it('spreads sites over PoPs that are equally near, each site staying with one', () => {
+  it('spreads sites consistently over equally near PoPs', () => {
     const twins = Array.from({ length: 8 }, (_, i) => pop(`twin${i}`, eu));
     const sites = Array.from({ length: 64 }, (_, i) => siteOf(`s${i}` as SiteId, ['*']));
     const build = (pops: readonly RoutingPop[]) => {
@@ -150,26 +150,26 @@ describe('choice of a PoP', () => {
   });
 });
 
-describe('address families', () => {
+describe('RoutingTable: address families', () => {
   const only4 = { addresses: { v4: ['192.0.2.1'], v6: [] } };
   const only6 = { addresses: { v4: [], v6: ['2001:db8::1'] } };
   const nameAt = (table: RoutingTable, family: 'v4' | 'v6') =>
     table.pops[table.pick(eu, site, undefined, family, 0)]?.name;
 
-  it('goes to the next PoP that has an IPv4 address, however far', () => {
+  it('falls back to the next PoP with an IPv4 address at any distance', () => {
     const table = RoutingTable.build(input(four({ paris: only6, berlin: only6, boston: only6 })));
     expect(nameAt(table, 'v4')).toBe('tokyo');
     expect(nameAt(table, 'v6')).toBe('paris');
   });
 
-  it('goes to another PoP for IPv6 only if it is about as near', () => {
+  it('falls back to another PoP for IPv6 only if it is about as near', () => {
     expect(nameAt(RoutingTable.build(input(four({ paris: only4 }))), 'v6')).toBe('berlin');
     expect(nameAt(RoutingTable.build(input(four({ paris: only4, berlin: only4 }))), 'v6')).toBeUndefined();
     expect(nameAt(RoutingTable.build(input(four({ paris: only6 }))), 'v6')).toBe('paris');
   });
 });
 
-describe('overload', () => {
+describe('RoutingTable: overload', () => {
   const share = (table: RoutingTable, at: RegionId, turns = 640) => {
     const counts: Record<string, number> = {};
     for (let turn = 0; turn < turns; turn += 1) {
@@ -179,7 +179,7 @@ describe('overload', () => {
     return counts;
   };
 
-  it('sends a part elsewhere, evenly interleaved, and nothing to PoPs that are full themselves', () => {
+  it('diverts an evenly interleaved share to PoPs with spare capacity', () => {
     const table = RoutingTable.build(input(four({ paris: { load: 15 }, berlin: { load: 14 } })));
     const parts = share(table, eu);
     expect(parts.berlin).toBeUndefined();
@@ -195,29 +195,29 @@ describe('overload', () => {
     expect(Math.max(...longestAway)).toBe(1);
   });
 
-  it('gives the clients of a lost PoP to the nearest as far as it has room, and the rest to the next', () => {
+  it('moves the clients of a lost PoP to the nearest PoPs with spare capacity', () => {
     const before = RoutingTable.build(input(four({ paris: { load: 10 }, berlin: { load: 7 } })));
     const over = { paris: { load: 0, reachable: false }, berlin: { load: 7 } };
     const lost = { ...over, paris: { load: 10, reachable: false } };
     const after = RoutingTable.build(input(four(lost)), before);
-    // Ten units look for a place, half of them of a site that Berlin has no part in: of the other five it has room for four.
+    // Paris had ten units of load. Five belong to a site that excludes Berlin, which has room for four of the rest.
     expect(share(after, eu)).toEqual({ berlin: expect.closeTo(0.8, 1), boston: expect.closeTo(0.2, 1) });
     expect(share(after, us)).toEqual({ boston: expect.closeTo(1) });
     // Nothing moves before the next reports, however often the table is built.
     let again = after;
     for (let i = 0; i < 5; i += 1) again = RoutingTable.build(input(four(over)), again);
     expect(share(again, eu)).toEqual(share(after, eu));
-    // The reports show what the helpers took, and all stays as it is.
+    // The next reports include the diverted load, which must not change the shares.
     const told = { paris: over.paris, berlin: { load: 11 }, boston: { load: 6 } };
     const settled = RoutingTable.build(input(four(told), { epoch: 2 }), again);
     expect(share(settled, eu)).toEqual(share(after, eu));
-    // It is back, and takes all that is its own.
+    // Paris recovers and gets all its clients back.
     expect(share(RoutingTable.build(input(four(), { epoch: 3 }), settled), eu)).toEqual({
       paris: expect.closeTo(1),
     });
   });
 
-  it('spreads what nobody has room for over the nearest alike', () => {
+  it('spreads the clients of a lost PoP evenly if all PoPs are full', () => {
     const full = four().map((p) => ({ ...p, load: 12 }));
     const before = RoutingTable.build(input(full));
     const lost = full.map((p) => (p.name === 'paris' ? { ...p, state: 'sick' as const } : p));
@@ -225,12 +225,12 @@ describe('overload', () => {
     for (const name of ['berlin', 'boston', 'tokyo']) expect(parts[name], name).toBeCloseTo(1 / 3, 1);
   });
 
-  it('keeps everything where it is if no one has room', () => {
+  it('diverts nothing if all PoPs are overloaded', () => {
     const table = RoutingTable.build(input(four().map((p) => ({ ...p, load: 15 }))));
     expect(share(table, eu)).toEqual({ paris: expect.closeTo(1) });
   });
 
-  it('moves a step only when the epoch rises', () => {
+  it('adjusts the shares only once per epoch', () => {
     const first = RoutingTable.build(input(four({ paris: { load: 15 } })));
     const again = RoutingTable.build(input(four({ paris: { load: 15 } })), first);
     expect(again.overflow).toEqual(first.overflow);
@@ -238,7 +238,7 @@ describe('overload', () => {
     expect(next.overflow.keep.get('id-paris')).toBeLessThan(first.overflow.keep.get('id-paris')!);
   });
 
-  it('sheds at a holder too, so that one resource cannot drown it', () => {
+  it('diverts resource queries from an overloaded holder', () => {
     let table = RoutingTable.build(
       input(four({ berlin: { load: 15 } }), { holders: () => ['id-berlin' as PopId] }),
     );
@@ -252,8 +252,8 @@ describe('overload', () => {
     expect(table.overflow.keep.get('id-berlin')).toBe(1);
   });
 
-  it('brings a flood in one region to rest with no PoP above its capacity, though reports come an epoch late', () => {
-    // Demand in units of load by region; a PoP's load follows from the shares of the table before.
+  it('settles below capacity after a regional surge, although load reports lag by an epoch', () => {
+    // Demand by region, in units of load. A PoP's load follows from its shares in the previous table.
     const demand: Record<string, number> = { eu: 26, us: 3, asia: 2 };
     let table = RoutingTable.build(input(four()));
     let reported = new Map<string, number>();

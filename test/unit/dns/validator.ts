@@ -1,6 +1,6 @@
 import { createHash, createPublicKey, verify } from 'node:crypto';
 
-/** A validator that shares nothing with the server: its own reading of packets, and the signatures by the system's library. */
+/** A DNSSEC validator that shares no code with the server. */
 
 export interface Rr {
   /** Wire form in lower case, hex. */
@@ -17,7 +17,7 @@ export interface Message {
   readonly records: readonly Rr[];
 }
 
-/** Reads a name, following pointers; gives its wire form in lower case and where it ends. */
+/** Reads a name, following pointers. Returns its lower-case wire form and its end offset. */
 function nameAt(bytes: Buffer, from: number): { name: Buffer; end: number } {
   const labels: Buffer[] = [];
   let at = from;
@@ -77,7 +77,7 @@ export const wire = (name: string): string =>
     ]),
   );
 
-/** Names in the data of types whose names are signed in lower case. */
+/** Offset and number of the names that are signed in lower case, by record type. */
 const NAMES: Record<number, { at: number; count: number }> = {
   2: { at: 0, count: 1 },
   5: { at: 0, count: 1 },
@@ -117,7 +117,7 @@ export function tagOf(dnskey: Buffer): number {
 export const dsOf = ({ apex, dnskey }: Anchor): string =>
   createHash('sha256').update(Buffer.from(apex, 'hex')).update(dnskey).digest('hex');
 
-/** Fails unless every set of answer and authority is signed by the key at this time; delegations are not signed. */
+/** Throws unless every set in the answer and authority sections, except delegations, has a valid signature. */
 export function validate(message: Message, anchors: readonly Anchor[], nowSeconds: number): void {
   const sets = new Map<string, Rr[]>();
   for (const rr of message.records) {
@@ -128,7 +128,7 @@ export function validate(message: Message, anchors: readonly Anchor[], nowSecond
   for (const [key, set] of sets) {
     const [first] = set;
     const { owner, type, section, ttl } = first!;
-    // Name servers of a zone below belong to that zone.
+    // The NS records of a delegation belong to the child zone, so the parent does not sign them.
     if (type === 2 && section === 'authority') continue;
     const signature = message.records.find(
       (rr) =>
@@ -195,7 +195,7 @@ export function compareNames(a: string, b: string): number {
   return left.length - right.length;
 }
 
-/** What an NSEC record says: the name after it, and the types at its own. */
+/** Decodes the next name and the type bitmap of an NSEC record. */
 export function nsecOf({ data }: Rr): { next: string; types: number[] } {
   const { name, end } = nameAt(data, 0);
   const types: number[] = [];
@@ -210,8 +210,8 @@ export function nsecOf({ data }: Rr): { next: string; types: number[] } {
 const NXNAME = 128;
 
 /**
- * What the signed denial in a message proves of the name and type (RFC 4035 §5.4, RFC 9824): that the type is not
- * there, or the name neither. Fails if it proves nothing.
+ * Returns whether a denial proves the absence of the type (`nodata`) or of the whole name (`nxname`). Throws if it
+ * proves neither (RFC 4035 §5.4, RFC 9824).
  */
 export function denied(message: Message, name: string, type: number): 'nodata' | 'nxname' {
   const nsec = message.records.filter((rr) => rr.type === 47 && rr.section === 'authority');
@@ -221,6 +221,5 @@ export function denied(message: Message, name: string, type: number): 'nodata' |
   if (record!.owner !== wire(name)) throw new Error('the NSEC record is of another name');
   if (compareNames(record!.owner, next) >= 0) throw new Error('the next name does not follow');
   if (types.includes(type) || types.includes(5)) throw new Error('the type is there');
-  // Nothing may be denied beside the name itself: a name between the two must not exist in any zone.
   return types.includes(NXNAME) ? 'nxname' : 'nodata';
 }

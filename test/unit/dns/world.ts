@@ -13,10 +13,9 @@ import { type RoutingPop, RoutingTable } from '../../../protocol/routing/table.t
 
 const region = (name: string) => name as RegionId;
 export const shop = 'shop' as SiteId;
-/** Held by the PoP in Boston alone. */
+/** A resource that only the PoP in Boston stores. */
 export const heldInBoston = 'b0'.repeat(16) as Key16;
 
-/** Zones, PoPs and clients of the tests: eu (the default) with Paris, us with Boston; 198.51.100.0/24 is in us. */
 export const zones: ZoneConfig[] = [
   {
     name: 'cdn.example.',
@@ -83,7 +82,7 @@ export interface WorldOptions {
   readonly siteOfName?: (name: string) => SiteId | undefined;
 }
 
-/** What the codec gives, with what its types leave out. */
+/** A decoded response, including fields that the types of `dns-packet` omit. */
 export type Asked = Omit<packets.DecodedPacket, 'answers'> & {
   readonly bytes: Uint8Array;
   readonly rcode: string;
@@ -95,7 +94,10 @@ export type Asked = Omit<packets.DecodedPacket, 'answers'> & {
   }[];
 };
 
-/** A responder without sockets, and a client that speaks through an independent codec. */
+/**
+ * Creates a responder without sockets, and a client that uses an independent codec. The PoPs are Paris in `eu`, the
+ * default region, and Boston in `us`.
+ */
 export function createWorld(options: WorldOptions = {}) {
   const time = { nowMs: 1_700_000_000_000 };
   const compiled = new Zones(options.zones ?? zones);
@@ -137,7 +139,7 @@ export function createWorld(options: WorldOptions = {}) {
     rebuild: (over: WorldOptions) => {
       world.table = build(over);
     },
-    /** Asks; fails the test if there is no answer. */
+    /** Sends a query. Throws if there is no response. */
     ask(
       name: string,
       type: string,
@@ -159,7 +161,7 @@ export interface EdnsQuery {
   readonly options?: readonly (readonly [code: number, data: Uint8Array])[];
 }
 
-/** A query as the independent codec writes it. */
+/** Encodes a query with the independent codec. */
 export function query(
   name: string,
   type: string,
@@ -204,7 +206,7 @@ export function rcodeOf(bytes: Uint8Array): number {
   return ((opt?.extendedRcode ?? 0) << 4) | low;
 }
 
-/** The data of an option in an answer, if it is there. */
+/** Returns the data of an EDNS option in a response, if present. */
 export function optionOf(answer: Asked, code: number): Buffer | undefined {
   const opt = answer.additionals?.find(({ type }) => type === 'OPT') as
     | { options: { code: number; data: Buffer }[] }

@@ -15,8 +15,8 @@ import { createWorld } from './world.ts';
 const origin = nameBytes('example.com.');
 const invalid = expect.objectContaining({ code: 'CONFIG_INVALID' });
 
-describe('names', () => {
-  it('are read with escapes and completed with the origin', () => {
+describe('DNS names', () => {
+  it('decodes escapes and appends the origin', () => {
     expect(Buffer.from(nameBytes('www', origin)).toString('latin1')).toBe('\x03www\x07example\x03com\0');
     expect(Buffer.from(nameBytes('a\\.b.c.')).toString('latin1')).toBe('\x03a.b\x01c\0');
     expect(Buffer.from(nameBytes('\\255\\000.')).toString('latin1')).toBe('\x02\xff\0\0');
@@ -24,7 +24,7 @@ describe('names', () => {
     expect(nameBytes('@', origin)).toBe(origin);
   });
 
-  it('are compared without regard to the case of ASCII letters alone', () => {
+  it('ignores the case of ASCII letters only', () => {
     expect(keyOfText('WwW.Example.COM.')).toBe(keyOfText('www.example.com.'));
     expect(keyOfText('\\196.')).not.toBe(keyOfText('\\228.'));
     expect(keyText(keyOfText('WwW.Example.COM.'))).toBe('www.example.com');
@@ -32,21 +32,21 @@ describe('names', () => {
     expect(keyText('\0')).toBe('');
   });
 
-  it('that are too long or have empty labels are refused', () => {
+  it('rejects overlong names and empty labels', () => {
     for (const name of ['a..b.', '.a.', '', 'x'.repeat(64), `${'x'.repeat(63)}.`.repeat(4), 'a\\']) {
       expect(() => nameBytes(name), name).toThrow(invalid);
     }
   });
 });
 
-describe('record data', () => {
-  /** Through a whole answer and an independent decoder. */
+describe('Record data', () => {
+  /** Serves a record and decodes the response with an independent codec. */
   const decoded = (type: TypeName, value: string) => {
     const zones: ZoneConfig[] = [{ name: 'example.com.', records: [{ name: 'x', type, value }] }];
     return createWorld({ zones }).ask('x.example.com', type.replace('TYPE', 'UNKNOWN_')).answers![0]!.data;
   };
 
-  it('is read for every type', () => {
+  it('encodes the common record types', () => {
     expect(decoded('A', '192.0.2.1')).toBe('192.0.2.1');
     expect(decoded('AAAA', '2001:db8::1')).toBe('2001:db8::1');
     expect(decoded('CNAME', 'y')).toBe('y.example.com');
@@ -65,7 +65,7 @@ describe('record data', () => {
     expect(decoded('TYPE65280', '\\# 3 0aff 01')).toEqual(Buffer.from([10, 255, 1]));
   });
 
-  it('of SVCB and HTTPS is in the order that the specification wants (RFC 9460)', () => {
+  it('matches the SVCB test vectors of RFC 9460', () => {
     const bytes = (value: string) => Buffer.from(rdataBytes('HTTPS', value, origin)).toString('hex');
     // RFC 9460 appendix D.2: service form, alias form, mixed-case and unsorted parameters.
     expect(Buffer.from(rdataBytes('HTTPS', '0 foo.example.com.', origin)).toString('hex')).toBe(
@@ -86,7 +86,7 @@ describe('record data', () => {
     );
   });
 
-  it('that is wrong is refused with the record named', () => {
+  it('throws CONFIG_INVALID for invalid data', () => {
     const wrong: [TypeName, string][] = [
       ['A', '192.0.2'],
       ['A', '2001:db8::1'],
@@ -111,8 +111,8 @@ describe('record data', () => {
   });
 });
 
-describe('zones', () => {
-  it('that contradict themselves are refused', () => {
+describe('Zones', () => {
+  it('rejects duplicate zones and invalid or conflicting records', () => {
     const build = (...records: ZoneConfig['records'] & object) =>
       new Zones([{ name: 'example.com', records }]);
     expect(() => new Zones([{ name: 'a.' }, { name: 'A' }])).toThrow(invalid);
@@ -125,7 +125,7 @@ describe('zones', () => {
     expect(() => build({ name: 'x', type: 'NOPE' as TypeName, value: 'x' })).toThrow(invalid);
   });
 
-  it('follow from the charter, those configured keeping their records', () => {
+  it('merges the zones of the charter with the configured ones', () => {
     const sites = [
       { id: 'a' as SiteId, hosts: ['www.example'], zone: 'Cdn.example' },
       { id: 'b' as SiteId, hosts: ['own.example'] },
@@ -145,7 +145,7 @@ describe('zones', () => {
     ]);
   });
 
-  it('are the root for a site of all hosts if there is no other zone', () => {
+  it('assigns the root zone to a catch-all site if there is no other zone', () => {
     const sites = [{ id: 'all' as SiteId, hosts: ['*'] }] as unknown as Charter['sites'];
     expect(zonesOfCharter({ sites })).toEqual([{ name: '.', site: 'all' }]);
     expect(zonesOfCharter({ sites }, [{ name: 'x.example' }])).toEqual([{ name: 'x.example.', site: 'all' }]);
@@ -153,7 +153,7 @@ describe('zones', () => {
   });
 });
 
-describe('zone files', () => {
+describe('parseZoneFile', () => {
   const text = `
 $TTL 1h
 @       IN SOA ns1 hostmaster.example.com. (
@@ -170,7 +170,7 @@ txt     TXT "semi;colon ( and paren" plain \\; "two
 "
 `.replace('plain \\; "two\n"', 'plain \\; "two"');
 
-  it('are read as their specification says', () => {
+  it('parses the syntax of RFC 1035', () => {
     const records = parseZoneFile(text, 'example.com');
     expect(records).toContainEqual({
       name: 'ns1.example.com.',
@@ -207,7 +207,7 @@ txt     TXT "semi;colon ( and paren" plain \\; "two
     expect(world.ask('none.example.com', 'A').authorities![0]).toMatchObject({ ttl: 300 });
   });
 
-  it('that are wrong are refused with the line named', () => {
+  it('reports the line or cause of a syntax error', () => {
     const wrong: [string, RegExp][] = [
       ['$INCLUDE other', /line 1/],
       ['@ A 192.0.2.1\nx NOPE 1', /line 2/],
@@ -221,7 +221,7 @@ txt     TXT "semi;colon ( and paren" plain \\; "two
     for (const [file, why] of wrong) expect(() => parseZoneFile(file, 'example.com'), file).toThrow(why);
   });
 
-  it('give the same records that the independent decoder reads back', () => {
+  it('produces records that an independent codec can decode', () => {
     const zones = [
       { name: 'example.com', records: parseZoneFile('a 60 A 192.0.2.1\nb 60 MX 5 a\n', 'example.com') },
     ];
@@ -232,11 +232,11 @@ txt     TXT "semi;colon ( and paren" plain \\; "two
   });
 });
 
-describe('a directory of zone files', () => {
+describe('readZones', () => {
   const dir = mkdtempSync(join(tmpdir(), 'presage-zones-'));
   afterAll(() => rmSync(dir, { recursive: true }));
 
-  it('adds records to zones that are there, and zones that are not', async () => {
+  it('extends existing zones and creates new ones', async () => {
     writeFileSync(join(dir, 'cdn.example.zone'), '@ 60 MX 5 mail\n');
     writeFileSync(join(dir, 'Own.Example.zone'), 'www 60 A 192.0.2.1\n');
     writeFileSync(join(dir, 'notes.txt'), 'not a zone');
@@ -249,7 +249,7 @@ describe('a directory of zone files', () => {
     expect(await readZones(join(dir, 'missing'), zones)).toEqual(zones);
   });
 
-  it('says what is wrong with a file', async () => {
+  it('reports the zone and line of an error', async () => {
     writeFileSync(join(dir, 'bad.example.zone'), '@ A 192.0.2.1\n@ NOPE x\n');
     await expect(readZones(dir, [])).rejects.toThrow(/bad\.example.*line 2/);
   });

@@ -27,8 +27,8 @@ async function read(bytes: Uint8Array | string, options: ReadLogOptions = {}, si
   return { found, malformed };
 }
 
-describe('the combined log', () => {
-  it('is read as Apache and nginx write it', () => {
+describe('parseCombined', () => {
+  it('parses the combined format of Apache and nginx', () => {
     expect(parseCombined(LINE, 'www.example')).toEqual({
       at: AT,
       client: '83.149.9.216',
@@ -75,12 +75,12 @@ describe('the combined log', () => {
     [LINE.slice(0, 60), 'the request has no closing quote'],
     [LINE.replace('/a.png', `/${'a'.repeat(9000)}`), 'the URL is too long'],
     [`ev|l.example ${LINE}`, 'no valid host name'],
-  ])('refuses %.40j', (line, reason) => {
+  ])('rejects %.40j', (line, reason) => {
     expect(parseCombined(line, '')).toBe(reason);
   });
 
-  it('takes no longer on hostile lines than on others', () => {
-    // Anything worse than linear would not end within the test's time, by orders of magnitude.
+  it('parses hostile lines in linear time', () => {
+    // A quadratic parser would exceed the test timeout by orders of magnitude.
     for (const part of [' ', '"', '\\', '[', 'a ', '" 200 ', '\\"', '" "'])
       expect(parseCombined(LINE.slice(0, 47) + part.repeat(500_000), '')).toBeTypeOf('string');
     for (const part of [' ', 'a ', '- - [', '['])
@@ -88,7 +88,7 @@ describe('the combined log', () => {
   });
 });
 
-describe('JSON lines', () => {
+describe('parseJsonLine', () => {
   it.each([
     ['our own', { at: AT, client: 'c', method: 'GET', url: '/a', host: 'h', status: 200, bytes: 5 }],
     [
@@ -134,7 +134,7 @@ describe('JSON lines', () => {
         'http.response.body.bytes': 5,
       },
     ],
-  ])('are read as %s writes them', (_whose, row) => {
+  ])('parses the format of %s', (_whose, row) => {
     expect(parseJsonLine(JSON.stringify(row), '')).toEqual({
       at: AT,
       client: 'c',
@@ -159,16 +159,16 @@ describe('JSON lines', () => {
     `{"url":"/a","client":"c","at":${AT},"bytes":-1}`,
     `{"url":"/a","client":"c","at":${AT},"bytes":1e400}`,
     `{"__proto__":{"url":"/a"}}`,
-  ])('refuse %s', (line) => {
+  ])('rejects %s', (line) => {
     expect(typeof parseJsonLine(line, '')).toBe('string');
   });
 });
 
-describe('a log', () => {
+describe('readLog', () => {
   const tsv =
     'host\tlogname\ttime\tmethod\turl\tresponse\tbytes\treferer\tuseragent\na.example\t-\t807256800\tGET\t/x.gif\t200\t1713\t\t\n';
 
-  it('is recognised by its first line', async () => {
+  it('detects the format from the first line', async () => {
     expect((await read(tsv, { host: 'nasa' })).found).toEqual([
       {
         at: 807_256_800_000,
@@ -184,7 +184,7 @@ describe('a log', () => {
     expect((await read(`{"at":${AT},"client":"c","url":"/"}`)).found).toHaveLength(1);
   });
 
-  it('is read compressed, in pieces of any size, with any line ends', async () => {
+  it('reads plain and gzipped logs with any chunk size or line ending', async () => {
     const text = `${LINE}\r\n${LINE}\n${LINE}`;
     for (const size of [1, 2, 64, 10_000]) {
       expect((await read(text, {}, size)).found).toHaveLength(3);
@@ -194,7 +194,7 @@ describe('a log', () => {
     expect((await read('x', {}, 1)).malformed).toHaveLength(1);
   });
 
-  it('counts malformed lines by number and reads on', async () => {
+  it('reports malformed lines by number and continues', async () => {
     const { found, malformed } = await read(`${LINE}\nrubbish\n\n${'y'.repeat(70_000)}\n${LINE}\n`, {}, 5000);
     expect(found).toHaveLength(2);
     expect(malformed).toEqual([
@@ -203,8 +203,8 @@ describe('a log', () => {
     ]);
   });
 
-  it('does not hold a line that never ends', async () => {
-    // One piece over and over: what the memory grows by is what the reader keeps, not what waits for the collector.
+  it('does not buffer an endless line', async () => {
+    // Reuse one chunk, so that uncollected garbage does not count as memory growth.
     const piece = Buffer.alloc(1 << 20, 'z');
     async function* endless() {
       for (let part = 0; part < 1_000; part += 1) yield piece;
@@ -217,7 +217,7 @@ describe('a log', () => {
     expect(process.memoryUsage().rss - before).toBeLessThan(150 << 20);
   });
 
-  it('says where damaged gzip ends, and that a file is missing', async () => {
+  it('throws for damaged gzip data or a missing file', async () => {
     const packed = gzipSync(Buffer.from(`${LINE}\n`.repeat(5000)));
     await expect(read(packed.subarray(0, packed.length - 20), {}, 1000)).rejects.toMatchObject({
       code: 'INPUT_MALFORMED',
@@ -226,7 +226,7 @@ describe('a log', () => {
   });
 });
 
-describe('a syslog message', () => {
+describe('payloadOf', () => {
   it.each([
     ['RFC 3164', `<190>May 17 10:05:03 edge1 nginx: ${LINE}`],
     ['RFC 3164 with a process', `<190>May  7 10:05:03 edge1 nginx[123]: ${LINE}`],
@@ -234,7 +234,7 @@ describe('a syslog message', () => {
     ['RFC 5424', `<190>1 2015-05-17T10:05:03.1Z edge1 nginx 12 access - ${LINE}`],
     ['RFC 5424 with data', `<190>1 - - - - - [a@1 b="c\\]"][d@2] \ufeff${LINE}\n`],
     ['no header', LINE],
-  ])('of %s gives its line', (_what, message) => {
+  ])('extracts the log line from a syslog message (%s)', (_what, message) => {
     expect(payloadOf(message)).toBe(LINE);
   });
 });

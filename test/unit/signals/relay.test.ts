@@ -12,7 +12,7 @@ const HORIZON = 7_200_000;
 const site = 'www' as SiteId;
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 
-/** Two PoPs, of which the first is told and the second hears. */
+/** Creates two relays: the first publishes, the second receives. */
 function pair() {
   const clock = new StepClock();
   let hear: GossipReceiver<Uint8Array> = () => ({ verdict: 'accept' });
@@ -40,8 +40,8 @@ function pair() {
   return { clock, first, sent, heard, hear: (bytes: Uint8Array) => hear(author, bytes) };
 }
 
-describe('signals between PoPs', () => {
-  it('tell what a PoP was given, in its name, and not what all can hear themselves', async () => {
+describe('SignalRelay', () => {
+  it('relays only shareable webhook and RPC signals, under the name of the sender', async () => {
     const { clock, first, sent, heard, hear } = pair();
     const at = clock.now();
     await first.tell([
@@ -59,7 +59,7 @@ describe('signals between PoPs', () => {
     ]);
   });
 
-  it('fit their messages, however many there are', async () => {
+  it('splits many signals into messages within the size limit', async () => {
     const { clock, first, sent } = pair();
     const many = Array.from({ length: 300 }, (_, n) => ({
       ...{ source: 'rpc', key16: key(n + 100), site, strength: 1e12, at: clock.now() },
@@ -71,7 +71,7 @@ describe('signals between PoPs', () => {
     expect(sent.flatMap((bytes) => SIGNAL_TOPIC.message.decode(bytes))).toHaveLength(300);
   });
 
-  it('are left out where they are stale, ahead, of no region, or too many, and refused where they are malformed', async () => {
+  it('drops signals with an invalid time, region or encoding, or above the rate limit', async () => {
     const { clock, heard, hear } = pair();
     await clock.advance(3 * HORIZON);
     const at = clock.now();

@@ -39,8 +39,8 @@ function validator(sites: readonly Site[] = [www]) {
   return { made, clock, names, delivered };
 }
 
-describe('the validator of signals', () => {
-  it('maps URLs to resources by the site’s own rule, and learns their names', () => {
+describe('SignalValidator', () => {
+  it('normalizes a URL by the rules of its site and records the key', () => {
     const { made, names, delivered } = validator();
     const url = 'https://WWW.example.net/a/../film?b=2&a=1&utm_source=feed#now';
     expect(made.take('rpc', [{ url, strength: 3, region: 'eu' }])).toEqual(['taken']);
@@ -49,7 +49,7 @@ describe('the validator of signals', () => {
     expect(names.get(key16)?.key).toBe('www.example.net/film?a=1&b=2');
   });
 
-  it('refuses what it must, each with a code', () => {
+  it('rejects invalid signals with an error code', () => {
     const { made, delivered, clock } = validator();
     const verdict = (url: string, more: object = {}) => made.take('rpc', [{ url, strength: 1, ...more }])[0];
     expect(verdict('https://elsewhere.example/')).toBe('HTTP_UNKNOWN_SITE');
@@ -65,7 +65,7 @@ describe('the validator of signals', () => {
     expect(made.counts()).toMatchObject([{ source: 'rpc', taken: 0, refused: 9 }]);
   });
 
-  it('takes a site for every host name only for what was asked for here', () => {
+  it('accepts only known resources for a catch-all site', () => {
     const { made, names, delivered } = validator([site('any', ['*'])]);
     expect(made.concerns('https://news.example/story')).toBe(false);
     const { secret } = site('any', ['*']);
@@ -75,7 +75,7 @@ describe('the validator of signals', () => {
     expect(delivered).toHaveLength(1);
   });
 
-  it('takes what is repeated once, unless it has grown, and again when its time is over', async () => {
+  it('ignores a repeated signal until it doubles in strength or expires', async () => {
     const { made, clock } = validator();
     const say = (strength: number) =>
       made.take('feed', [{ url: 'https://www.example.net/film', strength }])[0];
@@ -84,7 +84,7 @@ describe('the validator of signals', () => {
     expect(say(1)).toBe('taken');
   });
 
-  it('bounds what a source may send, and how many sources there are', async () => {
+  it('limits the rate per source and the number of sources', async () => {
     const { made, clock } = validator();
     const say = (source: string, n: number) =>
       made.take(source, [{ url: `https://www.example.net/${n}`, strength: 1 }])[0];
@@ -100,7 +100,7 @@ describe('the validator of signals', () => {
   });
 });
 
-describe('signatures of the webhook', () => {
+describe('SignatureCheck', () => {
   const secret = Buffer.from('a secret of some length');
   const body = Buffer.from('{"url":"https://www.example.net/film"}');
   const now = 1_700_000_000_000;
@@ -120,7 +120,7 @@ describe('signatures of the webhook', () => {
     }
   };
 
-  it('hold for this body, this timestamp and a few minutes, once', () => {
+  it('accepts a signature only once, for its own body and a recent timestamp', () => {
     const signature = signatureOf(secret, stamp, body);
     expect(check(stamp, signature)).toBe('good');
     expect(check(stamp, signature, Buffer.from('{}'))).toBe('SIGNAL_SIGNATURE');
@@ -137,8 +137,8 @@ describe('signatures of the webhook', () => {
   });
 });
 
-describe('links of posts', () => {
-  it('are those of the card and of the text, each once, and nothing else', () => {
+describe('Links in posts', () => {
+  it('extracts the distinct links of the preview card and the text', () => {
     const facet = (uri: unknown, type = 'app.bsky.richtext.facet#link') => ({
       index: { byteStart: 0, byteEnd: 3 },
       features: [{ $type: type, uri }],
@@ -158,7 +158,7 @@ describe('links of posts', () => {
       expect(linksOf(record)).toEqual([]);
   });
 
-  it('are counted by account, told when they grow, and forgotten', () => {
+  it('reports a link when more accounts have shared it, until it expires', () => {
     const tally = new LinkTally();
     for (const account of ['a', 'b', 'a']) tally.add('https://a.example/', account, 0);
     expect(tally.take(1)).toEqual([{ url: 'https://a.example/', strength: 2 }]);
