@@ -1,17 +1,17 @@
-import type { Charter, Site } from '../charter/charter.ts';
+import type { Site } from '../charter/charter.ts';
 import type { ResourceKey, SiteId } from '../ids.ts';
 
 /** Finds the sites of the active charter by host name and by id. */
-export class Sites {
-  #byHost = new Map<string, Site>();
-  #byId = new Map<SiteId, Site>();
-  #fallback: Site | undefined;
+export class Sites<S extends Pick<Site, 'id' | 'hosts'> = Site> {
+  #byHost = new Map<string, S>();
+  #byId = new Map<SiteId, S>();
+  #fallback: S | undefined;
 
-  constructor(charter: Pick<Charter, 'sites'>) {
+  constructor(charter: { readonly sites: readonly S[] }) {
     this.replace(charter);
   }
 
-  replace(charter: Pick<Charter, 'sites'>): void {
+  replace(charter: { readonly sites: readonly S[] }): void {
     this.#byHost = new Map();
     this.#byId = new Map();
     for (const site of charter.sites) {
@@ -22,22 +22,22 @@ export class Sites {
   }
 
   /** The site that serves a host name. Ignores the port. */
-  ofHost(host: string): Site | undefined {
+  ofHost(host: string): S | undefined {
     const bare = host.startsWith('[') ? host.slice(0, host.indexOf(']') + 1) : (host.split(':', 1)[0] ?? '');
     return this.#byHost.get(bare.toLowerCase()) ?? this.#fallback;
   }
 
   /** The site that a canonical key belongs to. */
-  ofKey(key: ResourceKey): Site | undefined {
+  ofKey(key: ResourceKey): S | undefined {
     const slash = key.indexOf('/');
     return this.ofHost(slash < 0 ? key : key.slice(0, slash));
   }
 
-  get all(): readonly Site[] {
+  get all(): readonly S[] {
     return [...this.#byId.values()];
   }
 
-  ofId(id: SiteId): Site | undefined {
+  ofId(id: SiteId): S | undefined {
     return this.#byId.get(id);
   }
 }

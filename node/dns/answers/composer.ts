@@ -1,14 +1,15 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Located } from '../../../protocol/charter/geography.ts';
+import type { SiteId } from '../../../protocol/ids.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { addressBytes } from '../../platform/address.ts';
 import { type NameKey, nameKey, parentAt } from '../records/name.ts';
 import { TYPE } from '../records/rdata.ts';
 import { type RecordSet, recordSet } from '../records/record-set.ts';
-import type { Zone, Zones } from '../zones/zone.ts';
-import { type Answer, FLAG_AA } from './answer.ts';
+import type { Node, Zone, Zones } from '../zones/zone.ts';
 import { FAMILY_NONE, FAMILY_V4, HEADER_BYTES, type Query, RCODE } from './query.ts';
 import type { Found, Resolution } from './resolution.ts';
+import { FLAG_AA, type ResponseWriter } from './response-writer.ts';
 
 /** Maximum number of CNAME records to follow within our zones. */
 const MAX_CHAIN = 8;
@@ -36,7 +37,7 @@ export interface ComposerDeps {
 }
 
 /** How to sign a response from a signed zone. With `cached`, a response that needs a new signature is truncated. */
-export type Signing = 'no' | 'remembered' | 'yes';
+export type Signing = 'no' | 'cached' | 'yes';
 
 /** Writes the records of a response: static records, the addresses of the client's PoP, referrals and denials. */
 export class Composer {
@@ -47,7 +48,7 @@ export class Composer {
   /** Number of signatures computed for the last response. */
   signatures = 0;
   readonly #deps: ComposerDeps;
-  readonly #answer: Answer;
+  readonly #response: ResponseWriter;
   #table: RoutingTable | undefined;
   /** Prepared address records of the table's PoPs: index × 2, plus 1 for IPv6. */
   #addresses: (RecordSet | undefined)[] = [];
@@ -62,8 +63,8 @@ export class Composer {
   /** Names in the current CNAME chain. */
   readonly #chain: NameKey[] = [];
 
-  constructor(answer: Answer, deps: ComposerDeps) {
-    this.#answer = answer;
+  constructor(response: ResponseWriter, deps: ComposerDeps) {
+    this.#response = response;
     this.#deps = deps;
   }
 
@@ -80,12 +81,12 @@ export class Composer {
     this.#nowMs = nowMs;
     this.#signing = signing;
     this.reset();
-    const answer = this.#answer;
+    const response = this.#response;
     if (query.class !== CLASS_IN || query.type === TYPE_AXFR || query.type === TYPE_IXFR)
-      answer.rcode = RCODE.REFUSED;
+      response.rcode = RCODE.REFUSED;
     // OPT and NXNAME are not valid query types (RFC 9824 §3.5).
-    else if (query.type === 41 || query.type === TYPE_NXNAME) answer.rcode = RCODE.FORMERR;
-    else if (query.type > TYPE_NXNAME && query.type < TYPE_ANY) answer.rcode = RCODE.NOTIMP;
+    else if (query.type === 41 || query.type === TYPE_NXNAME) response.rcode = RCODE.FORMERR;
+    else if (query.type > TYPE_NXNAME && query.type < TYPE_ANY) response.rcode = RCODE.NOTIMP;
     else this.#follow();
   }
 
@@ -96,18 +97,18 @@ export class Composer {
     let owner = HEADER_BYTES;
     for (let link = 0; ; link += 1) {
       const found = this.#deps.resolution.find(key, this.#nowMs);
-      if (found.kind === 'outside') {
-        if (link === 0) this.#answer.rcode = RCODE.REFUSED;
+      const { zone, cut } = found;
+      if (!zone) {
+        if (link === 0) this.#response.rcode = RCODE.REFUSED;
         return;
       }
-      const zone = found.zone!;
       if (zone.signer) this.signable = true;
       if (type === TYPE.DS && key === zone.key && this.#delegated(key, owner)) return;
-      if (found.kind === 'referral' && !(found.cut!.key === key && type === TYPE.DS)) {
-        this.#refer(found, zone, owner + key.length - found.cut!.key.length, link);
+      if (cut && !(cut.key === key && type === TYPE.DS)) {
+        this.#refer(cut, zone, owner + key.length - cut.key.length, link);
         return;
       }
-      this.#answer.flags |= FLAG_AA;
+      this.#response.flags |= FLAG_AA;
       const alias =
         type === TYPE.CNAME ||
         type === TYPE_ANY ||
@@ -133,9 +134,9 @@ export class Composer {
   /** Writes the records of the last name in a CNAME chain, or a denial if it has none of the queried type. */
   #conclude(found: Found, zone: Zone, key: NameKey, owner: number): void {
     const { type } = this.#query;
-    const answer = this.#answer;
+    const response = this.#response;
     if (found.kind === 'absent') {
-      answer.rcode = RCODE.NXDOMAIN;
+      response.rcode = RCODE.NXDOMAIN;
       this.#deny(zone, key, owner, [TYPE_NXNAME]);
       return;
     }
@@ -150,12 +151,12 @@ export class Composer {
       return;
     }
     if (found.site !== undefined && (type === TYPE.A || type === TYPE.AAAA)) {
-      const verdict = this.#route(found, zone, key, owner);
+      const verdict = this.#route(found, found.site, zone, key, owner);
       if (verdict === 'answered') return;
       if (verdict === 'failed') {
-        answer.empty();
-        answer.flags &= ~FLAG_AA;
-        answer.rcode = RCODE.SERVFAIL;
+        response.empty();
+        response.flags &= ~FLAG_AA;
+        response.rcode = RCODE.SERVFAIL;
         return;
       }
     }
@@ -206,7 +207,8 @@ export class Composer {
     if (this.#signing === 'no' || !signer) return;
     this.#authority(signer.nsec(key, types), zone, key, owner);
     // A compact denial claims that the name exists. Only clients that set the CO flag get NXDOMAIN (RFC 9824 §5).
-    if (this.#answer.rcode === RCODE.NXDOMAIN && !this.#query.compactOk) this.#answer.rcode = RCODE.NOERROR;
+    if (this.#response.rcode === RCODE.NXDOMAIN && !this.#query.compactOk)
+      this.#response.rcode = RCODE.NOERROR;
   }
 
   /** Answers a DS query for an apex from the parent zone (RFC 4035 §3.1.4.1). Returns false if that is not ours. */
@@ -214,7 +216,7 @@ export class Composer {
     const parent = key.length > 1 ? this.#deps.zones.zoneOf(key.slice(parentAt(key))) : undefined;
     if (!parent) return false;
     if (parent.signer) this.signable = true;
-    this.#answer.flags |= FLAG_AA;
+    this.#response.flags |= FLAG_AA;
     const ds = this.#deps.zones.zone(key)?.signer?.ds;
     if (ds) this.#records(ds, parent, key, owner);
     else this.#deny(parent, key, owner, [TYPE.NS]);
@@ -225,7 +227,13 @@ export class Composer {
    * Writes the addresses of the client's PoP. Returns `none` if only the other address family has a PoP, and `failed`
    * if neither has.
    */
-  #route(found: Found, zone: Zone, key: NameKey, owner: number): 'answered' | 'none' | 'failed' {
+  #route(
+    found: Found,
+    site: SiteId,
+    zone: Zone,
+    key: NameKey,
+    owner: number,
+  ): 'answered' | 'none' | 'failed' {
     const { table: current, regionOf } = this.#deps;
     const query = this.#query;
     const table = current();
@@ -245,7 +253,6 @@ export class Composer {
     const family = query.type === TYPE.A ? 'v4' : 'v6';
     // A signed response is composed twice. Both passes must choose the same PoP, so only the first one advances.
     if (this.#signing === 'no') this.#turn = (this.#turn + 1) & 0x3fff_ffff;
-    const site = found.site!;
     let pop = table.pick(region, site, found.key16, family, this.#turn);
     if (found.rank > 0) {
       const others = table.choose(region, { site }).filter(({ addresses }) => addresses[family].length > 0);
@@ -279,11 +286,10 @@ export class Composer {
    * Writes a referral: the name servers of the child zone and their glue records (RFC 1034 §4.3.2). When signing, adds
    * the DS records or the proof that there are none (RFC 4035 §3.1.4).
    */
-  #refer(found: Found, zone: Zone, owner: number, link: number): void {
-    const answer = this.#answer;
-    const cut = found.cut!;
+  #refer(cut: Node, zone: Zone, owner: number, link: number): void {
+    const response = this.#response;
     const servers = cut.sets.get(TYPE.NS)!;
-    const dataAt = answer.authority(servers, owner);
+    const dataAt = response.authority(servers, owner);
     if (dataAt < 0) return;
     if (this.#signing !== 'no' && zone.signer) {
       const keys = cut.sets.get(TYPE.DS) ?? zone.signer.nsec(cut.key, [TYPE.NS]);
@@ -296,7 +302,7 @@ export class Composer {
       if (node) {
         for (const type of [TYPE.A, TYPE.AAAA]) {
           const set = node.sets.get(type);
-          if (set) answer.additional(set, at);
+          if (set) response.additional(set, at);
         }
       }
       at += server.length + 12;
@@ -304,28 +310,28 @@ export class Composer {
   }
 
   #records(set: RecordSet, zone: Zone, key: NameKey, owner: number): number {
-    const at = this.#answer.records(set, owner);
+    const at = this.#response.records(set, owner);
     if (at >= 0) {
       const signature = this.#signature(set, zone, key);
-      if (signature) this.#answer.records(signature, owner);
+      if (signature) this.#response.records(signature, owner);
     }
     return at;
   }
 
   #authority(set: RecordSet, zone: Zone, key: NameKey, owner: number): void {
-    const at = this.#answer.authority(set, owner);
+    const at = this.#response.authority(set, owner);
     if (at < 0) return;
     const signature = this.#signature(set, zone, key);
-    if (signature) this.#answer.authority(signature, owner);
+    if (signature) this.#response.authority(signature, owner);
   }
 
   #signature(set: RecordSet, zone: Zone, key: NameKey): RecordSet | undefined {
     const { signer } = zone;
     if (!signer || this.#signing === 'no') return undefined;
     const nowSeconds = Math.floor(this.#nowMs / 1000);
-    if (this.#signing === 'remembered' && !signer.remembers(set, key, nowSeconds)) {
+    if (this.#signing === 'cached' && !signer.isCached(set, key, nowSeconds)) {
       // A real client retries over TCP, where its address cannot be spoofed, and gets the signature then.
-      this.#answer.truncated = true;
+      this.#response.truncated = true;
       return undefined;
     }
     const before = signer.made;

@@ -2,15 +2,15 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16, PopId } from '../../../protocol/ids.ts';
 
 /** Maximum number of cached resources per thread, about 200 bytes each. */
-const REMEMBERED = 65_536;
+const MAX_CACHED = 65_536;
 /** Age at which an entry is refreshed. The stale entry is used during the refresh. */
 const STALE_MS = 5_000;
 /** How long lookups are collected into one batch. */
 const GATHER_MS = 20;
 /** Maximum lookups per batch, so that a flood of random names cannot overload the main thread. */
-const WAITING = 1_024;
+const MAX_BATCH = 1_024;
 
-export type Held = readonly (readonly [key16: Key16, pops: readonly PopId[]])[];
+type Held = readonly (readonly [key16: Key16, pops: readonly PopId[]])[];
 
 /** Looks up the holders of resources on the main thread. */
 export type AskHolders = (keys: readonly Key16[]) => Promise<Held>;
@@ -19,10 +19,10 @@ export type AskHolders = (keys: readonly Key16[]) => Promise<Held>;
  * A worker thread's cache of which PoPs store a resource. The first query for a resource is routed like its site and
  * starts a lookup. Later queries are routed to a holder.
  */
-export class HeldByOthers {
+export class HolderCache {
   readonly #ask: AskHolders;
   readonly #now: () => number;
-  readonly #known = new BoundedMap<Key16, { pops: readonly PopId[]; at: number }>(REMEMBERED);
+  readonly #known = new BoundedMap<Key16, { pops: readonly PopId[]; at: number }>(MAX_CACHED);
   readonly #waiting = new Set<Key16>();
   #gathering = false;
 
@@ -34,17 +34,17 @@ export class HeldByOthers {
 
   get(key16: Key16): readonly PopId[] | undefined {
     const known = this.#known.get(key16);
-    if ((!known || this.#now() - known.at > STALE_MS) && this.#waiting.size < WAITING) {
+    if ((!known || this.#now() - known.at > STALE_MS) && this.#waiting.size < MAX_BATCH) {
       this.#waiting.add(key16);
       if (!this.#gathering) {
         this.#gathering = true;
-        setTimeout(() => void this.#look(), GATHER_MS);
+        setTimeout(() => void this.#refresh(), GATHER_MS);
       }
     }
     return known?.pops;
   }
 
-  async #look(): Promise<void> {
+  async #refresh(): Promise<void> {
     const keys = [...this.#waiting];
     this.#waiting.clear();
     this.#gathering = false;

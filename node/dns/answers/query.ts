@@ -11,7 +11,7 @@ export const RCODE = {
   BADVERS: 16,
   BADCOOKIE: 23,
 } as const;
-export type Rcode = (typeof RCODE)[keyof typeof RCODE];
+type Rcode = (typeof RCODE)[keyof typeof RCODE];
 
 /** Result of `Query.parse` for a packet that must get no response. */
 export const DROP = -1;
@@ -30,10 +30,13 @@ const OPTION_KEEPALIVE = 11;
 
 export const FAMILY_NONE = 0;
 export const FAMILY_V4 = 1;
-export const FAMILY_V6 = 2;
+const FAMILY_V6 = 2;
 
 /** Scratch buffer for converting a name to lower case. A thread parses one packet at a time. */
 const folded = Buffer.alloc(MAX_NAME + 1);
+
+/** Reads a big-endian number. The caller has checked the bounds. */
+const uint16At = (bytes: Uint8Array, at: number): number => (bytes[at]! << 8) | bytes[at + 1]!;
 
 /** A parsed query. Each call of `parse` overwrites the fields. */
 export class Query {
@@ -77,16 +80,16 @@ export class Query {
     this.key = '';
     this.type = this.class = 0;
     if (bytes.length < HEADER_BYTES) return DROP;
-    this.id = (bytes[0]! << 8) | bytes[1]!;
-    this.flags = (bytes[2]! << 8) | bytes[3]!;
+    this.id = uint16At(bytes, 0);
+    this.flags = uint16At(bytes, 2);
     // Never respond to a response, or two servers could loop forever.
     if (this.flags & 0x8000) return DROP;
     this.opcode = (this.flags >> 11) & 15;
     if (this.opcode !== 0) return RCODE.NOTIMP;
-    const questions = (bytes[4]! << 8) | bytes[5]!;
-    const answers = (bytes[6]! << 8) | bytes[7]!;
-    const authorities = (bytes[8]! << 8) | bytes[9]!;
-    const extras = (bytes[10]! << 8) | bytes[11]!;
+    const questions = uint16At(bytes, 4);
+    const answers = uint16At(bytes, 6);
+    const authorities = uint16At(bytes, 8);
+    const extras = uint16At(bytes, 10);
     if (questions > 1 || answers !== 0 || extras > MAX_EXTRA_RECORDS) return RCODE.FORMERR;
     let at = HEADER_BYTES;
     if (questions === 1) {
@@ -99,9 +102,9 @@ export class Query {
     for (let i = 0; i < extras; i += 1) {
       const nameEnd = skipName(bytes, at);
       if (nameEnd < 0 || nameEnd + 10 > bytes.length) return RCODE.FORMERR;
-      const type = (bytes[nameEnd]! << 8) | bytes[nameEnd + 1]!;
+      const type = uint16At(bytes, nameEnd);
       const dataAt = nameEnd + 10;
-      const dataEnd = dataAt + ((bytes[nameEnd + 8]! << 8) | bytes[nameEnd + 9]!);
+      const dataEnd = dataAt + uint16At(bytes, nameEnd + 8);
       if (dataEnd > bytes.length) return RCODE.FORMERR;
       if (type === TYPE_TSIG) return RCODE.NOTAUTH;
       if (type === TYPE_OPT) {
@@ -134,23 +137,24 @@ export class Query {
     }
     if (at + 4 > bytes.length) return -1;
     this.key = folded.toString('latin1', 0, at - HEADER_BYTES);
-    this.type = (bytes[at]! << 8) | bytes[at + 1]!;
-    this.class = (bytes[at + 2]! << 8) | bytes[at + 3]!;
+    this.type = uint16At(bytes, at);
+    this.class = uint16At(bytes, at + 2);
     return at + 4;
   }
 
   #opt(nameEnd: number, dataAt: number, dataEnd: number): Rcode {
     const { bytes } = this;
     this.edns = true;
-    this.udpSize = Math.max(512, (bytes[nameEnd + 2]! << 8) | bytes[nameEnd + 3]!);
-    this.dnssecOk = (bytes[nameEnd + 6]! & 0x80) !== 0;
-    this.compactOk = (bytes[nameEnd + 6]! & 0x40) !== 0;
+    this.udpSize = Math.max(512, uint16At(bytes, nameEnd + 2));
+    const flags = uint16At(bytes, nameEnd + 6);
+    this.dnssecOk = (flags & 0x8000) !== 0;
+    this.compactOk = (flags & 0x4000) !== 0;
     if (bytes[nameEnd + 5] !== 0) return RCODE.BADVERS;
     let at = dataAt;
     while (at < dataEnd) {
       if (at + 4 > dataEnd) return RCODE.FORMERR;
-      const option = (bytes[at]! << 8) | bytes[at + 1]!;
-      const length = (bytes[at + 2]! << 8) | bytes[at + 3]!;
+      const option = uint16At(bytes, at);
+      const length = uint16At(bytes, at + 2);
       at += 4;
       if (at + length > dataEnd) return RCODE.FORMERR;
       if (option === OPTION_SUBNET) {
@@ -173,7 +177,7 @@ export class Query {
   #subnet(at: number, length: number): boolean {
     const { bytes } = this;
     if (length < 4 || this.hasSubnet) return false;
-    const family = (bytes[at]! << 8) | bytes[at + 1]!;
+    const family = uint16At(bytes, at);
     const source = bytes[at + 2]!;
     if (bytes[at + 3] !== 0) return false;
     if (length - 4 !== (source + 7) >> 3) return false;

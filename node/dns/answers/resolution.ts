@@ -4,7 +4,7 @@ import { key16OfLabel } from '../../../protocol/sites/label.ts';
 import { keyText, type NameKey, parentAt } from '../records/name.ts';
 import { TYPE } from '../records/rdata.ts';
 import type { RecordSet } from '../records/record-set.ts';
-import type { Texts } from '../zones/text-records.ts';
+import type { TextRecords } from '../zones/text-records.ts';
 import type { Node, Zone, Zones } from '../zones/zone.ts';
 
 /** Maximum number of names whose site is cached. */
@@ -13,6 +13,7 @@ const REMEMBERED_SITES = 8192;
 /** The result of a name lookup, valid until the next lookup. */
 export interface Found {
   readonly kind: 'name' | 'absent' | 'referral' | 'outside';
+  /** Undefined only for a name outside our zones. */
   readonly zone: Zone | undefined;
   readonly sets: ReadonlyMap<number, RecordSet> | undefined;
   /** The zone cut. Set only for a referral. */
@@ -29,7 +30,7 @@ type Fields = { -readonly [K in keyof Found]: Found[K] };
 /** Resolves names to records, sites, resources (`<label>.r.<site zone>`), wildcards or delegations. */
 export class Resolution {
   readonly #zones: Zones;
-  readonly #texts: Texts;
+  readonly #texts: TextRecords;
   readonly #siteOfName: (name: string) => SiteId | undefined;
   readonly #sites = new BoundedMap<NameKey, SiteId | null>(REMEMBERED_SITES);
   readonly #found: Fields = {
@@ -43,7 +44,7 @@ export class Resolution {
     text: undefined,
   };
 
-  constructor(zones: Zones, texts: Texts, siteOfName: (name: string) => SiteId | undefined) {
+  constructor(zones: Zones, texts: TextRecords, siteOfName: (name: string) => SiteId | undefined) {
     this.#zones = zones;
     this.#texts = texts;
     this.#siteOfName = siteOfName;

@@ -23,11 +23,11 @@ export class ZoneKey {
     try {
       this.#key = createPrivateKey(pem);
     } catch (error) {
-      throw new PresageError('CONFIG_INVALID', `${what}: no private key in PEM`, {}, error);
+      throw new PresageError('CONFIG_INVALID', `${what}: not a private key in PEM format`, {}, error);
     }
     const { crv, x, y } = this.#key.export({ format: 'jwk' });
     if (crv !== 'P-256' || x === undefined || y === undefined) {
-      throw new PresageError('CONFIG_INVALID', `${what}: the key is not of ECDSA on P-256`);
+      throw new PresageError('CONFIG_INVALID', `${what}: not an ECDSA P-256 key`);
     }
     const point = Buffer.concat([Buffer.from(x, 'base64url'), Buffer.from(y, 'base64url')]);
     this.dnskey = Uint8Array.from([FLAGS >> 8, FLAGS & 255, PROTOCOL, ALGORITHM, ...point]);

@@ -33,7 +33,7 @@ export function nameBytes(text: string, origin?: Uint8Array): Uint8Array {
   const bytes = Buffer.from(text, 'utf8');
   let absolute = false;
   for (let i = 0; i < bytes.length; i += 1) {
-    const byte = bytes[i]!;
+    const byte = bytes.readUInt8(i);
     if (byte === 0x2e) {
       endLabel();
       absolute = i === bytes.length - 1;
@@ -43,7 +43,7 @@ export function nameBytes(text: string, origin?: Uint8Array): Uint8Array {
         label.push(Number(digits));
         i += 3;
       } else if (i + 1 < bytes.length) {
-        label.push(bytes[i + 1]!);
+        label.push(bytes.readUInt8(i + 1));
         i += 1;
       } else throw fail('ends in an escape');
     } else label.push(byte);
@@ -58,7 +58,8 @@ export function nameKey(wire: Uint8Array): NameKey {
   const folded = Buffer.from(wire);
   for (let i = 0; i < folded.length; i += 1) {
     // Length bytes are at most 63, so they cannot be mistaken for letters.
-    if (folded[i]! >= 0x41 && folded[i]! <= 0x5a) folded[i]! += 32;
+    const byte = folded[i]!;
+    if (byte >= 0x41 && byte <= 0x5a) folded[i] = byte + 32;
   }
   return folded.toString('latin1');
 }

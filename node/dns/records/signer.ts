@@ -7,9 +7,9 @@ import { type RecordSet, recordSet } from './record-set.ts';
 /** Longest name in wire form (RFC 1035 §2.3.4). */
 const MAX_NAME = 255;
 /** Maximum number of cached signatures per zone, about 1 KB each. */
-const REMEMBERED_SIGNATURES = 16_384;
+const MAX_CACHED_SIGNATURES = 16_384;
 /** Maximum number of cached NSEC records per zone. */
-const REMEMBERED_DENIALS = 4_096;
+const MAX_CACHED_DENIALS = 4_096;
 /** Signatures are backdated because a validator's clock may be slow. */
 const BACKDATED_SECONDS = 3 * 3_600;
 /** Signatures are renewed days before they expire, so that they stay valid in resolver caches. */
@@ -34,8 +34,8 @@ export class ZoneSigner {
   readonly #apex: NameKey;
   readonly #key: ZoneKey;
   readonly #negativeTtl: number;
-  readonly #signatures = new LRUCache<string, Signature>({ max: REMEMBERED_SIGNATURES });
-  readonly #denials = new LRUCache<string, RecordSet>({ max: REMEMBERED_DENIALS });
+  readonly #signatures = new LRUCache<string, Signature>({ max: MAX_CACHED_SIGNATURES });
+  readonly #denials = new LRUCache<string, RecordSet>({ max: MAX_CACHED_DENIALS });
 
   /** The first key signs; the others are only published, for a key rollover. `negativeTtl` is in seconds. */
   constructor(apex: NameKey, keys: readonly [ZoneKey, ...ZoneKey[]], negativeTtl: number) {
@@ -73,7 +73,7 @@ export class ZoneSigner {
   }
 
   /** Whether `rrsig` would return a cached signature. */
-  remembers(set: RecordSet, owner: NameKey, nowSeconds: number): boolean {
+  isCached(set: RecordSet, owner: NameKey, nowSeconds: number): boolean {
     const known = this.#signatures.peek(`${set.number} ${owner}`);
     return known !== undefined && nowSeconds < known.renewAt;
   }
@@ -104,17 +104,13 @@ const NAMES_AT = new Map<number, number>([
 function canonicalRdata(type: number, rdata: Uint8Array): Uint8Array {
   const from = NAMES_AT.get(type);
   if (from === undefined) return rdata;
-  const folded = Uint8Array.from(rdata);
   let at = from;
-  for (let names = type === TYPE.SOA ? 2 : 1; names > 0 && at < folded.length; names -= 1) {
+  for (let names = type === TYPE.SOA ? 2 : 1; names > 0; names -= 1) {
     // Data in the generic syntax is not validated, so a name may have no final zero byte.
-    while (folded[at] !== 0) {
-      const end = at + 1 + folded[at]!;
-      for (at += 1; at < end; at += 1) if (folded[at]! >= 0x41 && folded[at]! <= 0x5a) folded[at]! += 32;
-    }
+    for (let length = rdata[at]; length; length = rdata[at]) at += 1 + length;
     at += 1;
   }
-  return folded;
+  return rdata.map((byte, i) => (i >= from && i < at && byte >= 0x41 && byte <= 0x5a ? byte + 32 : byte));
 }
 
 /** Encodes a set for signing: uncompressed records in canonical form and order (RFC 4034 §6.3). */
@@ -145,13 +141,13 @@ function labelsOf(owner: NameKey): number {
  * 9824 §3.1). This is `\000.<name>`, unless that would be too long.
  */
 export function nameAfter(owner: NameKey): NameKey {
-  return owner.length + 2 <= MAX_NAME ? `\u0001\u0000${owner}` : raised(owner);
+  return owner.length + 2 <= MAX_NAME ? `\u0001\u0000${owner}` : incremented(owner);
 }
 
 /**
  * Increments the first label. The result sorts after the name and all its descendants, and is not longer than the name.
  */
-function raised(owner: NameKey): NameKey {
+function incremented(owner: NameKey): NameKey {
   const length = owner.charCodeAt(0);
   if (length === 0) return owner;
   for (let at = length; at > 0; at -= 1) {
@@ -161,7 +157,7 @@ function raised(owner: NameKey): NameKey {
     const next = code === 0x40 ? 0x5b : code + 1;
     return String.fromCharCode(at) + owner.slice(1, at) + String.fromCharCode(next) + owner.slice(length + 1);
   }
-  return raised(owner.slice(parentAt(owner)));
+  return incremented(owner.slice(parentAt(owner)));
 }
 
 /** Data of an NSEC record at a name which has records of these types (RFC 4034 §4.1). */

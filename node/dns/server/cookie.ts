@@ -1,4 +1,4 @@
-import { sipHash24 } from './siphash.ts';
+import { type SipKey, sipHash24 } from './siphash.ts';
 
 /** How old a server cookie may be, and how far in the future, in seconds (RFC 9018 §4.3). */
 const COOKIE_LIFETIME_SECONDS = 3600;
@@ -11,14 +11,15 @@ export const COOKIE_BYTES = 24;
  * version, time and client address. Servers that share the secret accept each other's.
  */
 export class Cookies {
-  readonly #key: Uint32Array;
+  readonly #key: SipKey;
   /** Hash input, bytes: client cookie 8, version 1, reserved 3, time 4, address 4 or 16. */
   readonly #input = new Uint8Array(32);
 
   /** `secret` is 16 bytes. */
   constructor(secret: Uint8Array) {
     const view = new DataView(secret.buffer, secret.byteOffset, 16);
-    this.#key = Uint32Array.from([0, 4, 8, 12], (at) => view.getUint32(at, true));
+    const word = (at: number) => view.getInt32(at, true);
+    this.#key = [word(0), word(4), word(8), word(12)];
   }
 
   /** Whether the cookie at `at` (client and server part, `length` bytes) is one of ours for this client. */

@@ -8,14 +8,11 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 
-/** How a service address is checked: not at all, by a connection, or by a request. */
-export type CheckKind = 'off' | 'tcp' | 'http' | 'https';
-
 /** The addresses and ports at which a PoP serves clients. */
 export type CheckTarget = Pick<Certificate, 'pop' | 'addressesV4' | 'addressesV6' | 'ports'>;
 
 export interface CheckOptions {
-  readonly kind: Exclude<CheckKind, 'off'>;
+  readonly kind: 'tcp' | 'http' | 'https';
   /** Timeout of one check, real ms; 2 s by default. */
   readonly timeoutMs?: number | undefined;
 }
@@ -33,11 +30,11 @@ export interface CheckDeps {
 /** Pause between rounds, real ms. */
 const INTERVAL_MS = 5_000;
 const TIMEOUT_MS = 2_000;
-const AT_ONCE = 64;
+const MAX_CONCURRENT = 64;
 /** The only HTTP status that fails a check (RFC 9110 §15.6.4). */
 const UNAVAILABLE = 503;
 /** Local network errors, such as no route or no free port. They make a check inconclusive. */
-const OURS = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EMFILE', 'ENOBUFS', 'EAFNOSUPPORT', 'EINVAL']);
+const LOCAL_ERRORS = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EMFILE', 'ENOBUFS', 'EAFNOSUPPORT', 'EINVAL']);
 
 type Outcome = boolean | undefined;
 
@@ -72,7 +69,7 @@ export class ServiceChecks {
     this.#cancel = this.#deps.clock.after(INTERVAL_MS, () => {
       void this.round()
         .catch((error: unknown) =>
-          this.#deps.log.error('dns: a round of checks failed', { error: coded(error).message }),
+          this.#deps.log.error('dns: health checks could not be run', { error: coded(error).message }),
         )
         .then(() => this.#schedule());
     });
@@ -87,10 +84,10 @@ export class ServiceChecks {
       return [...target.addressesV4, ...target.addressesV6].map((host) => ({ pop: target.pop, host, port }));
     });
     const answered = new Map<PopId, boolean>();
-    let next = 0;
+    // All workers draw from the same iterator.
+    const queue = jobs.values();
     const work = async () => {
-      while (next < jobs.length) {
-        const { pop, host, port } = jobs[next++]!;
+      for (const { pop, host, port } of queue) {
         // Port 0 means that the PoP does not offer this service.
         const outcome = port === 0 ? false : await this.#check(host, port);
         if (outcome === undefined) continue;
@@ -98,20 +95,21 @@ export class ServiceChecks {
         answered.set(pop, outcome && (answered.get(pop) ?? true));
       }
     };
-    await Promise.all(Array.from({ length: Math.min(AT_ONCE, jobs.length) }, work));
+    await Promise.all(Array.from({ length: Math.min(MAX_CONCURRENT, jobs.length) }, work));
     if (!this.#closed) this.#deps.checked(answered);
   }
 
   #check(host: string, port: number): Promise<Outcome> {
     const { kind, timeoutMs = TIMEOUT_MS } = this.#options;
     const { promise, resolve } = Promise.withResolvers<Outcome>();
-    const failed = (error: NodeJS.ErrnoException) => resolve(OURS.has(error.code ?? '') ? undefined : false);
+    const failed = (error: NodeJS.ErrnoException) =>
+      resolve(LOCAL_ERRORS.has(error.code ?? '') ? undefined : false);
     // `OPTIONS *` addresses the server itself (RFC 9110 §9.3.7), so the check never reaches an origin.
     const options = { host, port, path: '*', method: 'OPTIONS', agent: false, timeout: timeoutMs };
     const probe =
       kind === 'tcp'
         ? connect({ host, port, timeout: timeoutMs }, () => resolve(true))
-        : // Whose name the certificate carries is for clients to judge: here nothing is believed that is said.
+        : // The check connects by IP address and only tests liveness, so it does not verify the certificate.
           (kind === 'http' ? requestHttp(options) : requestHttps({ ...options, rejectUnauthorized: false }))
             .on('response', ({ statusCode }) => resolve(statusCode !== UNAVAILABLE))
             .end();

@@ -36,7 +36,7 @@ export class RateLimit {
   }
 
   /** Counts a response to `client` and decides whether to send it. Loopback addresses are never limited. */
-  judge(client: Uint8Array, error: boolean, nowMs: number): RateVerdict {
+  check(client: Uint8Array, error: boolean, nowMs: number): RateVerdict {
     const rate = error ? this.#options.errorsPerSecond : this.#options.answersPerSecond;
     if (rate === 0 || isLoopback(client)) return 'send';
     let h = this.#seed ^ (error ? 0x9e3779b9 : 0);

@@ -1,7 +1,7 @@
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
-import { Answer } from '../answers/answer.ts';
 import { Composer, type ComposerDeps } from '../answers/composer.ts';
 import { DROP, FAMILY_V4, HEADER_BYTES, Query, RCODE } from '../answers/query.ts';
+import { ResponseWriter } from '../answers/response-writer.ts';
 import { COOKIE_BYTES, type Cookies } from './cookie.ts';
 import type { RateLimit } from './rate-limit.ts';
 
@@ -51,7 +51,7 @@ export class Responder {
   readonly #options: ResponderOptions;
   readonly #deps: ResponderDeps;
   readonly #query = new Query();
-  readonly #answer = new Answer();
+  readonly #response = new ResponseWriter();
   readonly #composer: Composer;
   /** Budget for new signatures. Trusted clients may overdraw it. */
   readonly #budget = new TokenBucket({ perSecond: SIGNATURES_PER_SECOND, burst: SIGNATURES_PER_SECOND }, 0);
@@ -60,24 +60,23 @@ export class Responder {
   constructor(options: ResponderOptions, deps: ResponderDeps) {
     this.#options = options;
     this.#deps = deps;
-    this.#composer = new Composer(this.#answer, deps);
+    this.#composer = new Composer(this.#response, deps);
     this.#nsid = options.nsid ? Buffer.from(options.nsid, 'utf8').subarray(0, 128) : undefined;
   }
 
   /** Returns the response to a packet from `client` (4 or 16 bytes), or undefined to drop it. Accepts any input. */
   respond(bytes: Uint8Array, client: Uint8Array, transport: Transport): Uint8Array | undefined {
     const query = this.#query;
-    const { tally } = this;
     const parsed = query.parse(bytes);
     if (parsed === DROP) {
-      tally[TALLY.malformed]! += 1;
+      this.#count(TALLY.malformed);
       return undefined;
     }
-    if (parsed === RCODE.FORMERR) tally[TALLY.malformed]! += 1;
+    if (parsed === RCODE.FORMERR) this.#count(TALLY.malformed);
     const nowMs = this.#deps.now();
     const limit = transport === 'tcp' ? 0xffff : Math.min(query.udpSize, MAX_UDP_BYTES);
-    const answer = this.#answer;
-    answer.begin(query, limit, this.#optBytes(transport));
+    const response = this.#response;
+    response.begin(query, limit, this.#optBytes(transport));
     this.#composer.reset();
     let trusted = transport === 'tcp';
     if (parsed === RCODE.NOERROR) {
@@ -92,32 +91,36 @@ export class Responder {
         );
       }
       if (query.questionEnd > HEADER_BYTES) this.#composer.compose(query, client, nowMs, 'no');
-    } else answer.rcode = parsed;
+    } else response.rcode = parsed;
     // Signing is expensive, so a response is composed again with signatures only if it passes the rate limit.
     let sign = parsed === RCODE.NOERROR && query.dnssecOk && this.#composer.signable;
     if (!trusted && this.#deps.rateLimit) {
-      const verdict = this.#deps.rateLimit.judge(client, answer.rcode !== RCODE.NOERROR, nowMs);
+      const verdict = this.#deps.rateLimit.check(client, response.rcode !== RCODE.NOERROR, nowMs);
       if (verdict !== 'send') {
-        tally[TALLY.limited]! += 1;
+        this.#count(TALLY.limited);
         if (verdict === 'drop') return undefined;
-        answer.truncated = true;
+        response.truncated = true;
         sign = false;
       }
     }
     if (sign) {
-      answer.restart();
+      response.restart();
       const left = this.#budget.available(nowMs);
-      this.#composer.compose(query, client, nowMs, trusted || left > 0 ? 'yes' : 'remembered');
+      this.#composer.compose(query, client, nowMs, trusted || left > 0 ? 'yes' : 'cached');
       // Cap the debt, so that untrusted clients wait at most one second for new signatures.
       this.#budget.spend(nowMs, Math.min(this.#composer.signatures, left + SIGNATURES_PER_SECOND));
     }
-    if (answer.truncated) {
-      tally[TALLY.truncated]! += 1;
-      answer.empty();
+    if (response.truncated) {
+      this.#count(TALLY.truncated);
+      response.empty();
     }
     if (query.edns) this.#writeOpt(client, nowMs, parsed === RCODE.NOERROR, transport);
-    tally[answer.rcode]! += 1;
-    return answer.finish();
+    this.#count(response.rcode);
+    return response.finish(query);
+  }
+
+  #count(index: number): void {
+    this.tally[index]! += 1;
   }
 
   #optBytes(transport: Transport): number {
@@ -134,27 +137,27 @@ export class Responder {
   /** Writes the OPT record (RFC 6891 §6) and, if `withOptions` is true, the options that the client requested. */
   #writeOpt(client: Uint8Array, nowMs: number, withOptions: boolean, transport: Transport): void {
     const query = this.#query;
-    const answer = this.#answer;
-    answer.optStart(MAX_UDP_BYTES, query.dnssecOk);
+    const response = this.#response;
+    response.optStart(MAX_UDP_BYTES, query.dnssecOk);
     if (withOptions) {
       if (query.hasSubnet) {
         const address = query.subnetFamily === FAMILY_V4 ? query.subnetV4 : query.subnetV6;
-        answer.optSubnet(query.subnetFamily, query.subnetSource, this.#composer.scope, address);
+        response.optSubnet(query.subnetFamily, query.subnetSource, this.#composer.scope, address);
       }
       const { cookies } = this.#deps;
       if (cookies && query.cookieLength > 0) {
-        const at = answer.option(10, COOKIE_BYTES);
-        cookies.write(answer.out, at, query.bytes, query.cookieAt, client, Math.floor(nowMs / 1000));
+        const at = response.option(10, COOKIE_BYTES);
+        cookies.write(response.out, at, query.bytes, query.cookieAt, client, Math.floor(nowMs / 1000));
       }
-      if (query.nsid && this.#nsid) answer.out.set(this.#nsid, answer.option(3, this.#nsid.length));
+      if (query.nsid && this.#nsid) response.out.set(this.#nsid, response.option(3, this.#nsid.length));
       if (query.keepalive && transport === 'tcp') {
         // In units of 100 ms.
         const units = Math.min(0xffff, Math.floor(this.#options.tcpIdleMs / 100));
-        const at = answer.option(11, 2);
-        answer.out[at] = units >> 8;
-        answer.out[at + 1] = units & 255;
+        const at = response.option(11, 2);
+        response.out[at] = units >> 8;
+        response.out[at + 1] = units & 255;
       }
     }
-    answer.optEnd();
+    response.optEnd();
   }
 }

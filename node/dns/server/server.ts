@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { isIP } from 'node:net';
 import type { Located } from '../../../protocol/charter/geography.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
@@ -9,18 +8,20 @@ import type { Random } from '../../../protocol/ports/random.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { RCODE } from '../answers/query.ts';
 import { Resolution } from '../answers/resolution.ts';
-import { Texts } from '../zones/text-records.ts';
+import { TextRecords } from '../zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../zones/zone.ts';
 import { Cookies } from './cookie.ts';
 import { RateLimit, type RateLimitOptions } from './rate-limit.ts';
-import { Responder, TALLY } from './responder.ts';
+import { type Respond, Responder, TALLY, type Transport } from './responder.ts';
 import { listenTcp, type TcpOptions } from './tcp.ts';
-import { listenUdp } from './udp.ts';
+import { type Binding, type Listening, listenUdp } from './udp.ts';
 
 /** Interval between metric updates. One update per packet would cost more than the response. */
 const FLUSH_MS = 1000;
 /** Maximum attempts to find a port that is free for both UDP and TCP. */
 const PORT_TRIES = 16;
+const RATE_LIMIT_DEFAULTS: RateLimitOptions = { answersPerSecond: 20_000, errorsPerSecond: 200, slip: 2 };
+const TCP_DEFAULTS: TcpOptions = { connections: 1024, connectionsPerClient: 64, idleMs: 10_000 };
 
 export interface DnsServerOptions {
   readonly zones: readonly ZoneConfig[];
@@ -66,24 +67,14 @@ export interface DnsServer {
 
 /** An authoritative DNS server (RFC 1034, 1035, 2181, 2308, 6891, 7766, 7871, 7873, 8482) over the routing table. */
 export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps): DnsServer {
-  const texts = new Texts();
-  const secret = options.cookieSecret ?? randomBytes(16);
-  const cookies = new Cookies(secret);
-  const limits: RateLimitOptions = {
-    answersPerSecond: 20_000,
-    errorsPerSecond: 200,
-    slip: 2,
-    ...options.rateLimit,
-  };
-  const rateLimit = new RateLimit(limits, deps.random.uint32());
-  const tcp: TcpOptions = { connections: 1024, connectionsPerClient: 64, idleMs: 10_000, ...options.tcp };
+  const texts = new TextRecords();
+  const cookies = new Cookies(options.cookieSecret ?? randomBytes(16));
+  const rateLimit = new RateLimit({ ...RATE_LIMIT_DEFAULTS, ...options.rateLimit }, deps.random.uint32());
+  const tcp = { ...TCP_DEFAULTS, ...options.tcp };
   let zones = new Zones(options.zones);
   const responderOf = () =>
     new Responder(
-      {
-        nsid: options.nsid,
-        tcpIdleMs: tcp.idleMs,
-      },
+      { nsid: options.nsid, tcpIdleMs: tcp.idleMs },
       {
         zones,
         resolution: new Resolution(zones, texts, deps.siteOfName),
@@ -96,34 +87,19 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
     );
   let responder = responderOf();
   const counts = { udp: 0, tcp: 0 };
-  const respond = (bytes: Uint8Array, client: Uint8Array, transport: 'udp' | 'tcp') => {
+  const respond: Respond = (bytes, client, transport) => {
     counts[transport] += 1;
     try {
       return responder.respond(bytes, client, transport);
     } catch (error) {
       // This is a bug in the server. Drop the packet and keep serving.
       deps.metrics.count('errors_total', { code: 'INTERNAL' });
-      deps.log.error('dns: answering failed', { error });
+      deps.log.error('dns: query handling failed', { error });
       return undefined;
     }
   };
 
-  const flush = () => {
-    const { metrics } = deps;
-    const { tally } = responder;
-    for (const [name, rcode] of Object.entries(RCODE)) {
-      if (tally[rcode]! > 0) metrics.count('dns_answers_total', { rcode: name }, tally[rcode]);
-    }
-    for (const transport of ['udp', 'tcp'] as const) {
-      if (counts[transport] > 0) metrics.count('dns_queries_total', { transport }, counts[transport]);
-      counts[transport] = 0;
-    }
-    const malformed = tally[TALLY.malformed]!;
-    if (malformed > 0) metrics.count('errors_total', { code: 'DNS_MALFORMED' }, malformed);
-    if (tally[TALLY.limited]! > 0) metrics.count('dns_limited_total', {}, tally[TALLY.limited]);
-    if (tally[TALLY.truncated]! > 0) metrics.count('dns_truncated_total', {}, tally[TALLY.truncated]);
-    tally.fill(0);
-  };
+  const flush = () => flushMetrics(deps.metrics, responder.tally, counts);
   let cancelFlush: (() => void) | undefined;
   const scheduleFlush = () => {
     cancelFlush = deps.clock.after(FLUSH_MS, () => {
@@ -135,30 +111,24 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
   const listeners = new Set<DnsListener>();
   return {
     async listen(host, port) {
-      const family = isIP(host) === 6 ? 6 : 4;
-      const { reusePort = false } = options;
-      for (let attempt = 1; ; attempt += 1) {
-        const udp = await listenUdp({ host, port, family, reusePort }, respond, deps);
-        try {
-          const stream = await listenTcp({ host, port: udp.port, reusePort, ...tcp }, respond, deps);
-          if (listeners.size === 0) scheduleFlush();
-          const listener: DnsListener = {
-            address: { host, port: udp.port },
-            async close() {
-              if (!listeners.delete(listener)) return;
-              if (listeners.size === 0) cancelFlush?.();
-              await Promise.all([udp.close(), stream.close()]);
-              flush();
-            },
-          };
-          listeners.add(listener);
-          deps.log.info('dns: listening', { host, port: udp.port });
-          return listener;
-        } catch (error) {
-          await udp.close();
-          if (port !== 0 || attempt >= PORT_TRIES) throw error;
-        }
-      }
+      const sockets = await listenBoth(
+        { host, port, reusePort: options.reusePort ?? false, ...tcp },
+        respond,
+        deps,
+      );
+      if (listeners.size === 0) scheduleFlush();
+      const listener: DnsListener = {
+        address: { host, port: sockets.port },
+        async close() {
+          if (!listeners.delete(listener)) return;
+          if (listeners.size === 0) cancelFlush?.();
+          await sockets.close();
+          flush();
+        },
+      };
+      listeners.add(listener);
+      deps.log.info('dns: listening', listener.address);
+      return listener;
     },
     setText: async (name, value, expiresAtMs) => texts.put(name, value, expiresAtMs, zones, deps.clock.now()),
     setZones(configs) {
@@ -170,4 +140,38 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
       await Promise.all([...listeners].map((listener) => listener.close()));
     },
   };
+}
+
+/** Listens on the same port for UDP and TCP. */
+async function listenBoth(
+  options: Binding & TcpOptions,
+  respond: Respond,
+  deps: DnsServerDeps,
+): Promise<Listening> {
+  for (let attempt = 1; ; attempt += 1) {
+    const udp = await listenUdp(options, respond, deps);
+    try {
+      const tcp = await listenTcp({ ...options, port: udp.port }, respond, deps);
+      return { port: udp.port, close: async () => void (await Promise.all([udp.close(), tcp.close()])) };
+    } catch (error) {
+      await udp.close();
+      if (options.port !== 0 || attempt >= PORT_TRIES) throw error;
+    }
+  }
+}
+
+/** Adds the counts to the metrics and resets them. */
+function flushMetrics(metrics: Metrics, tally: Float64Array, queries: Record<Transport, number>): void {
+  for (const [name, rcode] of Object.entries(RCODE)) {
+    if (tally[rcode]) metrics.count('dns_answers_total', { rcode: name }, tally[rcode]);
+  }
+  for (const transport of ['udp', 'tcp'] as const) {
+    if (queries[transport]) metrics.count('dns_queries_total', { transport }, queries[transport]);
+    queries[transport] = 0;
+  }
+  const malformed = tally[TALLY.malformed];
+  if (malformed) metrics.count('errors_total', { code: 'DNS_MALFORMED' }, malformed);
+  if (tally[TALLY.limited]) metrics.count('dns_limited_total', {}, tally[TALLY.limited]);
+  if (tally[TALLY.truncated]) metrics.count('dns_truncated_total', {}, tally[TALLY.truncated]);
+  tally.fill(0);
 }

@@ -4,7 +4,7 @@ import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import { senderAddress } from '../../platform/address.ts';
 import type { Respond } from './responder.ts';
-import type { Listening } from './udp.ts';
+import type { Binding, Listening } from './udp.ts';
 
 /** Maximum size of a query. Real ones hold only a name and a few options. */
 const MAX_QUERY_BYTES = 4096;
@@ -21,7 +21,7 @@ export interface TcpOptions {
 
 /** Serves length-prefixed, pipelined queries over TCP (RFC 7766). Throws `CONFIG_INVALID` if it cannot listen. */
 export function listenTcp(
-  options: TcpOptions & { readonly host: string; readonly port: number; readonly reusePort: boolean },
+  options: TcpOptions & Binding,
   respond: Respond,
   deps: { readonly log: Log; readonly metrics: Metrics },
 ): Promise<Listening> {
@@ -52,12 +52,14 @@ export function listenTcp(
     server.once('error', (error) => {
       const { host, port } = options;
       reject(
-        new PresageError('CONFIG_INVALID', `dns.listen: cannot listen on ${host}:${port} by TCP`, {}, error),
+        new PresageError('CONFIG_INVALID', `dns.listen: cannot listen on ${host}:${port} (TCP)`, {}, error),
       );
     });
     const { host, port, reusePort } = options;
     server.listen({ host, port, reusePort, exclusive: true }, () => {
-      server.on('error', (error) => deps.log.warn('dns: accepting failed', { error: error.message }));
+      server.on('error', (error) =>
+        deps.log.warn('dns: connection could not be accepted', { error: error.message }),
+      );
       resolve({
         port,
         close: () =>
@@ -87,23 +89,23 @@ function serve(
         return;
       }
       if (pending.length < 2 + length) return;
-      const answer = respond(pending.subarray(2, 2 + length), client, 'tcp');
+      const response = respond(pending.subarray(2, 2 + length), client, 'tcp');
       pending = pending.subarray(2 + length);
-      if (!answer) {
+      if (!response) {
         // Over UDP, this packet would be dropped. Over TCP, close the connection.
         socket.destroy();
         return;
       }
-      const framed = Buffer.allocUnsafe(2 + answer.length);
-      framed.writeUInt16BE(answer.length);
-      framed.set(answer, 2);
+      const framed = Buffer.allocUnsafe(2 + response.length);
+      framed.writeUInt16BE(response.length);
+      framed.set(response, 2);
       socket.write(framed);
       if (socket.writableLength > MAX_UNREAD_BYTES) socket.pause();
     }
   };
   // A query that trickles in would never trigger the idle timeout, so each query also has a deadline.
   let deadline: NodeJS.Timeout | undefined;
-  const judge = () => {
+  const updateDeadline = () => {
     if (pending.length === 0 || socket.isPaused()) {
       clearTimeout(deadline);
       deadline = undefined;
@@ -119,7 +121,7 @@ function serve(
       clearTimeout(deadline);
       deadline = undefined;
     }
-    judge();
+    updateDeadline();
   });
   socket.on('drain', () => {
     if (!socket.isPaused()) return;

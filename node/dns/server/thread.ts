@@ -10,7 +10,7 @@ import { type RoutingData, RoutingTable } from '../../../protocol/routing/table.
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { systemClock } from '../../platform/clock.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
-import { type AskHolders, HeldByOthers } from '../answers/holders.ts';
+import { type AskHolders, HolderCache } from '../answers/holders.ts';
 import type { ZoneConfig } from '../zones/zone.ts';
 import { createDnsServer, type DnsListener, type DnsServer, type DnsServerOptions } from './server.ts';
 
@@ -32,14 +32,14 @@ export class DnsThread {
   #server: DnsServer | undefined;
   readonly #listeners = new Set<DnsListener>();
   #table = RoutingTable.empty();
-  #held: HeldByOthers | undefined;
+  #held: HolderCache | undefined;
   #countryOf: CountryLookup | undefined;
   #geography: Geography | undefined;
-  #sites: Sites | undefined;
+  #sites: Sites<ThreadCharter['sites'][number]> | undefined;
   readonly #records = new ThreadRecords();
 
   async start({ server, geoDatabase, seed }: ThreadOptions, holders: AskHolders): Promise<void> {
-    this.#held = new HeldByOthers(holders, () => systemClock.monotonic());
+    this.#held = new HolderCache(holders, () => systemClock.monotonic());
     this.#countryOf = geoDatabase
       ? await (await import('../../platform/geoip.ts')).openGeoip(geoDatabase)
       : undefined;
@@ -50,7 +50,8 @@ export class DnsThread {
         regionOf: (address, prefixLength) => this.#geography!.locate(address, prefixLength),
         siteOfName: (name) => this.#sites?.ofHost(name)?.id,
         clock: systemClock,
-        ...{ log: this.#records.log, metrics: this.#records.metrics },
+        log: this.#records.log,
+        metrics: this.#records.metrics,
         random: seededRandom(seed),
       },
     );
@@ -68,7 +69,7 @@ export class DnsThread {
     }
   }
 
-  async silence(host: string, port: number): Promise<void> {
+  async stopListening(host: string, port: number): Promise<void> {
     for (const listener of this.#listeners) {
       if (listener.address.host !== host || listener.address.port !== port) continue;
       this.#listeners.delete(listener);
@@ -82,7 +83,7 @@ export class DnsThread {
 
   setCharter(charter: ThreadCharter): void {
     this.#geography = new Geography(charter, this.#countryOf);
-    this.#sites = new Sites(charter as unknown as Charter);
+    this.#sites = new Sites(charter);
   }
 
   setText(name: string, value: string, expiresAtMs: number): Promise<void> {

@@ -10,7 +10,7 @@ import type { Random } from '../../../protocol/ports/random.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { publishReport } from '../../platform/thread-report.ts';
 import type { AskHolders } from '../answers/holders.ts';
-import { Texts } from '../zones/text-records.ts';
+import { TextRecords } from '../zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../zones/zone.ts';
 import type { DnsListener, DnsServer, DnsServerOptions } from './server.ts';
 import type { DnsThread, ThreadCharter } from './thread.ts';
@@ -51,7 +51,7 @@ export class DnsThreads implements DnsServer {
   readonly #deps: DnsThreadsDeps;
   readonly #threads = new Set<Thread<DnsThread>>();
   readonly #listeners = new Set<DnsListener>();
-  readonly #texts = new Texts();
+  readonly #texts = new TextRecords();
   #zones: Zones;
   #zoneConfigs: readonly ZoneConfig[];
   #charter: ThreadCharter;
@@ -82,7 +82,7 @@ export class DnsThreads implements DnsServer {
       address: { host, port: taken },
       close: async () => {
         this.#listeners.delete(listener);
-        await this.#tell((remote) => remote.silence(host, taken));
+        await this.#broadcast((remote) => remote.stopListening(host, taken));
       },
     };
     this.#listeners.add(listener);
@@ -93,30 +93,30 @@ export class DnsThreads implements DnsServer {
   swap(table: RoutingTable): void {
     this.#table = table;
     const data = table.toData();
-    void this.#tell((remote) => remote.swap(data));
+    void this.#broadcast((remote) => remote.swap(data));
   }
 
   /** Sends every thread the new charter, without its secrets. */
   setCharter(charter: ThreadCharter): void {
     this.#charter = withoutSecrets(charter);
-    void this.#tell((remote) => remote.setCharter(this.#charter));
+    void this.#broadcast((remote) => remote.setCharter(this.#charter));
   }
 
   async setText(name: string, value: string, expiresAtMs: number): Promise<void> {
     this.#texts.put(name, value, expiresAtMs, this.#zones, this.#deps.clock.now());
-    await this.#tell((remote) => remote.setText(name, value, expiresAtMs));
+    await this.#broadcast((remote) => remote.setText(name, value, expiresAtMs));
   }
 
   setZones(zones: readonly ZoneConfig[]): void {
     this.#zones = new Zones(zones);
     this.#zoneConfigs = zones;
-    void this.#tell((remote) => remote.setZones(zones));
+    void this.#broadcast((remote) => remote.setZones(zones));
   }
 
   async close(): Promise<void> {
     this.#closed = true;
     this.#cancelReport?.();
-    await this.#tell((remote) => remote.close());
+    await this.#broadcast((remote) => remote.close());
     await this.#collect();
     await Promise.all([...this.#threads].map((thread) => thread.terminate()));
   }
@@ -135,7 +135,7 @@ export class DnsThreads implements DnsServer {
       await remote.setCharter(this.#charter);
       await remote.setZones(this.#zoneConfigs);
       if (this.#table) await remote.swap(this.#table.toData());
-      for (const { name, value, expiresAtMs } of this.#texts.living(clock.now())) {
+      for (const { name, value, expiresAtMs } of this.#texts.unexpired(clock.now())) {
         await remote.setText(name, value, expiresAtMs);
       }
       for (const { address } of this.#listeners) await listenOn(remote, address.host, address.port);
@@ -152,18 +152,18 @@ export class DnsThreads implements DnsServer {
 
   #replace(error: unknown): void {
     this.#deps.metrics.count('errors_total', { code: 'WORKER_FAILED' });
-    this.#deps.log.error('dns: a thread died and is replaced', { error: coded(error).message });
+    this.#deps.log.error('dns: worker thread died; restarting it', { error: coded(error).message });
     this.#deps.clock.after(RESTART_MS, () => {
       if (!this.#closed) this.#start().catch((failure: unknown) => this.#replace(failure));
     });
   }
 
   /** Calls every thread. Failures are only logged, because a dead thread's replacement gets the current state. */
-  async #tell(call: (remote: Remote<DnsThread>) => Promise<unknown>): Promise<void> {
+  async #broadcast(call: (remote: Remote<DnsThread>) => Promise<unknown>): Promise<void> {
     await Promise.all(
       [...this.#threads].map(({ remote }) =>
         call(remote).catch((error: unknown) =>
-          this.#deps.log.debug('dns: a thread did not hear', { error: coded(error).message }),
+          this.#deps.log.debug('dns: worker thread could not be updated', { error: coded(error).message }),
         ),
       ),
     );
@@ -171,7 +171,7 @@ export class DnsThreads implements DnsServer {
 
   #collect(): Promise<void> {
     const { metrics, log } = this.#deps;
-    return this.#tell(async (remote) => publishReport(await remote.report(), metrics, log));
+    return this.#broadcast(async (remote) => publishReport(await remote.report(), metrics, log));
   }
 
   #scheduleReport(): void {

@@ -1,4 +1,5 @@
 import { createSocket } from 'node:dgram';
+import { isIPv6 } from 'node:net';
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
@@ -14,36 +15,36 @@ export interface Listening {
   close(): Promise<void>;
 }
 
-export interface UdpOptions {
+export interface Binding {
   readonly host: string;
   readonly port: number;
-  readonly family: 4 | 6;
   readonly reusePort: boolean;
 }
 
 /** Serves queries over UDP. Throws `CONFIG_INVALID` if it cannot listen. */
 export function listenUdp(
-  options: UdpOptions,
+  options: Binding,
   respond: Respond,
   deps: { readonly log: Log; readonly metrics: Metrics },
 ): Promise<Listening> {
+  const family = isIPv6(options.host) ? 6 : 4;
   const socket = createSocket({
-    type: options.family === 6 ? 'udp6' : 'udp4',
+    type: family === 6 ? 'udp6' : 'udp4',
     reusePort: options.reusePort,
     // Responses always go to IP addresses. Skipping the default lookup saves one tick per response.
-    lookup: (host, _options, found) => found(null, host, options.family),
+    lookup: (host, _options, found) => found(null, host, family),
   });
   socket.on('message', (bytes, sender) => {
     if (sender.port === 0) return;
-    const answer = respond(bytes, senderAddress(sender.address), 'udp');
-    if (answer) socket.send(answer, 0, answer.length, sender.port, sender.address);
+    const response = respond(bytes, senderAddress(sender.address), 'udp');
+    if (response) socket.send(response, 0, response.length, sender.port, sender.address);
   });
   return new Promise((resolve, reject) => {
     const refused = (error: Error) => {
       socket.close();
       const { host, port } = options;
       reject(
-        new PresageError('CONFIG_INVALID', `dns.listen: cannot listen on ${host}:${port} by UDP`, {}, error),
+        new PresageError('CONFIG_INVALID', `dns.listen: cannot listen on ${host}:${port} (UDP)`, {}, error),
       );
     };
     socket.once('error', refused);
@@ -58,7 +59,7 @@ export function listenUdp(
         socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
         socket.setSendBufferSize(SEND_BUFFER_BYTES);
       } catch (error) {
-        deps.log.debug('dns: socket buffers stay as they are', { error: coded(error).message });
+        deps.log.debug('dns: socket buffers could not be resized', { error: coded(error).message });
       }
       resolve({
         port: socket.address().port,

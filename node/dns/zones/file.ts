@@ -5,7 +5,6 @@ import type { RecordConfig } from './zone.ts';
 
 /** Maximum size of a zone file. A million records take about 60 MB. */
 const MAX_FILE_CHARACTERS = 128 << 20;
-const MAX_TTL_SECONDS = 0x7fff_ffff;
 
 /**
  * Parses a zone file (RFC 1035 §5) and makes all names absolute. Supports `$ORIGIN` and `$TTL`, but not `$INCLUDE` or
@@ -22,34 +21,34 @@ export function parseZoneFile(text: string, zone: string): RecordConfig[] {
   for (const { line, indented, fields } of entriesOf(text)) {
     const fail = (why: string) =>
       new PresageError('CONFIG_INVALID', `zone file of ${zone}, line ${line}: ${why}`);
-    const rest = [...fields];
-    const first = rest[0]!;
+    const [first, value] = fields;
+    if (first === undefined) continue;
     if (first.startsWith('$')) {
-      const value = rest[1];
-      if (value === undefined || rest.length > 2) throw fail(`${first} takes one value`);
+      if (value === undefined || fields.length > 2) throw fail(`${first} takes one value`);
       if (first.toUpperCase() === '$ORIGIN') origin = absolute(value, origin);
       else if (first.toUpperCase() === '$TTL') defaultTtl = seconds(value, fail);
       else throw fail(`${first} is not supported`);
       continue;
     }
-    if (!indented) owner = absolute(rest.shift()!, origin);
+    if (!indented) owner = absolute(first, origin);
     if (owner === undefined) throw fail('the first record has no owner');
     let ttl: number | undefined;
-    for (let seen = 0; seen < 2 && rest.length > 0; seen += 1) {
-      if (/^in$/i.test(rest[0]!)) rest.shift();
-      else if (ttl === undefined && /^\d+([smhdw]\d+)*[smhdw]?$/i.test(rest[0]!))
-        ttl = seconds(rest.shift()!, fail);
+    const rest = fields.slice(indented ? 0 : 1);
+    // The class and the TTL are optional and may come in either order.
+    for (const field of rest.slice(0, 2)) {
+      if (ttl === undefined && /^\d+([smhdw]\d+)*[smhdw]?$/i.test(field)) ttl = seconds(field, fail);
+      else if (!/^in$/i.test(field)) break;
+      rest.shift();
     }
     const type = rest.shift();
-    if (type === undefined) throw fail('a record lacks its type');
-    if (typeNumber(type) === undefined) throw fail(`${type} is no type of record that is known here`);
+    if (type === undefined) throw fail('the record type is missing');
+    if (typeNumber(type) === undefined) throw fail(`${type} is not a supported record type`);
     const chosen = ttl ?? defaultTtl ?? lastTtl;
-    if (chosen !== undefined && chosen > MAX_TTL_SECONDS) throw fail('the time to live is too long');
     lastTtl = chosen;
     const upper = type.toUpperCase() as TypeName;
     const data = NAMES_IN.get(upper);
-    const value = rest.map((field, at) => (data?.includes(at) ? absolute(field, origin) : field)).join(' ');
-    records.push({ name: owner, type: upper, ttl: chosen, value });
+    const rdata = rest.map((field, at) => (data?.includes(at) ? absolute(field, origin) : field)).join(' ');
+    records.push({ name: owner, type: upper, ttl: chosen, value: rdata });
     nameBytes(owner);
   }
   return records;
@@ -79,7 +78,7 @@ interface Entry {
   readonly fields: readonly string[];
 }
 
-/** Yields logical lines: joins lines in parentheses, and skips comments and empty lines. Keeps quotes and escapes. */
+/** Yields logical lines: joins lines in parentheses and removes comments. Keeps quotes and escapes. */
 function* entriesOf(text: string): Generator<Entry> {
   const token =
     /"(?:[^"\\\n]|\\[^\n])*"|;[^\n]*|[()]|\r?\n|[ \t]+|(?:[^\s"();\\]|\\[^\n])+(?:"(?:[^"\\\n]|\\[^\n])*")?|./gy;
@@ -93,7 +92,7 @@ function* entriesOf(text: string): Generator<Entry> {
     const fail = (why: string) => new PresageError('CONFIG_INVALID', `zone file, line ${line}: ${why}`);
     if (piece === '\n' || piece === '\r\n') {
       if (depth === 0) {
-        if (fields.length > 0) yield { line: startedAt, indented, fields };
+        yield { line: startedAt, indented, fields };
         fields = [];
         indented = false;
         atStart = true;
@@ -109,11 +108,11 @@ function* entriesOf(text: string): Generator<Entry> {
     if (piece === '(') depth += 1;
     else if (piece === ')') {
       depth -= 1;
-      if (depth < 0) throw fail('a parenthesis is closed that was not opened');
-    } else if (piece === '"') throw fail('a quote is not closed');
+      if (depth < 0) throw fail('unmatched closing parenthesis');
+    } else if (piece === '"') throw fail('unclosed quote');
     else if (!/^[ \t;]/.test(piece)) fields.push(piece);
   }
   if (depth > 0)
-    throw new PresageError('CONFIG_INVALID', `zone file, line ${startedAt}: a parenthesis stays open`);
-  if (fields.length > 0) yield { line: startedAt, indented, fields };
+    throw new PresageError('CONFIG_INVALID', `zone file, line ${startedAt}: unclosed parenthesis`);
+  yield { line: startedAt, indented, fields };
 }

@@ -48,7 +48,7 @@ export async function obtainZoneKey(
 ): Promise<{ key: ZoneKey; path: string; made: boolean }> {
   const name = bareName(zone);
   keyOfText(name === 'root' ? '.' : name);
-  if (/[/\\]/.test(name)) throw new PresageError('CONFIG_INVALID', `${zone} is no name of a zone`);
+  if (/[/\\]/.test(name)) throw new PresageError('CONFIG_INVALID', `${zone} is not a valid zone name`);
   const path = join(directory, name + (standby ? STANDBY_SUFFIX : SUFFIX));
   const pem = ZoneKey.generate();
   try {

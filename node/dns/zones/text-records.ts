@@ -2,7 +2,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { keyOfText, keyText, type NameKey, parentAt } from '../records/name.ts';
 import { TYPE, textRdata } from '../records/rdata.ts';
 import { type RecordSet, recordSet } from '../records/record-set.ts';
-import { isWithin, type Zones } from './zone.ts';
+import type { Zones } from './zone.ts';
 
 /** Limits on names and on values per name. An ACME client sets one or two values for each name in a certificate. */
 const MAX_NAMES = 1024;
@@ -19,7 +19,7 @@ interface Text {
  * Short-lived TXT records, for example for ACME DNS-01 challenges (RFC 8555 §8.4). A name can have several values,
  * which expire separately.
  */
-export class Texts {
+export class TextRecords {
   readonly #names = new Map<NameKey, { texts: Text[]; set: RecordSet; untilMs: number }>();
 
   /** For each name, the number of its descendants that have records. */
@@ -36,19 +36,19 @@ export class Texts {
   put(name: string, value: string, expiresAtMs: number, zones: Zones, nowMs: number): void {
     const fail = (why: string) => new PresageError('RPC_PARAMS', `dns set ${name}: ${why}`);
     const key = keyOfText(name);
-    const zone = zones.zoneOf(key);
-    if (!zone || !isWithin(key, zone.key)) throw fail('no zone here holds this name');
+    if (!zones.zoneOf(key)) throw fail('the name is not in a zone of this PoP');
     this.#expire(nowMs);
     const texts = (this.#names.get(key)?.texts ?? []).filter((text) => text.value !== value);
     if (expiresAtMs > nowMs) {
-      if (texts.length >= MAX_VALUES) throw fail(`it has ${MAX_VALUES} values already`);
-      if (!this.#names.has(key) && this.#names.size >= MAX_NAMES) throw fail(`${MAX_NAMES} names are set`);
+      if (texts.length >= MAX_VALUES) throw fail(`the name already has ${MAX_VALUES} values`);
+      if (!this.#names.has(key) && this.#names.size >= MAX_NAMES)
+        throw fail(`the limit of ${MAX_NAMES} names is reached`);
       texts.push({ value, expiresAtMs });
     }
     this.#store(key, texts);
   }
 
-  *living(nowMs: number): Generator<{ name: string; value: string; expiresAtMs: number }> {
+  *unexpired(nowMs: number): Generator<{ name: string; value: string; expiresAtMs: number }> {
     for (const [key, { texts }] of this.#names) {
       for (const { value, expiresAtMs } of texts)
         if (expiresAtMs > nowMs) yield { name: `${keyText(key)}.`, value, expiresAtMs };

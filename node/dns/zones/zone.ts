@@ -35,11 +35,15 @@ export interface ZoneConfig {
 }
 
 const DEFAULT_NS: readonly RecordConfig[] = ['ns1', 'ns2'].map((value) => ({
-  ...{ name: '@', type: 'NS', ttl: 3600 },
+  name: '@',
+  type: 'NS',
+  ttl: 3600,
   value,
 }));
 const DEFAULT_SOA: RecordConfig = {
-  ...{ name: '@', type: 'SOA', ttl: 3600 },
+  name: '@',
+  type: 'SOA',
+  ttl: 3600,
   value: 'ns1 hostmaster 1 3600 600 604800 60',
 };
 
@@ -127,7 +131,7 @@ export class Zones {
     const origin = nameBytes(config.name);
     const apex = nameKey(origin);
     const fail = (why: string) => new PresageError('CONFIG_INVALID', `dns.zones: ${config.name} ${why}`);
-    if (this.#zones.has(apex)) throw fail('is there twice');
+    if (this.#zones.has(apex)) throw fail('is defined twice');
     const records = config.records ?? [];
     const has = (type: TypeName) =>
       records.some((record) => record.type === type && nameKey(nameBytes(record.name, origin)) === apex);
@@ -139,11 +143,12 @@ export class Zones {
     ]);
     for (const types of sets.values()) {
       const alias = types.get(TYPE.CNAME);
-      if (alias && (types.size > 1 || alias.rdata.length > 1)) throw fail('has a CNAME beside other records');
+      if (alias && (types.size > 1 || alias.rdata.length > 1))
+        throw fail('has a name with both a CNAME and other records');
     }
-    const soa = sets.get(apex)!.get(TYPE.SOA)!;
-    const [data, ...more] = soa.rdata;
-    if (!data || more.length > 0) throw fail('has several SOA records');
+    const soa = sets.get(apex)?.get(TYPE.SOA);
+    const data = soa?.rdata[0];
+    if (!data || soa.rdata.length > 1) throw fail('must have exactly one SOA record');
     const minimum = Buffer.from(data).readUInt32BE(data.length - 4);
     const negative = recordSet(TYPE.SOA, Math.min(soa.ttl, minimum), soa.rdata);
     const [first, ...others] = (config.keys ?? []).map((pem) => new ZoneKey(pem, `key of ${config.name}`));
@@ -196,7 +201,7 @@ function compileRecords(
   const sets = new Map<NameKey, Map<number, CompiledSet>>();
   for (const { name, type, ttl = DEFAULT_TTL_SECONDS, value } of records) {
     const fail = (why: string) => new PresageError('CONFIG_INVALID', `dns.zones: ${name} ${why}`);
-    seconds(String(ttl), () => fail(`has the TTL ${ttl}`));
+    seconds(String(ttl), () => fail(`has the invalid TTL ${ttl}`));
     const key = nameKey(nameBytes(name, origin));
     if (!isWithin(key, apex)) throw fail(`is not in ${zone}`);
     const number = typeNumber(type);
@@ -214,7 +219,7 @@ function compileRecords(
 }
 
 /** Whether a name is an apex or below it. */
-export function isWithin(key: NameKey, apex: NameKey): boolean {
+function isWithin(key: NameKey, apex: NameKey): boolean {
   if (!key.endsWith(apex)) return false;
   let at = 0;
   while (at < key.length - apex.length) at = parentAt(key, at);

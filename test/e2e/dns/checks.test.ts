@@ -39,6 +39,6 @@ describe('DNS health checks', () => {
     await cluster.meshed();
     expect(await chosen()).toBe(far);
     await front(near, httpPorts[0] ?? 0);
-    await until('the nearest is answered once it serves', async () => (await chosen()) === near, 60_000);
+    await until('DNS routes to the nearest PoP', async () => (await chosen()) === near, 60_000);
   });
 });

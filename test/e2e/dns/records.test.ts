@@ -29,9 +29,9 @@ describe('Short-lived TXT records', () => {
     const set = (pop: Daemon, value: string, over: object = {}) =>
       pop.rpc<Set>('dns.set', { name: NAME, value, wait: true, ...over });
 
-    const told = await set(first, 'one');
-    expect(told).toMatchObject({ complete: true, missing: [] });
-    expect(names(told.acknowledged)).toEqual(['pop0', 'pop1', 'pop2']);
+    const result = await set(first, 'one');
+    expect(result).toMatchObject({ complete: true, missing: [] });
+    expect(names(result.acknowledged)).toEqual(['pop0', 'pop1', 'pop2']);
     for (const pop of cluster.pops) expect(await textsAt(pop, NAME)).toEqual(['one']);
 
     // Validating a wildcard needs a second value under the same name.
@@ -54,7 +54,7 @@ describe('Short-lived TXT records', () => {
     const back = await cluster.restart(2);
     // Records on disk are served immediately. Missed ones arrive later.
     expect(await textsAt(back, NAME)).toEqual(expect.arrayContaining(['one', 'two']));
-    await until('it learns what it missed', async () => {
+    await until('the restarted PoP catches up', async () => {
       const texts = await textsAt(back, NAME);
       return texts.includes('three') && !texts.includes('brief');
     });
@@ -91,13 +91,10 @@ describe('Zone files', () => {
 
     write('late A 192.0.2.26\n');
     pop.process.kill('SIGHUP');
-    await until(
-      'the new zone is answered',
-      async () => (await data('late.cdn.test', 'A'))[0] === '192.0.2.26',
-    );
+    await until('the new zone is served', async () => (await data('late.cdn.test', 'A'))[0] === '192.0.2.26');
     write('late A 192.0.2.27\nbroken A nonsense\n');
     pop.process.kill('SIGHUP');
-    await until('the fault is told', () => pop.log().includes('nonsense'));
+    await until('the error is logged', () => pop.log().includes('nonsense'));
     expect(await data('late.cdn.test', 'A')).toEqual(['192.0.2.26']);
   });
 });

@@ -9,7 +9,7 @@ const hex = (text: string) => Buffer.from(text, 'hex');
 
 describe('SipHash-2-4', () => {
   it('matches the reference test vectors', () => {
-    const key = Uint32Array.from([0x03020100, 0x07060504, 0x0b0a0908, 0x0f0e0d0c]);
+    const key = [0x03020100, 0x07060504, 0x0b0a0908, 0x0f0e0d0c] as const;
     const input = Uint8Array.from({ length: 64 }, (_, i) => i);
     const at = (length: number) =>
       [...sipHash24(key, input, length)]
@@ -125,6 +125,6 @@ describe('RateLimit', () => {
   it('does not limit responses if the rate is 0', () => {
     const limit = new RateLimit({ answersPerSecond: 0, errorsPerSecond: 0, slip: 0 }, 1);
     for (let i = 0; i < 1000; i += 1)
-      expect(limit.judge(Uint8Array.of(203, 0, 113, 1), i % 2 === 0, 5)).toBe('send');
+      expect(limit.check(Uint8Array.of(203, 0, 113, 1), i % 2 === 0, 5)).toBe('send');
   });
 });

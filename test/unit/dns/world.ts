@@ -3,7 +3,7 @@ import { Resolution } from '../../../node/dns/answers/resolution.ts';
 import { Cookies } from '../../../node/dns/server/cookie.ts';
 import { RateLimit, type RateLimitOptions } from '../../../node/dns/server/rate-limit.ts';
 import { Responder, type Transport } from '../../../node/dns/server/responder.ts';
-import { Texts } from '../../../node/dns/zones/text-records.ts';
+import { TextRecords } from '../../../node/dns/zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../../../node/dns/zones/zone.ts';
 import { addressBytes } from '../../../node/platform/address.ts';
 import type { Charter } from '../../../protocol/charter/charter.ts';
@@ -101,7 +101,7 @@ export type Asked = Omit<packets.DecodedPacket, 'answers'> & {
 export function createWorld(options: WorldOptions = {}) {
   const time = { nowMs: 1_700_000_000_000 };
   const compiled = new Zones(options.zones ?? zones);
-  const texts = new Texts();
+  const texts = new TextRecords();
   const geography = new Geography(charter);
   const build = (over: WorldOptions) =>
     RoutingTable.build({
@@ -146,7 +146,7 @@ export function createWorld(options: WorldOptions = {}) {
       how: { client?: string; transport?: Transport; edns?: EdnsQuery; flags?: number; class?: string } = {},
     ): Asked {
       const bytes = raw(query(name, type, how), how.client, how.transport);
-      if (!bytes) throw new Error(`no answer to ${name} ${type}`);
+      if (!bytes) throw new Error(`no response to ${name} ${type}`);
       return Object.assign(packets.decode(Buffer.from(bytes)), { bytes }) as unknown as Asked;
     },
   };

@@ -1,9 +1,8 @@
 import type { RecordSet } from '../records/record-set.ts';
-import type { Query } from './query.ts';
+import { HEADER_BYTES, type Query } from './query.ts';
 
 /** Responses are written one after another into a slab, which saves a buffer allocation for each. */
 const SLAB_BYTES = 256 * 1024;
-const HEADER_BYTES = 12;
 const FLAG_QR = 0x8000;
 export const FLAG_AA = 0x0400;
 const FLAG_TC = 0x0200;
@@ -14,7 +13,7 @@ const ECHOED_FLAGS = 0x7910;
  * Writes one response at a time. Sections must be written in order: `records`, `authority`, `additional`, OPT. An
  * `owner` is the offset of the owner name within the message.
  */
-export class Answer {
+export class ResponseWriter {
   out: Buffer = Buffer.allocUnsafeSlow(SLAB_BYTES);
   rcode = 0;
   /** Header flags in addition to `ECHOED_FLAGS`. */
@@ -29,7 +28,6 @@ export class Answer {
   #answers = 0;
   #authorities = 0;
   #additionals = 0;
-  #query: Query | undefined;
 
   /** Starts the response to a query. It has at most `limit` bytes, of which `reserved` are kept for OPT. */
   begin(query: Query, limit: number, reserved: number): void {
@@ -38,7 +36,6 @@ export class Answer {
       this.out = Buffer.allocUnsafeSlow(SLAB_BYTES);
       this.#base = 0;
     } else this.#base = base;
-    this.#query = query;
     this.rcode = this.flags = 0;
     this.truncated = false;
     this.#answers = this.#authorities = this.#additionals = this.#optAt = 0;
@@ -152,8 +149,7 @@ export class Answer {
   }
 
   /** Writes the header and returns the message. Later responses never overwrite it. */
-  finish(): Uint8Array {
-    const query = this.#query!;
+  finish(query: Query): Uint8Array {
     const { out } = this;
     const flags =
       FLAG_QR |
