@@ -34,7 +34,7 @@ export interface SyslogParts {
   readonly log: Log;
   readonly metrics: Metrics;
   /** Called with the entries received since the last delivery. Must not throw. */
-  receive(observations: readonly LogEntry[]): void;
+  receive(entries: readonly LogEntry[]): void;
 }
 
 export interface SyslogListener {
@@ -79,19 +79,19 @@ export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): 
       complaintsSince = clock.monotonic();
     }
     complaints += 1;
-    if (complaints <= COMPLAINTS_MAX) log.warn('a syslog message could not be read', { reason });
+    if (complaints <= COMPLAINTS_MAX) log.warn('malformed syslog message', { reason });
   };
   socket.on('message', (datagram) => {
     const line = payloadOf(datagram.toString('utf8'));
     const parse = line.startsWith('{') ? parseJsonLine : parseCombined;
-    const observation = parse(line, options.host ?? '');
-    if (typeof observation === 'string') return complain(observation);
+    const entry = parse(line, options.host ?? '');
+    if (typeof entry === 'string') return complain(entry);
     if (waiting.length >= WAITING_MAX) return metrics.count('syslog_dropped_total');
-    waiting.push(observation);
+    waiting.push(entry);
     cancel ??= clock.after(DELIVERY_MS, deliver);
   });
   await bound(socket, host, port);
-  socket.on('error', (error) => log.error('the syslog socket failed', { error }));
+  socket.on('error', (error) => log.error('syslog socket failed', { error }));
   return {
     address: { host, port: socket.address().port },
     async close() {

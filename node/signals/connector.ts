@@ -21,7 +21,7 @@ export interface ConnectorStatus {
   /** Real time of the last success, ms. */
   readonly lastAt: number | undefined;
   /** Number of URLs received, including those of other sites. */
-  readonly heard: number;
+  readonly mentions: number;
   readonly failures: number;
   /** Code of the last failure. */
   readonly code: string | undefined;
@@ -40,7 +40,7 @@ export interface ConnectorDeps {
   readonly metrics: Metrics;
   /** Whether a URL belongs to one of our sites. Connectors need not track other URLs. */
   concerns(url: string): boolean;
-  take(source: string, heard: readonly Mention[]): void;
+  take(source: string, mentions: readonly Mention[]): void;
 }
 
 /** Delays vary by up to this fraction, so that the PoPs of a cluster do not contact a source at the same time. */
@@ -53,9 +53,9 @@ export class ConnectorState {
   readonly source: string;
   #state: ConnectorStatus['state'] = 'waiting';
   #lastAt: number | undefined;
-  #heard = 0;
+  #mentions = 0;
   #failures = 0;
-  #inRow = 0;
+  #failuresInRow = 0;
   #code: string | undefined;
 
   constructor(source: string) {
@@ -63,28 +63,32 @@ export class ConnectorState {
   }
 
   /** Number of failures since the last success. */
-  get inRow(): number {
-    return this.#inRow;
+  get failuresInRow(): number {
+    return this.#failuresInRow;
   }
 
-  answered(at: number, heard: number): void {
+  succeeded(at: number, mentions: number): void {
     this.#state = 'connected';
     this.#lastAt = at;
-    this.#heard += heard;
-    this.#inRow = 0;
+    this.#mentions += mentions;
+    this.#failuresInRow = 0;
   }
 
   failed(code: string): void {
     this.#state = 'failing';
     this.#failures += 1;
-    this.#inRow += 1;
+    this.#failuresInRow += 1;
     this.#code = code;
   }
 
   status(): ConnectorStatus {
     return {
-      ...{ source: this.source, state: this.#state, lastAt: this.#lastAt, heard: this.#heard },
-      ...{ failures: this.#failures, code: this.#code },
+      source: this.source,
+      state: this.#state,
+      lastAt: this.#lastAt,
+      mentions: this.#mentions,
+      failures: this.#failures,
+      code: this.#code,
     };
   }
 }

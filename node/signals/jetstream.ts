@@ -2,7 +2,14 @@ import * as v from 'valibot';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
-import { type Connector, type ConnectorDeps, ConnectorState, jittered, type Mention } from './connector.ts';
+import {
+  type Connector,
+  type ConnectorDeps,
+  ConnectorState,
+  type ConnectorStatus,
+  jittered,
+  type Mention,
+} from './connector.ts';
 
 /** Maximum number of tracked links. The least recently shared one is evicted first. */
 const LINKS_MAX = 2_000;
@@ -15,7 +22,7 @@ interface Link {
   /** Hashes of the account identifiers. The identifiers themselves are not stored. */
   readonly accounts: Set<number>;
   last: number;
-  told: number;
+  reported: number;
 }
 
 /** Counts the distinct accounts that recently shared each link, in bounded memory. */
@@ -30,7 +37,7 @@ export class LinkTally {
   add(url: string, account: string, at: number): void {
     let known = this.#links.get(url);
     if (known === undefined || at - known.last > FORGET_MS)
-      known = { accounts: new Set(), last: at, told: 0 };
+      known = { accounts: new Set(), last: at, reported: 0 };
     known.last = at;
     if (known.accounts.size < ACCOUNTS_MAX) known.accounts.add(hash32(account));
     this.#links.set(url, known);
@@ -38,15 +45,15 @@ export class LinkTally {
 
   /** Returns the links whose count has grown since the last call. */
   take(at: number): Mention[] {
-    const heard: Mention[] = [];
+    const mentions: Mention[] = [];
     for (const [url, link] of this.#links) {
       if (at - link.last > FORGET_MS) this.#links.delete(url);
-      else if (link.accounts.size > link.told) {
-        link.told = link.accounts.size;
-        heard.push({ url, strength: link.told });
+      else if (link.accounts.size > link.reported) {
+        link.reported = link.accounts.size;
+        mentions.push({ url, strength: link.reported });
       }
     }
-    return heard;
+    return mentions;
   }
 }
 
@@ -140,96 +147,101 @@ export function readPost(data: string): Post | undefined {
  * Subscribes to new posts on Bluesky's Jetstream (JSON over WebSocket). The strength of a link to one of our sites is
  * the number of accounts that recently shared it. Reconnects and resumes if the connection is lost or silent.
  */
-export function listenJetstream(options: JetstreamOptions, deps: ConnectorDeps): Connector {
-  const { clock, random, log, metrics } = deps;
-  const state = new ConnectorState('jetstream');
-  const tally = new LinkTally();
-  let socket: WebSocket | undefined;
-  let cursor: number | undefined;
-  let heardAt = clock.monotonic();
-  let unheard = 0;
-  let closed = false;
-  let cancelRetry = (): void => undefined;
+export class JetstreamConnector implements Connector {
+  readonly #options: JetstreamOptions;
+  readonly #deps: ConnectorDeps;
+  readonly #state = new ConnectorState('jetstream');
+  readonly #tally = new LinkTally();
+  #socket: WebSocket | undefined;
+  #cursor: number | undefined;
+  #receivedAt = 0;
+  /** Number of links received but not yet counted in the status. */
+  #newLinks = 0;
+  #cancelTick: () => void;
+  #cancelRetry: (() => void) | undefined;
 
-  const received = (data: unknown): void => {
-    heardAt = clock.monotonic();
-    if (typeof data !== 'string' || data.length > MESSAGE_MAX) {
-      malformed();
-      return;
-    }
-    // Most posts link to nothing: those need not be parsed.
-    if (!data.includes('"uri"') && cursor !== undefined) return;
+  constructor(options: JetstreamOptions, deps: ConnectorDeps) {
+    this.#options = options;
+    this.#deps = deps;
+    this.#cancelTick = deps.clock.after(options.everyMs ?? EVERY_MS, () => this.#tick());
+    this.#connect();
+  }
+
+  status(): ConnectorStatus {
+    return this.#state.status();
+  }
+
+  close(): void {
+    this.#cancelTick();
+    this.#cancelRetry?.();
+    this.#disconnect();
+  }
+
+  #connect(): void {
+    const { clock, log } = this.#deps;
+    this.#receivedAt = clock.monotonic();
+    const socket = new WebSocket(addressOf(this.#options.url, this.#cursor, clock.now() * 1000));
+    this.#socket = socket;
+    socket.addEventListener('open', () => {
+      this.#state.succeeded(clock.now(), 0);
+      log.info('signal source connected', { source: this.#state.source });
+    });
+    socket.addEventListener('message', ({ data }) => {
+      if (this.#socket === socket) this.#receive(data);
+    });
+    // The close event that follows handles the failure.
+    socket.addEventListener('error', () => undefined);
+    socket.addEventListener('close', ({ code }) => {
+      if (this.#socket === socket) this.#reconnectLater(`closed with ${code}`);
+    });
+  }
+
+  #disconnect(): void {
+    const socket = this.#socket;
+    // Clear the field first, so that the close event does not cause a reconnection.
+    this.#socket = undefined;
+    socket?.close();
+  }
+
+  #reconnectLater(reason: string): void {
+    const { clock, random, log, metrics } = this.#deps;
+    this.#disconnect();
+    this.#state.failed('SIGNAL_SOURCE');
+    metrics.count('errors_total', { code: 'SIGNAL_SOURCE' });
+    const { source, failuresInRow } = this.#state;
+    if (failuresInRow === 1) log.warn('signal source disconnected', { source, reason });
+    const wait = Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** Math.min(10, failuresInRow - 1));
+    this.#cancelRetry = clock.after(jittered(wait, random), () => this.#connect());
+  }
+
+  #receive(data: unknown): void {
+    this.#receivedAt = this.#deps.clock.monotonic();
     let read: Post | undefined;
     try {
-      read = readPost(data);
+      if (typeof data !== 'string' || data.length > MESSAGE_MAX) throw new PresageError('INPUT_MALFORMED');
+      // Most posts have no links and need not be parsed.
+      if (data.includes('"uri"') || this.#cursor === undefined) read = readPost(data);
     } catch {
-      malformed();
-      return;
+      this.#deps.metrics.count('errors_total', { code: 'INPUT_MALFORMED' });
     }
     if (read === undefined) return;
-    const { did, timeUs, links } = read;
-    cursor = Math.max(cursor ?? 0, timeUs);
-    for (const url of links) {
-      unheard += 1;
-      if (deps.concerns(url)) tally.add(url, did, heardAt);
+    this.#cursor = Math.max(this.#cursor ?? 0, read.timeUs);
+    this.#newLinks += read.links.length;
+    for (const url of read.links)
+      if (this.#deps.concerns(url)) this.#tally.add(url, read.did, this.#receivedAt);
+  }
+
+  #tick(): void {
+    const { clock } = this.#deps;
+    this.#cancelTick = clock.after(this.#options.everyMs ?? EVERY_MS, () => this.#tick());
+    if (this.#socket?.readyState === WebSocket.OPEN) {
+      this.#state.succeeded(clock.now(), this.#newLinks);
+      this.#newLinks = 0;
     }
-  };
-  const malformed = (): void => metrics.count('errors_total', { code: 'INPUT_MALFORMED' });
-
-  const connect = (): void => {
-    if (closed) return;
-    heardAt = clock.monotonic();
-    const opened = new WebSocket(addressOf(options.url, cursor, clock.now() * 1000));
-    socket = opened;
-    opened.addEventListener('open', () => {
-      state.answered(clock.now(), 0);
-      log.info('listening to a source of signals', { source: state.source });
-    });
-    opened.addEventListener('message', ({ data }) => {
-      if (socket === opened) received(data);
-    });
-    // An error is followed by a close.
-    opened.addEventListener('error', () => undefined);
-    opened.addEventListener('close', ({ code }) => {
-      if (closed || socket !== opened) return;
-      lost(`closed with ${code}`);
-    });
-  };
-  const lost = (reason: string): void => {
-    socket = undefined;
-    state.failed('SIGNAL_SOURCE');
-    metrics.count('errors_total', { code: 'SIGNAL_SOURCE' });
-    if (state.inRow === 1) log.warn('a source of signals was lost', { source: state.source, reason });
-    const wait = Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** Math.min(10, state.inRow - 1));
-    cancelRetry = clock.after(jittered(wait, random), connect);
-  };
-
-  const tick = (): void => {
-    if (closed) return;
-    cancelTick = clock.after(options.everyMs ?? EVERY_MS, tick);
-    if (socket?.readyState === WebSocket.OPEN) {
-      state.answered(clock.now(), unheard);
-      unheard = 0;
-    }
-    const heard = tally.take(clock.monotonic());
-    if (heard.length > 0) deps.take(state.source, heard);
-    if (socket === undefined || clock.monotonic() - heardAt < SILENCE_MS) return;
-    const silent = socket;
-    lost('silent');
-    silent.close();
-  };
-  let cancelTick = clock.after(options.everyMs ?? EVERY_MS, tick);
-  connect();
-
-  return {
-    status: () => state.status(),
-    close() {
-      closed = true;
-      cancelTick();
-      cancelRetry();
-      socket?.close();
-    },
-  };
+    const mentions = this.#tally.take(clock.monotonic());
+    if (mentions.length > 0) this.#deps.take(this.#state.source, mentions);
+    if (this.#socket && clock.monotonic() - this.#receivedAt >= SILENCE_MS) this.#reconnectLater('silent');
+  }
 }
 
 function addressOf(base: string, cursor: number | undefined, nowUs: number): string {

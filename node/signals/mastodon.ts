@@ -12,7 +12,7 @@ export interface MastodonOptions {
 /** Mastodon computes trends every five minutes. */
 const EVERY_MS = 300_000;
 const FAILED_MS_MAX = 3_600_000;
-const ANSWER_MS = 15_000;
+const TIMEOUT_MS = 15_000;
 /** Twenty preview cards take about 60 KB. */
 const BODY_BYTES_MAX = 1 << 20;
 /** Maximum page size of the API. */
@@ -40,24 +40,27 @@ export function pollMastodon(
   let etag: string | undefined;
   let cancel = (): void => undefined;
 
-  const ask = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     let wait = everyMs;
     try {
-      const answer = await fetchTrends(server, etag, closing.signal);
-      etag = answer.etag;
-      state.answered(clock.now(), answer.links.length);
-      deps.take(state.source, answer.links);
+      const response = await fetchTrends(server, etag, closing.signal);
+      etag = response.etag;
+      state.succeeded(clock.now(), response.links.length);
+      deps.take(state.source, response.links);
     } catch (error) {
       if (closing.signal.aborted) return;
       state.failed(codeOf(error, 'SIGNAL_SOURCE'));
       metrics.count('errors_total', { code: codeOf(error, 'SIGNAL_SOURCE') });
-      if (state.inRow === 1) log.warn('a source of signals fails', { source: state.source, error });
-      const asked = error instanceof PresageError ? Number(error.data.retryAfterMs) : Number.NaN;
-      wait = Math.min(FAILED_MS_MAX, Math.max(asked || 0, everyMs * 2 ** Math.min(10, state.inRow)));
+      if (state.failuresInRow === 1) log.warn('signal source failed', { source: state.source, error });
+      const retryAfterMs = error instanceof PresageError ? Number(error.data.retryAfterMs) : Number.NaN;
+      wait = Math.min(
+        FAILED_MS_MAX,
+        Math.max(retryAfterMs || 0, everyMs * 2 ** Math.min(10, state.failuresInRow)),
+      );
     }
-    if (!closing.signal.aborted) cancel = clock.after(jittered(wait, random), () => void ask());
+    if (!closing.signal.aborted) cancel = clock.after(jittered(wait, random), () => void poll());
   };
-  void ask();
+  void poll();
 
   return {
     status: () => state.status(),
@@ -69,7 +72,7 @@ export function pollMastodon(
 }
 
 async function fetchTrends(server: string, etag: string | undefined, closing: AbortSignal) {
-  const signal = AbortSignal.any([closing, AbortSignal.timeout(ANSWER_MS)]);
+  const signal = AbortSignal.any([closing, AbortSignal.timeout(TIMEOUT_MS)]);
   const response = await fetch(`${server}/api/v1/trends/links?limit=${LINKS_MAX}`, {
     headers: { accept: 'application/json', ...(etag === undefined ? {} : { 'if-none-match': etag }) },
     // Following redirects would let the server direct requests at internal addresses.
@@ -83,12 +86,12 @@ async function fetchTrends(server: string, etag: string | undefined, closing: Ab
   if (response.status !== 200) {
     await response.body?.cancel();
     const seconds = Number(response.headers.get('retry-after'));
-    throw new PresageError('SIGNAL_SOURCE', `${server} answered with status ${response.status}`, {
+    throw new PresageError('SIGNAL_SOURCE', `${server} responded with status ${response.status}`, {
       ...(seconds > 0 && { retryAfterMs: seconds * 1000 }),
     });
   }
   const parsed = v.safeParse(v.array(v.unknown()), parse(await bodyOf(response)));
-  if (!parsed.success) throw new PresageError('SIGNAL_SOURCE', `${server} answered with no list of links`);
+  if (!parsed.success) throw new PresageError('SIGNAL_SOURCE', `${server} did not return a list of links`);
   const links: Mention[] = [];
   for (const one of parsed.output.slice(0, LINKS_MAX)) {
     const link = v.safeParse(trend, one);
@@ -106,7 +109,7 @@ async function bodyOf(response: Response): Promise<string> {
   for await (const part of response.body ?? []) {
     length += part.length;
     if (length > BODY_BYTES_MAX)
-      throw new PresageError('WIRE_TOO_LARGE', `an answer of over ${BODY_BYTES_MAX} bytes`);
+      throw new PresageError('WIRE_TOO_LARGE', `the response exceeds ${BODY_BYTES_MAX} bytes`);
     parts.push(part);
   }
   return Buffer.concat(parts).toString('utf8');
@@ -116,6 +119,6 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    throw new PresageError('SIGNAL_SOURCE', 'the answer is not JSON', {}, error);
+    throw new PresageError('SIGNAL_SOURCE', 'the response is not JSON', {}, error);
   }
 }

@@ -45,31 +45,31 @@ export class SignalRelay {
 
   constructor(deps: SignalRelayDeps) {
     this.#deps = deps;
-    deps.gossip.subscribe(SIGNAL_TOPIC, (author, told) => this.#heard(author, told));
+    deps.gossip.subscribe(SIGNAL_TOPIC, (author, shared) => this.#receive(author, shared));
   }
 
   /** Publishes the signals that this PoP received by webhook or RPC. Never throws. */
   async tell(signals: readonly Signal[]): Promise<void> {
     const { gossip, metrics, shareable } = this.#deps;
-    const told = signals.flatMap(({ source, key16, site, strength, at, region }): SharedSignal[] => {
+    const shared = signals.flatMap(({ source, key16, site, strength, at, region }): SharedSignal[] => {
       const way = SIGNAL_WAYS.find((one) => one === source);
       return way === undefined || !shareable(key16) ? [] : [{ way, key16, site, strength, at, region }];
     });
-    for (let from = 0; from < told.length; from += SIGNALS_MAX) {
+    for (let from = 0; from < shared.length; from += SIGNALS_MAX) {
       await gossip
-        .publish(SIGNAL_TOPIC, told.slice(from, from + SIGNALS_MAX))
+        .publish(SIGNAL_TOPIC, shared.slice(from, from + SIGNALS_MAX))
         .catch((error: unknown) =>
           metrics.count('gossip_failures_total', { topic: 'signal', code: codeOf(error) }),
         );
     }
   }
 
-  #heard(author: PopId, told: readonly SharedSignal[]): Verdict {
+  #receive(author: PopId, shared: readonly SharedSignal[]): Verdict {
     const { demand, horizonMs, regions, nameOf, metrics, deliver } = this.#deps;
     const now = demand.now();
     const name = nameOf(author);
     const source = (way: SignalWay) => `${way}@${name}`;
-    const fresh = told.filter(
+    const fresh = shared.filter(
       ({ at, region }) =>
         at > now - horizonMs() &&
         at <= now + AHEAD_MS &&
@@ -77,7 +77,7 @@ export class SignalRelay {
     );
     const taken = fresh.slice(0, this.#allowed(author, fresh.length));
     metrics.count('signals_heard_total', { outcome: 'taken' }, taken.length);
-    metrics.count('signals_heard_total', { outcome: 'refused' }, told.length - taken.length);
+    metrics.count('signals_heard_total', { outcome: 'refused' }, shared.length - taken.length);
     if (taken.length > 0) {
       deliver(
         taken.map(({ way, key16, site, strength, at, region }) => ({

@@ -28,7 +28,7 @@ export interface SignalSourceRow extends SourceCounts {
 }
 
 /** Minimum length of the webhook secret, characters. Shorter secrets can be guessed by brute force. */
-const SECRET_LEAST = 16;
+const SECRET_LENGTH_MIN = 16;
 const RPC = 'rpc';
 
 /** The configured signal sources; none by default. Signals can always be sent by RPC. */
@@ -49,7 +49,7 @@ export class SignalSources {
     const connecting = {
       ...{ clock, random, log, metrics },
       concerns: (url: string) => validator.concerns(url),
-      take: (source: string, heard: readonly Mention[]) => void validator.take(source, heard),
+      take: (source: string, mentions: readonly Mention[]) => void validator.take(source, mentions),
     };
     // The imports are dynamic, so that unused sources are never loaded.
     const { listen, secret } = config.webhook;
@@ -63,15 +63,15 @@ export class SignalSources {
       const { listenWebhook } = await import('./webhook.ts');
       const taking = { clock, log, metrics, take: validator.take.bind(validator) };
       sources.#webhook = await listenWebhook({ listen, secret: await readSecret(secret) }, taking);
-      log.info('signals are taken by webhook', { address: printEndpoint(sources.#webhook.address) });
+      log.info('signal webhook listening', { address: printEndpoint(sources.#webhook.address) });
     }
     for (const server of config.mastodon) {
       const { pollMastodon } = await import('./mastodon.ts');
       sources.#connectors.push(pollMastodon({ server }, connecting));
     }
     if (config.jetstream !== undefined) {
-      const { listenJetstream } = await import('./jetstream.ts');
-      sources.#connectors.push(listenJetstream({ url: config.jetstream }, connecting));
+      const { JetstreamConnector } = await import('./jetstream.ts');
+      sources.#connectors.push(new JetstreamConnector({ url: config.jetstream }, connecting));
     }
     return sources;
   }
@@ -82,9 +82,9 @@ export class SignalSources {
   }
 
   /** Submits a signal received by RPC. Throws the errors of `SignalValidator.resolve`. */
-  tell(heard: Mention): { readonly resource: SignaledResource; readonly verdict: SignalVerdict } {
-    const resource = this.#validator.resolve(heard.url);
-    const [verdict = 'INTERNAL'] = this.#validator.take(RPC, [heard]);
+  tell(mention: Mention): { readonly resource: SignaledResource; readonly verdict: SignalVerdict } {
+    const resource = this.#validator.resolve(mention.url);
+    const [verdict = 'INTERNAL'] = this.#validator.take(RPC, [mention]);
     return { resource, verdict };
   }
 
@@ -120,10 +120,10 @@ async function readSecret(path: string): Promise<Uint8Array> {
       error,
     );
   }
-  if (text.length < SECRET_LEAST) {
+  if (text.length < SECRET_LENGTH_MIN) {
     throw new PresageError(
       'CONFIG_INVALID',
-      `signals.webhook.secret: ${path} holds fewer than ${SECRET_LEAST} characters`,
+      `signals.webhook.secret: ${path} holds fewer than ${SECRET_LENGTH_MIN} characters`,
     );
   }
   return Buffer.from(text);

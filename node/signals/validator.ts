@@ -95,7 +95,7 @@ export class SignalValidator {
     const site = sites.ofHost(hostName(host));
     if (site === undefined) throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host}`);
     const { key, signed } = canonicalTarget(host, `${url.pathname}${url.search}`, site.normalise);
-    if (signed) throw new PresageError('HTTP_FORBIDDEN', 'the URL bears a signature');
+    if (signed) throw new PresageError('HTTP_FORBIDDEN', 'the URL is signed');
     const key16 = key16Of(key, site.secret);
     // A catch-all site would match every URL on the web, so accept only resources that this PoP already knows.
     if (!site.hosts.includes(hostName(host)) && names.get(key16) === undefined)
@@ -114,12 +114,12 @@ export class SignalValidator {
   }
 
   /** Validates mentions and delivers the accepted ones. Returns one verdict per mention, in order. */
-  take(source: string, heard: readonly Mention[]): SignalVerdict[] {
+  take(source: string, mentions: readonly Mention[]): SignalVerdict[] {
     const { clock, metrics } = this.#deps;
     const known = this.#source(source);
     const signals: Signal[] = [];
-    const verdicts = heard.map((one): SignalVerdict => {
-      const verdict = known === undefined ? 'MAILBOX_FULL' : this.#judge(source, known, one, signals);
+    const verdicts = mentions.map((one): SignalVerdict => {
+      const verdict = known === undefined ? 'MAILBOX_FULL' : this.#validate(source, known, one, signals);
       const outcome = verdict === 'taken' || verdict === 'repeated' ? verdict : 'refused';
       metrics.count('signals_total', { outcome, code: outcome === 'refused' ? verdict : '' });
       if (known !== undefined) {
@@ -139,7 +139,7 @@ export class SignalValidator {
       .sort((a, b) => (a.source < b.source ? -1 : 1));
   }
 
-  #judge(source: string, counts: Source, one: Mention, signals: Signal[]): SignalVerdict {
+  #validate(source: string, counts: Source, one: Mention, signals: Signal[]): SignalVerdict {
     const { names, demand, horizonMs, regions } = this.#deps;
     try {
       const { url, strength, at, region } = one;
@@ -154,7 +154,11 @@ export class SignalValidator {
       names.learn(resource.key16, { key: resource.key, site: resource.site });
       this.#remember(`${source} ${resource.key16} ${region ?? ''}`, strength, now);
       signals.push({
-        ...{ source, key16: resource.key16, site: resource.site, strength, at: at ?? now },
+        source,
+        key16: resource.key16,
+        site: resource.site,
+        strength,
+        at: at ?? now,
         ...(region !== undefined && { region: region as RegionId }),
       });
       return 'taken';

@@ -36,14 +36,15 @@ export class SignatureCheck {
     const expected = Buffer.from(signatureOf(this.#secret, timestamp, body));
     const given = Buffer.from(signature);
     if (given.length !== expected.length || !timingSafeEqual(given, expected))
-      throw new PresageError('SIGNAL_SIGNATURE', 'the signature does not verify');
+      throw new PresageError('SIGNAL_SIGNATURE', 'the signature is invalid');
     if (Math.abs(Number(timestamp) * 1000 - now) > WINDOW_MS)
-      throw new PresageError('SIGNAL_SIGNATURE', 'the timestamp is not of now');
+      throw new PresageError('SIGNAL_SIGNATURE', 'the timestamp is too far from the current time');
     for (const [old, until] of this.#seen) {
       if (until > now) break;
       this.#seen.delete(old);
     }
-    if (this.#seen.has(signature)) throw new PresageError('SIGNAL_SIGNATURE', 'the call was made before');
+    if (this.#seen.has(signature))
+      throw new PresageError('SIGNAL_SIGNATURE', 'the signature was already used');
     if (this.#seen.size >= REMEMBERED_MAX) throw new PresageError('MAILBOX_FULL', 'too many calls');
     this.#seen.set(signature, now + 2 * WINDOW_MS);
   }
@@ -59,7 +60,7 @@ export interface WebhookDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
-  take(source: string, heard: readonly Mention[]): readonly SignalVerdict[];
+  take(source: string, mentions: readonly Mention[]): readonly SignalVerdict[];
 }
 
 export interface Webhook {
@@ -102,7 +103,7 @@ export async function listenWebhook(options: WebhookOptions, deps: WebhookDeps):
   const { clock, log, metrics } = deps;
   const check = new SignatureCheck(options.secret);
 
-  const answer = async (request: IncomingMessage): Promise<readonly SignalVerdict[]> => {
+  const handle = async (request: IncomingMessage): Promise<readonly SignalVerdict[]> => {
     if (request.method !== 'POST' || request.url?.split('?', 1)[0] !== PATH)
       throw new PresageError('RPC_METHOD', `only POST ${PATH} is served here`);
     const bytes = await read(request);
@@ -118,7 +119,8 @@ export async function listenWebhook(options: WebhookOptions, deps: WebhookDeps):
     return deps.take(
       SOURCE,
       list.map(({ url, strength, at, region }) => ({
-        ...{ url, strength },
+        url,
+        strength,
         ...(at !== undefined && { at }),
         ...(region !== undefined && { region }),
       })),
@@ -133,16 +135,18 @@ export async function listenWebhook(options: WebhookOptions, deps: WebhookDeps):
       connectionsCheckingInterval: 2_000,
     },
     (request, response) => {
-      answer(request).then(
+      handle(request).then(
         (verdicts) => reply(response, 202, { verdicts }),
         (thrown: unknown) => {
           const error = coded(thrown);
           metrics.count('errors_total', { code: error.code });
-          if (error.code === 'INTERNAL') log.error('a webhook call failed', { error });
+          if (error.code === 'INTERNAL') log.error('webhook call failed', { error });
           const message = error.code === 'INTERNAL' ? 'internal error' : error.message;
           // An error response closes the connection, so the rest of the body is never read.
           reply(response, STATUS[error.code] ?? (error.code === 'INTERNAL' ? 500 : 400), {
-            ...{ code: error.code, message, remedy: error.remedy },
+            code: error.code,
+            message,
+            remedy: error.remedy,
           });
         },
       );
@@ -175,13 +179,13 @@ export async function listenWebhook(options: WebhookOptions, deps: WebhookDeps):
 }
 
 async function read(request: IncomingMessage): Promise<Buffer> {
-  const refuse = () => new PresageError('HTTP_TOO_LARGE', `a call has at most ${BODY_BYTES_MAX} bytes`);
-  if (Number(request.headers['content-length'] ?? 0) > BODY_BYTES_MAX) throw refuse();
+  const tooLarge = () => new PresageError('HTTP_TOO_LARGE', `the body exceeds ${BODY_BYTES_MAX} bytes`);
+  if (Number(request.headers['content-length'] ?? 0) > BODY_BYTES_MAX) throw tooLarge();
   const parts: Buffer[] = [];
   let length = 0;
   for await (const part of request as AsyncIterable<Buffer>) {
     length += part.length;
-    if (length > BODY_BYTES_MAX) throw refuse();
+    if (length > BODY_BYTES_MAX) throw tooLarge();
     parts.push(part);
   }
   return Buffer.concat(parts);

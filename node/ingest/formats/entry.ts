@@ -67,9 +67,10 @@ export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | st
   host = host === '' || host === '-' ? defaultHost : hostOf(host);
   if (host !== '' && !HOST.test(host)) return 'no valid host name';
   const { referer } = raw;
-  const told = referer !== undefined && referer !== '' && referer !== '-' && referer.length <= URL_LENGTH_MAX;
-  const observation = { at: Math.round(at), client, method, url, host, status, bytes };
-  return told ? { ...observation, referer } : observation;
+  const hasReferer =
+    referer !== undefined && referer !== '' && referer !== '-' && referer.length <= URL_LENGTH_MAX;
+  const entry = { at: Math.round(at), client, method, url, host, status, bytes };
+  return hasReferer ? { ...entry, referer } : entry;
 }
 
 /** Lower case, without port and final dot. */

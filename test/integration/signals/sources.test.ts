@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { Signal } from '../../../forecasting/signals/signals.ts';
 import { demandClock, systemClock } from '../../../node/platform/clock.ts';
-import { listenJetstream } from '../../../node/signals/jetstream.ts';
+import { JetstreamConnector } from '../../../node/signals/jetstream.ts';
 import { pollMastodon } from '../../../node/signals/mastodon.ts';
 import { SignalSources } from '../../../node/signals/sources.ts';
 import { signatureOf } from '../../../node/signals/webhook.ts';
@@ -91,7 +91,7 @@ const trend = (url: string, accounts: readonly number[]) => ({
   })),
 });
 const until = (check: () => void) => vi.waitFor(check, { timeout: 10_000, interval: 20 });
-const connecting = (take: (source: string, heard: readonly unknown[]) => void) => ({
+const connecting = (take: (source: string, mentions: readonly unknown[]) => void) => ({
   ...{ clock: systemClock, random: seededRandom(1), log, metrics, take },
   concerns: (url: string) => url.includes('www.example.net'),
 });
@@ -127,15 +127,15 @@ describe('pollMastodon', () => {
       response.writeHead(200, { 'content-type': 'application/json', etag: '"v1"' });
       response.end(JSON.stringify([trend('https://www.example.net/story', [1])]));
     });
-    const heard: unknown[] = [];
+    const mentions: unknown[] = [];
     const connector = pollMastodon(
       { server, everyMs: 30 },
-      connecting((_, list) => heard.push(...list)),
+      connecting((_, list) => mentions.push(...list)),
     );
     closing.push(() => connector.close());
     await until(() => expect(tags.length).toBeGreaterThan(2));
     expect(tags.slice(0, 3)).toEqual([undefined, '"v1"', '"v1"']);
-    expect(heard).toHaveLength(1);
+    expect(mentions).toHaveLength(1);
     expect(connector.status()).toMatchObject({ state: 'connected', failures: 0 });
   });
 
@@ -150,15 +150,15 @@ describe('pollMastodon', () => {
     ];
     let at = 0;
     const server = await httpServer((request, response) => answers[Math.min(at++, 5)]!(request, response));
-    const heard: unknown[] = [];
+    const mentions: unknown[] = [];
     const connector = pollMastodon(
       { server, everyMs: 2 },
-      connecting((_, list) => heard.push(...list)),
+      connecting((_, list) => mentions.push(...list)),
     );
     closing.push(() => connector.close());
-    await until(() => expect(heard.length).toBeGreaterThan(0));
+    await until(() => expect(mentions.length).toBeGreaterThan(0));
     expect(connector.status()).toMatchObject({ state: 'connected', failures: 5 });
-    expect(heard[0]).toEqual({ url: 'https://www.example.net/a', strength: 3 });
+    expect(mentions[0]).toEqual({ url: 'https://www.example.net/a', strength: 3 });
   });
 });
 
@@ -185,10 +185,10 @@ describe('JetstreamConnector', () => {
     const clients: WebSocketClient[] = [];
     const server = await webSocketServer((client) => clients.push(client));
     closing.push(() => server.close());
-    const heard: { url: string; strength: number }[] = [];
-    const connector = listenJetstream(
+    const mentions: { url: string; strength: number }[] = [];
+    const connector = new JetstreamConnector(
       { url: server.url, everyMs: 20 },
-      connecting((_, list) => heard.push(...(list as typeof heard))),
+      connecting((_, list) => mentions.push(...(list as typeof mentions))),
     );
     closing.push(() => connector.close());
     await until(() => expect(clients).toHaveLength(1));
@@ -204,8 +204,8 @@ describe('JetstreamConnector', () => {
     client!.send(post('did:plc:c', now + 4));
     client!.send('{"kind":"identity","did":"did:plc:x","uri":[]}');
     client!.send('not JSON, with a "uri"');
-    await until(() => expect(heard.at(-1)).toEqual({ url: 'https://www.example.net/film', strength: 2 }));
-    await until(() => expect(connector.status().heard).toBe(4));
+    await until(() => expect(mentions.at(-1)).toEqual({ url: 'https://www.example.net/film', strength: 2 }));
+    await until(() => expect(connector.status().mentions).toBe(4));
     client!.cut();
     await until(() => expect(clients).toHaveLength(2));
     const again = new URL(clients[1]!.request.url ?? '', 'ws://local');
@@ -213,7 +213,7 @@ describe('JetstreamConnector', () => {
     expect(cursor).toBeLessThan(now);
     expect(cursor).toBeGreaterThan(now - 10_000_000);
     clients[1]!.send(post('did:plc:d', now + 5, 'https://www.example.net/film'));
-    await until(() => expect(heard.at(-1)).toEqual({ url: 'https://www.example.net/film', strength: 3 }));
+    await until(() => expect(mentions.at(-1)).toEqual({ url: 'https://www.example.net/film', strength: 3 }));
     expect(connector.status()).toMatchObject({ source: 'jetstream', state: 'connected', failures: 1 });
     expect(errors).toContain('INPUT_MALFORMED');
   });

@@ -44,13 +44,13 @@ describe('parseCombined', () => {
   it.each([
     ['the common format', LINE.slice(0, LINE.indexOf(' "http')), { url: '/a.png?x=1', bytes: 203023 }],
     ['a virtual host in front', `Shop.example:443 ${LINE}`, { host: 'shop.example', client: '83.149.9.216' }],
-    ['a user with a blank', LINE.replace('- - [', '- jane doe ['), { at: AT }],
+    ['a user with a space', LINE.replace('- - [', '- jane doe ['), { at: AT }],
     ['another time zone', LINE.replace('+0000', '-0330'), { at: AT + 3.5 * 3_600_000 }],
-    ['an answer without a body', LINE.replace(' 203023 ', ' - '), { bytes: 0 }],
+    ['a response without a body', LINE.replace(' 203023 ', ' - '), { bytes: 0 }],
     ['IPv6', LINE.replace('83.149.9.216', '2001:db8::1'), { client: '2001:db8::1' }],
     ['escaped quotes', LINE.replace('/a.png', '/a\\"b'), { url: '/a"b?x=1' }],
     ['escaped bytes', LINE.replace('/a.png', '/a\\x20b'), { url: '/a%20b?x=1' }],
-    ['blanks in the target', LINE.replace('/a.png', '/a b'), { url: '/a%20b?x=1' }],
+    ['spaces in the target', LINE.replace('/a.png', '/a b'), { url: '/a%20b?x=1' }],
     [
       'an absolute target',
       LINE.replace('/a.png', 'http://Other.example:80/c'),
@@ -58,7 +58,7 @@ describe('parseCombined', () => {
     ],
     ['HTTP/0.9', LINE.replace(' HTTP/1.1', ''), { url: '/a.png?x=1' }],
     ['a fragment', LINE.replace('x=1', 'x=1#top'), { url: '/a.png?x=1' }],
-    ['an agent cut off', LINE.slice(0, -3), { status: 200 }],
+    ['a truncated user agent', LINE.slice(0, -3), { status: 200 }],
   ])('understands %s', (_what, line, expected) => {
     expect(parseCombined(line, '')).toMatchObject(expected);
   });
@@ -90,7 +90,7 @@ describe('parseCombined', () => {
 
 describe('parseJsonLine', () => {
   it.each([
-    ['our own', { at: AT, client: 'c', method: 'GET', url: '/a', host: 'h', status: 200, bytes: 5 }],
+    ['Presage', { at: AT, client: 'c', method: 'GET', url: '/a', host: 'h', status: 200, bytes: 5 }],
     [
       'nginx',
       {

@@ -15,34 +15,34 @@ const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 /** Creates two relays: the first publishes, the second receives. */
 function pair() {
   const clock = new StepClock();
-  let hear: GossipReceiver<Uint8Array> = () => ({ verdict: 'accept' });
+  let inject: GossipReceiver<Uint8Array> = () => ({ verdict: 'accept' });
   const sent: Uint8Array[] = [];
-  const speaking = typedGossip({
+  const publishing = typedGossip({
     publish: async (_, bytes) => void sent.push(bytes),
     subscribe: () => undefined,
   });
   const listening = typedGossip({
     publish: async () => undefined,
     subscribe: (_, receive) => {
-      hear = receive;
+      inject = receive;
     },
   });
-  const heard: Signal[] = [];
+  const received: Signal[] = [];
   const shared = {
     ...{ clock, regions: () => [eu], horizonMs: () => HORIZON, nameOf: () => 'fra1' },
     demand: { speed: 1, now: () => clock.now(), at: (real: number) => real },
     metrics: { count: () => undefined, gauge: () => undefined, observe: () => undefined },
     shareable: (key16: Key16) => key16 !== key(13),
   };
-  const first = new SignalRelay({ ...shared, gossip: speaking, deliver: () => undefined });
-  new SignalRelay({ ...shared, gossip: listening, deliver: (signals) => void heard.push(...signals) });
+  const first = new SignalRelay({ ...shared, gossip: publishing, deliver: () => undefined });
+  new SignalRelay({ ...shared, gossip: listening, deliver: (signals) => void received.push(...signals) });
   const author = 'first' as PopId;
-  return { clock, first, sent, heard, hear: (bytes: Uint8Array) => hear(author, bytes) };
+  return { clock, first, sent, received, inject: (bytes: Uint8Array) => inject(author, bytes) };
 }
 
 describe('SignalRelay', () => {
   it('relays only shareable webhook and RPC signals, under the name of the sender', async () => {
-    const { clock, first, sent, heard, hear } = pair();
+    const { clock, first, sent, received, inject } = pair();
     const at = clock.now();
     await first.tell([
       { source: 'rpc', key16: key(1), site, strength: 2.5, at, region: eu },
@@ -52,8 +52,8 @@ describe('SignalRelay', () => {
       { source: 'rpc', key16: key(13), site, strength: 1, at },
     ]);
     expect(sent).toHaveLength(1);
-    expect(hear(sent[0]!)).toEqual({ verdict: 'accept' });
-    expect(heard).toEqual([
+    expect(inject(sent[0]!)).toEqual({ verdict: 'accept' });
+    expect(received).toEqual([
       { source: 'rpc@fra1', key16: key(1), site, strength: 3, at, region: eu },
       { source: 'webhook@fra1', key16: key(2), site, strength: 1, at },
     ]);
@@ -72,27 +72,27 @@ describe('SignalRelay', () => {
   });
 
   it('drops signals with an invalid time, region or encoding, or above the rate limit', async () => {
-    const { clock, heard, hear } = pair();
+    const { clock, received, inject } = pair();
     await clock.advance(3 * HORIZON);
     const at = clock.now();
     const one = { way: 'rpc' as const, key16: key(1), site, strength: 1, at, region: undefined };
-    hear(
+    inject(
       SIGNAL_TOPIC.message.encode([
         { ...one, at: at - HORIZON },
         { ...one, at: at + HORIZON },
       ]),
     );
-    hear(SIGNAL_TOPIC.message.encode([{ ...one, region: 'moon' as RegionId }]));
-    expect(heard).toEqual([]);
-    for (let i = 0; i < 10; i += 1) hear(SIGNAL_TOPIC.message.encode(new Array(SIGNALS_MAX).fill(one)));
-    expect(heard).toHaveLength(600);
+    inject(SIGNAL_TOPIC.message.encode([{ ...one, region: 'moon' as RegionId }]));
+    expect(received).toEqual([]);
+    for (let i = 0; i < 10; i += 1) inject(SIGNAL_TOPIC.message.encode(new Array(SIGNALS_MAX).fill(one)));
+    expect(received).toHaveLength(600);
     await clock.advance(60_000);
-    hear(SIGNAL_TOPIC.message.encode([{ ...one, at: clock.now() }]));
-    expect(heard).toHaveLength(601);
+    inject(SIGNAL_TOPIC.message.encode([{ ...one, at: clock.now() }]));
+    expect(received).toHaveLength(601);
     for (const wrong of [[1, [[9, key(1), 1, at, null]]], [2, []], [1, [[0, 'x', 1, at, null]]], 'text']) {
-      expect(hear(encode(wrong))).toMatchObject({ verdict: 'reject' });
+      expect(inject(encode(wrong))).toMatchObject({ verdict: 'reject' });
     }
-    expect(hear(new Uint8Array([1, 2, 3]))).toMatchObject({ verdict: 'reject' });
-    expect(heard).toHaveLength(601);
+    expect(inject(new Uint8Array([1, 2, 3]))).toMatchObject({ verdict: 'reject' });
+    expect(received).toHaveLength(601);
   });
 });

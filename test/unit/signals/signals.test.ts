@@ -77,26 +77,26 @@ describe('SignalValidator', () => {
 
   it('ignores a repeated signal until it doubles in strength or expires', async () => {
     const { made, clock } = validator();
-    const say = (strength: number) =>
+    const send = (strength: number) =>
       made.take('feed', [{ url: 'https://www.example.net/film', strength }])[0];
-    expect([say(2), say(2), say(3), say(4)]).toEqual(['taken', 'repeated', 'repeated', 'taken']);
+    expect([send(2), send(2), send(3), send(4)]).toEqual(['taken', 'repeated', 'repeated', 'taken']);
     await clock.advance(7_200_000);
-    expect(say(1)).toBe('taken');
+    expect(send(1)).toBe('taken');
   });
 
   it('limits the rate per source and the number of sources', async () => {
     const { made, clock } = validator();
-    const say = (source: string, n: number) =>
+    const send = (source: string, n: number) =>
       made.take(source, [{ url: `https://www.example.net/${n}`, strength: 1 }])[0];
-    const verdicts = Array.from({ length: 700 }, (_, n) => say('feed', n));
+    const verdicts = Array.from({ length: 700 }, (_, n) => send('feed', n));
     expect(verdicts.filter((one) => one === 'taken')).toHaveLength(600);
     expect(verdicts.at(-1)).toBe('MAILBOX_FULL');
-    expect(say('other', 1)).toBe('taken');
+    expect(send('other', 1)).toBe('taken');
     await clock.advance(60_000);
-    expect(say('feed', 1_000)).toBe('taken');
-    for (let i = 0; i < 100; i += 1) say(`source ${i}`, 1);
+    expect(send('feed', 1_000)).toBe('taken');
+    for (let i = 0; i < 100; i += 1) send(`source ${i}`, 1);
     expect(made.counts()).toHaveLength(64);
-    expect(say('one more', 1)).toBe('MAILBOX_FULL');
+    expect(send('one more', 1)).toBe('MAILBOX_FULL');
   });
 });
 
