@@ -10,6 +10,7 @@ import type { Random } from '../../../protocol/ports/random.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { publishReport } from '../../platform/thread-report.ts';
 import type { AskHolders } from '../answers/holders.ts';
+import { keyOfText } from '../records/name.ts';
 import { TextRecords } from '../zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../zones/zone.ts';
 import type { DnsListener, DnsServer, DnsServerOptions } from './server.ts';
@@ -136,7 +137,8 @@ export class DnsThreads implements DnsServer {
       await remote.setZones(this.#zoneConfigs);
       if (this.#table) await remote.swap(this.#table.toData());
       for (const { name, value, expiresAtMs } of this.#texts.unexpired(clock.now())) {
-        await remote.setText(name, value, expiresAtMs);
+        // A record can outlive its zone. The thread would reject it and fail to start.
+        if (this.#zones.zoneOf(keyOfText(name))) await remote.setText(name, value, expiresAtMs);
       }
       for (const { address } of this.#listeners) await listenOn(remote, address.host, address.port);
     } catch (error) {

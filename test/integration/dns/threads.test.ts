@@ -121,4 +121,12 @@ describe('DnsThreads', () => {
     expect(started.length).toBeGreaterThanOrEqual(4);
     expect(metrics.counts.get('errors_total WORKER_FAILED')).toBe(2);
   });
+
+  it('replaces a dead thread after the zone of a short-lived record was removed', async () => {
+    threads.setZones([...zones, { name: 'removed.example.' }]);
+    await threads.setText('removed.example', 'token', Date.now() + 600_000);
+    threads.setZones(zones);
+    await Promise.all(started.slice(2).map((thread) => thread.terminate()));
+    expect(await eventually(() => all('192.0.2.1')('www.cdn.example'))).toBe(true);
+  });
 });
