@@ -15,7 +15,7 @@ const TAIL = /^" (\d{3}|-) (\d{1,16}|-)(?: "([^"]*)")?/;
 export function parseCombined(line: string, defaultHost: string): LogEntry | string {
   const head = HEAD.exec(line);
   if (!head) return 'not a combined log line';
-  const at = parseTime(head[4] ?? '');
+  const at = parseLogTime(head[4] ?? '');
   const open = head[0].length;
   const close = closingQuote(line, open);
   if (close < 0) return 'the request has no closing quote';
@@ -42,7 +42,7 @@ export function parseCombined(line: string, defaultHost: string): LogEntry | str
 }
 
 /** Converts a time such as `17/May/2015:10:05:03 +0000` to Unix ms. Returns `NaN` for other formats. */
-function parseTime(text: string): number {
+export function parseLogTime(text: string): number {
   const match = TIME.exec(text);
   const month = MONTHS.indexOf(match?.[2] ?? '');
   if (!match || month < 0) return Number.NaN;

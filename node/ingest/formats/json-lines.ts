@@ -1,3 +1,4 @@
+import { parseLogTime } from './combined.ts';
 import { type LogEntry, toLogEntry } from './entry.ts';
 
 /**
@@ -72,7 +73,8 @@ const numberOf = (value: unknown): number =>
       : Number(value);
 
 function timeOf(value: unknown): number {
-  if (typeof value === 'string' && !/^\d+(\.\d+)?$/.test(value)) return Date.parse(value);
+  if (typeof value === 'string' && !/^\d+(\.\d+)?$/.test(value))
+    return parseLogTime(value) || Date.parse(value);
   const number = typeof value === 'string' || typeof value === 'number' ? Number(value) : Number.NaN;
   return number < SECONDS_MAX ? number * 1000 : number;
 }

@@ -115,6 +115,10 @@ describe('parseJsonLine', () => {
       },
     ],
     [
+      'nginx with time_local',
+      { time_local: '17/May/2015:12:05:03 +0200', ip: 'c', uri: '/a', host: 'h', status: 200, size: 5 },
+    ],
+    [
       'Caddy',
       {
         ts: AT / 1000,
