@@ -1,3 +1,4 @@
+import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
 
 /** Maximum length of a line, bytes. Longer lines are discarded and count as malformed. */
@@ -78,7 +79,7 @@ export async function* decompressed(pieces: AsyncIterable<Uint8Array>): AsyncGen
     return;
   }
   const gunzip = createGunzip();
-  const fed = feed(whole, gunzip);
+  const fed = pipeline(whole, gunzip);
   try {
     yield* gunzip as AsyncIterable<Uint8Array>;
     await fed;
@@ -86,9 +87,4 @@ export async function* decompressed(pieces: AsyncIterable<Uint8Array>): AsyncGen
     gunzip.destroy();
     await fed.catch(() => undefined);
   }
-}
-
-async function feed(pieces: AsyncGenerator<Uint8Array>, into: NodeJS.WritableStream): Promise<void> {
-  const { pipeline } = await import('node:stream/promises');
-  await pipeline(pieces, into);
 }

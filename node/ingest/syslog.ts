@@ -1,4 +1,5 @@
-import { createSocket, type Socket } from 'node:dgram';
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
 import { PresageError } from '../../protocol/errors.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
@@ -90,7 +91,10 @@ export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): 
     waiting.push(entry);
     cancel ??= clock.after(DELIVERY_MS, deliver);
   });
-  await bound(socket, host, port);
+  await once(socket.bind(port, host), 'listening').catch((error: Error) => {
+    const message = `ingest.syslog: cannot listen on ${host}:${port}: ${error.message}`;
+    throw new PresageError('CONFIG_INVALID', message, {}, error);
+  });
   socket.on('error', (error) => log.error('syslog socket failed', { error }));
   return {
     address: { host, port: socket.address().port },
@@ -100,23 +104,4 @@ export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): 
       deliver();
     },
   };
-}
-
-function bound(socket: Socket, host: string, port: number): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const failed = (error: Error) =>
-      reject(
-        new PresageError(
-          'CONFIG_INVALID',
-          `ingest.syslog: cannot listen on ${host}:${port}: ${error.message}`,
-          {},
-          error,
-        ),
-      );
-    socket.once('error', failed);
-    socket.bind(port, host, () => {
-      socket.off('error', failed);
-      resolve();
-    });
-  });
 }

@@ -18,8 +18,6 @@ export interface ConnectorStatus {
   readonly source: string;
   /** `waiting` until the first success or failure. */
   readonly state: 'waiting' | 'connected' | 'failing';
-  /** Real time of the last success, ms. */
-  readonly lastAt: number | undefined;
   /** Number of URLs received, including those of other sites. */
   readonly mentions: number;
   readonly failures: number;
@@ -52,7 +50,6 @@ export const jittered = (ms: number, random: Random): number => ms * (1 + JITTER
 export class ConnectorState {
   readonly source: string;
   #state: ConnectorStatus['state'] = 'waiting';
-  #lastAt: number | undefined;
   #mentions = 0;
   #failures = 0;
   #failuresInRow = 0;
@@ -67,9 +64,8 @@ export class ConnectorState {
     return this.#failuresInRow;
   }
 
-  succeeded(at: number, mentions: number): void {
+  succeeded(mentions: number): void {
     this.#state = 'connected';
-    this.#lastAt = at;
     this.#mentions += mentions;
     this.#failuresInRow = 0;
   }
@@ -85,7 +81,6 @@ export class ConnectorState {
     return {
       source: this.source,
       state: this.#state,
-      lastAt: this.#lastAt,
       mentions: this.#mentions,
       failures: this.#failures,
       code: this.#code,

@@ -183,7 +183,7 @@ export class JetstreamConnector implements Connector {
     const socket = new WebSocket(addressOf(this.#options.url, this.#cursor, clock.now() * 1000));
     this.#socket = socket;
     socket.addEventListener('open', () => {
-      this.#state.succeeded(clock.now(), 0);
+      this.#state.succeeded(0);
       log.info('signal source connected', { source: this.#state.source });
     });
     socket.addEventListener('message', ({ data }) => {
@@ -235,7 +235,7 @@ export class JetstreamConnector implements Connector {
     const { clock } = this.#deps;
     this.#cancelTick = clock.after(this.#options.everyMs ?? EVERY_MS, () => this.#tick());
     if (this.#socket?.readyState === WebSocket.OPEN) {
-      this.#state.succeeded(clock.now(), this.#newLinks);
+      this.#state.succeeded(this.#newLinks);
       this.#newLinks = 0;
     }
     const mentions = this.#tally.take(clock.monotonic());

@@ -45,7 +45,7 @@ export function pollMastodon(
     try {
       const response = await fetchTrends(server, etag, closing.signal);
       etag = response.etag;
-      state.succeeded(clock.now(), response.links.length);
+      state.succeeded(response.links.length);
       deps.take(state.source, response.links);
     } catch (error) {
       if (closing.signal.aborted) return;

@@ -1,4 +1,5 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
+import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import * as v from 'valibot';
@@ -155,19 +156,11 @@ export async function listenWebhook(options: WebhookOptions, deps: WebhookDeps):
   server.maxConnections = CONNECTIONS_MAX;
   server.on('clientError', (_, socket) => socket.destroy());
   const { host, port } = options.listen;
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', (error) =>
-      reject(
-        new PresageError(
-          'CONFIG_INVALID',
-          `signals.webhook.listen: cannot listen on ${host}:${port}: ${error.message}`,
-          {},
-          error,
-        ),
-      ),
-    );
-    server.listen(port, host, resolve);
+  await once(server.listen(port, host), 'listening').catch((error: Error) => {
+    const message = `signals.webhook.listen: cannot listen on ${host}:${port}: ${error.message}`;
+    throw new PresageError('CONFIG_INVALID', message, {}, error);
   });
+  server.on('error', (error) => log.error('webhook listener failed', { error }));
   return {
     address: { host, port: (server.address() as AddressInfo).port },
     close: () =>
