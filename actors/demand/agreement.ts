@@ -4,12 +4,11 @@ import type {
   AgreementRecords,
   AgreementTable,
   AgreementWrite,
-  Equivocation,
 } from '../../protocol/agreement/steps.ts';
 import type { Decision } from '../../protocol/decision/decision.ts';
 import type { MachineEffect, MachineVerdict } from '../../protocol/decision/participant.ts';
 import { encodeOperation } from '../../protocol/decision/roster.ts';
-import { coded, codeOf, type PresageError } from '../../protocol/errors.ts';
+import { codeOf } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { type Genesis, genesis8 } from '../../protocol/membership/genesis.ts';
 import type { Database, TableSpec, TableWrite } from '../../protocol/ports/database.ts';
@@ -17,15 +16,17 @@ import type { Gossip, Verdict } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import { publish, subscribe } from '../kernel/gossip.ts';
+import { MachineShell, type Performers } from '../kernel/machine.ts';
 
 /** How long a peer may take to accept a message, ms: a snapshot over a slow path. */
 const SEND_DEADLINE_MS = 10_000;
-/** Longest wait for the members to have taken this PoP's leave, ms. */
+/** Longest wait for the members to accept this PoP's leave request, ms. */
 const LEAVE_MS = 1_500;
-/** Heights within which a leave counts; later the PoP may be back. */
+/** Number of heights for which a leave request is valid. Later, the PoP may have rejoined. */
 const LEAVE_HEIGHTS = 8;
 
-/** One table for all of it, so that what belongs together is written in one batch with one fsync. */
+/** All records share one table, so that a step writes them in one batch with one fsync. */
 const RECORDS: TableSpec<Uint8Array> = {
   name: 'agreement',
   encode: (value) => value,
@@ -33,24 +34,27 @@ const RECORDS: TableSpec<Uint8Array> = {
 };
 
 export type AgreementMessage =
-  /** Founders may be known now, so the agreement can start: see `agreementSpec`. */
+  /** Starts the agreement if the founders are known by now. */
   | { readonly type: 'enter' }
   /** This PoP's next proposal is ready. */
   | { readonly type: 'propose' }
-  /** To be carried by this PoP's proposals until decided: a charter, a list of revocations. */
+  /** An operation, such as a new charter, that this PoP proposes until it is decided. */
   | { readonly type: 'operation'; readonly operation: Uint8Array; readonly purpose: string }
-  /** This PoP is about to go; answered when the other members have been told. */
+  /** This PoP is shutting down. Replies when the leave request has been sent. */
   | { readonly type: 'leave'; readonly reply: Reply<void> };
 
-/** The messages above, and those that the actor sends itself. */
-type Message = AgreementMessage | { readonly type: 'failed'; readonly error: PresageError };
+/** Public messages, and the private ones that only the actor itself can send. */
+type Message =
+  | AgreementMessage
+  | Extract<AgreementInput, { type: 'tick' | 'peer' }>
+  | { readonly type: 'leave-timeout'; readonly reply: Reply<void> };
 
-/** The machine, wherever it runs. `now` is real, monotonic time, `at` Unix time, both in ms. */
+/** The state machine, which may run in another thread. `now` is monotonic time and `at` Unix time, both real ms. */
 export interface AgreementMachine {
-  /** Begins with what the disk holds; again after a restart of the actor. */
+  /** Initializes the machine from the stored records. Called at every start of the actor. */
   join(records: AgreementRecords): Promise<void>;
   step(input: AgreementInput, now: number, at: number): Promise<readonly MachineEffect[]>;
-  heard(from: PopId, bytes: Uint8Array, now: number, at: number): Promise<MachineVerdict>;
+  receive(from: PopId, bytes: Uint8Array, now: number, at: number): Promise<MachineVerdict>;
 }
 
 export interface AgreementDeps {
@@ -62,18 +66,18 @@ export interface AgreementDeps {
   readonly gossip: Gossip;
   readonly streams: Streams;
   readonly peers: Peers;
-  /** What this PoP asks to be let in with while it is no member. */
+  /** The join request, repeated until this PoP is a member. */
   readonly joining: Uint8Array | undefined;
-  /** This PoP's word that it goes, good for heights `from` to `to`. */
+  /** Signs a leave request that is valid for the heights `from` to `to`. */
   leave(from: number, to: number): Uint8Array;
-  /** A height is decided and durable; after a restart the last one comes again. */
+  /** Called when a height is decided and on disk. After a restart, the last decision is repeated. */
   decided(decision: Decision): void;
   degraded(degraded: boolean): void;
 }
 
 /**
- * Agrees with the other members on the forecasts that all proposed, as soon as founders are known; `deps` returns undefined
- * until then. A PoP without the list of founders starts without agreement, and enters when a peer has sent the list.
+ * Runs the agreement on forecasts. `deps` returns undefined until the founders are known, and the actor stays idle
+ * until then.
  */
 export const createAgreement =
   (deps: () => AgreementDeps | undefined): CreateBehavior<Message> =>
@@ -103,12 +107,16 @@ class Entry implements Behavior<Message> {
   receive(message: Message): void | Promise<void> {
     if (message.type === 'enter') return this.enter();
     if (this.#agreement) return this.#agreement.receive(message);
-    // No other member has to learn of it.
+    // An idle PoP is not a member, so it needs no leave request.
     if (message.type === 'leave') message.reply.ok();
   }
 
   stop(): void | Promise<void> {
     return this.#agreement?.stop();
+  }
+
+  release(): void {
+    this.#agreement?.release();
   }
 }
 
@@ -133,180 +141,127 @@ class AgreementActor {
   readonly #deps: AgreementDeps;
   readonly #context: ActorContext<Message>;
   readonly #unwatch: () => void;
-  /** Writes and sends under way. */
-  readonly #writes = new Set<Promise<void>>();
-  readonly #sends = new Set<Promise<void>>();
+  readonly #shell: MachineShell<AgreementInput, MachineEffect>;
   #decision: Decision | undefined;
-  #cancel: (() => void) | undefined;
-  #stopped = false;
+  #cancelTimer: (() => void) | undefined;
 
   constructor(deps: AgreementDeps, context: ActorContext<Message>) {
     this.#deps = deps;
     this.#context = context;
-    deps.gossip.subscribe(AGREEMENT_TOPIC, (author, bytes) => this.#gossiped(author, bytes));
-    deps.streams.handle(AGREEMENT_PROTOCOL, async (from, bytes) => {
-      void this.#step({ type: 'direct', from, bytes });
+    const { machine, gossip, streams, peers } = deps;
+    const { clock } = context;
+    this.#shell = new MachineShell(context, {
+      step: (input) => machine.step(input, clock.monotonic(), clock.now()),
+      perform: this.#performers(),
+    });
+    subscribe(context, gossip, AGREEMENT_TOPIC, (author, bytes) => {
+      const result = machine.receive(author, bytes, clock.monotonic(), clock.now());
+      context.pipe(result, ({ effects }) => this.#shell.perform(effects));
+      return result.then(
+        ({ verdict }) => verdict,
+        (): Verdict => ({ verdict: 'ignore', code: 'ACTOR_FAILED' }),
+      );
+    });
+    streams.handle(AGREEMENT_PROTOCOL, async (from, bytes) => {
+      await context.serve(() => this.#shell.step({ type: 'direct', from, bytes }));
       return new Uint8Array(0);
     });
-    void this.#step({ type: 'joining', operation: deps.joining });
-    void this.#step({ type: 'start' });
-    this.#unwatch = deps.peers.watch((peer, up) => up && void this.#step({ type: 'peer', peer }));
+    this.#shell.step({ type: 'joining', operation: deps.joining });
+    this.#shell.step({ type: 'start' });
+    this.#unwatch = peers.watch((peer, up) => up && context.send({ type: 'peer', peer }));
   }
 
-  receive(message: Exclude<Message, { type: 'enter' }>): void | Promise<void> {
-    switch (message.type) {
-      case 'propose':
-      case 'operation':
-        void this.#step(message);
-        return;
-      case 'leave':
-        return this.#leave(message.reply);
-      case 'failed':
-        throw message.error;
-    }
+  receive(message: Exclude<Message, { type: 'enter' }>): void {
+    if (message.type === 'leave') this.#leave(message.reply);
+    else if (message.type === 'leave-timeout') message.reply.ok();
+    else this.#shell.step(message);
   }
 
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#cancel?.();
+  stop(): Promise<void> {
+    return this.#shell.settled('persist');
+  }
+
+  release(): void {
     this.#unwatch();
-    await Promise.allSettled(this.#writes);
   }
 
-  /** A founder may go before anything has been decided. Who is no member has nothing to say. */
-  async #leave(reply: Reply<void>): Promise<void> {
+  /** Sends a leave request, unless this PoP is not a member. A founder may leave before the first decision. */
+  #leave(reply: Reply<void>): void {
     const decision = this.#decision;
-    if (!decision || decision.roster.includes(this.#deps.self)) {
-      const from = (decision?.height ?? 0) + 1;
-      await this.#step({ type: 'leaving', operation: this.#deps.leave(from, from + LEAVE_HEIGHTS) });
-      let cancel: () => void = () => undefined;
-      const late = new Promise<void>((resolve) => {
-        cancel = this.#context.clock.after(LEAVE_MS, resolve);
-      });
-      await Promise.race([Promise.allSettled(this.#sends), late]);
-      cancel();
+    if (decision && !decision.roster.includes(this.#deps.self)) {
+      reply.ok();
+      return;
     }
-    reply.ok();
+    const from = (decision?.height ?? 0) + 1;
+    this.#shell.step({ type: 'leaving', operation: this.#deps.leave(from, from + LEAVE_HEIGHTS) }, () => {
+      this.#context.pipe(this.#shell.settled('send'), () => reply.ok());
+      this.#context.schedule(LEAVE_MS, { type: 'leave-timeout', reply });
+    });
   }
 
-  async #gossiped(author: PopId, bytes: Uint8Array): Promise<Verdict> {
-    if (this.#stopped) return { verdict: 'ignore', code: 'ACTOR_STOPPED' };
-    const { clock } = this.#context;
-    try {
-      const { machine } = this.#deps;
-      const { verdict, effects } = await machine.heard(author, bytes, clock.monotonic(), clock.now());
-      for (const effect of effects) this.#carryOut(effect);
-      return verdict;
-    } catch (error) {
-      this.#fail(error);
-      return { verdict: 'ignore', code: 'ACTOR_FAILED' };
-    }
-  }
-
-  /** Steps come from network, disk and timers and do not wait their turn: the machine takes them as they were sent. */
-  async #step(input: AgreementInput): Promise<void> {
-    if (this.#stopped) return;
-    const { clock } = this.#context;
-    try {
-      const effects = await this.#deps.machine.step(input, clock.monotonic(), clock.now());
-      for (const effect of effects) this.#carryOut(effect);
-    } catch (error) {
-      this.#fail(error);
-    }
-  }
-
-  #fail(error: unknown): void {
-    if (this.#stopped) return;
-    this.#stopped = true;
-    this.#context.self.tell({ type: 'failed', error: coded(error, 'ACTOR_FAILED') });
-  }
-
-  #carryOut(effect: MachineEffect): void {
-    if (this.#stopped) return;
+  #performers(): Performers<AgreementInput, MachineEffect> {
     const { metrics, log, clock } = this.#context;
-    switch (effect.type) {
-      case 'publish':
-        this.#deps.gossip.publish(AGREEMENT_TOPIC, effect.bytes).catch((error: unknown) => {
-          metrics.count('gossip_failures_total', { topic: 'agree', code: codeOf(error) });
-        });
-        metrics.count('agreement_bytes_total', { path: 'gossip' }, effect.bytes.length);
-        return;
-      case 'send':
-        this.#send(effect.to, effect.bytes);
-        return;
-      case 'persist':
-        this.#write(effect.token, effect.writes);
-        return;
-      case 'timer': {
-        this.#cancel?.();
-        const delay = Math.max(0, effect.at - clock.monotonic());
-        this.#cancel = clock.after(delay, () => void this.#step({ type: 'tick' }));
-        return;
-      }
-      case 'decided':
-        this.#decision = effect.decision;
-        metrics.gauge('agreement_height', effect.decision.height);
+    return {
+      publish: ({ bytes }) => {
+        void publish(this.#context, this.#deps.gossip, AGREEMENT_TOPIC, bytes);
+        metrics.count('agreement_bytes_total', { path: 'gossip' }, bytes.length);
+      },
+      send: ({ to, bytes }) => this.#send(to, bytes),
+      persist: ({ token, writes }) => this.#write(token, writes),
+      timer: ({ at }) => {
+        this.#cancelTimer?.();
+        this.#cancelTimer = this.#context.schedule(Math.max(0, at - clock.monotonic()), { type: 'tick' });
+      },
+      decided: ({ decision }) => {
+        this.#decision = decision;
+        metrics.gauge('agreement_height', decision.height);
         metrics.count('agreement_decisions_total');
-        this.#deps.decided(effect.decision);
-        return;
-      case 'degraded':
-        metrics.gauge('agreement_degraded', effect.degraded ? 1 : 0);
-        log.warn(effect.degraded ? 'no decision for three epochs' : 'decisions are made again', {
-          height: effect.height,
-        });
-        this.#deps.degraded(effect.degraded);
-        return;
-      case 'diverged':
+        this.#deps.decided(decision);
+      },
+      degraded: ({ degraded, height }) => {
+        metrics.gauge('agreement_degraded', degraded ? 1 : 0);
+        log.warn(degraded ? 'no decision for three epochs' : 'decisions have resumed', { height });
+        this.#deps.degraded(degraded);
+      },
+      diverged: ({ height }) => {
         metrics.gauge('agreement_diverged', 1);
-        log.error('the others decided a state that was not computed here; this PoP votes no more', {
-          height: effect.height,
-        });
-        return;
-      case 'equivocation':
-        this.#accuse(effect.equivocation);
-        return;
-      case 'fault':
-        metrics.count('errors_total', { code: effect.code });
-        log.debug('agreement: a fault', { peer: effect.from, code: effect.code });
-    }
+        log.error("state differs from the cluster's decision; voting stopped", { height });
+      },
+      equivocation: ({ equivocation }) => {
+        const { pop, height } = equivocation;
+        log.warn('a PoP signed two different proposals for one height', { peer: pop, height });
+        const operation = encodeOperation({ kind: 'evidence', ...equivocation });
+        this.#context.send({ type: 'operation', operation, purpose: `evidence ${pop}` });
+      },
+      fault: ({ code, from }) => {
+        metrics.count('errors_total', { code });
+        log.debug('agreement fault', { peer: from, code });
+      },
+    };
   }
 
-  #accuse(equivocation: Equivocation): void {
-    const { pop, height } = equivocation;
-    this.#context.log.warn('a PoP proposed two things at one height', { peer: pop, height });
-    const operation = encodeOperation({ kind: 'evidence', ...equivocation });
-    void this.#step({ type: 'operation', operation, purpose: `evidence ${pop}` });
-  }
-
-  #send(to: PopId, bytes: Uint8Array): void {
+  async #send(to: PopId, bytes: Uint8Array): Promise<void> {
     const { metrics } = this.#context;
     metrics.count('agreement_bytes_total', { path: 'stream' }, bytes.length);
-    const sending = this.#deps.streams
-      .call(to, AGREEMENT_PROTOCOL, bytes, { deadlineMs: SEND_DEADLINE_MS })
-      .then(() => undefined)
-      .catch((error: unknown) => {
-        metrics.count('agreement_send_failures_total', { code: codeOf(error) });
-      })
-      .finally(() => this.#sends.delete(sending));
-    this.#sends.add(sending);
+    try {
+      await this.#deps.streams.call(to, AGREEMENT_PROTOCOL, bytes, { deadlineMs: SEND_DEADLINE_MS });
+    } catch (error) {
+      metrics.count('agreement_send_failures_total', { code: codeOf(error) });
+    }
   }
 
-  #write(token: number, writes: readonly AgreementWrite[]): void {
+  async #write(token: number, writes: readonly AgreementWrite[]): Promise<AgreementInput> {
     const batch = writes.map(({ table, key, value }): TableWrite<Uint8Array> => {
       const path = `${genesis8(this.#deps.genesis)}/${table}/${key}`;
       return value ? { type: 'put', key: path, value } : { type: 'del', key: path };
     });
-    const writing = this.#deps.database
-      .table(RECORDS)
-      .batch(batch, { sync: true })
-      .then(
-        () => this.#step({ type: 'persisted', token }),
-        (error: unknown) => {
-          this.#context.log.error('votes could not be written', { code: codeOf(error, 'STORE_IO') });
-          return this.#step({ type: 'not-persisted', token, code: codeOf(error, 'STORE_IO') });
-        },
-      )
-      .finally(() => this.#writes.delete(writing));
-    this.#writes.add(writing);
+    try {
+      await this.#deps.database.table(RECORDS).batch(batch, { sync: true });
+      return { type: 'persisted', token };
+    } catch (error) {
+      const code = codeOf(error, 'STORE_IO');
+      this.#context.log.error('votes could not be written', { code });
+      return { type: 'not-persisted', token, code };
+    }
   }
 }

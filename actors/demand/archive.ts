@@ -36,7 +36,10 @@ export class DemandArchive {
     const windows = (await learned.get(WINDOWS_KEY)) as [PopId, number, number][] | undefined;
     const signals = await learned.get(SIGNALS_KEY);
     const refused = await planner.restore({
-      ...{ rows, windows: Array.isArray(windows) ? windows : [], accuracy: tallies, signals },
+      rows,
+      windows: Array.isArray(windows) ? windows : [],
+      accuracy: tallies,
+      signals,
     });
     if (refused > 0) metrics.count('errors_total', { code: 'STORE_CORRUPT' }, refused);
     log.info('demand history restored', { resources: rows.length - refused, refused });

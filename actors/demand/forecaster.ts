@@ -16,7 +16,7 @@ import type { Charter } from '../../protocol/charter/charter.ts';
 import type { Decision } from '../../protocol/decision/decision.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities, Summary } from '../../protocol/demand/summary.ts';
-import { coded, codeOf, type PresageError } from '../../protocol/errors.ts';
+import { coded, codeOf } from '../../protocol/errors.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
 import type { DemandClock } from '../../protocol/ports/clock.ts';
 import type { Table } from '../../protocol/ports/database.ts';
@@ -52,11 +52,8 @@ export type ForecasterMessage =
       readonly reply: Reply<readonly Trend[]>;
     };
 
-/** The messages above, and those that the actor sends itself. */
-type Message =
-  | ForecasterMessage
-  | { readonly type: 'plan'; readonly epoch: number }
-  | { readonly type: 'failed'; readonly error: PresageError };
+/** Public messages, and the private ones that only the actor itself can send. */
+type Message = ForecasterMessage | { readonly type: 'plan'; readonly epoch: number };
 
 /** One epoch as this PoP saw it. */
 export interface EpochRecord {
@@ -128,7 +125,6 @@ export interface ForecasterDeps {
   ready(): void;
   /** Called with each new plan. */
   planned(plan: PlanSummary, epoch: number): void;
-  prefer(preferred: PlanSummary['preferred']): void;
 }
 
 /** How long to wait for the summaries of other PoPs, real ms. */
@@ -143,7 +139,10 @@ export function createForecaster(deps: ForecasterDeps): CreateBehavior<Message> 
     const { history, learned, accuracy } = deps;
     const { log, metrics } = context;
     const archive = new DemandArchive({ history, learned, accuracy, log, metrics });
-    await archive.restore(thread.remote);
+    await archive.restore(thread.remote).catch(async (error: unknown) => {
+      await thread.terminate();
+      throw error;
+    });
     starts += 1;
     return new Forecaster(thread, archive, deps, context, starts - 1);
   };
@@ -167,7 +166,6 @@ class Forecaster implements Behavior<Message> {
   #startedAt: number;
   /** Monotonic ms at which the windows of the last epochs ended. */
   readonly #closedAt = new BoundedMap<number, number>(EPOCHS_KEPT);
-  #stopped = false;
 
   constructor(
     thread: PlannerThread,
@@ -184,10 +182,10 @@ class Forecaster implements Behavior<Message> {
     this.#restarts = restarts;
     this.#startedAt = Math.floor(deps.demand.now());
     this.#planned = { epoch: 0, madeAt: 0, basis: 'own', height: 0, hash: '', charterDiffers: false };
-    thread.died.catch((error: unknown) => this.#fail(error));
+    context.pipe(thread.died);
   }
 
-  receive(message: Message): void | Promise<void> {
+  receive(message: Message): void {
     const planner = this.#planner;
     switch (message.type) {
       case 'summary':
@@ -198,13 +196,13 @@ class Forecaster implements Behavior<Message> {
         this.#context.schedule(graceMs(this.#deps.epochMs), { type: 'plan', epoch: message.epoch });
         return;
       case 'plan':
-        // Not awaited: this actor folds windows and answers questions while series are forecast.
-        this.#send(this.#plan(message.epoch));
+        this.#beginEpoch(message.epoch);
         return;
       case 'decided':
-        return this.#decided(message.decision);
+        this.#context.pipe(planner.planAgreed(), (plan) => this.#decided(message.decision, plan));
+        return;
       case 'charter':
-        this.#send(planner.setCharter(message.charter, message.hash));
+        this.#context.pipe(planner.setCharter(message.charter, message.hash));
         return;
       case 'mirrored':
         this.#pulls.pulls += 1;
@@ -212,7 +210,7 @@ class Forecaster implements Behavior<Message> {
         if (message.source === 'speculative') this.#pulls.speculativeBytes += message.size;
         return;
       case 'signals':
-        this.#send(planner.addSignals(message.signals, this.#deps.demand.now()));
+        this.#context.pipe(planner.addSignals(message.signals, this.#deps.demand.now()));
         return;
       case 'training-series':
         this.#answer(message.reply, planner.trainingSeries(this.#deps.demand.now()), (series) => series);
@@ -227,51 +225,41 @@ class Forecaster implements Behavior<Message> {
         this.#answer(
           message.reply,
           planner.explain(message.key16, this.#deps.demand.now()),
-          (explanation) => ({
-            ...{ ...explanation, planned: this.#planned },
-          }),
+          (explanation) => ({ ...explanation, planned: this.#planned }),
         );
         return;
       case 'list-plan':
         this.#answer(message.reply, planner.listPlan(message.limit, message.pop), (list) => ({
-          ...{ ...this.#planned, ...list },
+          ...this.#planned,
+          ...list,
         }));
         return;
       case 'trending':
         this.#answer(message.reply, planner.trending(message.limit, message.region), (trends) => trends);
-        return;
-      case 'failed':
-        throw message.error;
     }
   }
 
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    await this.#archive.save(this.#planner);
-    await this.#thread.terminate();
+  stop(): Promise<void> {
+    return this.#archive.save(this.#planner);
+  }
+
+  release(): Promise<void> {
+    return this.#thread.terminate();
   }
 
   /** Replies when the planner has, without blocking the mailbox. */
   #answer<A, B>(reply: Reply<B>, asked: Promise<A>, shape: (answer: A) => B): void {
-    asked.then(
-      (answer) => reply.ok(shape(answer)),
+    const answered = asked.then(
+      (answer) => ({ answer }),
       (error: unknown) => reply.fail(coded(error, 'WORKER_FAILED')),
     );
-  }
-
-  /** Handles the failure of a call whose result is not needed. The planner receives calls in order. */
-  #send(sent: Promise<unknown>): void {
-    sent.catch((error: unknown) => this.#fail(error));
-  }
-
-  #fail(error: unknown): void {
-    if (this.#stopped) return;
-    this.#stopped = true;
-    this.#context.self.tell({ type: 'failed', error: coded(error, 'WORKER_FAILED') });
+    this.#context.pipe(answered, (result) => {
+      if (result) reply.ok(shape(result.answer));
+    });
   }
 
   #fold(summary: Summary): void {
-    const folded = this.#planner.addSummary(summary).then((risen) => {
+    this.#context.pipe(this.#planner.addSummary(summary), (risen) => {
       if (risen === undefined) return;
       this.#summaries += 1;
       this.#requests += summary.requests;
@@ -280,32 +268,44 @@ class Forecaster implements Behavior<Message> {
         this.#deps.events.emit('trend', { key16, region, perMinute, usualPerMinute });
       }
     });
-    this.#send(folded);
   }
 
-  /** Has series forecast and makes this PoP's proposal. Skips the epoch if the last one is still being forecast. */
-  async #plan(epoch: number): Promise<void> {
+  /** Requests forecasts, then a proposal. Skips the epoch if the previous one is still in progress. */
+  #beginEpoch(epoch: number): void {
     if (this.#planning) return;
     this.#planning = true;
+    const now = Math.floor(this.#deps.demand.now());
+    this.#context.pipe(this.#forecast(now), (tookMs) => {
+      this.#forecastMs = tookMs;
+      this.#context.metrics.observe('forecast_call_seconds', tookMs / 1000);
+      this.#context.pipe(this.#prepare(epoch, now), (prepared) => this.#finishEpoch(epoch, now, prepared));
+    });
+  }
+
+  #prepare(epoch: number, now: number): Promise<EpochForecast> {
     const { epochMs, demand, members, capacities } = this.#deps;
-    const { clock } = this.#context;
-    const now = Math.floor(demand.now());
-    await this.#forecast(now);
-    if (this.#stopped) return;
-    const prepared = await this.#planner.prepare({
-      ...{ epoch, now, at: Math.floor(clock.now()), members: members(), capacities: capacities() },
+    return this.#planner.prepare({
+      epoch,
+      now,
+      at: Math.floor(this.#context.clock.now()),
+      members: members(),
+      capacities: capacities(),
       window: demand.at(epoch * epochMs),
       windowMs: Math.floor(epochMs * demand.speed),
     });
-    if (this.#stopped) return;
+  }
+
+  #finishEpoch(epoch: number, now: number, prepared: EpochForecast): void {
     this.#record(epoch, now, prepared);
     if (prepared.plan) this.#activate(prepared.plan, undefined);
     this.#deps.ready();
-    await this.#archive.save(this.#planner);
-    this.#planning = false;
+    this.#context.pipe(this.#archive.save(this.#planner), () => {
+      this.#planning = false;
+    });
   }
 
-  async #forecast(now: number): Promise<void> {
+  /** Returns how long the forecasts took, real ms. Never rejects. */
+  async #forecast(now: number): Promise<number> {
     const { epochMs, demand, neuralNetwork } = this.#deps;
     const { clock, metrics, log } = this.#context;
     const started = clock.monotonic();
@@ -316,12 +316,10 @@ class Forecaster implements Behavior<Message> {
       metrics.count('errors_total', { code: codeOf(error) });
       log.warn('forecasts failed for this epoch', { code: codeOf(error) });
     }
-    this.#forecastMs = clock.monotonic() - started;
-    metrics.observe('forecast_call_seconds', this.#forecastMs / 1000);
+    return clock.monotonic() - started;
   }
 
-  async #decided(decision: Decision): Promise<void> {
-    const plan = await this.#planner.planAgreed();
+  #decided(decision: Decision, plan: PlanSummary | undefined): void {
     this.#deps.events.emit('decision', {
       ...{ height: decision.height, hash: decision.hash, stateHash: decision.stateHash },
       // The plan may already belong to a later height.
@@ -348,7 +346,7 @@ class Forecaster implements Behavior<Message> {
   }
 
   #activate(plan: PlanSummary, decision: Decision | undefined): void {
-    const { basis, height, hash, forecasts, preferred, charterDiffers } = plan;
+    const { basis, height, hash, forecasts, charterDiffers } = plan;
     const { metrics, clock } = this.#context;
     const madeAt = Math.floor(this.#deps.demand.now());
     const at = this.#epochs.findLastIndex((one) => one.epoch === plan.epoch);
@@ -356,7 +354,6 @@ class Forecaster implements Behavior<Message> {
     const epoch = plan.epoch ?? this.#epochs.at(-1)?.epoch ?? 0;
     this.#planned = { epoch, madeAt, basis, height, hash, charterDiffers };
     this.#deps.planned(plan, epoch);
-    this.#deps.prefer(preferred);
     metrics.gauge('plan_placements', forecasts.length);
     if (known?.basis !== 'undecided') return;
     const tookMs = clock.monotonic() - (this.#closedAt.get(epoch) ?? clock.monotonic());

@@ -6,13 +6,13 @@ import {
   validateSummary,
 } from '../../protocol/demand/summary.ts';
 import { DemandWindow, type Observation } from '../../protocol/demand/window.ts';
-import { codeOf } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { DemandClock } from '../../protocol/ports/clock.ts';
 import type { Gossip, Verdict } from '../../protocol/ports/gossip.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
+import { publish, subscribe } from '../kernel/gossip.ts';
 
 /** Maximum number of buffered observations. With a flush every 100 ms, this allows 650,000 requests per second. */
 const CAPACITY = 65_536;
@@ -39,11 +39,6 @@ export class ObservationBuffer {
     return true;
   }
 
-  /** How many more observations there is room for. */
-  get room(): number {
-    return CAPACITY - this.#waiting.length;
-  }
-
   take(): readonly Observation[] {
     if (this.#waiting.length === 0) return [];
     const taken = this.#waiting;
@@ -52,17 +47,8 @@ export class ObservationBuffer {
   }
 }
 
-export type ObserverMessage = { readonly type: 'status'; readonly reply: Reply<ObserverStatus> };
-
-/** The messages above, and those that the actor sends itself. */
-type Message = ObserverMessage | { readonly type: 'flush' } | { readonly type: 'epoch' };
-
-export interface ObserverStatus {
-  /** Since the start. */
-  readonly requests: number;
-  readonly windows: number;
-  readonly heard: number;
-}
+/** The observer has no public messages, only timers. */
+type Message = { readonly type: 'flush' } | { readonly type: 'epoch' };
 
 export interface ObserverDeps {
   readonly observations: ObservationBuffer;
@@ -97,13 +83,12 @@ class Observer implements Behavior<Message> {
   readonly #window: DemandWindow;
   /** The newest accepted window of each PoP, because gossip can repeat and reorder messages. */
   readonly #newest = new Map<PopId, { sequence: number; to: number }>();
-  readonly #totals = { requests: 0, windows: 0, heard: 0 };
 
   constructor(deps: ObserverDeps, context: ActorContext<Message>) {
     this.#deps = deps;
     this.#context = context;
     this.#window = new DemandWindow(deps.peers.self, deps.demand.now(), deps.sequence);
-    deps.gossip.subscribe(SUMMARY_TOPIC, (author, summary) => this.#heard(author, summary));
+    subscribe(context, deps.gossip, SUMMARY_TOPIC, (author, summary) => this.#received(author, summary));
     context.every(FLUSH_MS, { type: 'flush' });
     this.#scheduleEpoch();
   }
@@ -116,8 +101,6 @@ class Observer implements Behavior<Message> {
       case 'epoch':
         this.#scheduleEpoch();
         return this.#close();
-      case 'status':
-        message.reply.ok({ ...this.#totals });
     }
   }
 
@@ -133,7 +116,6 @@ class Observer implements Behavior<Message> {
     const batch = this.#deps.observations.take();
     if (batch.length === 0) return;
     for (const observation of batch) this.#window.observe(observation);
-    this.#totals.requests += batch.length;
     this.#deps.seen(batch);
   }
 
@@ -142,16 +124,13 @@ class Observer implements Behavior<Message> {
     this.#flush();
     const { demand, gossip, peers, capacities, rateSums } = this.#deps;
     const summary = this.#window.close(demand.now(), capacities(), rateSums());
-    this.#totals.windows += 1;
     this.#deps.shared(summary);
     const message = fitSummary(summary, peers.connected().length + 1);
-    await gossip.publish(SUMMARY_TOPIC, message).catch((error: unknown) => {
-      this.#context.metrics.count('gossip_failures_total', { topic: 'summary', code: codeOf(error) });
-    });
+    await publish(this.#context, gossip, SUMMARY_TOPIC, message);
     this.#deps.closed(epoch);
   }
 
-  #heard(author: PopId, summary: Summary): Verdict {
+  #received(author: PopId, summary: Summary): Verdict {
     const { demand } = this.#deps;
     const broken = validateSummary(summary, author, this.#newest.get(author), demand.now(), demand.speed);
     // A late or early summary suggests a wrong clock rather than an attack, so its sender is not penalized.
@@ -160,7 +139,6 @@ class Observer implements Behavior<Message> {
       return { verdict: isInvalid ? 'reject' : 'ignore', code: broken };
     }
     this.#newest.set(author, { sequence: summary.sequence, to: summary.to });
-    this.#totals.heard += 1;
     this.#deps.shared(summary);
     return { verdict: 'accept' };
   }

@@ -2,7 +2,6 @@ import type { BurstDetector } from '../../forecasting/signals/bursts.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { ReportedDemand } from '../../protocol/catalogue/replica-worth.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
-import { codeOf } from '../../protocol/errors.ts';
 import type { Key16, RegionId } from '../../protocol/ids.ts';
 import type { DemandClock } from '../../protocol/ports/clock.ts';
 import type { Events } from '../../protocol/ports/events.ts';
@@ -11,13 +10,14 @@ import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import { type BurstReport, RISING_TOPIC } from '../../protocol/replication/burst-report.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
+import { publish } from '../kernel/gossip.ts';
 
 export interface SentinelMessage {
   readonly type: 'seen';
   readonly batch: readonly Observation[];
 }
 
-/** The messages above, and those that the actor sends itself. */
+/** Public messages, and the private ones that only the actor itself can send. */
 type Message = SentinelMessage | { readonly type: 'second' };
 
 export interface SentinelDeps {
@@ -112,8 +112,6 @@ class Sentinel implements Behavior<Message> {
       this.#deps.events.emit('rising', { key16, region, count, reporter: this.#deps.peers.self });
     }
     if (reports.length === 0) return;
-    await this.#deps.gossip.publish(RISING_TOPIC, reports).catch((error: unknown) => {
-      this.#context.metrics.count('gossip_failures_total', { topic: 'rising', code: codeOf(error) });
-    });
+    await publish(this.#context, this.#deps.gossip, RISING_TOPIC, reports);
   }
 }

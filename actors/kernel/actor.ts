@@ -29,17 +29,30 @@ export interface Behavior<M> {
    * deadline.
    */
   stop?(): void | Promise<void>;
+  /** Runs after `stop`, and also after a failure. Remove listeners and end threads here. */
+  release?(): void | Promise<void>;
 }
 
-/** Reference, timers and services for one behavior. Its timers end when it stops. */
+/**
+ * Services for one behavior. Callbacks and promises must not change its state directly: they enter the mailbox through
+ * these methods. Whatever is still pending when the behavior stops or fails is discarded.
+ */
 export interface ActorContext<M> {
-  readonly self: ActorRef<M>;
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
-  /** Sends `message` to this actor after `delayMs`. Returns a function that cancels the timer. */
+  /** Sends `message` to this actor, even if its mailbox is full. */
+  send(message: M): void;
+  /** Queues `handle` when `work` resolves, even if the mailbox is full. If `work` rejects, the actor fails. */
+  pipe<T>(work: Promise<T>, handle?: (result: T) => void): void;
+  /**
+   * Queues `handle` for a request from the network, and returns its result. The mailbox does not wait for a promise
+   * that it returns. Throws `MAILBOX_FULL` or `ACTOR_STOPPED`.
+   */
+  serve<R>(handle: () => R | Promise<R>): Promise<R>;
+  /** Calls `send` after `delayMs`. Returns a function that cancels the timer. */
   schedule(delayMs: number, message: M): () => void;
-  /** Sends `message` every `intervalMs`, starting after one interval. Returns a function that cancels the timer. */
+  /** Sends `message` every `intervalMs`, unless the mailbox is full. Returns a function that cancels the timer. */
   every(intervalMs: number, message: M): () => void;
 }
 

@@ -22,12 +22,14 @@ type State = 'new' | 'starting' | 'running' | 'failed' | 'stopping' | 'stopped';
 export class Cell<M> implements ActorRef<M> {
   readonly name: string;
   readonly #deps: KernelDeps;
-  readonly #mailbox: Mailbox<M>;
+  readonly #mailbox: Mailbox;
   readonly #labels: { readonly actor: string };
   readonly #timers = new Set<() => void>();
   #create: CreateBehavior<M> | undefined;
   #behavior: Behavior<M> | undefined;
   #state: State = 'new';
+  /** Increases whenever a behavior ends, which invalidates its context. */
+  #generation = 0;
   #pumping: Promise<void> | undefined;
   /** Called when the running actor fails. Set by the supervisor. */
   onFailure: (error: PresageError) => void = () => undefined;
@@ -44,17 +46,13 @@ export class Cell<M> implements ActorRef<M> {
     this.#create = create;
   }
 
-  get running(): boolean {
-    return this.#state === 'running';
-  }
-
   /** Number of queued messages. */
   get backlog(): number {
     return this.#mailbox.length;
   }
 
   tell(message: M): boolean {
-    return this.#enqueue({ message, reply: undefined });
+    return this.#enqueue({ deliver: () => this.#behavior?.receive(message) });
   }
 
   ask<R>(build: (reply: Reply<R>) => M, deadlineMs: number): Promise<R> {
@@ -75,7 +73,8 @@ export class Cell<M> implements ActorRef<M> {
         ok: (value) => settle(() => resolve(value)),
         fail: (error) => settle(() => reject(error)),
       };
-      this.#enqueue({ message: build(reply), reply: reply as Reply<never> });
+      const message = build(reply);
+      this.#enqueue({ deliver: () => this.#behavior?.receive(message), fail: reply.fail });
     });
   }
 
@@ -85,7 +84,7 @@ export class Cell<M> implements ActorRef<M> {
     try {
       this.#behavior = await this.#create?.(this.#context());
     } catch (error) {
-      this.#clearTimers();
+      this.#closeContext();
       this.#state = 'failed';
       throw coded(error, 'ACTOR_FAILED');
     }
@@ -98,12 +97,16 @@ export class Cell<M> implements ActorRef<M> {
     if (this.#state === 'stopped' || this.#state === 'new') return;
     const wasRunning = this.#state === 'running';
     this.#state = 'stopping';
-    this.#clearTimers();
+    this.#closeContext();
     const behavior = this.#behavior;
     this.#behavior = undefined;
     const finish = async () => {
       await this.#pumping;
-      if (wasRunning) await behavior?.stop?.();
+      try {
+        if (wasRunning) await behavior?.stop?.();
+      } finally {
+        await behavior?.release?.();
+      }
     };
     await this.#within(finish(), deadlineMs);
   }
@@ -114,10 +117,10 @@ export class Cell<M> implements ActorRef<M> {
     await this.suspend(deadlineMs);
     this.#state = 'stopped';
     for (let envelope = this.#mailbox.take(); envelope; envelope = this.#mailbox.take())
-      this.#deadLetter(envelope);
+      if (!envelope.isOwn) this.#deadLetter(envelope);
   }
 
-  #enqueue(envelope: Envelope<M>): boolean {
+  #enqueue(envelope: Envelope): boolean {
     if (this.#state === 'stopped') {
       this.#deadLetter(envelope);
       return false;
@@ -129,9 +132,13 @@ export class Cell<M> implements ActorRef<M> {
     return true;
   }
 
-  #deadLetter(envelope: Envelope<M>): void {
+  #deadLetter(envelope: Envelope): void {
     this.#deps.metrics.count('dead_letters_total', this.#labels);
-    envelope.reply?.fail(new PresageError('ACTOR_STOPPED', `${this.name} has stopped`));
+    envelope.fail?.(this.#stoppedError());
+  }
+
+  #stoppedError(): PresageError {
+    return new PresageError('ACTOR_STOPPED', `${this.name} has stopped`);
   }
 
   #pump(): void {
@@ -149,7 +156,7 @@ export class Cell<M> implements ActorRef<M> {
       const envelope = this.#mailbox.take();
       if (!envelope) return;
       try {
-        const pending = this.#behavior?.receive(envelope.message);
+        const pending = envelope.deliver();
         if (pending) await pending;
       } catch (error) {
         this.#fail(error, envelope);
@@ -159,7 +166,7 @@ export class Cell<M> implements ActorRef<M> {
     }
   }
 
-  #fail(thrown: unknown, envelope: Envelope<M>): void {
+  #fail(thrown: unknown, envelope: Envelope): void {
     const error = coded(thrown, 'ACTOR_FAILED');
     this.#deps.metrics.count('actor_failures_total', { ...this.#labels, code: error.code });
     this.#deps.log.error('actor failed', {
@@ -168,27 +175,44 @@ export class Cell<M> implements ActorRef<M> {
       error: error.message,
       stack: error.stack,
     });
-    envelope.reply?.fail(error);
+    envelope.fail?.(error);
     if (this.#state !== 'running') return;
     this.#state = 'failed';
-    this.#behavior = undefined;
-    this.#clearTimers();
+    this.#closeContext();
     this.onFailure(error);
   }
 
   #context(): ActorContext<M> {
     const { clock, log, metrics } = this.#deps;
+    const generation = this.#generation;
+    const isCurrent = () => this.#generation === generation;
+    const own = (deliver: Envelope['deliver']) => {
+      if (isCurrent()) this.#enqueue({ isOwn: true, deliver: () => (isCurrent() ? deliver() : undefined) });
+    };
+    const send = (message: M) => own(() => this.#behavior?.receive(message));
     return {
-      self: this,
       clock,
-      log: log.child({ actor: this.name }),
       metrics,
-      schedule: (delayMs, message) => this.#timer(delayMs, message, false),
-      every: (intervalMs, message) => this.#timer(intervalMs, message, true),
+      log: log.child({ actor: this.name }),
+      send,
+      pipe: (work, handle) =>
+        void work.then(
+          (result) => handle && own(() => void handle(result)),
+          (error: unknown) => own(() => Promise.reject(error)),
+        ),
+      serve: (handle) =>
+        new Promise((resolve, fail) => {
+          const refuse = () => fail(this.#stoppedError());
+          if (isCurrent())
+            this.#enqueue({ deliver: () => (isCurrent() ? resolve(handle()) : refuse()), fail });
+          else refuse();
+        }),
+      schedule: (delayMs, message) => this.#timer(delayMs, () => send(message), false),
+      every: (intervalMs, message) => this.#timer(intervalMs, () => this.tell(message), true),
     };
   }
 
-  #timer(delayMs: number, message: M, repeat: boolean): () => void {
+  #timer(delayMs: number, fire: () => void, repeat: boolean): () => void {
     let cancel: () => void = () => undefined;
     const end = () => {
       cancel();
@@ -198,7 +222,7 @@ export class Cell<M> implements ActorRef<M> {
       cancel = this.#deps.clock.after(delayMs, () => {
         if (repeat) arm();
         else this.#timers.delete(end);
-        this.tell(message);
+        fire();
       });
     };
     this.#timers.add(end);
@@ -206,7 +230,8 @@ export class Cell<M> implements ActorRef<M> {
     return end;
   }
 
-  #clearTimers(): void {
+  #closeContext(): void {
+    this.#generation += 1;
     for (const end of [...this.#timers]) end();
   }
 

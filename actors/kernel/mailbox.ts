@@ -1,48 +1,47 @@
 import { PresageError } from '../../protocol/errors.ts';
-import type { MailboxPolicy, Reply } from './actor.ts';
+import type { MailboxPolicy } from './actor.ts';
 
-/** A message and, for an ask, the reply that is owed. */
-export interface Envelope<M> {
-  readonly message: M;
-  readonly reply: Reply<never> | undefined;
+/** A queued message. */
+export interface Envelope {
+  deliver(): void | Promise<void>;
+  /** Notifies a sender that waits for a reply. */
+  fail?(error: PresageError): void;
+  /** Whether the actor's own work caused the message. It then takes no capacity and is never dropped. */
+  readonly isOwn?: boolean;
 }
 
-/** A bounded queue in a ring, with the overflow rule of its policy. */
-export class Mailbox<M> {
+/** A queue that limits the messages from other senders by a `MailboxPolicy`. */
+export class Mailbox {
   readonly #policy: MailboxPolicy;
-  readonly #ring: (Envelope<M> | undefined)[];
-  #head = 0;
-  #length = 0;
+  readonly #queue: Envelope[] = [];
+  #foreign = 0;
 
   constructor(policy: MailboxPolicy) {
-    if (policy.capacity < 1) throw new RangeError('a mailbox holds at least one message');
+    if (policy.capacity < 1) throw new RangeError('mailbox capacity must be at least 1');
     this.#policy = policy;
-    this.#ring = new Array<Envelope<M> | undefined>(policy.capacity);
   }
 
   get length(): number {
-    return this.#length;
+    return this.#queue.length;
   }
 
-  /** What was displaced or refused, with its reply already failed; `undefined` if all found room. */
-  push(envelope: Envelope<M>): Envelope<M> | undefined {
-    let displaced: Envelope<M> | undefined;
-    if (this.#length === this.#policy.capacity) {
-      displaced = this.#policy.overflow === 'refuse' ? envelope : this.take();
-      displaced?.reply?.fail(new PresageError('MAILBOX_FULL'));
-      if (displaced === envelope) return displaced;
+  /** Queues an envelope. On overflow, returns the envelope that was dropped or refused, after failing it. */
+  push(envelope: Envelope): Envelope | undefined {
+    this.#queue.push(envelope);
+    if (envelope.isOwn) return undefined;
+    if (this.#foreign < this.#policy.capacity) {
+      this.#foreign += 1;
+      return undefined;
     }
-    this.#ring[(this.#head + this.#length) % this.#policy.capacity] = envelope;
-    this.#length += 1;
-    return displaced;
+    const at = this.#policy.overflow === 'refuse' ? -1 : this.#queue.findIndex(({ isOwn }) => !isOwn);
+    const [dropped] = this.#queue.splice(at, 1);
+    dropped?.fail?.(new PresageError('MAILBOX_FULL'));
+    return dropped;
   }
 
-  take(): Envelope<M> | undefined {
-    if (this.#length === 0) return undefined;
-    const envelope = this.#ring[this.#head];
-    this.#ring[this.#head] = undefined;
-    this.#head = (this.#head + 1) % this.#policy.capacity;
-    this.#length -= 1;
+  take(): Envelope | undefined {
+    const envelope = this.#queue.shift();
+    if (envelope && !envelope.isOwn) this.#foreign -= 1;
     return envelope;
   }
 }

@@ -4,14 +4,15 @@ import {
   ANNOUNCEMENTS_MAX,
   type Announcement,
 } from '../../protocol/demand/announcement.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
 import { ANNOUNCED_S } from '../../protocol/placement/worth.ts';
 import type { DemandClock } from '../../protocol/ports/clock.ts';
 import type { Table } from '../../protocol/ports/database.ts';
-import type { Gossip, Verdict } from '../../protocol/ports/gossip.ts';
+import type { Gossip } from '../../protocol/ports/gossip.ts';
 import type { Name, Names } from '../../protocol/sites/resources.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import { publish, subscribe } from '../kernel/gossip.ts';
 
 /** An announcement made on this PoP, with the name that other PoPs need to fetch the resource. */
 export interface OwnAnnouncement {
@@ -23,11 +24,8 @@ export type AnnouncerMessage =
   /** An operator's announcement; answered when it is durable. */
   { readonly type: 'announce'; readonly own: OwnAnnouncement; readonly reply: Reply<void> };
 
-/** The messages above, and those that the actor sends itself. */
-type Message =
-  | AnnouncerMessage
-  | { readonly type: 'gossip'; readonly author: PopId; readonly list: readonly Announcement[] }
-  | { readonly type: 'tick' };
+/** Public messages, and the private ones that only the actor itself can send. */
+type Message = AnnouncerMessage | { readonly type: 'tick' };
 
 export interface AnnouncerDeps {
   readonly self: PopId;
@@ -70,7 +68,10 @@ class Announcer implements Behavior<Message> {
     this.#deps = deps;
     this.#context = context;
     this.#announcements.set(deps.self, own);
-    deps.gossip.subscribe(ANNOUNCEMENT_TOPIC, (author, list) => this.#receive(author, list));
+    subscribe(context, deps.gossip, ANNOUNCEMENT_TOPIC, (author, list) => {
+      this.#announcements.set(author, list);
+      return { verdict: 'accept' };
+    });
     // Where demand time is fast, as in the demo, the time before the start is short.
     context.every(Math.min(TICK_MS, LEAD_MS / 4 / deps.demand.speed), { type: 'tick' });
   }
@@ -79,9 +80,6 @@ class Announcer implements Behavior<Message> {
     switch (message.type) {
       case 'announce':
         return this.#announce(message.own, message.reply);
-      case 'gossip':
-        this.#announcements.set(message.author, message.list);
-        return;
       case 'tick':
         return this.#tick();
     }
@@ -123,7 +121,11 @@ class Announcer implements Behavior<Message> {
           .map(({ key16, at, expect, region }) => ({ key16, at, expect, pops: popsFor(region) }))
           .filter(({ pops }) => pops > 0)
           .map(({ key16, at, expect, pops }) => ({
-            ...{ key16, reporter, size: 0, requests: expect / pops, start: at },
+            key16,
+            reporter,
+            size: 0,
+            requests: expect / pops,
+            start: at,
           })),
       ),
     );
@@ -132,13 +134,6 @@ class Announcer implements Behavior<Message> {
   async #publish(): Promise<void> {
     this.#publishedAt = this.#context.clock.monotonic();
     if (this.#own.length === 0) return;
-    await this.#deps.gossip.publish(ANNOUNCEMENT_TOPIC, this.#own).catch((error: unknown) => {
-      this.#context.metrics.count('gossip_failures_total', { topic: 'announcement', code: codeOf(error) });
-    });
-  }
-
-  #receive(author: PopId, list: readonly Announcement[]): Verdict {
-    const isQueued = this.#context.self.tell({ type: 'gossip', author, list });
-    return isQueued ? { verdict: 'accept' } : { verdict: 'ignore', code: 'MAILBOX_FULL' };
+    await publish(this.#context, this.#deps.gossip, ANNOUNCEMENT_TOPIC, this.#own);
   }
 }

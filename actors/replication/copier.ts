@@ -33,8 +33,12 @@ export type CopierMessage =
   /** The copies in progress, and how the last copy of `key16` ended. */
   | { readonly type: 'status'; readonly key16: Key16 | undefined; readonly reply: Reply<CopierStatus> };
 
-/** The messages above, and those that the actor sends itself. */
-type Message = CopierMessage | { readonly type: 'save' } | { readonly type: 'report' };
+/** Public messages, and the private ones that only the actor itself can send. */
+type Message =
+  | CopierMessage
+  | { readonly type: 'save' }
+  | { readonly type: 'report' }
+  | { readonly type: 'finished'; readonly request: CopyRequest; readonly replica: Replica | undefined };
 
 export interface CopierStatus {
   readonly active: number;
@@ -68,7 +72,7 @@ class Copier implements Behavior<Message> {
   readonly #queue: CopyQueue;
   readonly #metrics: Metrics;
 
-  constructor(deps: CopierDeps, { clock, metrics, every }: ActorContext<Message>) {
+  constructor(deps: CopierDeps, { clock, metrics, every, send }: ActorContext<Message>) {
     this.#deps = deps;
     this.#metrics = metrics;
     deps.worth.isTarget = (site) => deps.isTarget(site);
@@ -76,7 +80,7 @@ class Copier implements Behavior<Message> {
     deps.worth.cancelOrders();
     this.#queue = new CopyQueue({
       ...{ ...deps, clock, metrics },
-      finished: (request, replica) => this.#finished(request, replica),
+      finished: (request, replica) => send({ type: 'finished', request, replica }),
     });
     every(SAVE_MS, { type: 'save' });
     every(REPORT_MS, { type: 'report' });
@@ -103,6 +107,9 @@ class Copier implements Behavior<Message> {
       case 'client-load':
         this.#queue.yieldTo(message.share);
         return;
+      case 'finished':
+        this.#finished(message.request, message.replica);
+        return;
       case 'save':
         return this.#deps.save();
       case 'report':
@@ -117,7 +124,12 @@ class Copier implements Behavior<Message> {
 
   async stop(): Promise<void> {
     this.#queue.clear();
+    this.#deps.worth.cancelOrders();
     await this.#deps.save();
+  }
+
+  release(): void {
+    this.#queue.clear();
   }
 
   #report(): void {

@@ -19,7 +19,7 @@ export type RouterMessage =
   | { readonly type: 'preferred'; readonly preferred: ReadonlyMap<string, PopId> }
   | { readonly type: 'rebuild' };
 
-/** The messages above, and those that the actor sends itself. */
+/** Public messages, and the private ones that only the actor itself can send. */
 type Message =
   | RouterMessage
   | { readonly type: 'peer'; readonly pop: PopId; readonly up: boolean }
@@ -78,7 +78,7 @@ class Router implements Behavior<Message> {
     this.#deps = deps;
     this.#context = context;
     for (const pop of deps.peers.connected()) this.#learn(pop);
-    this.#unwatch = deps.peers.watch((pop, up) => context.self.tell({ type: 'peer', pop, up }));
+    this.#unwatch = deps.peers.watch((pop, up) => context.send({ type: 'peer', pop, up }));
     context.every(CONNECTION_CHECK_MS, { type: 'check-connections' });
     context.every(REBUILD_MS, { type: 'tick' });
     this.#rebuild();
@@ -127,7 +127,7 @@ class Router implements Behavior<Message> {
     this.#context.schedule(GATHER_MS, { type: 'rebuild' });
   }
 
-  stop(): void {
+  release(): void {
     this.#unwatch();
   }
 

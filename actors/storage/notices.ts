@@ -1,4 +1,4 @@
-import { coded, codeOf, type PresageError } from '../../protocol/errors.ts';
+import { codeOf, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
@@ -9,14 +9,16 @@ import {
   type NoticesCall,
   type NoticesReply,
 } from '../../protocol/notices/messages.ts';
-import { isOfKind, type Notice, type UnverifiedNotice, type Verify } from '../../protocol/notices/notice.ts';
+import { isOfKind, type Notice, type Verify } from '../../protocol/notices/notice.ts';
 import { NOTICES_TICK_MS, Notices } from '../../protocol/notices/notices.ts';
 import type { NoticeRequest, NoticesEffect, NoticesInput } from '../../protocol/notices/steps.ts';
-import type { Gossip, Verdict } from '../../protocol/ports/gossip.ts';
+import type { Gossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import { publish, subscribe } from '../kernel/gossip.ts';
+import { MachineShell, type Performers } from '../kernel/machine.ts';
 import type { NoticeStore } from './notice-store.ts';
 
 /** Deadline of a call to a peer, ms: an fsync on a busy disk and a wide-area round trip. */
@@ -27,12 +29,11 @@ export type NoticesMessage =
   | { readonly type: 'issue'; readonly request: NoticeRequest; readonly reply: Reply<Acknowledged> }
   | { readonly type: 'status'; readonly reply: Reply<NoticesStatus> };
 
-/** The messages above, and those that the actor sends itself. */
-type Message =
-  NoticesMessage | { readonly type: 'tick' } | { readonly type: 'failed'; readonly error: PresageError };
+/** Public messages, and the private ones that only the actor itself can send. */
+type Message = NoticesMessage | Extract<NoticesInput, { type: 'tick' | 'peer' }>;
 
 export interface NoticesStatus {
-  /** Own purges that wait for acknowledgments. */
+  /** Number of this PoP's purges that wait for acknowledgments. */
   readonly unacknowledged: number;
   /** Connected peers that have the same notices as this PoP, as far as it knows. */
   readonly inSync: readonly PopId[];
@@ -52,7 +53,7 @@ export interface NoticesDeps {
   certified(pop: PopId): boolean;
   /** PoPs that the cluster knows, connected or not. */
   roster(): readonly PopId[];
-  /** Called with purges that have just taken effect, own ones included. */
+  /** Called with purges that have just taken effect, including those of this PoP. */
   purged(purges: readonly PurgeNotice[]): void;
 }
 
@@ -69,8 +70,7 @@ class NoticesActor implements Behavior<Message> {
   readonly #issues = new Map<number, Reply<Acknowledged>>();
   readonly #requests = new Map<number, PromiseWithResolvers<NoticesReply>>();
   readonly #unwatch: () => void;
-  readonly #writes = new Set<Promise<void>>();
-  #stopped = false;
+  readonly #shell: MachineShell<NoticesInput, NoticesEffect>;
   #token = 0;
 
   constructor(deps: NoticesDeps, context: ActorContext<Message>) {
@@ -78,21 +78,27 @@ class NoticesActor implements Behavior<Message> {
     this.#context = context;
     const { store, gossip, streams, peers, verify, alone } = deps;
     this.#machine = new Notices({
-      ...{
-        ledger: store.ledger,
-        verify,
-        standalone: alone,
-        damaged: store.damaged,
-        unwritten: store.unwritten(),
-      },
+      ledger: store.ledger,
+      verify,
+      standalone: alone,
+      damaged: store.damaged,
+      unwritten: store.unwritten(),
       certified: (pop) => deps.certified(pop),
       roster: () => deps.roster(),
     });
     store.reconciled = this.#machine.reconciled;
-    gossip.subscribe(NOTICES_TOPIC, (author, notices) => this.#gossiped(author, notices));
-    streams.handle(NOTICES_PROTOCOL, (from, call) => this.#requested(from, call));
-    this.#unwatch = peers.watch((peer, up) => this.#step({ type: 'peer', peer, up }));
-    for (const peer of peers.connected()) this.#step({ type: 'peer', peer, up: true });
+    this.#shell = new MachineShell(context, {
+      step: (input) => this.#machine.step(input, context.clock.now()),
+      perform: this.#performers(),
+    });
+    subscribe(context, gossip, NOTICES_TOPIC, (author, notices) => {
+      const { verdict, effects } = this.#machine.gossiped(author, notices, context.clock.now());
+      this.#shell.perform(effects);
+      return verdict;
+    });
+    streams.handle(NOTICES_PROTOCOL, (from, call) => context.serve(() => this.#requested(from, call)));
+    this.#unwatch = peers.watch((peer, up) => context.send({ type: 'peer', peer, up }));
+    for (const peer of peers.connected()) this.#shell.step({ type: 'peer', peer, up: true });
     context.every(NOTICES_TICK_MS, { type: 'tick' });
   }
 
@@ -101,11 +107,11 @@ class NoticesActor implements Behavior<Message> {
       case 'issue': {
         const token = ++this.#token;
         this.#issues.set(token, message.reply);
-        this.#step({ type: 'issue', token, request: message.request });
+        this.#shell.step({ type: 'issue', token, request: message.request });
         return;
       }
       case 'tick':
-        this.#step({ type: 'tick' });
+        this.#shell.step({ type: 'tick' });
         this.#context.metrics.gauge('purges', this.#deps.purges.size);
         this.#context.metrics.gauge('text_records', this.#deps.texts.size);
         return;
@@ -115,83 +121,50 @@ class NoticesActor implements Behavior<Message> {
           inSync: this.#machine.inSync(),
         });
         return;
-      case 'failed':
-        throw message.error;
+      case 'peer':
+        this.#shell.step(message);
     }
   }
 
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#unwatch();
-    await Promise.allSettled(this.#writes);
+  stop(): Promise<void> {
+    return this.#shell.settled('persist');
   }
 
-  #gossiped(author: PopId, notices: readonly UnverifiedNotice[]): Verdict {
-    if (this.#stopped) return { verdict: 'ignore', code: 'ACTOR_STOPPED' };
-    const { verdict, effects } = this.#machine.gossiped(author, notices, this.#context.clock.now());
-    for (const effect of effects) this.#perform(effect);
-    return verdict;
+  release(): void {
+    this.#unwatch();
+    for (const { reject } of this.#requests.values()) reject(new PresageError('ACTOR_STOPPED'));
   }
 
   #requested(from: PopId, call: NoticesCall): Promise<NoticesReply> {
     const answer = Promise.withResolvers<NoticesReply>();
     const token = ++this.#token;
     this.#requests.set(token, answer);
-    this.#step({ type: 'request', token, from, call });
+    this.#shell.step({ type: 'request', token, from, call });
     return answer.promise;
   }
 
-  /**
-   * Runs one step of the machine. Steps are synchronous, so they may come from the network and the disk as well as from
-   * the mailbox: a purge takes effect without waiting its turn, and the end of a write is never refused.
-   */
-  #step(input: NoticesInput): void {
-    if (this.#stopped) return;
-    try {
-      for (const effect of this.#machine.step(input, this.#context.clock.now())) this.#perform(effect);
-    } catch (error) {
-      this.#stopped = true;
-      this.#unwatch();
-      this.#context.self.tell({ type: 'failed', error: coded(error, 'ACTOR_FAILED') });
-    }
-  }
-
-  #perform(effect: NoticesEffect): void {
-    const { metrics } = this.#context;
-    switch (effect.type) {
-      case 'persist':
-        this.#write(effect.token, effect.puts, effect.removes);
-        return;
-      case 'publish':
-        this.#deps.gossip.publish(NOTICES_TOPIC, effect.notices).catch((error: unknown) => {
-          metrics.count('gossip_failures_total', { topic: 'notices', code: codeOf(error) });
-        });
-        return;
-      case 'call':
-        this.#call(effect.token, effect.peer, effect.call);
-        return;
-      case 'reply':
-        takeFrom(this.#requests, effect.token)?.resolve(effect.reply);
-        return;
-      case 'settled':
-        takeFrom(this.#issues, effect.token)?.ok(effect.result);
-        return;
-      case 'refused':
+  #performers(): Performers<NoticesInput, NoticesEffect> {
+    const { store, gossip } = this.#deps;
+    const { metrics, log } = this.#context;
+    return {
+      persist: ({ token, puts, removes }) => this.#write(token, puts, removes),
+      publish: ({ notices }) => void publish(this.#context, gossip, NOTICES_TOPIC, notices),
+      call: ({ token, peer, call }) => this.#call(token, peer, call),
+      reply: ({ token, reply }) => takeFrom(this.#requests, token)?.resolve(reply),
+      settled: ({ token, result }) => takeFrom(this.#issues, token)?.ok(result),
+      refused: ({ token, error }) => {
         // Requests of peers and of operators share one sequence of tokens.
-        takeFrom(this.#requests, effect.token)?.reject(effect.error);
-        takeFrom(this.#issues, effect.token)?.fail(effect.error);
-        return;
-      case 'applied':
-        this.#applied(effect.notices);
-        return;
-      case 'reconciled':
-        this.#deps.store.reconciled = effect.reconciled;
-        metrics.gauge('purges_reconciled', effect.reconciled ? 1 : 0);
-        this.#context.log.info(effect.reconciled ? 'purges are reconciled' : 'cut off from all peers');
-        return;
-      case 'fault':
-        this.#fault(effect);
-    }
+        takeFrom(this.#requests, token)?.reject(error);
+        takeFrom(this.#issues, token)?.fail(error);
+      },
+      applied: ({ notices }) => this.#applied(notices),
+      reconciled: ({ reconciled }) => {
+        store.reconciled = reconciled;
+        metrics.gauge('purges_reconciled', reconciled ? 1 : 0);
+        log.info(reconciled ? 'purges are reconciled' : 'partitioned from all peers');
+      },
+      fault: (fault) => this.#fault(fault),
+    };
   }
 
   #applied(notices: readonly Notice[]): void {
@@ -216,27 +189,25 @@ class NoticesActor implements Behavior<Message> {
     log.warn('a notice was not accepted', { peer: from, code });
   }
 
-  #call(token: number, peer: PopId, call: NoticesCall): void {
-    this.#deps.streams.call(peer, NOTICES_PROTOCOL, call, { deadlineMs: CALL_DEADLINE_MS }).then(
-      (reply) => this.#step({ type: 'answered', token, reply }),
+  #call(token: number, peer: PopId, call: NoticesCall): Promise<NoticesInput> {
+    return this.#deps.streams.call(peer, NOTICES_PROTOCOL, call, { deadlineMs: CALL_DEADLINE_MS }).then(
+      (reply) => ({ type: 'answered', token, reply }),
       (error: unknown) => {
         this.#context.metrics.count('purge_call_failures_total', { code: codeOf(error) });
-        this.#step({ type: 'failed', token });
+        return { type: 'failed', token };
       },
     );
   }
 
-  #write(token: number, puts: readonly Notice[], removes: readonly Notice[]): void {
-    const writing = this.#deps.store.write(puts, removes).then(
-      () => this.#step({ type: 'persisted', token }),
+  #write(token: number, puts: readonly Notice[], removes: readonly Notice[]): Promise<NoticesInput> {
+    return this.#deps.store.write(puts, removes).then(
+      () => ({ type: 'persisted', token }),
       (error: unknown) => {
         const code = codeOf(error, 'STORE_IO');
         this.#context.log.error('notices could not be written', { code, notices: puts.length });
-        this.#step({ type: 'not-persisted', token, code });
+        return { type: 'not-persisted', token, code };
       },
     );
-    this.#writes.add(writing);
-    writing.finally(() => this.#writes.delete(writing));
   }
 }
 

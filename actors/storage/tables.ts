@@ -43,7 +43,11 @@ const REPLICA = v.strictTuple([
 const VERSION = v.strictTuple([v.literal(1), blobHash, uint(), short, stamp]);
 
 const spec = <S extends v.GenericSchema>(name: string, schema: S) => ({
-  ...{ name, schema, maxBytes: MAX_RECORD_BYTES, depth: 4, elements: 40_000 },
+  name,
+  schema,
+  maxBytes: MAX_RECORD_BYTES,
+  depth: 4,
+  elements: 40_000,
 });
 
 const packStamp = ({ time, counter, pop }: Replica['version']) => [time, counter, pop];

@@ -83,12 +83,13 @@ function forecasterOf(
     members: () => membersOf(parts),
     epochMs: charter.current().epochMs,
     ready: () => void agreement.tell({ type: 'propose' }),
-    planned: ({ forecasts }) => void copier.tell({ type: 'forecast', forecasts }),
-    prefer: (preferred) =>
-      void router.tell({
+    planned: ({ forecasts, preferred }) => {
+      copier.tell({ type: 'forecast', forecasts });
+      router.tell({
         type: 'preferred',
         preferred: new Map(preferred.map(([site, region, pop]) => [preferredKey(site, region), pop])),
-      }),
+      });
+    },
   });
 }
 
@@ -102,7 +103,7 @@ function agreementOf(
   const machineOf = ({ setup }: AgreementMembership): AgreementMachine => ({
     join: (records) => planner.remote.join({ ...setup, records }),
     step: (input, now, at) => planner.remote.step(input, now, at),
-    heard: (from, bytes, now, at) => planner.remote.receive(from, bytes, now, at),
+    receive: (from, bytes, now, at) => planner.remote.receive(from, bytes, now, at),
   });
   return createAgreement(() => {
     const membership = planning.membership();

@@ -1,6 +1,5 @@
 import type { AgreementMessage } from '../demand/agreement.ts';
 import type { ForecasterMessage } from '../demand/forecaster.ts';
-import type { ObserverMessage } from '../demand/observer.ts';
 import type { SentinelMessage } from '../demand/sentinel.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import type { AnnouncerMessage } from '../replication/announcer.ts';
@@ -14,15 +13,15 @@ const commands = (capacity: number) => ({ capacity, overflow: 'refuse' }) as con
 /** Reports, of which only the newest matter. */
 const reports = (capacity: number) => ({ capacity, overflow: 'drop-oldest' }) as const;
 
-/** All actors of a PoP, with their mailboxes. */
+/** All actors of a PoP, with their mailboxes. Gossip and calls of peers count toward the capacity. */
 export const createReferences = (system: ActorSystem) => ({
   catalogue: system.reference<CatalogueMessage>('catalogue', commands(4_096)),
   notices: system.reference<NoticesMessage>('notices', commands(4_096)),
   copier: system.reference<CopierMessage>('copier', reports(1_024)),
   forecaster: system.reference<ForecasterMessage>('forecaster', reports(8_192)),
-  agreement: system.reference<AgreementMessage>('agreement', commands(256)),
+  agreement: system.reference<AgreementMessage>('agreement', commands(8_192)),
   sentinel: system.reference<SentinelMessage>('sentinel', reports(1_024)),
-  observer: system.reference<ObserverMessage>('observer', reports(256)),
+  observer: system.reference<never>('observer', reports(4_096)),
   router: system.reference<RouterMessage>('router', reports(1_024)),
   announcer: system.reference<AnnouncerMessage>('announcer', commands(256)),
 });

@@ -97,7 +97,11 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const demand = demandClock(clock, { offsetMs: config.clock.offset, speed: config.clock.speed });
   const origin = createOrigin({ responseTimeoutMs: config.http.originTimeout }, { clock, log, metrics });
   const trainer = await NetworkTrainer.open({
-    ...{ table: database.table(NEURAL_NETWORK), clock, random, log, metrics },
+    table: database.table(NEURAL_NETWORK),
+    clock,
+    random,
+    log,
+    metrics,
   });
   const pop = await startPop(
     config,

@@ -99,7 +99,7 @@ export class Member {
             forecast = new Participant(this.self, setup, view);
           },
           step: async (input, now) => forecast!.step(input, now),
-          heard: async (from, bytes, now) => forecast!.receive(from, bytes, now),
+          receive: async (from, bytes, now) => forecast!.receive(from, bytes, now),
         },
         joining: undefined,
         leave: () => new Uint8Array(0),

@@ -110,7 +110,6 @@ async function forecaster(options: {
       accuracy: options.accuracy ?? table(),
       epochMs: EPOCH_MS,
       planned: (_wanted, epoch) => void planned.push(epoch),
-      prefer: () => undefined,
     }),
   );
   await system.start(system.group('root', 'one-for-one', { restarts: 0, withinMs: 1 }, [actor]), (error) => {

@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import type { ObserverMessage } from '../../../actors/demand/observer.ts';
 import { createObserver, ObservationBuffer } from '../../../actors/demand/observer.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import { type Capacities, SUMMARY_TOPIC, type Summary } from '../../../protocol/demand/summary.ts';
@@ -48,7 +47,7 @@ async function observer(timerJitterMs = 0) {
   const observations = new ObservationBuffer(metrics);
   const system = new ActorSystem({ clock, log: silentLog, metrics, yieldTurn: settled });
   const actor = system.run(
-    system.reference<ObserverMessage>('observer', MAILBOX),
+    system.reference<never>('observer', MAILBOX),
     createObserver({
       ...{ observations, gossip, epochMs: EPOCH_MS, sequence: 100 },
       demand: { speed: 1, now: () => clock.now(), at: (real) => real },
@@ -97,15 +96,15 @@ describe('the observer', () => {
     const own = published[0]!;
     shared.length = 0;
     const theirs = SUMMARY_TOPIC.message.encode({ ...own, pop: pop('b') });
-    expect(heard.receive?.(pop('b'), theirs)).toEqual({ verdict: 'accept' });
-    expect(heard.receive?.(pop('b'), theirs)).toEqual({ verdict: 'ignore', code: 'WIRE_STALE' });
-    expect(heard.receive?.(pop('c'), theirs)).toEqual({ verdict: 'reject', code: 'WIRE_ORIGIN' });
+    expect(await heard.receive?.(pop('b'), theirs)).toEqual({ verdict: 'accept' });
+    expect(await heard.receive?.(pop('b'), theirs)).toEqual({ verdict: 'ignore', code: 'WIRE_STALE' });
+    expect(await heard.receive?.(pop('c'), theirs)).toEqual({ verdict: 'reject', code: 'WIRE_ORIGIN' });
     const later = { ...own, pop: pop('c'), from: own.from + 1e9, to: own.to + 1e9 };
-    expect(heard.receive?.(pop('c'), SUMMARY_TOPIC.message.encode(later))).toEqual({
+    expect(await heard.receive?.(pop('c'), SUMMARY_TOPIC.message.encode(later))).toEqual({
       verdict: 'ignore',
       code: 'WIRE_FUTURE',
     });
-    expect(heard.receive?.(pop('c'), Uint8Array.of(0x91, 0x91))).toMatchObject({ verdict: 'reject' });
+    expect(await heard.receive?.(pop('c'), Uint8Array.of(0x91, 0x91))).toMatchObject({ verdict: 'reject' });
     expect(shared.map((summary) => summary.pop)).toEqual([pop('b')]);
   });
 });
