@@ -1,11 +1,11 @@
 import { CHUNK_BYTES } from '../../protocol/ports/blobs.ts';
 
-/** Unused buffers that are kept. */
+/** Maximum number of idle buffers. */
 const KEPT_MAX = 32;
 
 /**
- * Buffers of one chunk that are used again. Fresh ones lie outside of the heap, and V8 collects all garbage for each few
- * dozen megabytes of them.
+ * A pool of chunk-sized buffers. Allocating new ones would trigger a full garbage collection every few dozen megabytes,
+ * because they count as external memory.
  */
 export class ChunkBuffers {
   readonly #free: Buffer[] = [];
@@ -14,8 +14,8 @@ export class ChunkBuffers {
     return this.#free.pop() ?? Buffer.allocUnsafeSlow(CHUNK_BYTES);
   }
 
-  /** Takes back a buffer that nobody reads or writes any more. */
-  give(buffer: Buffer): void {
+  /** Returns a buffer to the pool. It must no longer be read or written. */
+  release(buffer: Buffer): void {
     if (this.#free.length < KEPT_MAX) this.#free.push(buffer);
   }
 }

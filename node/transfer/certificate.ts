@@ -13,8 +13,8 @@ const ED25519 = der(0x30, der(0x06, Buffer.of(0x2b, 0x65, 0x70)));
 const COMMON_NAME = der(0x06, Buffer.of(0x55, 0x04, 0x03));
 
 /**
- * A new key with a self-signed certificate (X.509 version 1, RFC 5280). Peers compare its fingerprint with the signed
- * peer record, so nothing else in it matters. It does not expire, because RFC 5280 §4.1.2.5 has a date for that.
+ * Creates a key and a self-signed certificate (X.509 version 1) that never expires (RFC 5280 §4.1.2.5). Peers only
+ * compare its fingerprint with the signed peer record.
  */
 export function createCertificate(name: string): TransferCertificate {
   const { privateKey, publicKey } = generateKeyPairSync('ed25519');
@@ -24,7 +24,7 @@ export function createCertificate(name: string): TransferCertificate {
   };
 }
 
-/** As `createCertificate`; writes both into the data directory, so that the operator can use them with curl. */
+/** Creates a key and certificate, and writes them to `transfer.pem`, so that the operator can use them with curl. */
 export async function writeCertificate(dataDir: string, name: string): Promise<TransferCertificate> {
   const created = createCertificate(name);
   const file = join(dataDir, 'transfer.pem');
@@ -35,7 +35,7 @@ export async function writeCertificate(dataDir: string, name: string): Promise<T
 
 function selfSigned(name: string, privateKey: KeyObject, publicKey: KeyObject): Buffer {
   const subject = der(0x30, der(0x31, der(0x30, COMMON_NAME, der(0x0c, Buffer.from(name)))));
-  // A serial number is positive: its first bit is 0, and its first byte is not.
+  // The leading 1 keeps the serial number positive and its DER encoding minimal.
   const serial = Buffer.concat([Buffer.of(1), randomBytes(15)]);
   const validity = der(0x30, time('20200101000000Z'), time('99991231235959Z'));
   const key = publicKey.export({ type: 'spki', format: 'der' });

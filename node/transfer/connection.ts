@@ -10,42 +10,41 @@ const STATUS_LINE = 'HTTP/1.1 ';
 /** Longest body of an error response, bytes. */
 const ERROR_MAX = 1024;
 const CONNECT_MS = 3_000;
-/** Chunks that have arrived and are being written; above it the connection is not read. */
+/** Number of concurrent chunk writes at which the connection stops reading (backpressure). */
 const WRITING_MAX = 4;
 /** An unused connection is closed after this time, ms. */
 const IDLE_MS = 30_000;
 
-/** How long a peer is waited for. */
-export interface Patience {
-  /** Longest time without a byte while something is requested, ms. */
+export interface Timeouts {
+  /** Maximum time without data while a request is pending, ms. */
   readonly silenceMs: number;
-  /** Longest time for one chunk, ms, so that a peer that sends a few bytes now and then does not hold it. */
+  /** Maximum time for one chunk, ms, so that a peer cannot stall a transfer by trickling bytes. */
   readonly chunkMs: number;
 }
 
-const PATIENCE: Patience = { silenceMs: 5_000, chunkMs: 60_000 };
+const TIMEOUTS: Timeouts = { silenceMs: 5_000, chunkMs: 60_000 };
 
-/** Where a PoP serves contents to its peers. */
+/** Address of a PoP's transfer port. */
 export interface TransferAddress {
   readonly host: string;
   readonly port: number;
 }
 
 export interface ConnectionOptions {
-  /** Fingerprint of the certificate that the peer has to show. */
+  /** Fingerprint of the certificate that the peer must present. */
   readonly fingerprint: string;
   readonly own: TransferCertificate;
   readonly buffers: ChunkBuffers;
-  readonly patience?: Patience;
+  readonly timeouts?: Timeouts;
 }
 
 export interface RangeRequest {
   readonly content: BlobHash;
   readonly token: string;
-  /** First byte, and how many. */
+  /** Offset of the first byte. */
   readonly start: number;
   readonly length: number;
-  /** Receives the bytes, which may be overwritten after it has resolved. */
+  /** Receives the bytes. Their buffer is reused once the promise settles. */
   readonly accept: (bytes: Buffer) => Promise<void>;
 }
 
@@ -55,36 +54,36 @@ interface Pending extends RangeRequest {
 }
 
 /**
- * A connection to the transfer port of a peer. Requests are sent at once and answered in order, so that the path stays
- * full. The TLS layer writes each body directly into a buffer that is used again.
+ * A connection to the transfer port of a peer. Requests are pipelined to keep it busy. The TLS layer writes each body
+ * directly into a pooled buffer.
  */
 export class PeerConnection {
   readonly #socket: TLSSocket;
   readonly #buffers: ChunkBuffers;
-  readonly #patience: Patience;
+  readonly #timeouts: Timeouts;
   readonly #pending: Pending[] = [];
   readonly #head = Buffer.allocUnsafeSlow(HEAD_MAX);
   #headBytes = 0;
-  /** The buffer of the body that is being received, if one is. */
+  /** Buffer of the body that is being received; undefined between bodies. */
   #body: Buffer | undefined;
   #bodyBytes = 0;
   #bodyLength = 0;
-  /** When its first byte arrived, monotonic ms. */
+  /** Arrival time of the body's first byte, monotonic ms. */
   #begunAt = 0;
-  /** The body says why there is no content. */
+  /** Whether the current response is an error response. */
   #refused = false;
   #writing = 0;
-  #late: NodeJS.Timeout | undefined;
+  #chunkTimer: NodeJS.Timeout | undefined;
   #failure: PresageError | undefined;
 
   private constructor(
     socket: (onread: OnRead) => TLSSocket,
-    { buffers, patience = PATIENCE }: ConnectionOptions,
+    { buffers, timeouts = TIMEOUTS }: ConnectionOptions,
   ) {
     this.#buffers = buffers;
-    this.#patience = patience;
+    this.#timeouts = timeouts;
     this.#socket = socket({
-      buffer: () => this.#free(),
+      buffer: () => this.#nextBuffer(),
       callback: (count) => this.#received(count),
     });
     this.#socket.on('error', (error) =>
@@ -93,10 +92,10 @@ export class PeerConnection {
     this.#socket.on('close', () =>
       this.#close(new PresageError('WIRE_TRUNCATED', 'the peer closed the connection')),
     );
-    this.#socket.on('timeout', () => this.#silent());
+    this.#socket.on('timeout', () => this.#timedOut());
   }
 
-  /** Connects and compares the certificate. Fails with `TRANSFER_UNREACHABLE` or `TRANSFER_IDENTITY`. */
+  /** Connects and compares the certificate. Throws `TRANSFER_UNREACHABLE` or `TRANSFER_IDENTITY`. */
   static open({ host, port }: TransferAddress, options: ConnectionOptions): Promise<PeerConnection> {
     const { fingerprint, own } = options;
     return new Promise((resolve, reject) => {
@@ -123,16 +122,14 @@ export class PeerConnection {
     });
   }
 
-  /** Requests that are not answered yet. */
-  get load(): number {
-    return this.#pending.length;
-  }
-
   get isOpen(): boolean {
     return this.#failure === undefined;
   }
 
-  /** Resolves when the bytes have been accepted, with the time from the first one to the last one, ms. Fails as `accept` does, as the peer says, or with `PEER_TIMEOUT` or `WIRE_*`. */
+  /**
+   * Fetches a range and passes it to `accept`. Returns the time from its first byte to its last, ms. Throws
+   * `PEER_TIMEOUT`, `WIRE_*`, or the error of the peer or of `accept`.
+   */
   fetch(request: RangeRequest): Promise<number> {
     return new Promise((done, fail) => {
       if (this.#failure) {
@@ -153,24 +150,24 @@ export class PeerConnection {
     this.#close(new PresageError('CANCELLED', 'the connection was closed'));
   }
 
-  /** The next response is due from now on. */
+  /** Restarts the timeouts for the next response. */
   #expect(): void {
-    clearTimeout(this.#late);
+    clearTimeout(this.#chunkTimer);
     const isExpected = this.#pending.length > 0;
-    this.#socket.setTimeout(isExpected ? this.#patience.silenceMs : IDLE_MS);
-    this.#late = isExpected
-      ? setTimeout(() => this.#close(new PresageError('PEER_TIMEOUT')), this.#patience.chunkMs)
+    this.#socket.setTimeout(isExpected ? this.#timeouts.silenceMs : IDLE_MS);
+    this.#chunkTimer = isExpected
+      ? setTimeout(() => this.#close(new PresageError('PEER_TIMEOUT')), this.#timeouts.chunkMs)
       : undefined;
   }
 
-  #silent(): void {
+  #timedOut(): void {
     // A slow disk is not the peer's fault.
     if (this.#writing >= WRITING_MAX) return;
-    this.#close(new PresageError('PEER_TIMEOUT', 'nothing heard from the transfer port'));
+    this.#close(new PresageError('PEER_TIMEOUT', 'no data received from the transfer port'));
   }
 
-  /** Where the next bytes go. The TLS layer would never return from a buffer without room. */
-  #free(): Buffer {
+  /** Returns the buffer for the next bytes. It must not be empty, or the TLS layer would loop forever. */
+  #nextBuffer(): Buffer {
     if (this.#failure) return this.#head;
     return this.#body?.subarray(this.#bodyBytes, this.#bodyLength) ?? this.#head.subarray(this.#headBytes);
   }
@@ -194,23 +191,24 @@ export class PeerConnection {
     return false;
   }
 
-  /** Reads the head of a response. False if more bytes have to come before the next one can be read. */
+  /** Parses the head of a response. Returns true if its body is complete too, so that the next head can follow. */
   #begin(): boolean {
     const [request] = this.#pending;
-    if (!request) throw new PresageError('WIRE_TRAILING', 'bytes that nobody requested');
+    if (!request) throw new PresageError('WIRE_TRAILING', 'received data without a pending request');
     const begun = this.#head.toString('latin1', 0, Math.min(this.#headBytes, STATUS_LINE.length));
     if (!STATUS_LINE.startsWith(begun))
-      throw new PresageError('WIRE_TRAILING', 'a body is longer than was promised');
+      throw new PresageError('WIRE_TRAILING', 'a body is longer than its Content-Length');
     const end = this.#head.subarray(0, this.#headBytes).indexOf('\r\n\r\n');
     if (end < 0) {
-      if (this.#headBytes === HEAD_MAX) throw new PresageError('WIRE_TOO_LARGE', 'a head without end');
+      if (this.#headBytes === HEAD_MAX)
+        throw new PresageError('WIRE_TOO_LARGE', 'the response head is too large');
       return false;
     }
     const head = this.#head.toString('latin1', 0, end);
     const length = Number(/^content-length: *(\d{1,15})$/im.exec(head)?.[1] ?? Number.NaN);
     this.#refused = !head.startsWith('206', STATUS_LINE.length);
     if (this.#refused ? !(length <= ERROR_MAX) : length !== request.length)
-      throw new PresageError('CONTENT_MISMATCH', `${length} bytes where ${request.length} were requested`);
+      throw new PresageError('CONTENT_MISMATCH', `expected ${request.length} bytes, got ${length}`);
     const body = this.#buffers.take();
     const first = Math.min(length, this.#headBytes - end - 4);
     this.#head.copy(body, 0, end + 4, end + 4 + first);
@@ -231,7 +229,7 @@ export class PeerConnection {
     this.#expect();
     if (this.#refused) {
       request?.fail(refusalOf(bytes.toString('latin1')));
-      this.#buffers.give(body);
+      this.#buffers.release(body);
       return;
     }
     this.#writing += 1;
@@ -239,7 +237,7 @@ export class PeerConnection {
       ?.accept(bytes)
       .then(() => request.done(ms), request.fail)
       .finally(() => {
-        this.#buffers.give(body);
+        this.#buffers.release(body);
         this.#writing -= 1;
         if (this.#writing === WRITING_MAX - 1) this.#socket.resume();
       });
@@ -248,9 +246,9 @@ export class PeerConnection {
   #close(error: PresageError): void {
     if (this.#failure) return;
     this.#failure = error;
-    clearTimeout(this.#late);
+    clearTimeout(this.#chunkTimer);
     this.#socket.destroy();
-    // The TLS layer may still write into the buffer of a body that was cut off, so nobody else gets it.
+    // Do not return an incomplete body's buffer to the pool, because the TLS layer may still write to it.
     for (const { fail } of this.#pending.splice(0)) fail(error);
   }
 }
@@ -260,7 +258,7 @@ interface OnRead {
   readonly callback: (count: number) => boolean;
 }
 
-/** An error response begins with the code. */
+/** Parses the body of an error response, which starts with the error code. */
 function refusalOf(text: string): PresageError {
   const [code = ''] = text.split(/\s/, 1);
   return code in ERRORS

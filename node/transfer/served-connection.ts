@@ -2,9 +2,9 @@ import type { TLSSocket } from 'node:tls';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import { HEADER_BYTES_MAX, type Head, readHead } from '../http/connections/request-head.ts';
 
-/** Longest time that a peer may take to read what is written at a time, ms. */
+/** Maximum time that a peer may take to read one write, ms. */
 const READ_MS = 30_000;
-/** An unused connection is closed after this time, ms; later than a peer closes it. */
+/** Idle timeout, ms. It exceeds the client's, so that the client closes first. */
 const IDLE_MS = 45_000;
 const STATUS: Partial<Record<ErrorCode, string>> = {
   HTTP_MALFORMED: '400 Bad Request',
@@ -14,14 +14,14 @@ const STATUS: Partial<Record<ErrorCode, string>> = {
 };
 
 /**
- * A connection of a peer to the transfer port. Peers send requests ahead; they are answered one after the other, so that
- * each connection takes the memory of one chunk. Node's own server does not read on reliably after such requests.
+ * A peer's connection to the transfer port. Pipelined requests are handled one at a time, so each connection needs
+ * memory for only one chunk. Node's HTTP server does not reliably resume reading after pipelined requests.
  */
 export class ServedConnection {
   readonly socket: TLSSocket;
   readonly #answer: (head: Head, connection: ServedConnection) => Promise<void>;
   readonly #refused: (code: ErrorCode) => void;
-  /** Received and not read yet. */
+  /** Received bytes that have not been parsed yet. */
   #rest: Buffer = Buffer.alloc(0);
   #isBusy = false;
 
@@ -44,7 +44,7 @@ export class ServedConnection {
     });
   }
 
-  /** Resolves when the system has taken the bytes, or the connection has closed. Fails with `PEER_TIMEOUT`. */
+  /** Resolves when the system has taken the bytes, or the connection has closed. Throws `PEER_TIMEOUT`. */
   readonly write = (bytes: Uint8Array): Promise<void> =>
     new Promise((resolve, reject) => {
       const late = setTimeout(() => reject(new PresageError('PEER_TIMEOUT')), READ_MS);
@@ -54,7 +54,7 @@ export class ServedConnection {
       });
     });
 
-  /** Answers what has been received, request by request. */
+  /** Handles the buffered requests in order. */
   async #read(): Promise<void> {
     if (this.#isBusy) return;
     this.#isBusy = true;
@@ -62,7 +62,7 @@ export class ServedConnection {
       try {
         await this.#answer(head, this);
       } catch (error) {
-        this.#refuse(coded(error));
+        this.#sendError(coded(error));
       }
     }
     this.#isBusy = false;
@@ -74,15 +74,15 @@ export class ServedConnection {
     const head = readHead(this.#rest);
     if (head) this.#rest = this.#rest.subarray(head.length);
     else if (this.#rest.length >= HEADER_BYTES_MAX || this.#rest.includes('\r\n\r\n')) {
-      this.#refuse(new PresageError('HTTP_MALFORMED'));
+      this.#sendError(new PresageError('HTTP_MALFORMED'));
       this.socket.destroySoon();
     }
     return head;
   }
 
-  #refuse({ code, message }: PresageError): void {
+  #sendError({ code, message }: PresageError): void {
     this.#refused(code);
-    // A response that has begun cannot become another one.
+    // These errors can occur after the head was sent, when it is too late for an error response.
     if (code === 'PEER_TIMEOUT' || code === 'CONTENT_MISMATCH' || code === 'INTERNAL') {
       this.socket.destroy();
       return;

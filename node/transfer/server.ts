@@ -13,9 +13,9 @@ import { ServedConnection } from './served-connection.ts';
 import { SharedFiles } from './shared-files.ts';
 import { checkToken } from './token.ts';
 
-/** Connections of one peer. */
+/** Maximum connections per peer. */
 const PEER_CONNECTIONS = 16;
-/** Connections without a valid certificate, from one network and in total; the oldest is closed for one more. */
+/** Maximum unauthenticated connections per network and in total. At the limit, the oldest one is closed. */
 const UNKNOWN_OF_NETWORK = 32;
 const UNKNOWN_CONNECTIONS = 512;
 const HANDSHAKE_MS = 5_000;
@@ -27,15 +27,15 @@ export interface ServerOptions extends BlobPlace {
 }
 
 interface ServerDeps {
-  /** A content that is still arriving here. */
+  /** Returns the file of a blob that this PoP is still fetching. */
   readonly partial: (content: BlobHash) => Promise<ChunkFile> | undefined;
   readonly buffers: ChunkBuffers;
   readonly metrics: Metrics;
 }
 
 /**
- * Serves contents to peers over HTTPS: `GET /HASH` with a token, and a range if not all of it is wanted. The operator needs
- * no token: whoever has this PoP's own certificate can read its disk as well.
+ * Serves blobs to peers over HTTPS: `GET /HASH` with a token and an optional range. A client with this PoP's own
+ * certificate needs no token, because it could read the disk anyway.
  */
 export class TransferServer {
   readonly #options: ServerOptions;
@@ -46,7 +46,7 @@ export class TransferServer {
   readonly #peers = new Map<PopId, string>();
   /** Connections by the fingerprint of a valid certificate. */
   readonly #connections = new Map<string, Set<TLSSocket>>();
-  /** Connections that have shown no valid certificate, by address and port. */
+  /** Unauthenticated connections, by address and port. */
   readonly #unknown = new Map<string, { readonly socket: Socket; readonly network: string }>();
   readonly #own: string;
 
@@ -62,7 +62,7 @@ export class TransferServer {
         handshakeTimeout: HANDSHAKE_MS,
       },
       (socket) => {
-        this.#owner(socket);
+        this.#authenticate(socket);
         new ServedConnection(socket, this.#send, (code) => this.#refused(code));
       },
     );
@@ -70,7 +70,7 @@ export class TransferServer {
     this.#server.on('tlsClientError', () => undefined);
   }
 
-  /** Listens and returns the port. Fails as the system does. */
+  /** Listens and returns the port. Throws system errors such as `EADDRINUSE`. */
   async listen(host: string, port: number): Promise<number> {
     await new Promise<void>((resolve, reject) => {
       this.#server.once('error', reject);
@@ -115,8 +115,8 @@ export class TransferServer {
     socket.once('close', () => this.#unknown.delete(name));
   }
 
-  /** Fingerprint of the PoP that a connection belongs to, if its certificate is valid. */
-  #owner(socket: TLSSocket): string | undefined {
+  /** Authenticates and registers a connection. Returns its fingerprint, or undefined if that is not admitted. */
+  #authenticate(socket: TLSSocket): string | undefined {
     const certificate = socket.getPeerX509Certificate();
     const fingerprint = certificate && fingerprintOf(certificate);
     const connections = fingerprint && this.#connections.get(fingerprint);
@@ -134,7 +134,7 @@ export class TransferServer {
   }
 
   readonly #send = async (head: Head, connection: ServedConnection): Promise<void> => {
-    const fingerprint = this.#owner(connection.socket);
+    const fingerprint = this.#authenticate(connection.socket);
     if (fingerprint === undefined) throw new PresageError('TRANSFER_IDENTITY');
     const content = head.target.slice(1);
     if (head.method !== 'GET' || !isBlobHash(content)) throw new PresageError('HTTP_MALFORMED');
@@ -153,7 +153,7 @@ export class TransferServer {
     const range = fieldOf(head, 'range');
     const { start, end } = rangeOf(range, file.size);
     if (!file.has(start, end))
-      throw new PresageError('CONTENT_MISSING', 'The chunk has not arrived here yet.');
+      throw new PresageError('CONTENT_MISSING', 'the chunk has not arrived here yet');
     const status = range === undefined ? '200 OK' : '206 Partial Content';
     const place = range === undefined ? '' : `Content-Range: bytes ${start}-${end - 1}/${file.size}\r\n`;
     socket.write(`HTTP/1.1 ${status}\r\nContent-Length: ${end - start}\r\n${place}\r\n`);
@@ -162,7 +162,7 @@ export class TransferServer {
       const part = await file.read(buffer, at, end);
       at += part.length;
       await write(part);
-      this.#deps.buffers.give(buffer);
+      this.#deps.buffers.release(buffer);
     }
   }
 

@@ -1,4 +1,4 @@
-/** How long a file stays open after its last use, ms: the next chunk of the same content usually follows at once. */
+/** Time that a file stays open after its last use, ms. The request for the next chunk usually follows immediately. */
 const LINGER_MS = 1_000;
 
 interface Shared<F> {
@@ -11,7 +11,7 @@ interface Shared<F> {
 export class SharedFiles<F extends { close(): Promise<void> }> {
   readonly #files = new Map<string, Shared<F>>();
 
-  /** Calls `work` with the file of that name, which `open` opens unless it is open. */
+  /** Calls `work` with the named file, opening it first if necessary. */
   async use<T>(name: string, open: () => Promise<F>, work: (file: F) => Promise<T>): Promise<T> {
     const known = this.#files.get(name);
     const shared = known ?? { opening: open(), users: 0, closing: undefined };

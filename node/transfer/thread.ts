@@ -13,18 +13,18 @@ import { PeerConnection, type TransferAddress } from './connection.ts';
 import { type ServerOptions, TransferServer } from './server.ts';
 import { SharedFiles } from './shared-files.ts';
 
-/** Requests that a connection is given before another one is opened. */
+/** Number of pending requests per connection at which another connection is opened. */
 const LOAD_MAX = 2;
 const ARRIVING_MAX = 1_024;
 
-/** Where a PoP serves contents, as it says in its signed record. */
+/** The transfer endpoints of a PoP, from its signed peer record. */
 export interface TransferPeer {
   readonly pop: PopId;
   readonly fingerprint: string;
   readonly addresses: readonly TransferAddress[];
 }
 
-/** A failure as it crosses threads: errors would lose their codes. */
+/** An error as plain data, because an `Error` loses its code between threads. */
 export interface Failure {
   readonly code: ErrorCode;
   readonly message: string;
@@ -33,16 +33,16 @@ export interface Failure {
 interface Link {
   readonly opening: Promise<PeerConnection>;
   connection: PeerConnection | undefined;
-  /** Fetches that were given to it. */
+  /** Number of fetches in progress. */
   load: number;
 }
 
-/** Sends and receives contents in a worker thread, so that encryption, hashes and the disk do not delay clients. */
+/** Sends and receives blobs in a worker thread, so that encryption, hashes and the disk do not delay clients. */
 export class TransferThread {
   readonly #records = new ThreadRecords();
   readonly #buffers = new ChunkBuffers();
   readonly #files = new SharedFiles<ChunkFile>();
-  /** The latest assembler of each content that is arriving. */
+  /** The latest assembler of each blob that is arriving. */
   readonly #assemblers = new BoundedMap<BlobHash, number>(ARRIVING_MAX);
   readonly #peers = new Map<PopId, TransferPeer>();
   readonly #links = new Map<PopId, Set<Link>>();
@@ -63,7 +63,7 @@ export class TransferThread {
     }
   }
 
-  /** Exchanges contents with a PoP from now on, under what its latest record says. */
+  /** Allows transfers with a PoP, or updates its endpoints. */
   admit(peer: TransferPeer): void {
     const known = this.#peers.get(peer.pop);
     if (known && known.fingerprint !== peer.fingerprint) this.#disconnect(peer.pop);
@@ -78,7 +78,7 @@ export class TransferThread {
     this.#disconnect(pop);
   }
 
-  /** As `Transfers.fetch`, over one of at most `connections` connections. */
+  /** Implements `Transfers.fetch`, using at most `connections` connections to the peer. */
   async fetch(
     pop: PopId,
     connections: number,
@@ -111,7 +111,7 @@ export class TransferThread {
       `${assembler}`,
       () => ChunkFile.openPartial(this.#options!, chunk),
       (file) =>
-        this.#over(pop, connections, (connection) =>
+        this.#withConnection(pop, connections, (connection) =>
           connection.fetch({
             ...{ content, token, start, length },
             accept: (bytes) => file.write(chunk, bytes),
@@ -121,7 +121,7 @@ export class TransferThread {
   }
 
   /** Calls `work` with the least loaded connection to a peer. */
-  async #over(
+  async #withConnection(
     pop: PopId,
     connections: number,
     work: (connection: PeerConnection) => Promise<number>,
@@ -154,9 +154,10 @@ export class TransferThread {
   async #connect(pop: PopId): Promise<PeerConnection> {
     const peer = this.#peers.get(pop);
     let failure = new PresageError('TRANSFER_UNREACHABLE', 'the peer has no transfer port');
-    for (const address of peer?.addresses ?? []) {
+    if (!peer) throw failure;
+    const { fingerprint, addresses } = peer;
+    for (const address of addresses) {
       try {
-        const { fingerprint } = peer!;
         const { certificate: own } = this.#options!;
         return await PeerConnection.open(address, { fingerprint, own, buffers: this.#buffers });
       } catch (error) {

@@ -2,15 +2,14 @@ import { createHmac, timingSafeEqual } from 'node:crypto';
 import { PresageError } from '../../protocol/errors.ts';
 import type { BlobHash } from '../../protocol/ids.ts';
 
-/** How long a token is good for, s. */
 const LIFETIME_S = 60;
 const EXPIRY_BYTES = 4;
 const MAC_BYTES = 20;
 
-/** Seconds on a clock that all threads of the process share, and that nobody sets. */
+/** Monotonic time, s, which all threads of the process share. */
 const now = (): number => process.hrtime()[0];
 
-/** A token with which the owner of a certificate may fetch one content. Only `secret` is needed to check it. */
+/** Issues a token that lets the owner of a certificate fetch one blob. Checking it needs no state but `secret`. */
 export function issueToken(secret: Uint8Array, fingerprint: string, content: BlobHash): string {
   const expiry = Buffer.alloc(EXPIRY_BYTES);
   expiry.writeUInt32BE(now() + LIFETIME_S);
@@ -25,7 +24,7 @@ export function checkToken(secret: Uint8Array, fingerprint: string, content: Blo
     bytes.length === EXPIRY_BYTES + MAC_BYTES &&
     timingSafeEqual(bytes.subarray(EXPIRY_BYTES), macOf(secret, fingerprint, content, expiry));
   if (!isGenuine) throw new PresageError('TRANSFER_TOKEN');
-  if (expiry.readUInt32BE() < now()) throw new PresageError('TRANSFER_TOKEN', 'The token has expired.');
+  if (expiry.readUInt32BE() < now()) throw new PresageError('TRANSFER_TOKEN', 'the token has expired');
 }
 
 const macOf = (secret: Uint8Array, fingerprint: string, content: BlobHash, expiry: Uint8Array): Buffer =>

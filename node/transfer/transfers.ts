@@ -19,7 +19,7 @@ const HEAP_MB = 256;
 const REPORT_MS = 1_000;
 /** Delay before a thread that died is replaced, ms. */
 const RESTART_MS = 500;
-/** One connection fills a path with a shorter round trip than this, ms; each further one adds as much. */
+/** Round trip up to which one connection saturates a path, ms. Each further multiple adds a connection. */
 const FILLED_MS = 50;
 const CONNECTIONS_MAX = 4;
 
@@ -28,7 +28,7 @@ export interface TransferOptions {
   /** Directory and key of the blob store. */
   readonly directory: string;
   readonly encryptionKey: Uint8Array;
-  /** Where peers are served; `undefined` for nowhere. */
+  /** Address of the transfer port. If undefined, this PoP only fetches. */
   readonly listen: TransferAddress | undefined;
 }
 
@@ -38,14 +38,14 @@ export interface TransferDeps {
   readonly metrics: Metrics;
   /** Measured round trip to a peer, ms. */
   readonly roundTripMs: (pop: PopId) => number | undefined;
-  /** Tests pass their own, so that they can end the thread. */
+  /** Replaces `startTransferThread`, so that tests can terminate the thread. */
   readonly startThread?: typeof startTransferThread;
 }
 
 export const startTransferThread = (): Thread<TransferThread> =>
   startThread<TransferThread>(import.meta.url, './thread', { heapMb: HEAP_MB });
 
-/** Moves contents between PoPs over HTTPS, in a thread of its own, which is replaced if it dies. */
+/** Transfers blobs between PoPs over HTTPS. The work runs in a worker thread, which is restarted if it dies. */
 export class HttpsTransfers implements Transfers {
   readonly fingerprint: string;
   readonly #options: ServerOptions;
@@ -64,7 +64,7 @@ export class HttpsTransfers implements Transfers {
     this.fingerprint = fingerprintOf(new X509Certificate(options.certificate.certificate));
   }
 
-  /** Fails with `CONFIG_INVALID` if the address cannot be listened on. */
+  /** Throws `CONFIG_INVALID` if the address cannot be listened on. */
   static async start(options: TransferOptions, deps: TransferDeps): Promise<HttpsTransfers> {
     const transfers = new HttpsTransfers(options, deps);
     await transfers.#start();
@@ -72,12 +72,12 @@ export class HttpsTransfers implements Transfers {
     return transfers;
   }
 
-  /** Where peers are served, with the port that the system chose. */
+  /** Address of the transfer port, with the port number that was actually bound. */
   get address(): TransferAddress | undefined {
     return this.#listen;
   }
 
-  /** Exchanges contents with a PoP from now on, under what its latest record says. */
+  /** Allows transfers with a PoP, or updates its endpoints. */
   admit(pop: PopId, { fingerprint, addresses }: TransferRecord): void {
     const peer = { pop, fingerprint, addresses: addresses.map(addressOf) };
     this.#peers.set(pop, peer);
@@ -140,7 +140,7 @@ export class HttpsTransfers implements Transfers {
 
   #replace(error: unknown): void {
     this.#deps.metrics.count('errors_total', { code: 'WORKER_FAILED' });
-    this.#deps.log.error('the transfer thread died and is replaced', { error: coded(error).message });
+    this.#deps.log.error('transfer thread died; restarting it', { error: coded(error).message });
     this.#deps.clock.after(RESTART_MS, () => {
       if (!this.#closed) this.#start().catch((failure: unknown) => this.#replace(failure));
     });
@@ -161,7 +161,7 @@ function addressOf(multiaddr: string): TransferAddress {
   return { host, port: Number(port) };
 }
 
-/** The outcome of `work`, or `CANCELLED` as soon as the signal says so. */
+/** Waits for `work`, but throws `CANCELLED` as soon as the signal aborts. */
 function until<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (!signal) return work;
   return new Promise((resolve, reject) => {

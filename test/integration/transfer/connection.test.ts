@@ -18,7 +18,7 @@ afterEach(() => {
   for (const one of open.splice(0)) 'destroy' in one ? one.destroy() : one.close();
 });
 
-/** Connects to a peer that answers its `turn`th request so. */
+/** Connects to a fake peer that calls `answer` for each request, with its number. */
 async function connectTo(
   answer: (socket: TLSSocket, turn: number) => void,
   expected = fingerprint,
@@ -36,7 +36,7 @@ async function connectTo(
   const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port };
   const connection = await PeerConnection.open(address, {
     ...{ fingerprint: expected, own, buffers: new ChunkBuffers() },
-    patience: { silenceMs: 300, chunkMs: 1_000 },
+    timeouts: { silenceMs: 300, chunkMs: 1_000 },
   });
   open.push(connection);
   return connection;
@@ -46,7 +46,7 @@ const head = (length: number, status = '206 Partial Content') =>
   `HTTP/1.1 ${status}\r\nContent-Length: ${length}\r\n\r\n`;
 const fill = (letter: string, length = LENGTH) => Buffer.alloc(length, letter);
 
-/** Fetches two ranges at once; what has been received of each, or the code of its failure. */
+/** Fetches two ranges concurrently. Returns a summary of each body, or its error code. */
 async function fetchTwo(connection: PeerConnection): Promise<readonly string[]> {
   const fetch = async (start: number) => {
     let received = '';
@@ -63,8 +63,8 @@ async function fetchTwo(connection: PeerConnection): Promise<readonly string[]> 
   return Promise.all([fetch(0), fetch(LENGTH)]);
 }
 
-describe('a connection to a transfer port', () => {
-  it('brings each body to its request, however the bytes are cut', async () => {
+describe('PeerConnection', () => {
+  it('matches each body to its request, however the bytes are split', async () => {
     const connection = await connectTo(async (socket, turn) => {
       if (turn > 0) return;
       const sent = Buffer.concat([
@@ -77,13 +77,13 @@ describe('a connection to a transfer port', () => {
     expect(await fetchTwo(connection)).toEqual([`${LENGTH} a`, `${LENGTH} b`]);
   });
 
-  it('is refused where another certificate is shown', async () => {
+  it('rejects a peer that presents an unexpected certificate', async () => {
     await expect(connectTo(() => undefined, 'cd'.repeat(32))).rejects.toMatchObject({
       code: 'TRANSFER_IDENTITY',
     });
   });
 
-  it('passes on why the peer refused, and fetches the rest', async () => {
+  it('reports the error code of a refusal and continues with the next request', async () => {
     const connection = await connectTo((socket, turn) => {
       const text = 'CONTENT_MISSING It is gone.\n';
       if (turn === 0) socket.write(head(text.length, '404 Not Found') + text);
@@ -93,10 +93,10 @@ describe('a connection to a transfer port', () => {
   });
 
   it.each([
-    ['a body that is longer than promised', fill('a', LENGTH + 50), LENGTH, 'WIRE_TRAILING'],
-    ['another length than was requested', fill('a', 50), 50, 'CONTENT_MISMATCH'],
-    ['a head without end', Buffer.alloc(9_000, 'HTTP/1.1 206 '), undefined, 'WIRE_TOO_LARGE'],
-  ])('gives up a peer that sends %s', async (_what, body, length, code) => {
+    ['a body that is longer than its Content-Length', fill('a', LENGTH + 50), LENGTH, 'WIRE_TRAILING'],
+    ['a body of the wrong length', fill('a', 50), 50, 'CONTENT_MISMATCH'],
+    ['an oversized head', Buffer.alloc(9_000, 'HTTP/1.1 206 '), undefined, 'WIRE_TOO_LARGE'],
+  ])('disconnects a peer that sends %s', async (_what, body, length, code) => {
     const connection = await connectTo((socket, turn) => {
       if (turn === 0)
         socket.write(length === undefined ? body : Buffer.concat([Buffer.from(head(length)), body]));
@@ -116,7 +116,7 @@ describe('a connection to a transfer port', () => {
       },
       'PEER_TIMEOUT',
     ],
-  ])('gives up a peer that %s', async (_what, next, code) => {
+  ])('disconnects a peer that %s', async (_what, next, code) => {
     const connection = await connectTo((socket, turn) => {
       if (turn === 0) socket.write(head(LENGTH) + 'a'.repeat(500), () => next(socket));
     });

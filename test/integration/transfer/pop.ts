@@ -52,7 +52,7 @@ export async function openTransferPop(
   };
 }
 
-/** Has two PoPs exchange contents, as their signed records would. */
+/** Admits two PoPs to each other's transfer ports. */
 export function introduce(one: TransferPop, other: TransferPop): void {
   for (const [a, b] of [
     [one, other],
@@ -68,7 +68,7 @@ export async function manifestAt({ blobs }: TransferPop, hash: BlobHash): Promis
   return { hash, size: blobs.size(hash) ?? 0, chunks: await blobs.chunkHashes(hash) };
 }
 
-/** Fetches what is missing of a content from a PoP that has given a token for it. */
+/** Fetches the missing chunks of a blob from the PoP that issued `token`. */
 export async function pull(
   { blobs, transfers }: TransferPop,
   from: PopId,

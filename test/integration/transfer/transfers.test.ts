@@ -22,19 +22,19 @@ beforeAll(async () => {
 });
 afterAll(() => Promise.all([server.close(), client.close()]));
 
-/** Sends `text` to the transfer port and returns all that comes back until the connection closes or says enough. */
-function say(text: string, { certificate, key }: TransferCertificate, enough = /\n$/): Promise<string> {
+/** Sends `text` to the transfer port. Returns the response once it matches `enough` or the connection closes. */
+function send(text: string, { certificate, key }: TransferCertificate, enough = /\n$/): Promise<string> {
   return new Promise((resolve) => {
     const { port } = server.transfers.address!;
     const socket = connect({ port, host: '127.0.0.1', cert: certificate, key, rejectUnauthorized: false });
-    let heard = '';
+    let received = '';
     const done = () => {
       socket.destroy();
-      resolve(heard);
+      resolve(received);
     };
     socket.on('data', (data) => {
-      heard += data.toString('latin1');
-      if (enough.test(heard)) done();
+      received += data.toString('latin1');
+      if (enough.test(received)) done();
     });
     socket.on('error', done).on('close', done);
     socket.write(text);
@@ -47,14 +47,14 @@ const get = (path: string, fields: Record<string, string> = {}): string =>
     .join('')}\r\n`;
 const refusals = (code: string) => server.metrics.total('transfers_refused_total', { code });
 
-describe('a transfer between two PoPs', () => {
-  it.each([false, true])('brings a content whole where it is stored encrypted: %s', async (encrypted) => {
+describe('HttpsTransfers', () => {
+  it.each([false, true])('fetches a complete blob (encrypted on disk: %s)', async (encrypted) => {
     await fetchAll(client, server, manifest, encrypted);
     expect((await collect(client.blobs.read(manifest.hash))).equals(bytes)).toBe(true);
     await client.blobs.delete(manifest.hash);
   });
 
-  it('brings a content again that has just been deleted', async () => {
+  it('fetches a blob again right after it was deleted', async () => {
     for (let round = 0; round < 3; round += 1) {
       await fetchAll(client, server, manifest);
       expect((await collect(client.blobs.read(manifest.hash))).equals(bytes)).toBe(true);
@@ -63,7 +63,7 @@ describe('a transfer between two PoPs', () => {
   });
 
   it.each([false, true])(
-    'passes on a chunk before the rest has come, encrypted on disk: %s',
+    'serves a chunk before the rest of the blob has arrived (encrypted on disk: %s)',
     async (encrypted) => {
       const third = await openTransferPop(5);
       introduce(third, client);
@@ -84,14 +84,14 @@ describe('a transfer between two PoPs', () => {
     },
   );
 
-  it('reads what its source stores encrypted', async () => {
+  it('fetches a blob that is encrypted at its source', async () => {
     const secret = chunksOf(1);
     const hash = await server.blobs.put(secret, { encrypted: true });
     await fetchAll(client, server, await manifestAt(server, hash), true);
     expect((await collect(client.blobs.read(hash))).equals(secret)).toBe(true);
   });
 
-  it('names the problem of a port that cannot be reached until it can be', async () => {
+  it('reports an unreachable port until a connection succeeds', async () => {
     const { fingerprint, address } = server.transfers;
     const stranger = await openTransferPop(4);
     introduce(server, stranger);
@@ -112,7 +112,7 @@ describe('a transfer between two PoPs', () => {
     await stranger.close();
   });
 
-  it('goes on in a new thread after the old one has died', async () => {
+  it('restarts its thread after it has died', async () => {
     const threads: ReturnType<typeof startTransferThread>[] = [];
     const start = () => {
       threads.push(startTransferThread());
@@ -133,7 +133,7 @@ describe('a transfer between two PoPs', () => {
     await pop.close();
   });
 
-  it('ends when one is revoked, and begins again when it is admitted', async () => {
+  it('refuses a dismissed peer until it is admitted again', async () => {
     const content = await manifestAt(server, await server.blobs.put(chunksOf(1)));
     await client.blobs.delete(manifest.hash);
     await fetchAll(client, server, manifest);
@@ -151,11 +151,11 @@ describe('a transfer between two PoPs', () => {
   });
 });
 
-describe('the transfer port', () => {
+describe('TransferServer', () => {
   const own = () => ({ authorization: `Bearer ${server.transfers.permit(client.pop, manifest.hash)}` });
 
-  it('refuses a certificate that no record of a peer names', async () => {
-    expect(await say(get(`/${manifest.hash}`, own()), createCertificate('stranger'))).toContain(
+  it('refuses a certificate that is in no peer record', async () => {
+    expect(await send(get(`/${manifest.hash}`, own()), createCertificate('stranger'))).toContain(
       'TRANSFER_IDENTITY',
     );
     await until('it is counted', () => refusals('TRANSFER_IDENTITY') > 0);
@@ -170,19 +170,19 @@ describe('the transfer port', () => {
     ['a body', () => ({ ...own(), 'content-length': '5' }), 'HTTP_MALFORMED'],
   ])('refuses %s', async (_what, fields, code) => {
     const before = refusals(code);
-    expect(await say(get(`/${manifest.hash}`, fields()), client.certificate)).toContain(code);
+    expect(await send(get(`/${manifest.hash}`, fields()), client.certificate)).toContain(code);
     await until('it is counted', () => refusals(code) > before);
   });
 
-  it('refuses a token for another content, and what it does not store', async () => {
+  it('refuses a token for another blob, and a request for a missing blob', async () => {
     const other = '0'.repeat(64);
-    expect(await say(get(`/${other}`, own()), client.certificate)).toContain('TRANSFER_TOKEN');
+    expect(await send(get(`/${other}`, own()), client.certificate)).toContain('TRANSFER_TOKEN');
     const token = server.transfers.permit(client.pop, other as never);
     const asked = get(`/${other}`, { authorization: `Bearer ${token}` });
-    expect(await say(asked, client.certificate)).toContain('CONTENT_MISSING');
+    expect(await send(asked, client.certificate)).toContain('CONTENT_MISSING');
   });
 
-  it('serves others while peers do not read, and strangers open connections without end', async () => {
+  it('keeps serving despite stalled readers and a flood of unauthenticated connections', async () => {
     const { port } = server.transfers.address!;
     const { certificate: cert, key } = client.certificate;
     const sockets: Socket[] = Array.from({ length: 8 }, () => {
@@ -198,11 +198,14 @@ describe('the transfer port', () => {
     for (const socket of sockets) socket.destroy();
   });
 
-  it.runIf(spawnSync('curl', ['--version']).status === 0)('shows the operator a range by curl', async () => {
-    const file = join(server.directory, 'transfer.pem');
-    await writeFile(file, server.certificate.certificate + server.certificate.key);
-    const url = `https://127.0.0.1:${server.transfers.address!.port}/${manifest.hash}`;
-    const { stdout } = spawnSync('curl', ['-sk', '--cert', file, '-r', '1048570-1048590', url]);
-    expect(stdout.equals(bytes.subarray(1048570, 1048591))).toBe(true);
-  });
+  it.runIf(spawnSync('curl', ['--version']).status === 0)(
+    'serves a range to curl with the PoP’s own certificate',
+    async () => {
+      const file = join(server.directory, 'transfer.pem');
+      await writeFile(file, server.certificate.certificate + server.certificate.key);
+      const url = `https://127.0.0.1:${server.transfers.address!.port}/${manifest.hash}`;
+      const { stdout } = spawnSync('curl', ['-sk', '--cert', file, '-r', '1048570-1048590', url]);
+      expect(stdout.equals(bytes.subarray(1048570, 1048591))).toBe(true);
+    },
+  );
 });
