@@ -32,13 +32,13 @@ const pathOf = (what: string, protocol: string) => `/${protocol}/${encodeURIComp
 const PROTOCOLS = ['http1', 'http2'] as const;
 type Protocol = (typeof PROTOCOLS)[number];
 
-interface Answer {
+interface ClientResponse {
   readonly status: number;
   readonly body: string;
   readonly source: unknown;
 }
 
-let get: (protocol: Protocol, what: string) => Promise<Answer>;
+let get: (protocol: Protocol, what: string) => Promise<ClientResponse>;
 let refused: () => number;
 let finish = async (): Promise<void> => undefined;
 
@@ -149,7 +149,7 @@ function offersOf(self: Replica['version']['pop']) {
   return { rows, replicas };
 }
 
-async function overHttp1(client: Client, path: string): Promise<Answer> {
+async function overHttp1(client: Client, path: string): Promise<ClientResponse> {
   const { statusCode, headers, body } = await client.request({
     method: 'GET',
     path,
@@ -158,7 +158,7 @@ async function overHttp1(client: Client, path: string): Promise<Answer> {
   return { status: statusCode, body: await body.text(), source: headers['x-source'] };
 }
 
-async function overHttp2(session: ClientHttp2Session, path: string): Promise<Answer> {
+async function overHttp2(session: ClientHttp2Session, path: string): Promise<ClientResponse> {
   const stream = session.request({ ':path': path, ':authority': HOST });
   const headers = await new Promise<Record<string, unknown>>((resolve, reject) => {
     stream.once('response', resolve);
@@ -167,18 +167,15 @@ async function overHttp2(session: ClientHttp2Session, path: string): Promise<Ans
   return { status: Number(headers[':status']), body: await text(stream), source: headers['x-source'] };
 }
 
-describe.each(PROTOCOLS)('a replica that a hostile peer offers, over %s', (protocol) => {
-  it.each(Object.keys(HOSTILE_METADATA))(
-    'is refused with %s, and the origin serves each request',
-    async (what) => {
-      const before = refused();
-      for (let request = 0; request < 4; request += 1)
-        expect(await get(protocol, what)).toEqual({ status: 200, body: 'from the origin', source: 'origin' });
-      expect(refused()).toBe(before + 1);
-    },
-  );
+describe.each(PROTOCOLS)('Peer fill from a hostile peer, over %s', (protocol) => {
+  it.each(Object.keys(HOSTILE_METADATA))('falls back to the origin if the offer has %s', async (what) => {
+    const before = refused();
+    for (let request = 0; request < 4; request += 1)
+      expect(await get(protocol, what)).toEqual({ status: 200, body: 'from the origin', source: 'origin' });
+    expect(refused()).toBe(before + 1);
+  });
 
-  it('is served if its metadata is what an origin may send', async () => {
+  it('serves an offered replica with valid metadata', async () => {
     for (let request = 0; request < 4; request += 1)
       expect(await get(protocol, HONEST)).toEqual({ status: 200, body: String(BODY), source: 'peer' });
   });

@@ -17,8 +17,8 @@ beforeEach(async () => {
 });
 afterEach(() => rm(directory, { recursive: true, force: true }));
 
-describe('a blob store that is killed while it writes', () => {
-  it('keeps every content that it said it had, and nothing damaged', async () => {
+describe('Blob store', () => {
+  it('keeps every acknowledged blob intact when it is killed during writes', async () => {
     const promised = new Set<string>();
     const doubtful = new Set<string>();
     for (let round = 1; round <= 4; round++) {
@@ -32,7 +32,7 @@ describe('a blob store that is killed while it writes', () => {
       const puts = () => output.match(/^put /gm)?.length ?? 0;
       while (puts() < 30 && Date.now() < deadline) await pause(20);
       child.kill('SIGKILL');
-      // Not `exit`: what it said last may still be in the pipe.
+      // Wait for `close`, because at `exit` the last output may still be in the pipe.
       await once(child, 'close');
       for (const line of output.split('\n').slice(0, -1)) {
         const [what, hash = ''] = line.split(' ');

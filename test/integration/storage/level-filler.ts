@@ -5,8 +5,8 @@ import type { Log } from '../../../protocol/ports/log.ts';
 import { CountingMetrics } from '../../step-clock.ts';
 
 /**
- * Writes until the disk is full, reads on, and writes again when the parent says that there is room. Tells the
- * parent: the first failure's code, whether reads go on, how many writes it took to succeed again, and what is there.
+ * Writes until the disk is full, and again once the parent process has freed space. Reports the first error code,
+ * whether records stayed readable, the number of attempts until recovery, and the log lines.
  */
 const lines: string[] = [];
 const log: Log = {

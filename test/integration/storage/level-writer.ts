@@ -3,7 +3,7 @@ import { openLevel } from '../../../node/storage/level.ts';
 import { recordTable } from '../../../node/storage/record-table.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
 
-/** Writes synced records for ever and tells the parent of each that is durable. It is killed in the middle. */
+/** Writes synced records until it is killed, and reports each durable one to the parent process. */
 const spec = recordTable(
   'learned',
   v.object({ id: v.number(), name: v.string(), at: v.map(v.string(), v.number()) }),

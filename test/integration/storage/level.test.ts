@@ -15,7 +15,7 @@ const spec = recordTable(
 );
 const thing = (id: number) => ({ id, name: `thing ${id}`, at: new Map([['x', id]]) });
 
-describe('the database on a disk that misbehaves', () => {
+describe('LevelDB database', () => {
   let directory: string;
   let metrics: CountingMetrics;
   const open = () => openLevel(directory, { log: silentLog, metrics });
@@ -38,13 +38,13 @@ describe('the database on a disk that misbehaves', () => {
     await database.close();
   });
 
-  it('says that it cannot open where there is a file', async () => {
+  it('throws STORE_IO if its path leads through a file', async () => {
     writeFileSync(join(directory, '..', 'file'), '');
     const path = join(directory, '..', 'file', 'db');
     await expect(openLevel(path, { log: silentLog, metrics })).rejects.toMatchObject({ code: 'STORE_IO' });
   });
 
-  it('sets aside records with any byte changed, cut or swapped, counts them, and keeps their bytes', async () => {
+  it('quarantines modified, truncated and swapped records', async () => {
     let database = await open();
     await database.table(spec).batch(
       Array.from({ length: 40 }, (_, id) => ({
@@ -67,7 +67,7 @@ describe('the database on a disk that misbehaves', () => {
         key,
         at % 8 === 3 ? copy.subarray(0, at % copy.length) : at % 8 === 5 ? Buffer.alloc(0) : copy,
       );
-      // A record that stands under another's key is as wrong as a damaged one.
+      // A valid record under the wrong key must count as damaged too.
       if (at % 8 === 7) await raw.put(key, (await raw.get('0bk01')) ?? copy);
     }
     await raw.close();
@@ -96,7 +96,7 @@ describe('the database on a disk that misbehaves', () => {
     await database.close();
   });
 
-  it('loses no synced write to a kill, and opens again', async () => {
+  it('keeps all synced writes when it is killed', async () => {
     const child = fork(new URL('./level-writer.ts', import.meta.url), [directory], {
       stdio: ['ignore', 'pipe', 'inherit', 'ipc'],
     });
@@ -115,8 +115,8 @@ describe('the database on a disk that misbehaves', () => {
     expect(readFileSync(join(directory, 'CURRENT'), 'utf8')).toMatch(/^MANIFEST/);
   });
 
-  it('refuses writes with a clear word while the disk is full, reads on, and writes again when there is room', async () => {
-    // A limit on the size of files stands for the full disk: it needs no mount and no other user's consent.
+  it('allows only reads while the disk is full, and recovers when space is freed', async () => {
+    // A file size limit simulates the full disk, because it needs neither a mount nor privileges.
     const child = fork(new URL('./level-filler.ts', import.meta.url), [directory], {
       execPath: '/bin/sh',
       execArgv: ['-c', 'ulimit -S -f 512; exec "$0" "$@"', process.execPath],

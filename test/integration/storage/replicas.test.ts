@@ -32,8 +32,8 @@ const restarted = (
     await second(after, directory).finally(() => after.close());
   });
 
-describe('Small responses', () => {
-  it('are read from the disk when they are requested after a restart', async () => {
+describe('ReplicaStore', () => {
+  it('loads a small response from disk on its first request after a restart', async () => {
     await restarted(
       (pop) => pop.fetchedSmall(page, 'text'),
       async (pop) => {
@@ -45,7 +45,7 @@ describe('Small responses', () => {
     );
   });
 
-  it('leave memory when it is full, and stay on disk', async () => {
+  it('keeps small responses on disk when it evicts them from memory', async () => {
     await withDirectory(async (directory) => {
       const pop = await open(directory);
       const pages = Array.from({ length: 200 }, (_, n) => resource(`a.example/${n}`));
@@ -60,7 +60,7 @@ describe('Small responses', () => {
     });
   });
 
-  it('are not served after a purge that never saw them', async () => {
+  it('applies purges to small responses that were not in memory', async () => {
     await restarted(
       async (pop) => {
         await pop.fetchedSmall(page, 'text');
@@ -77,7 +77,7 @@ describe('Small responses', () => {
     );
   });
 
-  it('take no more space than the budget, whatever their names and number', async () => {
+  it('stays within the budget with many small responses that have long keys', async () => {
     await withDirectory(async (directory) => {
       const pop = await open(directory);
       for (let n = 0; n < 3_000; n += 50)
@@ -95,8 +95,8 @@ describe('Small responses', () => {
   });
 });
 
-describe('The scrubber', () => {
-  it('drops what is purged', async () => {
+describe('Scrubber', () => {
+  it('drops purged replicas', async () => {
     await restarted(
       async (pop) => {
         await pop.fetchedSmall(page, 'text');
@@ -116,9 +116,9 @@ describe('The scrubber', () => {
     );
   });
 
-  it('drops what is damaged, and has it fetched again', async () => {
+  it('drops and reports damaged replicas', async () => {
     const large = resource('a.example/large');
-    const flipLastByte = async (directory: string, wanted: RegExp) => {
+    const flipMiddleByte = async (directory: string, wanted: RegExp) => {
       const names = await readdir(directory, { recursive: true });
       const file = join(directory, names.find((name) => wanted.test(name)) ?? '');
       const bytes = await readFile(file);
@@ -140,15 +140,15 @@ describe('The scrubber', () => {
         expect(await pop.replicas.load(large.key16)).toEqual([]);
       },
       async (directory) => {
-        await flipLastByte(join(directory, 'responses'), /\.log$/);
-        await flipLastByte(join(directory, 'blobs'), /[0-9a-f]{64}/);
+        await flipMiddleByte(join(directory, 'responses'), /\.log$/);
+        await flipMiddleByte(join(directory, 'blobs'), /[0-9a-f]{64}/);
       },
     );
   });
 });
 
-describe('A data directory', () => {
-  it('of another format is refused with the remedy', async () => {
+describe('checkFormat', () => {
+  it('rejects a data directory of another format and names the remedy', async () => {
     await withDirectory(async (directory) => {
       const database = await openLevel(join(directory, 'db'), {
         log: silentLog,

@@ -6,7 +6,7 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import { usePolicy } from '../../entry-policy.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
 
-/** What the writing process and the checking process of the kill test share. */
+/** Number of keys in the kill test. */
 export const RESOURCES = 4_000;
 
 export const keyOf = (resource: number): Key16 =>
@@ -18,7 +18,7 @@ export const bodyOf = (version: number): Buffer =>
     .update(String(version))
     .digest();
 
-/** A store with room for a part of the resources, so that the cleaner always works. */
+/** Opens a store that is too small for all resources, so that the cleaner runs constantly. */
 export async function openTestStore(directory: string): Promise<SegmentStore> {
   return SegmentStore.open({
     ...{ disk: await openDirectory(directory), clock: systemClock, log: silentLog },

@@ -3,8 +3,8 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { bodyOf, keyOf, openTestStore, RESOURCES } from './segment-keys.ts';
 
 /**
- * Stores, deletes and evicts until it is killed. Notes `0 KEY VERSION` before each change and `1 KEY VERSION` once it is
- * acknowledged. Deletions have negative versions.
+ * Stores, deletes and evicts until it is killed. Notes `0 KEY VERSION` before each change and `1 KEY VERSION` once it
+ * is acknowledged. Deletions have negative versions.
  */
 const [directory = '', journal = '', first = '1'] = process.argv.slice(2);
 const WRITERS = 8;

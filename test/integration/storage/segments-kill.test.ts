@@ -35,12 +35,12 @@ async function killWriter(data: string, version: number): Promise<string[]> {
   return (await lines()).slice(0, -1);
 }
 
-describe('A segment store that is killed while it stores, deletes and evicts', () => {
+describe('SegmentStore', () => {
   it(
-    'never returns what was replaced or deleted',
+    'never returns a replaced or deleted entry after it was killed',
     async () => {
       const data = join(directory, 'data');
-      /** Last acknowledged version of each key, negative for a deletion, and versions that were only begun. */
+      /** Last acknowledged version of each key, negative for a deletion. */
       const acknowledged = new Map<number, number>();
       let version = 1;
       let found = 0;
@@ -54,7 +54,7 @@ describe('A segment store that is killed while it stores, deletes and evicts', (
             unsure.delete(key);
           } else unsure.set(key, value);
         }
-        // What a torn write leaves.
+        // Simulate a torn write in every second round.
         const newest =
           (await readdir(data))
             .filter((name) => name.endsWith('.log'))

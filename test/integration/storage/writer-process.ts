@@ -6,7 +6,7 @@ import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
 
-/** Stores contents of all sizes until it is killed; prints `put HASH` or `del HASH` once the store has answered. */
+/** Stores and deletes blobs until it is killed. Prints `put HASH` or `del HASH` after each completed operation. */
 const [directory = '', seedText = '1'] = process.argv.slice(2);
 const random = seededRandom(Number(seedText));
 const blobs = await openBlobs(
@@ -15,20 +15,20 @@ const blobs = await openBlobs(
 );
 const sizes = [10, 5_000, CHUNK_BYTES, 3 * CHUNK_BYTES + 5];
 const stored: BlobHash[] = [];
-const say = (text: string) => writeSync(1, `${text}\n`);
+const send = (text: string) => writeSync(1, `${text}\n`);
 
 async function one(): Promise<void> {
   const size = sizes[Math.floor(random.float() * sizes.length)] ?? 1;
   const bytes = Buffer.alloc(size, createHash('sha256').update(String(random.uint32())).digest());
   const hash = await blobs.put(bytes);
   stored.push(hash);
-  say(`put ${hash}`);
+  send(`put ${hash}`);
   if (random.float() < 0.2) {
     const victim = stored.shift();
     if (!victim) return;
-    say(`try ${victim}`);
+    send(`try ${victim}`);
     await blobs.delete(victim);
-    say(`del ${victim}`);
+    send(`del ${victim}`);
   }
 }
 for (;;) await Promise.all([one(), one(), one()]);

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Bandwidth } from '../../../protocol/replication/bandwidth.ts';
 
-describe('the bandwidth of mirroring', () => {
+describe('Bandwidth', () => {
   it('never exceeds its rate over any span, beyond one burst and one chunk', () => {
     fc.assert(
       fc.property(
@@ -24,7 +24,7 @@ describe('the bandwidth of mirroring', () => {
     );
   });
 
-  it('lets a taker through after the wait that it named, and yields to clients down to a tenth', () => {
+  it('grants bytes after the returned wait, at a tenth of the rate if clients fill the link', () => {
     const bucket = new Bandwidth({ bytesPerSecond: 1 << 20 }, 0);
     expect(bucket.take(1 << 20, 0)).toBe(0);
     const wait = bucket.take(1 << 19, 0);
@@ -36,7 +36,7 @@ describe('the bandwidth of mirroring', () => {
     expect(bucket.take(1 << 19, slower)).toBe(0);
   });
 
-  it('lets more than a burst pass in the end', () => {
+  it('grants a request above the burst size and delays the next one', () => {
     const bucket = new Bandwidth({ bytesPerSecond: 1000, burstBytes: 1000 }, 0);
     expect(bucket.take(5_000, 0)).toBe(0);
     expect(bucket.take(1, 0)).toBeGreaterThan(3_900);

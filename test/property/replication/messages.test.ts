@@ -46,8 +46,8 @@ const replica: fc.Arbitrary<Replica> = fc.record({
 
 const mismatch = expect.objectContaining({ code: 'WIRE_SCHEMA' });
 
-describe('replica messages', () => {
-  it('of any size that has no chunks to it is no replica, and no list is made of that length', () => {
+describe('Replica message codec', () => {
+  it('rejects a huge size without allocating its chunk list', () => {
     const offer: Replica = {
       ...{
         key: 'a/b' as ResourceKey,
@@ -70,7 +70,7 @@ describe('replica messages', () => {
     expect(() => REPLICA_OFFER.decode(wire)).toThrow(mismatch);
   });
 
-  it('carry a replica whole, and keep its age when clocks differ', () => {
+  it('round-trips a replica and preserves its age when clocks differ', () => {
     fc.assert(
       fc.property(
         replica,
@@ -94,7 +94,7 @@ describe('replica messages', () => {
     );
   });
 
-  it('are refused when the manifest does not fit the size', () => {
+  it('rejects an offer whose chunk count does not match its size', () => {
     fc.assert(
       fc.property(replica, hash, (value, name) => {
         const chunks = Array.from({ length: Math.ceil(value.size / CHUNK_BYTES) + 1 }, () => name);
@@ -110,7 +110,7 @@ describe('replica messages', () => {
     );
   });
 
-  it('give back requests and names', () => {
+  it('round-trips requests and names', () => {
     fc.assert(
       fc.property(
         key16,
@@ -130,7 +130,7 @@ describe('replica messages', () => {
     );
   });
 
-  it('meet garbage with a coded error', () => {
+  it('throws only coded errors for random bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (input) => {
         for (const read of [

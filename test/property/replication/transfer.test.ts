@@ -6,20 +6,20 @@ import { type ChunkCall, Transfer } from '../../../protocol/replication/transfer
 
 const pop = (n: number) => `12D3KooW${'1'.repeat(43)}${n}` as PopId;
 
-describe('a transfer', () => {
-  it('ends with every chunk fetched once while one honest holder is left, whatever the others do', () => {
+describe('Transfer', () => {
+  it('fetches every chunk exactly once as long as one holder is correct', () => {
     fc.assert(
       fc.property(
         fc.nat(),
         fc.integer({ min: 1, max: 60 }),
         fc.integer({ min: 0, max: 3 }),
-        (seed, chunks, liars) => {
+        (seed, chunks, faulty) => {
           const random = seededRandom(seed);
-          const holders = Array.from({ length: liars + 1 }, (_, n) => ({
+          const holders = Array.from({ length: faulty + 1 }, (_, n) => ({
             pop: pop(n + 1),
             roundTripMs: random.float() < 0.3 ? undefined : random.float() * 200,
           }));
-          const honest = pop(liars + 1);
+          const honest = pop(faulty + 1);
           const transfer = new Transfer(
             Array.from({ length: chunks }, (_, n) => n),
             holders,
@@ -43,8 +43,8 @@ describe('a transfer', () => {
               transfer.failed(call!.index, reason);
             }
             if (random.float() < 0.1) transfer.hurry();
-            // Each of the others may lack each chunk once.
-            expect(++steps).toBeLessThan(chunks * (1 + liars) + 40);
+            // Each faulty holder may report each chunk as absent once.
+            expect(++steps).toBeLessThan(chunks * (1 + faulty) + 40);
           }
           flying = [];
           expect([...new Set(arrived)].sort((a, b) => a - b)).toEqual(
@@ -57,7 +57,7 @@ describe('a transfer', () => {
     );
   });
 
-  it('says when nobody is left to ask', () => {
+  it('reports exhaustion when no usable holder is left', () => {
     const transfer = new Transfer([0], [{ pop: pop(1), roundTripMs: 5 }]);
     const call = transfer.next();
     transfer.failed(call!.index, 'useless');
@@ -65,7 +65,7 @@ describe('a transfer', () => {
     expect(transfer.exhausted).toBe(true);
   });
 
-  it('needs nobody when nothing is missing', () => {
+  it('completes without holders when no chunk is missing', () => {
     expect(new Transfer([], []).done).toBe(true);
   });
 });

@@ -13,14 +13,14 @@ import { CountingMetrics, silentLog } from '../../step-clock.ts';
 const SECRET = new Uint8Array(32).fill(7);
 const RESOURCES = 60;
 const WRITERS = 6;
-/** The tag of the first resources is the same, and so is the whole hash of the first two. */
 const hex = (n: number) => createHash('sha256').update(String(n)).digest('hex');
+/** The first eight resources share a tag, and the first two share the whole hash. */
 const resourceOf = (n: number) =>
   ((n < 8 ? 'abababab' : hex(n).slice(0, 8)) + (n < 2 ? 'cdcd' : '') + hex(n)).slice(0, 32) as Key16;
 const keyOf = (resource: number, variant: number): EntryKey =>
   resourceOf(resource) + (variant === 0 ? '' : hex(variant).slice(0, 16));
 
-/** What happened to one key: versions count up, and a deletion has a version too. */
+/** The changes of one key. Each write or deletion has the next version number. */
 interface History {
   /** Highest version of a change that was begun, and of one that was acknowledged. */
   begun: number;
@@ -114,7 +114,7 @@ function bodyOf(key: EntryKey, version: number): Buffer {
   return createHash('shake256', { outputLength }).update(seed).digest();
 }
 
-/** Reads every key and compares it with what may be there. Returns the number of entries that were found. */
+/** Checks every key against its history. Returns the number of entries found. */
 async function check(world: World, store: SegmentStore, isPowerLost: boolean, mayEvict: boolean) {
   const keys = [...world.histories.keys()];
   const resources = [...new Set(keys.map((key) => key.slice(0, 32) as Key16))];
@@ -150,24 +150,27 @@ const isReplaced = (key: EntryKey): boolean => key.startsWith('ababababcdcd');
 
 const cases = [
   { name: 'with room for all entries', budgetBytes: 256 << 20, mayEvict: false },
-  { name: 'with room for a part of them', budgetBytes: 2 << 20, mayEvict: true },
+  { name: 'with room for some entries', budgetBytes: 2 << 20, mayEvict: true },
 ];
 
-describe.each(cases)('A segment store $name', ({ budgetBytes, mayEvict }) => {
-  it.each([true, false])('returns nothing wrong after crashes (power failure: %s)', async (isPowerLost) => {
-    for (let seed = 1; seed <= 5; seed += 1) {
-      const world = new World(seed, budgetBytes);
-      let found = 0;
-      for (let life = 0; life < 6; life += 1) {
-        const store = await world.open();
-        await world.settle(store.loaded);
-        if (life > 0) found += await check(world, store, isPowerLost, mayEvict);
-        for (let writer = 0; writer < WRITERS; writer += 1) void world.write(store, writer);
-        await world.clock.runSettled(world.draws.between(10, 600));
-        world.life.end();
-        world.disk.crash(world.random, isPowerLost);
+describe.each(cases)('SegmentStore $name', ({ budgetBytes, mayEvict }) => {
+  it.each([true, false])(
+    'returns no damaged or deleted entries after crashes (power failure: %s)',
+    async (isPowerLost) => {
+      for (let seed = 1; seed <= 5; seed += 1) {
+        const world = new World(seed, budgetBytes);
+        let found = 0;
+        for (let life = 0; life < 6; life += 1) {
+          const store = await world.open();
+          await world.settle(store.loaded);
+          if (life > 0) found += await check(world, store, isPowerLost, mayEvict);
+          for (let writer = 0; writer < WRITERS; writer += 1) void world.write(store, writer);
+          await world.clock.runSettled(world.draws.between(10, 600));
+          world.life.end();
+          world.disk.crash(world.random, isPowerLost);
+        }
+        expect(found).toBeGreaterThan(50);
       }
-      expect(found).toBeGreaterThan(50);
-    }
-  });
+    },
+  );
 });

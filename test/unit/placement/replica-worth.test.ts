@@ -28,7 +28,7 @@ function createWorth(trackedResources = 100, stored: readonly number[] = []) {
   return new ReplicaWorth('self' as PopId, storage, new PeerHoldings(), trackedResources);
 }
 
-/** What the worth saves, as it comes back from the disk. */
+/** Runs `save` to completion and returns the snapshot. */
 function saved(
   worth: ReplicaWorth,
   now: number,
@@ -38,7 +38,7 @@ function saved(
 }
 
 describe('ReplicaWorth', () => {
-  it('is the same after a restart, and time that has passed meanwhile counts', () => {
+  it('restores worth after a restart, decayed by the elapsed time', () => {
     const before = createWorth();
     before.request([request(1, START), request(1, START), request(2, START)]);
     const after = createWorth();
@@ -49,7 +49,7 @@ describe('ReplicaWorth', () => {
     expect(after.of(replicaOf(1), later)).toBeGreaterThan(after.of(replicaOf(2), later));
   });
 
-  it('knows after a restart which resources are requested together', () => {
+  it('restores companions after a restart', () => {
     const before = createWorth(100, [1, 2]);
     for (let client = 1; client < 6; client += 1)
       before.request([request(1, START, client), request(2, START, client)]);
@@ -59,7 +59,7 @@ describe('ReplicaWorth', () => {
     expect(copies).toMatchObject([{ key16: key(2), kind: 'companions' }]);
   });
 
-  it('counts after a restart what copies brought, and those that are gone as evicted', () => {
+  it('restores the outcomes of copies, counting missing ones as evicted', () => {
     const before = createWorth();
     for (const n of [1, 2, 3]) {
       before.burst({ key16: key(n), size: 1_000, reporter: OTHER, requests: 10 }, START);
@@ -74,7 +74,7 @@ describe('ReplicaWorth', () => {
     expect(burst()?.usedBytes).toBe(2_000);
   });
 
-  it('keeps the resources that were requested last when it may track fewer than before', () => {
+  it('restores the most recently requested resources if its capacity was lowered', () => {
     const before = createWorth();
     for (let n = 0; n < 50; n += 1) before.request([request(n, START + n)]);
     const after = createWorth(10);
@@ -83,7 +83,7 @@ describe('ReplicaWorth', () => {
     expect(after.of(replicaOf(0), START + MINUTE_MS)).toBe(0);
   });
 
-  it('refuses a damaged snapshot and stays as it is', () => {
+  it('rejects a damaged snapshot without changing its state', () => {
     const before = createWorth();
     before.request([request(1, START)]);
     const snapshot = saved(before, START);
@@ -98,7 +98,7 @@ describe('ReplicaWorth', () => {
     expect(after.of(replicaOf(1), START)).toBe(0);
   });
 
-  it('orders a resource that two PoPs announced once', () => {
+  it('orders only one copy of a resource that two PoPs announced', () => {
     const worth = createWorth();
     const announced = [OTHER, 'third' as PopId].map((reporter) => ({
       ...{ key16: key(1), size: 0, reporter, requests: 10, start: START },

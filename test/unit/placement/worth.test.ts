@@ -73,7 +73,7 @@ describe('Worth', () => {
     expect(orders).toEqual([[], [1], [1], [1], [1]]);
   });
 
-  it('orders no copy of what is stored, too large or hardly requested', () => {
+  it('orders no copy of a resource that is stored, too large or hardly requested', () => {
     const rate = 1 / 60;
     const request = ({ cluster, worth }: ReturnType<typeof createWorth>) => {
       cluster.add(1, [[5, 600 * rate]], 600);
@@ -98,7 +98,7 @@ describe('Worth', () => {
     expect(ordered).toEqual([0, 1, 1, 0]);
   });
 
-  it('orders no copy of what is announced for hardly any clients, or was requested since', () => {
+  it('orders no copy of an announced resource with negligible demand or a recent request', () => {
     const { worth } = createWorth();
     expect(announce(worth, { requests: 0.01 }, 900)).toEqual([]);
     worth.count(7, 900);
@@ -114,7 +114,7 @@ describe('Worth', () => {
     expect(worth.worth(7, 1_001)).toBeLessThan(1);
   });
 
-  it('leaves the worth of a resource as it is when it is announced', () => {
+  it('does not change the worth of a resource when it is announced', () => {
     const { worth } = createWorth();
     worth.count(7, 100);
     const before = worth.worth(7, 900);
@@ -122,7 +122,7 @@ describe('Worth', () => {
     expect(worth.worth(7, 900)).toBe(before);
   });
 
-  it('trusts a PoP less whose announcements nobody follows, until clients request what it announces', () => {
+  it('lowers the trust in a PoP for unused announcements, and raises it for correct ones', () => {
     const { worth } = createWorth();
     const trust = () => worth.copies.trustIn('announcement', ANNOUNCER);
     for (let n = 10; n < 60; n += 1)
@@ -135,7 +135,7 @@ describe('Worth', () => {
     expect(trust()).toBeGreaterThan(fallen);
   });
 
-  it('stops copies on the word of others when unused ones take a fifth of the storage', () => {
+  it('stops copies for burst reports when unused ones take a fifth of the storage', () => {
     const { worth } = createWorth({ sizeOf: () => MIB / 10 });
     const orders = [1, 2, 3].map((resource) => {
       const order = worth.burst(resource, 5, 100);
@@ -145,14 +145,14 @@ describe('Worth', () => {
     expect(orders).toEqual([true, true, false]);
   });
 
-  it('explains a refused copy by its chance, the trust and the gate', () => {
+  it('explains a refused copy by its chance, the trust and the reason', () => {
     const { worth } = createWorth();
     expect(worth.explainCopy(5, 600)).toMatchObject({ kind: 'demand', trust: 0.5, refusal: 'unlikely' });
   });
 });
 
 describe('ClusterDemand', () => {
-  it('credits a PoP with no more requests than another one has', () => {
+  it('caps the requests of one PoP at the volume that other PoPs report', () => {
     const cluster = new ClusterDemand(10);
     cluster.pops = 4;
     for (const pop of [1, 2, 3]) cluster.add(pop, [[0, 5_000]], 1_000);
@@ -182,7 +182,7 @@ describe('CompanionCounts', () => {
 describe('Copies', () => {
   const order = { kind: 'demand', reporter: 0, chance: 0.5 } as const;
 
-  it('settle their trust where about 40 % of the copied bytes stay unused', () => {
+  it('lowers trust when most copies stay unused, and raises it when most are used', () => {
     const copies = new Copies();
     const copy = (usedOfTen: number) => {
       for (let i = 0; i < 1_000; i += 1) {
@@ -196,7 +196,7 @@ describe('Copies', () => {
     expect(copies.trustIn('demand')).toBeGreaterThan(0.9);
   });
 
-  it('count bytes as used, evicted or waiting, by the size that arrived', () => {
+  it('counts bytes as used, evicted or waiting, by the size that arrived', () => {
     const copies = new Copies();
     for (const resource of [1, 2, 3, 4]) copies.add(resource, order, 0, 0);
     for (const resource of [1, 2, 3]) copies.arrived(resource, 100, 0);
@@ -212,7 +212,7 @@ describe('Copies', () => {
     expect(copies.unusedBytes('demand')).toBe(100);
   });
 
-  it('restore the trust when an ordered copy cannot be made', () => {
+  it('restores the trust when an ordered copy cannot be made', () => {
     const copies = new Copies();
     copies.add(1, order, 100, 0);
     copies.cancelled(1);
@@ -221,7 +221,7 @@ describe('Copies', () => {
 });
 
 describe('FetchTimes', () => {
-  it('follow the newest fetches of each source, and rate only long bodies', () => {
+  it('keeps moving averages per source, measuring the rate only for long bodies', () => {
     const times = new FetchTimes();
     const site = 'www' as SiteId;
     times.firstByte(site, 100);
@@ -235,7 +235,7 @@ describe('FetchTimes', () => {
 });
 
 describe('RateWeights', () => {
-  it('follows the rate that predicts correctly, and one faulty PoP of four moves little', () => {
+  it('learns the weight of an accurate rate despite one faulty PoP of four', () => {
     const pops = Array.from({ length: 4 }, () => new RateWeights());
     const rates = new Float64Array(RATES);
     rates[0] = 0.01;
@@ -248,7 +248,7 @@ describe('RateWeights', () => {
 });
 
 describe('ResourceNumbers', () => {
-  it('reuses the numbers of the longest unused resources and forgets what was known of them', () => {
+  it('reuses the number of the least recently used resource', () => {
     const forgotten: number[] = [];
     const numbers = new ResourceNumbers<string>(3, (number) => void forgotten.push(number));
     expect(['a', 'b', 'a', 'c'].map((key) => numbers.use(key))).toEqual([0, 1, 0, 2]);

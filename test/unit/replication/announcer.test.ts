@@ -16,7 +16,7 @@ import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock
 
 const MINUTE_MS = 60_000;
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
-const [SELF, FRIEND, LIAR] = ['self', 'friend', 'liar'] as [PopId, PopId, PopId];
+const [SELF, FRIEND, BYZANTINE] = ['self', 'friend', 'byzantine'] as [PopId, PopId, PopId];
 
 async function startAnnouncer() {
   const clock = new StepClock();
@@ -26,7 +26,7 @@ async function startAnnouncer() {
     metrics: new CountingMetrics(),
     yieldTurn: settled,
   });
-  let hear: (author: PopId, list: readonly Announcement[]) => unknown = () => undefined;
+  let receive: (author: PopId, list: readonly Announcement[]) => unknown = () => undefined;
   let announced: Parameters<AnnouncerDeps['announced']>[0] = [];
   const announcer = system.run(
     system.reference<AnnouncerMessage>('announcer', MAILBOX),
@@ -34,8 +34,8 @@ async function startAnnouncer() {
       self: SELF,
       gossip: {
         publish: async () => undefined,
-        subscribe: (topic: unknown, handler: typeof hear) => {
-          if (topic === ANNOUNCEMENT_TOPIC) hear = handler;
+        subscribe: (topic: unknown, handler: typeof receive) => {
+          if (topic === ANNOUNCEMENT_TOPIC) receive = handler;
         },
       } as unknown as Gossip,
       demand: { speed: 1, now: () => clock.now(), at: (ms) => ms },
@@ -59,17 +59,17 @@ async function startAnnouncer() {
   );
   return {
     clock,
-    hear: (author: PopId, list: readonly Announcement[]) => hear(author, list),
+    receive: (author: PopId, list: readonly Announcement[]) => receive(author, list),
     announced: () => announced.map(({ key16, reporter, requests }) => ({ key16, reporter, requests })),
   };
 }
 
-describe('announcements', () => {
-  it('count from ten minutes before their start, divided among the PoPs that serve the region', async () => {
-    const { clock, hear, announced } = await startAnnouncer();
+describe('Announcer', () => {
+  it('splits announced demand among the PoPs of its region, from ten minutes before the start', async () => {
+    const { clock, receive, announced } = await startAnnouncer();
     const at = clock.now() + 15 * MINUTE_MS;
     const regions = [undefined, 'eu', 'us'] as (RegionId | undefined)[];
-    hear(
+    receive(
       FRIEND,
       regions.map((region, n) => ({ key16: key(n), at, expect: 100, region })),
     );
@@ -84,14 +84,14 @@ describe('announcements', () => {
     expect(announced()).toEqual([]);
   });
 
-  it('of one PoP neither replace nor push out those of another', async () => {
-    const { clock, hear, announced } = await startAnnouncer();
+  it('does not let one PoP replace or evict the announcements of another', async () => {
+    const { clock, receive, announced } = await startAnnouncer();
     const announce = (n: number, expected: number) => ({
       ...{ key16: key(n), at: clock.now(), expect: expected, region: undefined },
     });
-    hear(FRIEND, [announce(1, 400)]);
-    hear(
-      LIAR,
+    receive(FRIEND, [announce(1, 400)]);
+    receive(
+      BYZANTINE,
       Array.from({ length: 256 }, (_, n) => announce(n, 0)),
     );
     await clock.advance(MINUTE_MS);

@@ -36,7 +36,7 @@ describe('CopyQueue', () => {
     expect(fetched).toEqual([5, 4, 3, 2, 1].map(key));
   });
 
-  it('makes few large copies at the same time, and many small ones, which travel together', async () => {
+  it('runs few large copies concurrently, but many small ones', async () => {
     const atOnce = async (size: number) => {
       let count = 0;
       const { clock, queue } = createQueue({
@@ -52,7 +52,7 @@ describe('CopyQueue', () => {
     expect([await atOnce(10 ** 6), await atOnce(10 ** 3)]).toEqual([8, 256]);
   });
 
-  it('takes no more than its bandwidth', async () => {
+  it('stays within its bandwidth limit', async () => {
     const { clock, queue, copied } = createQueue({
       fetch: async (_key16, _name, source, pace) => {
         await pace(BYTES_PER_SECOND);
@@ -64,7 +64,7 @@ describe('CopyQueue', () => {
     expect(copied).toHaveLength(3);
   });
 
-  it('makes no copy of what a client has received meanwhile', async () => {
+  it('does not count a copy if a client has fetched the resource meanwhile', async () => {
     const { clock, queue, copied } = createQueue({ fetch: async () => ({ source: 'client' }) as Replica });
     queue.add([request(1)]);
     await clock.advance(0);
@@ -72,7 +72,7 @@ describe('CopyQueue', () => {
     expect(queue.resultOf(key(1))).toBe('left-to-client');
   });
 
-  it('tries a failed copy again after half a minute, and what may not be stored after an hour', async () => {
+  it('retries a failed copy after 30 seconds, and an uncacheable one after an hour', async () => {
     let tries = 0;
     const { clock, queue } = createQueue({
       fetch: async () => {
@@ -91,7 +91,7 @@ describe('CopyQueue', () => {
     expect([await triesAfter(3_500_000), await triesAfter(101_000)]).toEqual([2, 3]);
   });
 
-  it('reports every request as finished, also those that it drops', async () => {
+  it('reports every request as finished, including dropped ones', async () => {
     const { clock, queue, copied } = createQueue({ nameOf: async () => undefined });
     queue.add(Array.from({ length: 10 }, (_, n) => request(n)));
     queue.clear();

@@ -15,18 +15,18 @@ const throughDisk = (stored: Replica) => REPLICA_RECORD.decode(REPLICA_RECORD.en
 const refused = expect.objectContaining({ code: 'WIRE_SCHEMA' });
 const { 'a cookie': cookie, ...unsendable } = HOSTILE_METADATA;
 
-describe('metadata of a replica', () => {
-  it.each(Object.entries(unsendable))('is refused from peers and from disk with %s', (_, metadata) => {
+describe('Validation of replica metadata', () => {
+  it.each(Object.entries(unsendable))('rejects %s from peers and from disk', (_, metadata) => {
     expect(() => throughPeer({ ...replica, ...metadata })).toThrow(refused);
     expect(() => throughDisk({ ...replica, ...metadata })).toThrow(PresageError);
   });
 
-  it('is refused with a cookie from peers, and restored with it from disk', () => {
+  it('rejects a cookie from peers but accepts it from disk', () => {
     expect(() => throughPeer({ ...replica, ...cookie })).toThrow(refused);
     expect(throughDisk({ ...replica, ...cookie }).headers).toEqual(cookie?.headers);
   });
 
-  it('is accepted with as many bytes as an origin may send, and one more is refused', () => {
+  it('accepts header fields up to exactly the size limit for origins', () => {
     const filling = (bytes: number) => ({ ...replica, headers: [['x', 'ÿ'.repeat(bytes - 1)]] as const });
     expect(throughPeer(filling(FIELDS_BYTES_MAX))?.replica.headers).toHaveLength(1);
     expect(throughDisk(filling(FIELDS_BYTES_MAX)).headers).toHaveLength(1);

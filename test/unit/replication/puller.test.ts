@@ -33,7 +33,7 @@ const replica: Replica = {
   ...{ version: { time: 1, counter: 0, pop: FAR }, fence: new Map([[FAR, 0]]) },
 };
 
-/** What a holder does; by default it offers the content and sends its true chunks. */
+/** Behavior of a fake holder. By default, it offers the blob and sends correct chunks. */
 interface Holder {
   readonly size?: number;
   readonly manifest?: typeof MANIFEST;
@@ -60,7 +60,7 @@ afterEach(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-/** Pulls the content from these holders, the nearest first. */
+/** Pulls the blob from these holders, the nearest first. */
 async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {}) {
   const puller = new Puller({
     ...{ index: new MemoryIndex(), blobs, clock: new StepClock(), log: silentLog, name: 'pop-here', metrics },
@@ -72,9 +72,9 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
         if (request?.damaged !== undefined) damaged.push([pop, request.damaged]);
         const { size = BODY.length, manifest = MANIFEST, receivers = [] } = holders.get(pop)!;
         if (pop === RECEIVER) expect(request?.arriving).toBe(true);
-        const told = { ...replica, size, content: manifest.hash };
+        const offered = { ...replica, size, content: manifest.hash };
         const body = `token-of-${pop.slice(-8)}`;
-        const offer = { sentAt: 2, replica: told, chunks: manifest.chunks, body, receivers };
+        const offer = { sentAt: 2, replica: offered, chunks: manifest.chunks, body, receivers };
         return REPLICA_PROTOCOL.reply.encode([REPLICA_OFFER.encode(offer)]);
       },
       handle: () => undefined,
@@ -108,8 +108,8 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
 
 const isWhole = async () => (await collect(blobs.read(MANIFEST.hash))).equals(BODY);
 
-describe('a pull', () => {
-  it('puts a content together from the chunks of the nearest holder', async () => {
+describe('Puller', () => {
+  it('assembles a blob from the chunks of the nearest holder', async () => {
     expect(
       await pull(
         new Map([
@@ -123,15 +123,15 @@ describe('a pull', () => {
   });
 
   it.each(['absent', 'present'])(
-    'from a peer that lies about the length of a content that is %s brings nothing',
+    'rejects an offer with a wrong size when the blob is %s locally',
     async (state) => {
       if (state === 'present') await blobs.put(BODY);
-      const liar: Holder = { size: BODY.length - 168 };
-      expect(await pull(new Map([[NEAR, liar]]))).toBeUndefined();
+      const byzantine: Holder = { size: BODY.length - 168 };
+      expect(await pull(new Map([[NEAR, byzantine]]))).toBeUndefined();
       expect(
         await pull(
           new Map([
-            [NEAR, liar],
+            [NEAR, byzantine],
             [FAR, {}],
           ]),
         ),
@@ -139,12 +139,12 @@ describe('a pull', () => {
     },
   );
 
-  it('takes a damaged chunk from another holder, and has the first one check it', async () => {
-    const rotten: Holder = { chunk: (index) => (index === 1 ? Buffer.alloc(CHUNK_BYTES) : undefined) };
+  it('fetches a damaged chunk from another holder and reports it to the first', async () => {
+    const corrupt: Holder = { chunk: (index) => (index === 1 ? Buffer.alloc(CHUNK_BYTES) : undefined) };
     expect(
       await pull(
         new Map([
-          [NEAR, rotten],
+          [NEAR, corrupt],
           [FAR, {}],
         ]),
       ),
@@ -169,7 +169,7 @@ describe('a pull', () => {
     expect(await isWhole()).toBe(true);
   });
 
-  it('takes what it can from a PoP that is receiving the same content', async () => {
+  it('fetches available chunks from a PoP that is still receiving the blob', async () => {
     const receiver: Holder = { chunk: (index) => (index === 1 ? undefined : 'CONTENT_MISSING') };
     const holders = new Map([
       [FAR, { receivers: [RECEIVER] }],
@@ -199,7 +199,7 @@ describe('a pull', () => {
     expect(fetched).toEqual([[NEAR, 1]]);
   });
 
-  it('returns while the content is arriving if a client waits for it, and only then', async () => {
+  it('returns before the blob is complete only if a client is waiting', async () => {
     const rest = Promise.withResolvers<undefined>();
     const slow: Holder = { chunk: (index) => (index === 0 ? undefined : rest.promise) };
     const awaited = Promise.withResolvers<void>();
@@ -219,7 +219,7 @@ describe('a pull', () => {
     expect(await pulled?.stored).toMatchObject({ content: MANIFEST.hash });
   });
 
-  it('fails readers, and stores nothing, if a content stops arriving', async () => {
+  it('fails readers and stores nothing if the transfer breaks off', async () => {
     const breaking: Holder = { chunk: (index) => (index === 0 ? undefined : 'TRANSFER_UNREACHABLE') };
     const pulled = await pull(new Map([[NEAR, breaking]]), { awaited: Promise.resolve() });
     await expect(collect(blobs.read(MANIFEST.hash))).rejects.toMatchObject({ code: 'CONTENT_MISSING' });

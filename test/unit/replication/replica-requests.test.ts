@@ -42,8 +42,8 @@ const offerOf = (key: Key16): Uint8Array =>
   });
 const tagOf = (offered: OfferedReplica | undefined) => offered?.replica.tags[0];
 
-describe('requests for replicas', () => {
-  it('travel together while four calls are in progress, and again if the reply was full', async () => {
+describe('ReplicaRequests', () => {
+  it('batches requests beyond four calls, and resends those that a full reply omits', async () => {
     const all = Promise.all(
       Array.from({ length: 20 }, (_, number) => requests.send(PEER, request(number)).then(tagOf)),
     );
@@ -58,9 +58,9 @@ describe('requests for replicas', () => {
     expect(await all).toEqual(Array.from({ length: 20 }, (_, number) => keyOf(number)));
   });
 
-  it('fail by themselves if one is refused, unknown or cancelled', async () => {
+  it('settles each request of a batch independently', async () => {
     const controller = new AbortController();
-    // Others that are in progress, so that the next ones travel together.
+    // Occupy all four calls, so that the next requests are batched.
     const busy = [10, 11, 12, 13].map((number) => requests.send(PEER, request(number)));
     const outcomes = Promise.allSettled([
       requests.send(PEER, request(0)),
@@ -90,7 +90,7 @@ describe('requests for replicas', () => {
     ]);
   });
 
-  it('all fail if the peer replies to none, and later ones are sent', async () => {
+  it('fails requests after an empty reply, but still sends later ones', async () => {
     const outcomes = Promise.allSettled([0, 1, 2].map((number) => requests.send(PEER, request(number))));
     await settled();
     for (const { reply } of calls.splice(0)) reply([]);

@@ -32,7 +32,7 @@ const BODY = Buffer.alloc(2 * CHUNK_BYTES, 'private film ');
 let directory: string;
 let blobs: Blobs;
 let obtained: string[];
-/** What this PoP is fetching itself. */
+/** The replica that this PoP is still fetching. */
 let arriving: OfferedContent | undefined;
 let ask: (from: PopId, protocol: string, request: Uint8Array) => Promise<Uint8Array>;
 let replica: Replica | undefined;
@@ -110,8 +110,8 @@ const request = async (from: PopId, ...requests: ReplicaRequest[]) =>
     .map((reply) => (typeof reply === 'string' ? reply : REPLICA_OFFER.decode(reply)));
 const newest = { key16, variant: undefined };
 
-describe('content of a private site', () => {
-  it('may be fetched by a PoP that the site allows', async () => {
+describe('serveReplicas', () => {
+  it('offers a private replica to a PoP that the site allows', async () => {
     expect(await request(FRIEND, newest)).toMatchObject([
       {
         replica: { key: KEY, content: replica?.content, size: BODY.length },
@@ -123,14 +123,14 @@ describe('content of a private site', () => {
     ).toEqual([[key16, KEY]]);
   });
 
-  it('is offered with the PoPs that are fetching it', async () => {
+  it('lists the other PoPs that are fetching the blob', async () => {
     expect(await request(FRIEND, newest)).toMatchObject([{ receivers: [] }]);
     expect(await request(FRIEND, newest)).toMatchObject([{ receivers: [] }]);
     expect(await request(OTHER_FRIEND, newest)).toMatchObject([{ receivers: [FRIEND] }]);
     expect(await request(FRIEND, newest)).toMatchObject([{ receivers: [OTHER_FRIEND] }]);
   });
 
-  it('is offered while it is arriving only to those who can use a part of it', async () => {
+  it('offers an incomplete replica only to allowed PoPs that accept one', async () => {
     const key = key16Of(ARRIVING, site.secret);
     arriving = {
       replica: { ...replica!, key: ARRIVING, key16: key },
@@ -144,14 +144,17 @@ describe('content of a private site', () => {
     expect(await request(STRANGER, { ...wanted, arriving: true })).toEqual(['CONTENT_FORBIDDEN']);
   });
 
-  it.each([STRANGER, 'unnamed' as PopId])('is neither described, sent nor named to %s', async (peer) => {
-    expect(await request(peer, newest)).toEqual(['CONTENT_FORBIDDEN']);
-    expect(
-      NAME_PROTOCOL.reply.decode(await ask(peer, 'name', NAME_PROTOCOL.request.encode([key16]))),
-    ).toEqual([]);
-  });
+  it.each([STRANGER, 'unnamed' as PopId])(
+    'reveals neither a private replica nor its key to the peer "%s"',
+    async (peer) => {
+      expect(await request(peer, newest)).toEqual(['CONTENT_FORBIDDEN']);
+      expect(
+        NAME_PROTOCOL.reply.decode(await ask(peer, 'name', NAME_PROTOCOL.request.encode([key16]))),
+      ).toEqual([]);
+    },
+  );
 
-  it('is no longer stored once a peer has found a chunk damaged that is damaged', async () => {
+  it('drops a blob only if a chunk that a peer reports is really damaged', async () => {
     const damaged = (chunk: number) => request(FRIEND, { ...newest, damaged: chunk });
     await damaged(1);
     expect(blobs.has(replica!.content)).toBe(true);
@@ -167,12 +170,12 @@ describe('content of a private site', () => {
     expect(blobs.has(replica!.content)).toBe(false);
   });
 
-  it('is not offered if it sets a cookie, which may be meant for one client', async () => {
+  it('does not offer a response that sets a cookie', async () => {
     await index.adopt({ ...replica!, headers: [['set-cookie', 'id=1']] });
     expect(await request(FRIEND, newest)).toEqual([undefined]);
   });
 
-  it('is not fetched from the origin for a PoP that may not have it', async () => {
+  it('does not fetch from the origin for a PoP that the site does not allow', async () => {
     const other = 'films.example/b' as ResourceKey;
     const fetchOnBehalf = { key: other, site: site.id };
     const wanted = { key16: key16Of(other, site.secret), variant: undefined, fetchOnBehalf };

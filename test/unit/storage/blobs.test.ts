@@ -15,7 +15,7 @@ import { writeChunk } from '../../write-chunk.ts';
 
 const NO_KEY = new Uint8Array();
 
-describe('blob store', () => {
+describe('Blob store', () => {
   let directory: string;
   let metrics: CountingMetrics;
   let opened: Blobs[];
@@ -55,32 +55,29 @@ describe('blob store', () => {
     ['the first chunk', HEADER_BYTES + 5],
     ['the second chunk', HEADER_BYTES + CHUNK_BYTES + 5],
     ['the chunk table', HEADER_BYTES + CHUNK_BYTES + 100 + 40],
-  ])(
-    'notices a flipped bit in %s, sets the file aside and never serves the byte',
-    async (_where, position) => {
-      const bytes = randomBytes(CHUNK_BYTES + 100);
-      const hash = await (await start()).put(bytes);
-      await flip(hash, bytes.length, position);
-      const lost: BlobHash[] = [];
-      const blobs = await start({}, { lost: (it) => lost.push(it) });
-      const served: Buffer[] = [];
-      const reading = async () => {
-        for await (const piece of blobs.read(hash)) served.push(Buffer.from(piece));
-      };
-      await expect(reading()).rejects.toMatchObject({ code: 'CONTENT_MISMATCH' });
-      const sent = Buffer.concat(served);
-      expect(sent.equals(bytes.subarray(0, sent.length))).toBe(true);
-      expect(blobs.has(hash)).toBe(false);
-      expect(lost).toEqual([hash]);
-      expect(metrics.counts.get('blobs_lost_total CONTENT_MISMATCH')).toBe(1);
-      expect(await readdir(join(directory, 'quarantine'))).toEqual([hash]);
-      expect(blobs.usage().diskBytes).toBe(0);
-      expect(await blobs.put(bytes)).toBe(hash);
-      expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
-    },
-  );
+  ])('quarantines a file with a flipped bit in %s, without serving wrong bytes', async (_where, position) => {
+    const bytes = randomBytes(CHUNK_BYTES + 100);
+    const hash = await (await start()).put(bytes);
+    await flip(hash, bytes.length, position);
+    const lost: BlobHash[] = [];
+    const blobs = await start({}, { lost: (it) => lost.push(it) });
+    const served: Buffer[] = [];
+    const reading = async () => {
+      for await (const piece of blobs.read(hash)) served.push(Buffer.from(piece));
+    };
+    await expect(reading()).rejects.toMatchObject({ code: 'CONTENT_MISMATCH' });
+    const sent = Buffer.concat(served);
+    expect(sent.equals(bytes.subarray(0, sent.length))).toBe(true);
+    expect(blobs.has(hash)).toBe(false);
+    expect(lost).toEqual([hash]);
+    expect(metrics.counts.get('blobs_lost_total CONTENT_MISMATCH')).toBe(1);
+    expect(await readdir(join(directory, 'quarantine'))).toEqual([hash]);
+    expect(blobs.usage().diskBytes).toBe(0);
+    expect(await blobs.put(bytes)).toBe(hash);
+    expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
+  });
 
-  it('notices a truncated file and a vanished one', async () => {
+  it('detects truncated and missing files', async () => {
     const bytes = randomBytes(CHUNK_BYTES * 2);
     const hash = await (await start()).put(bytes);
     const file = await open(fileOf(hash, bytes.length), 'r+');
@@ -94,7 +91,7 @@ describe('blob store', () => {
     expect(blobs.has(other)).toBe(false);
   });
 
-  it('asks for room before it says that it is full, and counts every byte', async () => {
+  it('tries to free the missing bytes before it throws STORE_FULL', async () => {
     const size = 10_000;
     const each = fileBytes({ size, encrypted: false });
     const kept: BlobHash[] = [];
@@ -118,7 +115,7 @@ describe('blob store', () => {
     for (const hash of kept) expect((await collect(blobs.read(hash))).length).toBe(size);
   });
 
-  it('drops unfinished contents before it asks the owner for room', async () => {
+  it('deletes partial blobs before it evicts complete ones', async () => {
     const bytes = randomBytes(CHUNK_BYTES * 3);
     const blobs = await start({ budgetBytes: fileBytes({ size: bytes.length, encrypted: false }) + 1000 });
     const assembler = await blobs.resume(manifestOf(bytes));
@@ -130,7 +127,7 @@ describe('blob store', () => {
     expect(blobs.usage().contents).toBe(1);
   });
 
-  it('counts what was written of a content that was given up', async () => {
+  it('counts only the written chunks of an aborted blob', async () => {
     const bytes = randomBytes(CHUNK_BYTES * 3);
     const blobs = await start();
     const manifest = manifestOf(bytes);
@@ -166,7 +163,7 @@ describe('blob store', () => {
     expect(await readdir(join(directory, 'partial'))).toEqual([]);
   });
 
-  it('refuses a content above the limit and leaves nothing of it', async () => {
+  it('rejects a blob above the size limit without leaving a file', async () => {
     const blobs = await start({ maxObjectBytes: CHUNK_BYTES * 2 });
     const writer = await blobs.create();
     await writer.write(randomBytes(CHUNK_BYTES * 2));
@@ -176,7 +173,7 @@ describe('blob store', () => {
     expect(await readdir(join(directory, 'temp'))).toEqual([]);
   });
 
-  it('keeps small contents in memory within its budget and serves them without a copy', async () => {
+  it('caches small blobs in memory, within its budget', async () => {
     const blobs = await start({ memoryBytes: 1_000_000 });
     const hashes: BlobHash[] = [];
     for (let n = 0; n < 50; n++) hashes.push(await blobs.put(randomBytes(50_000)));
@@ -188,7 +185,7 @@ describe('blob store', () => {
     expect(blobs.peek(hashes[0]!)?.length).toBe(50_000);
   });
 
-  it('clears the temp area at the start and leaves strange files alone', async () => {
+  it('empties temp/ at startup but keeps unknown files elsewhere', async () => {
     await start();
     await writeFile(join(directory, 'temp', 'left'), 'x');
     await writeFile(join(directory, 'ab', 'README'), 'x');
@@ -199,7 +196,7 @@ describe('blob store', () => {
     expect(blobs.usage().contents).toBe(0);
   });
 
-  it('lists thousands of contents when it opens', async () => {
+  it('lists thousands of blobs when it opens', async () => {
     await start();
     const names: string[] = [];
     for (let n = 0; n < 4_000; n++) {
@@ -212,7 +209,7 @@ describe('blob store', () => {
     expect(blobs.usage().contents).toBe(4_000);
   }, 30_000);
 
-  it('names a full disk and a failing one apart', () => {
+  it('distinguishes a full disk from a failing one', () => {
     expect(diskError(Object.assign(new Error('x'), { code: 'ENOSPC' }), 'w').code).toBe('STORE_FULL');
     expect(diskError(Object.assign(new Error('x'), { code: 'EDQUOT' }), 'w').code).toBe('STORE_FULL');
     expect(diskError(Object.assign(new Error('x'), { code: 'EIO' }), 'w').code).toBe('STORE_IO');

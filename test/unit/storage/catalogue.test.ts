@@ -21,10 +21,7 @@ import { popOf, purgesOf, resource } from '../invalidation/pops.ts';
 
 const page = resource('a.example/page');
 
-/**
- * Two PoPs whose gossip is lost while `lossy` is set; calls between them get through. The clock of the first may be
- * ahead, ms.
- */
+/** Starts two PoPs that lose gossip, but no calls, while `lossy` is set. The first one's clock leads by `aheadMs`. */
 async function pair(aheadMs = 0) {
   const steps = new StepClock();
   const air = { lossy: false, gossips: [] as number[] };
@@ -123,8 +120,8 @@ async function pair(aheadMs = 0) {
   return { clock: steps, air, one, two };
 }
 
-describe('the catalogue', () => {
-  it('tells its position again, so that a last change that was lost is asked for', async () => {
+describe('Catalogue actor', () => {
+  it('repeats its log position, so that a peer requests a lost last change', async () => {
     const { clock, air, one, two } = await pair();
     const known = () => two.index.holders(page.key16, [popOf(1)]).length;
     air.lossy = true;
@@ -132,12 +129,12 @@ describe('the catalogue', () => {
     await clock.advance(500);
     expect([air.gossips, known()]).toEqual([[1], 0]);
     air.lossy = false;
-    // The next comparison of the two, which are each other's only peer, is further away.
+    // The next periodic exchange is not due yet, so only the reminder can have this effect.
     await clock.advance(2_000);
     expect([air.gossips, known()]).toEqual([[1, 0], 1]);
   });
 
-  it('says it less and less often while nothing changes, and begins anew with the next change', async () => {
+  it('backs off its reminders until the next change', async () => {
     const { clock, air, one } = await pair();
     await one.store('once');
     await clock.advance(10 * 60_000);
@@ -149,7 +146,7 @@ describe('the catalogue', () => {
     expect(air.gossips).toEqual([1, 0, 0]);
   });
 
-  it('learns of a version from a clock that is ahead, once its own is as far', async () => {
+  it('accepts a version from the future once the local clock has caught up', async () => {
     const { clock, one, two } = await pair(10 * 60_000);
     const known = () => two.index.catalogue.versions.size;
     await one.store('from the future');

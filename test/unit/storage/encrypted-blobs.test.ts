@@ -13,7 +13,7 @@ import { writeChunk } from '../../write-chunk.ts';
 const MARK = Buffer.from('the plain text of a private film ');
 const plainText = (size: number): Buffer => Buffer.alloc(size, MARK);
 
-describe('encrypted contents', () => {
+describe('Blob encryption', () => {
   let directory: string;
   let opened: Blobs[];
   let seed = 1;
@@ -41,7 +41,7 @@ describe('encrypted contents', () => {
     return Buffer.concat(await Promise.all(files.map((file) => readFile(join(file.parentPath, file.name)))));
   };
 
-  it('never stand on disk in the clear: streamed in, half way, assembled, or called off', async () => {
+  it('writes no plaintext for streamed, partial or aborted blobs', async () => {
     const blobs = await start();
     const bytes = plainText(3 * CHUNK_BYTES + 11);
     const writer = await blobs.create({ encrypted: true });
@@ -61,7 +61,7 @@ describe('encrypted contents', () => {
     ).toBe(true);
   });
 
-  it('are of no use under another key, and are fetched again', async () => {
+  it('drops a blob that was encrypted with another key', async () => {
     const bytes = plainText(1000);
     const hash = await (await start()).put(bytes, { encrypted: true });
     const blobs = await start(randomBytes(32));
@@ -72,17 +72,17 @@ describe('encrypted contents', () => {
     expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
   });
 
-  it('do not open when a bit of them changed', async () => {
+  it('detects a flipped bit', async () => {
     const bytes = plainText(1000);
     const hash = await (await start()).put(bytes, { encrypted: true });
     const [path] = (await readdir(directory, { recursive: true })).filter((name) => name.endsWith('.sealed'));
     const file = await open(join(directory, path!), 'r+');
-    await file.write(Buffer.from([0xff]), 0, 1, 200);
+    await file.write(Buffer.of((await file.readFile()).readUInt8(200) ^ 1), 0, 1, 200);
     await file.close();
     await expect(collect((await start()).read(hash))).rejects.toMatchObject({ code: 'CONTENT_MISMATCH' });
   });
 
-  it('take the place of what stood in the clear, and its space', async () => {
+  it('replaces plaintext files and releases their space', async () => {
     const blobs = await start(encryptionKey, 0);
     const bytes = plainText(CHUNK_BYTES + 500);
     const hash = await blobs.put(bytes);
@@ -99,7 +99,7 @@ describe('encrypted contents', () => {
     await (await blobs.resume(manifestOf(half), { encrypted: true })).abort();
     expect((await disk()).includes(MARK)).toBe(false);
     expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
-    // Nobody can unseal them by bringing them once more.
+    // Storing the blob again without encryption must not bring the plaintext back.
     await blobs.put(bytes);
     expect((await disk()).includes(MARK)).toBe(false);
     const before = blobs.usage().diskBytes;
@@ -108,7 +108,7 @@ describe('encrypted contents', () => {
     expect(blobs.usage().contents).toBe(0);
   });
 
-  it('of equal bytes look different each time they are stored', async () => {
+  it('produces a different ciphertext each time the same blob is stored', async () => {
     const blobs = await start();
     const bytes = plainText(500);
     const seen = new Set<string>();

@@ -62,7 +62,7 @@ async function damage(body: Buffer): Promise<void> {
   }
 }
 
-/** Everything that is in the files. */
+/** Returns the concatenated bytes of all files. */
 async function bytesOnDisk(): Promise<Buffer> {
   const disk = openDisk();
   const contents: Buffer[] = [];
@@ -74,7 +74,7 @@ async function bytesOnDisk(): Promise<Buffer> {
   return Buffer.concat(contents);
 }
 
-describe('A segment store', () => {
+describe('SegmentStore', () => {
   it('returns all variants of a resource, and nothing of other resources', async () => {
     const store = await open();
     await store.put(PAGE, text('plain'), text('1'));
@@ -88,7 +88,7 @@ describe('A segment store', () => {
     await store.close();
   });
 
-  it('contains the same after it was closed and opened', async () => {
+  it('keeps its entries and deletions across a restart', async () => {
     const first = await open();
     for (let n = 0; n < 100; n += 1) await first.put(PAGE, text(`version ${n}`), text('body'));
     await first.put(IMAGE, text('image'), text('body'));
@@ -116,7 +116,7 @@ describe('A segment store', () => {
     await reopened.close();
   });
 
-  it('stays within its budget, and keeps what is used most', async () => {
+  it('keeps the most used entries while staying within its budget', async () => {
     const budgetBytes = 8 << 20;
     const store = await open({ budgetBytes });
     const newKey = () => randomBytes(16).toString('hex');
@@ -145,7 +145,7 @@ describe('A segment store', () => {
     await store.close();
   });
 
-  it('serves on while the disk refuses writes, and stores again afterwards', async () => {
+  it('keeps serving while the disk refuses writes, and recovers afterwards', async () => {
     const store = await open();
     await store.put(PAGE, text('page'), text('1'));
     await store.put(IMAGE, text('image'), text('1'));
@@ -166,7 +166,7 @@ describe('A segment store', () => {
     await reopened.close();
   });
 
-  it('reports damaged entries in a scan, and no longer has them', async () => {
+  it('reports and drops damaged entries during a scan', async () => {
     const store = await open();
     const keys = Array.from({ length: 50 }, () => randomBytes(16).toString('hex') as Key16);
     const bodies = keys.map(() => randomBytes(4_000));

@@ -20,7 +20,7 @@ function createArchive(rows: Map<string, unknown>) {
 }
 
 describe('WorthArchive', () => {
-  it('restores what it saved', async () => {
+  it('restores a saved snapshot', async () => {
     const { archive, metrics } = createArchive(new Map());
     const worth = createWorth();
     worth.announce([{ key16: KEY16, size: 10, reporter: 'other' as PopId, requests: 9, start: 0 }], 0);

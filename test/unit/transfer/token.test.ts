@@ -8,8 +8,8 @@ const refused = expect.objectContaining({ code: 'TRANSFER_TOKEN' });
 
 afterEach(() => void vi.useRealTimers());
 
-describe('a transfer token', () => {
-  it('permits its owner to fetch its content', () => {
+describe('checkToken', () => {
+  it('accepts a token only for its owner, blob and secret', () => {
     const token = issueToken(SECRET, OWNER, CONTENT);
     expect(() => checkToken(SECRET, OWNER, CONTENT, token)).not.toThrow();
     expect(() => checkToken(SECRET, 'ba'.repeat(32), CONTENT, token)).toThrow(refused);
@@ -17,7 +17,7 @@ describe('a transfer token', () => {
     expect(() => checkToken(new Uint8Array(32), OWNER, CONTENT, token)).toThrow(refused);
   });
 
-  it('is refused with any character changed, and if it is cut', () => {
+  it('rejects a modified or truncated token', () => {
     const token = issueToken(SECRET, OWNER, CONTENT);
     for (let at = 0; at < token.length; at += 1) {
       const changed = `${token.slice(0, at)}${token[at] === 'A' ? 'B' : 'A'}${token.slice(at + 1)}`;
@@ -26,7 +26,7 @@ describe('a transfer token', () => {
     }
   });
 
-  it('expires after a minute', () => {
+  it('rejects a token after a minute', () => {
     vi.useFakeTimers({ toFake: ['hrtime'] });
     const token = issueToken(SECRET, OWNER, CONTENT);
     vi.advanceTimersByTime(59_000);

@@ -36,7 +36,7 @@ export async function collect(pieces: AsyncIterable<Uint8Array>): Promise<Buffer
   return Buffer.concat(parts);
 }
 
-/** What every implementation of the `Blobs` port holds to. */
+/** Declares the tests that every implementation of the `Blobs` port must pass. */
 export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTest>): void {
   describe(`Blobs contract: ${name}`, () => {
     let under: BlobsUnderTest;
@@ -49,14 +49,14 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       await blobs.close();
       await under.clean();
     });
-    /** Has a chunk fetched. */
+    /** Writes a chunk and reports it to the assembler. */
     const write = async (assembler: BlobAssembler, index: number, bytes: Uint8Array): Promise<void> => {
       await under.write(assembler.request(index), bytes);
       assembler.written(index);
     };
     const sizes = [0, 1, 10_000, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES + 17];
 
-    it.each(sizes)('gives back %i bytes under their name, also after a restart', async (size) => {
+    it.each(sizes)('returns a blob of %i bytes by its hash, before and after a restart', async (size) => {
       const bytes = randomBytes(size);
       const hash = await blobs.put(bytes);
       expect(hash).toBe(manifestOf(bytes).hash);
@@ -83,7 +83,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
         }
     });
 
-    it('streams unknown content in, whatever the pieces', async () => {
+    it('stores a blob that is streamed in pieces of any size', async () => {
       const bytes = randomBytes(2 * CHUNK_BYTES + 5);
       const writer = await blobs.create();
       for (let at = 0, step = 1; at < bytes.length; at += step, step = (step * 7) % 100_003)
@@ -93,7 +93,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect((await collect(blobs.read(stored.hash))).equals(bytes)).toBe(true);
     });
 
-    it('shows nothing of a writer that was called off', async () => {
+    it('leaves nothing behind when a writer is aborted', async () => {
       const writer = await blobs.create();
       await writer.write(randomBytes(CHUNK_BYTES + 1));
       await writer.abort();
@@ -101,7 +101,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect(blobs.usage().diskBytes).toBe(0);
     });
 
-    it('keeps one copy of what is stored twice at once', async () => {
+    it('keeps one copy of a blob that is stored twice concurrently', async () => {
       const bytes = randomBytes(5000);
       const [first, second] = await Promise.all([blobs.put(bytes), blobs.put(bytes)]);
       expect(first).toBe(second);
@@ -111,7 +111,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect(blobs.usage().diskBytes).toBe(before);
     });
 
-    it('forgets what is deleted, and can store it again', async () => {
+    it('deletes a blob and can store it again', async () => {
       const bytes = randomBytes(5000);
       const hash = await blobs.put(bytes);
       await Promise.all([blobs.delete(hash), blobs.put(bytes)]);
@@ -124,7 +124,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
     });
 
-    it('goes on serving a reader while the content is deleted', async () => {
+    it('completes a read in progress when the blob is deleted', async () => {
       const bytes = randomBytes(4 * CHUNK_BYTES);
       const hash = await blobs.put(bytes);
       const reader = blobs.read(hash)[Symbol.asyncIterator]();
@@ -134,7 +134,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect(Buffer.concat(parts).equals(bytes)).toBe(true);
     });
 
-    it('moves contents to and from memory', async () => {
+    it('moves blobs to and from memory', async () => {
       const bytes = randomBytes(CHUNK_BYTES * 2);
       const hash = await blobs.put(bytes);
       await blobs.setTier(hash, 'memory');
@@ -145,7 +145,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
     });
 
-    it('assembles known content from chunks in any order', async () => {
+    it('assembles a blob from chunks in any order', async () => {
       const bytes = randomBytes(3 * CHUNK_BYTES + 100);
       const manifest = manifestOf(bytes);
       const assembler = await blobs.resume(manifest);
@@ -157,7 +157,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect((await blobs.resume(manifest)).missing()).toEqual([]);
     });
 
-    it('refuses a chunk that is not what the manifest says, and stays usable', async () => {
+    it('rejects a chunk that does not match the manifest, and stays usable', async () => {
       const bytes = randomBytes(CHUNK_BYTES + 10);
       const manifest = manifestOf(bytes);
       const assembler = await blobs.resume(manifest);
@@ -196,7 +196,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       },
     );
 
-    it('fails whoever reads a content that is given up', async () => {
+    it('fails the readers of a partial blob when it is aborted', async () => {
       const bytes = randomBytes(2 * CHUNK_BYTES);
       const manifest = manifestOf(bytes);
       const assembler = await blobs.resume(manifest);
@@ -225,7 +225,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect((await collect(blobs.read(manifest.hash))).equals(bytes)).toBe(true);
     });
 
-    it('goes on for one of two who put together the same when the other gives up', async () => {
+    it('keeps a shared assembler open when one of two callers aborts', async () => {
       const bytes = randomBytes(2 * CHUNK_BYTES);
       const manifest = manifestOf(bytes);
       const [one, two] = [await blobs.resume(manifest), await blobs.resume(manifest)];
@@ -237,7 +237,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect((await collect(blobs.read(manifest.hash))).equals(bytes)).toBe(true);
     });
 
-    it('begins again for one who comes in the moment in which the last gives up', async () => {
+    it('resumes a blob while its previous assembler is still aborting', async () => {
       const bytes = randomBytes(2 * CHUNK_BYTES);
       const manifest = manifestOf(bytes);
       const one = await blobs.resume(manifest);
@@ -251,7 +251,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect((await collect(blobs.read(manifest.hash))).equals(bytes)).toBe(true);
     });
 
-    it('refuses manifests that do not make up the content or are too large', async () => {
+    it('rejects inconsistent and oversized manifests', async () => {
       const manifest = manifestOf(randomBytes(CHUNK_BYTES + 10));
       const [first, second] = manifest.chunks as [BlobHash, BlobHash];
       for (const bad of [

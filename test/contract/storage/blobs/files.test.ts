@@ -11,7 +11,7 @@ import { blobsContract } from './contract.ts';
 
 const all: StoreOptions = { encrypted: true };
 
-/** A store that seals whatever it is given. */
+/** Wraps a store so that it encrypts every blob. */
 function encrypting(blobs: Blobs): Blobs {
   return new Proxy(blobs, {
     get(target, name) {

@@ -23,9 +23,9 @@ const text = (name: TableName): TableSpec<string> => ({
   },
 });
 
-/** What every implementation of the `Database` port keeps to. */
+/** Declares the tests that every implementation of the `Database` port must pass. */
 export function describeDatabase(name: string, create: () => Promise<DatabaseUnderTest>): void {
-  describe(`the database port: ${name}`, () => {
+  describe(`Database contract: ${name}`, () => {
     let subject: DatabaseUnderTest;
     let database: Database;
     beforeEach(async () => {
@@ -45,7 +45,7 @@ export function describeDatabase(name: string, create: () => Promise<DatabaseUnd
       return found;
     };
 
-    it('gives back what was put, and nothing for what was not', async () => {
+    it('returns stored values, and undefined for missing or deleted keys', async () => {
       const table = database.table(text('learned'));
       await table.put('k', 'v', { sync: true });
       expect(await table.get('k')).toBe('v');
@@ -55,7 +55,7 @@ export function describeDatabase(name: string, create: () => Promise<DatabaseUnd
       await table.del('k');
     });
 
-    it('keeps what was written across closing and opening', async () => {
+    it('keeps records after it is reopened', async () => {
       await database.table(text('learned')).put('k', 'v');
       await database.close();
       database = await subject.open();
@@ -81,7 +81,7 @@ export function describeDatabase(name: string, create: () => Promise<DatabaseUnd
       expect(await order({ limit: 0 })).toEqual([]);
     });
 
-    it('iterates over more records than one fetch holds, and can be left early', async () => {
+    it('iterates beyond one batch of records, and supports an early exit', async () => {
       const table = database.table(text('learned'));
       await table.batch(Array.from({ length: 700 }, (_, i) => ({ type: 'put', key: `k${i}`, value: 'v' })));
       expect(await collect(table)).toHaveLength(700);
@@ -91,7 +91,7 @@ export function describeDatabase(name: string, create: () => Promise<DatabaseUnd
       }
     });
 
-    it('writes a batch whole, later entries over earlier ones', async () => {
+    it('applies all writes of a batch in order', async () => {
       const table = database.table(text('learned'));
       await table.put('gone', 'x');
       await table.batch([
@@ -102,7 +102,7 @@ export function describeDatabase(name: string, create: () => Promise<DatabaseUnd
       expect(await collect(table)).toEqual([['k', 'second']]);
     });
 
-    it('treats a record that does not decode as absent, for good, and takes a new one in its place', async () => {
+    it('treats a damaged record as absent until it is overwritten', async () => {
       const table = database.table(text('learned'));
       await table.batch([
         { type: 'put', key: 'a', value: 'fine' },
@@ -118,7 +118,7 @@ export function describeDatabase(name: string, create: () => Promise<DatabaseUnd
       expect(await table.get('b')).toBe('new');
     });
 
-    it('keeps concurrent writes and reads apart', async () => {
+    it('handles concurrent writes and reads', async () => {
       const table = database.table(text('learned'));
       await Promise.all(
         Array.from({ length: 200 }, async (_, i) => {
