@@ -4,7 +4,7 @@ import type { PolicyOutcome, ReplayOptions } from './replay.ts';
 import type { Trace } from './trace.ts';
 import type { ReplayTask, ReplayWorker } from './worker.ts';
 
-/** What one policy achieved with one size of storage. */
+/** Result of one policy with one storage size. */
 export interface Outcome extends PolicyOutcome {
   /** Storage of each PoP, bytes. */
   readonly storage: number;
@@ -23,7 +23,10 @@ const POLICIES: readonly string[] = [
   'oracle',
 ];
 
-/** Policies that one thread replays one after the other, the slowest first. `threshold-push` copies as many bytes as `presage`. */
+/**
+ * Groups of policies that one thread replays in order, slowest group first. `threshold-push` follows `presage`, whose
+ * copied bytes are its budget.
+ */
 const JOBS: readonly (readonly string[])[] = [
   ['presage', 'threshold-push'],
   ['oracle'],
@@ -35,7 +38,7 @@ const JOBS: readonly (readonly string[])[] = [
   ['reactive-lru'],
 ];
 
-/** Heap of a thread, MiB. The trace and most of what a replay needs are outside of it. */
+/** Heap limit of a thread, MiB. The trace and most replay state are typed arrays outside the heap. */
 const HEAP_MB = 1_024;
 const PROGRESS_MS = 200;
 

@@ -11,10 +11,10 @@ export interface EvictionOrder {
 }
 
 /** A doubly linked list of numbers, each in it at most once. */
-export class LinkedNumbers {
+class LinkedNumbers {
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
-  /** The list is a ring that begins and ends with this number, which is not in it. */
+  /** Sentinel node of the circular list. */
   readonly #end: number;
 
   constructor(capacity: number) {
@@ -201,8 +201,8 @@ export class S3Fifo implements EvictionOrder {
 }
 
 /**
- * W-TinyLFU (Einziger et al. 2017): new resources enter a small window. What leaves it stays only if it was requested
- * more often than the oldest resource of the main area. Counts halve now and then, so that old popularity fades.
+ * W-TinyLFU (Einziger et al. 2017): new resources enter a small window. A resource that leaves it is kept only if it
+ * was requested more often than the oldest one of the main area. Counts halve periodically, so old popularity fades.
  */
 export class WindowTinyLfu implements EvictionOrder {
   static readonly #WINDOW_SHARE = 0.01;
@@ -280,7 +280,7 @@ export class WindowTinyLfu implements EvictionOrder {
   }
 }
 
-/** A list of resources that knows its size. */
+/** A list of resources that tracks their number and total bytes. */
 class Segment {
   readonly #order: LinkedNumbers;
   readonly #sizes: Float64Array;

@@ -1,4 +1,4 @@
-/** One request as it was served: which PoP got it is part of the input, so that every policy sees the same stream. */
+/** A served request. Its PoP is part of the input, so that all policies see the same requests. */
 export interface ServedRequest {
   readonly key: string;
   readonly pop: string;
@@ -6,20 +6,20 @@ export interface ServedRequest {
   readonly size: number;
 }
 
-/** What caches that only react would have done. */
+/** Result of caches that never mirror. */
 export interface ReactiveOutcome {
   readonly hitRatio: number;
-  /** Pairs (resource, PoP) that were asked for: each is a cold miss. */
+  /** Number of requested (resource, PoP) pairs. Each causes one cold miss. */
   readonly pairs: number;
-  /** Bytes that all PoPs together fetch from the origin, each for itself. */
+  /** Bytes fetched from the origin if every PoP fetches independently. */
   readonly originBytes: number;
-  /** The same if a PoP asks its peers first. */
+  /** Bytes fetched from the origin if PoPs try their peers first. */
   readonly originBytesWithPeers: number;
 }
 
-/** What a rule "mirror everywhere after k requests" would have done. */
+/** Result of the rule "mirror everywhere after k requests". */
 export interface RuleOutcome {
-  /** Requests in the whole cluster after which a resource goes everywhere; between two rules that were mixed, the lower. */
+  /** Number of requests in the cluster after which a resource is mirrored. For a mix of two rules, the lower k. */
   readonly k: number;
   /** Largest resource that the rule mirrors, bytes; absent where the rule has no limit. */
   readonly sizeLimit?: number;
@@ -29,10 +29,10 @@ export interface RuleOutcome {
   readonly unusedBytes: number;
 }
 
-/** No k above this is tried: such a resource has been nearly everywhere already. */
+/** Largest k to try. A resource with more requests has already reached nearly every PoP. */
 const MOST_REQUESTS = 200;
 
-/** A cache at each PoP that stores what it is asked for; storage is not scarce, fetches take no time. */
+/** Evaluates caches that store only requested resources, assuming unlimited storage and instant fetches. */
 export function reactive(served: readonly ServedRequest[]): ReactiveOutcome {
   const pairs = new Set<string>();
   const keys = new Set<string>();
@@ -54,7 +54,7 @@ export function reactive(served: readonly ServedRequest[]): ReactiveOutcome {
   return { hitRatio, pairs: pairs.size, originBytes, originBytesWithPeers };
 }
 
-/** What one resource contributes to a rule: storage is not scarce, so that resources do not touch each other. */
+/** One resource's share of a rule's result. With unlimited storage, resources are independent of each other. */
 interface Contribution {
   readonly size: number;
   readonly pairs: number;
@@ -62,15 +62,15 @@ interface Contribution {
 }
 
 /**
- * The best plain rule at `budget` mirrored bytes, chosen in hindsight, its pushes instantaneous and free of faults.
- * Where the budget falls between the bytes of k and of k + 1, a mixture of both that uses it up is taken.
+ * Finds, in hindsight, the best rule that mirrors at most `budget` bytes, assuming instant and reliable copies. If the
+ * budget falls between the rules for k and k + 1, interpolates between them.
  */
 export function bestThreshold(
   served: readonly ServedRequest[],
   pops: readonly string[],
   budget: number,
 ): RuleOutcome {
-  const requests = byKey(served);
+  const requests = Map.groupBy(served, ({ key }) => key);
   let above: RuleOutcome | undefined;
   for (let k = 1; k <= MOST_REQUESTS; k += 1) {
     const outcome = sum(k, contributions(requests, pops, k));
@@ -81,13 +81,13 @@ export function bestThreshold(
   return { k: MOST_REQUESTS, pairs: 0, mirroredBytes: 0, unusedBytes: 0 };
 }
 
-/** The best rule with a size limit at `budget` mirrored bytes, smallest resources first, k and limit chosen in hindsight. */
+/** Finds, in hindsight, the best pair of k and size limit that mirrors at most `budget` bytes. */
 export function bestSizeLimited(
   served: readonly ServedRequest[],
   pops: readonly string[],
   budget: number,
 ): RuleOutcome {
-  const requests = byKey(served);
+  const requests = Map.groupBy(served, ({ key }) => key);
   let best: RuleOutcome = { k: MOST_REQUESTS, sizeLimit: 0, pairs: 0, mirroredBytes: 0, unusedBytes: 0 };
   for (let k = 1; k <= MOST_REQUESTS; k += 1) {
     const inOrder = contributions(requests, pops, k).sort((a, b) => a.size - b.size);
@@ -104,16 +104,6 @@ export function bestSizeLimited(
   return best;
 }
 
-function byKey(served: readonly ServedRequest[]): ReadonlyMap<string, readonly ServedRequest[]> {
-  const requests = new Map<string, ServedRequest[]>();
-  for (const request of served) {
-    const list = requests.get(request.key);
-    if (list === undefined) requests.set(request.key, [request]);
-    else list.push(request);
-  }
-  return requests;
-}
-
 function contributions(
   requests: ReadonlyMap<string, readonly ServedRequest[]>,
   pops: readonly string[],
@@ -121,8 +111,8 @@ function contributions(
 ): Contribution[] {
   const found: Contribution[] = [];
   for (const list of requests.values()) {
-    if (list.length < k) continue;
-    const size = list[k - 1]!.size;
+    const size = list[k - 1]?.size;
+    if (size === undefined) continue;
     const lacking = new Set(pops);
     for (const { pop } of list.slice(0, k)) lacking.delete(pop);
     const mirroredBytes = size * lacking.size;

@@ -2,13 +2,13 @@ import { readFile } from 'node:fs/promises';
 import * as v from 'valibot';
 import { PresageError } from '../../protocol/errors.ts';
 
-/** Most PoPs that are simulated. */
+/** Maximum number of simulated PoPs. */
 const POPS_MAX = 300;
-/** Between neighbours and for each step further round the ring, ms, where no file says otherwise. */
-const NEIGHBOUR_MS = 30;
+/** Round trip between neighbors in `ringLayout`, and its increase for each further step, ms. */
+const NEIGHBOR_MS = 30;
 const STEP_MS = 25;
 
-/** Where the simulated PoPs are, all in ms of round trip. */
+/** The simulated PoPs and their round trips to each other, to clients and to the origin, ms. */
 export interface Layout {
   readonly names: readonly string[];
   readonly distances: readonly (readonly number[])[];
@@ -28,7 +28,7 @@ const SCHEMA = v.object({
   originMs: v.optional(milliseconds, 200),
 });
 
-/** So many PoPs round the globe. */
+/** Places `pops` PoPs evenly on a ring around the globe. */
 export function ringLayout(pops: number): Layout {
   const indices = Array.from({ length: pops }, (_, i) => i);
   return {
@@ -36,7 +36,7 @@ export function ringLayout(pops: number): Layout {
     distances: indices.map((a) =>
       indices.map((b) => {
         const apart = Math.min(Math.abs(a - b), pops - Math.abs(a - b));
-        return apart === 0 ? 0 : NEIGHBOUR_MS + STEP_MS * (apart - 1);
+        return apart === 0 ? 0 : NEIGHBOR_MS + STEP_MS * (apart - 1);
       }),
     ),
     clientMs: 5,
@@ -46,7 +46,7 @@ export function ringLayout(pops: number): Layout {
 
 /**
  * `--pops`: a number, or a JSON file `{"pops": [name…], "distances": [[ms…]…], "clientMs", "originMs"}`.
- * Fails with `CONFIG_INVALID`.
+ * Throws `CONFIG_INVALID`.
  */
 export async function readLayout(pops: string): Promise<Layout> {
   if (/^\d+$/.test(pops)) {

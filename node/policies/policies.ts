@@ -35,7 +35,7 @@ export const REACTIVE_POLICIES: readonly Policy[] = [
 ];
 
 const DAY_S = 86_400;
-/** Least requests of popular content, and the largest share of the storage that one day's popular content takes. */
+/** Minimum daily requests of a popular resource, and the maximum share of storage for one day's copies. */
 const POPULAR_REQUESTS = 10;
 const POPULAR_SHARE = 0.1;
 
@@ -100,7 +100,7 @@ export class ThresholdPush implements Policy {
   }
 }
 
-/** Largest number of requests that is tried. A resource that was requested more often is at most PoPs anyway. */
+/** Largest threshold to try. A resource with more requests has already reached nearly every PoP. */
 const THRESHOLD_REQUESTS_MAX = 200;
 
 /**
@@ -110,7 +110,7 @@ const THRESHOLD_REQUESTS_MAX = 200;
 export function bestThreshold(trace: Trace, budget: number): Threshold {
   const { pops, sizes } = trace;
   const requests = new Uint32Array(sizes.length);
-  /** For each resource and PoP: how many requests the resource had received with the first one at that PoP. */
+  /** For each resource and PoP, the resource's cluster-wide request count at its first request to that PoP. */
   const firstAt = new Uint32Array(sizes.length * pops);
   trace.resource.forEach((resource, index) => {
     const count = (requests[resource] ?? 0) + 1;
@@ -143,12 +143,12 @@ export function bestThreshold(trace: Trace, budget: number): Threshold {
   return best;
 }
 
-/** Stands for a request that never comes. */
+/** Index that means there is no further request. */
 const NEVER = 0xffff_ffff;
 
 /**
- * Knows all future requests. It evicts what will be requested last, per byte and latency, and copies each fetched
- * resource to every PoP that will request it.
+ * Knows all future requests. It evicts the resource whose next request is furthest away, weighted by size and latency,
+ * and copies each fetched resource to every PoP that will need it.
  */
 export class Oracle implements Policy {
   readonly name = 'oracle';

@@ -1,7 +1,7 @@
 import type { EvictionOrder } from './eviction-order.ts';
 import type { Trace } from './trace.ts';
 
-/** What the replayed PoPs have. */
+/** Capacities and latencies of the replayed PoPs. */
 export interface ReplayOptions {
   /** Storage of each PoP, bytes. */
   readonly storage: number;
@@ -26,7 +26,7 @@ export interface Policy {
   createOrder(pop: number, replay: Replay): EvictionOrder;
   /** Called before each request. */
   advance?(now: number, replay: Replay): void;
-  /** Called when a request arrives, before its response is stored. `index` is its place in the trace. */
+  /** Called when a request arrives, before its response is stored. `index` is its position in the trace. */
   requested?(index: number, replay: Replay): void;
   /** Called after each request. */
   served?(index: number, replay: Replay): void;
@@ -59,13 +59,13 @@ interface Transfer {
   readonly arrivesAt: number;
 }
 
-/** What one PoP stores. */
+/** The cache of one PoP. */
 class PopStorage {
   /** Stored resources in no particular order. */
   readonly stored: number[] = [];
   readonly order: EvictionOrder;
   readonly copies = new Set<number>();
-  /** Time at which the transfers that have been ordered are sent, s. */
+  /** Time at which all ordered copies will have been sent, s. */
   busyUntil = 0;
   readonly #places: Int32Array;
   readonly #sizes: Float64Array;
@@ -118,9 +118,9 @@ export class Replay {
   now = 0;
   readonly #policy: Policy;
   readonly #pops: readonly PopStorage[];
-  /** For each PoP the others, nearest first. */
+  /** The peers of each PoP, nearest first. */
   readonly #neighbors: readonly (readonly { readonly pop: number; readonly ms: number }[])[];
-  /** Copies on their way, the next to arrive last. */
+  /** Copies in flight, by descending arrival time. */
   readonly #transfers: Transfer[] = [];
   readonly #inTransit: readonly Map<number, Transfer>[];
   /** For each resource and PoP: 1 if the PoP has received a request for the resource. */

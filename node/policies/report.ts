@@ -13,7 +13,7 @@ function difference(value: number, base: number): string {
   return share === 0 ? 'as much' : `${Math.abs(share)} % ${share < 0 ? 'less' : 'more'}`;
 }
 
-/** What the comparison means to an operator, in sentences. */
+/** Summarizes the comparison in sentences for the operator. */
 export function verdict(outcomes: readonly Outcome[]): string[] {
   const storages = [...new Set(outcomes.map(({ storage }) => storage))].sort((a, b) => a - b);
   const sentences = storages.flatMap((storage) => {
@@ -112,7 +112,7 @@ function plot(title: string, outcomes: readonly Outcome[], figureOf: (outcome: O
 
 /** The report as one HTML page without scripts or references to other files. */
 export function htmlReport(subject: string, outcomes: readonly Outcome[]): string {
-  const mib = (amount: number) => amount / 2 ** 20;
+  const mib = (size: number) => size / 2 ** 20;
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">

@@ -6,7 +6,7 @@ import { PresagePolicy } from './presage.ts';
 import { type Policy, type PolicyOutcome, Replay, type ReplayOptions } from './replay.ts';
 import type { Trace } from './trace.ts';
 
-/** What a thread needs to replay a trace. */
+/** Input of a replay thread. */
 export interface ReplayTask {
   readonly trace: Trace;
   readonly options: Omit<ReplayOptions, 'storage'>;
@@ -14,7 +14,7 @@ export interface ReplayTask {
   readonly progress: Float64Array;
 }
 
-/** Replays the trace of its thread under the policies that it is told. */
+/** Replays the trace of its thread under the requested policies. */
 export class ReplayWorker {
   readonly #task: ReplayTask;
 

@@ -17,7 +17,7 @@ import { hashOfVariant, key16OfVariant, type VariantId } from './versions.ts';
 /** Number of recent changes kept for peers that missed some. A peer that missed more needs a full exchange. */
 const LOG_LENGTH = 16_384;
 /** Maximum holdings of all peers, about 250 bytes each. Each peer gets an equal share and loses its oldest first. */
-export const MAX_HOLDINGS = 262_144;
+const MAX_HOLDINGS = 262_144;
 const MAX_HOLDINGS_PER_PEER = 32_768;
 const MIN_HOLDINGS_PER_PEER = 512;
 /** Maximum number of tracked peers, connected or not. */

@@ -14,7 +14,7 @@ export const MAX_GOSSIPED_ROWS = 200;
 /** Maximum rows per reply. With typical fences, they take about 2 MB. */
 export const MAX_REPLY_ROWS = 12_000;
 /** Maximum fence entries per row. A replica with a longer fence is announced as not held. */
-export const MAX_FENCE_ROWS = 16;
+const MAX_FENCE_ROWS = 16;
 /** Number of shards in a full exchange. The first three hex digits of a key16 select its shard. */
 export const SHARDS = 4096;
 const MAX_POPS = 4096;

@@ -4,7 +4,7 @@ import type { BlobHash, Key16 } from '../ids.ts';
 import type { FetchedResponse, Stamp } from '../replica.ts';
 
 /** Maximum number of versions, about 300 bytes each. The oldest are evicted, unless their replica is in memory. */
-export const MAX_VERSIONS = 200_000;
+const MAX_VERSIONS = 200_000;
 /** Number of earlier hashes kept per variant to detect flapping, as when two origin servers have different files. */
 const RECENT_CONTENTS = 4;
 /** Number of consecutive returns to a recent hash that counts as flapping. A single return is a rollback. */

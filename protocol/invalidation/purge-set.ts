@@ -13,11 +13,11 @@ import {
 import { type Purgeable, type PurgeHandle, type PurgeScope, SiteScopes } from './scopes.ts';
 
 /**
- * Maximum number of purges that one issuer keeps, some 10 MB in memory. An issuer that would exceed it purges a whole
+ * Maximum number of purges that one issuer keeps, about 10 MB in memory. An issuer that would exceed it purges a whole
  * site instead, which replaces all its purges of that site. The limit falls where many PoPs issue purges.
  */
-export const MAX_PURGES_PER_ISSUER = 16_384;
-/** Purges of all issuers together from which each issuer's share follows, some 150 MB in memory. */
+const MAX_PURGES_PER_ISSUER = 16_384;
+/** Limit for all issuers together, about 150 MB in memory. Each issuer gets an equal share. */
 const MAX_PURGES = 262_144;
 const MIN_PURGES_PER_ISSUER = 1_024;
 /** Number of purges above which an issuer counts as broken: twice as many as a correct one keeps. */
@@ -110,7 +110,7 @@ export class PurgeSet implements NoticeKind<Purge> {
     return Math.min(maxPurgesPerIssuer, Math.max(MIN_PURGES_PER_ISSUER, share));
   }
 
-  /** The whole of the site that has most purges of this issuer, among the sites whose secret this PoP knows. */
+  /** Returns a site-wide target for the known site with the most purges of this issuer. */
   #widestSite(own: Issuer): PurgeTarget | undefined {
     const counts = new Map<string, number>();
     for (const { purge } of own.entries) {

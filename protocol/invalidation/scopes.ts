@@ -4,7 +4,7 @@ import { type Key16, key16Of, type ResourceKey, type SiteId, secretKeyOf } from 
 import { MAX_PREFIX_LENGTH, type PurgeKind, type PurgeTarget } from './purge.ts';
 
 /** Maximum length of a surrogate key, characters, as in common caches. */
-export const MAX_TAG_LENGTH = 1_024;
+const MAX_TAG_LENGTH = 1_024;
 
 /** The scope of a purge, not hashed: a canonical key, a surrogate key, or a prefix of canonical keys. */
 export type PurgeScope =

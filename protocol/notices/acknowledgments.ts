@@ -9,7 +9,7 @@ export interface Acknowledged {
   readonly acknowledged: ReadonlyMap<PopId, number>;
   /** Known PoPs that have not acknowledged, sorted. */
   readonly missing: readonly PopId[];
-  /** Those of the missing PoPs that have answered without accepting the notice. */
+  /** Missing PoPs that replied without accepting the notice. */
   readonly refused: ReadonlySet<PopId>;
 }
 
@@ -41,7 +41,7 @@ export class Acknowledgments {
     return this.#waiters.filter(({ notice }) => notice.kind === kind).length;
   }
 
-  /** Waits until all peers have answered for a notice that was requested at `since`, but not longer than `until`. */
+  /** Waits until all peers have replied for a notice that was requested at `since`, but not longer than `until`. */
   add(token: number, notice: Notice, since: number, until: number): void {
     this.#waiters.push({ token, notice, since, until, acknowledged: new Map(), refused: new Set() });
   }
@@ -58,7 +58,7 @@ export class Acknowledgments {
     for (const { notice, refused } of this.#waiters) if (ids.includes(notice.id)) refused.add(peer);
   }
 
-  /** Notices that connected peers have not answered for yet. */
+  /** Yields each pair of notice and connected peer for which a reply is outstanding. */
   *outstanding(connected: readonly PopId[]): Iterable<{ peer: PopId; notice: Notice }> {
     for (const waiter of this.#waiters)
       for (const peer of connected) if (isOpen(waiter, peer)) yield { peer, notice: waiter.notice };

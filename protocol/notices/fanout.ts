@@ -9,7 +9,7 @@ const RELAYS = 2;
  * Time after issuing during which gossip and relays still deliver a notice, ms. After that, peers may have missed it.
  */
 const IN_TRANSIT_MS = 10_000;
-/** Issuers whose relays are remembered. */
+/** Maximum number of issuers whose relay targets are cached. */
 const MAX_ISSUERS = 1_024;
 
 /**
@@ -57,7 +57,7 @@ export class Fanout {
     return known;
   }
 
-  /** Whether gossip and relays are still delivering a notice, so that peers need not be compared with because of it. */
+  /** Whether gossip and relays may still be delivering a notice. If so, it triggers no reconciliation. */
   isInTransit({ seq }: Notice, now: number): boolean {
     return this.#roster().length > FULL_MESH && now - seq < IN_TRANSIT_MS;
   }
@@ -85,10 +85,8 @@ export class Fanout {
   }
 }
 
-/**
- * Time after which a peer that has not acknowledged a push counts as out of reach, ms. Worldwide round trips take 300.
- */
-const PATIENCE_MS = 500;
+/** Time after which an unacknowledged push falls back to gossip, ms. Worldwide round trips take about 300 ms. */
+const PUSH_TIMEOUT_MS = 500;
 
 interface Unconfirmed {
   readonly notices: readonly Notice[];
@@ -98,13 +96,13 @@ interface Unconfirmed {
 }
 
 /**
- * Own notices that were pushed to every PoP of the cluster and therefore not gossiped. They are gossiped after all as
- * soon as a push fails or takes too long, because other PoPs may reach a peer that the issuer does not.
+ * This PoP's notices that were pushed to all other PoPs and therefore not gossiped. If a push fails or times out, they
+ * are gossiped too, because other PoPs may reach a peer that the issuer cannot.
  */
 export class UnconfirmedNotices {
   readonly #unconfirmed = new Map<string, Unconfirmed>();
 
-  /** Whether the next notice would have to wait for a free place on the stream to a peer. */
+  /** Whether the next notice would have to wait for a free slot on the stream to a peer. */
   get isFull(): boolean {
     return this.#unconfirmed.size >= NOTICES_PROTOCOL.concurrency;
   }
@@ -131,7 +129,7 @@ export class UnconfirmedNotices {
 
   /** Removes and returns the notices that some peer has not acknowledged in time. */
   takeOverdue(now: number): Notice[][] {
-    return this.#take(({ since }) => now - since >= PATIENCE_MS);
+    return this.#take(({ since }) => now - since >= PUSH_TIMEOUT_MS);
   }
 
   #take(isWanted: (one: Unconfirmed) => boolean): Notice[][] {

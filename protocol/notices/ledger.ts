@@ -33,8 +33,8 @@ export interface LedgerOptions {
 }
 
 /**
- * All notices that are in effect on this PoP. Each kind drops what later notices replace, in such a way that PoPs which
- * have received the same notices, in any order and any number of times, have the same ledger.
+ * All notices that are in effect on this PoP. Each kind drops notices that later ones replace. PoPs that have received
+ * the same notices have the same ledger, regardless of order and duplicates.
  */
 export class Ledger {
   readonly self: PopId;
@@ -150,7 +150,7 @@ export class Ledger {
     }));
   }
 
-  /** Issuers of which this PoP has other notices than a digest describes. */
+  /** Returns the issuers whose notices on this PoP differ from a digest. */
   differing(digest: readonly IssuerDigest[]): PopId[] {
     const theirs = new Map(digest.map((row) => [row.issuer, row]));
     const different = this.digest().filter(({ issuer, count, sum }) => {

@@ -9,15 +9,15 @@ import { bytes, popId, rows, uint } from '../wire/schemas.ts';
 import type { IssuerDigest } from './ledger.ts';
 import { MAX_NOTICE_BYTES, SIGNATURE_BYTES, type UnverifiedNotice } from './notice.ts';
 
-/** Notices in one gossip message. */
-export const MAX_GOSSIPED_NOTICES = 12;
+/** Maximum notices per gossip message. */
+const MAX_GOSSIPED_NOTICES = 12;
 /** Maximum size of a frame of the stream protocol, bytes. */
 const FRAME_BYTES = 1 << 20;
-/** Notices in one frame: 900 of the largest fit its size limit. */
+/** Maximum notices per frame. They fit into `FRAME_BYTES` even if all have the maximum size. */
 export const MAX_NOTICES_PER_FRAME = 900;
-/** Issuers in one digest, as many as fit into a frame. */
+/** Maximum issuers per digest. */
 export const MAX_DIGEST_ROWS = 4_096;
-/** Ids in one frame, over all issuers: 64,000 × 8 bytes leave room for the rows around them. */
+/** Maximum ids per frame, over all issuers: 64,000 × 8 bytes leave room for the rows around them. */
 export const MAX_IDS_PER_FRAME = 64_000;
 const ID_BYTES = 8;
 
@@ -90,7 +90,8 @@ function unpackCall(call: v.InferOutput<typeof callSchema>): NoticesCall {
       return {
         type: 'compare',
         digest: call[1].map(([issuer, count, sum]) => ({
-          ...{ issuer, count },
+          issuer,
+          count,
           sum: Buffer.from(sum).toString('hex'),
         })),
       };
@@ -127,14 +128,14 @@ function unpackReply(reply: v.InferOutput<typeof replySchema>): NoticesReply {
   }
 }
 
-/** Delivery and reconciliation of notices. The reply to a delivery acknowledges. */
+/** Delivery and reconciliation of notices. The reply to a delivery is its acknowledgment. */
 export const NOTICES_PROTOCOL = streamProtocol({
   ...{ name: 'notices', id: '/presage/notices/1', concurrency: 8 },
   request: messageCodec('notices call', within(FRAME_BYTES, callSchema), packCall, unpackCall),
   reply: messageCodec('notices reply', within(FRAME_BYTES, replySchema), packReply, unpackReply),
 });
 
-/** Returns a reply as one to a call of `type`. Throws `WIRE_SCHEMA` if it has another type. */
+/** Narrows a reply to `type`. Throws `WIRE_SCHEMA` if it has another type. */
 export function expectReply<T extends NoticesReply['type']>(
   reply: NoticesReply,
   type: T,

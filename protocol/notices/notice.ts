@@ -61,7 +61,7 @@ export type Sign = (bytes: Uint8Array) => Uint8Array;
 /** Whether `signature` over `bytes` was made with the key of `pop`. */
 export type Verify = (pop: PopId, bytes: Uint8Array, signature: Uint8Array) => boolean;
 
-/** Maximum size of the signed bytes. A purge has some 130, the largest DNS record some 900. */
+/** Maximum size of the signed bytes. A purge has about 130, the largest DNS record about 900. */
 export const MAX_NOTICE_BYTES = 1_024;
 export const SIGNATURE_BYTES = 64;
 /** Prefix of the signed bytes, so that no other signature of a PoP passes for that of a notice. */

@@ -71,7 +71,7 @@ export class NoticePeers {
     this.markOutOfSync(pop, now + RETRY_MS);
   }
 
-  /** Marks all peers but `from`, because they may not have what `from` has just sent. */
+  /** Marks all peers but `from`, because they may be missing the notices that `from` has just sent. */
   markOthersOutOfSync(from: PopId, now: number): void {
     for (const pop of this.#peers.keys()) if (pop !== from) this.markOutOfSync(pop, now);
   }

@@ -66,7 +66,7 @@ export class Reconciliation {
     }
   }
 
-  /** Queues what to fetch and what to push. Returns the ids that both sides have. */
+  /** Queues the fetches and pushes. Returns the ids that both sides have. */
   #plan(theirs: ReadonlyMap<PopId, readonly string[]>): string[] {
     const shared: string[] = [];
     const push: Notice[] = [];

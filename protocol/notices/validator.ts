@@ -26,7 +26,7 @@ export class NoticeValidator {
     this.#options = options;
   }
 
-  /** Reads a notice. The signature is verified only the first time, because notices arrive on several ways. */
+  /** Reads a notice. The signature is verified only the first time, because notices arrive by several paths. */
   open(unverified: UnverifiedNotice): Notice {
     const { ledger, verify } = this.#options;
     const notice = ledger.read(unverified);

@@ -13,7 +13,7 @@ export class PendingWrites {
   readonly #writes = new Map<number, readonly Notice[]>();
   /** Notices that are not on disk yet, by id. */
   readonly #volatile = new Map<string, Notice>();
-  /** Those of them that must be written again, because the disk refused them or a restart came in between. */
+  /** Volatile notices that must be written again, after a failed write or a restart of the actor. */
   readonly #unwritten = new Map<string, Notice>();
   #waiting: Waiting[] = [];
 

@@ -2,7 +2,7 @@ import { ReportedVolumes } from '../demand/reported-volumes.ts';
 import { CompanionCounts } from './companion-counts.ts';
 import { DecayingCounts } from './decaying-counts.ts';
 
-/** What clients of all PoPs requested, as the summaries report it. Resources and PoPs are numbered. */
+/** Demand at all PoPs, from their summaries. Resources and PoPs are identified by numbers. */
 export class ClusterDemand {
   readonly counts: DecayingCounts;
   readonly companions: CompanionCounts;

@@ -1,6 +1,6 @@
-/** Companions that are kept for one resource. */
+/** Maximum number of companions per resource. */
 const COMPANIONS_MAX = 16;
-/** Resources whose companions are kept, at 196 bytes each. */
+/** Maximum number of resources with companions, at 196 bytes each. */
 const ROWS_MAX = 65_536;
 const NONE = -1;
 
@@ -21,9 +21,8 @@ function bitCount(bits: number): number {
 }
 
 /**
- * How often a visit that requested one resource requested another one after it, as all PoPs report it. Resources are
- * numbered. Each resource with companions has a row of them; a new one takes the row that was not used for the longest
- * time, roughly (second chance).
+ * Counts, over all PoPs, how often one resource follows another within a visit. Each resource with companions has a
+ * row. When rows run out, the clock algorithm (second chance) evicts one.
  */
 export class CompanionCounts {
   readonly #visits: Float32Array;
@@ -88,7 +87,7 @@ export class CompanionCounts {
       }
       if ((this.#counts[place] ?? 0) < (this.#counts[rarest] ?? 0)) rarest = place;
     }
-    // A new companion wears down the rarest one before it takes its place.
+    // A new companion first reduces the count of the rarest one, so that one-off pairs do not displace frequent ones.
     const left = (this.#counts[rarest] ?? 0) - visits;
     if (left > 0) {
       this.#counts[rarest] = left;

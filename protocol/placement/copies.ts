@@ -1,11 +1,11 @@
-/** Share of the copied bytes that may stay unused. Uses come later than copies, so this aims below the limit of 50 %. */
+/** Target share of copied bytes that stay unused. It is below the limit of 50 %, because uses lag behind copies. */
 const UNUSED = 0.4;
-/** How fast trust follows the outcomes. */
+/** Learning rate of trust. */
 const STEP = 0.02;
 const TRUST_MIN = 0.01;
-/** How fast the mean size of copies follows the newest one. */
+/** Weight of the newest copy in the moving average of sizes. */
 const SIZE_STEP = 0.01;
-/** A copy counts for at most this many of mean size. */
+/** Maximum weight of one copy in a trust update, as a multiple of the mean size. */
 const SIZE_FACTOR_MAX = 3;
 
 /**
@@ -22,20 +22,20 @@ const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
   burst: 1,
 };
 
-/** What copies brought. Bytes that are neither used nor evicted still wait for their first use. */
+/** Totals over a set of copies. Bytes that are neither used nor evicted still wait for their first use. */
 export interface CopyOutcome {
   readonly copies: number;
   readonly bytes: number;
   readonly usedBytes: number;
   readonly evictedBytes: number;
-  /** How far this PoP believes the chance of use that is promised for such copies, 0.01 … 1. */
+  /** Factor that discounts the predicted chance of use of such copies, 0.01 … 1. */
   readonly trust: number;
 }
 
 /** The copies of one kind. Each PoP that announces demand or reports bursts has an account of its own. */
 export interface CopyAccount extends CopyOutcome {
   readonly kind: CopyKind;
-  /** Number of the PoP on whose word the copies were made; 0 for the other kinds. */
+  /** Number of the PoP that sent the announcement or burst report; 0 for the other kinds. */
   readonly reporter: number;
 }
 
@@ -61,14 +61,14 @@ export interface SavedCopies {
   readonly accounts: readonly CopyAccount[];
   readonly unused: readonly (Omit<UnusedCopy, 'account'> & {
     readonly resource: number;
-    /** Place in `accounts`. */
+    /** Index in `accounts`. */
     readonly account: number;
   })[];
 }
 
 /**
- * Copies that wait for their first use, and what became of the others. Each copy lowers the trust in its kind and each
- * use raises it, so that trust settles where `UNUSED` of the copied bytes stay unused. Resources are numbered.
+ * Tracks whether copies are used before they are evicted. Each copy lowers the trust in its kind and each use raises
+ * it, so that trust settles where `UNUSED` of the copied bytes stay unused. Resources are numbered.
  */
 export class Copies {
   readonly #accounts = new Map<string, OpenAccount>();
@@ -112,13 +112,13 @@ export class Copies {
   ): void {
     this.evicted(resource);
     const account = this.#open(kind, reporter);
-    this.#judge(account, size, -STEP);
+    this.#adjustTrust(account, size, -STEP);
     account.copies += 1;
     account.bytes += size;
     this.#unused.set(resource, { account, chance, size, protectedUntil });
   }
 
-  /** An ordered copy has been stored. */
+  /** Records that an ordered copy was stored. */
   arrived(resource: number, size: number, protectedUntil: number): void {
     const copy = this.#unused.get(resource);
     if (!copy) return;
@@ -126,30 +126,32 @@ export class Copies {
     copy.protectedUntil = protectedUntil;
   }
 
-  /** An ordered copy could not be made. */
+  /** Records that an ordered copy failed, and restores the trust that it cost. */
   cancelled(resource: number): void {
     const copy = this.#unused.get(resource);
     if (!copy) return;
     this.#unused.delete(resource);
-    this.#judge(copy.account, copy.size, STEP);
+    this.#adjustTrust(copy.account, copy.size, STEP);
     copy.account.copies -= 1;
     copy.account.bytes -= copy.size;
   }
 
-  /** A client requested the resource. Returns the copy if this was its first use. */
+  /** Records a client's request. Returns the copy if this was its first use. */
   used(resource: number, size: number): UnusedCopy | undefined {
     const copy = this.#unused.get(resource);
     if (!copy) return undefined;
     this.#unused.delete(resource);
     this.#resize(copy, size);
     copy.account.usedBytes += copy.size;
-    this.#judge(copy.account, copy.size, STEP / (1 - UNUSED));
+    this.#adjustTrust(copy.account, copy.size, STEP / (1 - UNUSED));
     return copy;
   }
 
-  /** A client requested what `reporter` had announced, and there was no copy. */
+  /**
+   * Raises the trust in `reporter`, because a client requested a resource that it announced but that was not copied.
+   */
   missed(kind: CopyKind, reporter: number, size: number): void {
-    this.#judge(this.#open(kind, reporter), size, STEP / (1 - UNUSED));
+    this.#adjustTrust(this.#open(kind, reporter), size, STEP / (1 - UNUSED));
   }
 
   evicted(resource: number): void {
@@ -159,7 +161,7 @@ export class Copies {
     copy.account.evictedBytes += copy.size;
   }
 
-  /** All accounts, and the unused copies with the place of their account. */
+  /** All accounts, and the unused copies with the index of their account. */
   save(): SavedCopies {
     const accounts = [...this.#accounts.values()];
     const unused = [...this.#unused].map(([resource, { account, chance, size, protectedUntil }]) => ({
@@ -193,9 +195,9 @@ export class Copies {
     copy.size = size;
   }
 
-  #judge(account: OpenAccount, size: number, step: number): void {
+  #adjustTrust(account: OpenAccount, size: number, step: number): void {
     if (size > 0) this.#meanSize += (size - this.#meanSize) * (this.#meanSize === 0 ? 1 : SIZE_STEP);
-    // What was announced has no size before the first copy: it counts as one of mean size.
+    // The size of an announced resource is unknown until it is copied, so assume the mean.
     const factor = size > 0 ? Math.min(SIZE_FACTOR_MAX, size / this.#meanSize) : 1;
     account.trust = Math.min(1, Math.max(TRUST_MIN, account.trust * Math.exp(step * factor)));
   }

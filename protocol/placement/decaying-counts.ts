@@ -14,8 +14,8 @@ function eighthPower(factor: number): number {
 const slowestDecay = (seconds: number): number => Math.exp((-Math.LN2 / HALF_LIVES_S[3]) * seconds);
 
 /**
- * Requests per second that a decayed count stands for. Silence is evidence: no rate exceeds one request per time since
- * the last one, so content that was popular and has gone quiet falls within minutes.
+ * Converts a decayed count to requests per second. The rate is less than one request per `silence`, the seconds since
+ * the last request, so it falls within minutes when a popular resource is no longer requested.
  */
 export function rateOf(count: number, speed: number, silence: number): number {
   const rate = (count * Math.LN2) / (HALF_LIVES_S[speed] ?? 1);

@@ -1,16 +1,16 @@
 import { BoundedMap } from '../bounded-map.ts';
 import type { PopId, SiteId } from '../ids.ts';
 
-/** How fast the means follow the newest fetch. */
+/** Weight of the newest fetch in the moving averages. */
 const STEP = 0.1;
-/** Shorter bodies arrive with the header, so they do not show the transfer rate, bytes. */
+/** Minimum body size for measuring the transfer rate, bytes. Shorter bodies arrive together with the header. */
 const RATED_BYTES_MIN = 64 * 1024;
 const SOURCES_MAX = 4_096;
 
 /** Moving averages of one source, ms; undefined until there is a measurement. */
 interface SourceTimes {
   readonly firstByteMs?: number;
-  /** Time of one byte. */
+  /** Transfer time per byte. */
   readonly byteMs?: number;
 }
 

@@ -1,11 +1,11 @@
 import type { Random } from '../ports/random.ts';
 
-/** Items compared for each eviction. More gain next to nothing. */
+/** Number of items compared per eviction. A larger sample gains almost nothing. */
 const SAMPLE = 64;
 
 /**
- * The item with the least worth in a random sample. Worth changes all the time, so keeping all items in order would cost
- * more than it gains.
+ * The item with the least worth in a random sample. Worth changes all the time, so keeping all items in order would
+ * cost more than it gains.
  */
 export function leastWorth<Item>(
   items: readonly Item[],

@@ -1,16 +1,16 @@
 import { SPEEDS } from './decaying-counts.ts';
 
-/** Rates that estimate the demand for a resource at one PoP: its own four, four of the other PoPs, and the forecast. */
+/** Number of rates that estimate a resource's demand at a PoP: four local ones, four of other PoPs, one forecast. */
 export const RATES = 2 * SPEEDS + 1;
 
-/** How fast old checks are forgotten, per new check. */
+/** Factor by which each new check decays the earlier ones. */
 const FADE = 0.9975;
 /** Requests that each sum starts with, so that the first checks move the weights little. */
 const PRIOR = 4;
-/** Requests added to the expected ones when a check is weighted, so that popular resources do not decide alone. */
+/** Requests added to the expected ones when a check is weighted, so that popular resources do not dominate. */
 const RARE = 0.1;
 
-/** First weight of the forecast. It is small, because the slow counts know most of what a forecast knows. */
+/** Initial weight of the forecast. It is small, because the slow counts carry much the same information. */
 const FORECAST_WEIGHT = 0.1;
 
 /** Actual and predicted requests, one of each per rate. PoPs exchange these sums. */
@@ -71,7 +71,7 @@ export class RateWeights {
   }
 }
 
-/** The weights that follow from the sums of all PoPs: for each rate the median ratio, so that one faulty PoP moves little. */
+/** Computes each weight as the median over all PoPs, so that one faulty PoP has little influence. */
 export function weightsOf(pops: readonly RateSums[]): Float64Array {
   return Float64Array.from({ length: RATES }, (_, rate) => {
     const ratios = pops.map(({ actual, predicted }) => (actual[rate] ?? 0) / (predicted[rate] || 1));

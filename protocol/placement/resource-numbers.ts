@@ -1,6 +1,6 @@
 import { BoundedMap } from '../bounded-map.ts';
 
-/** Numbers resources from 0 on, so that what is known of them fits into arrays. The longest unused ones lose theirs. */
+/** Numbers resources from 0, so that their state fits into arrays. Reuses the numbers of the least recently used. */
 export class ResourceNumbers<Key> {
   readonly #numbers: BoundedMap<Key, number>;
   readonly #keys: (Key | undefined)[] = [];
@@ -21,12 +21,12 @@ export class ResourceNumbers<Key> {
     return this.#keys[number];
   }
 
-  /** All resources, the longest unused one first. */
+  /** Iterates over all resources, least recently used first. */
   [Symbol.iterator](): IterableIterator<[Key, number]> {
     return this.#numbers[Symbol.iterator]();
   }
 
-  /** The number of a resource that is in use now. */
+  /** Marks a resource as used and returns its number, assigning one if necessary. */
   use(key: Key): number {
     const number = this.#numbers.get(key) ?? this.#free.pop() ?? this.#keys.length;
     this.#keys[number] = key;

@@ -10,9 +10,9 @@ const REACH_MS = 250;
 const LOAD_FULL = 15;
 /** Load up to which a PoP is as good as an idle one. */
 const LOAD_FREE = 7;
-/** A budget costs this much for each time that it is halved below the median, ms. */
+/** Penalty for each halving of a PoP's budget below the median, ms. */
 const SHORTAGE_MS = 5;
-/** Targets for one region and site. In large clusters, the PoPs behind them are hardly ever needed. */
+/** Maximum number of targets per region and site. Further PoPs would hardly ever be needed. */
 const TARGETS_MAX = 16;
 
 /** A PoP that may serve demand. */
@@ -34,10 +34,10 @@ export interface Targets extends SiteRegion {
   readonly pops: readonly PopId[];
 }
 
-/** Why a PoP is no target. */
+/** Reason why a PoP is not a target. */
 export type Exclusion = 'not-allowed' | 'drain' | 'sick' | 'overloaded' | 'too-far';
 
-/** Why a PoP is no target for the demand of a region for a site; undefined if it is one. */
+/** Returns the reason why a PoP is not a target for a site and region, or undefined if it is one. */
 export function exclusionOf(
   { name, region: home, capacities: { state, load } }: TargetPop,
   { site, region }: SiteRegion,
@@ -51,8 +51,8 @@ export function exclusionOf(
 }
 
 /**
- * Finds the targets for each pair of site and region, in the order of `pairs`. The best PoP is near, idle, and not short
- * of bandwidth and storage. Sites are spread over equally good PoPs by a rendezvous hash.
+ * Finds the targets for each pair of site and region, in the order of `pairs`. The best PoP is near, idle, and not
+ * short of bandwidth and storage. Sites are spread over equally good PoPs by a rendezvous hash.
  *
  * Every PoP must get the same result, so this function reads nothing that was not agreed on, computes in integers, and
  * does not depend on the order of `pops`.
@@ -117,8 +117,8 @@ function spread(rank: Rank, site: number): PopId[] {
 }
 
 /**
- * What the budgets of each PoP cost it, ms. The free space would not do: it shrinks as content arrives, so the targets
- * would alternate.
+ * Returns each PoP's penalty for small budgets, ms. It ignores free space, which shrinks as content arrives and would
+ * make the targets oscillate.
  */
 function shortagesOf(pops: readonly TargetPop[]): Map<PopId, number> {
   const budgets = [

@@ -7,8 +7,8 @@ import { RATES, RateWeights } from './rate-weights.ts';
 /** Metadata of a stored response, bytes. */
 const METADATA_BYTES = 512;
 /**
- * What the last copy in the cluster saves beyond the latency here, for each request that is expected here: the latency of
- * other PoPs, ms, and traffic of the origin, in transfer times.
+ * Bonus per request for the last replica in the cluster. It stands for the latency saved at other PoPs, ms, and for the
+ * origin traffic saved, as a multiple of the transfer time.
  */
 const LAST_COPY_MS = 300;
 const LAST_COPY_TRANSFERS = 1;
@@ -16,21 +16,21 @@ const LAST_COPY_TRANSFERS = 1;
 const CHECK_AFTER_S = 3_600;
 /** Shortest time between two estimates that are checked, s. */
 const CHECK_EVERY_S = 0.5;
-/** Least chance of use for a copy from another PoP, and from the origin. */
+/** Minimum chance of use for a copy from another PoP, and from the origin. */
 const PEER_CHANCE_MIN = 0.1;
 const ORIGIN_CHANCE_MIN = 0.25;
 /** Price of a copied byte that stays unused, ms: three times its transfer time. */
 const UNUSED_BYTE_MS = 0.0003;
 /**
- * Largest share of the storage that one copy may take. All unused copies that were made on the word of other PoPs, by
- * announcements or by reports of bursts, may take as much.
+ * Maximum share of the storage for one copy. The same limit applies to the sum of unused copies from announcements, and
+ * to the sum of those from burst reports.
  */
 const COPY_SHARE_MAX = 1 / 5;
 /** How long before and after its start an announcement causes copies, s. */
 export const ANNOUNCED_S = 600;
-/** Longest stay in the storage that a copy is credited with, s. */
+/** Maximum time that an unused copy is assumed to stay stored, s. */
 const STAY_MAX_S = 72 * 3_600;
-/** How fast the mean stay follows the newest eviction. */
+/** Weight of the newest eviction in the moving average `stay`. */
 const STAY_STEP = 0.02;
 
 /** Time until which an unused copy is not evicted, s. */
@@ -43,7 +43,7 @@ export interface Source {
   readonly byteMs: number;
 }
 
-/** What the policy has to know about the storage of this PoP and of the others. */
+/** The policy's view of the storage of this PoP and its peers. */
 export interface Surroundings {
   isStored(resource: number): boolean;
   /** Size of the response, bytes. */
@@ -53,7 +53,7 @@ export interface Surroundings {
   originOf(resource: number): Source;
   /** Storage of this PoP, bytes. */
   readonly storage: number;
-  /** A random one of the stored resources. */
+  /** Returns a random stored resource. */
   randomStored(): number | undefined;
 }
 
@@ -61,7 +61,7 @@ export interface Surroundings {
 export interface CopyOrder {
   readonly resource: number;
   readonly kind: CopyKind;
-  /** Number of the PoP on whose word the copy is made; 0 for the other kinds. */
+  /** Number of the PoP that sent the announcement or burst report; 0 for the other kinds. */
   readonly reporter: number;
   /** Estimated chance that a client uses the copy before it is evicted. */
   readonly chance: number;
@@ -83,7 +83,7 @@ export interface AnnouncedDemand {
 /** Why a resource is not copied. */
 export type CopyRefusal = 'stored' | 'unlikely' | 'too-large' | 'not-worth-its-bytes';
 
-/** A copy that waits for its first use, or would be made if nothing refused it. */
+/** The reasons for an unused copy, or for a possible one. `refusal` is set if the copy would not be made. */
 export interface CopyExplanation {
   readonly kind: CopyKind;
   readonly chance: number;
@@ -102,16 +102,16 @@ interface Check {
 export interface WorthOptions {
   /** Number of this PoP. */
   readonly pop: number;
-  /** Resources that can be numbered. */
+  /** Maximum number of tracked resources. */
   readonly capacity: number;
   readonly cluster: ClusterDemand;
   readonly surroundings: Surroundings;
 }
 
 /**
- * The order in which one PoP values content: expected requests × latency saved ÷ bytes. It decides what the PoP evicts,
- * and which copies it makes before clients request them. Worth is computed when it is needed and stored nowhere, so it
- * is right as soon as demand or another holder changes. Times are in seconds.
+ * Ranks the resources of one PoP by worth: expected requests × latency saved ÷ bytes. The ranking decides evictions,
+ * and which resources are copied before clients request them. Worth is computed on demand, so it reflects changes of
+ * demand and holders immediately. Times are in seconds.
  */
 export class Worth {
   readonly weights = new RateWeights();
@@ -127,7 +127,7 @@ export class Worth {
   #announced = new Map<number, AnnouncedDemand[]>();
   readonly #checks: Check[] = [];
   #checkedAt = 0;
-  /** Mean time for which replicas stayed unused before they were evicted, s; 0 until one was. */
+  /** Mean time for which replicas stayed unused before they were evicted, s; 0 before the first eviction. */
   stay = 0;
   readonly #rates = new Float64Array(RATES);
   readonly #ownCounts = new Float64Array(SPEEDS);
@@ -191,7 +191,7 @@ export class Worth {
     return orders;
   }
 
-  /** Whether a resource that clients of other PoPs requested should be copied now. */
+  /** Returns an order if demand at other PoPs justifies a copy now. */
   demandElsewhere(resource: number, now: number): CopyOrder | undefined {
     const order = this.#demandOrder(resource, now);
     return this.#refusal(order) ? undefined : order;
@@ -207,14 +207,14 @@ export class Worth {
     return open.map((one) => this.#announcementOrder(one)).filter((order) => !this.#refusal(order));
   }
 
-  /** Whether a resource should be copied because `reporter` expects a burst of `requests` at each PoP. */
+  /** Returns an order if a burst justifies a copy. `reporter` expects `requests` at each PoP. */
   burst(resource: number, reporter: number, requests: number): CopyOrder | undefined {
     const chance = this.copies.trustIn('burst', reporter) * (1 - Math.exp(-requests));
     const order = { resource, kind: 'burst', reporter, chance } as const;
     return this.#refusal(order) ? undefined : order;
   }
 
-  /** Records that a copy is on its way. */
+  /** Records that a copy was ordered. */
   copied(order: CopyOrder, now: number): void {
     const size = this.#options.surroundings.sizeOf(order.resource);
     this.copies.add(order.resource, order, size, order.until ?? protectionOf(order.kind, now));
@@ -234,7 +234,7 @@ export class Worth {
     this.copies.arrived(resource, size, isTooLarge ? 0 : protectedUntil);
   }
 
-  /** Why the resource was copied, or what speaks most for a copy of it. */
+  /** Explains why the resource was copied, or else the strongest reason to copy it. */
   explainCopy(resource: number, now: number): CopyExplanation {
     const copy = this.copies.get(resource);
     if (copy) {

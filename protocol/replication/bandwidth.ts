@@ -1,8 +1,8 @@
 import { type Rate, TokenBucket } from '../token-bucket.ts';
 
 /**
- * The bytes that mirroring may take, in real ms. It yields to clients: while they use a share of the
- * link, mirroring refills at what they leave, and never below a tenth, so that it cannot starve for ever either.
+ * Limits the bandwidth of mirroring to the share of the link that clients leave unused. At least a tenth always
+ * remains, so that mirroring cannot starve. Times are real ms.
  */
 export class Bandwidth {
   readonly #bytesPerSecond: number;
@@ -13,12 +13,12 @@ export class Bandwidth {
 
   constructor(options: { bytesPerSecond: number; burstBytes?: number }, nowMs: number) {
     this.#bytesPerSecond = Math.max(1, options.bytesPerSecond);
-    // A second's worth, but at least one chunk, or a slow link could never take one.
+    // The bucket holds one second of traffic, but at least one chunk.
     this.#burstBytes = options.burstBytes ?? Math.max(this.#bytesPerSecond, 1 << 20);
     this.#bucket = new TokenBucket(this.#rate(), nowMs);
   }
 
-  /** Tells how much of the link clients use now, 0 … 1. */
+  /** Sets the share of the link that clients currently use, 0 … 1. */
   yieldTo(clientShare: number, nowMs: number): void {
     this.#clientShare = Math.min(1, Math.max(0, clientShare));
     this.#bucket.setRate(this.#rate(), nowMs);
@@ -26,7 +26,7 @@ export class Bandwidth {
 
   /** Takes `bytes` and returns 0, or returns the ms to wait before trying again. */
   take(bytes: number, nowMs: number): number {
-    // More than a burst passes when the bucket is full, and leaves it in debt.
+    // A request above the burst size is granted when the bucket is full, and leaves it in debt.
     const needed = Math.min(bytes, this.#burstBytes);
     const missing = needed - this.#bucket.available(nowMs);
     if (missing > 0) return Math.max(1, Math.ceil((missing * 1000) / this.#rate().perSecond));

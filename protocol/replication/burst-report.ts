@@ -12,7 +12,7 @@ export interface BurstReport {
   readonly expected: number;
 }
 
-/** Reports in one message. */
+/** Maximum number of reports per message. */
 export const BURST_REPORTS_MAX = 32;
 
 /** Bursts of demand that a PoP has counted. */

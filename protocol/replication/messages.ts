@@ -17,24 +17,20 @@ import { replicaFields, replicaStatus } from '../wire/http-metadata.ts';
 import { within } from '../wire/limits.ts';
 import { blobHash, bytes, key16, popId, rows, text, uint } from '../wire/schemas.ts';
 
-/** Longest canonical key that travels, characters; longer ones are not replicated. */
+/** Maximum length of a canonical key in messages, characters. Resources with longer keys are not replicated. */
 export const KEY_MAX = 4_096;
 const ISSUERS_MAX = 1_024;
 const TAGS_MAX = 128;
-/** Contents up to this size travel with the reply itself, which saves a round trip for most of the web. */
+/** Maximum size of a body that is sent inline with its offer. This saves a round trip for most web resources. */
 export const INLINE_BYTES = 64 * 1024;
-/** No further offer is added to a reply of this size, bytes, because the receiver handles a reply without a pause. */
+/** Size at which a reply takes no further offers, bytes, because the receiver handles a reply synchronously. */
 export const REPLICA_REPLY_BYTES = 256 * 1024;
 
 export const RECEIVERS_MAX = 8;
-/** Requests for replicas that travel in one call. */
+/** Maximum number of replica requests per call. */
 export const REPLICA_REQUESTS_MAX = 64;
 
-/**
- * Request for a replica: `[key16, variant | nil, fetchOnBehalf | nil, damaged | nil, arriving]`. Without a variant the newest one is meant.
- * `fetchOnBehalf` is `[key, site]`: the receiver is the home PoP and may fetch from the origin what it does not hold. `damaged`
- * is a chunk that did not hash to its name when the receiver sent it.
- */
+/** `[key16, variant | nil, [key, site] | nil, damaged | nil, arriving]` */
 const requestSchema = v.strictTuple([
   key16,
   v.nullable(text(2_048)),
@@ -45,10 +41,13 @@ const requestSchema = v.strictTuple([
 
 export interface ReplicaRequest {
   readonly key16: Key16;
+  /** If undefined, the newest variant is requested. */
   readonly variant: string | undefined;
+  /** Lets the receiver, which is the home PoP of the key, fetch a missing resource from the origin. */
   readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId } | undefined;
+  /** Index of a chunk from the receiver that did not match its hash. */
   readonly damaged?: number | undefined;
-  /** Whether a replica will do whose content is still arriving at the receiver. */
+  /** Whether the receiver may offer a replica that it is still fetching. */
   readonly arriving?: boolean;
 }
 
@@ -76,7 +75,7 @@ const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequ
     })),
 );
 
-/** Whether other PoPs may hold a response. A cookie may be meant for one client, so each PoP asks the origin itself. */
+/** Whether a response may be copied to other PoPs. One that sets a cookie may be meant for a single client. */
 export const isShareable = (fields: Replica['headers']): boolean =>
   fields.every(([name]) => name !== 'set-cookie');
 
@@ -84,10 +83,8 @@ const stampSchema = v.strictTuple([uint(), uint(0xffff_ffff), popId]);
 const fenceSchema = rows(v.strictTuple([popId, uint()]), ISSUERS_MAX);
 
 /**
- * Offer of a replica: `[sentAt, key, site, variant, status, headers, content, size, requestedAt, receivedAt, fence,
- * tags, stamp, chunks, body, receivers]`, or nil if the receiver holds none. Times are the sender's demand clock, ms; `sentAt` lets
- * the reader keep the age when the clocks differ. `chunks` are the SHA-256 of the chunks, one after another. `body` is the
- * content itself as bytes, or the token to fetch it with as text.
+ * `[sentAt, key, site, variant, status, headers, content, size, requestedAt, receivedAt, fence, tags, stamp, chunks,
+ * body, receivers]`, or nil if there is no such replica. `chunks` are the concatenated chunk hashes.
  */
 const offerSchema = v.nullable(
   v.strictTuple([
@@ -113,15 +110,15 @@ const offerSchema = v.nullable(
   ]),
 );
 
-/** A replica as a peer offers it, with the names of its chunks. */
+/** A replica as a peer offers it, with the hashes of its chunks. */
 export interface OfferedReplica {
-  /** Demand clock of the sender, ms, on which the times of the replica are given. */
+  /** Demand time of the sender, ms. The times of the replica use the same clock. */
   readonly sentAt: number;
   readonly replica: Omit<Replica, 'source' | 'key16'>;
   readonly chunks: readonly BlobHash[];
   /** The content itself, if it is at most `INLINE_BYTES`, else the token to fetch it with. */
   readonly body: Uint8Array | string;
-  /** PoPs that have begun to fetch the content from the sender, and can pass on what they have. */
+  /** PoPs that are fetching the same blob from the sender, and can serve the chunks that they already have. */
   readonly receivers: readonly PopId[];
 }
 
@@ -158,7 +155,7 @@ function offerOf(row: NonNullable<v.InferOutput<typeof offerSchema>>): OfferedRe
   const [sentAt, key, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] = row;
   const [fence, tags, stamp, names, body, receivers] = rest;
   const count = Math.ceil(size / CHUNK_BYTES);
-  // First of all: the size is whatever the peer says, and a list is made of that length.
+  // Check this before allocating, because the peer controls `size` and with it the length of the list.
   if (names.length !== count * 32)
     throw new PresageError('WIRE_SCHEMA', 'replica offer: chunks do not match the size');
   const chunks = Array.from({ length: count }, (_, i) =>
@@ -183,19 +180,20 @@ export function adjustTimes(offered: OfferedReplica, now: number): OfferedReplic
   const shift = Math.floor(now) - sentAt;
   const { requestedAt, receivedAt } = replica;
   return {
-    ...{ ...offered, sentAt: sentAt + shift },
+    ...offered,
+    sentAt: sentAt + shift,
     replica: { ...replica, requestedAt: requestedAt + shift, receivedAt: receivedAt + shift },
   };
 }
 
 /**
- * Replies to the first of the requests: each is an encoded `REPLICA_OFFER`, which the receiver decodes when it needs it, or
- * the code of an error. Requests beyond them are sent again, because the reply was full.
+ * One reply per request, in order: an encoded `REPLICA_OFFER`, which the caller decodes lazily, or an error code. A
+ * full message has fewer replies than requests, and the caller resends the rest.
  */
 const repliesSchema = within(
   2 * REPLICA_OFFER.maxBytes,
   rows(
-    // Not copied, because decoding the offer copies what is kept of it.
+    // No copy is needed here, because decoding the offer copies the parts that are kept.
     v.union([v.pipe(v.instance(Uint8Array), v.maxLength(REPLICA_OFFER.maxBytes)), text(64, 1)]),
     REPLICA_REQUESTS_MAX,
   ),
@@ -208,16 +206,16 @@ const replicaReplies = messageCodec<typeof repliesSchema, readonly ReplicaReply[
   (replies) => replies,
 );
 
-/** Metadata of replicas, and how to fetch their contents. */
+/** Metadata of replicas, and how to fetch their blobs. */
 export const REPLICA_PROTOCOL = streamProtocol({
   ...{ name: 'replica', id: '/presage/replica/3', concurrency: 32 },
   ...{ request: replicaRequests, reply: replicaReplies },
 });
 
-/** `name` request: `[1, [key16 …]]`; reply: `[1, [[key16, key] …]]` for those that the asker may know. */
+/** Maximum number of key16s per request. */
 const NAMES_MAX = 32;
 
-/** Names for key16s, between PoPs that the site allows. */
+/** Resolves key16s to canonical keys. The reply omits those whose site does not allow the calling PoP. */
 export const NAME_PROTOCOL = streamProtocol({
   ...{ name: 'name', id: '/presage/name/1', concurrency: 4 },
   request: messageCodec(

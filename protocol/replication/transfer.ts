@@ -1,36 +1,38 @@
 import type { PopId } from '../ids.ts';
 
-/** Chunks requested from one holder at a time, so that the path stays full. */
+/** Maximum concurrent chunk requests per holder. Several are needed to keep the connection busy. */
 const WINDOW_PER_SOURCE = 8;
-/** Chunks requested from all holders at a time. */
+/** Maximum concurrent chunk requests to all holders together. */
 const WINDOW_TOTAL = 16;
 /** Failures after which a holder is left out of this transfer. */
 const FAILURES_MAX = 3;
 
-/** What a holder is to be asked for. */
+/** A chunk to request from a holder. */
 export interface ChunkCall {
   readonly source: PopId;
   readonly index: number;
 }
 
 /**
- * Why a call brought nothing. A `useless` holder cannot be reached, has another content or sends wrong bytes. Another one
- * may still be receiving the content itself: then a chunk can be `absent`.
+ * Reason why a chunk request failed.
+ * - `refused`: a temporary failure.
+ * - `useless`: the holder is unreachable, has another blob or sent wrong bytes. The transfer stops using it.
+ * - `absent`: the holder is still fetching the blob and does not have this chunk.
  */
 export type ChunkFailure = 'refused' | 'useless' | 'absent';
 
 interface Source {
   readonly pop: PopId;
   readonly roundTripMs: number;
-  /** Chunks that it did not have. */
+  /** Chunks that the holder did not have. */
   readonly absent: Set<number>;
   inFlight: number;
   failures: number;
 }
 
 /**
- * Schedules the transfer of one content from several holders at once: which missing chunk is requested from whom. Near
- * holders fill first, and what one fails to send is requested from another.
+ * Schedules the chunk requests for one blob across several holders. Nearer holders get more requests, and failed chunks
+ * are retried.
  */
 export class Transfer {
   readonly #sources: Source[];
@@ -40,7 +42,7 @@ export class Transfer {
   #left: number;
   #arrived = 0;
 
-  /** `start`, from 0 to 1, is where in the content the transfer begins; it then continues from the beginning. */
+  /** `start`, from 0 to 1, selects the first chunk to request. The transfer wraps around at the end of the blob. */
   constructor(
     missing: readonly number[],
     holders: readonly { pop: PopId; roundTripMs: number | undefined }[],
@@ -65,12 +67,12 @@ export class Transfer {
     return this.#left === 0;
   }
 
-  /** Chunks are missing that no holder is left for. */
+  /** Whether chunks are missing that no remaining holder can supply. */
   get exhausted(): boolean {
     return this.#left > 0 && this.#inFlight.size === 0 && this.#choose() === undefined;
   }
 
-  /** Requests the first chunks first from now on, because somebody reads the content from its beginning. */
+  /** Requests the remaining chunks in ascending order, for a client that is reading the blob from its start. */
   hurry(): void {
     this.#waiting.sort((a, b) => a - b);
   }
@@ -87,14 +89,14 @@ export class Transfer {
     return { source: source.pop, index };
   }
 
-  /** The chunk has arrived and is the right one. */
+  /** Records that a chunk has arrived and was verified. */
   arrived(index: number): void {
     if (!this.#release(index)) return;
     this.#left -= 1;
     this.#arrived += 1;
   }
 
-  /** The call failed; the chunk will be requested from another holder, or from the same one once more. */
+  /** Records a failed request, and queues the chunk again. */
   failed(index: number, reason: ChunkFailure): void {
     const source = this.#release(index);
     if (!source) return;

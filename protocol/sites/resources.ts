@@ -46,11 +46,11 @@ export function resourceHosts(
       sites = now;
       zones = zonesOf(now);
     }
-    for (const { zone, host: standIn } of zones) {
+    for (const { zone, host: fallback } of zones) {
       const key16 = key16OfHost(hostName(host), zone);
       if (key16 === undefined) continue;
       const key = names.get(key16)?.key;
-      return key === undefined ? standIn : key.slice(0, key.indexOf('/'));
+      return key === undefined ? fallback : key.slice(0, key.indexOf('/'));
     }
     return undefined;
   };

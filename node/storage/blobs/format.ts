@@ -23,7 +23,7 @@ import { SALT_BYTES, TAG_BYTES } from './cipher.ts';
  *   128  body, then the chunk table
  */
 export const HEADER_BYTES = 128;
-export const BLOB_VERSION = 2;
+const BLOB_VERSION = 2;
 const CHECKSUM_AT = 96;
 const HASH_BYTES = 32;
 /** Offset of the salt in the header. */
@@ -47,7 +47,7 @@ export const chunkPosition = (index: number, encrypted: boolean): number =>
   HEADER_BYTES + index * (CHUNK_BYTES + overhead(encrypted));
 
 /** Plaintext length of chunk `index` in a blob of `size` bytes. */
-export const chunkLength = (size: number, index: number): number =>
+const chunkLength = (size: number, index: number): number =>
   Math.min(CHUNK_BYTES, size - index * CHUNK_BYTES);
 
 /** Length of chunk `index` on disk. */
