@@ -335,7 +335,8 @@ export class Worth {
     while ((this.#checks[0]?.due ?? Number.POSITIVE_INFINITY) <= now) {
       const check = this.#checks.shift();
       if (!check) break;
-      const requests = (this.#requests[check.resource] ?? 0) - check.requestsBefore;
+      // `forget` may have reset the count. Negative sums would make summaries and snapshots invalid.
+      const requests = Math.max(0, (this.#requests[check.resource] ?? 0) - check.requestsBefore);
       this.weights.check(check.rates, requests, CHECK_AFTER_S);
     }
     if (now < this.#checkedAt + CHECK_EVERY_S) return;

@@ -145,6 +145,15 @@ describe('Worth', () => {
     expect(orders).toEqual([true, true, false]);
   });
 
+  it('counts no negative requests for a resource that is forgotten before its estimate is checked', () => {
+    const { worth } = createWorth({ randomStored: () => 7 });
+    worth.count(7, 0, 1_000);
+    worth.count(8, 86_400);
+    worth.forget(7);
+    worth.count(8, 90_000);
+    expect(Math.min(...worth.weights.sums.actual)).toBeGreaterThan(0);
+  });
+
   it('explains a refused copy by its chance, the trust and the reason', () => {
     const { worth } = createWorth();
     expect(worth.explainCopy(5, 600)).toMatchObject({ kind: 'demand', trust: 0.5, refusal: 'unlikely' });
