@@ -182,6 +182,18 @@ describe('TransferServer', () => {
     expect(await send(asked, client.certificate)).toContain('CONTENT_MISSING');
   });
 
+  it.runIf(spawnSync('curl', ['--version']).status === 0)(
+    'serves a range to curl with the PoP’s own certificate',
+    async () => {
+      const file = join(server.directory, 'transfer.pem');
+      await writeFile(file, server.certificate.certificate + server.certificate.key);
+      const url = `https://127.0.0.1:${server.transfers.address!.port}/${manifest.hash}`;
+      const { stdout, stderr } = spawnSync('curl', ['-sSk', '--cert', file, '-r', '1048570-1048590', url]);
+      expect(stdout.equals(bytes.subarray(1048570, 1048591)), `${stderr}${stdout}`).toBe(true);
+    },
+  );
+
+  // This test runs last, because leftovers of the flood could evict the handshake of a later test.
   it('keeps serving despite stalled readers and a flood of unauthenticated connections', async () => {
     const { port } = server.transfers.address!;
     const { certificate: cert, key } = client.certificate;
@@ -197,15 +209,4 @@ describe('TransferServer', () => {
     await fetchAll(client, server, manifest);
     for (const socket of sockets) socket.destroy();
   });
-
-  it.runIf(spawnSync('curl', ['--version']).status === 0)(
-    'serves a range to curl with the PoP’s own certificate',
-    async () => {
-      const file = join(server.directory, 'transfer.pem');
-      await writeFile(file, server.certificate.certificate + server.certificate.key);
-      const url = `https://127.0.0.1:${server.transfers.address!.port}/${manifest.hash}`;
-      const { stdout } = spawnSync('curl', ['-sk', '--cert', file, '-r', '1048570-1048590', url]);
-      expect(stdout.equals(bytes.subarray(1048570, 1048591))).toBe(true);
-    },
-  );
 });
