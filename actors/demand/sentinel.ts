@@ -8,7 +8,7 @@ import type { Events } from '../../protocol/ports/events.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Replica } from '../../protocol/replica.ts';
-import { type BurstReport, RISING_TOPIC } from '../../protocol/replication/burst-report.ts';
+import { BURST_TOPIC, type BurstReport } from '../../protocol/replication/burst-report.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { publish } from '../kernel/gossip.ts';
 
@@ -64,7 +64,7 @@ class Sentinel implements Behavior<Message> {
     this.#deps = deps;
     this.#context = context;
     this.#countedAt = deps.demand.now();
-    deps.gossip.subscribe(RISING_TOPIC, (reporter, reports) => {
+    deps.gossip.subscribe(BURST_TOPIC, (reporter, reports) => {
       const pops = deps.peers.connected().length + 1;
       for (const { key16, size, expected } of reports)
         deps.burst({ key16, size, reporter, requests: expected / pops });
@@ -112,6 +112,6 @@ class Sentinel implements Behavior<Message> {
       this.#deps.events.emit('rising', { key16, region, count, reporter: this.#deps.peers.self });
     }
     if (reports.length === 0) return;
-    await publish(this.#context, this.#deps.gossip, RISING_TOPIC, reports);
+    await publish(this.#context, this.#deps.gossip, BURST_TOPIC, reports);
   }
 }

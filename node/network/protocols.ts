@@ -7,7 +7,7 @@ import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../protocol/notices/messages.ts';
 import type { GossipTopic } from '../../protocol/ports/gossip.ts';
 import type { StreamProtocol } from '../../protocol/ports/streams.ts';
-import { RISING_TOPIC } from '../../protocol/replication/burst-report.ts';
+import { BURST_TOPIC } from '../../protocol/replication/burst-report.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/messages.ts';
 
 /** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
@@ -24,7 +24,7 @@ export const TOPICS: readonly GossipTopic[] = [
   ANNOUNCEMENT_TOPIC,
   CATALOGUE_TOPIC,
   NOTICES_TOPIC,
-  RISING_TOPIC,
+  BURST_TOPIC,
   SIGNAL_TOPIC,
   SUMMARY_TOPIC,
 ];

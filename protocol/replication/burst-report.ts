@@ -16,7 +16,7 @@ export interface BurstReport {
 export const BURST_REPORTS_MAX = 32;
 
 /** Bursts of demand that a PoP has counted. */
-export const RISING_TOPIC = gossipTopic({
+export const BURST_TOPIC = gossipTopic({
   ...{ name: 'rising', id: 'rising/1', flood: true },
   // `[1, [[key16, size, expected]…]]`
   message: messageCodec(

@@ -20,7 +20,7 @@ import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC, type NoticesReply } from '../../../protocol/notices/messages.ts';
 import { noticeSigner, signNotice, unverifiedOf } from '../../../protocol/notices/notice.ts';
 import type { Replica } from '../../../protocol/replica.ts';
-import { RISING_TOPIC } from '../../../protocol/replication/burst-report.ts';
+import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 import { NAME_PROTOCOL, REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { encode } from '../../../protocol/wire/codec.ts';
 import { founder, genesis, key16, operator, START } from '../../property/decision/cluster.ts';
@@ -127,8 +127,8 @@ export const wireTargets: readonly Target[] = [
   },
   {
     ...{ name: 'rising', shape },
-    seeds: [RISING_TOPIC.message.encode([{ key16: key16(1), size: 9, expected: 90 }])],
-    run: roundTrip(RISING_TOPIC.message.decode, RISING_TOPIC.message.encode),
+    seeds: [BURST_TOPIC.message.encode([{ key16: key16(1), size: 9, expected: 90 }])],
+    run: roundTrip(BURST_TOPIC.message.decode, BURST_TOPIC.message.encode),
   },
   {
     ...{ name: 'announcement', shape },

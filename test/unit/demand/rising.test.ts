@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { rendezvous } from '../../../protocol/math/rendezvous.ts';
-import { BURST_REPORTS_MAX, RISING_TOPIC } from '../../../protocol/replication/burst-report.ts';
+import { BURST_REPORTS_MAX, BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 
 test('a message of burst reports comes back as it was sent, up to its limit', () => {
   const reports = Array.from({ length: 40 }, (_, n) => ({ key16: key(n), size: 100_000, expected: n }));
-  const { encode, decode, maxBytes } = RISING_TOPIC.message;
+  const { encode, decode, maxBytes } = BURST_TOPIC.message;
   const encoded = encode(reports);
   expect(decode(encoded)).toEqual(reports.slice(0, BURST_REPORTS_MAX));
   expect(encoded.length).toBeLessThanOrEqual(maxBytes);
