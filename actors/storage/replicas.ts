@@ -8,12 +8,9 @@ import type { HybridClock } from '../../protocol/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { Blobs } from '../../protocol/ports/blobs.ts';
-import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Entries, Entry, EntryPolicy } from '../../protocol/ports/entries.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
-import type { Random } from '../../protocol/ports/random.ts';
+import type { World } from '../../protocol/ports/world.ts';
 import type {
   FetchedResponse,
   FetchTicket,
@@ -29,6 +26,8 @@ import { WorthArchive } from './worth-archive.ts';
 /** How long an unreferenced blob is kept, real ms. Readers can finish, and a new replica can reuse the blob. */
 const UNUSED_MS = 30_000;
 
+type StoreWorld = Omit<World, 'events'>;
+
 export interface ReplicaStoreDeps {
   readonly self: PopId;
   readonly database: Database;
@@ -40,23 +39,22 @@ export interface ReplicaStoreDeps {
   /** Whether this PoP has all purges of at least one peer. */
   readonly reconciled: () => boolean;
   readonly hybrid: HybridClock;
-  readonly clock: Clock;
-  readonly demand: DemandClock;
-  readonly log: Log;
-  readonly metrics: Metrics;
+  /** Table in which the demand for replicas is saved. */
+  readonly learned: Table<unknown>;
+  yieldTurn(): Promise<void>;
+}
+
+export interface ReplicaStoreOptions {
   /** Disk space for blobs and entries. */
   readonly budgetBytes: number;
   /** Memory for replicas that are stored with their bodies. */
   readonly memoryBytes: number;
   readonly cutOff: (site: SiteId) => 'serve-stale' | 'revalidate';
   readonly ruleOf: (site: SiteId) => StorageRule;
-  /** Rate at which the store is read in search of damage. */
+  /** Rate at which the store is read in search of damage, bytes per second. */
   readonly scrubRate: number;
-  readonly random: Random;
+  /** Number of resources whose demand is counted. */
   readonly trackedResources: number;
-  /** Table in which the demand for replicas is saved. */
-  readonly learned: Table<unknown>;
-  yieldTurn(): Promise<void>;
 }
 
 /**
@@ -67,8 +65,10 @@ export class ReplicaStore implements ReplicaIndex {
   readonly catalogue: Catalogue;
   /** Resolves when all replicas whose content is a blob are in memory. */
   readonly loaded: Promise<void>;
-  readonly #deps: ReplicaStoreDeps;
   readonly scrubber: Scrubber;
+  readonly #options: ReplicaStoreOptions;
+  readonly #blobs: Blobs;
+  readonly #world: StoreWorld;
   readonly #entries: Entries;
   readonly #tables: CatalogueTables;
   readonly #worth: WorthArchive;
@@ -80,20 +80,28 @@ export class ReplicaStore implements ReplicaIndex {
   /** Called when a damaged response has been dropped. */
   onDamage: (key16: Key16) => void = () => undefined;
 
-  private constructor(deps: ReplicaStoreDeps, entries: Entries, incarnation: number) {
-    this.#deps = deps;
+  private constructor(
+    options: ReplicaStoreOptions,
+    deps: ReplicaStoreDeps,
+    world: StoreWorld,
+    entries: Entries,
+    incarnation: number,
+  ) {
+    const { budgetBytes, memoryBytes, trackedResources, cutOff, ruleOf, scrubRate: bytesPerSecond } = options;
+    const { self, blobs, purges, hybrid, reconciled, learned, yieldTurn } = deps;
+    const { clock, random, log, metrics } = world;
+    this.#options = options;
+    this.#blobs = blobs;
+    this.#world = world;
     this.#entries = entries;
     this.#tables = new CatalogueTables(deps.database);
-    this.#worth = new WorthArchive(deps);
-    const { self, purges, hybrid: clock, budgetBytes, memoryBytes, reconciled, cutOff } = deps;
-    const { random, trackedResources } = deps;
+    this.#worth = new WorthArchive({ learned, yieldTurn, log, metrics });
     this.catalogue = new Catalogue({
-      ...{ self, purges, clock, entries, budgetBytes, memoryBytes, reconciled, cutOff },
+      ...{ self, purges, clock: hybrid, entries, budgetBytes, memoryBytes, reconciled, cutOff },
       ...{ incarnation, random, trackedResources },
     });
-    const { blobs, log, scrubRate: bytesPerSecond, ruleOf } = deps;
     this.scrubber = new Scrubber({
-      ...{ entries, blobs, clock: deps.clock, log, bytesPerSecond, ruleOf },
+      ...{ entries, blobs, clock, log, bytesPerSecond, ruleOf },
       refetch: (key16) => this.onDamage(key16),
       isPurged: (replica) => this.catalogue.validity(replica) === 'gone',
       drop: (id) => this.commit(this.catalogue.drop(id)),
@@ -103,9 +111,14 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   /** Restores versions and demand; replicas follow in the background (see `loaded`). Load the purges first. */
-  static async open(deps: ReplicaStoreDeps): Promise<ReplicaStore> {
+  static async open(
+    options: ReplicaStoreOptions,
+    deps: ReplicaStoreDeps,
+    world: StoreWorld,
+  ): Promise<ReplicaStore> {
     let index: ReplicaStore | undefined;
-    const { blobs, demand, clock, hybrid } = deps;
+    const { blobs, hybrid } = deps;
+    const { clock, demand } = world;
     const entries = await deps.openEntries({
       worthOf: (entry) => index?.catalogue.worth.ofEntry(entry, demand.now()) ?? 0,
       removed: ({ tag }, reason) => {
@@ -115,7 +128,7 @@ export class ReplicaStore implements ReplicaIndex {
       evictElsewhere: async (worth) => (await index?.evictBlob(worth)) ?? false,
     });
     const incarnation = await nextIncarnation(deps.database, clock.now());
-    index = new ReplicaStore(deps, entries, incarnation);
+    index = new ReplicaStore(options, deps, world, entries, incarnation);
     const { catalogue } = index;
     for await (const [id, version] of index.#tables.versions.entries()) {
       catalogue.restoreVersion(id, version);
@@ -126,14 +139,14 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   #removed(tag: number, reason: 'evicted' | 'damaged'): void {
-    if (reason === 'evicted') this.catalogue.worth.evicted(tag, this.#deps.demand.now());
+    if (reason === 'evicted') this.catalogue.worth.evicted(tag, this.#world.demand.now());
     this.catalogue.removed(tag);
     this.onAnnounce();
   }
 
   /** Loads the replicas that have a blob, then deletes the blobs in `stored` that no replica refers to. */
   async #loadBlobs(stored: readonly BlobHash[]): Promise<void> {
-    const { log, metrics } = this.#deps;
+    const { log, metrics } = this.#world;
     try {
       for await (const { entries } of this.#entries.scan({ isMarked: true }))
         for (const entry of entries) this.#restore(entry);
@@ -150,7 +163,7 @@ export class ReplicaStore implements ReplicaIndex {
       });
     }
     // The operator may have lowered the budget.
-    await this.freeSpace(this.usage().diskBytes - this.#deps.budgetBytes).catch(() => undefined);
+    await this.freeSpace(this.usage().diskBytes - this.#options.budgetBytes).catch(() => undefined);
   }
 
   get(key16: Key16): readonly HeldReplica[] {
@@ -173,7 +186,7 @@ export class ReplicaStore implements ReplicaIndex {
     try {
       entries = await this.#entries.get(key16);
     } catch (error) {
-      this.#deps.metrics.count('errors_total', { code: codeOf(error, 'STORE_IO') });
+      this.#world.metrics.count('errors_total', { code: codeOf(error, 'STORE_IO') });
     }
     const restored = entries.flatMap((entry) => this.#restore(entry) ?? []);
     return [...new Set([...restored, ...this.catalogue.get(key16)])];
@@ -182,14 +195,14 @@ export class ReplicaStore implements ReplicaIndex {
   /** Brings an entry into memory, unless it has changed since it was read or its content is lost. */
   #restore(entry: Entry): HeldReplica | undefined {
     if (!this.#entries.isCurrent(entry)) return undefined;
-    const replica = replicaOf(entry, this.#deps.blobs);
+    const replica = replicaOf(entry, this.#blobs);
     if (replica) {
-      const held = this.catalogue.restoreReplica(replica, this.#deps.demand.now());
+      const held = this.catalogue.restoreReplica(replica, this.#world.demand.now());
       this.onAnnounce();
       return held;
     }
-    this.#deps.metrics.count('replicas_lost_total');
-    this.#deps.log.warn('replica dropped because its body is damaged or missing');
+    this.#world.metrics.count('replicas_lost_total');
+    this.#world.log.warn('replica dropped because its body is damaged or missing');
     this.commit(this.catalogue.drop(entry.key)).catch(() => undefined);
     return undefined;
   }
@@ -198,7 +211,7 @@ export class ReplicaStore implements ReplicaIndex {
   async *scan(after?: number): AsyncGenerator<{ readonly replica: HeldReplica; readonly place: number }> {
     for await (const { entries } of this.#entries.scan(after === undefined ? {} : { after }))
       for (const entry of entries) {
-        const replica = replicaOf(entry, this.#deps.blobs);
+        const replica = replicaOf(entry, this.#blobs);
         if (replica) yield { replica: this.catalogue.describe(replica), place: entry.place };
       }
   }
@@ -260,7 +273,7 @@ export class ReplicaStore implements ReplicaIndex {
 
   /** Number of stored replicas, and the space that they take. */
   usage(): { readonly replicas: number; readonly diskBytes: number; readonly memoryBytes: number } {
-    const { diskBytes, memoryBytes } = this.#deps.blobs.usage();
+    const { diskBytes, memoryBytes } = this.#blobs.usage();
     return {
       replicas: this.#entries.count,
       diskBytes: diskBytes + this.#entries.bytes,
@@ -270,11 +283,11 @@ export class ReplicaStore implements ReplicaIndex {
 
   /** Saves the demand for replicas. No request may be counted until the promise resolves. */
   saveWorth(): Promise<void> {
-    return this.#worth.save(this.catalogue.worth, this.#deps.demand.now());
+    return this.#worth.save(this.catalogue.worth, this.#world.demand.now());
   }
 
   explainWorth(key16: Key16): WorthExplanation | undefined {
-    return this.catalogue.worth.explain(key16, this.#deps.demand.now());
+    return this.catalogue.worth.explain(key16, this.#world.demand.now());
   }
 
   /** The connected PoPs that store the newest known version, which no known purge covers. */
@@ -289,7 +302,7 @@ export class ReplicaStore implements ReplicaIndex {
     const before = used();
     await this.deleteUnused(Number.POSITIVE_INFINITY);
     while (before - used() < bytes) {
-      const least = this.catalogue.leastBlob(this.#deps.demand.now());
+      const least = this.catalogue.leastBlob(this.#world.demand.now());
       if (await this.#entries.evictBelow(least?.worth ?? Number.POSITIVE_INFINITY)) continue;
       if (!(await this.evictBlob(Number.POSITIVE_INFINITY))) return;
     }
@@ -297,7 +310,7 @@ export class ReplicaStore implements ReplicaIndex {
 
   /** Evicts a blob that is worth less than `worth`. Returns false if the sample contains none. */
   async evictBlob(worth: number): Promise<boolean> {
-    const now = this.#deps.demand.now();
+    const now = this.#world.demand.now();
     const least = this.catalogue.leastBlob(now);
     if (!least || least.worth >= worth) return false;
     await this.commit(this.catalogue.evict(least.replica, now));
@@ -333,30 +346,29 @@ export class ReplicaStore implements ReplicaIndex {
     if (!replica) return this.#entries.delete(id);
     const { body, site } = replica;
     return this.#entries.put(id, REPLICA_RECORD.encode(replica), body ?? new Uint8Array(), {
-      isEncrypted: this.#deps.ruleOf(site) !== 'plain',
+      isEncrypted: this.#options.ruleOf(site) !== 'plain',
       isMarked: body === undefined,
     });
   }
 
   async #encrypt(replica: Replica): Promise<void> {
-    if (!replica.body) await this.#deps.blobs.encrypt(replica.content);
+    if (!replica.body) await this.#blobs.encrypt(replica.content);
     await this.#write(this.catalogue.describe(replica).id, replica);
   }
 
   /** Deletes the unreferenced blobs that are due by `until` (real ms). Returns the number of bytes freed. */
-  async deleteUnused(until = this.#deps.clock.now()): Promise<number> {
-    const { blobs, log } = this.#deps;
+  async deleteUnused(until = this.#world.clock.now()): Promise<number> {
     let freed = 0;
     for (const [content, due] of [...this.#unused]) {
       if (due > until) continue;
       this.#unused.delete(content);
       if (this.catalogue.inventory.references(content) > 0) continue;
-      const size = blobs.size(content) ?? 0;
+      const size = this.#blobs.size(content) ?? 0;
       try {
-        await blobs.delete(content);
+        await this.#blobs.delete(content);
         freed += size;
       } catch (error) {
-        log.warn('a blob could not be deleted', { content, reason: String(error) });
+        this.#world.log.warn('a blob could not be deleted', { content, reason: String(error) });
         this.#discard(content);
       }
     }
@@ -375,23 +387,22 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   #discard(content: BlobHash): void {
-    this.#unused.set(content, this.#deps.clock.now() + UNUSED_MS);
+    this.#unused.set(content, this.#world.clock.now() + UNUSED_MS);
   }
 
   #moment(): Moment {
-    return { real: this.#deps.clock.now(), demand: this.#deps.demand.now() };
+    return { real: this.#world.clock.now(), demand: this.#world.demand.now() };
   }
 
   #needContent({ body, content }: Pick<Replica, 'body' | 'content'>): void {
-    if (!body && !this.#deps.blobs.has(content))
-      throw new PresageError('CONTENT_MISSING', undefined, { content });
+    if (!body && !this.#blobs.has(content)) throw new PresageError('CONTENT_MISSING', undefined, { content });
   }
 
   async #finish(
     change: CatalogueChange | undefined,
     fetched?: Pick<Replica, 'body' | 'content'>,
   ): Promise<Replica | undefined> {
-    if (!change) this.#deps.metrics.count('replicas_refused_total');
+    if (!change) this.#world.metrics.count('replicas_refused_total');
     // The blob of a refused response would otherwise stay on disk until the next start.
     if (
       !change?.replica &&

@@ -5,10 +5,12 @@ import type { Series } from '../../forecasting/series/series.ts';
 import type { Signal } from '../../forecasting/signals/signals.ts';
 import { NetworkTrainer } from '../../forecasting/training/trainer.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
-import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
+import type { Clock } from '../../protocol/ports/clock.ts';
+import type { Database } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Random } from '../../protocol/ports/random.ts';
+import type { World } from '../../protocol/ports/world.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
@@ -16,7 +18,11 @@ import { createOrigin } from '../http/connections/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
+import { VERSION } from '../platform/version.ts';
 import type { EventHub } from '../rpc/events.ts';
+import { bindMethods } from '../rpc/methods/method.ts';
+import { METHODS } from '../rpc/methods/methods.ts';
+import { createRpc, type RpcServer } from '../rpc/server.ts';
 import { SignalRelay } from '../signals/relay.ts';
 import { SignalSources } from '../signals/sources.ts';
 import { openDirectory } from '../storage/disk.ts';
@@ -24,28 +30,19 @@ import type { KnownPeers } from '../storage/known-peers.ts';
 import { blobPlace, NEURAL_NETWORK, openBlobFiles, openDatabase } from '../storage/storage.ts';
 import { writeCertificate } from '../transfer/certificate.ts';
 import { eventLoopUtilization } from './capacity.ts';
-import { type Listeners, openListeners } from './listeners.ts';
-import { type OnClose, type Pop, type PopWorld, startPop } from './pop.ts';
+import { openDns } from './dns.ts';
+import { openHttp, openSyslog } from './listeners.ts';
+import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { findProblems } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 
-/** The parts of a running daemon. Each RPC method picks those that it needs. */
-export interface Daemon extends Pop {
-  readonly config: Config;
-  readonly explained: Explained;
-  readonly identity: Identity;
-  /** Trains the neural network across series. */
-  readonly trainer: NetworkTrainer;
-  /** External signals of future demand. */
-  readonly signals: SignalSources;
-  readonly logDemand: LogDemand;
-  readonly clock: Clock;
-  readonly demand: DemandClock;
-  readonly metrics: MetricsRegistry;
-  readonly log: Log;
-  readonly startedAt: number;
-  /** Returns the current readiness problems, each with its remedy. */
-  lacks(): readonly string[];
+/** The addresses on which the daemon listens, with the ports that were actually bound. */
+interface Listeners {
+  /** URL, if HTTP is served. */
+  readonly http: string | undefined;
+  /** `HOST:PORT`, if DNS is served. */
+  readonly dns: string | undefined;
+  readonly rpc: RpcServer;
 }
 
 export interface DaemonDeps {
@@ -58,8 +55,9 @@ export interface DaemonDeps {
 }
 
 /** A running daemon with open listeners. */
-export interface Running {
-  readonly daemon: Daemon;
+export interface Daemon {
+  readonly pop: Pop;
+  readonly identity: Identity;
   readonly listeners: Listeners;
   /** Closes the listeners first and the database last. Returns whether every phase succeeded. */
   close(): Promise<boolean>;
@@ -71,15 +69,14 @@ const CONSIDER_MS = 30_000;
 const SERIES_MS = 30_000;
 
 /** Builds a PoP from its configuration and starts it, the database first and the listeners last. */
-export async function openDaemon(config: Config, deps: DaemonDeps): Promise<Running> {
+export async function openDaemon(config: Config, deps: DaemonDeps): Promise<Daemon> {
   const { log } = deps;
   const clock = systemClock;
   const phases: ShutdownPhase[] = [];
   const close = shutdown(phases, { clock, log });
   const onClose: OnClose = (name, run, deadlineMs = 5_000) => void phases.unshift({ name, deadlineMs, run });
   try {
-    const { daemon, listeners } = await build(config, deps, clock, onClose);
-    return { daemon, listeners, close };
+    return { ...(await build(config, deps, clock, onClose)), close };
   } catch (error) {
     await close();
     throw error;
@@ -87,45 +84,79 @@ export async function openDaemon(config: Config, deps: DaemonDeps): Promise<Runn
 }
 
 async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: OnClose) {
-  const { log, metrics, events: hub } = deps;
+  const { log, metrics, events, explained, failed } = deps;
   const startedAt = clock.now();
   const random: Random = { float: Math.random, uint32: () => randomBytes(4).readUInt32BE() };
-  const database = await openDatabase(config, { log, metrics });
+  const demand = demandClock(clock, { offsetMs: config.clock.offset, speed: config.clock.speed });
+  const world = { clock, demand, random, log, metrics, events };
+
+  const database = await openDatabase(config, world);
   onClose('database', () => database.close());
   const identity = await loadIdentity(config, clock.now());
   for (const warning of identity.membership?.warnings ?? []) log.warn(warning);
-  const demand = demandClock(clock, { offsetMs: config.clock.offset, speed: config.clock.speed });
-  const origin = createOrigin({ responseTimeoutMs: config.http.originTimeout }, { clock, log, metrics });
-  const trainer = await NetworkTrainer.open({
-    table: database.table(NEURAL_NETWORK),
-    clock,
-    random,
-    log,
-    metrics,
-  });
-  const pop = await startPop(
-    config,
-    identity,
-    {
-      ...{ clock, demand, random, log, metrics, database, origin },
-      events: hub,
-      countries: await countries(config),
-      openBlobs: openBlobFiles(config, identity, { log, metrics, random }),
-      openDisk: () => openDirectory(join(config.dataDir, 'responses')),
-      connect: (known, operator) =>
-        connect(config, identity, known, operator, { log, metrics, clock, random }),
-      startPlanner,
-      neuralNetwork: () => trainer.parameters,
-      utilization: eventLoopUtilization(),
-      yieldTurn: () => new Promise((resolve) => setImmediate(resolve)),
-    },
-    onClose,
-    deps.failed,
-  );
-  const { actors, names, sites, geography } = pop;
+  const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
+  const platform = await openPlatform(config, identity, database, trainer, world);
+  const pop = await startPop(config, identity, world, platform, { onClose, failed });
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
+  startTraining(trainer, pop, world, onClose);
+  const signals = await openSignals(config, pop, world);
+  onClose('signals', () => signals.close());
+
+  // Each listener and each RPC method declares which of these parts it needs.
+  const parts = { ...pop, config, explained, identity, trainer, signals, logDemand: new LogDemand(pop) };
+  const addresses: { http?: string; dns?: string; rpc: string[] } = { rpc: [] };
+  const health = () => ({
+    ready: addresses.http !== undefined || config.http.listen === undefined,
+    lacks: findProblems(parts),
+    startedAt,
+    addresses,
+  });
+  const rpc = await createRpc(
+    { methods: bindMethods(METHODS, { ...parts, ...world, health }), events, metrics, log, health },
+    { dataDir: config.dataDir, listen: config.rpc.listen, version: VERSION },
+  );
+  onClose('rpc', () => rpc.close());
+  addresses.rpc.push(rpc.socket, ...(rpc.url === undefined ? [] : [rpc.url]));
+  await openSyslog(config, parts, world, onClose);
+  const http = await openHttp(config, pop.edge, world, onClose);
+  if (http) addresses.http = http;
+  // DNS comes last, because it directs clients to the HTTP listener.
+  const dns = await openDns({ ...parts, world }, onClose);
+  if (dns) addresses.dns = dns;
+  if (pop.operator.charters.current().sites.length === 0)
+    log.warn('no site is configured: start with --origin URL, or give a charter');
+  return { pop, identity, listeners: { http, dns, rpc } };
+}
+
+async function openPlatform(
+  config: Config,
+  identity: Identity,
+  database: Database,
+  trainer: NetworkTrainer,
+  { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
+): Promise<Platform> {
+  return {
+    database,
+    origin: createOrigin({ responseTimeoutMs: config.http.originTimeout }, { clock, log, metrics }),
+    countries: await countries(config),
+    openBlobs: openBlobFiles(config, identity, { log, metrics, random }),
+    openDisk: () => openDirectory(join(config.dataDir, 'responses')),
+    connect: (known, operator) => connect(config, identity, known, operator, { log, metrics, clock, random }),
+    startPlanner,
+    neuralNetwork: () => trainer.parameters,
+    utilization: eventLoopUtilization(),
+    yieldTurn: () => new Promise((resolve) => setImmediate(resolve)),
+  };
+}
+
+function startTraining(
+  trainer: NetworkTrainer,
+  { actors }: Pick<Pop, 'actors'>,
+  { demand }: World,
+  onClose: OnClose,
+): void {
   const series = () =>
     actors.forecaster.ask<readonly Series[]>((reply) => ({ type: 'training-series', reply }), SERIES_MS);
   const considering = setInterval(() => void trainer.consider(demand.now(), series), CONSIDER_MS);
@@ -133,24 +164,15 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     clearInterval(considering);
     return trainer.close();
   });
-  const signals = await openSignals(config, pop, { clock, demand, random, log, metrics });
-  onClose('signals', () => signals.close());
-  const daemon: Daemon = {
-    ...{ ...pop, config, explained: deps.explained, identity, trainer, signals },
-    ...{ clock, demand, metrics, log, startedAt },
-    logDemand: new LogDemand({ sites, geography, names }),
-    lacks: () => findProblems(daemon),
-  };
-  const listeners = await openListeners({ ...daemon, random, hub }, onClose);
-  return { daemon, listeners };
 }
 
 /** Opens the sources of signals. The planner receives their signals, and so do the other PoPs. */
 function openSignals(
   config: Config,
-  { actors, names, sites, operator, gossip, nameOf }: Pop,
-  world: Pick<Daemon, 'clock' | 'demand' | 'log' | 'metrics'> & { readonly random: Random },
+  parts: Pick<Pop, 'actors' | 'names' | 'sites' | 'operator' | 'gossip' | 'nameOf'>,
+  world: World,
 ): Promise<SignalSources> {
+  const { actors, names, sites, operator, gossip, nameOf } = parts;
   const terms = {
     regions: () => operator.charters.current().regions,
     horizonMs: () => operator.charters.current().horizonMs,
@@ -180,7 +202,7 @@ async function connect(
   known: KnownPeers,
   operator: ClusterDocuments,
   deps: { log: Log; metrics: MetricsRegistry; clock: Clock; random: Random },
-): ReturnType<PopWorld['connect']> {
+): ReturnType<Platform['connect']> {
   const { membership } = identity;
   if (!membership) {
     if (config.p2p.bootstrap.length > 0) {

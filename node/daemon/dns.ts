@@ -1,10 +1,8 @@
 import type { PopId } from '../../protocol/ids.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
-import type { Random } from '../../protocol/ports/random.ts';
+import type { World } from '../../protocol/ports/world.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
+import { printEndpoint } from '../config/units.ts';
 import { type CheckTarget, ServiceChecks } from '../dns/server/health-checks.ts';
 import { createDnsServer, type DnsServer } from '../dns/server/server.ts';
 import { DnsThreads, type DnsThreadsOptions } from '../dns/server/threads.ts';
@@ -19,18 +17,32 @@ const FIRST_PEER_MS = 2_000;
 const TABLE_MS = 500;
 
 /** The parts of the daemon that the DNS server needs. */
-export interface DnsDeps extends Pop {
+export interface DnsDeps
+  extends Pick<
+    Pop,
+    'operator' | 'geography' | 'sites' | 'zones' | 'store' | 'table' | 'network' | 'peers' | 'actors'
+  > {
   readonly config: Config;
   readonly identity: Identity;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  readonly metrics: Metrics;
+  readonly world: World;
+}
+
+/** Serves DNS, if configured. Returns the addresses as `HOST:PORT`, separated by commas. */
+export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<string | undefined> {
+  const { listen } = daemon.config.dns;
+  if (listen.length === 0) return undefined;
+  const server = await createServer(daemon, onClose);
+  onClose('dns', () => server.close());
+  const addresses: string[] = [];
+  for (const { host, port } of listen)
+    addresses.push(printEndpoint((await server.listen(host, port)).address));
+  return addresses.join(',');
 }
 
 /** Creates the DNS server and waits for the first health checks. The server does not listen yet. */
-export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<DnsServer> {
-  const { config, identity, operator, geography, sites, clock, random, log, metrics, zones, store } = daemon;
+async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServer> {
+  const { config, identity, operator, geography, sites, zones, store } = daemon;
+  const { clock, random, log, metrics } = daemon.world;
   const { threads } = config.dns;
   const options = { zones: zones.zones, nsid: identity.name };
   const server =
@@ -70,19 +82,20 @@ export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<DnsSer
 }
 
 /** Waits up to `FIRST_PEER_MS` for a peer. Without peers, this PoP would route all regions to itself. */
-async function waitForPeer({ config, network, peers, clock }: DnsDeps): Promise<void> {
+async function waitForPeer({ config, network, peers, world }: DnsDeps): Promise<void> {
   const expected = config.p2p.bootstrap.length > 0 || (network?.known().length ?? 0) > 0;
   if (!network || !expected || peers.connected().length > 0) return;
   const { promise, resolve } = Promise.withResolvers<void>();
   const unwatch = peers.watch((_, up) => up && resolve());
-  const cancel = clock.after(FIRST_PEER_MS, resolve);
+  const cancel = world.clock.after(FIRST_PEER_MS, resolve);
   await promise;
   cancel();
   unwatch();
 }
 
 /** Reloads the zones. Keeps the previous ones if a file is invalid. */
-async function reloadZones({ log, zones }: DnsDeps, server: DnsServer): Promise<void> {
+async function reloadZones({ world, zones }: DnsDeps, server: DnsServer): Promise<void> {
+  const { log } = world;
   try {
     server.setZones(await zones.renew());
     log.info('dns: zones reloaded');
@@ -97,7 +110,8 @@ async function openThreads(
   options: DnsThreadsOptions,
   onClose: OnClose,
 ): Promise<DnsThreads> {
-  const { config, operator, clock, random, log, metrics } = daemon;
+  const { config, operator } = daemon;
+  const { clock, random, log, metrics } = daemon.world;
   const threads = await DnsThreads.start(
     { ...options, geoDatabase: config.geo.database },
     {
@@ -121,7 +135,8 @@ async function openThreads(
 }
 
 async function startChecks(daemon: DnsDeps, onClose: OnClose): Promise<void> {
-  const { config, identity, network, actors, clock, log, metrics } = daemon;
+  const { config, identity, network, actors } = daemon;
+  const { clock, log, metrics } = daemon.world;
   const { check } = config.dns;
   const own = identity.membership?.own;
   if (check === 'off' || !own) return;

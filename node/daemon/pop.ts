@@ -4,7 +4,7 @@ import { Puller } from '../../actors/replication/puller.ts';
 import { serveReplicas } from '../../actors/replication/server.ts';
 import type { PopAddresses } from '../../actors/routing/router.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
-import type { PopParts } from '../../actors/supervision/parts.ts';
+import type { Copying, Planning, PopNetwork, PopParts, PopStorage } from '../../actors/supervision/parts.ts';
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
@@ -48,10 +48,10 @@ import { Capacity } from './capacity.ts';
 import { Traffic } from './traffic.ts';
 
 /**
- * All access of a PoP to the outside. The daemon provides libp2p, LevelDB, files, threads and sockets. The simulator
+ * The I/O of a PoP. The daemon provides libp2p, LevelDB, files, threads and sockets. The simulator
  * provides virtual ones, and runs the same code otherwise.
  */
-export interface PopWorld extends World {
+export interface Platform {
   readonly database: Database;
   readonly openBlobs: OpenBlobs;
   /** Where small responses are stored. */
@@ -59,10 +59,7 @@ export interface PopWorld extends World {
   readonly origin: OriginClient;
   readonly countries: CountryLookup | undefined;
   /** Joins the network. Returns undefined for a standalone PoP. */
-  connect(
-    known: KnownPeers,
-    operator: ClusterDocuments,
-  ): Promise<(Network & { readonly transfers: Transfers }) | undefined>;
+  connect(known: KnownPeers, operator: ClusterDocuments): Promise<PopConnection | undefined>;
   /** Starts the thread that forecasts, agrees and plans. */
   startPlanner(options: PlannerOptions): PlannerThread;
   /** Parameters of the neural network that assists forecasts, if one has been trained. */
@@ -72,6 +69,8 @@ export interface PopWorld extends World {
   /** Yields to the event loop. */
   yieldTurn(): Promise<void>;
 }
+
+type PopConnection = Network & { readonly transfers: Transfers };
 
 /** A running PoP, without its listeners. */
 export interface Pop {
@@ -109,46 +108,69 @@ const LEAVE_MS = 2_000;
 export async function startPop(
   config: PopConfig,
   identity: Identity,
-  world: PopWorld,
-  onClose: OnClose,
-  failed: (error: PresageError) => void,
+  world: World,
+  platform: Platform,
+  { onClose, failed }: { onClose: OnClose; failed(error: PresageError): void },
 ): Promise<Pop> {
-  const { clock, log, metrics, database } = world;
+  const { clock, log, metrics } = world;
+  const { database, origin, openBlobs, openDisk, yieldTurn } = platform;
   const operator = await ClusterDocuments.open(config, identity, { database, log, metrics });
   const charter = operator.charters.current();
-  const [sites, geography, names] = [
-    new Sites(charter),
-    new Geography(charter, world.countries),
-    new Names(),
-  ];
+  const sites = new Sites(charter);
+  const geography = new Geography(charter, platform.countries);
+  const names = new Names();
+
   const known = await KnownPeers.open(database, { log });
   // The first PoP of a cluster has no peer to compare purges with until another one has joined.
   const alone = !identity.membership || (config.p2p.bootstrap.length === 0 && known.cards.length === 0);
-  const store = await openStore(config, identity, sites, alone, database, world);
+  const store = await openStore(config, identity, sites, alone, database, {
+    ...world,
+    openBlobs,
+    openDisk,
+    yieldTurn,
+  });
   onClose('blobs', () => store.blobs.close());
   onClose('replicas', () => store.replicas.close());
-  const links = await connect(identity, operator, known, world, onClose);
+
+  const network = await platform.connect(known, operator);
+  if (network) onClose('network', () => network.close());
+  const connections = connect(identity, operator, network, world, onClose);
+
   const capacity = new Capacity(
     { budgetBytes: config.storage.budget, bytesPerSecond: config.mirror.bandwidth },
     store.replicas,
-    () => world.utilization(),
+    () => platform.utilization(),
   );
-  const base = { operator, sites, geography, names, store, capacity, ...links };
-  const traffic = { observations: new ObservationBuffer(metrics), traffic: new Traffic() };
+  const observations = new ObservationBuffer(metrics);
+  const traffic = new Traffic();
+  const base = { operator, sites, geography, names, store, capacity, observations, traffic, ...connections };
   const puller = createPuller(config, identity, base, world);
-  const edge = createEdge(config, identity, { ...base, ...traffic, puller }, world);
-  onClose('origin', () => world.origin.close());
+  const edge = createEdge(config, identity, { ...base, puller, origin }, world);
+  onClose('origin', () => origin.close());
   const zones = await ZoneList.read(config, () => operator.charters.current());
+
+  const self = addressesOf(config, identity);
   let table = RoutingTable.empty();
-  const parts = partsOf(config, identity, { ...base, ...traffic, edge }, world, alone);
-  const publish = (next: RoutingTable) => {
-    table = next;
+  const parts: PopParts = {
+    self,
+    charter: operator.charters,
+    network: networkOf(self, connections, alone),
+    storage: storageOf(store),
+    resources: { sites, names },
+    planning: planningOf(config, identity, operator, platform, world),
+    copying: copyingOf(config, store, edge),
+    observations,
+    capacities: () => capacity.report(),
+    publish: (next) => {
+      table = next;
+    },
   };
-  const actors = await startActors(world, { ...parts, publish }, failed);
+  const actors = await startActors({ ...world, yieldTurn }, parts, failed);
   onClose('actors', () => actors.stop(), 10_000);
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
-  const pop = { ...base, ...traffic, edge, zones, actors, table: () => table };
-  servePeers({ ...pop, puller }, world);
+
+  const pop = { ...base, edge, zones, actors, table: () => table };
+  servePeers(pop, puller, world);
   followOperator(pop, world);
   const sample = () => {
     capacity.sample();
@@ -159,18 +181,16 @@ export async function startPop(
 }
 
 /** Connections to other PoPs. A standalone PoP has stubs. */
-type Links = Pick<Pop, 'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf'>;
+type Connections = Pick<Pop, 'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf'>;
 
-async function connect(
+function connect(
   { self, name }: Identity,
   operator: ClusterDocuments,
-  known: KnownPeers,
-  world: PopWorld,
+  network: PopConnection | undefined,
+  world: World,
   onClose: OnClose,
-): Promise<Links> {
+): Connections {
   const { clock, random, log, metrics } = world;
-  const network = await world.connect(known, operator);
-  if (network) onClose('network', () => network.close());
   const { gossip, streams, peers, transfers } = network ?? standaloneNetwork(self);
   const documents = new DocumentExchange({ streams, peers, clock, random, log, metrics });
   onClose('operator documents', () => documents.close());
@@ -183,8 +203,8 @@ async function connect(
 function createPuller(
   config: PopConfig,
   { name }: Identity,
-  { store, sites, peers, streams, transfers }: Pick<Pop, 'store' | 'sites'> & Links,
-  { clock, demand, log, metrics }: PopWorld,
+  { store, sites, peers, streams, transfers }: Pick<Pop, 'store' | 'sites'> & Connections,
+  { clock, demand, log, metrics }: World,
 ): Puller {
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
@@ -204,11 +224,14 @@ function createPuller(
 function createEdge(
   config: PopConfig,
   { name, region: home }: Identity,
-  pop: Omit<Pop, 'edge' | 'zones' | 'actors' | 'table'> & { readonly puller: Puller },
-  world: PopWorld,
+  pop: Pick<
+    Pop,
+    'store' | 'sites' | 'names' | 'operator' | 'geography' | 'peers' | 'nameOf' | 'traffic' | 'observations'
+  > & { readonly puller: Puller; readonly origin: OriginClient },
+  world: World,
 ): Edge {
-  const { clock, demand, random, log, metrics, origin } = world;
-  const { store, sites, names, operator, geography, peers, puller, nameOf } = pop;
+  const { clock, demand, random, log, metrics } = world;
+  const { store, sites, names, operator, geography, peers, puller, origin, nameOf } = pop;
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
   return new Edge(edgeOptions(config, name), {
@@ -232,62 +255,65 @@ function createEdge(
   });
 }
 
-function partsOf(
-  config: PopConfig,
-  identity: Identity,
-  pop: Omit<Pop, 'zones' | 'actors' | 'table'>,
-  world: PopWorld,
-  alone: boolean,
-): Omit<PopParts, 'publish'> {
-  const { random, database } = world;
-  const { operator, store, sites, names, capacity, observations, edge, network, gossip, streams, peers } =
-    pop;
-  const { charters, founders } = operator;
-  const { notices, purges, texts, replicas } = store;
-  const self: PopAddresses = identity.membership?.own ?? {
+const addressesOf = (config: PopConfig, identity: Identity): PopAddresses =>
+  identity.membership?.own ?? {
     ...{ pop: identity.self, name: identity.name, region: identity.region },
     ...{ addressesV4: standaloneAddresses(config, 4), addressesV6: standaloneAddresses(config, 6) },
   };
+
+const networkOf = (
+  self: PopAddresses,
+  { gossip, streams, peers, network }: Connections,
+  alone: boolean,
+): PopNetwork => ({
+  ...{ gossip, streams, peers, alone, verify: noticeVerifier() },
+  certificateOf: (pop) => (pop === self.pop ? self : network?.certificateOf(pop)),
+  known: () => network?.known() ?? [],
+});
+
+const storageOf = ({ database, notices, purges, texts, replicas }: Store): PopStorage => ({
+  ...{ database, notices, purges, texts, replicas },
+  ...{ history: database.table(HISTORY), learned: database.table(LEARNED) },
+  ...{ accuracy: database.table(ACCURACY), announcements: database.table(ANNOUNCEMENTS) },
+});
+
+function planningOf(
+  config: PopConfig,
+  identity: Identity,
+  operator: ClusterDocuments,
+  platform: Platform,
+  { random }: World,
+): Planning {
+  const { charters, founders } = operator;
   return {
-    ...{ self, charter: charters, resources: { sites, names }, observations },
-    capacities: () => capacity.report(),
-    network: {
-      ...{ gossip, streams, peers, alone, verify: noticeVerifier() },
-      certificateOf: (pop) => (pop === self.pop ? self : network?.certificateOf(pop)),
-      known: () => network?.known() ?? [],
-    },
-    storage: {
-      ...{ database, notices, purges, texts, replicas },
-      ...{ history: database.table(HISTORY), learned: database.table(LEARNED) },
-      ...{ accuracy: database.table(ACCURACY), announcements: database.table(ANNOUNCEMENTS) },
-    },
-    planning: {
-      historyBytes: config.memory.history,
-      start: (options) => world.startPlanner(options),
-      neuralNetwork: () => world.neuralNetwork(),
-      membership: () =>
-        agreementMembership(identity, {
-          ...{ origin: founders.origin(), random, epochMs: charters.current().epochMs },
-          decided: (decision) => operator.decided(decision),
-        }),
-    },
-    copying: {
-      bytesPerSecond: config.mirror.bandwidth,
-      copy: (key, key16, site, source, pace) =>
-        edge.fetchIntoStore(replicas.begin(key, key16, site.id), site, key, source, pace),
-      place: (content, tier) => {
-        // The blob may have been deleted meanwhile.
-        store.blobs.setTier(content, tier).catch(() => undefined);
-      },
-    },
+    historyBytes: config.memory.history,
+    start: (options) => platform.startPlanner(options),
+    neuralNetwork: () => platform.neuralNetwork(),
+    membership: () =>
+      agreementMembership(identity, {
+        ...{ origin: founders.origin(), random, epochMs: charters.current().epochMs },
+        decided: (decision) => operator.decided(decision),
+      }),
   };
 }
 
+const copyingOf = (config: PopConfig, { replicas, blobs }: Store, edge: Edge): Copying => ({
+  bytesPerSecond: config.mirror.bandwidth,
+  copy: (key, key16, site, source, pace) =>
+    edge.fetchIntoStore(replicas.begin(key, key16, site.id), site, key, source, pace),
+  place: (content, tier) => {
+    // The blob may have been deleted meanwhile.
+    blobs.setTier(content, tier).catch(() => undefined);
+  },
+});
+
 /** Answers requests of other PoPs for replicas. */
 function servePeers(
-  { store, streams, transfers, sites, names, edge, puller, nameOf }: Pop & { readonly puller: Puller },
-  { clock, demand, metrics }: PopWorld,
+  pop: Pick<Pop, 'store' | 'streams' | 'transfers' | 'sites' | 'names' | 'edge' | 'nameOf'>,
+  puller: Puller,
+  { clock, demand, metrics }: World,
 ): void {
+  const { store, streams, transfers, sites, names, edge, nameOf } = pop;
   const { replicas: index, blobs } = store;
   serveReplicas({
     ...{ index, blobs, streams, transfers, clock, demand, metrics, nameOf },
@@ -303,9 +329,10 @@ function servePeers(
 
 /** Applies new charters and founders, and proposes the documents that the operator has signed. */
 function followOperator(
-  { operator, actors, sites, geography, store }: Pop,
-  { events }: Pick<PopWorld, 'events'>,
+  pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store'>,
+  { events }: World,
 ): void {
+  const { operator, actors, sites, geography, store } = pop;
   const { charters, founders } = operator;
   operator.proposeTo((operation) => void actors.agreement.tell({ type: 'operation', ...operation }));
   const enter = () => void actors.agreement.tell({ type: 'enter' });

@@ -25,7 +25,13 @@ export async function start(config: Config, explained: Explained): Promise<void>
     log.error('actor restart limit reached; exiting', { error });
     ended.resolve(70);
   };
-  const { daemon, listeners, close } = await openDaemon(config, { log, metrics, events, failed, explained });
+  const { pop, identity, listeners, close } = await openDaemon(config, {
+    log,
+    metrics,
+    events,
+    failed,
+    explained,
+  });
   let signals = 0;
   const signalled = (signal: NodeJS.Signals) => {
     signals += 1;
@@ -39,24 +45,23 @@ export async function start(config: Config, explained: Explained): Promise<void>
     log.error('unhandled promise rejection', { error });
   });
   process.on('SIGTERM', signalled).on('SIGINT', signalled);
-  const { identity, network } = daemon;
   const fields: readonly (readonly [string, string | undefined])[] = [
     ['name', identity.name],
     ['id', identity.self],
     ['http', listeners.http],
     ['dns', listeners.dns],
     ['rpc', listeners.rpc.url ?? listeners.rpc.socket],
-    ['p2p', network?.addresses().join(',')],
+    ['p2p', pop.network?.addresses().join(',')],
   ];
   releaseStartupMemory();
   process.stdout.write(
     `ready ${fields.flatMap(([key, value]) => (value ? [`${key}=${value}`] : [])).join(' ')}\n`,
   );
   const tookMs = Math.round(performance.now());
-  log.info('ready', { tookMs, peers: daemon.peers.connected().length });
+  log.info('ready', { tookMs, peers: pop.peers.connected().length });
 
   const code = await ended.promise;
-  daemon.capacity.state = 'drain';
+  pop.capacity.state = 'drain';
   setTimeout(() => process.exit(code === 0 ? 1 : code), SHUTDOWN_MS).unref();
   const clean = await close();
   log.info('closed', { clean });

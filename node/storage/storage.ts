@@ -5,7 +5,7 @@ import * as v from 'valibot';
 import type { OwnAnnouncement } from '../../actors/replication/announcer.ts';
 import { checkFormat, META } from '../../actors/storage/meta.ts';
 import { NoticeStore } from '../../actors/storage/notice-store.ts';
-import { ReplicaStore } from '../../actors/storage/replicas.ts';
+import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/storage/replicas.ts';
 import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import { SAVED_NETWORK, type SavedNetwork } from '../../forecasting/training/trainer.ts';
 import { siteAllows } from '../../protocol/charter/charter.ts';
@@ -173,35 +173,42 @@ export async function openStore(
     { self, sign: noticeSigner(privateKey), kinds: [purges, texts], alone },
     { database, log, metrics },
   );
-  const index = await ReplicaStore.open({
-    ...{ self, database, blobs, purges, hybrid, clock, demand, log, metrics },
-    reconciled: () => notices.reconciled,
-    openEntries: async (policy) =>
-      SegmentStore.open({
-        ...{ disk: await deps.openDisk(), clock, random, log, metrics, policy },
-        ...{ secret: encryptionKey(privateKey), capacity: storage.objects, budgetBytes: storage.budget },
-      }),
-    budgetBytes: Math.floor(storage.budget * CONTENT_SHARE),
-    memoryBytes: Math.floor(storage.memory * SMALL_SHARE),
-    ruleOf: (id) => {
-      const site = sites.ofId(id);
-      if (site && !siteAllows(site, identity.name)) return 'forbidden';
-      return site?.private === false ? 'plain' : 'encrypted';
+  const index = await ReplicaStore.open(
+    replicaOptions({ storage, memory }, sites, identity.name),
+    {
+      ...{ self, database, blobs, purges, hybrid },
+      reconciled: () => notices.reconciled,
+      openEntries: async (policy) =>
+        SegmentStore.open({
+          ...{ disk: await deps.openDisk(), clock, random, log, metrics, policy },
+          ...{ secret: encryptionKey(privateKey), capacity: storage.objects, budgetBytes: storage.budget },
+        }),
+      learned: database.table(LEARNED),
+      yieldTurn: () => deps.yieldTurn(),
     },
-    scrubRate: storage.scrub,
-    cutOff: (site: SiteId) => sites.ofId(site)?.cutOff ?? 'revalidate',
-    random,
-    learned: database.table(LEARNED),
-    yieldTurn: () => deps.yieldTurn(),
-    trackedResources: Math.max(
-      TRACKED_RESOURCES_MIN,
-      Math.floor(memory.history / HISTORY_BYTES_PER_RESOURCE),
-    ),
-  });
+    { clock, demand, random, log, metrics },
+  );
   replicas = index;
   const obey = () => obeyCharter(index, sites, identity.name, database).catch(failed);
   return { database, blobs, hybrid, notices, purges, texts, replicas, obey };
 }
+
+const replicaOptions = (
+  { storage, memory }: Pick<Config, 'storage' | 'memory'>,
+  sites: Sites,
+  name: string,
+): ReplicaStoreOptions => ({
+  budgetBytes: Math.floor(storage.budget * CONTENT_SHARE),
+  memoryBytes: Math.floor(storage.memory * SMALL_SHARE),
+  ruleOf: (id) => {
+    const site = sites.ofId(id);
+    if (site && !siteAllows(site, name)) return 'forbidden';
+    return site?.private === false ? 'plain' : 'encrypted';
+  },
+  scrubRate: storage.scrub,
+  cutOff: (site: SiteId) => sites.ofId(site)?.cutOff ?? 'revalidate',
+  trackedResources: Math.max(TRACKED_RESOURCES_MIN, Math.floor(memory.history / HISTORY_BYTES_PER_RESOURCE)),
+});
 
 /** Derives the key that encrypts the content of private sites on disk from this PoP's private key. */
 function encryptionKey(privateKey: KeyObject): Uint8Array {

@@ -101,28 +101,34 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
     { self, sign: noticeSigner(keyOf(n)), kinds: [purges, texts], alone },
     { database, log, metrics },
   );
-  const index = await ReplicaStore.open({
-    ...{ self, database, blobs, purges, hybrid, clock, demand, log, metrics },
-    reconciled: () => notices.reconciled,
-    openEntries: async (policy) =>
-      SegmentStore.open({
-        ...{
-          disk: await openDirectory(join(directory, 'responses')),
-          clock,
-          random: systemRandom,
-          log,
-          metrics,
-        },
-        ...{ secret: new Uint8Array(32), capacity: 10_000, budgetBytes: 10_000_000, policy },
-      }),
-    ...{ budgetBytes: options.budgetBytes ?? 10_000_000, memoryBytes: 1_000_000 },
-    ...{ scrubRate: 1_000_000, ruleOf: () => 'plain' as const },
-    cutOff: () => options.cutOff ?? 'serve-stale',
-    random: seededRandom(1),
-    learned: database.table(LEARNED),
-    yieldTurn: () => setImmediate(),
-    trackedResources: 1_024,
-  });
+  const index = await ReplicaStore.open(
+    {
+      budgetBytes: options.budgetBytes ?? 10_000_000,
+      memoryBytes: 1_000_000,
+      scrubRate: 1_000_000,
+      trackedResources: 1_024,
+      ruleOf: () => 'plain',
+      cutOff: () => options.cutOff ?? 'serve-stale',
+    },
+    {
+      ...{ self, database, blobs, purges, hybrid },
+      reconciled: () => notices.reconciled,
+      openEntries: async (policy) =>
+        SegmentStore.open({
+          ...{
+            disk: await openDirectory(join(directory, 'responses')),
+            clock,
+            random: systemRandom,
+            log,
+            metrics,
+          },
+          ...{ secret: new Uint8Array(32), capacity: 10_000, budgetBytes: 10_000_000, policy },
+        }),
+      learned: database.table(LEARNED),
+      yieldTurn: () => setImmediate(),
+    },
+    { clock, demand, random: seededRandom(1), log, metrics },
+  );
   replicas = index;
   await index.loaded;
   const network = options.network(self);

@@ -159,6 +159,8 @@ export class SimulatedPop {
             if (life.alive) this.#options.happened(this, { type, data } as PopEvent);
           },
         },
+      },
+      {
         database: this.database.open({ ...disk, ...(synced && { synced: () => synced(this) }) }),
         openBlobs: async (hooks) => {
           blobs = this.blobs.open({
@@ -188,8 +190,7 @@ export class SimulatedPop {
         utilization: () => 0.1,
         yieldTurn: async () => undefined,
       },
-      onClose,
-      failed,
+      { onClose, failed },
     );
     if (life.alive) this.#pop = pop;
   }

@@ -43,34 +43,36 @@ async function pair(aheadMs = 0) {
       ...{ ...disk, ...sizes, freeSpace: async () => undefined, lost: () => undefined },
     });
     const hybrid = new HybridClock(self);
-    const known = { database, clock, hybrid, log: silentLog, metrics };
-    const opening = ReplicaStore.open({
-      ...{
-        ...known,
+    const world = { clock, demand, random: seededRandom(1), log: silentLog, metrics };
+    const opening = ReplicaStore.open(
+      {
+        ...sizes,
+        scrubRate: 1 << 20,
+        trackedResources: 1_024,
+        ruleOf: () => 'plain',
+        cutOff: () => 'serve-stale',
+      },
+      {
         self,
+        database,
         blobs,
+        hybrid,
         purges: purgesOf(n),
         reconciled: () => true,
-        demand,
         openEntries: (policy) =>
           SegmentStore.open({
-            ...{
-              disk: new VirtualDisk().open(disk),
-              clock,
-              random: seededRandom(1),
-              log: silentLog,
-              metrics,
-            },
-            ...{ secret: new Uint8Array(32), capacity: 1_000, budgetBytes: 1 << 20, policy },
+            ...world,
+            disk: new VirtualDisk().open(disk),
+            secret: new Uint8Array(32),
+            capacity: 1_000,
+            budgetBytes: 1 << 20,
+            policy,
           }),
-        ...{ budgetBytes: 1 << 20, memoryBytes: 1 << 18, scrubRate: 1 << 20, ruleOf: () => 'plain' as const },
-        cutOff: () => 'serve-stale' as const,
-        random: seededRandom(1),
         learned: database.table(LEARNED),
         yieldTurn: settled,
-        trackedResources: 1_024,
       },
-    });
+      world,
+    );
     await steps.advance(20);
     const index = await opening;
     const system = new ActorSystem({ clock, log: silentLog, metrics, yieldTurn: settled });
