@@ -229,11 +229,11 @@ async function connect(
     { ...{ ...membership, listen, announce, bootstrap, known: known.cards }, transfer: transfers },
     {
       ...deps,
-      onCard: ({ certificate: { pop }, transfer }, bytes) => {
+      onPeerRecord: ({ certificate: { pop }, transfer }, bytes) => {
         known.put(pop, bytes);
         transfers.admit(pop, transfer);
       },
-      onExpelled: (pop) => transfers.dismiss(pop),
+      onRemoved: (pop) => transfers.dismiss(pop),
       onRevocations: (list) => {
         known.putRevocations(list);
         operator.revocations.learned(list);

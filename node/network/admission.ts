@@ -14,17 +14,17 @@ import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 
-/** Real ms that a refused peer has for reading why. */
-const FAREWELL_MS = 500;
+/** Time that a rejected peer has to read the reason before it is disconnected, real ms. */
+const LINGER_MS = 500;
 
-/** How far a connection has come. */
-interface Standing {
+/** Progress of admission on one connection. */
+interface Handshake {
   readonly connection: Connection;
-  /** Set once the peer's certificate has been verified: its streams are taken. */
+  /** Set once the peer's certificate is verified. From then on, the peer may open streams. */
   certificate?: Certificate;
-  /** Set once the peer has accepted us: streams may be opened. */
+  /** Whether the peer has accepted this PoP, which may then open streams. */
   ready: boolean;
-  exchanging: boolean;
+  started: boolean;
   readonly cancelDeadline: () => void;
 }
 
@@ -32,86 +32,135 @@ export interface AdmissionDeps {
   readonly log: Log;
   readonly metrics: Metrics;
   readonly clock: Clock;
-  /** Verifies the certificate of the peer at the other end; throws `ADMIT_*`. */
+  /** Verifies the peer's certificate. Throws `ADMIT_*`. */
   readonly check: (certificate: Uint8Array, remote: PopId) => Certificate;
-  /** A connection over which both sides have accepted each other. */
-  readonly ready: (connection: Connection, certificate: Certificate) => void;
-  /** Such a connection has gone. */
+  /** Called when both sides of a connection have accepted each other. */
+  readonly ready: (connection: Connection) => void;
+  /** Called when a ready connection closes. */
   readonly lost: (connection: Connection) => void;
 }
 
-/** The gate: which connections may carry what. Nothing but `ADMIT_PROTOCOL` runs before a connection is accepted. */
-export interface AdmissionGate {
-  /** Whether streams that the peer opens may be taken. */
-  accepts(connection: Connection): boolean;
-  isReady(connection: Connection): boolean;
-  /** Handler of `ADMIT_PROTOCOL`. */
-  readonly handle: (stream: Stream, connection: Connection) => void;
-  opened(connection: Connection): void;
-  closed(connection: Connection): void;
-  /** Ends all connections of an identity. */
-  expel(pop: PopId, error: PresageError): void;
-}
+/** Runs the admission handshake. A connection carries only `ADMIT_PROTOCOL` until its peer is accepted. */
+export class AdmissionGate {
+  readonly #own: { readonly certificate: Uint8Array; readonly self: PopId };
+  readonly #deps: AdmissionDeps;
+  readonly #handshakes = new Map<string, Handshake>();
+  readonly #rejected = new WeakSet<Connection>();
 
-export function createAdmission(
-  own: { certificate: Uint8Array; self: PopId },
-  deps: AdmissionDeps,
-): AdmissionGate {
-  const { log, metrics, clock } = deps;
-  const standings = new Map<string, Standing>();
+  constructor(own: { certificate: Uint8Array; self: PopId }, deps: AdmissionDeps) {
+    this.#own = own;
+    this.#deps = deps;
+  }
 
-  const refused = new WeakSet<Connection>();
-  const refuse = (connection: Connection, error: PresageError) => {
-    if (refused.has(connection)) return;
-    refused.add(connection);
-    metrics.count('admissions_total', { direction: connection.direction, result: error.code });
-    log.warn('peer not admitted', {
-      peer: connection.remotePeer.toString(),
-      direction: connection.direction,
-      code: error.code,
-      reason: error.message,
-    });
-    connection.abort(error);
-  };
-  const waiting = () => {
-    let count = 0;
-    for (const { connection, certificate } of standings.values()) {
-      if (connection.direction === 'inbound' && certificate === undefined) count += 1;
+  /** Whether the peer may open streams. */
+  accepts(connection: Connection): boolean {
+    return this.#handshakes.get(connection.id)?.certificate !== undefined;
+  }
+
+  /** Whether both sides have accepted each other. */
+  isReady(connection: Connection): boolean {
+    return this.#handshakes.get(connection.id)?.ready === true;
+  }
+
+  /** Handles a stream of `ADMIT_PROTOCOL`. */
+  handle(stream: Stream, connection: Connection): void {
+    stream.maxReadBufferLength = 4 * ADMIT_FRAME_BYTES;
+    const handshake = this.#handshakes.get(connection.id);
+    // A connection has one handshake, which the dialing side starts.
+    if (!handshake || handshake.started || connection.direction !== 'inbound') {
+      stream.abort(new PresageError('WIRE_SCHEMA', 'unexpected admission stream'));
+    } else this.#run(stream, handshake, 'listener');
+  }
+
+  opened(connection: Connection): void {
+    if (connection.status !== 'open') return;
+    if (connection.remotePeer.toString() === this.#own.self) {
+      connection.abort(new PresageError('ADMIT_IDENTITY', 'this PoP connected to itself'));
+      return;
     }
-    return count;
-  };
+    if (connection.direction === 'inbound' && this.#unauthenticated() >= ADMIT_WAITING) {
+      this.#reject(connection, new PresageError('ADMIT_CROWDED'));
+      return;
+    }
+    const cancelDeadline = this.#deps.clock.after(ADMIT_DEADLINE_MS, () => {
+      if (connection.status === 'open') this.#reject(connection, new PresageError('ADMIT_TIMEOUT'));
+      // libp2p emits no event for a connection that closes while it is being opened.
+      else this.#handshakes.delete(connection.id);
+    });
+    const handshake: Handshake = { connection, ready: false, started: false, cancelDeadline };
+    this.#handshakes.set(connection.id, handshake);
+    if (connection.direction === 'inbound') return;
+    connection
+      .newStream(ADMIT_PROTOCOL, { signal: AbortSignal.timeout(ADMIT_DEADLINE_MS) })
+      .then((stream) => this.#run(stream, handshake, 'dialler'))
+      .catch((cause: unknown) => {
+        const error = new PresageError('ADMIT_TIMEOUT', 'the peer does not support admission', {}, cause);
+        if (connection.status === 'open') this.#reject(connection, error);
+      });
+  }
 
-  const exchange = (stream: Stream, standing: Standing, role: 'dialler' | 'listener') => {
-    const { connection } = standing;
-    standing.exchanging = true;
+  closed(connection: Connection): void {
+    const handshake = this.#handshakes.get(connection.id);
+    this.#handshakes.delete(connection.id);
+    handshake?.cancelDeadline();
+    if (handshake?.ready) this.#deps.lost(connection);
+  }
+
+  /** Aborts all connections to a PoP. */
+  disconnect(pop: PopId, error: PresageError): void {
+    for (const { connection } of this.#handshakes.values()) {
+      if (connection.remotePeer.toString() === pop) connection.abort(error);
+    }
+  }
+
+  #unauthenticated(): number {
+    return [...this.#handshakes.values()].filter(
+      ({ connection, certificate }) => connection.direction === 'inbound' && certificate === undefined,
+    ).length;
+  }
+
+  #reject(connection: Connection, error: PresageError): void {
+    if (this.#rejected.has(connection)) return;
+    this.#rejected.add(connection);
+    const { direction } = connection;
+    const peer = connection.remotePeer.toString();
+    this.#deps.metrics.count('admissions_total', { direction, result: error.code });
+    this.#deps.log.warn('peer not admitted', { peer, direction, code: error.code, reason: error.message });
+    connection.abort(error);
+  }
+
+  #run(stream: Stream, handshake: Handshake, role: 'dialler' | 'listener'): void {
+    const { clock, metrics, check, ready } = this.#deps;
+    const { connection } = handshake;
+    handshake.started = true;
     const remote = connection.remotePeer.toString() as PopId;
-    const machine = admission(role, own.certificate, (bytes) => deps.check(bytes, remote));
-    let over = false;
+    const machine = admission(role, this.#own.certificate, (bytes) => check(bytes, remote));
+    let finished = false;
     const fail = (thrown: unknown) => {
-      if (over) return;
-      over = true;
+      if (finished) return;
+      finished = true;
       const error = coded(thrown, 'ADMIT_CERTIFICATE');
       if (error.code.startsWith('ADMIT_') && stream.writeStatus === 'writable') {
         stream.send(framed(refusal(error.code)));
-        clock.after(FAREWELL_MS, () => refuse(connection, error));
-      } else refuse(connection, error);
+        clock.after(LINGER_MS, () => this.#reject(connection, error));
+      } else this.#reject(connection, error);
     };
     const step = (next: ReturnType<typeof machine.receive>) => {
-      if (next.accepted) standing.certificate = next.accepted;
+      if (next.accepted) handshake.certificate = next.accepted;
       for (const frame of next.send) stream.send(framed(frame));
-      if (!next.confirmed || standing.certificate === undefined) return;
-      over = true;
-      standing.cancelDeadline();
-      standing.ready = true;
+      if (!next.confirmed || handshake.certificate === undefined) return;
+      finished = true;
+      handshake.cancelDeadline();
+      handshake.ready = true;
       metrics.count('admissions_total', { direction: connection.direction, result: 'OK' });
       stream.close().catch(() => stream.abort(new PresageError('INTERNAL', 'admission stream not closed')));
-      deps.ready(connection, standing.certificate);
+      ready(connection);
     };
     const read = frames((frame) => {
-      if (!over) step(machine.receive(frame));
+      if (!finished) step(machine.receive(frame));
     });
     stream.addEventListener('message', (event) => {
-      if (over) return;
+      if (finished) return;
       try {
         read(event.data.subarray());
       } catch (error) {
@@ -125,61 +174,7 @@ export function createAdmission(
     } catch (error) {
       fail(error);
     }
-  };
-
-  return {
-    accepts: (connection) => standings.get(connection.id)?.certificate !== undefined,
-    isReady: (connection) => standings.get(connection.id)?.ready === true,
-    handle(stream, connection) {
-      const standing = standings.get(connection.id);
-      // One exchange a connection, and only the side that dialled opens it.
-      if (!standing || standing.exchanging || connection.direction !== 'inbound') {
-        stream.abort(new PresageError('WIRE_SCHEMA', 'admission out of turn'));
-        return;
-      }
-      exchange(stream, standing, 'listener');
-    },
-    opened(connection) {
-      if (connection.status !== 'open') return;
-      if (connection.remotePeer.toString() === own.self) {
-        connection.abort(new PresageError('ADMIT_IDENTITY', 'connected to itself'));
-        return;
-      }
-      if (connection.direction === 'inbound' && waiting() >= ADMIT_WAITING) {
-        refuse(connection, new PresageError('ADMIT_CROWDED'));
-        return;
-      }
-      const cancelDeadline = clock.after(ADMIT_DEADLINE_MS, () => {
-        if (connection.status === 'open') refuse(connection, new PresageError('ADMIT_TIMEOUT'));
-        // A connection that closed while it was being opened gets no event.
-        else standings.delete(connection.id);
-      });
-      const standing: Standing = { connection, ready: false, exchanging: false, cancelDeadline };
-      standings.set(connection.id, standing);
-      if (connection.direction === 'inbound') return;
-      connection
-        .newStream(ADMIT_PROTOCOL, { signal: AbortSignal.timeout(ADMIT_DEADLINE_MS) })
-        .then((stream) => exchange(stream, standing, 'dialler'))
-        .catch((error: unknown) => {
-          if (connection.status !== 'open') return;
-          refuse(
-            connection,
-            new PresageError('ADMIT_TIMEOUT', 'the peer does not speak admission', {}, error),
-          );
-        });
-    },
-    closed(connection) {
-      const standing = standings.get(connection.id);
-      standings.delete(connection.id);
-      standing?.cancelDeadline();
-      if (standing?.ready) deps.lost(connection);
-    },
-    expel(pop, error) {
-      for (const { connection } of standings.values()) {
-        if (connection.remotePeer.toString() === pop) connection.abort(error);
-      }
-    },
-  };
+  }
 }
 
 const LENGTH_BYTES = 2;
@@ -191,15 +186,14 @@ function framed(frame: Uint8Array): Uint8Array {
   return out;
 }
 
-/** Cuts what arrives into frames, holding at most one. Throws `WIRE_TOO_LARGE`. */
+/** Splits received data into frames, and buffers at most one. Throws `WIRE_TOO_LARGE`. */
 function frames(receive: (frame: Uint8Array) => void): (data: Uint8Array) => void {
   let held = Buffer.alloc(0);
   return (data) => {
     held = Buffer.concat([held, data]);
     while (held.length >= LENGTH_BYTES) {
       const length = held.readUInt16BE(0);
-      if (length > ADMIT_FRAME_BYTES)
-        throw new PresageError('WIRE_TOO_LARGE', 'an oversized admission frame');
+      if (length > ADMIT_FRAME_BYTES) throw new PresageError('WIRE_TOO_LARGE', 'admission frame too large');
       if (held.length < LENGTH_BYTES + length) break;
       const frame = new Uint8Array(held.subarray(LENGTH_BYTES, LENGTH_BYTES + length));
       held = held.subarray(LENGTH_BYTES + length);

@@ -14,79 +14,52 @@ import {
   signPeerRecord,
   verifyPeerRecord,
 } from '../../protocol/membership/peer-record.ts';
-import {
-  REVOCATION_BYTES,
-  type RevocationList,
-  verifyRevocations,
-} from '../../protocol/membership/revocation.ts';
+import { REVOCATION_BYTES, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import { streamProtocol } from '../../protocol/ports/streams.ts';
 import { messageCodec } from '../../protocol/wire/codec.ts';
 import { within } from '../../protocol/wire/limits.ts';
 import { bytes, rows } from '../../protocol/wire/schemas.ts';
 
-/** PoPs that are remembered; more than any cluster of the design's size has. */
+/** Maximum number of known PoPs, well above the largest supported cluster. */
 const KNOWN_POPS = 1024;
-/** Maximum size of a reply, and of the cards in it, which leaves room for the revocation list. */
+/** Maximum size of a reply and of its peer records, bytes. The difference is for the revocation list. */
 const REPLY_BYTES = 1 << 20;
-const CARDS_BYTES = REPLY_BYTES - REVOCATION_BYTES - 1024;
+const RECORDS_BYTES = REPLY_BYTES - REVOCATION_BYTES - 1024;
 
-/** What two PoPs tell each other of the cluster. */
+/** Message of `PEERS_PROTOCOL`. */
 export interface PeerExchange {
-  readonly cards: readonly Uint8Array[];
+  readonly records: readonly Uint8Array[];
   /** The newest revocation list. */
   readonly revocations: Uint8Array | undefined;
 }
 
-/** `[cards, revocations | nil]` */
-const exchangeOf = (name: string, cards: number) =>
+/** `[records, revocations | nil]` */
+const exchangeOf = (name: string, records: number) =>
   messageCodec(
     name,
     within(
       REPLY_BYTES,
-      v.strictTuple([rows(bytes(PEER_RECORD_BYTES), cards), v.nullable(bytes(REVOCATION_BYTES))]),
+      v.strictTuple([rows(bytes(PEER_RECORD_BYTES), records), v.nullable(bytes(REVOCATION_BYTES))]),
     ),
-    (exchange: PeerExchange) => [exchange.cards, exchange.revocations ?? null],
-    ([list, revocations]) => ({ cards: list, revocations: revocations ?? undefined }),
+    (exchange: PeerExchange) => [exchange.records, exchange.revocations ?? null],
+    ([list, revocations]) => ({ records: list, revocations: revocations ?? undefined }),
   );
 
-/** Certificates and addresses: that of the caller, and those of all PoPs that the peer knows. */
+/** Exchanges signed peer records. The request has the caller's record, the reply all that the peer knows. */
 export const PEERS_PROTOCOL = streamProtocol({
-  ...{ name: 'peers', id: '/presage/peers/1', concurrency: 2 },
-  ...{ request: exchangeOf('peer card', 1), reply: exchangeOf('peer cards', KNOWN_POPS) },
+  name: 'peers',
+  id: '/presage/peers/1',
+  concurrency: 2,
+  request: exchangeOf('peer record', 1),
+  reply: exchangeOf('peer records', KNOWN_POPS),
 });
 
 interface Entry {
   certificate: Certificate;
-  card?: { readonly bytes: Uint8Array; readonly card: PeerRecord; readonly digest: string };
+  record?: { readonly bytes: Uint8Array; readonly sequence: number; readonly digest: string };
 }
 
-/** What is known of the cluster's PoPs, connected or not: certificates, addresses, revocations. */
-export interface Directory {
-  /** The valid certificate of a PoP that has not been revoked. */
-  certificateOf(pop: PopId): Certificate | undefined;
-  /** Verifies a certificate presented by `remote` and remembers it. Throws `ADMIT_*`. */
-  check(certificate: Uint8Array, remote: PopId): Certificate;
-  /** The own certificate, whose time is for the peers to judge: clocks get mended while a daemon runs. */
-  readonly own: Certificate;
-  isRevoked(pop: PopId): boolean;
-  /** Adopts a newer revocation list; returns the identities that it shuts out anew. Throws `ADMIT_CERTIFICATE`. */
-  revoke(list: Uint8Array): readonly PopId[];
-  /** Adopts a card if it is valid and newer. Throws `ADMIT_*`. */
-  learn(card: Uint8Array): PeerRecord | undefined;
-  /** The others with a valid certificate. */
-  known(): readonly PopId[];
-  /** Signs this PoP's own card. */
-  setOwn(fields: Pick<PeerRecord, 'addresses' | 'transfer'>): void;
-  /** Own card alone, or every card; with the newest revocation list. */
-  exchange(all: boolean): PeerExchange;
-  /** Takes what a peer sent; returns what was refused. */
-  receive(message: PeerExchange): readonly PresageError[];
-  /** Cards worth keeping over a restart. */
-  cards(): readonly Uint8Array[];
-  readonly revocations: Uint8Array | undefined;
-  /** Forgets what has expired; returns those identities. */
-  expire(): readonly PopId[];
-}
+type OwnFields = Pick<PeerRecord, 'addresses' | 'transfer'>;
 
 export interface DirectoryOptions {
   readonly self: PopId;
@@ -97,132 +70,153 @@ export interface DirectoryOptions {
 }
 export interface DirectoryDeps {
   readonly now: () => number;
-  readonly learned: (card: PeerRecord, bytes: Uint8Array) => void;
+  /** Called with each new or updated peer record. */
+  readonly learned: (record: PeerRecord, bytes: Uint8Array) => void;
+  /** Called with each newer revocation list and the PoPs that it adds. */
   readonly revoked: (pops: readonly PopId[], list: Uint8Array) => void;
 }
 
-const digestOf = (card: Uint8Array): string => hash('sha256', card);
+const digestOf = (record: Uint8Array): string => hash('sha256', record);
 
-export function createDirectory(options: DirectoryOptions, deps: DirectoryDeps): Directory {
-  const { self, operatorKey, genesis } = options;
-  const entries = new Map<PopId, Entry>();
-  let revocations: { readonly bytes: Uint8Array; readonly list: RevocationList } | undefined;
-  let shutOut: ReadonlySet<PopId> = new Set();
-  let ownCard: Uint8Array | undefined;
-  let ownFields: Pick<PeerRecord, 'addresses' | 'transfer'> | undefined;
-  let ownSequence = 0;
-  const own = inspectCertificate(options.certificate, operatorKey, genesis);
-  if (own.pop !== self) throw new PresageError('ADMIT_IDENTITY');
-  /** Digests of the cards held: every peer sends them all, and two signatures each take their time. */
-  const seen = new Set<string>();
-  const forget = (pop: PopId) => {
-    const card = entries.get(pop)?.card;
-    if (card) seen.delete(card.digest);
-    entries.delete(pop);
-  };
+/** Certificates, addresses and revocations of all known PoPs, connected or not. */
+export class Directory {
+  /** This PoP's certificate. Only peers check its validity period, because a wrong clock may be corrected later. */
+  readonly own: Certificate;
+  readonly #options: DirectoryOptions;
+  readonly #deps: DirectoryDeps;
+  readonly #entries = new Map<PopId, Entry>();
+  /** Digests of verified records. Every peer sends all records, and each would cost two signature checks. */
+  readonly #seen = new Set<string>();
+  #revocations: { readonly bytes: Uint8Array; readonly version: number } | undefined;
+  #revoked: ReadonlySet<PopId> = new Set();
+  #ownRecord: { bytes: Uint8Array; fields: OwnFields; sequence: number } | undefined;
 
-  const issueOwn = (fields: Pick<PeerRecord, 'addresses' | 'transfer'>, sequence: number) => {
-    ownFields = fields;
-    ownSequence = sequence;
-    ownCard = signPeerRecord(options.certificate, sequence, fields, options.privateKey);
-    seen.add(digestOf(ownCard));
-  };
-  const remember = (certificate: Certificate): Entry => {
-    const present = entries.get(certificate.pop);
+  constructor(options: DirectoryOptions, deps: DirectoryDeps) {
+    this.#options = options;
+    this.#deps = deps;
+    this.own = inspectCertificate(options.certificate, options.operatorKey, options.genesis);
+    if (this.own.pop !== options.self) throw new PresageError('ADMIT_IDENTITY');
+  }
+
+  /** Returns the certificate of a peer, unless it has expired or was revoked. */
+  certificateOf(pop: PopId): Certificate | undefined {
+    const certificate = this.#entries.get(pop)?.certificate;
+    if (!certificate || certificate.expiry <= this.#deps.now() || this.isRevoked(pop)) return undefined;
+    return certificate;
+  }
+
+  /** Returns all other PoPs with a valid certificate. */
+  known(): readonly PopId[] {
+    return [...this.#entries.keys()].filter((pop) => pop !== this.own.pop && this.certificateOf(pop));
+  }
+
+  /** Verifies and stores the certificate that `remote` presented. Throws `ADMIT_*`. */
+  check(presented: Uint8Array, remote: PopId): Certificate {
+    const { operatorKey, genesis } = this.#options;
+    const certificate = verifyCertificate(presented, operatorKey, genesis, this.#deps.now());
+    if (certificate.pop !== remote) throw new PresageError('ADMIT_IDENTITY');
+    this.#remember(certificate);
+    return certificate;
+  }
+
+  isRevoked(pop: PopId): boolean {
+    return this.#revoked.has(pop);
+  }
+
+  /** Applies a revocation list if it is newer. Throws `ADMIT_CERTIFICATE`. */
+  revoke(list: Uint8Array): void {
+    const { version, revoked } = verifyRevocations(list, this.#options.operatorKey, this.#options.genesis);
+    if (this.#revocations && version <= this.#revocations.version) return;
+    this.#revocations = { bytes: list, version };
+    const before = this.#revoked;
+    this.#revoked = new Set(revoked.map(({ pop }) => pop));
+    const added = [...this.#revoked].filter((pop) => !before.has(pop));
+    for (const pop of added) this.#forget(pop);
+    this.#deps.revoked(added, list);
+  }
+
+  /** Verifies a signed peer record and stores it if it is newer. Throws `ADMIT_*`. */
+  learn(signed: Uint8Array): void {
+    const digest = digestOf(signed);
+    if (this.#seen.has(digest)) return;
+    const { operatorKey, genesis } = this.#options;
+    const record = verifyPeerRecord(signed, operatorKey, genesis, this.#deps.now());
+    const { certificate, sequence } = record;
+    if (certificate.pop === this.own.pop) {
+      this.#seen.add(digest);
+      // If the clock was ahead in an earlier run, peers would prefer that run's record to the current one.
+      const own = this.#ownRecord;
+      if (own && sequence >= own.sequence) this.setOwn(own.fields, sequence + 1);
+      return;
+    }
+    const entry = this.#remember(certificate);
+    if (entry.record && entry.record.sequence >= sequence) return;
+    if (entry.record) this.#seen.delete(entry.record.digest);
+    this.#seen.add(digest);
+    entry.record = { bytes: signed, sequence, digest };
+    this.#deps.learned(record, signed);
+  }
+
+  /** Signs this PoP's peer record. */
+  setOwn(fields: OwnFields, sequence = Math.floor(this.#deps.now())): void {
+    const signed = signPeerRecord(this.#options.certificate, sequence, fields, this.#options.privateKey);
+    this.#ownRecord = { bytes: signed, fields, sequence };
+    this.#seen.add(digestOf(signed));
+  }
+
+  /** Returns a message with this PoP's record, or with all records that fit. */
+  exchange(all: boolean): PeerExchange {
+    const records = this.#ownRecord ? [this.#ownRecord.bytes] : [];
+    let size = this.#ownRecord?.bytes.length ?? 0;
+    for (const { record } of all ? this.#entries.values() : []) {
+      if (!record || records.length >= KNOWN_POPS) continue;
+      size += record.bytes.length + 3;
+      if (size > RECORDS_BYTES) break;
+      records.push(record.bytes);
+    }
+    return { records, revocations: this.#revocations?.bytes };
+  }
+
+  /** Applies a peer's message. Returns one error per rejected document. */
+  receive({ records, revocations }: PeerExchange): readonly PresageError[] {
+    const errors: PresageError[] = [];
+    const attempt = (apply: () => void) => {
+      try {
+        apply();
+      } catch (error) {
+        if (!(error instanceof PresageError)) throw error;
+        errors.push(error);
+      }
+    };
+    if (revocations) attempt(() => this.revoke(revocations));
+    for (const record of records) attempt(() => this.learn(record));
+    return errors;
+  }
+
+  /** Removes and returns the PoPs whose certificates have expired. */
+  expire(): readonly PopId[] {
+    const expired = [...this.#entries].filter(([, entry]) => entry.certificate.expiry <= this.#deps.now());
+    for (const [pop] of expired) this.#forget(pop);
+    return expired.map(([pop]) => pop);
+  }
+
+  #remember(certificate: Certificate): Entry {
+    if (this.isRevoked(certificate.pop)) throw new PresageError('ADMIT_REVOKED');
+    const present = this.#entries.get(certificate.pop);
     if (present) {
-      // An operator renews by issuing anew: the certificate that lasts longer holds.
+      // After a renewal, the old certificate may still circulate.
       if (certificate.expiry >= present.certificate.expiry) present.certificate = certificate;
       return present;
     }
-    if (entries.size >= KNOWN_POPS) throw new PresageError('ADMIT_CROWDED', 'too many PoPs are known');
+    if (this.#entries.size >= KNOWN_POPS) throw new PresageError('ADMIT_CROWDED', 'too many PoPs are known');
     const entry: Entry = { certificate };
-    entries.set(certificate.pop, entry);
+    this.#entries.set(certificate.pop, entry);
     return entry;
-  };
+  }
 
-  const directory: Directory = {
-    certificateOf(pop) {
-      const certificate = entries.get(pop)?.certificate;
-      if (!certificate || certificate.expiry <= deps.now() || shutOut.has(pop)) return undefined;
-      return certificate;
-    },
-    check(presented, remote) {
-      const certificate = verifyCertificate(presented, operatorKey, genesis, deps.now());
-      if (certificate.pop !== remote) throw new PresageError('ADMIT_IDENTITY');
-      if (shutOut.has(remote)) throw new PresageError('ADMIT_REVOKED');
-      remember(certificate);
-      return certificate;
-    },
-    own,
-    isRevoked: (pop) => shutOut.has(pop),
-    revoke(presented) {
-      const list = verifyRevocations(presented, operatorKey, genesis);
-      if (revocations && list.version <= revocations.list.version) return [];
-      revocations = { bytes: presented, list };
-      const before = shutOut;
-      shutOut = new Set(list.revoked.map(({ pop }) => pop));
-      const anew = [...shutOut].filter((pop) => !before.has(pop));
-      for (const pop of anew) forget(pop);
-      deps.revoked(anew, presented);
-      return anew;
-    },
-    learn(presented) {
-      const digest = digestOf(presented);
-      if (seen.has(digest)) return undefined;
-      const card = verifyPeerRecord(presented, operatorKey, genesis, deps.now());
-      const { pop } = card.certificate;
-      if (pop === self) {
-        seen.add(digest);
-        // From an earlier start, when the clock was ahead: the others would keep it instead of the present one.
-        if (ownFields && card.sequence >= ownSequence) issueOwn(ownFields, card.sequence + 1);
-        return undefined;
-      }
-      if (shutOut.has(pop)) throw new PresageError('ADMIT_REVOKED');
-      const entry = remember(card.certificate);
-      if (entry.card && entry.card.card.sequence >= card.sequence) return undefined;
-      if (entry.card) seen.delete(entry.card.digest);
-      seen.add(digest);
-      entry.card = { bytes: presented, card, digest };
-      deps.learned(card, presented);
-      return card;
-    },
-    known: () =>
-      [...entries.keys()].filter((pop) => pop !== self && directory.certificateOf(pop) !== undefined),
-    setOwn: (fields) => issueOwn(fields, Math.floor(deps.now())),
-    exchange(all) {
-      const cards = ownCard ? [ownCard] : [];
-      let size = ownCard?.length ?? 0;
-      for (const { card } of all ? entries.values() : []) {
-        if (!card || cards.length >= KNOWN_POPS) continue;
-        size += card.bytes.length + 3;
-        if (size > CARDS_BYTES) break;
-        cards.push(card.bytes);
-      }
-      return { cards, revocations: revocations?.bytes };
-    },
-    receive({ cards, revocations: list }) {
-      const refused: PresageError[] = [];
-      const attempt = (take: () => void) => {
-        try {
-          take();
-        } catch (error) {
-          if (!(error instanceof PresageError)) throw error;
-          refused.push(error);
-        }
-      };
-      if (list) attempt(() => directory.revoke(list));
-      for (const card of cards) attempt(() => directory.learn(card));
-      return refused;
-    },
-    cards: () => [...entries.values()].flatMap(({ card }) => (card ? [card.bytes] : [])),
-    get revocations() {
-      return revocations?.bytes;
-    },
-    expire() {
-      const gone = [...entries].filter(([, { certificate }]) => certificate.expiry <= deps.now());
-      for (const [pop] of gone) forget(pop);
-      return gone.map(([pop]) => pop);
-    },
-  };
-  return directory;
+  #forget(pop: PopId): void {
+    const record = this.#entries.get(pop)?.record;
+    if (record) this.#seen.delete(record.digest);
+    this.#entries.delete(pop);
+  }
 }

@@ -2,32 +2,32 @@ import type { Stream } from '@libp2p/interface';
 import { PresageError } from '../../protocol/errors.ts';
 
 /**
- * Frames of a lane: `length (4, big endian) | call (4) | kind (1) | payload (length bytes)`. The cap of the kind is
- * enforced when the header has come, before anything is allocated for the payload.
+ * Size of a frame header on a request stream: `payload length (4, big endian) | call (4) | kind (1)`. The reader checks
+ * the length before it allocates memory for the payload.
  */
 export const HEADER_BYTES = 9;
 
-/** Maximum size of a refusal, bytes: an error code and a sentence. */
+/** Maximum payload of a `REFUSED` frame, bytes. It holds an error code and a message. */
 export const REFUSAL_BYTES = 512;
 
-/** Kinds from the caller … */
+/** Frame kinds that the client sends. */
 export const CALL = 0;
 export const CANCEL = 1;
-/** … and from the one who answers. */
+/** Frame kinds that the server sends. */
 export const REPLY = 16;
 export const BUSY = 17;
 export const REFUSED = 18;
 
-/** How much is handed to the stream at a time: a stored chunk. More would only sit in its write buffer. */
+/** Maximum size of one write to the stream, bytes. More would only wait in its write buffer. */
 const SLICE_BYTES = 256 * 1024;
-/** So much of a payload is copied behind its header, so that small frames leave in one record. */
+/** Payload bytes that are copied after the header, so that a small frame takes a single write. */
 const JOIN_BYTES = 64 * 1024;
 
-/** Anything that libp2p hands over as data: one array, or a list of them. */
+/** Data as libp2p delivers it. */
 type Data = Uint8Array | Iterable<Uint8Array>;
 
 export interface FrameSink {
-  /** Largest payload of a kind, or `undefined` for a kind that may not come here. */
+  /** Returns the maximum payload of a frame kind, bytes, or `undefined` if the kind is not allowed. */
   limit(kind: number): number | undefined;
   /** Whether the payload is wanted; otherwise it is skipped without being stored. */
   begin(call: number, kind: number): boolean;
@@ -36,11 +36,11 @@ export interface FrameSink {
 
 export interface FrameReader {
   push(data: Data): void;
-  /** Whether a frame has begun and not ended. */
+  /** Whether a frame is only partly received. */
   readonly partial: boolean;
 }
 
-/** Cuts what arrives into frames. `push` throws `WIRE_TOO_LARGE` or `WIRE_SCHEMA`: then the stream has to go. */
+/** Splits received data into frames. If `push` throws `WIRE_TOO_LARGE` or `WIRE_SCHEMA`, abort the stream. */
 export function frameReader(sink: FrameSink): FrameReader {
   const header = Buffer.alloc(HEADER_BYTES);
   let headerBytes = 0;
@@ -52,7 +52,7 @@ export function frameReader(sink: FrameSink): FrameReader {
   const open = () => {
     left = header.readUInt32BE(0);
     call = header.readUInt32BE(4);
-    kind = header[8]!;
+    kind = header.readUInt8(8);
     const limit = sink.limit(kind);
     if (limit === undefined) throw new PresageError('WIRE_SCHEMA', `a frame of unknown kind ${kind}`);
     if (left > limit) throw new PresageError('WIRE_TOO_LARGE', `a frame of ${left} bytes, at most ${limit}`);
@@ -95,8 +95,8 @@ export function frameReader(sink: FrameSink): FrameReader {
 }
 
 /**
- * Resolves when the stream takes more data. libp2p 3.3 makes the promise behind `stream.onDrain()` only once, so
- * that from the second time on it resolves at once and back-pressure is lost; the event is sound.
+ * Resolves when the stream accepts more data. Uses the `drain` event, because libp2p 3.3 reuses the promise of
+ * `stream.onDrain()`: it resolves immediately from the second call on, which defeats backpressure.
  */
 export async function drained(stream: Stream): Promise<void> {
   while (stream.writableNeedsDrain && stream.writeStatus === 'writable') {
@@ -123,7 +123,7 @@ interface Outgoing {
 export interface FrameWriter {
   /** Queues a frame; `sent` is called when the last byte was handed to the stream. */
   push(call: number, kind: number, payload: Uint8Array, sent?: () => void): void;
-  /** Frames that wait or are being sent. */
+  /** Number of frames that are queued or being sent. */
   readonly pending: number;
 }
 

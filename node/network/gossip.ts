@@ -2,7 +2,6 @@ import {
   type GossipSub,
   type GossipsubOpts,
   type Message,
-  type PublishResult,
   TopicValidatorResult,
 } from '@chainsafe/libp2p-gossipsub';
 import { coded, PresageError } from '../../protocol/errors.ts';
@@ -12,51 +11,52 @@ import type { ByteGossip, GossipReceiver, GossipTopic, Verdict } from '../../pro
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
+import type { StreamOpener } from './gossip-streams.ts';
 import { TOPICS } from './protocols.ts';
 
-/** An RPC may carry all that a peer missed in five heartbeats; summaries of a whole cluster are at most 8 MiB. */
+/** Maximum size of a gossipsub RPC, bytes. One RPC can carry the summaries of a whole cluster, up to 8 MiB. */
 const RPC_BYTES = 10 << 20;
-/** What may wait for one slow peer before its stream is given up; streams repair what it missed. */
+/** Maximum send buffer for a slow peer, bytes. The peer recovers lost messages over request streams. */
 const OUTBOUND_BYTES = 16 << 20;
 
-/** Peers outside the mesh that a heartbeat tells which messages are here. */
+/** Number of peers outside the mesh that receive `IHAVE` in each heartbeat. */
 const LAZY_PEERS = 3;
-/** A message is so long that the mesh is told to send no other copy: a summary, a body. */
-const DECLINED_BYTES = 4096;
+/** Minimum size of a message for which `IDONTWANT` is sent, bytes. */
+const IDONTWANT_BYTES = 4096;
 
-/** Messages that one author may send on one topic: what a purge storm or a flash crowd needs, with room. */
+/** Message rate limit per author and topic, with headroom for mass purges and flash crowds. */
 const AUTHOR_RATE = { perSecond: 200, burst: 2_000 };
 
 /** `/presage/<topic id>/<genesis8>` */
 export const topicName = (topic: GossipTopic, genesis: Genesis): string =>
   `/presage/${topic.id}/${genesis8(genesis)}`;
 
-/** Options of gossipsub; each departs from its default for the reason beside it. */
+/** Returns the options of gossipsub. */
 export function gossipOptions(genesis: Genesis): Partial<GossipsubOpts> {
   return {
-    // Only topics marked `flood` go to every subscriber; that is said publication by publication.
+    // Enabled per message instead, for topics marked `flood`.
     floodPublish: false,
     fallbackToFloodsub: false,
     allowedTopics: TOPICS.map((topic) => topicName(topic, genesis)),
-    // A lone PoP publishes too; peers that come later reconcile over streams.
+    // A PoP without peers publishes too. Peers that connect later reconcile over request streams.
     allowPublishToZeroTopicPeers: true,
     emitSelf: false,
     globalSignaturePolicy: 'StrictSign',
-    // Most copies of a message are not the first. Without a name to know them by, each one's signature is verified,
-    // which was the largest share of a PoP's CPU; a name is remembered only once its signature was found good.
+    // Most received messages are duplicates. Without a fast id, verifying their signatures dominates CPU usage.
+    // Gossipsub caches an id only after it has verified the signature.
     fastMsgIdFn: ({ signature }) => Buffer.from(signature ?? []).toString('latin1'),
     msgIdToStrFn: (id) => Buffer.from(id.buffer, id.byteOffset, id.length).toString('latin1'),
-    // Gossip need not be certain: agreement says everything again, purges and versions are compared over streams. By
-    // default a quarter of all peers outside the mesh is told of every message in three heartbeats, which among 300
-    // PoPs is more than the messages themselves.
+    // Lost gossip is harmless: agreement resends, and purges and versions are reconciled over request streams. The
+    // default announces each message three times to a quarter of the peers outside the mesh. With 300 PoPs, that costs
+    // more than the messages themselves.
     Dlazy: LAZY_PEERS,
     gossipFactor: 0,
-    // To decline a copy costs a frame to each of the mesh, as the copy does; it has to be worth it.
-    idontwantMinDataSize: DECLINED_BYTES,
+    // `IDONTWANT` costs one frame per mesh peer, so it pays only for large messages.
+    idontwantMinDataSize: IDONTWANT_BYTES,
     maxInboundDataLength: RPC_BYTES,
     maxOutboundBufferSize: OUTBOUND_BYTES,
     doPX: false,
-    // Peers are certified, so many on one address are no Sybils: clusters behind one address are ordinary.
+    // Peers have certificates, so many peers at one address are no sign of a Sybil attack.
     scoreParams: {
       IPColocationFactorWeight: 0,
       topics: Object.fromEntries(
@@ -70,7 +70,7 @@ export function gossipOptions(genesis: Genesis): Partial<GossipsubOpts> {
             firstMessageDeliveriesWeight: 0,
             firstMessageDeliveriesDecay: 0.5,
             firstMessageDeliveriesCap: 1,
-            // Quiet topics would punish everybody in the mesh.
+            // Disabled: on topics with little traffic, this score would penalize every mesh peer.
             meshMessageDeliveriesWeight: 0,
             meshMessageDeliveriesDecay: 0.5,
             meshMessageDeliveriesCap: 1,
@@ -79,7 +79,7 @@ export function gossipOptions(genesis: Genesis): Partial<GossipsubOpts> {
             meshMessageDeliveriesActivation: 5000,
             meshFailurePenaltyWeight: 0,
             meshFailurePenaltyDecay: 0.5,
-            // A peer that forwards what no correct PoP forwards is heard no more after some ten messages.
+            // A peer is ignored after it has forwarded about ten invalid messages.
             invalidMessageDeliveriesWeight: -1,
             invalidMessageDeliveriesDecay: 0.9,
           },
@@ -89,9 +89,11 @@ export function gossipOptions(genesis: Genesis): Partial<GossipsubOpts> {
   };
 }
 
-/** gossipsub 17 takes options per publication, though its public type does not say so. */
-interface OptionPublish {
-  publish(topic: string, data: Uint8Array, options: { floodPublish: boolean }): Promise<PublishResult>;
+declare module '@chainsafe/libp2p-gossipsub' {
+  /** Members that gossipsub 17 implements but omits from its public type. */
+  interface GossipSub extends StreamOpener {
+    publish(topic: string, data: Uint8Array, options: { floodPublish: boolean }): Promise<PublishResult>;
+  }
 }
 
 export interface GossipDeps {
@@ -99,7 +101,7 @@ export interface GossipDeps {
   readonly metrics: Metrics;
   /** Monotonic ms. */
   readonly monotonic: () => number;
-  /** Whether the author has a valid certificate that is known here. */
+  /** Whether this PoP knows a valid certificate of the author. */
   readonly isCertified: (author: PopId) => boolean;
 }
 
@@ -108,20 +110,20 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
   const { metrics, log } = deps;
   const receivers = new Map<string, GossipReceiver<Uint8Array>>();
 
-  const allowances = new Map<string, TokenBucket>();
-  /** Authors are certified PoPs, so that these are few. */
+  // Only certified PoPs get a bucket, which bounds this map.
+  const buckets = new Map<string, TokenBucket>();
   const withinRate = (topic: GossipTopic, author: PopId): boolean => {
     const now = deps.monotonic();
     const key = `${topic.id} ${author}`;
-    const allowance = allowances.get(key) ?? new TokenBucket(AUTHOR_RATE, now);
-    allowances.set(key, allowance);
-    return allowance.take(now);
+    const bucket = buckets.get(key) ?? new TokenBucket(AUTHOR_RATE, now);
+    buckets.set(key, bucket);
+    return bucket.take(now);
   };
 
-  const judge = async (topic: GossipTopic, message: Message): Promise<Verdict> => {
+  const validate = async (topic: GossipTopic, message: Message): Promise<Verdict> => {
     if (message.type !== 'signed') return { verdict: 'reject', code: 'WIRE_SIGNATURE' };
     const author = message.from.toString() as PopId;
-    // Ignored, not rejected: the forwarder may know a certificate that has not come here yet.
+    // Do not penalize the forwarder: it may know a certificate that this PoP has not received yet.
     if (!deps.isCertified(author)) return { verdict: 'ignore', code: 'PEER_UNKNOWN' };
     if (message.data.length > topic.message.maxBytes) return { verdict: 'reject', code: 'WIRE_TOO_LARGE' };
     if (!withinRate(topic, author)) return { verdict: 'ignore', code: 'PEER_BUSY' };
@@ -131,7 +133,7 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
       return await receive(author, message.data);
     } catch (thrown) {
       const error = coded(thrown);
-      log.error('a gossip receiver failed', {
+      log.error('gossip receiver failed', {
         topic: topic.name,
         author,
         code: error.code,
@@ -142,7 +144,7 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
   };
   for (const topic of TOPICS) {
     pubsub.topicValidators.set(topicName(topic, genesis), async (_forwarder, message) => {
-      const verdict = await judge(topic, message);
+      const verdict = await validate(topic, message);
       const result = verdict.verdict === 'accept' ? 'accept' : verdict.code;
       metrics.count('gossip_received_total', { topic: topic.name, verdict: verdict.verdict, result });
       metrics.count('gossip_received_bytes_total', { topic: topic.name }, message.data.length);
@@ -157,13 +159,10 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
       if (bytes.length > maxBytes) {
         throw new PresageError('WIRE_TOO_LARGE', `${topic.id}: ${bytes.length} bytes, at most ${maxBytes}`);
       }
-      // Copied: gossipsub keeps it for several heartbeats, and the caller may reuse its buffer.
+      // Copy the data: gossipsub keeps it for several heartbeats, and the caller may reuse its buffer.
       const data = new Uint8Array(bytes);
-      const { recipients } = await (pubsub as unknown as OptionPublish).publish(
-        topicName(topic, genesis),
-        data,
-        { floodPublish: topic.flood },
-      );
+      const options = { floodPublish: topic.flood };
+      const { recipients } = await pubsub.publish(topicName(topic, genesis), data, options);
       metrics.count('gossip_published_total', { topic: topic.name });
       metrics.count('gossip_published_bytes_total', { topic: topic.name }, data.length * recipients.length);
     },

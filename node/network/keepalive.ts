@@ -2,40 +2,40 @@ import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 
-/** Real ms between two measurements of one peer. */
+/** Interval between pings to one peer, real ms. */
 const PERIOD_MS = 5_000;
 const DEADLINE_MS = 5_000;
-/** The smallest of the last few: what the path costs without queues. */
+/** Number of recent round trips per peer. Their minimum estimates the latency without queueing. */
 const SAMPLES = 8;
-/** A peer from which nothing has come for so long, whatever was sent, is taken for dead. */
+/** Time without any data after which a peer counts as dead, real ms. */
 const SILENCE_MS = 20_000;
-/** Measurements right after a connection is made, and the pause between them: transfers choose by them at once. */
+/** Number and spacing of extra pings on a new connection. Transfers need round trips early, to choose a peer. */
 const FIRST_SAMPLES = 3;
 const FIRST_PAUSE_MS = 100;
-/** If our own timers come so late, the silence may be ours. */
+/** Timer delay that indicates a blocked event loop, ms. Silence is then not the peer's fault. */
 const LATE_MS = 1_000;
 
-export interface PulseDeps {
+export interface KeepAliveDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly connected: () => readonly PopId[];
   readonly ping: (peer: PopId, deadlineMs: number) => Promise<unknown>;
-  /** Monotonic ms of the last byte over a lane. */
-  readonly lastHeard: (peer: PopId) => number | undefined;
+  /** Returns when the peer last sent data on a request stream, monotonic ms. */
+  readonly lastReceived: (peer: PopId) => number | undefined;
   readonly dead: (peer: PopId) => void;
-  /** Called with every beat, for other periodic repair. */
-  readonly beat: () => void;
+  /** Called after each round of pings, for other periodic work. */
+  readonly tick: () => void;
 }
 
-/** Measures round trips and notices peers that have gone without a word (no FIN comes from a cut cable). */
-export interface Pulse {
+/** Measures round trips and detects peers that disappear without closing their connection. */
+export interface KeepAlive {
   roundTripMs(peer: PopId): number | undefined;
   up(peer: PopId): void;
   down(peer: PopId): void;
   close(): void;
 }
 
-export function createPulse(deps: PulseDeps): Pulse {
+export function createKeepAlive(deps: KeepAliveDeps): KeepAlive {
   const { clock } = deps;
   const samples = new Map<PopId, number[]>();
   const since = new Map<PopId, number>();
@@ -50,11 +50,11 @@ export function createPulse(deps: PulseDeps): Pulse {
       list?.push(clock.monotonic() - began);
       if (list && list.length > SAMPLES) list.shift();
     } catch {
-      // A lost measurement says nothing by itself; silence does.
+      // A failed ping proves nothing. A peer counts as dead after `SILENCE_MS` without any data.
     }
   };
   const settle = async (peer: PopId) => {
-    // The first call also opens the lane: it measures several round trips.
+    // Discard the first sample: that ping also opens the stream, which takes several round trips.
     await measure(peer);
     samples.get(peer)?.splice(0);
     for (let i = 0; i < FIRST_SAMPLES && samples.has(peer); i += 1) {
@@ -62,25 +62,25 @@ export function createPulse(deps: PulseDeps): Pulse {
       await new Promise<void>((resolve) => clock.after(FIRST_PAUSE_MS, resolve));
     }
   };
-  const beat = () => {
+  const tick = () => {
     const now = clock.monotonic();
     const late = now - expected > LATE_MS;
     for (const peer of deps.connected()) {
-      const heard = Math.max(deps.lastHeard(peer) ?? 0, since.get(peer) ?? now);
+      const received = Math.max(deps.lastReceived(peer) ?? 0, since.get(peer) ?? now);
       if (late) since.set(peer, now);
-      else if (now - heard > SILENCE_MS) {
+      else if (now - received > SILENCE_MS) {
         deps.dead(peer);
         continue;
       }
       void measure(peer);
     }
-    deps.beat();
+    deps.tick();
     next();
   };
   const next = () => {
     const delay = PERIOD_MS * (0.9 + 0.2 * deps.random.float());
     expected = clock.monotonic() + delay;
-    cancel = clock.after(delay, beat);
+    cancel = clock.after(delay, tick);
   };
   next();
 

@@ -3,18 +3,16 @@ import { yamux } from '@libp2p/yamux';
 
 type Yamux = ReturnType<ReturnType<typeof yamux>>;
 
-/** Frames that wait to leave together: TLS cuts what is longer into records of that size in any case. */
+/** Batch size that triggers a write, bytes. TLS splits larger writes into records of this size anyway. */
 const RECORD_BYTES = 16 * 1024;
-/** A window is updated when so much of it is used: by many small messages or one piece of a transfer. */
+/** Consumed part of the receive window that triggers a window update, bytes. */
 const UPDATE_BYTES = 32 * 1024;
 
 /**
- * Yamux with three things mended that yamux 8.0 leaves to its connection or does too often.
- *
- * A stream that is opened while its connection closes sends its first frame from a microtask, and the error of that
- * send would end the process: here it ends the connection. Each frame would leave as a TLS record and a write of its
- * own, which costs more than all else where messages are small: here the frames of one turn of the event loop leave
- * together. And every frame of data is answered by a window update, however short it was: here small ones share one.
+ * Returns yamux 8.0 with three changes:
+ * - A failed send aborts the connection. A new stream sends from a microtask, where an error would end the process.
+ * - The frames of one event loop turn share a write. A TLS record per frame dominates the cost of small messages.
+ * - Small data frames share one window update.
  */
 export function guardedYamux(init: Parameters<typeof yamux>[0]): () => Yamux {
   const create = yamux(init);
@@ -22,11 +20,11 @@ export function guardedYamux(init: Parameters<typeof yamux>[0]): () => Yamux {
     const factory: Yamux = create();
     const createStreamMuxer = factory.createStreamMuxer.bind(factory);
     factory.createStreamMuxer = (connection: Parameters<StreamMuxerFactory['createStreamMuxer']>[0]) => {
-      const flush = gather(connection);
+      const flush = batchWrites(connection);
       const muxer = createStreamMuxer(connection);
-      rarelyUpdating(muxer as unknown as StreamMaker);
+      batchWindowUpdates(muxer);
       const close = muxer.close.bind(muxer);
-      // The transport below is closed next, and would not wait for what was gathered.
+      // The transport closes next, and would lose the last batch.
       muxer.close = (options) => close(options).finally(flush);
       return muxer;
     };
@@ -34,8 +32,8 @@ export function guardedYamux(init: Parameters<typeof yamux>[0]): () => Yamux {
   };
 }
 
-/** Has a connection gather what is sent in one turn of the event loop, and not throw; returns what sends it at once. */
-function gather(connection: MessageStream): () => boolean {
+/** Patches `connection.send` to batch the writes of one event loop turn and never throw. Returns a flush function. */
+function batchWrites(connection: MessageStream): () => boolean {
   const send = connection.send.bind(connection);
   let waiting: Uint8Array[] = [];
   let bytes = 0;
@@ -45,7 +43,7 @@ function gather(connection: MessageStream): () => boolean {
     bytes = 0;
     if (first === undefined) return true;
     try {
-      // In one piece: @libp2p/tls writes each piece of a list by itself and waits in between.
+      // Concatenate, because @libp2p/tls writes each piece of a list separately and waits in between.
       return send(others.length === 0 ? first : Buffer.concat([first, ...others]));
     } catch (error) {
       connection.abort(error instanceof Error ? error : new Error(String(error)));
@@ -63,7 +61,7 @@ function gather(connection: MessageStream): () => boolean {
   return flush;
 }
 
-/** What of a yamux stream decides whether an update of its window is due. */
+/** Private members of a yamux stream that control window updates. */
 interface Windowed {
   state: number;
   readonly recvWindow: number;
@@ -73,11 +71,14 @@ interface Windowed {
 interface StreamMaker {
   _newStream(id: number, state: number, direction: string): Windowed;
 }
-/** States of a stream in which a window update may wait: `SYNSent` and `Established`. In others it carries a flag. */
+const hasNewStream = (muxer: object): muxer is StreamMaker => '_newStream' in muxer;
+
+/** Stream states in which a window update may be delayed. In all others, it carries a flag. */
 const SYN_SENT = 1;
 const ESTABLISHED = 3;
 
-function rarelyUpdating(muxer: StreamMaker): void {
+function batchWindowUpdates(muxer: object): void {
+  if (!hasNewStream(muxer)) throw new Error('unsupported yamux version: `_newStream` is missing');
   const make = muxer._newStream.bind(muxer);
   muxer._newStream = (id, state, direction) => {
     const stream = make(id, state, direction);

@@ -11,12 +11,12 @@ import type { PopId } from '../../protocol/ids.ts';
 import { ADMIT_PROTOCOL } from '../../protocol/membership/admission.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { gossipOptions } from './gossip.ts';
-import { openConcurrently, type StreamOpener } from './gossip-streams.ts';
+import { openConcurrently } from './gossip-streams.ts';
 import { guardedYamux } from './muxer.ts';
 
-/** Connections in all: links, those on demand and strangers that wait. */
+/** Maximum number of connections, including those of unauthenticated peers. */
 const CONNECTIONS = 1024;
-/** A cluster may start all at once, and a local one does so from one address. */
+/** High, because all PoPs may start together, and those of a local cluster share one address. */
 const INBOUND_PER_SECOND_AND_HOST = 256;
 const PENDING_INBOUND = 128;
 const PARALLEL_DIALS = 32;
@@ -35,7 +35,7 @@ export interface NodeOptions {
   readonly genesis: Genesis;
 }
 
-/** libp2p as Presage needs it, not started yet: limits raised, every protocol but admission behind the gate. */
+/** Creates a libp2p node without starting it. Peers can use only the admission protocol until `gate` accepts them. */
 export async function createNode(
   options: NodeOptions,
   gate: {
@@ -59,7 +59,7 @@ export async function createNode(
         },
       }),
     ],
-    // Its pings abort connections when our event loop is late; our own pulse knows better.
+    // The monitor aborts connections when the local event loop is blocked. `KeepAlive` replaces it.
     connectionMonitor: { enabled: false },
     connectionManager: {
       maxConnections: CONNECTIONS,
@@ -67,7 +67,7 @@ export async function createNode(
       maxIncomingPendingConnections: PENDING_INBOUND,
       maxParallelDials: PARALLEL_DIALS,
       dialTimeout: DIAL_MS,
-      // Redialling is ours: libp2p gives up after a few tries.
+      // `Dialer` reconnects instead, because libp2p stops after a few attempts.
       reconnectRetries: 0,
     },
     connectionGater: {
@@ -81,7 +81,7 @@ export async function createNode(
     },
     start: false,
   });
-  openConcurrently(node.services.pubsub as unknown as StreamOpener);
+  openConcurrently(node.services.pubsub);
   node.use((stream, connection, next) => {
     if (stream.direction === 'outbound' || stream.protocol === ADMIT_PROTOCOL || gate.accepts(connection)) {
       next(stream, connection);
@@ -94,7 +94,7 @@ export async function createNode(
   return node;
 }
 
-/** libp2p wants the seed and the public key in one. */
+/** Converts a key to the format of libp2p: the seed, followed by the public key. */
 function libp2pKey(key: KeyObject) {
   const { d, x } = key.export({ format: 'jwk' });
   return privateKeyFromRaw(

@@ -15,13 +15,13 @@ import {
   REPLY,
 } from './frames.ts';
 
-/** Calls that may wait for a place in a lane's window; more are refused with `PEER_BUSY` at once. */
+/** Maximum number of queued calls. Further calls throw `PEER_BUSY`. */
 const WAITING_CALLS = 1024;
-/** A lane on which a frame has begun and nothing has followed for so long is given up, real ms. */
+/** Silence in the middle of a frame after which a stream counts as stalled, real ms. */
 const STALL_MS = 3_000;
-/** Frames that may wait for a peer that does not read, in multiples of the concurrency; each call makes two at most. */
+/** Maximum number of unsent frames, as a multiple of the protocol's concurrency. A call sends at most two. */
 const UNSENT_FACTOR = 4;
-/** Real ms for opening a lane: two round trips. */
+/** Timeout for opening a stream, which takes two round trips, real ms. */
 const OPEN_MS = 5_000;
 
 interface Outstanding {
@@ -30,175 +30,171 @@ interface Outstanding {
   reject(error: PresageError): void;
 }
 
-interface Lane {
+interface RequestStream {
   readonly stream: Stream;
   readonly writer: FrameWriter;
   readonly reader: FrameReader;
-  /** Monotonic ms of the last byte. */
-  heardAt: number;
+  /** Time of the last received data, monotonic ms. */
+  receivedAt: number;
 }
 
-/** The calling side of one (connection, protocol): one long-lived stream, several calls outstanding. */
-export interface Caller {
-  call(request: Uint8Array, options: CallOptions): Promise<Uint8Array>;
-  close(error: PresageError): void;
+export interface StreamClientDeps {
+  readonly clock: Clock;
+  readonly received: (bytes: number) => void;
+  readonly violation: (error: PresageError) => void;
 }
 
-export function createCaller(
-  connection: Connection,
-  spec: StreamProtocol,
-  deps: {
-    readonly clock: Clock;
-    readonly heard: (bytes: number) => void;
-    readonly violation: (error: PresageError) => void;
-  },
-): Caller {
-  const waiting = new Map<number, Outstanding>();
-  const outstanding = new Map<number, Outstanding>();
-  let lane: Lane | undefined;
-  let opening = false;
-  let nextCall = 1;
-  let closed: PresageError | undefined;
+/** Client for one protocol on one connection. Multiplexes calls on a long-lived stream, which it opens on demand. */
+export class StreamClient {
+  readonly #connection: Connection;
+  readonly #spec: StreamProtocol;
+  readonly #deps: StreamClientDeps;
+  readonly #queued = new Map<number, Outstanding>();
+  readonly #inFlight = new Map<number, Outstanding>();
+  #current: RequestStream | undefined;
+  #opening = false;
+  #nextCall = 1;
+  #closed: PresageError | undefined;
 
-  const failAll = (error: PresageError) => {
-    const all = [...outstanding.values(), ...waiting.values()];
-    outstanding.clear();
-    waiting.clear();
-    for (const entry of all) entry.reject(error);
-  };
-  const drop = (stream: Stream, error: PresageError) => {
-    if (lane?.stream !== stream) return;
-    lane = undefined;
-    stream.abort(error);
-    failAll(error);
-  };
-  const attach = (stream: Stream) => {
-    const gone = (error: unknown) =>
-      drop(stream, new PresageError('PEER_UNKNOWN', 'the stream to the peer was lost', {}, error));
+  constructor(connection: Connection, spec: StreamProtocol, deps: StreamClientDeps) {
+    this.#connection = connection;
+    this.#spec = spec;
+    this.#deps = deps;
+  }
+
+  call(request: Uint8Array, { deadlineMs, signal }: CallOptions): Promise<Uint8Array> {
+    return new Promise((resolve, reject) => {
+      if (this.#closed) throw this.#closed;
+      if (signal?.aborted) throw new PresageError('CANCELLED');
+      if (this.#queued.size >= WAITING_CALLS) throw new PresageError('PEER_BUSY', 'too many queued calls');
+      const call = this.#nextCall;
+      this.#nextCall = call === 0xffff_ffff ? 1 : call + 1;
+      const cancelTimer = this.#deps.clock.after(deadlineMs, () => this.#cancel(call, 'PEER_TIMEOUT'));
+      const onAbort = () => this.#cancel(call, 'CANCELLED');
+      signal?.addEventListener('abort', onAbort, { once: true });
+      const withCleanup =
+        <T>(settle: (value: T) => void) =>
+        (value: T) => {
+          cancelTimer();
+          signal?.removeEventListener('abort', onAbort);
+          settle(value);
+        };
+      this.#queued.set(call, { request, resolve: withCleanup(resolve), reject: withCleanup(reject) });
+      this.#pump();
+    });
+  }
+
+  close(error: PresageError): void {
+    this.#closed = error;
+    this.#reset(error);
+  }
+
+  #cancel(call: number, code: 'PEER_TIMEOUT' | 'CANCELLED'): void {
+    (this.#queued.get(call) ?? this.#inFlight.get(call))?.reject(new PresageError(code));
+    this.#queued.delete(call);
+    if (this.#inFlight.delete(call)) this.#current?.writer.push(call, CANCEL, new Uint8Array());
+    if (this.#isStalled()) this.#reset(new PresageError('PEER_TIMEOUT', 'the request stream has stalled'));
+    this.#pump();
+  }
+
+  /** Whether the peer has stopped in the middle of a reply, or no longer reads requests. */
+  #isStalled(): boolean {
+    if (!this.#current) return false;
+    const { reader, writer, receivedAt } = this.#current;
+    if (reader.partial && this.#deps.clock.monotonic() - receivedAt > STALL_MS) return true;
+    return writer.pending > UNSENT_FACTOR * this.#spec.concurrency;
+  }
+
+  /** Sends queued calls, up to the protocol's concurrency. */
+  #pump(): void {
+    if (this.#queued.size === 0) return;
+    if (this.#current === undefined) {
+      if (!this.#opening) void this.#open();
+      return;
+    }
+    for (const [call, entry] of this.#queued) {
+      if (this.#inFlight.size >= this.#spec.concurrency) return;
+      this.#queued.delete(call);
+      this.#inFlight.set(call, entry);
+      this.#current.writer.push(call, CALL, entry.request);
+    }
+  }
+
+  async #open(): Promise<void> {
+    const { id } = this.#spec;
+    this.#opening = true;
+    try {
+      const stream = await this.#connection.newStream(id, { signal: AbortSignal.timeout(OPEN_MS) });
+      if (this.#closed) return stream.abort(this.#closed);
+      this.#attach(stream);
+      this.#pump();
+    } catch (error) {
+      this.#reset(
+        this.#connection.status === 'open'
+          ? new PresageError('PEER_REFUSED', `the peer did not accept ${id}`, { code: 'PEER_REFUSED' }, error)
+          : new PresageError('PEER_UNKNOWN', undefined, {}, error),
+      );
+    } finally {
+      this.#opening = false;
+    }
+  }
+
+  #attach(stream: Stream): void {
+    const { clock, received, violation } = this.#deps;
+    const fail = (error: PresageError) => {
+      if (this.#current?.stream === stream) this.#reset(error);
+    };
+    const lost = (cause?: unknown) =>
+      fail(new PresageError('PEER_UNKNOWN', 'the stream to the peer was lost', {}, cause));
+    const limits: Record<number, number> = {
+      [REPLY]: this.#spec.reply.maxBytes,
+      [REFUSED]: REFUSAL_BYTES,
+      [BUSY]: 0,
+    };
     const reader = frameReader({
-      limit: (kind) =>
-        kind === REPLY
-          ? spec.reply.maxBytes
-          : kind === REFUSED
-            ? REFUSAL_BYTES
-            : kind === BUSY
-              ? 0
-              : undefined,
-      begin: (call) => outstanding.has(call),
+      limit: (kind) => limits[kind],
+      begin: (call) => this.#inFlight.has(call),
       end: (call, kind, payload) => {
-        const entry = outstanding.get(call);
-        outstanding.delete(call);
+        const entry = this.#inFlight.get(call);
+        this.#inFlight.delete(call);
         if (kind === REPLY) entry?.resolve(payload);
-        else if (kind === BUSY) entry?.reject(new PresageError('PEER_BUSY'));
-        else entry?.reject(refusalError(payload));
-        pump();
+        else entry?.reject(kind === BUSY ? new PresageError('PEER_BUSY') : refusalError(payload));
+        this.#pump();
       },
     });
-    const writer = frameWriter(stream, gone);
-    const made: Lane = { stream, writer, reader, heardAt: deps.clock.monotonic() };
-    lane = made;
+    const current = { stream, reader, writer: frameWriter(stream, lost), receivedAt: clock.monotonic() };
+    this.#current = current;
     stream.addEventListener('message', (event) => {
-      deps.heard(event.data.byteLength);
-      made.heardAt = deps.clock.monotonic();
+      received(event.data.byteLength);
+      current.receivedAt = clock.monotonic();
       try {
         reader.push(event.data);
       } catch (thrown) {
         const error = coded(thrown, 'WIRE_SCHEMA');
-        deps.violation(error);
-        drop(stream, error);
+        violation(error);
+        fail(error);
       }
     });
-    stream.addEventListener('close', (event) => gone(event.error));
-    // A peer that has closed its end answers nothing more.
-    stream.addEventListener('remoteCloseWrite', () => gone(undefined));
-    // Either may have happened before there was anybody to hear of it.
-    if (stream.status !== 'open' || stream.remoteWriteStatus === 'closed') gone(undefined);
-  };
-  const open = async () => {
-    opening = true;
-    try {
-      const stream = await connection.newStream(spec.id, { signal: AbortSignal.timeout(OPEN_MS) });
-      if (closed) return stream.abort(closed);
-      attach(stream);
-      pump();
-    } catch (error) {
-      failAll(
-        connection.status === 'open'
-          ? new PresageError('PEER_REFUSED', `no ${spec.id} at the peer`, { code: 'PEER_REFUSED' }, error)
-          : new PresageError('PEER_UNKNOWN', undefined, {}, error),
-      );
-    } finally {
-      opening = false;
-    }
-  };
-  /** The peer stopped in the middle of an answer, or no longer reads what it is asked. */
-  const isStuck = ({ reader, writer, heardAt }: Lane) =>
-    (reader.partial && deps.clock.monotonic() - heardAt > STALL_MS) ||
-    writer.pending > UNSENT_FACTOR * spec.concurrency;
-  /** Moves waiting calls into the window. */
-  const pump = () => {
-    if (waiting.size === 0) return;
-    if (lane === undefined) {
-      if (!opening) void open();
-      return;
-    }
-    for (const [call, entry] of waiting) {
-      if (outstanding.size >= spec.concurrency) return;
-      waiting.delete(call);
-      outstanding.set(call, entry);
-      lane.writer.push(call, CALL, entry.request);
-    }
-  };
+    stream.addEventListener('close', (event) => lost(event.error));
+    // A peer that has closed its side cannot reply.
+    stream.addEventListener('remoteCloseWrite', () => lost());
+    // Either event may have fired before the listeners were added.
+    if (stream.status !== 'open' || stream.remoteWriteStatus === 'closed') lost();
+  }
 
-  return {
-    call(request, { deadlineMs, signal }) {
-      return new Promise((resolve, reject) => {
-        if (closed) return reject(closed);
-        if (signal?.aborted) return reject(new PresageError('CANCELLED'));
-        if (waiting.size >= WAITING_CALLS)
-          return reject(new PresageError('PEER_BUSY', 'too many calls wait'));
-        const call = nextCall;
-        nextCall = nextCall === 0xffff_ffff ? 1 : nextCall + 1;
-        const giveUp = (error: PresageError) => {
-          waiting.delete(call);
-          if (outstanding.delete(call)) lane?.writer.push(call, CANCEL, new Uint8Array());
-          settle();
-          reject(error);
-          if (lane && isStuck(lane)) drop(lane.stream, new PresageError('PEER_TIMEOUT', 'the lane is stuck'));
-          pump();
-        };
-        const cancelTimer = deps.clock.after(deadlineMs, () => giveUp(new PresageError('PEER_TIMEOUT')));
-        const onAbort = () => giveUp(new PresageError('CANCELLED'));
-        signal?.addEventListener('abort', onAbort, { once: true });
-        const settle = () => {
-          cancelTimer();
-          signal?.removeEventListener('abort', onAbort);
-        };
-        waiting.set(call, {
-          request,
-          resolve: (reply) => {
-            settle();
-            resolve(reply);
-          },
-          reject: (error) => {
-            settle();
-            reject(error);
-          },
-        });
-        pump();
-      });
-    },
-    close(error) {
-      closed = error;
-      const stream = lane?.stream;
-      lane = undefined;
-      stream?.abort(error);
-      failAll(error);
-    },
-  };
+  /** Aborts the stream and fails all calls. */
+  #reset(error: PresageError): void {
+    const stream = this.#current?.stream;
+    this.#current = undefined;
+    stream?.abort(error);
+    for (const calls of [this.#inFlight, this.#queued]) {
+      for (const entry of calls.values()) entry.reject(error);
+      calls.clear();
+    }
+  }
 }
 
-/** `CODE sentence`, as the answering side wrote it; hostile, so only a short text is taken over. */
+/** Parses the payload of a `REFUSED` frame, `CODE message`. The peer is untrusted, so the code is validated. */
 function refusalError(payload: Uint8Array): PresageError {
   const text = Buffer.from(payload).toString('utf8');
   const [code = 'INTERNAL'] = text.split(' ', 1);

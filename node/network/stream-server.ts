@@ -4,25 +4,25 @@ import type { StreamProtocol } from '../../protocol/ports/streams.ts';
 import { BUSY, CALL, CANCEL, frameReader, frameWriter, REFUSAL_BYTES, REFUSED, REPLY } from './frames.ts';
 
 /**
- * Calls that one lane may have in work, in multiples of the protocol's concurrency: a caller counts a call as done
- * when it gave up or has the answer, which is a moment before this side does.
+ * Maximum calls in progress per stream, as a multiple of the protocol's concurrency. It is above 1 because the client
+ * considers a cancelled or answered call finished before the server does.
  */
-const LANE_FACTOR = 2;
-/** Answers that may wait for a slow reader beyond the calls in work, before its requests are no longer read. */
+const STREAM_FACTOR = 2;
+/** Maximum unsent replies in addition to the calls in progress. Above it, the server stops reading requests. */
 const PENDING_FRAMES = 64;
 
-export interface AnswererDeps {
-  /** A place among all calls of this protocol; `undefined` when all are taken. */
+export interface StreamServerDeps {
+  /** Reserves one of the protocol's call slots. Returns a function that releases it, or `undefined` if none is free. */
   readonly enter: () => (() => void) | undefined;
-  /** Calls the handler; `undefined` while there is none. */
+  /** Calls the handler. Returns `undefined` if none is registered yet. */
   readonly answer: (request: Uint8Array) => Promise<Uint8Array> | undefined;
-  readonly heard: (bytes: number) => void;
+  readonly received: (bytes: number) => void;
   readonly answered: (result: ErrorCode | 'OK') => void;
   readonly violation: (error: PresageError) => void;
 }
 
-/** The answering side of one lane: reads requests with bounds, answers in whatever order the handler finishes. */
-export function serveLane(stream: Stream, spec: StreamProtocol, deps: AnswererDeps): void {
+/** Serves the calls on one request stream. Sends replies in the order in which they are ready. */
+export function serveStream(stream: Stream, spec: StreamProtocol, deps: StreamServerDeps): void {
   const working = new Map<number, { cancelled: boolean }>();
   let open = true;
   const fail = (thrown: unknown) => {
@@ -31,8 +31,8 @@ export function serveLane(stream: Stream, spec: StreamProtocol, deps: AnswererDe
     stream.abort(coded(thrown, 'WIRE_SCHEMA'));
   };
   const writer = frameWriter(stream, fail);
-  const full = () => writer.pending > LANE_FACTOR * spec.concurrency + PENDING_FRAMES;
-  // Pausing inside `resume()` would be undone by libp2p 3.3, so the decision is made after the event.
+  const full = () => writer.pending > STREAM_FACTOR * spec.concurrency + PENDING_FRAMES;
+  // Always runs in a microtask, because libp2p 3.3 undoes a `pause()` that is called during `resume()`.
   const balance = () => {
     if (!open || stream.readStatus === 'closed' || stream.readStatus === 'closing') return;
     if (full()) stream.pause();
@@ -63,7 +63,7 @@ export function serveLane(stream: Stream, spec: StreamProtocol, deps: AnswererDe
       } else {
         const reply = await answer;
         if (reply.length > spec.reply.maxBytes) {
-          throw new PresageError('WIRE_TOO_LARGE', `an answer of ${reply.length} bytes`);
+          throw new PresageError('WIRE_TOO_LARGE', `reply of ${reply.length} bytes is too large`);
         }
         if (state.cancelled) done();
         else send(call, REPLY, reply, done);
@@ -71,7 +71,7 @@ export function serveLane(stream: Stream, spec: StreamProtocol, deps: AnswererDe
     } catch (thrown) {
       const error = coded(thrown);
       result = error.code;
-      // What was not foreseen may tell of our insides: only its code leaves.
+      // Messages of unexpected errors could reveal internal details, so send only the code.
       const text = error.code === 'INTERNAL' ? error.code : `${error.code} ${error.message}`;
       send(call, REFUSED, Buffer.from(text).subarray(0, REFUSAL_BYTES), done);
     } finally {
@@ -88,7 +88,7 @@ export function serveLane(stream: Stream, spec: StreamProtocol, deps: AnswererDe
         return;
       }
       if (working.has(call)) throw new PresageError('WIRE_SCHEMA', 'a call number is used twice');
-      const leave = working.size < LANE_FACTOR * spec.concurrency ? deps.enter() : undefined;
+      const leave = working.size < STREAM_FACTOR * spec.concurrency ? deps.enter() : undefined;
       if (leave === undefined) {
         deps.answered('PEER_BUSY');
         send(call, BUSY, new Uint8Array());
@@ -97,7 +97,7 @@ export function serveLane(stream: Stream, spec: StreamProtocol, deps: AnswererDe
   });
   stream.addEventListener('message', (event) => {
     if (!open) return;
-    deps.heard(event.data.byteLength);
+    deps.received(event.data.byteLength);
     try {
       reader.push(event.data);
     } catch (thrown) {

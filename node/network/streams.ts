@@ -4,18 +4,18 @@ import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { ByteStreams, CallOptions, StreamProtocol } from '../../protocol/ports/streams.ts';
-import { type Caller, createCaller } from './stream-client.ts';
-import { serveLane } from './stream-server.ts';
+import { StreamClient } from './stream-client.ts';
+import { serveStream } from './stream-server.ts';
 
-/** Calls of one protocol in work for all peers together, in multiples of its concurrency. */
+/** Maximum calls in progress per protocol for all peers together, as a multiple of its concurrency. */
 const TOTAL_FACTOR = 8;
-/** A lane, and a second while a lost one is being replaced. */
-const LANES_PER_CONNECTION = 2;
+/** Maximum streams per connection, protocol and direction. The second replaces a lost one. */
+const STREAMS_PER_CONNECTION = 2;
 
-export interface LaneDeps {
+export interface RequestStreamsDeps {
   readonly clock: Clock;
   readonly metrics: Metrics;
-  /** A connection over which streams may be opened. */
+  /** Returns an open connection on which admission is complete. */
   readonly connectionTo: (peer: PopId) => Connection | undefined;
   /** Tries to reach a known peer that is not connected. */
   readonly reach: (peer: PopId, deadlineMs: number) => Promise<void>;
@@ -24,28 +24,26 @@ export interface LaneDeps {
 type Handler = (from: PopId, request: Uint8Array) => Promise<Uint8Array>;
 
 /** Calls over libp2p: one long-lived stream per connection, protocol and direction. */
-export class Lanes implements ByteStreams {
-  readonly #deps: LaneDeps;
-  /** Callers by connection, then by protocol id. */
-  readonly #callers = new Map<string, Map<string, Caller>>();
+export class RequestStreams implements ByteStreams {
+  readonly #deps: RequestStreamsDeps;
+  /** Clients by connection id, then by protocol id. */
+  readonly #clients = new Map<string, Map<string, StreamClient>>();
   readonly #handlers = new Map<string, Handler>();
-  readonly #inWork = new Map<string, number>();
-  readonly #lastHeard = new Map<PopId, number>();
+  readonly #inProgress = new Map<string, number>();
+  readonly #lastReceived = new Map<PopId, number>();
 
-  private constructor(deps: LaneDeps) {
+  constructor(deps: RequestStreamsDeps) {
     this.#deps = deps;
   }
 
   /** Registers all protocols with libp2p. */
-  static async open(node: Libp2p, protocols: readonly StreamProtocol[], deps: LaneDeps): Promise<Lanes> {
-    const lanes = new Lanes(deps);
+  async register(node: Libp2p, protocols: readonly StreamProtocol[]): Promise<void> {
     for (const protocol of protocols) {
-      await node.handle(protocol.id, (stream, connection) => lanes.#serve(protocol, stream, connection), {
-        maxInboundStreams: LANES_PER_CONNECTION,
-        maxOutboundStreams: LANES_PER_CONNECTION,
+      await node.handle(protocol.id, (stream, connection) => this.#serve(protocol, stream, connection), {
+        maxInboundStreams: STREAMS_PER_CONNECTION,
+        maxOutboundStreams: STREAMS_PER_CONNECTION,
       });
     }
-    return lanes;
   }
 
   async call(
@@ -63,7 +61,7 @@ export class Lanes implements ByteStreams {
       const connection = await this.#connect(peer, options.deadlineMs);
       const deadlineMs = options.deadlineMs - (clock.monotonic() - began);
       if (deadlineMs <= 0) throw new PresageError('PEER_TIMEOUT');
-      const reply = await this.#caller(connection, peer, protocol).call(request, { ...options, deadlineMs });
+      const reply = await this.#client(connection, peer, protocol).call(request, { ...options, deadlineMs });
       this.#count(protocol, 'called', 'OK');
       metrics.observe('peer_call_seconds', (clock.monotonic() - began) / 1000, { protocol: protocol.name });
       return reply;
@@ -77,18 +75,18 @@ export class Lanes implements ByteStreams {
     this.#handlers.set(protocol.id, handler);
   }
 
-  /** Ends all lanes of a connection that is gone. */
+  /** Fails all calls on a closed connection. */
   dropped(connection: Connection): void {
-    const callers = this.#callers.get(connection.id);
-    this.#callers.delete(connection.id);
-    for (const caller of callers?.values() ?? []) {
-      caller.close(new PresageError('PEER_UNKNOWN', 'the connection to the peer was lost'));
+    const clients = this.#clients.get(connection.id);
+    this.#clients.delete(connection.id);
+    for (const client of clients?.values() ?? []) {
+      client.close(new PresageError('PEER_UNKNOWN', 'the connection to the peer was lost'));
     }
   }
 
-  /** Monotonic ms at which a byte last came over any lane from the peer. */
-  lastHeard(peer: PopId): number | undefined {
-    return this.#lastHeard.get(peer);
+  /** Returns when the peer last sent data on any request stream, monotonic ms. */
+  lastReceived(peer: PopId): number | undefined {
+    return this.#lastReceived.get(peer);
   }
 
   async #connect(peer: PopId, deadlineMs: number): Promise<Connection> {
@@ -100,41 +98,41 @@ export class Lanes implements ByteStreams {
     return made;
   }
 
-  #caller(connection: Connection, peer: PopId, protocol: StreamProtocol): Caller {
-    const callers = this.#callers.get(connection.id) ?? new Map<string, Caller>();
-    this.#callers.set(connection.id, callers);
-    const present = callers.get(protocol.id);
+  #client(connection: Connection, peer: PopId, protocol: StreamProtocol): StreamClient {
+    const clients = this.#clients.get(connection.id) ?? new Map<string, StreamClient>();
+    this.#clients.set(connection.id, clients);
+    const present = clients.get(protocol.id);
     if (present) return present;
-    const caller = createCaller(connection, protocol, {
+    const client = new StreamClient(connection, protocol, {
       clock: this.#deps.clock,
-      heard: (bytes) => this.#heard(peer, protocol, 'replies', bytes),
+      received: (bytes) => this.#received(peer, protocol, 'replies', bytes),
       violation: (error) => this.#violation(error),
     });
-    callers.set(protocol.id, caller);
-    return caller;
+    clients.set(protocol.id, client);
+    return client;
   }
 
   #serve(protocol: StreamProtocol, stream: Stream, connection: Connection): void {
     const from = connection.remotePeer.toString() as PopId;
-    serveLane(stream, protocol, {
+    serveStream(stream, protocol, {
       enter: () => this.#enter(protocol),
       answer: (request) => this.#handlers.get(protocol.id)?.(from, request),
-      heard: (bytes) => this.#heard(from, protocol, 'requests', bytes),
+      received: (bytes) => this.#received(from, protocol, 'requests', bytes),
       answered: (result) => this.#count(protocol, 'answered', result),
       violation: (error) => this.#violation(error),
     });
   }
 
-  /** Takes a place among all calls of a protocol; the result frees it. */
+  /** Reserves a call slot of a protocol, if one is free. Returns a function that releases it. */
   #enter({ id, concurrency }: StreamProtocol): (() => void) | undefined {
-    const now = this.#inWork.get(id) ?? 0;
+    const now = this.#inProgress.get(id) ?? 0;
     if (now >= TOTAL_FACTOR * concurrency) return undefined;
-    this.#inWork.set(id, now + 1);
-    return () => void this.#inWork.set(id, (this.#inWork.get(id) ?? 1) - 1);
+    this.#inProgress.set(id, now + 1);
+    return () => void this.#inProgress.set(id, (this.#inProgress.get(id) ?? 1) - 1);
   }
 
-  #heard(peer: PopId, protocol: StreamProtocol, direction: 'requests' | 'replies', bytes: number): void {
-    this.#lastHeard.set(peer, this.#deps.clock.monotonic());
+  #received(peer: PopId, protocol: StreamProtocol, direction: 'requests' | 'replies', bytes: number): void {
+    this.#lastReceived.set(peer, this.#deps.clock.monotonic());
     this.#deps.metrics.count('peer_bytes_total', { protocol: protocol.name, direction }, bytes);
   }
 

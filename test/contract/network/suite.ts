@@ -12,20 +12,20 @@ export interface NetworkPorts {
   readonly streams: Streams;
   readonly peers: Peers;
 }
-/** A cluster of connected PoPs, however it is made; time passes in `settle` on a virtual network. */
+/** A cluster of connected PoPs, real or simulated. */
 export interface NetworkUnderTest {
   readonly pops: readonly NetworkPorts[];
-  /** Waits until `condition` holds or a generous time has passed. */
+  /** Waits until `condition` is true or a generous timeout expires. */
   settle(condition: () => boolean): Promise<void>;
-  /** Takes a PoP away, for ever. */
+  /** Stops a PoP permanently. */
   remove(index: number): Promise<void>;
   close(): Promise<void>;
 }
 
-const STRANGER = '12D3KooWLjKcGqsrZgyF3zYBA7H8YaU3QTpYTYpu72zvzPqds2o1' as PopId;
+const UNKNOWN_PEER = '12D3KooWLjKcGqsrZgyF3zYBA7H8YaU3QTpYTYpu72zvzPqds2o1' as PopId;
 const CALL = { deadlineMs: 60_000 };
 
-/** What actors rely on; every implementation of the ports is held to it. */
+/** Tests the behavior that actors rely on. Runs against every implementation of the network ports. */
 export function networkContract(name: string, create: (pops: number) => Promise<NetworkUnderTest>): void {
   describe(`${name}: the network ports`, () => {
     let net: NetworkUnderTest;
@@ -34,47 +34,47 @@ export function networkContract(name: string, create: (pops: number) => Promise<
     let c: NetworkPorts;
     beforeAll(async () => {
       net = await create(3);
-      [a, b, c] = net.pops as unknown as [NetworkPorts, NetworkPorts, NetworkPorts];
+      [a, b, c] = net.pops as [NetworkPorts, NetworkPorts, NetworkPorts];
       await net.settle(() => net.pops.every(({ peers }) => peers.connected().length === 2));
     });
     afterAll(() => net.close());
 
     describe('Peers', () => {
-      it('lists the others and not oneself', () => {
+      it('lists all connected PoPs except itself', () => {
         for (const { peers } of net.pops) {
           expect([...peers.connected(), peers.self].sort()).toEqual(net.pops.map((p) => p.peers.self).sort());
         }
       });
-      it('measures round trips to connected peers and to nobody else', async () => {
+      it('reports round trips only for connected peers', async () => {
         await net.settle(() => a.peers.roundTripMs(b.peers.self) !== undefined);
         expect(a.peers.roundTripMs(b.peers.self)).toBeGreaterThanOrEqual(0);
-        expect(a.peers.roundTripMs(STRANGER)).toBeUndefined();
+        expect(a.peers.roundTripMs(UNKNOWN_PEER)).toBeUndefined();
       });
     });
 
     describe('Gossip', () => {
-      it('reaches every subscriber but the author, with the author named', async () => {
-        const heard: [string, PopId, string][] = [];
+      it('delivers a message and its author to every other subscriber', async () => {
+        const received: [string, PopId, string][] = [];
         for (const { gossip, peers } of net.pops) {
           gossip.subscribe(RAW_TOPICS.notices, (author, bytes) => {
-            heard.push([peers.self, author, Buffer.from(bytes).toString()]);
+            received.push([peers.self, author, Buffer.from(bytes).toString()]);
             return { verdict: 'accept' };
           });
         }
-        // Gossip may lose what is sent before the subscriptions are known; it is sent again.
-        for (let i = 0; i < 20 && heard.length < 2; i += 1) {
-          heard.length = 0;
+        // Messages are lost until the subscriptions have propagated, so publish until one arrives.
+        for (let i = 0; i < 20 && received.length < 2; i += 1) {
+          received.length = 0;
           await a.gossip.publish(RAW_TOPICS.notices, Buffer.from(`hello ${i}`));
           const deadline = Date.now() + 300;
-          await net.settle(() => heard.length >= 2 || Date.now() > deadline);
+          await net.settle(() => received.length >= 2 || Date.now() > deadline);
         }
-        expect(heard.map(([to]) => to).sort()).toEqual([b.peers.self, c.peers.self].sort());
-        expect(heard.every(([, author]) => author === a.peers.self)).toBe(true);
+        expect(received.map(([to]) => to).sort()).toEqual([b.peers.self, c.peers.self].sort());
+        expect(received.every(([, author]) => author === a.peers.self)).toBe(true);
       });
-      it('takes the bytes as they are when it is called', async () => {
-        const heard: string[] = [];
+      it('copies a message, so that the caller can reuse its buffer', async () => {
+        const received: string[] = [];
         b.gossip.subscribe(RAW_TOPICS.notices, (_author, bytes) => {
-          heard.push(Buffer.from(bytes).toString());
+          received.push(Buffer.from(bytes).toString());
           return { verdict: 'accept' };
         });
         const buffer = Buffer.from('before');
@@ -82,11 +82,11 @@ export function networkContract(name: string, create: (pops: number) => Promise<
         buffer.write('beyond');
         await published;
         // Late copies of the first test's greetings may still arrive.
-        const own = () => heard.filter((text) => !text.startsWith('hello'));
+        const own = () => received.filter((text) => !text.startsWith('hello'));
         await net.settle(() => own().length > 0);
         expect(own()).toEqual(['before']);
       });
-      it('takes a message of the full size and refuses a larger one', async () => {
+      it('accepts a message of the maximum size but rejects a larger one', async () => {
         const sizes: number[] = [];
         b.gossip.subscribe(RAW_TOPICS.notices, (_author, bytes) => {
           sizes.push(bytes.length);
@@ -103,22 +103,22 @@ export function networkContract(name: string, create: (pops: number) => Promise<
         expect(Math.max(...sizes)).toBe(maxBytes);
       });
       it('survives a subscriber that throws', async () => {
-        let heard = 0;
+        let received = 0;
         b.gossip.subscribe(RAW_TOPICS.notices, () => {
           throw new Error('a defect of the subscriber');
         });
         c.gossip.subscribe(RAW_TOPICS.notices, () => {
-          heard += 1;
+          received += 1;
           return { verdict: 'accept' };
         });
         await a.gossip.publish(RAW_TOPICS.notices, Buffer.from('one'));
-        await net.settle(() => heard === 1);
-        expect(heard).toBe(1);
+        await net.settle(() => received === 1);
+        expect(received).toBe(1);
       });
     });
 
     describe('Streams', () => {
-      it('answers with what the handler returns, and tells it who asks', async () => {
+      it("passes the caller's id to the handler and returns its reply", async () => {
         b.streams.handle(RAW_PROTOCOLS.name, async (from, request) =>
           Buffer.from(`${from} ${Buffer.from(request)}`),
         );
@@ -131,13 +131,13 @@ export function networkContract(name: string, create: (pops: number) => Promise<
           0,
         );
       });
-      it('carries full frames both ways', async () => {
+      it('carries messages of the maximum size in both directions', async () => {
         b.streams.handle(RAW_PROTOCOLS.notices, async (_from, request) => request);
         const request = Buffer.alloc(RAW_PROTOCOLS.notices.request.maxBytes, 0).map((_, i) => (i * 31) & 255);
         const reply = await a.streams.call(b.peers.self, RAW_PROTOCOLS.notices, request, CALL);
         expect(Buffer.compare(Buffer.from(reply), request)).toBe(0);
       });
-      it('keeps many calls apart, more than may be outstanding, answered out of order', async () => {
+      it('matches out-of-order replies to their calls, also above the concurrency limit', async () => {
         b.streams.handle(RAW_PROTOCOLS.charter, async (_from, request) => {
           await new Promise((resolve) => setTimeout(resolve, (request[0]! * 7) % 20));
           return Buffer.alloc(5_000 + request[0]!, request[0]!);
@@ -148,7 +148,7 @@ export function networkContract(name: string, create: (pops: number) => Promise<
         });
         expect(await Promise.all(calls)).toEqual(Array.from({ length: 100 }, () => true));
       });
-      it('never has more calls at a handler from one peer than the protocol allows', async () => {
+      it("limits concurrent calls from one peer to the protocol's concurrency", async () => {
         let now = 0;
         let most = 0;
         b.streams.handle(RAW_PROTOCOLS.catalogue, async () => {
@@ -166,7 +166,7 @@ export function networkContract(name: string, create: (pops: number) => Promise<
         expect(most).toBeLessThanOrEqual(RAW_PROTOCOLS.catalogue.concurrency);
         expect(most).toBeGreaterThan(1);
       });
-      it('refuses a request above the cap before it is sent', async () => {
+      it('rejects an oversized request without sending it', async () => {
         let called = false;
         b.streams.handle(RAW_PROTOCOLS.name, async () => {
           called = true;
@@ -178,7 +178,7 @@ export function networkContract(name: string, create: (pops: number) => Promise<
         });
         expect(called).toBe(false);
       });
-      it('turns an oversized answer into a refusal, and the lane lives on', async () => {
+      it('fails only the affected call when a reply is too large', async () => {
         b.streams.handle(
           RAW_PROTOCOLS.name,
           async () => new Uint8Array(RAW_PROTOCOLS.name.reply.maxBytes + 1),
@@ -194,7 +194,7 @@ export function networkContract(name: string, create: (pops: number) => Promise<
           1,
         );
       });
-      it('passes on the code of a PresageError, and hides any other error', async () => {
+      it('forwards the code of a PresageError but hides other errors', async () => {
         b.streams.handle(RAW_PROTOCOLS.replica, async () => {
           throw new PresageError('CONTENT_FORBIDDEN', 'not for you');
         });
@@ -211,14 +211,14 @@ export function networkContract(name: string, create: (pops: number) => Promise<
         await expect(hidden).rejects.toMatchObject({ code: 'PEER_REFUSED', data: { code: 'INTERNAL' } });
         await expect(hidden).rejects.not.toThrow('/secret/path');
       });
-      it('says PEER_BUSY where nobody handles the protocol yet', async () => {
+      it('throws PEER_BUSY if the peer has no handler yet', async () => {
         await expect(
           a.streams.call(c.peers.self, RAW_PROTOCOLS.charter, new Uint8Array(), CALL),
         ).rejects.toMatchObject({
           code: 'PEER_BUSY',
         });
       });
-      it('gives up at the deadline and when called off, and the lane lives on', async () => {
+      it('fails only the affected call on timeout or cancellation', async () => {
         let release: (() => void) | undefined;
         b.streams.handle(RAW_PROTOCOLS.name, async (_from, request) => {
           if (request.length > 0) await new Promise<void>((resolve) => (release = resolve));
@@ -245,17 +245,17 @@ export function networkContract(name: string, create: (pops: number) => Promise<
           new Uint8Array([9]),
         );
       });
-      it('does not know a stranger', async () => {
+      it('throws PEER_UNKNOWN for an unknown peer', async () => {
         await expect(
-          a.streams.call(STRANGER, RAW_PROTOCOLS.name, new Uint8Array(), CALL),
+          a.streams.call(UNKNOWN_PEER, RAW_PROTOCOLS.name, new Uint8Array(), CALL),
         ).rejects.toMatchObject({
           code: 'PEER_UNKNOWN',
         });
       });
     });
 
-    describe('a PoP that goes away', () => {
-      it('fails the calls under way, is reported once, and is unknown from then on', async () => {
+    describe('Loss of a peer', () => {
+      it('fails current and later calls, and notifies watchers once', async () => {
         const changes: [PopId, boolean][] = [];
         const unwatch = a.peers.watch((peer, up) => changes.push([peer, up]));
         c.streams.handle(RAW_PROTOCOLS.charter, () => new Promise(() => undefined));

@@ -5,7 +5,7 @@ import { PERFECT, VirtualNetwork } from '../../sim/world/links.ts';
 import { ClusterNetwork } from '../../sim/world/network.ts';
 import { networkContract } from './suite.ts';
 
-/** Real ms between two steps of virtual time, and how far one goes: the suite waits in real time. */
+/** Virtual time advances by `VIRTUAL_MS` every `STEP_MS` of real time, because the suite uses real timers. */
 const STEP_MS = 2;
 const VIRTUAL_MS = 20;
 const SETTLE_STEPS = 5_000;
@@ -14,7 +14,9 @@ networkContract('the simulated network', async (count) => {
   const clock = new VirtualClock();
   const links = new VirtualNetwork(clock, seededRandom(1), PERFECT);
   const network = new ClusterNetwork(links, {
-    ...{ clock, random: seededRandom(2), revocations: { read: readRevocations } },
+    clock,
+    random: seededRandom(2),
+    revocations: { read: readRevocations },
   });
   let running = true;
   const goOn = async (): Promise<void> => {

@@ -19,7 +19,7 @@ import {
   type TestPop,
   until,
 } from './cluster.ts';
-import { admissionFrame, dial, openAdmission, type Stranger, startStranger } from './stranger.ts';
+import { admissionFrame, dial, openAdmission, type RawPeer, startRawPeer } from './raw-peer.ts';
 
 const closing: (() => Promise<unknown>)[] = [];
 afterEach(async () => {
@@ -30,28 +30,28 @@ const pop = async (operator: Operator, options: Parameters<typeof startPop>[1] =
   closing.push(() => started.close());
   return started;
 };
-const stranger = async (options: Parameters<typeof startStranger>[0] = {}): Promise<Stranger> => {
-  const started = await startStranger(options);
+const rawPeer = async (options: Parameters<typeof startRawPeer>[0] = {}): Promise<RawPeer> => {
+  const started = await startRawPeer(options);
   closing.push(async () => started.stop());
   return started;
 };
 const firstAddress = (of: TestPop): string => of.addresses()[0] ?? '';
 
-describe('an uncertified peer', () => {
-  it('with stock gossipsub gets no peer, subscription or message, and is closed', async () => {
+describe('Admission of unauthenticated peers', () => {
+  it('denies a peer all other protocols and disconnects it at the deadline', async () => {
     const operator = createOperator();
     const first = await pop(operator);
     const second = await pop(operator, { bootstrap: first.addresses() });
-    const heard: string[] = [];
+    const received: string[] = [];
     for (const each of [first, second]) {
       each.gossip.subscribe(RAW_TOPICS.notices, (author) => {
-        heard.push(author);
+        received.push(author);
         return { verdict: 'accept' };
       });
     }
     await until('two PoPs connected', () => first.peers.connected().length === 1);
 
-    const rogue = await stranger();
+    const rogue = await rawPeer();
     const topic = topicName(RAW_TOPICS.notices, operator.genesis);
     const overheard: string[] = [];
     rogue.services.pubsub.subscribe(topic);
@@ -75,16 +75,16 @@ describe('an uncertified peer', () => {
     }
     await rogue.services.pubsub.publish(topic, Buffer.from('evil'));
     await pause(300);
-    expect(heard).toEqual([]);
+    expect(received).toEqual([]);
     await first.gossip.publish(RAW_TOPICS.notices, Buffer.from('among ourselves'));
-    await until('the admitted peer heard it', () => heard.length === 1);
-    expect(heard).toEqual([first.self]);
+    await until('the admitted peer received it', () => received.length === 1);
+    expect(received).toEqual([first.self]);
     expect(overheard).toEqual([]);
     expect(rogue.services.pubsub.getPeers()).toEqual([]);
     expect(rogue.services.pubsub.getSubscribers(topic)).toEqual([]);
     expect(first.peers.connected()).toEqual([second.self]);
 
-    await until('the stranger is closed', () => connection.status !== 'open');
+    await until('the peer is disconnected', () => connection.status !== 'open');
     expect(performance.now() - opened).toBeGreaterThan(4_000);
     await until(
       'the deadline is counted',
@@ -92,12 +92,12 @@ describe('an uncertified peer', () => {
     );
   });
 
-  it('is told why when it shows a foreign certificate', async () => {
+  it('sends the error code to a peer with a certificate of another cluster', async () => {
     const operator = createOperator();
     const other = createOperator();
     const first = await pop(operator);
     const key = newKey();
-    const rogue = await stranger({ key });
+    const rogue = await rawPeer({ key });
     const connection = await dial(rogue, firstAddress(first));
     const { stream, received } = await openAdmission(connection);
     stream.send(admissionFrame(0, certify(other, key)));
@@ -115,10 +115,10 @@ describe('an uncertified peer', () => {
     ['an extension type', () => [Buffer.from([0, 3, 0xd4, 0x01, 0x00])]],
     ['an empty certificate', () => [admissionFrame(0, Buffer.alloc(0))]],
   ];
-  it.each(hostile)('that sends %s is closed at once', async (_name, frames) => {
+  it.each(hostile)('immediately disconnects a peer that sends %s', async (_name, frames) => {
     const operator = createOperator();
     const first = await pop(operator);
-    const rogue = await stranger();
+    const rogue = await rawPeer();
     const connection = await dial(rogue, firstAddress(first));
     const { stream } = await openAdmission(connection);
     for (const frame of frames(operator)) stream.send(frame);
@@ -128,9 +128,9 @@ describe('an uncertified peer', () => {
       expect(first.metrics.total('admissions_total', { result })).toBe(0);
   });
 
-  it('that sends half a frame and falls silent is closed after the deadline', async () => {
+  it('disconnects a peer at the deadline if it sends only half a frame', async () => {
     const first = await pop(createOperator());
-    const rogue = await stranger();
+    const rogue = await rawPeer();
     const connection = await dial(rogue, firstAddress(first));
     const { stream } = await openAdmission(connection);
     stream.send(Buffer.from([1, 0, 0x92]));
@@ -141,10 +141,10 @@ describe('an uncertified peer', () => {
     );
   });
 
-  it('cannot hold more than 32 connections open among all strangers, and a PoP still comes in after them', async () => {
+  it('limits unauthenticated connections to 32, and still admits a PoP afterwards', async () => {
     const operator = createOperator();
     const first = await pop(operator);
-    const rogues = await Promise.all(Array.from({ length: 5 }, () => stranger()));
+    const rogues = await Promise.all(Array.from({ length: 5 }, () => rawPeer()));
     const connections: Connection[] = [];
     for (const rogue of rogues) {
       for (let i = 0; i < 8; i += 1) {
@@ -156,12 +156,12 @@ describe('an uncertified peer', () => {
     const open = connections.filter(({ status }) => status === 'open').length;
     expect(open).toBeLessThanOrEqual(32);
     const second = await pop(operator, { bootstrap: first.addresses() });
-    await until('the PoP is in', () => second.peers.connected().length === 1);
+    await until('a PoP is admitted', () => second.peers.connected().length === 1);
   });
 });
 
-describe('a certificate', () => {
-  /** What a PoP with that certificate comes to at one that is in order. */
+describe('Admission by certificate', () => {
+  /** Expects `first` to reject the dialing peer with `code`. */
   const outcome = async (dialler: TestPop | undefined, first: TestPop, code: string) => {
     await until(`refused with ${code}`, () => first.metrics.total('admissions_total', { result: code }) > 0);
     expect(first.peers.connected()).toEqual([]);
@@ -169,34 +169,34 @@ describe('a certificate', () => {
     expect(first.metrics.total('admissions_total', { result: 'OK' })).toBe(0);
   };
 
-  it('of another cluster is refused', async () => {
+  it('rejects a certificate of another cluster', async () => {
     const operator = createOperator();
     const first = await pop(operator);
     const second = await pop(createOperator(), { bootstrap: first.addresses() });
     await outcome(second, first, 'ADMIT_CERTIFICATE');
   });
 
-  it('that was stolen does not fit another key', async () => {
+  it('rejects a certificate that belongs to another key', async () => {
     const operator = createOperator();
     const first = await pop(operator);
     const stolen = certify(operator, newKey());
-    const rogue = await stranger();
+    const rogue = await rawPeer();
     const { stream } = await openAdmission(await dial(rogue, firstAddress(first)));
     stream.send(admissionFrame(0, stolen));
     await outcome(undefined, first, 'ADMIT_IDENTITY');
   });
 
-  it('that has expired is refused', async () => {
+  it('rejects an expired certificate', async () => {
     const operator = createOperator();
     const first = await pop(operator);
     const key = newKey();
-    const rogue = await stranger({ key });
+    const rogue = await rawPeer({ key });
     const { stream } = await openAdmission(await dial(rogue, firstAddress(first)));
     stream.send(admissionFrame(0, certify(operator, key, { notBefore: 1, expiry: Date.now() - 1 })));
     await outcome(undefined, first, 'ADMIT_EXPIRED');
   });
 
-  it('that was revoked is refused, and a revocation closes what is open', async () => {
+  it('disconnects a revoked PoP everywhere and rejects its reconnects', async () => {
     const operator = createOperator();
     const first = await pop(operator);
     const third = await pop(operator, { bootstrap: first.addresses() });
@@ -217,11 +217,11 @@ describe('a certificate', () => {
       operator.key,
     );
     first.revoke(list);
-    await until('shut out', () => !first.peers.connected().includes(second.self));
+    await until('disconnected', () => !first.peers.connected().includes(second.self));
     expect(down).toEqual([second.self]);
     expect(first.certificateOf(second.self)).toBeUndefined();
-    // The list reaches the others through the peer exchange, at the latest on the next beat.
-    await until('shut out everywhere', () => !third.peers.connected().includes(second.self));
+    // The peer exchange carries the list to the third PoP.
+    await until('disconnected everywhere', () => !third.peers.connected().includes(second.self));
     await pause(1500);
     expect(first.peers.connected()).toEqual([third.self]);
     await expect(
@@ -229,7 +229,7 @@ describe('a certificate', () => {
     ).rejects.toMatchObject({ code: 'PEER_UNKNOWN' });
   });
 
-  it('lets its PoP in, and its fields are known to all', async () => {
+  it('admits a PoP with a valid certificate and exposes its fields', async () => {
     const operator = createOperator();
     const key = newKey();
     const first = await pop(operator);

@@ -9,7 +9,7 @@ import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 
-/** An operator with a key, who founds clusters and certifies PoPs. */
+/** An operator's key and cluster. */
 export interface Operator {
   readonly key: KeyObject;
   readonly cluster: Cluster;
@@ -100,7 +100,7 @@ export function testLog(fields: Record<string, unknown> = {}): Log {
   };
 }
 
-/** What a PoP without a transfer port says of it. */
+/** Options of a PoP without a transfer port. */
 export const NO_TRANSFER = {
   transfer: { fingerprint: 'ab'.repeat(32), address: undefined, addresses: [] },
 };
@@ -131,7 +131,7 @@ export async function startPop(
   return Object.assign(network, { key, metrics });
 }
 
-/** Waits until `condition` holds; fails naming what was waited for. The deadline is for a slow machine under load. */
+/** Waits until `condition` is true, and returns the elapsed ms. The default timeout allows for a loaded machine. */
 export async function until(what: string, condition: () => boolean, withinMs = 60_000): Promise<number> {
   const began = performance.now();
   while (!condition()) {

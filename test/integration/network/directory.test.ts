@@ -1,6 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { createDirectory } from '../../../node/network/directory.ts';
+import { Directory } from '../../../node/network/directory.ts';
 import { verifyPeerRecord } from '../../../protocol/membership/peer-record.ts';
 import { popIdOf } from '../../../protocol/membership/pop-key.ts';
 import { certify, createOperator } from './cluster.ts';
@@ -12,20 +12,21 @@ const certificate = certify(operator, privateKey);
 
 /** A PoP that starts at `now`, with a new certificate for transfers. */
 function start(now: number, fingerprint: string) {
-  const directory = createDirectory(
+  const directory = new Directory(
     { self: popIdOf(privateKey), privateKey, certificate, operatorKey, genesis: operator.genesis },
     { now: () => now, learned: () => undefined, revoked: () => undefined },
   );
   directory.setOwn({ addresses: [], transfer: { fingerprint: fingerprint.repeat(32), addresses: [] } });
-  const own = () => verifyPeerRecord(directory.exchange(false).cards[0]!, operatorKey, operator.genesis, now);
+  const own = () =>
+    verifyPeerRecord(directory.exchange(false).records[0]!, operatorKey, operator.genesis, now);
   return { directory, own };
 }
 
-describe('the record of a PoP', () => {
-  it('replaces the one of an earlier start, even if the clock was ahead then', () => {
+describe('Directory', () => {
+  it('supersedes its peer record from an earlier run whose clock was ahead', () => {
     const now = Date.now();
     const before = start(now + 60_000, 'aa');
-    const [old] = before.directory.exchange(false).cards;
+    const [old] = before.directory.exchange(false).records;
     const after = start(now, 'bb');
     expect(after.own().sequence).toBeLessThan(before.own().sequence);
     after.directory.learn(old!);

@@ -43,8 +43,8 @@ const cluster = async (count: number): Promise<TestPop[]> => {
   return all;
 };
 
-describe('a cluster', () => {
-  it('of eight learns of each other from one bootstrap address', async () => {
+describe('Mesh', () => {
+  it('discovers all of eight PoPs from one bootstrap address', async () => {
     const all = await cluster(8);
     for (const pop of all) {
       expect(new Set(pop.known())).toEqual(
@@ -53,42 +53,42 @@ describe('a cluster', () => {
     }
   });
 
-  it('of fifteen on one address hears everything that any of them says', async () => {
+  it('delivers gossip among fifteen PoPs that share one address', async () => {
     const all = await cluster(15);
-    const heard = new Map<string, Set<string>>();
+    const received = new Map<string, Set<string>>();
     for (const pop of all) {
       pop.gossip.subscribe(RAW_TOPICS.summary, (author, bytes) => {
         const key = `${author} ${bytes[0]}`;
-        heard.set(key, (heard.get(key) ?? new Set()).add(pop.self));
+        received.set(key, (received.get(key) ?? new Set()).add(pop.self));
         return { verdict: 'accept' };
       });
     }
     for (const pop of all) pop.gossip.subscribe(RAW_TOPICS.notices, () => ({ verdict: 'accept' }));
     const first = all[0]!;
     const sent = (topic: string) => first.metrics.total('gossip_published_bytes_total', { topic });
-    // Meshes form from heartbeat to heartbeat, and what is said before may not reach all: so it is said again.
+    // Gossipsub builds its mesh over several heartbeats and loses earlier messages, so publish until all have one.
     let toMesh = 0;
     for (const [i, pop] of all.entries()) {
-      const everyone = () => heard.get(`${pop.self} ${i}`)?.size === 14;
+      const everyone = () => received.get(`${pop.self} ${i}`)?.size === 14;
       let bytes = 0;
       for (let attempt = 0; attempt < 30 && !(everyone() && bytes > 0); attempt += 1) {
         const before = sent('summary');
         await pop.gossip.publish(RAW_TOPICS.summary, new Uint8Array(10_000).fill(i));
         bytes = pop === first ? sent('summary') - before : 1;
         const deadline = Date.now() + 3_000;
-        await until('all heard it, or it is time to say it again', () => everyone() || Date.now() > deadline);
+        await until('delivered to all, or due for a retry', () => everyone() || Date.now() > deadline);
       }
       expect(everyone()).toBe(true);
       if (pop === first) toMesh = bytes;
     }
-    // A flooded topic goes to every subscriber at once; any other to the mesh, which hands it on.
+    // The author sends a flooded topic to every subscriber, and other topics only to its mesh peers.
     await first.gossip.publish(RAW_TOPICS.notices, new Uint8Array(100));
     expect(sent('notices')).toBe(14 * 100);
     expect(toMesh).toBeGreaterThan(0);
     expect(toMesh).toBeLessThan(14 * 10_000);
   }, 300_000);
 
-  it('whose bootstrap PoP starts last comes together by itself', async () => {
+  it('connects when the bootstrap PoP starts last', async () => {
     const operator = createOperator();
     const key = newKey();
     const listen = `/ip4/127.0.0.1/tcp/${await freePort()}`;
@@ -99,7 +99,7 @@ describe('a cluster', () => {
     await until('connected', () => early.peers.connected().length === 1);
   });
 
-  it('takes back a PoP that died and returned, and loses no other connection', async () => {
+  it('reconnects to a restarted PoP without losing other connections', async () => {
     const operator = createOperator();
     const first = await start(operator);
     const listen = `/ip4/127.0.0.1/tcp/${await freePort()}`;
@@ -112,23 +112,23 @@ describe('a cluster', () => {
     await second.close();
     closing.delete(second);
     await until('noticed', () => first.peers.connected().length === 1);
-    // The one that returns knows nobody: the others come to it.
+    // The restarted PoP has no bootstrap list, so its peers must dial it.
     const back = await start(operator, { privateKey: second.key, listen: [listen] });
     await until('back', () => [first, back, third].every((pop) => pop.peers.connected().length === 2));
     expect(changes).toEqual([
       [second.self, false],
       [second.self, true],
     ]);
-    let heard = 0;
+    let received = 0;
     back.gossip.subscribe(RAW_TOPICS.notices, () => {
-      heard += 1;
+      received += 1;
       return { verdict: 'accept' };
     });
-    for (let i = 0; i < 400 && heard === 0; i += 1) {
+    for (let i = 0; i < 400 && received === 0; i += 1) {
       await first.gossip.publish(RAW_TOPICS.notices, Buffer.from(`are you there ${i}`));
       await pause(100);
     }
-    expect(heard).toBeGreaterThan(0);
+    expect(received).toBeGreaterThan(0);
     back.streams.handle(RAW_PROTOCOLS.name, async () => Uint8Array.of(1));
     const answer = await first.streams.call(back.self, RAW_PROTOCOLS.name, new Uint8Array(), {
       deadlineMs: 60_000,
@@ -136,7 +136,7 @@ describe('a cluster', () => {
     expect(answer).toHaveLength(1);
   });
 
-  it('survives a bootstrap list that names oneself and nobody', async () => {
+  it('tolerates its own address and dead addresses in the bootstrap list', async () => {
     const operator = createOperator();
     const key = newKey();
     const listen = `/ip4/127.0.0.1/tcp/${await freePort()}`;
@@ -150,16 +150,16 @@ describe('a cluster', () => {
     expect(pop.peers.connected()).toEqual([]);
   });
 
-  it('meets over IPv6 too', async () => {
+  it('connects over IPv6', async () => {
     const operator = createOperator();
     const first = await start(operator, { listen: ['/ip6/::1/tcp/0'] });
     const second = await start(operator, { listen: ['/ip6/::1/tcp/0'], bootstrap: first.addresses() });
     await until('connected', () => first.peers.connected().includes(second.self));
   });
 
-  it('comes together again after a restart from the cards it remembers, with no bootstrap list', async () => {
+  it('reconnects after a restart from stored peer records alone', async () => {
     const operator = createOperator();
-    const cards: Uint8Array[] = [];
+    const records: Uint8Array[] = [];
     const key = newKey();
     const network = await startNetwork(
       {
@@ -175,18 +175,18 @@ describe('a cluster', () => {
         metrics: recorder(),
         clock: realClock,
         random: systemRandom,
-        onCard: (_pop, card) => cards.push(card),
+        onPeerRecord: (_pop, record) => records.push(record),
       },
     );
     const second = await start(operator, { bootstrap: network.addresses() });
-    await until('card learned', () => cards.length > 0);
+    await until('record learned', () => records.length > 0);
     await network.close();
     await until('gone', () => second.peers.connected().length === 0);
-    const back = await start(operator, { privateKey: key, known: [Buffer.from('garbage'), ...cards] });
+    const back = await start(operator, { privateKey: key, known: [Buffer.from('garbage'), ...records] });
     await until('back', () => back.peers.connected().includes(second.self));
   });
 
-  it('is told in words when the port is taken or its own certificate is not in order', async () => {
+  it('fails to start if the port is in use or the certificate belongs to another key', async () => {
     const operator = createOperator();
     const first = await start(operator);
     const listen = (first.addresses()[0] ?? '').replace(/\/p2p\/.*/, '');
@@ -197,7 +197,7 @@ describe('a cluster', () => {
     ).rejects.toMatchObject({ code: 'ADMIT_IDENTITY' });
   });
 
-  it('keeps out a PoP whose clock is wrong, and takes it in when the clock is mended', async () => {
+  it('connects a PoP with a wrong clock only after the clock is corrected', async () => {
     const operator = createOperator();
     const first = await start(operator);
     let skewMs = 3 * 3_600_000;
@@ -219,7 +219,7 @@ describe('a cluster', () => {
         random: systemRandom,
       },
     );
-    // By its clock every certificate of the cluster has expired, its own too.
+    // According to its clock, all certificates have expired, including its own.
     await pause(1500);
     expect(network.peers.connected()).toEqual([]);
     expect(network.certificateOf(network.self)?.pop).toBe(network.self);

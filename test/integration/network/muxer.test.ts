@@ -5,10 +5,13 @@ import { guardedYamux } from '../../../node/network/muxer.ts';
 import { until } from './cluster.ts';
 
 const quiet = Object.assign(() => undefined, {
-  ...{ trace: () => undefined, error: () => undefined, enabled: false, newScope: () => quiet },
+  trace: () => undefined,
+  error: () => undefined,
+  enabled: false,
+  newScope: () => quiet,
 }) as unknown as MessageStream['log'];
 
-/** One end of a connection in memory; what is sent arrives at the other end in a later turn. */
+/** One end of an in-memory connection. Data arrives in a later turn of the event loop. */
 class End extends EventTarget {
   readonly direction: 'inbound' | 'outbound';
   readonly log = quiet;
@@ -33,7 +36,7 @@ class End extends EventTarget {
   }
 }
 
-/** Two muxers joined; streams that the second is opened are in `opened`. */
+/** Connects two muxers. `opened` lists the streams that the remote one has accepted. */
 function joined() {
   const [near, far] = [new End('outbound'), new End('inbound')];
   near.other = far;
@@ -46,13 +49,13 @@ function joined() {
   remote.addEventListener('stream', ({ detail }) => {
     opened.push(detail);
     detail.addEventListener('message', ({ data }) => {
-      received.push(data instanceof Uint8Array ? data.slice() : data.slice());
+      received.push(data.slice());
     });
   });
   return { muxer, near, far, opened, bytes: () => Buffer.concat(received) };
 }
 
-/** Yamux frames of a type in what an end has sent: 0 data, 1 window updates. */
+/** Counts the yamux frames of one type that `end` has sent: 0 for data, 1 for window updates. */
 function frames(end: End, type: number): number {
   const all = Buffer.concat(end.sent);
   let count = 0;
@@ -63,21 +66,21 @@ function frames(end: End, type: number): number {
   return count;
 }
 
-describe('the muxer', () => {
-  it('sends the frames of one turn together', async () => {
+describe('guardedYamux', () => {
+  it('batches the frames of one event loop turn', async () => {
     const { muxer, near, bytes } = joined();
     const stream = await muxer.createStream();
     await until('the stream is open', () => near.sent.length > 0);
     const before = near.sent.length;
     const pieces = Array.from({ length: 50 }, () => randomBytes(100));
     for (const piece of pieces) stream.send(piece);
-    await until('all has come', () => bytes().length === 5_000);
+    await until('all data has arrived', () => bytes().length === 5_000);
     expect(bytes().equals(Buffer.concat(pieces))).toBe(true);
     expect(near.sent.length - before).toBe(1);
     expect(frames(near, 0)).toBe(50);
   });
 
-  it('does not make what is long wait', async () => {
+  it('sends large frames immediately', async () => {
     const { muxer, near } = joined();
     const stream = await muxer.createStream();
     await until('the stream is open', () => near.sent.length > 0);
@@ -86,7 +89,7 @@ describe('the muxer', () => {
     expect(near.sent.length - before).toBe(1);
   });
 
-  it('updates a window for many small frames at once, and so that any amount passes', async () => {
+  it('batches window updates without stalling large transfers', async () => {
     const { muxer, near, far, bytes } = joined();
     const stream = await muxer.createStream();
     await until('the stream is open', () => near.sent.length > 0);
@@ -95,19 +98,19 @@ describe('the muxer', () => {
       stream.send(piece);
       await new Promise((resolve) => setImmediate(resolve));
     }
-    await until('all has come', () => bytes().length === 20_000);
-    // One opened the stream.
+    await until('all data has arrived', () => bytes().length === 20_000);
+    // One window update acknowledges the new stream.
     expect(frames(far, 1)).toBeLessThanOrEqual(1);
 
     const large = randomBytes(3_000_000);
     for (let at = 0; at < large.length; at += 100_000) {
       if (!stream.send(large.subarray(at, at + 100_000))) await stream.onDrain();
     }
-    await until('all of it has come', () => bytes().length === 3_020_000);
+    await until('all data has arrived', () => bytes().length === 3_020_000);
     expect(bytes().subarray(20_000).equals(large)).toBe(true);
   });
 
-  it('sends what was gathered before it closes', async () => {
+  it('flushes the last batch before it closes', async () => {
     const { muxer, near, bytes } = joined();
     const stream = await muxer.createStream();
     await until('the stream is open', () => near.sent.length > 0);
@@ -115,6 +118,6 @@ describe('the muxer', () => {
     const before = frames(near, 0);
     await muxer.close();
     expect(frames(near, 0)).toBe(before + 1);
-    await until('it has come', () => bytes().length === 100);
+    await until('all data has arrived', () => bytes().length === 100);
   });
 });

@@ -3,14 +3,14 @@ import { connect } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
 import { collectGarbage } from '../../collect-garbage.ts';
 import { createOperator, pause, startPop, type TestPop, until } from './cluster.ts';
-import { dial, type Stranger, startStranger } from './stranger.ts';
+import { dial, type RawPeer, startRawPeer } from './raw-peer.ts';
 
 const pops: TestPop[] = [];
-const strangers: Stranger[] = [];
+const rawPeers: RawPeer[] = [];
 afterEach(async () => {
   await Promise.all([
     ...pops.splice(0).map((pop) => pop.close()),
-    ...strangers.splice(0).map((s) => s.stop()),
+    ...rawPeers.splice(0).map((s) => s.stop()),
   ]);
 });
 const start = async (...args: Parameters<typeof startPop>) => {
@@ -20,8 +20,8 @@ const start = async (...args: Parameters<typeof startPop>) => {
 };
 const portOf = (pop: TestPop) => Number(/\/tcp\/(\d+)/.exec(pop.addresses()[0] ?? '')?.[1]);
 
-/** Sends bytes to a port and closes, or leaves the connection open for a while. */
-function throwAt(port: number, bytes: Uint8Array, stay: boolean): Promise<void> {
+/** Sends bytes to a port. Closes the connection immediately, or after 300 ms with `stay`. */
+function sendRaw(port: number, bytes: Uint8Array, stay: boolean): Promise<void> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1', () => {
       socket.write(bytes, () => {
@@ -34,7 +34,7 @@ function throwAt(port: number, bytes: Uint8Array, stay: boolean): Promise<void> 
   });
 }
 
-describe('the listening port', () => {
+describe('libp2p listener', () => {
   const MULTISTREAM = Buffer.from('\x13/multistream/1.0.0\n');
   const hostile: [string, () => Uint8Array][] = [
     ['nothing', () => new Uint8Array()],
@@ -63,40 +63,40 @@ describe('the listening port', () => {
       () => Buffer.concat([MULTISTREAM, Buffer.from('\x07/noise\n'), randomBytes(5_000)]),
     ],
   ];
-  it('bears whatever is thrown at it, and goes on', async () => {
+  it('keeps admitting PoPs after malformed handshakes', async () => {
     const operator = createOperator();
     const victim = await start(operator);
     for (const [, bytes] of hostile) {
-      await Promise.all([0, 1, 2, 3].map((i) => throwAt(portOf(victim), bytes(), i % 2 === 0)));
+      await Promise.all([0, 1, 2, 3].map((i) => sendRaw(portOf(victim), bytes(), i % 2 === 0)));
     }
     const second = await start(operator, { bootstrap: victim.addresses() });
-    await until('a PoP comes in', () => victim.peers.connected().includes(second.self));
+    await until('a PoP is admitted', () => victim.peers.connected().includes(second.self));
   });
 
-  it('bears random bytes inside an encrypted connection', async () => {
+  it('survives random bytes inside an encrypted connection', async () => {
     const operator = createOperator();
     const victim = await start(operator);
-    const rogue = await startStranger();
-    strangers.push(rogue);
+    const rogue = await startRawPeer();
+    rawPeers.push(rogue);
     for (let i = 0; i < 20; i += 1) {
       const connection = await dial(rogue, victim.addresses()[0] ?? '');
       const raw = connection as unknown as { maConn: { send(bytes: Uint8Array): boolean } };
       raw.maConn.send(randomBytes(1 + i * 50));
-      // A header that looks right goes further: type, flags, stream and length at random.
+      // A header with a valid version reaches deeper into the yamux parser.
       raw.maConn.send(Buffer.concat([Buffer.from([0, i % 5, 0, i % 16]), randomBytes(8)]));
       await pause(20);
       await connection.close().catch(() => undefined);
     }
     const second = await start(operator, { bootstrap: victim.addresses() });
-    await until('a PoP comes in', () => victim.peers.connected().includes(second.self));
+    await until('a PoP is admitted', () => victim.peers.connected().includes(second.self));
     expect(victim.peers.connected()).toEqual([second.self]);
   });
 
-  it('bears a peer that opens and resets streams as fast as it can', async () => {
+  it('uses bounded memory while a peer rapidly opens and resets streams', async () => {
     const operator = createOperator();
     const victim = await start(operator);
-    const rogue = await startStranger();
-    strangers.push(rogue);
+    const rogue = await startRawPeer();
+    rawPeers.push(rogue);
     const connection = await dial(rogue, victim.addresses()[0] ?? '');
     collectGarbage();
     const before = process.memoryUsage();
@@ -113,6 +113,6 @@ describe('the listening port', () => {
     const held = ({ heapUsed, external }: NodeJS.MemoryUsage) => heapUsed + external;
     expect(held(after) - held(before)).toBeLessThan(20 << 20);
     const second = await start(operator, { bootstrap: victim.addresses() });
-    await until('a PoP comes in', () => victim.peers.connected().includes(second.self));
+    await until('a PoP is admitted', () => victim.peers.connected().includes(second.self));
   });
 });

@@ -24,7 +24,7 @@ function encodeFrame(call: number, kind: number, payload: Uint8Array): Buffer {
   return out;
 }
 
-/** Cuts `bytes` at the given places, as a network might; some pieces come together in one list. */
+/** Splits `bytes` at the given offsets. Every third piece is a list of two arrays, as libp2p may deliver. */
 function pieces(bytes: Buffer, cuts: readonly number[]): (Uint8Array | Uint8Array[])[] {
   const places = [...new Set(cuts.map((cut) => cut % (bytes.length + 1)))].sort((a, b) => a - b);
   const out: (Uint8Array | Uint8Array[])[] = [];
@@ -38,8 +38,8 @@ function pieces(bytes: Buffer, cuts: readonly number[]): (Uint8Array | Uint8Arra
   return out;
 }
 
-describe('frames', () => {
-  it('come out whole and in order however they are cut', () => {
+describe('frameReader', () => {
+  it('returns whole frames in order, however the data is split', () => {
     fc.assert(
       fc.property(frames, fc.array(fc.nat(10_000), { maxLength: 40 }), (sent, cuts) => {
         const received: { call: number; kind: number; payload: Uint8Array }[] = [];
@@ -57,7 +57,7 @@ describe('frames', () => {
       }),
     );
   });
-  it('of random bytes either come out within the limits or are refused with a code', () => {
+  it('enforces its limits or throws a coded error on random bytes', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 200 }), { maxLength: 10 }), (chunks) => {
         const reader = frameReader({

@@ -239,7 +239,6 @@ export class ClusterNetwork {
       known: () =>
         [...this.#cards.keys()].filter((pop) => pop !== node.pop && !node.revocations.revoked.has(pop)),
       addresses: () => [],
-      addBootstrap: () => undefined,
       revoke: (list) => this.#revoke(node, list),
       close: async () => {
         if (this.#lives(node)) this.leave(node.pop, false);

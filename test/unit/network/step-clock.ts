@@ -1,6 +1,6 @@
 import type { Clock } from '../../../protocol/ports/clock.ts';
 
-/** A clock that moves only when it is told to, and lets promises settle after each timer. */
+/** Returns a manually advanced clock that lets promises settle after each timer. */
 export function stepClock() {
   let now = 0;
   const timers = new Set<{ at: number; fn: () => void }>();
@@ -19,7 +19,7 @@ export function stepClock() {
   return {
     clock,
     pending: () => timers.size,
-    /** Fires what is due until then, in order. */
+    /** Fires all timers that are due by `untilMs`, in order. */
     async run(untilMs: number) {
       await settle();
       for (;;) {
@@ -32,7 +32,7 @@ export function stepClock() {
       }
       now = untilMs;
     },
-    /** Time passes while nothing can run, as when the event loop is blocked. */
+    /** Advances time without firing timers, like a blocked event loop. */
     block(ms: number) {
       now += ms;
     },

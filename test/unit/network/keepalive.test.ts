@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { createPulse } from '../../../node/network/keepalive.ts';
+import { createKeepAlive } from '../../../node/network/keepalive.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
@@ -10,8 +10,8 @@ const PEER = 'peer' as PopId;
 function world(answers: () => number | undefined) {
   const time = stepClock();
   const dead: number[] = [];
-  const state = { heard: 0, connected: true };
-  const pulse = createPulse({
+  const state = { received: 0, connected: true };
+  const keepAlive = createKeepAlive({
     clock: time.clock,
     random: seededRandom(1),
     connected: () => (state.connected ? [PEER] : []),
@@ -23,35 +23,35 @@ function world(answers: () => number | undefined) {
           return;
         }
         time.clock.after(delay, () => {
-          state.heard = time.clock.monotonic();
+          state.received = time.clock.monotonic();
           resolve();
         });
       }),
-    lastHeard: () => state.heard,
+    lastReceived: () => state.received,
     dead: () => {
       dead.push(time.clock.monotonic());
       state.connected = false;
     },
-    beat: () => undefined,
+    tick: () => undefined,
   });
-  pulse.up(PEER);
-  return { ...time, pulse, dead, state };
+  keepAlive.up(PEER);
+  return { ...time, keepAlive, dead, state };
 }
 
-describe('the pulse', () => {
-  it('takes the shortest of the last round trips, and not the one that opened the lane', async () => {
+describe('KeepAlive', () => {
+  it('reports the shortest recent round trip, ignoring the first ping', async () => {
     const times = [500, 40, 30, 60];
-    const { run, pulse } = world(() => times.shift() ?? 35);
+    const { run, keepAlive } = world(() => times.shift() ?? 35);
     await run(450);
-    expect(pulse.roundTripMs(PEER)).toBeUndefined();
+    expect(keepAlive.roundTripMs(PEER)).toBeUndefined();
     await run(2_000);
-    expect(pulse.roundTripMs(PEER)).toBe(30);
+    expect(keepAlive.roundTripMs(PEER)).toBe(30);
     await run(120_000);
-    expect(pulse.roundTripMs(PEER)).toBe(35);
-    pulse.down(PEER);
-    expect(pulse.roundTripMs(PEER)).toBeUndefined();
+    expect(keepAlive.roundTripMs(PEER)).toBe(35);
+    keepAlive.down(PEER);
+    expect(keepAlive.roundTripMs(PEER)).toBeUndefined();
   });
-  it('gives a peer up that says nothing for twenty seconds, and only then', async () => {
+  it('declares a peer dead only after twenty seconds of silence', async () => {
     let alive = true;
     const { run, dead } = world(() => (alive ? 20 : undefined));
     await run(60_000);
@@ -62,15 +62,15 @@ describe('the pulse', () => {
     expect(dead[0]).toBeGreaterThan(75_000);
     expect(dead[0]).toBeLessThan(90_000);
   });
-  it('keeps a peer whose pings drown in the data that it sends', async () => {
+  it('keeps a peer that sends data although its pings time out', async () => {
     const { run, dead, state, clock } = world(() => undefined);
     for (let at = 1_000; at <= 120_000; at += 1_000) {
-      state.heard = clock.monotonic();
+      state.received = clock.monotonic();
       await run(at);
     }
     expect(dead).toEqual([]);
   });
-  it('does not blame the peer for a silence during which it could not listen itself', async () => {
+  it('keeps a peer after the local event loop was blocked', async () => {
     const { run, dead, block } = world(() => 20);
     await run(30_000);
     block(60_000);

@@ -19,8 +19,8 @@ const libp2pKey = (key: KeyObject) => {
   );
 };
 
-/** A libp2p node as it comes, with stock identify and gossipsub: what anybody on the network can run. */
-export async function startStranger(options: { key?: KeyObject } = {}) {
+/** Starts a plain libp2p node with identify and gossipsub, as an attacker could. */
+export async function startRawPeer(options: { key?: KeyObject } = {}) {
   return createLibp2p({
     privateKey: libp2pKey(options.key ?? newKey()),
     addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
@@ -33,12 +33,12 @@ export async function startStranger(options: { key?: KeyObject } = {}) {
     },
   });
 }
-export type Stranger = Awaited<ReturnType<typeof startStranger>>;
+export type RawPeer = Awaited<ReturnType<typeof startRawPeer>>;
 
-export const dial = (stranger: Stranger, address: string): Promise<Connection> =>
-  stranger.dial(multiaddr(address));
+export const dial = (rawPeer: RawPeer, address: string): Promise<Connection> =>
+  rawPeer.dial(multiaddr(address));
 
-/** Opens the admission stream and collects what comes back. */
+/** Opens the admission stream and collects the received data. */
 export async function openAdmission(connection: Connection): Promise<{ stream: Stream; received: Buffer[] }> {
   const stream = await connection.newStream(ADMIT_PROTOCOL);
   const received: Buffer[] = [];

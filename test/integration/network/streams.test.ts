@@ -22,9 +22,9 @@ import {
   type TestPop,
   until,
 } from './cluster.ts';
-import { admissionFrame, openAdmission, type Stranger, startStranger } from './stranger.ts';
+import { admissionFrame, openAdmission, type RawPeer, startRawPeer } from './raw-peer.ts';
 
-/** For calls that are answered: the deadline only ends what hangs. */
+/** Options for calls that should not time out. */
 const PATIENT = { deadlineMs: 60_000 };
 
 const closing: (() => Promise<unknown>)[] = [];
@@ -32,12 +32,12 @@ afterEach(async () => {
   await Promise.all(closing.splice(0).map((close) => close()));
 });
 
-/** A peer with a valid certificate and a hostile mind: admitted, it speaks raw bytes. */
-async function traitor(
+/** Starts a malicious peer with a valid certificate. After admission, tests send raw bytes through it. */
+async function attacker(
   operator: Operator,
   victim: TestPop,
 ): Promise<{
-  node: Stranger;
+  node: RawPeer;
   connection: Connection;
   self: PopId;
   key: ReturnType<typeof newKey>;
@@ -45,7 +45,7 @@ async function traitor(
 }> {
   const key = newKey();
   const certificate = certify(operator, key);
-  const node = await startStranger({ key });
+  const node = await startRawPeer({ key });
   closing.push(async () => node.stop());
   const connection = await node.dial(multiaddr(victim.addresses()[0] ?? ''));
   const { stream, received } = await openAdmission(connection);
@@ -77,26 +77,26 @@ function frame(length: number, call: number, kind: number, payload: Uint8Array =
   return out;
 }
 
-describe('an admitted peer that misbehaves', () => {
+describe('Network with a malicious client', () => {
   const { charter } = RAW_PROTOCOLS;
   const garbage: [string, Buffer][] = [
     ['a frame above the cap', frame(charter.request.maxBytes + 1, 1, CALL)],
     ['a frame of four gigabytes', frame(0xffff_ffff, 1, CALL)],
     ['an unknown kind', frame(0, 1, 77)],
-    ['an answer nobody asked for', frame(3, 1, REPLY, Buffer.from('abc'))],
+    ['an unsolicited reply', frame(3, 1, REPLY, Buffer.from('abc'))],
     ['one call number twice', Buffer.concat([frame(0, 5, CALL), frame(0, 5, CALL)])],
     ['a cancellation with a body', frame(4, 1, CANCEL, Buffer.alloc(4))],
   ];
-  it.each(garbage)('loses the lane for %s; others are served', async (_name, bytes) => {
+  it.each(garbage)('aborts only the offending stream after %s', async (_name, bytes) => {
     const { operator, victim, honest } = await pair();
-    const { connection } = await traitor(operator, victim);
+    const { connection } = await attacker(operator, victim);
     victim.streams.handle(RAW_PROTOCOLS.charter, async () => {
       await pause(50);
       return Uint8Array.of(1);
     });
     const stream = await connection.newStream(charter.id);
     stream.send(bytes);
-    await until('the lane is cut', () => stream.status !== 'open');
+    await until('the stream is aborted', () => stream.status !== 'open');
     expect(victim.metrics.total('errors_total')).toBe(1);
     expect(
       await honest.streams.call(victim.self, RAW_PROTOCOLS.charter, new Uint8Array(), PATIENT),
@@ -104,13 +104,13 @@ describe('an admitted peer that misbehaves', () => {
     expect(connection.status).toBe('open');
   });
 
-  it('is told PEER_BUSY above twice the concurrency, and never occupies more of the handler', async () => {
+  it('replies PEER_BUSY to calls above twice the concurrency', async () => {
     const { operator, victim } = await pair();
-    const { connection } = await traitor(operator, victim);
-    let inWork = 0;
+    const { connection } = await attacker(operator, victim);
+    let inProgress = 0;
     const released = Promise.withResolvers<void>();
     victim.streams.handle(RAW_PROTOCOLS.catalogue, async () => {
-      inWork += 1;
+      inProgress += 1;
       await released.promise;
       return new Uint8Array();
     });
@@ -121,14 +121,14 @@ describe('an admitted peer that misbehaves', () => {
     };
     const refused = await collect(stream, send, 40 - allowed);
     expect(refused).toEqual(new Array(40 - allowed).fill(17));
-    expect(inWork).toBe(allowed);
+    expect(inProgress).toBe(allowed);
     expect(await collect(stream, released.resolve, allowed)).toEqual(new Array(allowed).fill(REPLY));
-    expect(inWork).toBe(allowed);
+    expect(inProgress).toBe(allowed);
   });
 
-  it('that asks and does not read does not make memory grow', async () => {
+  it('stops handling the calls of a peer that does not read the replies', async () => {
     const { operator, victim, honest } = await pair();
-    const { connection } = await traitor(operator, victim);
+    const { connection } = await attacker(operator, victim);
     let answered = 0;
     victim.streams.handle(RAW_PROTOCOLS.charter, async () => {
       answered += 1;
@@ -142,72 +142,72 @@ describe('an admitted peer that misbehaves', () => {
       if (call % 100 === 0) await pause(1);
     }
     await pause(500);
-    // What fits into the stream's window and the calls that may be in work, and no more.
+    // The stream's window and the limit on calls in progress bound this number.
     expect(answered).toBeLessThan(64);
     expect(
       await honest.streams.call(victim.self, RAW_PROTOCOLS.charter, new Uint8Array(), PATIENT),
     ).toHaveLength(PIECE_BYTES);
   });
 
-  it('cannot send a peer elsewhere, nor bring in what the operator has not certified', async () => {
+  it('rejects forged, foreign and malformed peer records', async () => {
     const { operator, victim, honest } = await pair();
-    const { connection, key, certificate, self } = await traitor(operator, victim);
+    const { connection, key, certificate, self } = await attacker(operator, victim);
     const stream = await connection.newStream(PEERS_PROTOCOL.id);
     const foreign = createOperator();
     const foreignKey = newKey();
     const honestCertificate = certify(operator, honest.key);
     const at = (address: string) => ({ addresses: [address], transfer: NO_TRANSFER.transfer });
-    const cards = [
-      // The honest PoP's certificate with addresses of the traitor's choice, signed by the traitor.
+    const records = [
+      // The honest PoP's certificate with addresses of the attacker's choice, signed by the attacker.
       signPeerRecord(honestCertificate, Date.now() + 1e6, at('/ip4/127.0.0.1/tcp/1'), key),
       signPeerRecord(certify(foreign, foreignKey), Date.now(), at('/ip4/127.0.0.1/tcp/1'), foreignKey),
       signPeerRecord(certificate, Date.now(), at('/ip4/127.0.0.1/tcp/1/p2p-circuit'), key),
       Buffer.from('garbage'),
     ];
-    const requests = cards.map((card, at) => {
-      const request = encode([[card], null]);
+    const requests = records.map((record, at) => {
+      const request = encode([[record], null]);
       return frame(request.length, at + 1, CALL, request);
     });
-    const kinds = await collect(stream, () => stream.send(Buffer.concat(requests)), cards.length);
-    expect(kinds).toEqual(cards.map(() => REPLY));
+    const kinds = await collect(stream, () => stream.send(Buffer.concat(requests)), records.length);
+    expect(kinds).toEqual(records.map(() => REPLY));
     expect(victim.metrics.total('errors_total', { code: 'ADMIT_CERTIFICATE' })).toBe(4);
     expect([...victim.known()].sort()).toEqual([honest.self, self].sort());
     await pause(1200);
     expect(victim.peers.connected()).toContain(honest.self);
   });
 
-  it('cannot make others listen to authors without a certificate, nor to oversized messages', async () => {
+  it('drops gossip that is oversized or whose author has no certificate', async () => {
     const { operator, victim, honest } = await pair();
-    const { node, connection } = await traitor(operator, victim);
-    const heard: PopId[] = [];
+    const { node, connection } = await attacker(operator, victim);
+    const received: PopId[] = [];
     victim.gossip.subscribe(RAW_TOPICS.notices, (author) => {
-      heard.push(author);
+      received.push(author);
       return { verdict: 'accept' };
     });
     const topic = topicName(RAW_TOPICS.notices, operator.genesis);
     node.services.pubsub.subscribe(topic);
     await node.services.identify.identify(connection);
-    await until('gossip meets', () => node.services.pubsub.getSubscribers(topic).length > 0);
+    await until('the subscription is known', () => node.services.pubsub.getSubscribers(topic).length > 0);
 
-    const outsider = await startStranger();
+    const outsider = await startRawPeer();
     closing.push(async () => outsider.stop());
     outsider.services.pubsub.subscribe(topic);
     await outsider.dial(node.getMultiaddrs()[0]!);
-    await until('the outsider is in the mesh of the traitor', () =>
+    await until('the outsider is in the mesh of the attacker', () =>
       node.services.pubsub.getSubscribers(topic).some((peer) => peer.equals(outsider.peerId)),
     );
-    // Meshes form from heartbeat to heartbeat, and what comes before is lost: so it is said until it is heard.
-    const insist = async (what: string, say: () => Promise<unknown>, heardOf: () => boolean) => {
-      for (let attempt = 0; attempt < 100 && !heardOf(); attempt += 1) {
-        await say();
+    // Gossipsub builds its mesh over several heartbeats and loses earlier messages, so publish until one arrives.
+    const insist = async (what: string, publish: () => Promise<unknown>, arrived: () => boolean) => {
+      for (let attempt = 0; attempt < 100 && !arrived(); attempt += 1) {
+        await publish();
         await pause(300);
       }
-      expect(heardOf(), what).toBe(true);
+      expect(arrived(), what).toBe(true);
     };
     const verdicts = (verdict: string) => victim.metrics.total('gossip_received_total', { verdict });
     await insist(
       'an author without a certificate is ignored',
-      () => outsider.services.pubsub.publish(topic, Buffer.from('through a traitor')),
+      () => outsider.services.pubsub.publish(topic, Buffer.from('through an attacker')),
       () => verdicts('ignore') > 0,
     );
     await insist(
@@ -215,32 +215,28 @@ describe('an admitted peer that misbehaves', () => {
       () => node.services.pubsub.publish(topic, new Uint8Array(RAW_TOPICS.notices.message.maxBytes + 1)),
       () => verdicts('reject') > 0,
     );
-    expect(heard).toEqual([]);
+    expect(received).toEqual([]);
     await insist(
-      'the honest one is heard',
+      'an honest message is delivered',
       () => honest.gossip.publish(RAW_TOPICS.notices, Buffer.from('honest')),
-      () => heard.includes(honest.self),
+      () => received.includes(honest.self),
     );
   });
 });
 
-describe('an answering peer that misbehaves', () => {
+describe('Network with a malicious server', () => {
   const { id, reply } = RAW_PROTOCOLS.charter;
   const answers: [string, (call: number) => Buffer, string][] = [
-    ['more than the cap', (call) => frame(reply.maxBytes + 1, call, REPLY), 'WIRE_TOO_LARGE'],
+    ['an oversized reply', (call) => frame(reply.maxBytes + 1, call, REPLY), 'WIRE_TOO_LARGE'],
     ['an unknown kind', (call) => frame(0, call, 99), 'WIRE_SCHEMA'],
-    ['a question', (call) => frame(0, call, CALL), 'WIRE_SCHEMA'],
-    ['a refusal that is a novel', (call) => frame(100_000, call, REFUSED), 'WIRE_TOO_LARGE'],
-    [
-      'an answer to another question',
-      (call) => frame(3, call + 1, REPLY, Buffer.from('abc')),
-      'PEER_TIMEOUT',
-    ],
-    ['half an answer', (call) => frame(1000, call, REPLY, Buffer.from('abc')), 'PEER_TIMEOUT'],
+    ['a request frame', (call) => frame(0, call, CALL), 'WIRE_SCHEMA'],
+    ['an oversized error', (call) => frame(100_000, call, REFUSED), 'WIRE_TOO_LARGE'],
+    ['a reply to another call', (call) => frame(3, call + 1, REPLY, Buffer.from('abc')), 'PEER_TIMEOUT'],
+    ['half a reply', (call) => frame(1000, call, REPLY, Buffer.from('abc')), 'PEER_TIMEOUT'],
   ];
-  it.each(answers)('with %s fails the call, and the next one works', async (name, answer, code) => {
+  it.each(answers)('fails the call but recovers after %s', async (name, answer, code) => {
     const { operator, victim } = await pair();
-    const { node, self } = await traitor(operator, victim);
+    const { node, self } = await attacker(operator, victim);
     let asked = 0;
     const serve = (stream: Stream) => {
       stream.addEventListener('message', (event) => {
@@ -249,7 +245,7 @@ describe('an answering peer that misbehaves', () => {
           if (bytes[at + 8] !== CALL) continue;
           asked += 1;
           const call = bytes.readUInt32BE(at + 4);
-          if (name === 'half an answer' && asked === 2) continue;
+          if (name === 'half a reply' && asked === 2) continue;
           stream.send(asked === 1 ? answer(call) : frame(2, call, REPLY, Buffer.from('ok')));
         }
       });
@@ -258,8 +254,8 @@ describe('an answering peer that misbehaves', () => {
     const deadlineMs = code === 'PEER_TIMEOUT' ? 1_500 : PATIENT.deadlineMs;
     const first = victim.streams.call(self, RAW_PROTOCOLS.charter, new Uint8Array(), { deadlineMs });
     await expect(first).rejects.toMatchObject({ code });
-    // Half an answer occupies the lane until the peer has been silent for long enough.
-    if (name === 'half an answer') {
+    // The incomplete frame blocks the stream until it counts as stalled.
+    if (name === 'half a reply') {
       await pause(1_800);
       await expect(
         victim.streams.call(self, RAW_PROTOCOLS.charter, new Uint8Array(), { deadlineMs: 300 }),
@@ -269,32 +265,32 @@ describe('an answering peer that misbehaves', () => {
     expect(Buffer.from(second).toString()).toBe('ok');
   });
 
-  it('that does not read what it is asked costs bounded memory, and gets a new lane', async () => {
+  it('replaces a stream that the peer does not read, with bounded memory', async () => {
     const { operator, victim } = await pair();
-    const { node, self } = await traitor(operator, victim);
-    let lanes = 0;
+    const { node, self } = await attacker(operator, victim);
+    let streams = 0;
     await node.handle(RAW_PROTOCOLS.notices.id, (stream) => {
-      lanes += 1;
+      streams += 1;
       stream.pause();
     });
     collectGarbage();
     const before = process.memoryUsage().arrayBuffers;
     const request = new Uint8Array(RAW_PROTOCOLS.notices.request.maxBytes);
-    for (let i = 0; i < 12 || (lanes < 2 && i < 200); i += 1) {
+    for (let i = 0; i < 12 || (streams < 2 && i < 200); i += 1) {
       const calls = Array.from({ length: RAW_PROTOCOLS.notices.concurrency }, () =>
         victim.streams.call(self, RAW_PROTOCOLS.notices, request.slice(), { deadlineMs: 100 }),
       );
       for (const outcome of await Promise.allSettled(calls)) expect(outcome.status).toBe('rejected');
     }
-    expect(lanes).toBeGreaterThan(1);
-    // Two lanes' worth of requests, and what the other tests of this process have left.
+    expect(streams).toBeGreaterThan(1);
+    // The limit allows for the requests of two streams and for buffers of earlier tests.
     collectGarbage();
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(100 << 20);
   });
 
-  it('that closes its end, resets the stream or does not know the protocol is refused or lost, never awaited', async () => {
+  it('fails a call before its deadline if the peer rejects, closes or resets the stream', async () => {
     const { operator, victim } = await pair();
-    const { node, self } = await traitor(operator, victim);
+    const { node, self } = await attacker(operator, victim);
     const call = () =>
       victim.streams.call(self, RAW_PROTOCOLS.charter, new Uint8Array(), { deadlineMs: 100_000 });
     const began = performance.now();
@@ -308,7 +304,7 @@ describe('an answering peer that misbehaves', () => {
   });
 });
 
-/** Kinds of the frames that come back until none has come for a while, or `count` have. */
+/** Returns the kinds of the received frames, after `count` frames or 600 ms of silence. */
 async function collect(
   stream: Stream,
   send: () => void,

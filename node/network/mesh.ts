@@ -1,0 +1,296 @@
+import type { Connection, PeerId, Stream } from '@libp2p/interface';
+import { multiaddr } from '@multiformats/multiaddr';
+import { PresageError } from '../../protocol/errors.ts';
+import type { PopId } from '../../protocol/ids.ts';
+import { ADMIT_DEADLINE_MS, ADMIT_PROTOCOL } from '../../protocol/membership/admission.ts';
+import type { PeerRecord } from '../../protocol/membership/peer-record.ts';
+import type { Peers } from '../../protocol/ports/peers.ts';
+import { type Streams, streamProtocol, typedStreams } from '../../protocol/ports/streams.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import { opaque } from '../../protocol/wire/codec.ts';
+import { AdmissionGate } from './admission.ts';
+import { Dialer } from './dialer.ts';
+import { Directory, type DirectoryOptions, PEERS_PROTOCOL, type PeerExchange } from './directory.ts';
+import { createKeepAlive, type KeepAlive } from './keepalive.ts';
+import { DIAL_MS, type Node } from './node.ts';
+import { PROTOCOLS } from './protocols.ts';
+import { RequestStreams } from './streams.ts';
+
+const EXCHANGE_DEADLINE_MS = 10_000;
+/** Maximum attempts of identify, which fails if it arrives before the peer has finished admission. */
+const IDENTIFY_TRIES = 5;
+const IDENTIFY_RETRY_MS = 200;
+/** Keepalive intervals between exchanges of peer records with a random peer. */
+const EXCHANGE_TICKS = 6;
+/** Keepalive intervals without a gossip stream after which a peer is reconnected. */
+const NO_GOSSIP_TICKS = 3;
+const DAY_MS = 86_400_000;
+/** Remaining validity of this PoP's certificate below which a warning is logged daily, ms. */
+const RENEW_MS = 14 * DAY_MS;
+
+/** Measures round trips. Request and reply are empty. */
+const PING_PROTOCOL = streamProtocol({
+  name: 'pulse',
+  id: '/presage/pulse/1',
+  concurrency: 2,
+  request: opaque(0),
+  reply: opaque(0),
+});
+
+export interface MeshDeps extends Pick<World, 'log' | 'metrics' | 'clock' | 'random'> {
+  /** Called with each new or updated peer record. Store it to reconnect faster after a restart. */
+  readonly onPeerRecord?: (record: PeerRecord, bytes: Uint8Array) => void;
+  /** Called when a PoP is revoked or its certificate expires. */
+  readonly onRemoved?: (pop: PopId) => void;
+  /** Called with each newer revocation list, which the caller should store. */
+  readonly onRevocations?: (list: Uint8Array) => void;
+}
+
+/** Manages the connections of a libp2p node: discovers peers, dials and admits them, and replaces broken connections. */
+export class Mesh {
+  readonly directory: Directory;
+  readonly gate: AdmissionGate;
+  readonly streams: Streams;
+  readonly peers: Peers;
+  readonly #node: Node;
+  readonly #deps: MeshDeps;
+  readonly #requests: RequestStreams;
+  readonly #dialer: Dialer;
+  readonly #keepAlive: KeepAlive;
+  readonly #watchers = new Set<(peer: PopId, up: boolean) => void>();
+  /** Admitted connections. A peer has two if both sides dialed at the same time. */
+  readonly #connections = new Map<PopId, Connection[]>();
+  /** Consecutive keepalive intervals in which a peer had no gossip stream. */
+  readonly #withoutGossip = new Map<PopId, number>();
+  #closing = false;
+  #ticks = 0;
+  #warnedAt = 0;
+
+  private constructor(node: Node, identity: DirectoryOptions, deps: MeshDeps) {
+    this.#node = node;
+    this.#deps = deps;
+    this.directory = new Directory(identity, {
+      now: () => deps.clock.now(),
+      learned: (record, bytes) => {
+        this.#dialer.learn(record.certificate.pop, record.addresses);
+        deps.onPeerRecord?.(record, bytes);
+      },
+      revoked: (pops, list) => this.#revoked(pops, list),
+    });
+    this.gate = new AdmissionGate(identity, {
+      ...deps,
+      check: (bytes, remote) => this.directory.check(bytes, remote),
+      ready: (connection) => this.#admitted(connection),
+      lost: (connection) => this.#lost(connection),
+    });
+    this.#dialer = new Dialer(identity.self, {
+      ...deps,
+      isConnected: (pop) => this.#connections.has(pop),
+      dial: (addresses, pop) => this.#dial(addresses, pop),
+    });
+    this.#requests = new RequestStreams({
+      ...deps,
+      connectionTo: (peer) => this.#connections.get(peer)?.find(({ status }) => status === 'open'),
+      reach: (peer) => this.#dialer.reach(peer),
+    });
+    this.streams = typedStreams(this.#requests);
+    this.#keepAlive = createKeepAlive({
+      ...deps,
+      connected: () => this.peers.connected(),
+      ping: (peer, deadlineMs) => this.streams.call(peer, PING_PROTOCOL, new Uint8Array(), { deadlineMs }),
+      lastReceived: (peer) => this.#requests.lastReceived(peer),
+      dead: (peer) => this.gate.disconnect(peer, new PresageError('PEER_TIMEOUT', 'no data from the peer')),
+      tick: () => this.#maintain(),
+    });
+    this.peers = {
+      self: identity.self,
+      connected: () => [...this.#connections.keys()],
+      roundTripMs: this.#keepAlive.roundTripMs,
+      watch: (listener) => {
+        this.#watchers.add(listener);
+        return () => void this.#watchers.delete(listener);
+      },
+    };
+  }
+
+  /** Registers all handlers with a node that has not started yet. Throws `ADMIT_CERTIFICATE` or `ADMIT_IDENTITY`. */
+  static async attach(node: Node, identity: DirectoryOptions, deps: MeshDeps): Promise<Mesh> {
+    const mesh = new Mesh(node, identity, deps);
+    mesh.streams.handle(PING_PROTOCOL, async () => new Uint8Array());
+    mesh.streams.handle(PEERS_PROTOCOL, async (from, request) => {
+      mesh.#receive(from, request);
+      return mesh.directory.exchange(true);
+    });
+    await mesh.#requests.register(node, [...PROTOCOLS, PEERS_PROTOCOL, PING_PROTOCOL]);
+    const limits = { maxInboundStreams: 1, maxOutboundStreams: 1 };
+    await node.handle(ADMIT_PROTOCOL, (stream, connection) => mesh.gate.handle(stream, connection), limits);
+    node.addEventListener('connection:open', ({ detail }) => mesh.gate.opened(detail));
+    node.addEventListener('connection:close', ({ detail }) => mesh.#closed(detail));
+    return mesh;
+  }
+
+  /** Starts dialing the PoPs of stored peer records and the bootstrap addresses. */
+  connect(records: readonly Uint8Array[], bootstrap: readonly string[]): void {
+    for (const record of records) {
+      try {
+        this.directory.learn(record);
+      } catch (error) {
+        this.#deps.log.debug('stored peer record is invalid', { reason: (error as Error).message });
+      }
+    }
+    for (const address of bootstrap) this.#dialer.addBootstrap(address);
+  }
+
+  /** Stops all timers and the node. */
+  async close(): Promise<void> {
+    this.#closing = true;
+    this.#dialer.close();
+    this.#keepAlive.close();
+    await this.#node.stop();
+  }
+
+  /** Opens a connection, waits for admission and returns the peer's id. */
+  async #dial(addresses: readonly string[], pop: PopId | undefined): Promise<PopId> {
+    const { clock } = this.#deps;
+    const withId = addresses.map((at) => multiaddr(!pop || at.includes('/p2p/') ? at : `${at}/p2p/${pop}`));
+    const connection = await this.#node.dial(withId, { signal: AbortSignal.timeout(DIAL_MS) });
+    const peer = popOf(connection.remotePeer);
+    const deadline = clock.monotonic() + ADMIT_DEADLINE_MS;
+    while (peer !== this.peers.self && !this.gate.isReady(connection)) {
+      if (connection.status !== 'open') throw new PresageError('PEER_REFUSED', 'not admitted');
+      if (clock.monotonic() > deadline) throw new PresageError('ADMIT_TIMEOUT');
+      await new Promise<void>((resolve) => clock.after(10, resolve));
+    }
+    return peer;
+  }
+
+  #admitted(connection: Connection): void {
+    const peer = popOf(connection.remotePeer);
+    const before = this.#connections.get(peer) ?? [];
+    this.#connections.set(peer, [...before, connection]);
+    void this.#identify(connection);
+    if (before.length > 0) return;
+    this.#dialer.up(peer);
+    this.#keepAlive.up(peer);
+    this.#notify(peer, true);
+    void this.#exchange(peer);
+  }
+
+  #closed(connection: Connection): void {
+    const wasAccepted = this.gate.accepts(connection);
+    this.gate.closed(connection);
+    if (wasAccepted || this.#connections.has(popOf(connection.remotePeer))) return;
+    // libp2p stores every peer that connects, so unauthenticated peers could fill the memory.
+    this.#node.peerStore.delete(connection.remotePeer).catch(() => undefined);
+  }
+
+  #lost(connection: Connection): void {
+    const peer = popOf(connection.remotePeer);
+    this.#requests.dropped(connection);
+    const remaining = (this.#connections.get(peer) ?? []).filter(({ id }) => id !== connection.id);
+    if (remaining[0]) {
+      this.#connections.set(peer, remaining);
+      // The gossip stream may have used the lost connection.
+      void this.#identify(remaining[0]);
+      return;
+    }
+    this.#connections.delete(peer);
+    this.#withoutGossip.delete(peer);
+    this.#keepAlive.down(peer);
+    if (this.#closing) return;
+    this.#notify(peer, false);
+    this.#dialer.down(peer);
+  }
+
+  #notify(peer: PopId, up: boolean): void {
+    const { metrics, log } = this.#deps;
+    metrics.gauge('peers_connected', this.#connections.size);
+    log.info(up ? 'peer connected' : 'peer lost', { peer, name: this.directory.certificateOf(peer)?.name });
+    for (const watcher of this.#watchers) watcher(peer, up);
+  }
+
+  #revoked(pops: readonly PopId[], list: Uint8Array): void {
+    for (const pop of pops) this.#remove(pop, 'ADMIT_REVOKED');
+    if (pops.length > 0) this.#deps.log.warn('identities revoked', { pops });
+    this.#deps.onRevocations?.(list);
+    for (const peer of this.#connections.keys()) void this.#exchange(peer);
+  }
+
+  #remove(pop: PopId, code: 'ADMIT_REVOKED' | 'ADMIT_EXPIRED'): void {
+    if (code === 'ADMIT_REVOKED') this.#dialer.forget(pop);
+    this.#deps.onRemoved?.(pop);
+    this.gate.disconnect(pop, new PresageError(code));
+  }
+
+  /** Runs the identify protocol of libp2p, which makes gossipsub open its stream to the peer. */
+  async #identify(connection: Connection): Promise<void> {
+    const { clock, log } = this.#deps;
+    const peer = popOf(connection.remotePeer);
+    for (let attempt = 1; attempt <= IDENTIFY_TRIES && connection.status === 'open'; attempt += 1) {
+      try {
+        await this.#node.services.identify.identify(connection);
+        return;
+      } catch (error) {
+        log.debug('identify failed', { peer, reason: (error as Error).message });
+        await new Promise<void>((resolve) => clock.after(IDENTIFY_RETRY_MS * attempt, resolve));
+      }
+    }
+  }
+
+  /** Exchanges peer records and revocations with a peer. */
+  async #exchange(peer: PopId): Promise<void> {
+    const request = this.directory.exchange(false);
+    const options = { deadlineMs: EXCHANGE_DEADLINE_MS };
+    try {
+      this.#receive(peer, await this.streams.call(peer, PEERS_PROTOCOL, request, options));
+    } catch (error) {
+      this.#deps.log.debug('peer exchange failed', { peer, reason: (error as Error).message });
+    }
+  }
+
+  #receive(peer: PopId, message: PeerExchange): void {
+    for (const { code } of this.directory.receive(message)) {
+      this.#deps.metrics.count('errors_total', { code });
+      this.#deps.log.debug('peer record rejected', { peer, code });
+    }
+  }
+
+  /** Removes expired peers, repairs gossip streams and discovers new PoPs. Runs once per keepalive interval. */
+  #maintain(): void {
+    const { clock, log, random } = this.#deps;
+    for (const pop of this.directory.expire()) this.#remove(pop, 'ADMIT_EXPIRED');
+    this.#repairGossip();
+    const { expiry } = this.directory.own;
+    if (expiry - clock.now() < RENEW_MS && clock.now() - this.#warnedAt > DAY_MS) {
+      this.#warnedAt = clock.now();
+      log.warn('the certificate of this PoP expires soon; renew it with `presage keys pop --key`', {
+        expiry: new Date(expiry).toISOString(),
+      });
+    }
+    this.#ticks += 1;
+    if (this.#ticks % EXCHANGE_TICKS !== 0) return;
+    const peers = this.peers.connected();
+    const peer = peers[random.uint32() % Math.max(1, peers.length)];
+    if (peer) void this.#exchange(peer);
+  }
+
+  #repairGossip(): void {
+    const gossiping = new Set(this.#node.services.pubsub.getPeers().map(popOf));
+    for (const [peer, connections] of this.#connections) {
+      if (gossiping.has(peer) && connections.some(({ streams }) => streams.some(isOutboundGossip))) {
+        this.#withoutGossip.delete(peer);
+        continue;
+      }
+      const ticks = (this.#withoutGossip.get(peer) ?? 0) + 1;
+      this.#withoutGossip.set(peer, ticks);
+      if (ticks >= NO_GOSSIP_TICKS) {
+        this.gate.disconnect(peer, new PresageError('PEER_TIMEOUT', 'no gossip stream to the peer'));
+      } else if (connections[0]) void this.#identify(connections[0]);
+    }
+  }
+}
+
+const popOf = (peer: PeerId): PopId => peer.toString() as PopId;
+
+const isOutboundGossip = ({ direction, protocol }: Stream): boolean =>
+  direction === 'outbound' && protocol.startsWith('/meshsub/');
