@@ -2,20 +2,15 @@
 import { enableCompileCache, flushCompileCache } from 'node:module';
 import { fileURLToPath } from 'node:url';
 
-/**
- * The program: one command line in, an exit code out. What nobody caught is told with code and remedy.
- *
- * Run from its sources, it keeps them compiled below node_modules: without, each start would load the compiler that
- * strips the types, which costs a fifth of a second and some 20 MB. The directory is the package's own, not a
- * shared one, so that nobody else can plant code there.
- */
+// When running from the sources, cache the compiled code: stripping types costs 200 ms and 20 MB per start. The cache
+// is inside the package, because other users could plant code in a shared directory.
 if (import.meta.url.endsWith('.ts') && process.env.NODE_COMPILE_CACHE === undefined) {
   const directory = fileURLToPath(new URL('../node_modules/.cache/presage', import.meta.url));
   enableCompileCache(directory);
-  // Worker threads and child processes look here: a worker takes 21 MB in place of 55.
+  // Worker threads and child processes inherit the cache. With it, a worker takes 21 MB instead of 55.
   process.env.NODE_COMPILE_CACHE = directory;
 }
-/** A daemon does not live to its regular end if it is killed; what it compiled is kept once all is loaded. */
+/** Delay until the compile cache is written, ms. Node writes it on exit, but not if the daemon is killed. */
 const FLUSH_MS = 5000;
 setTimeout(flushCompileCache, FLUSH_MS).unref();
 
@@ -25,7 +20,7 @@ const [{ EXIT, printError, runCli }, { processIo }] = await Promise.all([
 ]);
 const io = processIo();
 
-// `presage replicas | head` ends when head has seen enough, and that is no error; a daemon serves on unread.
+// EPIPE is normal, as in `presage replicas | head`. The daemon keeps serving even if its output is closed.
 for (const stream of [process.stdout, process.stderr]) {
   stream.on('error', (error: NodeJS.ErrnoException) => {
     if (process.argv[2] !== 'start') process.exit(error.code === 'EPIPE' ? EXIT.done : EXIT.failed);

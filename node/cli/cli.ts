@@ -18,7 +18,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   const exit = (code: number) => {
     exitCode = code;
   };
-  const program = frame(io);
+  const program = createProgram(io);
   startCommand(program, io);
   demoCommand(program, io, exit);
   await keysCommandOf(program, io, args);
@@ -42,7 +42,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   }
 }
 
-/** Code, message and remedy, for people or as one JSON object. */
+/** Prints the code, message and remedy of an error, as text or as one JSON object. */
 export function printError(thrown: unknown, io: Pick<CommandIo, 'stderr'>, json: boolean): void {
   const { code, message, remedy } = addressError(thrown) ?? coded(thrown);
   if (json) {
@@ -71,7 +71,7 @@ function addressError(thrown: unknown): PresageError | undefined {
   );
 }
 
-function frame(io: CommandIo): Command {
+function createProgram(io: CommandIo): Command {
   return new Command('presage')
     .description('CDN cache daemon that forecasts demand and mirrors content in advance')
     .version(VERSION, '-V, --version', 'Print the version')
@@ -106,7 +106,7 @@ function withConfiguration(command: Command): Command {
   return command;
 }
 
-/** Returns the values of these options by flag name. */
+/** Returns the values of the configuration options by flag name. */
 function configurationFlags(options: Readonly<Record<string, unknown>>): Record<string, unknown> {
   const flags: Record<string, unknown> = {};
   for (const path of PATHS) {

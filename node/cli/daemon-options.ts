@@ -26,7 +26,7 @@ export function dataDirOf(options: DaemonOptions, io: CommandIo): string {
   return loadConfig({ file: options.config, flags, env: io.env, cwd: io.cwd }).dataDir;
 }
 
-/** Calls a method of the daemon and prints the result, as JSON or for people. */
+/** Calls a method of the daemon and prints the result, as JSON or as text. */
 export async function ask<M extends MethodName>(
   io: CommandIo,
   options: DaemonOptions,

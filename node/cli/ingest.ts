@@ -50,13 +50,11 @@ export async function ingest(
         format: options.format ?? 'auto',
         malformed: (line: number, reason: string) => {
           total.malformed += 1;
-          if (total.malformed <= SHOWN_MAX) progress.say(`${file}:${line}: ${reason}`);
+          if (total.malformed <= SHOWN_MAX) progress.report(`${file}:${line}: ${reason}`);
         },
       } as const;
       const batches =
-        file === '-'
-          ? readLog(io.stdin as unknown as AsyncIterable<Uint8Array>, settings)
-          : readLogFile(resolve(io.cwd, file), settings);
+        file === '-' ? readLog(io.stdin, settings) : readLogFile(resolve(io.cwd, file), settings);
       for await (const batch of batches) {
         total.read += batch.length;
         for (const observation of batch) {
@@ -106,7 +104,7 @@ class Progress {
     );
   }
 
-  say(text: string): void {
+  report(text: string): void {
     this.end();
     this.#io.stderr.write(`${printable(text)}\n`);
   }

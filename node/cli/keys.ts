@@ -281,7 +281,7 @@ async function show(path: string, directory: string): Promise<Record<string, unk
   }
 }
 
-/** The public half of the operator's directory is enough to verify with. */
+/** Reads the cluster's public identity, so that documents can be verified without the operator's key. */
 async function clusterOf(directory: string): Promise<Pick<OperatorFiles, 'cluster' | 'genesis'>> {
   const path = join(directory, CLUSTER_FILE);
   const cluster = decodeCluster(fromPem('CLUSTER', await readText(path, 'the cluster (--dir)'), path));

@@ -5,13 +5,13 @@ import { codeOf, PresageError } from '../../protocol/errors.ts';
 import { linesOf } from '../ingest/lines.ts';
 import { systemClock } from '../platform/clock.ts';
 
-/** Longest line: a series of `VALUES_MAX` values with all their digits. */
+/** Maximum length of a line, bytes. It allows for `VALUES_MAX` values at full precision. */
 const LINE_BYTES_MAX = 4 << 20;
 const DAY_S = 86_400;
 const WEEK_S = 7 * DAY_S;
-/** Seasons beyond this many steps (five minutes in a week) are left out when they are found from the step. */
+/** Maximum length of an inferred season, steps. A week has 2,016 steps of five minutes. */
 const SEASON_MAX = 2_100;
-/** Ms between two states of the progress line. */
+/** Minimum interval between progress updates, ms. */
 const PROGRESS_MS = 200;
 
 const LINE = v.object({
@@ -28,9 +28,9 @@ const LINE = v.object({
 });
 
 export interface PredictOptions {
-  /** Steps ahead. */
+  /** Number of steps to forecast. */
   readonly horizon: number;
-  /** Lengths of seasons in steps; empty: found from the step. */
+  /** Lengths of seasons, steps. If empty, they are inferred from the step. */
   readonly seasons: readonly number[];
   /** Coverage of the interval in percent. */
   readonly level: number;
@@ -43,7 +43,7 @@ export interface PredictOptions {
  */
 export async function predict(
   options: PredictOptions,
-  input: NodeJS.ReadableStream,
+  input: AsyncIterable<Uint8Array>,
   output: NodeJS.WritableStream,
   errorOutput: NodeJS.WritableStream,
 ): Promise<number> {
@@ -56,7 +56,7 @@ export async function predict(
   };
   let number = 0;
   try {
-    for await (const lines of linesOf(bytesOf(input), LINE_BYTES_MAX)) {
+    for await (const lines of linesOf(input, LINE_BYTES_MAX)) {
       for (const line of lines) {
         number++;
         if (line?.trim() === '') continue;
@@ -76,7 +76,7 @@ export async function predict(
       }
     }
   } catch (error) {
-    // After EPIPE nobody reads the output, and the message would only confuse.
+    // EPIPE means that the reader has exited, so a message would only confuse.
     if ((error as NodeJS.ErrnoException).code === 'EPIPE') bad++;
     else complain(codeOf(error), error);
   }
@@ -84,12 +84,7 @@ export async function predict(
   return bad > 0 ? 1 : 0;
 }
 
-/** A stream as bytes, whether or not it was told to decode. */
-async function* bytesOf(input: NodeJS.ReadableStream): AsyncGenerator<Uint8Array> {
-  for await (const piece of input) yield typeof piece === 'string' ? Buffer.from(piece) : piece;
-}
-
-/** Throws `INPUT_MALFORMED`. */
+/** Returns the output line for one input line. Throws `INPUT_MALFORMED`. */
 function forecastLine(text: string, { horizon, level, seasons }: PredictOptions): string {
   let value: unknown;
   try {
@@ -121,14 +116,14 @@ function forecastLine(text: string, { horizon, level, seasons }: PredictOptions)
   return `${JSON.stringify({ id, model, ...rows })}\n`;
 }
 
-/** Day and week in steps, as far as they are whole and of use. */
+/** Returns the lengths of a day and a week in steps, if they are whole numbers from 2 to `SEASON_MAX`. */
 function seasonsOf(step: number): number[] {
   return [DAY_S / step, WEEK_S / step].filter(
     (season) => Number.isInteger(season) && season >= 2 && season <= SEASON_MAX,
   );
 }
 
-/** Six significant digits: more is noise, and a third of the bytes. */
+/** Rounds to six significant digits, which cuts the output to a third. Further digits are noise. */
 const rounded = (row: Float64Array): number[] => Array.from(row, (value) => Number(value.toPrecision(6)));
 
 function progressLine(errorOutput: NodeJS.WritableStream) {
@@ -145,7 +140,7 @@ function progressLine(errorOutput: NodeJS.WritableStream) {
       shownAt = now;
       shown = true;
       const rate = Math.round((1000 * count) / Math.max(1, now - started));
-      errorOutput.write(`\r\u001b[K${count} series, ${rate} a second`);
+      errorOutput.write(`\r\u001b[K${count} series, ${rate} per second`);
     },
     clear(): void {
       if (shown) errorOutput.write('\r\u001b[K');

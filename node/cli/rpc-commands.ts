@@ -62,7 +62,7 @@ function argumentOf(command: Command, usage: string, schema: JsonSchema = {}): A
   return schema.enum ? argument.choices(schema.enum) : argument;
 }
 
-/** The schema of the parameter gives the help text, the range and the default. */
+/** Creates an option with the help text, range and default from the parameter's schema. */
 function optionOf(parameter: string, flags: string, schema: JsonSchema = {}): Option {
   const { type, description = '', minimum, maximum, default: preset } = schema;
   const isTime = flags.endsWith('<TIME>');

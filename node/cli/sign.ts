@@ -25,7 +25,7 @@ export interface SignOptions {
   readonly json?: boolean;
 }
 
-/** What `presage sign --json` prints. */
+/** Output of `presage sign --json`. */
 export interface Signed {
   readonly site: string;
   readonly key: string;
@@ -56,12 +56,12 @@ async function sitesOf({ dir, charter }: SignOptions, cwd: string): Promise<Site
   const cluster = decodeCluster(
     fromPem('CLUSTER', await readText(clusterPath, 'the cluster (--dir)'), clusterPath),
   );
-  const sealed = fromPem('CHARTER', await readText(charterPath, 'the charter (--charter)'), charterPath);
-  return new Sites(openCharter(sealed, cluster.operatorKey, genesisOf(cluster)).charter);
+  const signed = fromPem('CHARTER', await readText(charterPath, 'the charter (--charter)'), charterPath);
+  return new Sites(openCharter(signed, cluster.operatorKey, genesisOf(cluster)).charter);
 }
 
 /** Returns the signed URL, token or key, depending on the options. */
-export function signedBy(sites: Sites, text: string, options: SignOptions, now: number): Signed {
+function signedBy(sites: Sites, text: string, options: SignOptions, now: number): Signed {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (!url || !/^https?:$/.test(url.protocol)) return wrong('URL', 'expected an http or https URL');
   const host = canonicalHost(url.host, url.protocol === 'https:' ? 443 : 80);
@@ -100,7 +100,7 @@ function prefixOf(text: string, path: string): string {
   return path.startsWith(prefix) ? prefix : wrong('--prefix', `${path} is not below ${prefix}`);
 }
 
-/** Unix ms of a time, or of a duration from now. */
+/** Parses a future time, or a duration from now, into Unix ms. */
 function timeOf(text: string, now: number): number {
   const at = /^\d{4}-/.test(text) ? Date.parse(text) : now + duration(text);
   if (!(at > now)) return wrong('--expires', 'expected a time in the future');

@@ -15,7 +15,7 @@ export interface SimulateOptions {
   readonly format: LogFormat | 'auto';
   /** Number of PoPs, or a file. */
   readonly pops: string;
-  /** Sizes of the storage, with commas between them: `10GiB`, `2%` of the unique bytes, or `all`. */
+  /** Comma-separated storage sizes: `10GiB`, `2%` of the unique bytes, or `all`. */
   readonly storage?: string;
   /** Rate such as `50MiB/s`. */
   readonly bandwidth?: string;
@@ -101,7 +101,7 @@ async function readLogs(
   return { trace: finish(builder), malformed };
 }
 
-/** Bytes of `2%` of the unique bytes, of `all` of them, or of a size such as `10GiB`. */
+/** Parses one value of `--storage` into bytes. `2%` and `all` refer to the `unique` bytes. */
 function storageOf(text: string, unique: number): number {
   if (text === 'all') return Math.ceil(unique);
   const [, percentage] = /^(\d+(?:\.\d+)?)%$/.exec(text) ?? [];

@@ -8,8 +8,6 @@ import type { RegionId, SiteId } from '../../protocol/ids.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { parseDuration } from '../config/units.ts';
 
-/** The charter as an operator writes it: TOML, checked key by key, with defaults for what most leave alone. */
-
 const texts = v.array(v.string());
 const duration = v.pipe(
   v.union([v.string(), v.number()]),
@@ -51,6 +49,7 @@ const site = v.strictObject({
   cutOff: v.optional(v.picklist(['serve-stale', 'revalidate']), 'serve-stale'),
   zone: v.optional(v.string()),
 });
+/** The charter as an operator writes it in TOML. */
 const schema = v.strictObject({
   version: v.pipe(v.number(), v.safeInteger(), v.minValue(1)),
   epoch: v.optional(duration, '30s'),
@@ -71,8 +70,8 @@ const schema = v.strictObject({
 const FIRST_ACCESS_KEY = '1';
 
 /**
- * Fails with `CHARTER_INVALID` naming the key. A site without a `secret` gets one that follows from the operator's
- * key and the site's id, the same in every edition; so does an access key that is given by its id alone.
+ * Parses a charter. Throws `CHARTER_INVALID` with the name of the invalid key. Omitted secrets of sites and access keys
+ * are derived from the operator's key and their ids, so they are the same in every version.
  */
 export function charterFromToml(
   text: string,
@@ -91,26 +90,13 @@ export function charterFromToml(
     const [issue] = result.issues;
     throw new PresageError('CHARTER_INVALID', `${v.getDotPath(issue) ?? 'charter'}: ${issue.message}`);
   }
-  const {
-    version,
-    epoch,
-    horizon,
-    committee,
-    regions,
-    defaultRegion,
-    distances,
-    countries,
-    networks,
-    sites,
-  } = result.output;
+  const { epoch, horizon, regions, defaultRegion, countries, networks, sites, ...unchanged } = result.output;
   return {
-    version,
+    ...unchanged,
     cluster,
     epochMs: epoch,
     horizonMs: horizon,
-    committee,
     regions: regions as RegionId[],
-    distances,
     networks: networks.map(({ cidr, region }) => ({ cidr, region: region as RegionId })),
     countries: countries as Record<string, RegionId>,
     defaultRegion: (defaultRegion ?? regions[0]) as RegionId,

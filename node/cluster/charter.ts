@@ -11,7 +11,7 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { loadCharter } from './files.ts';
 
-/** Documents of the operator that came from peers, or were decided: `charter` and `founders`. */
+/** Table with the decided charter and the founders received from a peer, under the keys `charter` and `founders`. */
 export const OPERATOR_DOCUMENTS: TableSpec<Uint8Array> = {
   name: 'operatorDocuments',
   encode: (encoded) => encoded,
@@ -23,11 +23,11 @@ export const OPERATOR_DOCUMENTS: TableSpec<Uint8Array> = {
 const RECORD = 'charter';
 
 export interface ActiveCharterOptions {
-  /** The charter that a PoP without a cluster goes by, or the one of `cluster.charter`. */
+  /** The charter from `cluster.charter`, or the unsigned one of a standalone PoP. */
   readonly own: Charter | SignedCharter;
-  /** Absent where this PoP is alone. */
+  /** Undefined for a standalone PoP. */
   readonly trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis } | undefined;
-  /** The configured file, read anew by `reread`. */
+  /** Path of `cluster.charter`, which `reread` reloads. */
   readonly file: string | undefined;
 }
 
@@ -38,111 +38,111 @@ export interface ActiveCharterDeps {
 }
 
 /**
- * The charter in force, and how it changes: a newer file at one PoP becomes an operation, and when it has been decided
- * every PoP takes the document from wherever it is, verified against the decided hash. Where nothing is decided
- * (no founders), the own file counts. At a start the newest of file and database is in force.
+ * Tracks the active charter. A PoP with a newer charter file proposes it. After the decision, the other PoPs fetch the
+ * document from their peers and verify it against the decided hash.
+ *
+ * Without founders there is no agreement, so a newer file takes effect immediately. At startup, the newer of the
+ * charters in the file and in the database is active.
  */
 export class ActiveCharter {
   readonly #options: ActiveCharterOptions;
   readonly #deps: ActiveCharterDeps;
   readonly #table: Table<Uint8Array>;
   readonly #listeners = new Set<(charter: Charter, terms: CharterTerms) => void>();
-  /** As consumers have it: with the epoch and horizon that this PoP started with. */
+  /** The active charter, with the epoch and horizon of `#timing`. */
   #charter: Charter;
-  /** Absent where this PoP is alone. */
-  #inForce: SignedCharter | undefined;
-  /** A newer one of the own file that awaits its decision. */
+  /** Undefined for a standalone PoP. */
+  #active: SignedCharter | undefined;
+  /** A newer charter from this PoP's file, not decided yet. */
   #candidate: SignedCharter | undefined;
   /** The terms that were decided last. */
   #decided: CharterTerms = NO_CHARTER;
   #documents: DocumentExchange | undefined;
-  /** What models were trained for, and windows closed by, since the start. */
-  #beat: Pick<Charter, 'epochMs' | 'horizonMs'> | undefined;
-  #obtaining = false;
+  /** Epoch and horizon at startup. They stay fixed, because models and demand windows depend on them. */
+  #timing: Pick<Charter, 'epochMs' | 'horizonMs'> | undefined;
+  #fetching = false;
   #agreeing = false;
 
   private constructor(options: ActiveCharterOptions, table: Table<Uint8Array>, deps: ActiveCharterDeps) {
     this.#options = options;
     this.#deps = deps;
     this.#table = table;
-    this.#inForce = 'charter' in options.own ? options.own : undefined;
+    this.#active = 'charter' in options.own ? options.own : undefined;
     this.#charter = 'charter' in options.own ? options.own.charter : options.own;
   }
 
-  /** Reads what was decided before the restart; what is not of this cluster any more is passed over. */
+  /** Restores the last decided charter. Skips it if it is damaged or belongs to another cluster. */
   static async open(options: ActiveCharterOptions, deps: ActiveCharterDeps): Promise<ActiveCharter> {
     const table = deps.database.table(OPERATOR_DOCUMENTS);
     const charters = new ActiveCharter(options, table, deps);
-    const kept = options.trust && (await table.get(RECORD));
-    if (kept && options.trust) {
+    const stored = options.trust && (await table.get(RECORD));
+    if (stored && options.trust) {
       try {
-        const signed = openCharter(kept, options.trust.operatorKey, options.trust.genesis);
-        const own = charters.#inForce?.terms;
+        const signed = openCharter(stored, options.trust.operatorKey, options.trust.genesis);
+        const own = charters.#active?.terms;
         if (own?.version === signed.terms.version && own.hash !== signed.terms.hash)
-          charters.#contradicted(own);
+          charters.#reportConflict(own);
         if (signed.terms.version >= (own?.version ?? 0)) charters.#put(signed);
       } catch (error) {
-        deps.log.warn('the charter in the database is not of this cluster, or damaged', {
-          code: codeOf(error),
-        });
+        deps.log.warn('stored charter is damaged or belongs to another cluster', { code: codeOf(error) });
       }
     }
     const { epochMs, horizonMs } = charters.#charter;
-    charters.#beat = { epochMs, horizonMs };
-    charters.#say();
+    charters.#timing = { epochMs, horizonMs };
+    charters.#report();
     return charters;
   }
 
   /**
-   * The charter in force, but for a new epoch or horizon, which take effect at the next start. Never keep it: ask
-   * anew, or `watch`.
+   * Returns the active charter. A changed epoch or horizon appears only after a restart. Do not cache the result: call
+   * again, or use `watch`.
    */
   current(): Charter {
     return this.#charter;
   }
 
-  /** Terms of the charter in force; of a PoP alone, those of no charter with its epoch. */
+  /** Returns the terms of the active charter. For a standalone PoP, these are `NO_CHARTER` with its epoch. */
   terms(): CharterTerms {
-    return this.#inForce?.terms ?? { ...NO_CHARTER, epochMs: this.#charter.epochMs };
+    return this.#active?.terms ?? { ...NO_CHARTER, epochMs: this.#charter.epochMs };
   }
 
-  /** Whether the charter in force has another epoch or horizon than this PoP runs with. */
+  /** Whether the active charter changes the epoch or horizon, which needs a restart. */
   get beatDiffers(): boolean {
-    const { epochMs, horizonMs } = this.#inForce?.charter ?? this.#charter;
+    const { epochMs, horizonMs } = this.#active?.charter ?? this.#charter;
     return epochMs !== this.#charter.epochMs || horizonMs !== this.#charter.horizonMs;
   }
 
-  /** The version that was decided and whose document no peer has given yet. */
+  /** Returns the decided version while its document is being fetched. */
   lacking(): number | undefined {
-    return this.#obtaining ? this.#decided.version : undefined;
+    return this.#fetching ? this.#decided.version : undefined;
   }
 
-  /** `listener` hears each charter that comes into force; returns its removal. */
+  /** Calls `listener` whenever a charter takes effect. Returns a function that removes the listener. */
   watch(listener: (charter: Charter, terms: CharterTerms) => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
 
-  /** Gives peers what they lack, and asks them. */
+  /** Starts serving charters to peers, and fetches the decided one if it is missing. */
   connect(documents: DocumentExchange): void {
     this.#documents = documents;
     documents.offer((wanted) => this.#offer(wanted));
-    this.#seek();
+    this.#fetch();
   }
 
-  /** From now on charters are decided: a newer file waits for that. */
+  /** Makes newer charter files wait for a decision from now on. */
   agree(): void {
     this.#agreeing = true;
   }
 
-  /** What this PoP proposes: the newest charter that it has, if that is newer than the decided one. */
+  /** Returns the operation that proposes this PoP's newest charter, if it is newer than the decided one. */
   operationFor(decided: CharterTerms): Uint8Array | undefined {
-    const newest = this.#candidate ?? this.#inForce;
+    const newest = this.#candidate ?? this.#active;
     if (newest === undefined || newest.terms.version <= decided.version) return undefined;
     return encodeOperation({ kind: 'charter', terms: newest.signedTerms });
   }
 
-  /** To be told the terms of every decided state: takes that charter if another is in force. */
+  /** Activates the decided charter, fetching it first if necessary. Call this after every decision. */
   decided(terms: CharterTerms): void {
     this.#agreeing = true;
     if (terms.version === 0 || this.#options.trust === undefined) return;
@@ -150,15 +150,15 @@ export class ActiveCharter {
     this.#decided = terms;
     const candidate = this.#candidate;
     if (candidate && candidate.terms.version <= terms.version) this.#candidate = undefined;
-    if (candidate?.terms.hash === terms.hash) this.#take(candidate);
-    else if (this.#inForce?.terms.hash === terms.hash) this.#keep(this.#inForce);
+    if (candidate?.terms.hash === terms.hash) this.#activate(candidate);
+    else if (this.#active?.terms.hash === terms.hash) this.#store(this.#active);
     else {
-      if (candidate?.terms.version === terms.version) this.#contradicted(terms);
-      this.#seek();
+      if (candidate?.terms.version === terms.version) this.#reportConflict(terms);
+      this.#fetch();
     }
   }
 
-  /** Reads `cluster.charter` again, on SIGHUP. A newer one is proposed, or taken where nothing is decided. */
+  /** Reloads `cluster.charter` on SIGHUP. A newer version is proposed or, without agreement, activated. */
   async reread(): Promise<void> {
     const { log } = this.#deps;
     const { file, trust } = this.#options;
@@ -166,91 +166,87 @@ export class ActiveCharter {
     try {
       const signed = await loadCharter(file, trust);
       const { version, hash } = signed.terms;
-      const inForce = this.terms();
-      if (version < inForce.version || hash === inForce.hash) this.#candidate = undefined;
-      else if (version === inForce.version || version <= this.#decided.version)
-        this.#contradicted(signed.terms);
+      const active = this.terms();
+      if (version < active.version || hash === active.hash) this.#candidate = undefined;
+      else if (version === active.version || version <= this.#decided.version)
+        this.#reportConflict(signed.terms);
       else if (this.#agreeing) {
         this.#candidate = signed;
-        log.info('a newer charter has been read; it takes effect everywhere once decided', { version });
-      } else this.#take(signed);
+        log.info('newer charter loaded; it takes effect once the cluster has decided it', { version });
+      } else this.#activate(signed);
     } catch (error) {
-      log.error('cluster.charter cannot be read; the charter in force stays', { error });
+      log.error('cluster.charter cannot be read; keeping the active charter', { error });
     }
   }
 
-  /** Either of two charters of one version can be meant; the one in force is kept. */
-  #contradicted({ version }: CharterTerms): void {
-    this.#deps.log.error(
-      'cluster.charter is not the charter of its version: raise the version, and sign it anew',
-      {
-        version,
-      },
-    );
+  /** Reports two different charters with the same version. The active one stays. */
+  #reportConflict({ version }: CharterTerms): void {
+    const message = 'cluster.charter conflicts with another charter: raise the version and sign it again';
+    this.#deps.log.error(message, { version });
   }
 
   #offer(wanted: WantedDocument): Uint8Array | undefined {
     if (wanted.kind !== 'charter') return undefined;
-    return [this.#inForce, this.#candidate].find((signed) => signed?.terms.hash === wanted.hash)?.encoded;
+    return [this.#active, this.#candidate].find((signed) => signed?.terms.hash === wanted.hash)?.encoded;
   }
 
-  #seek(): void {
+  #fetch(): void {
     const documents = this.#documents;
     const { trust } = this.#options;
-    if (!documents || !trust || this.#obtaining) return;
+    if (!documents || !trust || this.#fetching) return;
     const needed = () => {
       const { version, hash } = this.#decided;
-      const inForce = this.#inForce?.terms;
-      return version > 0 && inForce?.hash !== hash && (inForce === undefined || inForce.version <= version);
+      const active = this.#active?.terms;
+      return version > 0 && active?.hash !== hash && (active === undefined || active.version <= version);
     };
     if (!needed()) return;
     const { log } = this.#deps;
     const { hash, version } = this.#decided;
-    this.#obtaining = true;
+    this.#fetching = true;
     const accept = (encoded: Uint8Array): SignedCharter => {
       const signed = openCharter(encoded, trust.operatorKey, trust.genesis);
       if (signed.terms.hash === hash) return signed;
-      throw new PresageError('CHARTER_INVALID', 'a peer gave another charter than was asked for');
+      throw new PresageError('CHARTER_INVALID', 'the peer sent a different charter than requested');
     };
-    log.info('a charter was decided that is not here; peers are asked for it', { version });
+    log.info('fetching the decided charter from peers', { version });
     void documents
       .obtain({ kind: 'charter', hash }, accept, () => needed() && this.#decided.hash === hash)
       .then((signed) => {
-        this.#obtaining = false;
-        if (signed && this.#decided.hash === hash) this.#take(signed);
+        this.#fetching = false;
+        if (signed && this.#decided.hash === hash) this.#activate(signed);
         // Another may have been decided meanwhile.
-        this.#seek();
+        this.#fetch();
       });
   }
 
-  /** Puts a charter in force, live. */
-  #take(signed: SignedCharter): void {
+  /** Activates and stores a charter, and notifies the listeners. */
+  #activate(signed: SignedCharter): void {
     this.#put(signed);
-    this.#keep(signed);
-    this.#say();
+    this.#store(signed);
+    this.#report();
     for (const listener of this.#listeners) {
       try {
         listener(this.#charter, signed.terms);
       } catch (error) {
-        this.#deps.log.error('something does not follow the new charter', { error });
+        this.#deps.log.error('charter listener failed', { error });
       }
     }
   }
 
   #put(signed: SignedCharter): void {
-    this.#inForce = signed;
-    this.#charter = { ...signed.charter, ...this.#beat };
+    this.#active = signed;
+    this.#charter = { ...signed.charter, ...this.#timing };
   }
 
-  #say(): void {
+  #report(): void {
     const { version, hash } = this.terms();
     this.#deps.metrics.gauge('charter_version', version);
-    if (version > 0) this.#deps.log.info('charter in force', { version, hash: hash.slice(0, 16) });
+    if (version > 0) this.#deps.log.info('charter activated', { version, hash: hash.slice(0, 16) });
   }
 
-  #keep(signed: SignedCharter): void {
+  #store(signed: SignedCharter): void {
     this.#table.put(RECORD, signed.encoded).catch((error: unknown) => {
-      this.#deps.log.warn('the charter could not be kept', { reason: String(error) });
+      this.#deps.log.warn('charter could not be stored', { reason: String(error) });
     });
   }
 }

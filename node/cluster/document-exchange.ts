@@ -7,11 +7,11 @@ import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 
-/** Half a MiB over a slow path. */
+/** Timeout of a request, real ms. It allows for 512 KiB over a slow connection. */
 const DEADLINE_MS = 15_000;
-/** Peers that are asked in one round; whoever they are, some soon have what was decided. */
-const ASKED_AT_ONCE = 8;
-/** Between two rounds, doubling, real ms. */
+/** Maximum number of peers that are queried in one round. */
+const PEERS_PER_ROUND = 8;
+/** Bounds of the exponential backoff between rounds, real ms. */
 const RETRY_MS = 500;
 const RETRY_MAX_MS = 10_000;
 
@@ -24,32 +24,32 @@ export interface DocumentExchangeDeps {
   readonly metrics: Metrics;
 }
 
-/** What the operator signed and only some PoPs have: gives it to peers that lack it, and asks for what lacks here. */
+/** Serves operator documents to peers, and fetches missing ones from them. */
 export class DocumentExchange {
   readonly #deps: DocumentExchangeDeps;
-  readonly #shelves: ((wanted: WantedDocument) => Uint8Array | undefined)[] = [];
+  readonly #sources: ((wanted: WantedDocument) => Uint8Array | undefined)[] = [];
   readonly #waiting = new Set<() => void>();
   #closed = false;
 
   constructor(deps: DocumentExchangeDeps) {
     this.#deps = deps;
     deps.streams.handle(DOCUMENT_PROTOCOL, async (_from, wanted) => {
-      for (const inventory of this.#shelves) {
-        const signed = inventory(wanted);
+      for (const source of this.#sources) {
+        const signed = source(wanted);
         if (signed) return signed;
       }
       return undefined;
     });
   }
 
-  /** From where peers are given what they ask for. */
-  offer(inventory: (wanted: WantedDocument) => Uint8Array | undefined): void {
-    this.#shelves.push(inventory);
+  /** Adds a source of documents for the requests of peers. */
+  offer(source: (wanted: WantedDocument) => Uint8Array | undefined): void {
+    this.#sources.push(source);
   }
 
   /**
-   * Asks peers in turn until one has what `accept` takes. `accept` verifies, and throws a coded error on what is not
-   * genuine. Undefined once it is not `needed` any more.
+   * Queries peers one by one until `accept` returns a value. `accept` must verify the document and throw if it is
+   * invalid. Returns `undefined` once `needed` returns false or the exchange is closed.
    */
   async obtain<T>(
     wanted: WantedDocument,
@@ -58,7 +58,7 @@ export class DocumentExchange {
   ): Promise<T | undefined> {
     const { clock } = this.#deps;
     for (let pauseMs = RETRY_MS; ; pauseMs = Math.min(2 * pauseMs, RETRY_MAX_MS)) {
-      for (const peer of this.#some()) {
+      for (const peer of this.#sample()) {
         if (this.#closed || !needed()) return undefined;
         const found = await this.#ask(peer, wanted, accept);
         if (found !== undefined) return found;
@@ -78,7 +78,7 @@ export class DocumentExchange {
     this.#waiting.add(cancel);
   }
 
-  /** What waits is called off: a timer would keep the process alive. */
+  /** Cancels the timers of `after`, which would keep the process alive. */
   close(): void {
     this.#closed = true;
     for (const cancel of this.#waiting) cancel();
@@ -97,18 +97,18 @@ export class DocumentExchange {
     } catch (error) {
       const code = codeOf(error);
       if (error instanceof PresageError && !code.startsWith('PEER_')) metrics.count('errors_total', { code });
-      log.debug('a peer did not give a document', { peer, kind: wanted.kind, code });
+      log.debug('document request failed', { peer, kind: wanted.kind, code });
       return undefined;
     }
   }
 
-  /** Connected peers in random order, so that the whole cluster does not ask the same one. */
-  #some(): Peers['self'][] {
+  /** Returns a random sample of the connected peers, so that not all PoPs query the same one. */
+  #sample(): Peers['self'][] {
     const { peers, random } = this.#deps;
     const order = peers.connected().map((peer) => ({ peer, at: random.float() }));
     return order
       .sort((a, b) => a.at - b.at)
-      .slice(0, ASKED_AT_ONCE)
+      .slice(0, PEERS_PER_ROUND)
       .map(({ peer }) => peer);
   }
 }

@@ -11,25 +11,25 @@ import { Founders } from './founders.ts';
 import type { Identity } from './identity.ts';
 import { Revocations } from './revocations.ts';
 
-/** What this PoP proposes of what its operator signed. Of one purpose only the newest is proposed. */
+/** An operation that proposes an operator document. It replaces earlier ones with the same purpose. */
 export interface OperatorOperation {
   readonly purpose: 'charter' | 'ban' | 'renewal';
   readonly operation: Uint8Array;
 }
 
-/** What a decision says of it. */
-type DecidedWord = Pick<Decision, 'charter' | 'banned' | 'certificate' | 'roster'>;
+/** The parts of a decision that concern operator documents. */
+type DecidedDocuments = Pick<Decision, 'charter' | 'banned' | 'certificate' | 'roster'>;
 
 /**
- * What the operator says to all PoPs, as it changes while the daemon runs: charter, founders, revocations; and this
- * PoP's own certificate, which may be newer than the one that it is a member by.
+ * Keeps the operator documents up to date: charter, founders and revocations. Also proposes this PoP's certificate if
+ * it is newer than the one in the roster.
  */
 export class ClusterDocuments {
   readonly charters: ActiveCharter;
   readonly founders: Founders;
   readonly revocations: Revocations;
   readonly #own: Founder;
-  #decision: DecidedWord | undefined;
+  #decision: DecidedDocuments | undefined;
   #propose: (operation: OperatorOperation) => void = () => undefined;
 
   private constructor(own: Founder, charters: ActiveCharter, founders: Founders, revocations: Revocations) {
@@ -39,7 +39,7 @@ export class ClusterDocuments {
     this.revocations = revocations;
   }
 
-  /** Reads what was decided, and what peers gave, before the restart. */
+  /** Loads the documents from `identity` and from the database. */
   static async open(
     config: Pick<Config, 'cluster'>,
     { membership: trust, cluster: origin, charter, own }: Identity,
@@ -60,20 +60,20 @@ export class ClusterDocuments {
     );
   }
 
-  /** Gives peers what they lack, and asks them; `revoke` as in `Revocations`. */
+  /** Starts exchanging documents with peers. See `Revocations.connect` for `revoke`. */
   connect(documents: DocumentExchange, revoke: (signed: Uint8Array) => void): void {
     this.revocations.connect(documents, revoke);
     this.charters.connect(documents);
     this.founders.connect(documents);
   }
 
-  /** `propose` takes what is to be decided, also what becomes known between decisions. */
+  /** Sets the function that submits operations to agreement. */
   proposeTo(propose: (operation: OperatorOperation) => void): void {
     this.#propose = propose;
   }
 
-  /** To be told every decision: follows what was decided, and proposes what is newer here. */
-  decided(decision: DecidedWord): void {
+  /** Applies a decision, and proposes documents that are newer on this PoP. Call this after every decision. */
+  decided(decision: DecidedDocuments): void {
     this.#decision = decision;
     this.founders.agreed();
     this.charters.decided(decision.charter);
@@ -81,14 +81,14 @@ export class ClusterDocuments {
     this.#offer();
   }
 
-  /** Reads the operator's files again, on SIGHUP. */
+  /** Reloads the charter and revocation files on SIGHUP. */
   async reread(): Promise<void> {
     await Promise.all([this.charters.reread(), this.revocations.reread()]);
     this.#offer();
   }
 
   #offer(): void {
-    // Before the first decision nothing is known to be newer than what was decided; it comes within an epoch.
+    // There is nothing to compare with before the first decision, which arrives within an epoch.
     if (!this.#decision) return;
     const charter = this.charters.operationFor(this.#decision.charter);
     if (charter) this.#propose({ purpose: 'charter', operation: charter });
@@ -98,8 +98,8 @@ export class ClusterDocuments {
     if (renewal) this.#propose({ purpose: 'renewal', operation: renewal });
   }
 
-  /** Without it the roster would drop a member when the certificate runs out that it came with. */
-  #renewal(member: DecidedWord['certificate']): Uint8Array | undefined {
+  /** Returns the operation for a renewed certificate. Without it, membership would end when the old one expires. */
+  #renewal(member: DecidedDocuments['certificate']): Uint8Array | undefined {
     const { certificate, signed } = this.#own;
     if (!member || certificate.notBefore < member.notBefore) return undefined;
     if (certificate.notBefore === member.notBefore && certificate.expiry <= member.expiry) return undefined;

@@ -23,14 +23,14 @@ import { decode, encode } from '../../protocol/wire/codec.ts';
 import { bytes } from '../../protocol/wire/schemas.ts';
 
 /**
- * The files that `presage keys` writes and the daemon reads: private keys as PKCS #8 PEM, signed documents as
- * base64 between `-----BEGIN PRESAGE …-----` lines. A certificate file carries the cluster's identity beside the
- * certificate, so that a PoP needs nothing else to know whose word it follows.
+ * Files that `presage keys` writes and the daemon reads. Private keys are PKCS #8 PEM; signed documents are base64
+ * between `-----BEGIN PRESAGE …-----` lines. A certificate file also contains the cluster's identity, so a PoP needs no
+ * other file to verify the operator's signatures.
  */
 
 export type DocumentLabel = 'CLUSTER' | 'CERTIFICATE' | 'CHARTER' | 'FOUNDERS' | 'REVOCATIONS';
 const CLUSTER_BYTES = 512;
-/** Base64, line ends and a margin. */
+/** Maximum file size, bytes. The factor allows for base64 and line breaks. */
 const FILE_BYTES = 2 * Math.max(CHARTER_BYTES, REVOCATION_BYTES);
 
 export function toPem(label: DocumentLabel, document: Uint8Array): string {
@@ -41,12 +41,12 @@ export function toPem(label: DocumentLabel, document: Uint8Array): string {
   return `-----BEGIN PRESAGE ${label}-----\n${lines.join('\n')}\n-----END PRESAGE ${label}-----\n`;
 }
 
-/** The document between its lines; text around it is ignored. Fails with `CONFIG_INVALID`. */
+/** Decodes the PEM block with this label, ignoring surrounding text. Throws `CONFIG_INVALID`. */
 export function fromPem(label: DocumentLabel, text: string, where: string): Uint8Array {
   const found = new RegExp(
     `-----BEGIN PRESAGE ${label}-----([A-Za-z0-9+/=\\s]*)-----END PRESAGE ${label}-----`,
   ).exec(text);
-  if (!found) throw new PresageError('CONFIG_INVALID', `${where} holds no PRESAGE ${label}`);
+  if (!found) throw new PresageError('CONFIG_INVALID', `${where} contains no PRESAGE ${label} block`);
   return new Uint8Array(Buffer.from(found[1] ?? '', 'base64'));
 }
 
@@ -54,7 +54,7 @@ export function encodeCertificateFile(cluster: Cluster, certificate: Uint8Array)
   return toPem('CERTIFICATE', encode([encodeCluster(cluster), certificate]));
 }
 
-/** Not verified yet: that needs a time. */
+/** Decodes a certificate file without verifying the certificate. */
 export function decodeCertificateFile(
   text: string,
   where: string,
@@ -69,11 +69,11 @@ export function decodeCertificateFile(
   return { cluster: decodeCluster(cluster), certificate };
 }
 
-/** Text of a file of ours, bounded. Fails with `CONFIG_INVALID` naming `what`. */
+/** Reads a file of at most `FILE_BYTES`. Throws `CONFIG_INVALID` with a message that starts with `what`. */
 export async function readText(path: string, what: string): Promise<string> {
   try {
     const { size } = await stat(path);
-    if (size > FILE_BYTES) throw new Error(`${size} bytes are too many`);
+    if (size > FILE_BYTES) throw new Error(`the file is too large (${size} bytes)`);
     return await readFile(path, 'utf8');
   } catch (error) {
     throw new PresageError(
@@ -85,29 +85,29 @@ export async function readText(path: string, what: string): Promise<string> {
   }
 }
 
-/** An Ed25519 private key from PKCS #8 PEM. */
+/** Reads an Ed25519 private key in PKCS #8 PEM. Throws `CONFIG_INVALID`. */
 export async function readPrivateKey(path: string, what: string): Promise<KeyObject> {
   const text = await readText(path, what);
   try {
     const key = createPrivateKey(text);
-    if (key.asymmetricKeyType !== 'ed25519') throw new Error(`a key of type ${key.asymmetricKeyType}`);
+    if (key.asymmetricKeyType !== 'ed25519') throw new Error(`the key type is ${key.asymmetricKeyType}`);
     return key;
   } catch (error) {
     throw new PresageError(
       'CONFIG_INVALID',
-      `${what}: ${path} is no Ed25519 private key in PEM (PKCS #8): ${(error as Error).message}`,
+      `${what}: ${path} is not an Ed25519 private key in PEM (PKCS #8): ${(error as Error).message}`,
       {},
       error,
     );
   }
 }
 
-/** Whether others than the owner may read a file. */
-export async function isExposed(path: string): Promise<boolean> {
+/** Whether users other than the owner have access to a file. */
+async function isExposed(path: string): Promise<boolean> {
   return process.platform !== 'win32' && ((await stat(path)).mode & 0o077) !== 0;
 }
 
-/** What a PoP of a cluster starts from; the first fields are those of `NetworkOptions`. */
+/** Credentials and documents of a PoP in a cluster. The first five fields match `NetworkOptions`. */
 export interface Membership {
   readonly privateKey: KeyObject;
   readonly certificate: Uint8Array;
@@ -115,12 +115,12 @@ export interface Membership {
   readonly genesis: Genesis;
   readonly revocations?: Uint8Array;
   readonly cluster: Cluster;
-  /** The own certificate; its signature is verified, its time is not. */
+  /** This PoP's certificate. Its signature is verified, but not its validity period. */
   readonly own: Certificate;
   readonly charter?: SignedCharter;
-  /** Those whom the cluster began with, and the signed list of them; absent where no file was given. */
+  /** The cluster's first members, if `cluster.founders` is set. */
   readonly founders?: { readonly list: readonly Founder[]; readonly signed: Uint8Array };
-  /** Sentences for the log: what works but should be mended. */
+  /** Problems to log that do not prevent the start. */
   readonly warnings: readonly string[];
 }
 
@@ -136,9 +136,8 @@ export interface MembershipPaths {
 const SOON_MS = 14 * 86_400_000;
 
 /**
- * Reads and verifies all of it. Fails with `CONFIG_INVALID` (unreadable), `ADMIT_CERTIFICATE`, `ADMIT_IDENTITY` (the
- * certificate is of another key), `ADMIT_REVOKED`, `CHARTER_INVALID` or `FOUNDERS_INVALID`. A certificate out of its
- * time is a warning.
+ * Reads and verifies the files of a PoP. Throws `CONFIG_INVALID`, `ADMIT_CERTIFICATE`, `ADMIT_IDENTITY`,
+ * `ADMIT_REVOKED`, `CHARTER_INVALID` or `FOUNDERS_INVALID`.
  */
 export async function loadMembership(paths: MembershipPaths, now: number): Promise<Membership> {
   const warnings: string[] = [];
@@ -148,7 +147,7 @@ export async function loadMembership(paths: MembershipPaths, now: number): Promi
   const { cluster, certificate } = decodeCertificateFile(text, paths.certificate);
   const genesis = genesisOf(cluster);
   const { operatorKey } = cluster;
-  // A certificate out of its time keeps the PoP out of the cluster, not from serving: that is for the peers to say.
+  // The validity period only causes warnings: peers will reject this PoP, but it can still serve clients.
   const own = inspectCertificate(certificate, operatorKey, genesis);
   const self = popIdOf(privateKey);
   if (own.pop !== self) {
@@ -160,14 +159,12 @@ export async function loadMembership(paths: MembershipPaths, now: number): Promi
   const until = new Date(own.expiry).toISOString();
   if (own.expiry <= now) {
     warnings.push(
-      `ADMIT_EXPIRED: the certificate expired at ${until}: no peer lets this PoP in until it is renewed`,
+      `ADMIT_EXPIRED: the certificate expired at ${until}: peers reject this PoP until it is renewed`,
     );
   } else if (own.expiry - now < SOON_MS) warnings.push(`the certificate expires at ${until}`);
   if (now + CLOCK_TOLERANCE_MS < own.notBefore) {
     const from = new Date(own.notBefore).toISOString();
-    warnings.push(
-      `CLOCK_SKEW: the certificate is valid from ${from} only: the clock of this machine is wrong`,
-    );
+    warnings.push(`CLOCK_SKEW: the certificate is not valid before ${from}: check the clock of this machine`);
   }
   const charter =
     paths.charter === undefined ? undefined : await loadCharter(paths.charter, { operatorKey, genesis });
@@ -199,7 +196,7 @@ export async function loadMembership(paths: MembershipPaths, now: number): Promi
   };
 }
 
-/** A signed charter file. Fails with `CONFIG_INVALID` or `CHARTER_INVALID`. */
+/** Reads and verifies a signed charter. Throws `CONFIG_INVALID` or `CHARTER_INVALID`. */
 export async function loadCharter(
   path: string,
   trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis },

@@ -9,20 +9,20 @@ import type { DocumentExchange } from './document-exchange.ts';
 import type { ClusterGenesis } from './identity.ts';
 
 const RECORD = 'founders';
-/** With nothing decided for so long after the start, peers are asked whether they hold the same list, real ms. */
-const DOUBT_MS = 60_000;
+/** Time without a first decision after which this PoP compares its founders with those of its peers, real ms. */
+const COMPARE_MS = 60_000;
 
 export interface FoundersOptions {
-  /** What the configuration gave, if it gave a list; of a PoP alone, itself. */
+  /** Genesis from the configured founders, if any. A standalone PoP is its own founder. */
   readonly origin: ClusterGenesis | undefined;
-  /** The list as it was signed. */
+  /** The signed list of founders. */
   readonly signed: Uint8Array | undefined;
-  /** Absent where this PoP is alone. */
+  /** Undefined for a standalone PoP. */
   readonly trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis } | undefined;
 }
 
 /**
- * What agreement begins from. A PoP that was not given the list of founders asks its peers for it, and keeps it: so
+ * Provides the founders from which agreement starts. A PoP without the list fetches it from its peers and stores it, so
  * only the first PoPs of a cluster need the file.
  */
 export class Founders {
@@ -43,51 +43,51 @@ export class Founders {
     this.#signed = options.signed;
   }
 
-  /** Reads what a peer gave before the restart; a list that the configuration gives goes before it. */
+  /** Restores a list that was fetched in an earlier run, unless one is configured. */
   static async open(
     options: FoundersOptions,
     { database, log }: { database: Database; log: Log },
   ): Promise<Founders> {
     const founders = new Founders(options, database.table(OPERATOR_DOCUMENTS), log);
-    const kept = founders.#origin === undefined ? await founders.#table.get(RECORD) : undefined;
+    const stored = founders.#origin === undefined ? await founders.#table.get(RECORD) : undefined;
     try {
-      if (kept) founders.#adopt(kept);
+      if (stored) founders.#adopt(stored);
     } catch (error) {
-      log.warn('the founders in the database are not of this cluster, or damaged', { code: codeOf(error) });
+      log.warn('stored list of founders is damaged or belongs to another cluster', { code: codeOf(error) });
     }
     return founders;
   }
 
-  /** Undefined until a list of founders is here. */
+  /** Returns the cluster's genesis, or `undefined` until the founders are known. */
   origin(): ClusterGenesis | undefined {
     return this.#origin;
   }
 
-  /** `listener` hears of the list if it comes from a peer, once. */
+  /** Calls `listener` once, when the list arrives from a peer. */
   watch(listener: (origin: ClusterGenesis) => void): void {
     this.#listeners.add(listener);
   }
 
-  /** Gives peers the list, or asks them for it. */
+  /** Starts serving the list to peers, and fetches it if it is missing. */
   connect(documents: DocumentExchange): void {
     documents.offer((wanted) => (wanted.kind === 'founders' ? this.#signed : undefined));
     if (this.#origin === undefined) this.#ask(documents);
-    else documents.after(DOUBT_MS, () => this.#doubt(documents));
+    else documents.after(COMPARE_MS, () => this.#compare(documents));
   }
 
-  /** To be told that something has been decided: then enough PoPs hold the same list. */
+  /** Records that the cluster has reached a decision, which proves that a quorum has the same list. */
   agreed(): void {
     this.#agrees = true;
     this.#disputed = false;
   }
 
-  /** Whether nothing was ever decided here, and a peer holds another list. */
+  /** Whether a peer has a different list, and this PoP has seen no decision yet. */
   get disputed(): boolean {
     return this.#disputed;
   }
 
-  /** An operator who gave PoPs different lists sees them wait for each other, and nothing else that is wrong. */
-  #doubt(documents: DocumentExchange): void {
+  /** Logs an error if a peer has a different list. Otherwise, agreement would stall without a visible reason. */
+  #compare(documents: DocumentExchange): void {
     const { trust } = this.#options;
     const own = this.#signed;
     if (!trust || !own) return;
@@ -100,7 +100,7 @@ export class Founders {
       .then((other) => {
         if (!other || this.#agrees) return;
         this.#disputed = true;
-        this.#log.error('a peer has another list of founders; PoPs agree only with those that have the same');
+        this.#log.error('a peer has a different list of founders; use the same cluster.founders on all PoPs');
       });
   }
 
@@ -113,9 +113,9 @@ export class Founders {
       )
       .then((origin) => {
         if (!origin || !this.#signed) return;
-        this.#log.info('the list of founders came from a peer', { founders: origin.founders.length });
+        this.#log.info('list of founders received from a peer', { founders: origin.founders.length });
         this.#table.put(RECORD, this.#signed).catch((error: unknown) => {
-          this.#log.warn('the list of founders could not be kept', { reason: String(error) });
+          this.#log.warn('list of founders could not be stored', { reason: String(error) });
         });
         for (const listener of this.#listeners) listener(origin);
       });

@@ -17,29 +17,29 @@ import type { Config } from '../config/config.ts';
 import { decodeCertificateFile, loadMembership, type Membership, readText } from './files.ts';
 import { standaloneCharter } from './standalone.ts';
 
-/** Who this PoP is and which cluster it belongs to. */
+/** Identity of this PoP and of its cluster. */
 export interface Identity {
   readonly self: PopId;
   readonly name: string;
   readonly region: RegionId;
   readonly privateKey: KeyObject;
-  /** As the files have it at the start; for the one in force see `ActiveCharter`. */
+  /** The charter at startup. `ActiveCharter` has the current one. */
   readonly charter: Charter;
-  /** Its own certificate; in a cluster of one it is its own operator. */
+  /** This PoP's certificate. That of a standalone PoP is self-signed. */
   readonly own: Founder;
-  /** Absent in a cluster of one. */
+  /** Undefined for a standalone PoP. */
   readonly membership: Membership | undefined;
-  /** Absent where a PoP of a cluster has no list of its founders: it cannot agree on anything. */
+  /** Undefined if the PoP belongs to a cluster but has no `cluster.founders`. */
   readonly cluster: ClusterGenesis | undefined;
 }
 
-/** What agreement begins from (see `originState`), the same at every PoP of the cluster. */
+/** Inputs of the genesis state of agreement (`genesisState`). They must be the same on all PoPs. */
 export interface ClusterGenesis {
   readonly genesis: Genesis;
   /** 32 raw bytes. */
   readonly operatorKey: Uint8Array;
   readonly founders: readonly Founder[];
-  /** Those of no charter: the first charter is decided as any later one is, as PoPs may start with different files. */
+  /** Based on `NO_CHARTER`. PoPs may start with different charter files, so even the first charter is decided. */
   readonly terms: CharterTerms;
 }
 
@@ -50,23 +50,23 @@ export async function readName({ name, cluster: { certificate: path } }: Config)
   return inspectCertificate(certificate, cluster.operatorKey, genesisOf(cluster)).name;
 }
 
-const LONE_KEY = 'pop.key';
-/** Name of the cluster of one, part of its genesis. */
-const LONE_CLUSTER = 'lone';
-/** The end of the year 9999: a PoP alone never shuts itself out. */
+const STANDALONE_KEY = 'pop.key';
+/** Cluster name in the genesis of a standalone PoP. */
+const STANDALONE_CLUSTER = 'lone';
+/** Certificate expiry of a standalone PoP: the end of the year 9999, Unix ms. */
 const NEVER_MS = 253_402_300_799_000;
 
 /**
- * Reads key, certificate and charter, or makes a key for a cluster of one. Fails with `CONFIG_INVALID`, `ADMIT_*`,
- * `CHARTER_INVALID` or `FOUNDERS_INVALID`, naming file and remedy.
+ * Reads the key, certificate and charter, or creates the identity of a standalone PoP. Throws `CONFIG_INVALID`,
+ * `ADMIT_*`, `CHARTER_INVALID`, `FOUNDERS_INVALID` or `STORE_CORRUPT`.
  */
 export async function loadIdentity(config: Config, now: number): Promise<Identity> {
   const { certificate, key } = config.cluster;
-  if (certificate === undefined) return lone(config, now);
+  if (certificate === undefined) return standaloneIdentity(config, now);
   if (key === undefined) {
     throw new PresageError(
       'CONFIG_INVALID',
-      'cluster.key is missing: give the key that the certificate was issued for',
+      'cluster.key is missing: set it to the key that the certificate was issued for',
     );
   }
   const membership = await loadMembership({ ...config.cluster, certificate, key }, now);
@@ -86,16 +86,20 @@ export async function loadIdentity(config: Config, now: number): Promise<Identit
     own: { certificate: own, signed: membership.certificate },
     membership,
     cluster: membership.founders && {
-      ...{ genesis, operatorKey, founders: membership.founders.list, terms: NO_CHARTER },
+      genesis,
+      operatorKey,
+      founders: membership.founders.list,
+      terms: NO_CHARTER,
     },
   };
 }
 
 /**
- * Its own operator, and its only founder, whom it vouches for anew at every start: name and region may have changed.
+ * Returns the identity of a standalone PoP, which is its own operator and only founder. Issues a new certificate at
+ * every start, because the name or region may have changed.
  */
-async function lone(config: Config, now: number): Promise<Identity> {
-  const privateKey = await loneKey(join(config.dataDir, LONE_KEY));
+async function standaloneIdentity(config: Config, now: number): Promise<Identity> {
+  const privateKey = await standaloneKey(join(config.dataDir, STANDALONE_KEY));
   const raw = Buffer.from(privateKey.export({ format: 'jwk' }).d ?? '', 'base64url');
   const charter = standaloneCharter({
     region: config.region,
@@ -106,7 +110,7 @@ async function lone(config: Config, now: number): Promise<Identity> {
   const region = config.region as RegionId;
   const self = popIdOf(privateKey);
   const operatorKey = rawPublicKey(privateKey);
-  const genesis = genesisOf({ operatorKey, name: LONE_CLUSTER, generation: 1 });
+  const genesis = genesisOf({ operatorKey, name: STANDALONE_CLUSTER, generation: 1 });
   const signed = issueCertificate(
     {
       ...{ genesis, pop: self, name: config.name.toLowerCase(), region },
@@ -117,22 +121,30 @@ async function lone(config: Config, now: number): Promise<Identity> {
   );
   const founder: Founder = { certificate: inspectCertificate(signed, operatorKey, genesis), signed };
   return {
-    ...{ self, name: config.name, region, privateKey, charter, own: founder, membership: undefined },
+    self,
+    name: config.name,
+    region,
+    privateKey,
+    charter,
+    own: founder,
+    membership: undefined,
     cluster: {
-      ...{ genesis, operatorKey, founders: [founder] },
+      genesis,
+      operatorKey,
+      founders: [founder],
       terms: { ...NO_CHARTER, epochMs: charter.epochMs },
     },
   };
 }
 
-async function loneKey(path: string): Promise<KeyObject> {
+async function standaloneKey(path: string): Promise<KeyObject> {
   try {
     return createPrivateKey(await readFile(path));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') {
       throw new PresageError(
         'STORE_CORRUPT',
-        `${path} is not a private key: move it away, and a new identity is made`,
+        `${path} is not a private key: remove it to create a new identity`,
         {},
         error,
       );
@@ -143,7 +155,7 @@ async function loneKey(path: string): Promise<KeyObject> {
   return privateKey;
 }
 
-/** What a PoP takes part in the agreement with; undefined where no list of founders is known. */
+/** Returns the credentials and operations that this PoP needs for agreement, or `undefined` without founders. */
 export function agreementMembership(
   { self, privateKey, membership }: Pick<Identity, 'self' | 'privateKey' | 'membership'>,
   options: {

@@ -31,18 +31,18 @@ import {
 } from './files.ts';
 
 /** Names of the files in an operator's directory. */
-export const OPERATOR_KEY = 'operator.key';
+const OPERATOR_KEY = 'operator.key';
 export const CLUSTER_FILE = 'cluster.pem';
 export const CHARTER_FILE = 'charter.pem';
-export const FOUNDERS_FILE = 'founders.pem';
-export const REVOCATIONS_FILE = 'revocations.pem';
-/** Names whose files in the operator's directory are no PoP's. */
+const FOUNDERS_FILE = 'founders.pem';
+const REVOCATIONS_FILE = 'revocations.pem';
+/** Names that a PoP cannot have, because its files would overwrite the operator's. */
 const RESERVED = [OPERATOR_KEY, CLUSTER_FILE, CHARTER_FILE, FOUNDERS_FILE, REVOCATIONS_FILE].map((file) =>
   file.slice(0, file.lastIndexOf('.')),
 );
 const DAY_MS = 86_400_000;
 
-/** An operator's directory, opened. */
+/** Key and cluster identity from an operator's directory. */
 export interface OperatorFiles {
   readonly directory: string;
   readonly key: KeyObject;
@@ -50,7 +50,7 @@ export interface OperatorFiles {
   readonly genesis: Genesis;
 }
 
-/** Founds a cluster: the operator's key and the cluster's identity. */
+/** Creates the operator's key and the identity of a new cluster. */
 export async function createOperator(options: {
   readonly directory: string;
   readonly name: string;
@@ -68,7 +68,7 @@ export async function createOperator(options: {
   return { directory, key: privateKey, cluster, genesis: genesisOf(cluster) };
 }
 
-/** Fails with `CONFIG_INVALID` if the directory holds no operator's key and cluster that belong together. */
+/** Reads an operator's directory. Throws `CONFIG_INVALID` if the key or cluster is missing, or they do not match. */
 export async function openOperator(directory: string): Promise<OperatorFiles> {
   const key = await readPrivateKey(join(directory, OPERATOR_KEY), "the operator's key");
   const path = join(directory, CLUSTER_FILE);
@@ -99,8 +99,8 @@ export interface PopFiles {
 }
 
 /**
- * A PoP's certificate `NAME.pem`, and its key `NAME.key` unless `keyPath` names one that exists (renewal). Wherever
- * they go, a copy of the certificate stays in the operator's directory, for the list of founders and revocations.
+ * Writes a PoP's certificate `NAME.pem` and a new key `NAME.key`. With `keyPath`, renews the certificate of that key
+ * instead. The operator's directory always gets a copy of the certificate, for `founders` and `revoke`.
  */
 export async function createPop(
   operator: OperatorFiles,
@@ -129,16 +129,16 @@ export async function createPop(
     notBefore: now,
     expiry: now + (fields.days ?? 365) * DAY_MS,
   };
-  // Issued before anything is written: wrong fields leave no files behind.
+  // Issue before writing, so that invalid fields leave no files behind.
   const document = issueCertificate(certificate, operator.key);
   if (RESERVED.includes(fields.name)) {
-    throw new PresageError('CONFIG_INVALID', `--name ${fields.name} is the name of a file of the operator`);
+    throw new PresageError('CONFIG_INVALID', `--name ${fields.name} is reserved for a file of the operator`);
   }
   const copyPath = join(operator.directory, `${fields.name}.pem`);
   if (!force && (await exists(copyPath)) && (await popIdFrom(copyPath)) !== certificate.pop) {
     throw new PresageError(
       'CONFIG_INVALID',
-      `${copyPath} is of another PoP of that name; --force replaces it`,
+      `${copyPath} belongs to another PoP with that name; --force replaces it`,
     );
   }
   const keyPath = options.keyPath ?? join(directory, `${fields.name}.key`);
@@ -152,8 +152,8 @@ export async function createPop(
 }
 
 /**
- * Signs a charter written in TOML; returns the path of the signed file. A newer version replaces the one that is there.
- * Fails with `CONFIG_INVALID` if that is not older, unless forced: PoPs take of one version the first that they decide.
+ * Signs a charter written in TOML. Without `force`, throws `CONFIG_INVALID` unless the version is higher than that of
+ * the existing file: a cluster accepts only one charter per version.
  */
 export async function createCharter(
   operator: OperatorFiles,
@@ -171,7 +171,7 @@ export async function createCharter(
     if (there.terms.version >= charter.version) {
       throw new PresageError(
         'CONFIG_INVALID',
-        `${path} holds version ${there.terms.version}: raise \`version\` in the TOML; --force overwrites it`,
+        `${path} has version ${there.terms.version}: raise \`version\` in the TOML; --force overwrites it`,
       );
     }
   }
@@ -183,13 +183,13 @@ export interface FoundersFile {
   readonly path: string;
   /** Names of the founders. */
   readonly founders: readonly string[];
-  /** What the operator must know when another list stood there before. */
+  /** Warning for the operator, if an existing list was replaced. */
   readonly warning?: string;
 }
 
 /**
- * Signs the list of a cluster's first members: of the certificate files given, or of all in the operator's directory.
- * Fails with `FOUNDERS_INVALID`, or with `CONFIG_INVALID` if a list is there already and `force` is not set.
+ * Signs the list of a cluster's first members. With no `certificates`, uses all in the operator's directory. Throws
+ * `FOUNDERS_INVALID`, or `CONFIG_INVALID` if a list exists and `force` is not set.
  */
 export async function createFounders(
   operator: OperatorFiles,
@@ -213,7 +213,7 @@ export async function createFounders(
     ...(replaces && {
       warning:
         'The founders of a cluster must never change once a PoP has started with them: PoPs with different lists ' +
-        'never agree. To begin anew, found a new generation with `presage keys cluster --generation`.',
+        'never agree. To start over, create a new generation with `presage keys cluster --generation`.',
     }),
   };
 }
@@ -227,13 +227,13 @@ async function certificatesIn(directory: string): Promise<string[]> {
   if (found.length === 0) {
     throw new PresageError(
       'CONFIG_INVALID',
-      `${directory} holds no certificates: make them with \`presage keys pop\`, or name their files`,
+      `${directory} contains no certificates: create them with \`presage keys pop\`, or name their files`,
     );
   }
   return found;
 }
 
-/** Adds identities to the revocation list of the operator's directory, in a new edition. */
+/** Signs a new version of the revocation list, with these PoPs added. */
 export async function revoke(
   operator: OperatorFiles,
   pops: readonly string[],
@@ -260,7 +260,7 @@ export async function revoke(
   return { path, version: list.version, revoked: list.revoked.length };
 }
 
-/** A peer id, or the one in a certificate file. */
+/** Returns `text` if it is a peer id, or else the peer id in the certificate file at that path. */
 export async function popIdFrom(text: string): Promise<string> {
   if (/^12D3KooW[1-9A-HJ-NP-Za-km-z]{44}$/.test(text)) return text;
   const { cluster, certificate } = decodeCertificateFile(await readText(text, 'the certificate'), text);
@@ -283,7 +283,7 @@ async function absent(paths: readonly string[], force: boolean): Promise<void> {
   }
 }
 
-/** Whole or not at all, readable by the owner alone. */
+/** Writes a file atomically, with access for the owner only. Throws `STORE_IO`. */
 async function write(path: string, text: string): Promise<void> {
   const draft = `${path}.new`;
   try {

@@ -8,15 +8,15 @@ import type { DocumentExchange } from './document-exchange.ts';
 import { fromPem, readText } from './files.ts';
 
 export interface RevocationsOptions {
-  /** Absent where this PoP is alone. */
+  /** Undefined for a standalone PoP. */
   readonly trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis } | undefined;
-  /** `cluster.revocations`, read anew by `reread`. */
+  /** Path of `cluster.revocations`, which `reread` reloads. */
   readonly file: string | undefined;
 }
 
 /**
- * The newest list of revocations that is known here. Peers tell each other of it as they meet, which closes
- * connections at once; deciding it takes the identities off the roster at every PoP at the same height.
+ * Tracks the newest revocation list. The peer exchange spreads a list and closes connections immediately. Agreement
+ * then removes the revoked PoPs from the roster, at the same height on every PoP.
  */
 export class Revocations {
   readonly #options: RevocationsOptions;
@@ -24,7 +24,7 @@ export class Revocations {
   #newest: { readonly version: number; readonly signed: Uint8Array } | undefined;
   #documents: DocumentExchange | undefined;
   #revoke: (signed: Uint8Array) => void = () => undefined;
-  /** The version that was decided and is asked for. */
+  /** Highest decided version that this PoP has requested from peers. */
   #wanted = 0;
   #warned = 0;
 
@@ -33,7 +33,7 @@ export class Revocations {
     this.#log = log;
   }
 
-  /** To be told each list that the network takes. */
+  /** Records a list that the network has applied. */
   learned(signed: Uint8Array): void {
     const { trust } = this.#options;
     if (!trust) return;
@@ -41,7 +41,7 @@ export class Revocations {
     if (version > (this.#newest?.version ?? 0)) this.#newest = { version, signed };
   }
 
-  /** `revoke` makes the network take a newer list, and closes the connections of those it names. */
+  /** Starts serving the list to peers. `revoke` must apply a list to the network. */
   connect(documents: DocumentExchange, revoke: (signed: Uint8Array) => void): void {
     this.#documents = documents;
     this.#revoke = revoke;
@@ -52,7 +52,7 @@ export class Revocations {
     );
   }
 
-  /** What this PoP proposes in a roster of so many: the newest list, if that is newer than the decided one. */
+  /** Returns the operation that proposes the newest list, if it is undecided and fits the limit for `members` PoPs. */
   operationFor(decided: number, members: number): Uint8Array | undefined {
     const newest = this.#newest;
     if (!newest || newest.version <= decided) return undefined;
@@ -60,14 +60,13 @@ export class Revocations {
     if (operation.length <= operationBytesMax(members)) return operation;
     if (this.#warned < newest.version) {
       this.#warned = newest.version;
-      this.#log.warn('the list of revocations is too long to be decided; it holds where peers tell of it', {
-        ...{ bytes: operation.length, most: operationBytesMax(members) },
-      });
+      const size = { bytes: operation.length, most: operationBytesMax(members) };
+      this.#log.warn('revocation list is too long for agreement; only the peer exchange spreads it', size);
     }
     return undefined;
   }
 
-  /** To be told the version of the list in every decided state: asks peers for one that is not here. */
+  /** Fetches the decided version from peers if it is missing. Call this after every decision. */
   decided(version: number): void {
     const { trust } = this.#options;
     const documents = this.#documents;
@@ -75,10 +74,7 @@ export class Revocations {
     this.#wanted = version;
     const accept = (signed: Uint8Array) => {
       if (verifyRevocations(signed, trust.operatorKey, trust.genesis).version >= version) return signed;
-      throw new PresageError(
-        'ADMIT_CERTIFICATE',
-        'a peer gave an older list of revocations than was asked for',
-      );
+      throw new PresageError('ADMIT_CERTIFICATE', 'the peer sent an older revocation list than requested');
     };
     const needed = () => version > (this.#newest?.version ?? 0) && version >= this.#wanted;
     void documents.obtain({ kind: 'revocations', version }, accept, needed).then((signed) => {
@@ -86,14 +82,14 @@ export class Revocations {
     });
   }
 
-  /** Reads `cluster.revocations` again, on SIGHUP; an older list changes nothing. */
+  /** Reloads `cluster.revocations` on SIGHUP. An older list has no effect. */
   async reread(): Promise<void> {
     const { file } = this.#options;
     if (file === undefined) return;
     try {
       this.#revoke(fromPem('REVOCATIONS', await readText(file, 'cluster.revocations'), file));
     } catch (error) {
-      this.#log.error('cluster.revocations cannot be read; the list in force stays', {
+      this.#log.error('cluster.revocations cannot be read; keeping the active list', {
         code: codeOf(error),
         error,
       });

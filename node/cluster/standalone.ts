@@ -8,12 +8,12 @@ import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
 
-/** Horizon that a PoP alone plans for, demand ms. */
+/** Planning horizon of a standalone PoP, demand ms. */
 const HORIZON_MS = 7_200_000;
 
 /**
- * The charter of a cluster of one: a single region and, where an origin is configured, a single site that answers
- * for every host name. The site's secret follows from the PoP's own key, so that key16s survive a restart.
+ * Returns the charter of a standalone PoP: one region and, if an origin is set, one site for all host names. The site's
+ * secret is derived from the PoP's key, so that key16s survive a restart.
  */
 export function standaloneCharter(options: {
   readonly region: string;
@@ -53,10 +53,7 @@ export function standaloneCharter(options: {
   };
 }
 
-/**
- * The network of a cluster of one: nobody hears, nobody answers. It lets a PoP without a certificate run the same
- * actors as any other, without loading libp2p.
- */
+/** Returns network ports without peers, so that a standalone PoP runs the usual actors without loading libp2p. */
 export function standaloneNetwork(self: PopId): {
   readonly gossip: Gossip;
   readonly streams: Streams;
@@ -64,7 +61,7 @@ export function standaloneNetwork(self: PopId): {
   readonly transfers: Transfers;
 } {
   const refuse = () => {
-    throw new PresageError('PEER_UNKNOWN', 'this PoP is alone');
+    throw new PresageError('PEER_UNKNOWN', 'a standalone PoP has no peers');
   };
   return {
     gossip: { publish: async () => undefined, subscribe: () => undefined },

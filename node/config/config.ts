@@ -9,17 +9,17 @@ import type { Endpoint } from './units.ts';
 export type { Config, ConfigPath } from './keys.ts';
 export type { Endpoint } from './units.ts';
 
-/** A configuration file larger than this is a mistake. */
+/** Maximum size of the configuration file. */
 const FILE_BYTES_MAX = 1 << 20;
 
 export interface ConfigSources {
-  /** TOML file; `PRESAGE_CONFIG` if absent; none if both are. */
+  /** Path of the TOML file. Defaults to `PRESAGE_CONFIG`, if that is set. */
   readonly file?: string | undefined;
-  /** Values of flags by their name without dashes (`data-dir`); several values of one flag as an array. */
+  /** Flag values by name without the leading dashes (`data-dir`). A repeated flag has an array. */
   readonly flags?: Readonly<Record<string, unknown>>;
-  /** Environment, of which the `PRESAGE_…` variables count. */
+  /** Environment variables. Only `PRESAGE_…` are read. */
   readonly env?: Readonly<Record<string, string | undefined>>;
-  /** Directory that relative paths of flags, variables and defaults start from; the current one by default. */
+  /** Base of relative paths in flags, variables and defaults. Defaults to the working directory. */
   readonly cwd?: string;
 }
 
@@ -28,7 +28,7 @@ export type ConfigOrigin = 'flag' | 'variable' | 'file' | 'default' | 'unset';
 /** One key as `presage config` shows it. */
 export interface ConfigEntry {
   readonly key: ConfigPath;
-  /** As it would be written; `null` where the key is not set. */
+  /** The value in configuration syntax, or `null` if the key is not set. */
   readonly value: string | null;
   readonly source: ConfigOrigin;
   /** Flag, variable or file that the value came from. */
@@ -43,18 +43,18 @@ export interface Explained {
   readonly file: string | undefined;
 }
 
-/** Variables of the environment that are Presage's but not keys of the configuration; the benches read `PRESAGE_DATA`. */
+/** `PRESAGE_…` variables that are not configuration keys. The benchmarks read `PRESAGE_DATA`. */
 const OTHER_VARIABLES: readonly string[] = ['PRESAGE_CONFIG', 'PRESAGE_DATA'];
 
 /**
- * The effective configuration: flag > variable > file > default.
- * Fails with `CONFIG_UNKNOWN` or `CONFIG_INVALID`, naming every key, value and remedy that it found wanting.
+ * Returns the effective configuration, with the precedence flag > variable > file > default. Throws `CONFIG_UNKNOWN` or
+ * `CONFIG_INVALID`, with one line per problem.
  */
 export function loadConfig(sources: ConfigSources = {}): Config {
   return explainConfig(sources).config;
 }
 
-/** As `loadConfig`, and where each value came from. */
+/** Like `loadConfig`, but also returns the source of each value. */
 export function explainConfig(sources: ConfigSources = {}): Explained {
   const env = sources.env ?? {};
   const flags = sources.flags ?? {};
@@ -177,7 +177,7 @@ function readToml(file: string): Record<string, unknown> {
   }
 }
 
-/** Keys with dots; a table that is itself a key of ours is not entered. */
+/** Flattens nested TOML tables into dotted keys. */
 function flatten(table: Record<string, unknown>, prefix = '', into = new Map<string, unknown>()) {
   for (const [name, value] of Object.entries(table)) {
     const path = `${prefix}${name}`;
@@ -203,47 +203,43 @@ function nest(values: ReadonlyMap<ConfigPath, unknown>): Config {
   return root as Config;
 }
 
-/** Loopback by address or by the one name that always means it. */
+/** Whether the host is a loopback address or `localhost`. */
 export const isLoopback = ({ host }: Endpoint): boolean =>
   host === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host);
 
-/** What is wrong only in company. */
+/** Returns the problems that parsing single values cannot find, such as conflicts between keys. */
 function contradictions(config: Config): readonly Problem[] {
   const found: Problem[] = [];
-  const say = (key: ConfigPath, value: unknown, remedy: string) =>
-    found.push({ key, value, remedy, from: 'the whole' });
+  const report = (key: ConfigPath, value: unknown, remedy: string) =>
+    found.push({ key, value, remedy, from: 'the combined configuration' });
   const { cluster, rpc, http, storage } = config;
   if ((cluster.certificate === undefined) !== (cluster.key === undefined)) {
     const key = cluster.certificate === undefined ? 'cluster.certificate' : 'cluster.key';
-    say(key, undefined, 'set cluster.certificate and cluster.key together, both from `presage keys`');
+    report(key, undefined, 'set cluster.certificate and cluster.key together, both from `presage keys`');
   }
   if (cluster.certificate !== undefined && cluster.charter === undefined) {
-    say('cluster.charter', undefined, 'a PoP with a certificate needs the charter of its cluster');
+    report('cluster.charter', undefined, 'a PoP with a certificate needs the charter of its cluster');
   }
   for (const key of ['charter', 'founders', 'revocations'] as const) {
     if (cluster.certificate !== undefined || cluster[key] === undefined) continue;
-    say(
-      `cluster.${key}`,
-      cluster[key],
-      'leave it out, or set cluster.certificate: a PoP alone is its own operator',
-    );
+    report(`cluster.${key}`, cluster[key], 'remove it, or set cluster.certificate to join a cluster');
   }
   if (config.origin !== undefined && cluster.charter !== undefined) {
-    say('origin', config.origin, 'leave it out: with a charter, the sites of the charter name their origins');
+    report('origin', config.origin, 'remove it: the charter sets the origin of each site');
   }
   if ((http.tls.certificate === undefined) !== (http.tls.key === undefined)) {
     const key = http.tls.certificate === undefined ? 'http.tls.certificate' : 'http.tls.key';
-    say(key, undefined, 'set http.tls.certificate and http.tls.key together');
+    report(key, undefined, 'set http.tls.certificate and http.tls.key together');
   }
   if (rpc.listen !== undefined && !isLoopback(rpc.listen)) {
-    say(
+    report(
       'rpc.listen',
       rpc.listen.host,
-      'expected a loopback address such as "127.0.0.1:9090"; tunnel to it from afar',
+      'expected a loopback address such as "127.0.0.1:9090"; use an SSH tunnel for remote access',
     );
   }
   if (storage.maxObject > storage.budget) {
-    say('storage.maxObject', storage.maxObject, 'expected at most storage.budget');
+    report('storage.maxObject', storage.maxObject, 'expected at most storage.budget');
   }
   return found;
 }

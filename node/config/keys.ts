@@ -1,13 +1,13 @@
 import { hostname } from 'node:os';
 import { KINDS, type Kind } from './kinds.ts';
 
-/** One key of the configuration. Flag, variable, help, `presage config` and docs/configuration.md follow from it. */
+/** Definition of a configuration key. Its flag, variable, help and documentation are generated from it. */
 export interface KeySpec<T> {
   readonly kind: Kind<T>;
-  /** As it would be written in the file; absent: the key is not set. */
+  /** Default value, as written in the file. Without one, the key is optional. */
   readonly default?: unknown;
   readonly doc: string;
-  /** Flag without dashes, where it is not the key itself in kebab case. */
+  /** Flag name without the leading dashes. Defaults to the key in kebab case. */
   readonly flag?: string;
 }
 
@@ -223,14 +223,14 @@ type Section<Prefix extends string> = {
 };
 
 /**
- * The effective configuration, nested as in the file: sizes in bytes, rates in bytes a second, durations in ms,
+ * The effective configuration, nested as in the file: sizes in bytes, rates in bytes per second, durations in ms,
  * paths absolute, lists read-only. A key that is not set is `undefined`.
  */
 export type Config = Section<''>;
 
 export const PATHS = Object.keys(KEYS) as readonly ConfigPath[];
 
-/** The specification of a key with its value's type forgotten. */
+/** Returns the definition of a key, with its value typed as `unknown`. */
 export const specOf = (path: ConfigPath): KeySpec<unknown> => KEYS[path] as KeySpec<unknown>;
 
 /** `http.listen` → `http`, `storage.maxObject` → `storage-max-object`. */

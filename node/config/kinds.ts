@@ -12,13 +12,13 @@ import {
   printSize,
 } from './units.ts';
 
-/** What values of one sort look like, how they are read from text or TOML, and how they are written again. */
+/** A type of configuration value, with its parser and formatter. */
 export interface Kind<T> {
-  /** What `--help` calls the value. */
+  /** Name of the value in `--help`. */
   readonly placeholder: string;
   /** Whether the flag may be given several times and the variable is a comma-separated list. */
   readonly list?: boolean;
-  /** Throws a plain `Error` that says what is expected. `base` is the directory that relative paths start from. */
+  /** Parses text or a TOML value, resolving paths against `base`. Throws an `Error` with the expected format. */
   parse(raw: unknown, base: string): T;
   print(value: T): string;
 }
@@ -34,7 +34,7 @@ const kind = <T>(placeholder: string, parse: Kind<T>['parse'], print: (value: T)
 });
 
 const text = (raw: unknown): string => {
-  if (typeof raw !== 'string' || raw.trim() === '') throw new Error('expected a text that is not empty');
+  if (typeof raw !== 'string' || raw.trim() === '') throw new Error('expected a non-empty string');
   return raw.trim();
 };
 
@@ -74,18 +74,15 @@ const parseWebSocket = (raw: unknown): string => {
   return value;
 };
 
-/** Several values of one sort: an array in TOML, a repeated flag, or text with commas. */
+/** Returns the kind of a list: an array in TOML, a repeated flag, or comma-separated text. */
 const listOf = (placeholder: string, item: (raw: unknown) => string): Kind<readonly string[]> => ({
   placeholder,
   list: true,
-  parse: (raw) => {
-    const parts = Array.isArray(raw) ? raw.flatMap((part) => split(part)) : split(raw);
-    return parts.map(item);
-  },
+  parse: (raw) => [raw].flat().flatMap(split).map(item),
   print: (value) => value.join(','),
 });
 
-/** Several endpoints, as on a machine with addresses of both families; "off" is none. */
+/** A list of endpoints, for example one for IPv4 and one for IPv6. "off" is the empty list. */
 const endpoints: Kind<readonly Endpoint[]> = {
   placeholder: 'HOST:PORT',
   list: true,

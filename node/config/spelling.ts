@@ -1,13 +1,13 @@
-/** Guesses further off than this share of the word's length are worse than none. */
+/** Maximum edit distance of a suggestion, as a share of the typed word's length. */
 const DISTANCE_SHARE = 0.4;
 
-/** The known word nearest to what was typed, if one is near enough to be what was meant. */
+/** Returns the known word that is most similar to `typed`, or `undefined` if none is close. */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
   const word = typed.toLowerCase();
   let best: string | undefined;
   let bestDistance = Math.max(1, Math.floor(word.length * DISTANCE_SHARE)) + 1;
   for (const candidate of known) {
-    // The last part alone is a common slip: `budget` for `storage.budget`.
+    // Omitting the section is a common mistake: `budget` for `storage.budget`.
     const tail = candidate.split(/[.-]/).at(-1)?.toLowerCase() === word;
     const distance = tail ? 1 : editDistance(word.slice(0, 64), candidate.toLowerCase());
     if (distance < bestDistance) {
@@ -18,7 +18,7 @@ export function nearest(typed: string, known: readonly string[]): string | undef
   return best;
 }
 
-/** Insertions, deletions and substitutions between two words (Levenshtein 1966). */
+/** Returns the Levenshtein distance between two words. */
 export function editDistance(a: string, b: string): number {
   let row = Array.from({ length: b.length + 1 }, (_, index) => index);
   for (let i = 1; i <= a.length; i += 1) {

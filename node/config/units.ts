@@ -1,8 +1,8 @@
 import { isIP } from 'node:net';
 
 /**
- * How amounts are written in configuration: sizes in binary units, rates a second, durations, network endpoints.
- * Parsers throw a plain `Error` whose message says what is expected; `config.ts` adds key, value and code.
+ * Parsers and formatters of sizes, rates, durations and endpoints. Parsers throw a plain `Error` with the expected
+ * format; `config.ts` adds the key, value and error code.
  */
 
 export interface Endpoint {
@@ -36,7 +36,7 @@ const AMOUNT = /^([+-]?\d+(?:\.\d+)?)\s*([a-z]+)$/i;
 
 const HOST_NAME = /^(?=.{1,253}$)[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_]([a-z0-9_-]{0,62}))*\.?$/i;
 
-/** Bytes of a text such as `10GiB` or `500 MB`; a bare number is bytes. */
+/** Parses a size such as `10GiB` or `500 MB` into bytes. The default unit is bytes. */
 export function parseSize(raw: unknown): number {
   if (typeof raw === 'number' || (typeof raw === 'string' && /^\d+$/.test(raw.trim()))) {
     return whole(Number(raw), 'a size');
@@ -49,7 +49,7 @@ export function parseSize(raw: unknown): number {
   return whole(Math.round(Number(amount) * factor), 'a size');
 }
 
-/** Bytes a second of a text such as `50MiB/s`. */
+/** Parses a rate such as `50MiB/s` into bytes per second. */
 export function parseRate(raw: unknown): number {
   const text = String(raw).trim();
   if (typeof raw === 'string' && !/\/s$/i.test(text) && !/^\d+$/.test(text)) {
@@ -62,7 +62,7 @@ export function parseRate(raw: unknown): number {
   }
 }
 
-/** Milliseconds of a text such as `30s`, `1.5h` or `250ms`. A number without a unit is refused as ambiguous. */
+/** Parses a duration such as `30s`, `1.5h` or `250ms` into ms. The unit is required. */
 export function parseDuration(raw: unknown): number {
   const ms = parseOffset(typeof raw === 'number' ? `${raw}?` : raw);
   if (ms < 0 || /^\s*0*\d+\s*$/.test(String(raw))) {
@@ -71,7 +71,7 @@ export function parseDuration(raw: unknown): number {
   return ms;
 }
 
-/** Milliseconds, negative allowed; a number without a unit is milliseconds. */
+/** Parses a duration that may be negative into ms. The default unit is ms. */
 export function parseOffset(raw: unknown): number {
   if (typeof raw === 'number' && Number.isSafeInteger(raw)) return raw;
   const text = String(raw).trim();
@@ -85,7 +85,7 @@ export function parseOffset(raw: unknown): number {
   return ms;
 }
 
-/** `HOST:PORT`, `[IPV6]:PORT` or `:PORT` (all addresses); `off` and the empty text give `undefined`. */
+/** Parses `HOST:PORT`, `[IPV6]:PORT` or `:PORT` (all addresses). Returns `undefined` for `off` or empty text. */
 export function parseEndpoint(raw: unknown): Endpoint | undefined {
   const text = String(raw).trim();
   if (raw === false || text === '' || text.toLowerCase() === 'off') return undefined;
@@ -113,7 +113,7 @@ export const printEndpoint = (endpoint: Endpoint | undefined): string =>
     ? 'off'
     : `${endpoint.host.includes(':') ? `[${endpoint.host}]` : endpoint.host}:${endpoint.port}`;
 
-/** The largest binary unit that divides the amount without a rest. */
+/** Formats a size in the largest binary unit that divides it exactly. */
 export function printSize(bytes: number): string {
   for (const [unit, factor] of [
     ['TiB', 1024 ** 4],
@@ -126,7 +126,7 @@ export function printSize(bytes: number): string {
   return `${bytes}B`;
 }
 
-/** The largest unit that divides the amount without a rest. */
+/** Formats a duration in the largest unit that divides it exactly. */
 export function printDuration(ms: number): string {
   for (const [unit, factor] of [
     ['d', 86_400_000],

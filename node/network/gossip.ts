@@ -56,7 +56,7 @@ export function gossipOptions(genesis: Genesis): Partial<GossipsubOpts> {
     maxInboundDataLength: RPC_BYTES,
     maxOutboundBufferSize: OUTBOUND_BYTES,
     doPX: false,
-    // Peers have certificates, so many peers at one address are no sign of a Sybil attack.
+    // Peers have certificates, so a shared address is no sign of a Sybil attack.
     scoreParams: {
       IPColocationFactorWeight: 0,
       topics: Object.fromEntries(

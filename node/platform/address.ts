@@ -1,24 +1,29 @@
 import { isIP, isIPv6 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 
-/** Text of an address of 4 or 16 bytes; IPv6 without compression, which every parser reads. */
+/** Formats an address of 4 or 16 bytes. IPv6 addresses are not compressed with `::`. */
 export function addressText(bytes: Uint8Array): string {
   if (bytes.length === 4) return `${bytes[0]}.${bytes[1]}.${bytes[2]}.${bytes[3]}`;
+  const groups = Buffer.from(bytes);
   let text = '';
-  for (let i = 0; i < 16; i += 2) text += `${i ? ':' : ''}${((bytes[i]! << 8) | bytes[i + 1]!).toString(16)}`;
+  for (let i = 0; i < 16; i += 2) text += `${i ? ':' : ''}${groups.readUInt16BE(i).toString(16)}`;
   return text;
 }
 
-/** Bytes of an IPv4 or IPv6 address, or nothing if the text is neither. */
+/** Parses an IPv4 or IPv6 address. Returns `undefined` for any other text. */
 export function addressBytes(text: string): Uint8Array | undefined {
   const v4 = new Uint8Array(4);
   if (parseV4(text, v4)) return v4;
   if (!isIPv6(text)) return undefined;
-  const bare = text.split('%')[0]!;
-  return Uint8Array.from(ipaddr.parse(bare).toByteArray());
+  return Uint8Array.from(ipaddr.parse(withoutZone(text)).toByteArray());
 }
 
-/** Parses dotted decimal into `out` without allocating; false if it is not that. */
+function withoutZone(address: string): string {
+  const zone = address.indexOf('%');
+  return zone < 0 ? address : address.slice(0, zone);
+}
+
+/** Parses dotted decimal into `out` without allocating. Returns false if the text is malformed. */
 function parseV4(text: string, out: Uint8Array): boolean {
   let part = 0;
   let value = -1;
@@ -37,8 +42,8 @@ function parseV4(text: string, out: Uint8Array): boolean {
 }
 
 /**
- * The bytes of a datagram's sender. Mapped addresses (`::ffff:a.b.c.d`, IPv4 on a dual-stack socket) become IPv4.
- * The last address is remembered: resolvers send in bursts.
+ * Parses the sender address of a datagram. Converts IPv4-mapped addresses (`::ffff:a.b.c.d`) to IPv4. Caches the last
+ * result, because resolvers send in bursts.
  */
 export function senderAddress(text: string): Uint8Array {
   if (text === lastText) return lastBytes;
@@ -51,10 +56,9 @@ export function senderAddress(text: string): Uint8Array {
 let lastText = '';
 let lastBytes: Uint8Array = new Uint8Array(4);
 
-/** An address cut to its /24 (IPv4, also when mapped into IPv6) or /48. */
+/** Returns a key for the /24 (IPv4, also mapped) or /48 (IPv6) of an address, or '' if the address is invalid. */
 export function prefixOf(address: string): string {
-  const zone = address.indexOf('%');
-  const bare = zone < 0 ? address : address.slice(0, zone);
+  const bare = withoutZone(address);
   if (isIP(bare) === 0) return '';
   const parsed = ipaddr.process(bare);
   const bytes = parsed.toByteArray();

@@ -1,9 +1,8 @@
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 
-/** Node's timers fire at once above this delay. */
+/** Maximum delay of `setTimeout`, ms. With a longer one, it fires immediately. */
 const TIMER_MS_MAX = 0x7fff_ffff;
 
-/** The clock of the machine. */
 export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
@@ -19,8 +18,8 @@ export const systemClock: Clock = {
 };
 
 /**
- * Demand time = offset + speed × real time, in whole Unix ms. PoPs with the same offset and speed and right clocks
- * agree on it without speaking.
+ * Returns a clock with demand time = offset + speed × real time, in whole Unix ms. PoPs with the same settings and
+ * synchronized clocks compute the same demand time.
  */
 export function demandClock(
   clock: Pick<Clock, 'now'>,

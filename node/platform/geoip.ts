@@ -4,12 +4,12 @@ import type { CountryLookup } from '../../protocol/charter/geography.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { addressText } from './address.ts';
 
-/** Prefixes whose country is remembered; some 8 MB at most. */
+/** Maximum number of cached prefixes, which take about 8 MB. */
 const REMEMBERED = 65_536;
 
 /**
- * Opens a country database in MaxMind's format (GeoLite2, DB-IP, …). Countries are remembered by /24 and /48 where
- * the record covers at least that. Fails with `CONFIG_INVALID` if the file cannot be read.
+ * Opens a country database in MaxMind's format, such as GeoLite2 or DB-IP. Caches results by /24 and /48 if the record
+ * covers the whole prefix. Throws `CONFIG_INVALID` if the file cannot be read.
  */
 export async function openGeoip(path: string): Promise<CountryLookup> {
   const reader = await maxmind.open<CountryResponse>(path).catch((error: unknown) => {
@@ -19,12 +19,9 @@ export async function openGeoip(path: string): Promise<CountryLookup> {
   const remembered = new BoundedMap<number, ReturnType<CountryLookup>>(REMEMBERED);
   return (address) => {
     if (v4Only && address.length === 16) return NOWHERE;
-    const key =
-      address.length === 4
-        ? (address[0]! << 16) | (address[1]! << 8) | address[2]!
-        : 0x1_0000_0000_0000 +
-          ((address[0]! << 16) | (address[1]! << 8) | address[2]!) * 0x100_0000 +
-          ((address[3]! << 16) | (address[4]! << 8) | address[5]!);
+    const prefixBytes = address.length === 4 ? 3 : 6;
+    // The leading 1 keeps the keys of IPv4 and IPv6 apart.
+    const key = address.reduce((sum, byte, at) => (at < prefixBytes ? sum * 256 + byte : sum), 1);
     const known = remembered.get(key);
     if (known) return known;
     let found = NOWHERE;
@@ -32,12 +29,10 @@ export async function openGeoip(path: string): Promise<CountryLookup> {
       const [record, prefixLength] = reader.getWithPrefixLength(addressText(address));
       found = { country: record?.country?.iso_code ?? record?.registered_country?.iso_code, prefixLength };
     } catch {
-      // A damaged record of the database: its addresses are nowhere, the default region takes them.
+      // The record is damaged. Without a country, the address belongs to the default region.
       found = { prefixLength: address.length * 8 };
     }
-    if (found.prefixLength <= (address.length === 4 ? 24 : 48)) {
-      remembered.set(key, found);
-    }
+    if (found.prefixLength <= prefixBytes * 8) remembered.set(key, found);
     return found;
   };
 }

@@ -11,15 +11,15 @@ export interface LogOptions {
   readonly level?: LogLevel;
   /** Fields of every line, such as the PoP's name. */
   readonly fields?: Fields;
-  /** Readable lines in place of JSON; by default where standard error is a terminal. */
+  /** Whether to write plain text instead of JSON. Defaults to true if the log goes to a terminal. */
   readonly readable?: boolean;
-  /** By default standard error, written synchronously so that the last words before a crash are kept. */
+  /** Defaults to standard error, written synchronously so that a crash loses no lines. */
   readonly destination?: DestinationStream;
 }
 
 /**
- * The log port over pino, in this thread alone: pino's transports would each cost a worker thread and its memory.
- * Errors among the fields are written as code, message and data, with the stack only for defects.
+ * Opens a log based on pino. Uses no pino transports, because each needs a worker thread. Expected errors are logged
+ * with code, remedy and data, and unexpected ones with their stack.
  */
 export function openLog(options: LogOptions = {}): Log {
   const readable = options.readable ?? (options.destination === undefined && process.stderr.isTTY === true);
@@ -50,7 +50,7 @@ function wrap(logger: Logger): Log {
   };
 }
 
-/** Fields as JSON can hold them. */
+/** Converts errors and bigints for JSON. */
 function plain(fields: Fields): Record<string, unknown> {
   const result: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(fields)) {
@@ -70,12 +70,12 @@ function plainError(error: Error): Record<string, unknown> {
 
 function standardError(): DestinationStream {
   const stream = pino.destination({ dest: 2, sync: true });
-  // Whoever read standard error is gone; the daemon serves on.
+  // Keep serving if the reader of standard error has exited.
   stream.on('error', () => undefined);
   return stream;
 }
 
-/** One line per record: time in UTC, level, message, and the other fields as JSON. */
+/** Formats each record as one line: time in UTC, level, message, and the other fields as JSON. */
 function readableLines(destination: DestinationStream): DestinationStream {
   const color = process.stderr.isTTY === true && process.env.NO_COLOR === undefined;
   return {

@@ -10,27 +10,27 @@ import {
   type Metrics,
 } from '../../protocol/ports/metrics.ts';
 
-/** Combinations of label values that a metric may have. Further ones are counted as `other`, so that no input from outside can grow memory. */
+/** Maximum label combinations per metric. Further ones count as `other`, so external input cannot exhaust memory. */
 const SERIES_MAX = 256;
-/** Longest label value; codes, regions and PoP names are shorter. */
+/** Maximum length of a label value. Longer values are truncated. */
 const LABEL_LENGTH_MAX = 80;
 
 const PREFIX = 'presage_';
 const OTHER = 'other';
 
-/** From a memory hit to a slow origin. */
+/** Histogram buckets, which cover everything from a memory hit to a slow origin. */
 const BUCKETS_SECONDS = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60,
 ];
 
-/** The metrics of `METRICS`, by prom-client, which throws on values that are not finite: here they are ignored. */
+/** Implements `METRICS` with prom-client. Ignores values that are not finite, on which prom-client would throw. */
 export class MetricsRegistry implements Metrics {
   readonly #registry = new Registry();
   readonly #metrics = new Map<MetricName, Counter | Gauge | Histogram>();
   /** Combinations of label values seen so far, by metric. */
   readonly #series = new Map<MetricName, Set<string>>();
 
-  /** `process` adds memory, CPU and event loop of the Node process. */
+  /** With `process`, also reports the memory, CPU and event loop of the process. */
   constructor({ process = true }: { readonly process?: boolean } = {}) {
     if (process) collectDefaultMetrics({ register: this.#registry, prefix: PREFIX });
     for (const name of Object.keys(METRICS) as MetricName[]) {
@@ -44,7 +44,6 @@ export class MetricsRegistry implements Metrics {
             ? new Gauge(options)
             : new Histogram({ ...options, buckets: BUCKETS_SECONDS }),
       );
-      this.#series.set(name, new Set());
     }
   }
 
@@ -95,7 +94,8 @@ export class MetricsRegistry implements Metrics {
     const cut = Object.entries(labels).map(
       ([key, value]) => [key, value.slice(0, LABEL_LENGTH_MAX)] as const,
     );
-    const seen = this.#series.get(name)!;
+    const seen = this.#series.get(name) ?? new Set<string>();
+    if (seen.size === 0) this.#series.set(name, seen);
     const series = cut.map(([, value]) => value).join('\u0000');
     if (seen.size < SERIES_MAX) seen.add(series);
     return Object.fromEntries(seen.has(series) ? cut : cut.map(([key]) => [key, OTHER]));

@@ -1,6 +1,6 @@
-/** What a command is given of the process, so that tests can give it something else. */
+/** The parts of `process` that commands use. Tests substitute their own. */
 export interface CommandIo {
-  readonly stdin: NodeJS.ReadableStream;
+  readonly stdin: AsyncIterable<Uint8Array>;
   readonly stdout: NodeJS.WritableStream;
   readonly stderr: NodeJS.WritableStream;
   readonly env: Readonly<Record<string, string | undefined>>;
@@ -17,7 +17,7 @@ export const processIo = (): CommandIo => ({
 
 export type Cell = string | number | boolean | null | undefined;
 
-/** Columns whose title begins with `>` stand to the right. Control characters in cells are shown, not sent to the terminal. */
+/** Formats a table. A title that starts with `>` right-aligns its column. Escapes control characters in cells. */
 export function table(titles: readonly string[], rows: readonly (readonly Cell[])[]): string {
   const columns = titles.map((title) => ({
     title: title.replace(/^>/, ''),
@@ -38,30 +38,24 @@ export function table(titles: readonly string[], rows: readonly (readonly Cell[]
   return [line(columns.map(({ title }) => title)), ...cells.map(line)].join('\n');
 }
 
-/** Names and values, the values below each other. */
+/** Formats names and values in two aligned columns. */
 export function fields(rows: readonly (readonly [name: string, value: Cell])[]): string {
   const width = Math.max(...rows.map(([name]) => name.length));
   return rows.map(([name, value]) => `${name.padEnd(width)}  ${printable(show(value))}`.trimEnd()).join('\n');
 }
 
 const show = (cell: Cell): string =>
-  cell === null || cell === undefined
-    ? '-'
-    : typeof cell === 'boolean'
-      ? cell
-        ? 'yes'
-        : 'no'
-      : String(cell);
+  typeof cell === 'boolean' ? (cell ? 'yes' : 'no') : String(cell ?? '-');
 
-/** Keys come from clients; none may steer the operator's terminal. */
+/** Escapes control characters, so that text from clients cannot manipulate the operator's terminal. */
 export const printable = (text: string): string =>
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: those are what is looked for
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern finds them to escape them
   text.replace(/[\u0000-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069]/g, (c) => {
     const code = c.charCodeAt(0).toString(16).padStart(4, '0');
     return `\\u${code}`;
   });
 
-/** `1.5 MiB`. */
+/** Formats a size, such as `1.50 MiB`. */
 export function bytes(amount: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
   let value = amount;
@@ -73,7 +67,7 @@ export function bytes(amount: number): string {
   return `${unit === 0 ? value : value.toFixed(value < 10 ? 2 : value < 100 ? 1 : 0)} ${units[unit]}`;
 }
 
-/** Two significant places below ten, whole numbers above. */
+/** Formats a number with two decimals below 10, one below 100, and none from 100 on or for integers. */
 export const decimal = (value: number): string =>
   Math.abs(value) >= 100 || Number.isInteger(value)
     ? String(Math.round(value))
@@ -82,7 +76,7 @@ export const decimal = (value: number): string =>
 export const percent = (share: number): string =>
   Number.isFinite(share) ? `${(share * 100).toFixed(1)} %` : '-';
 
-/** `2026-11-23 05:30:00Z`; `-` for nothing. */
+/** Formats Unix ms, such as `2026-11-23 05:30:00Z`. Returns `null` for a missing or invalid time. */
 export const instant = (ms: number | null): string | null =>
   ms === null || !Number.isFinite(ms) || Math.abs(ms) > 8.64e15
     ? null
@@ -91,7 +85,7 @@ export const instant = (ms: number | null): string | null =>
         .replace('T', ' ')
         .replace(/\.\d+Z$/, 'Z');
 
-/** `3 d 4 h`, `12 min`, `35 s`, `120 ms`: the two largest units at most. */
+/** Formats a duration in at most two units, such as `3 d 4 h`, `12 min` or `120 ms`. */
 export function span(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)} ms`;
   const seconds = Math.floor(ms / 1000);

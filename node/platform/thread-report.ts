@@ -1,13 +1,13 @@
 import type { Fields, Log } from '../../protocol/ports/log.ts';
 import type { CounterName, Labels, Metrics } from '../../protocol/ports/metrics.ts';
 
-/** Log lines of a thread that wait to be collected; beyond them the newest are lost. */
+/** Maximum number of log lines per report. Further lines are dropped. */
 const LINES_MAX = 256;
 
 type Count = Parameters<Metrics['count']>;
 type Line = readonly [level: 'debug' | 'info' | 'warn' | 'error', message: string, fields: Fields];
 
-/** What a thread has counted and logged since the last report. */
+/** Counter increments and log lines of a thread since its last report. */
 export interface ThreadReport {
   readonly counts: readonly Count[];
   readonly lines: readonly Line[];
@@ -37,7 +37,7 @@ export class ThreadRecords {
     child: () => this.log,
   };
 
-  /** Returns what has been recorded since the last call. */
+  /** Returns and clears the recorded counts and lines. */
   take(): ThreadReport {
     const report = { counts: [...this.#counts.values()], lines: this.#lines };
     this.#counts.clear();
@@ -55,7 +55,7 @@ export class ThreadRecords {
   }
 }
 
-/** Adds what a thread reported to the metrics and the log of the process. */
+/** Adds a thread's report to the metrics and the log of the process. */
 export function publishReport({ counts, lines }: ThreadReport, metrics: Metrics, log: Log): void {
   for (const [name, labels, by] of counts) metrics.count(name, labels, by);
   for (const [level, message, fields] of lines) log[level](message, fields);

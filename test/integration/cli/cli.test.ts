@@ -120,8 +120,8 @@ const COMMANDS: readonly (readonly [
   ],
 ];
 
-describe('commands that ask the daemon', () => {
-  it.each(COMMANDS)('%s sends its parameters and prints the answer', async (method, args, params) => {
+describe('RPC command', () => {
+  it.each(COMMANDS)('sends the parameters of %s and prints the result', async (method, args, params) => {
     const human = await run(args);
     expect([human.code, human.err]).toEqual([0, '']);
     expect(calls).toEqual([{ method, params }]);
@@ -132,13 +132,13 @@ describe('commands that ask the daemon', () => {
     expect(JSON.parse(machine.out)).toEqual(SAMPLES[method]);
   });
 
-  it('have samples that their schemas accept', () => {
+  it('uses sample results that match their schemas', () => {
     for (const [method, result] of Object.entries(SAMPLES)) {
       expect(v.safeParse(METHODS[method as MethodName].result, result).issues).toBeUndefined();
     }
   });
 
-  it('purge by URL, and fail where --wait ends with PoPs missing', async () => {
+  it('exits with 1 if a purge is unacknowledged or does not have exactly one target', async () => {
     const { code, out } = await run(['purge', 'http://h/a', '--wait', '--timeout', '500']);
     expect(code).toBe(1);
     expect(calls[0]?.params).toEqual({ url: 'http://h/a', soft: false, wait: true, timeoutMs: 500 });
@@ -149,7 +149,7 @@ describe('commands that ask the daemon', () => {
     }
   });
 
-  it('say where no daemon runs, with code and remedy, also as JSON', async () => {
+  it('prints code and remedy, as text or JSON, if no daemon runs', async () => {
     const env = { PRESAGE_DATA_DIR: join(directory, 'none') };
     const human = await run(['status'], { env });
     expect([human.code, human.out]).toEqual([1, '']);
@@ -160,7 +160,7 @@ describe('commands that ask the daemon', () => {
     expect(JSON.parse(machine.err).error).toMatchObject({ code: 'RPC_UNREACHABLE' });
   });
 
-  it('find the daemon by flag, variable and file', async () => {
+  it('finds the daemon by flag, variable or configuration file', async () => {
     const file = join(directory, 'presage.toml');
     writeFileSync(file, 'dataDir = "."\n');
     const env = { PRESAGE_DATA_DIR: '' };
@@ -171,7 +171,7 @@ describe('commands that ask the daemon', () => {
 });
 
 describe('dashboard', () => {
-  it('gives the link with the token in the fragment', async () => {
+  it('prints the URL with the token in the fragment', async () => {
     const { out } = await run(['dashboard']);
     const token = readFileSync(join(directory, 'rpc.token'), 'utf8').trim();
     expect(out).toBe(`http://127.0.0.1:9090/#token=${token}\n`);
@@ -179,7 +179,7 @@ describe('dashboard', () => {
 });
 
 describe('ingest', () => {
-  it('sends logs in batches and reports malformed lines and refusals', async () => {
+  it('sends logs in batches and reports malformed and rejected lines', async () => {
     const plain = join(directory, 'a.log');
     const packed = join(directory, 'b.log.gz');
     writeFileSync(plain, `${LINE.repeat(4500)}rubbish\n`);
@@ -200,7 +200,7 @@ describe('ingest', () => {
     expect(err).toBe(`${plain}:4501: not a combined log line\n`);
   });
 
-  it('reads standard input, and fails where nothing can be read', async () => {
+  it('reads standard input, but fails on missing or entirely malformed input', async () => {
     const piped = await run(['ingest', '-'], { stdin: LINE + LINE });
     expect([piped.code, piped.out]).toEqual([
       0,
@@ -213,8 +213,8 @@ describe('ingest', () => {
   });
 });
 
-describe('the frame', () => {
-  it('helps with every command', async () => {
+describe('runCli', () => {
+  it('prints help for every command', async () => {
     const { out, code } = await run(['--help']);
     expect(code).toBe(0);
     const names = [...out.matchAll(/^ {2}([a-z]+)/gm)].map((match) => match[1]);
@@ -234,7 +234,7 @@ describe('the frame', () => {
     [['forecast'], 'missing required argument'],
     [['predict'], '--horizon'],
     [['start', '--orign', 'x'], '--origin'],
-  ])('refuses %j as usage', async (args, hint) => {
+  ])('reports a usage error for %j', async (args, hint) => {
     const { code, err } = await run(args);
     expect([code, err.includes(hint)]).toEqual([2, true]);
   });
@@ -259,8 +259,8 @@ describe('the frame', () => {
   });
 });
 
-describe('the process', () => {
-  it('says which address cannot be had, where another process has it', async () => {
+describe('presage process', () => {
+  it('names the listening address that is already in use', async () => {
     const taken = createServer().listen(0, '127.0.0.1');
     await once(taken, 'listening');
     const http = `127.0.0.1:${(taken.address() as AddressInfo).port}`;
@@ -274,7 +274,7 @@ describe('the process', () => {
     taken.close();
   });
 
-  it('runs from a shell, and ends quietly when its reader has gone', async () => {
+  it('prints results, and exits quietly if standard output is closed', async () => {
     const { stdout } = await promisify(execFile)(process.execPath, [
       program,
       'status',

@@ -22,7 +22,7 @@ const line = (id: string | number, values: unknown = [5, 6, 7, 8], step: unknown
   JSON.stringify({ id, start: '2026-01-01T00:00:00Z', step, values });
 
 describe('presage predict', () => {
-  it('answers line by line in order, ids as they came', async () => {
+  it('writes one forecast per line, in order and with unchanged ids', async () => {
     const ids = Array.from({ length: 700 }, (_, i) => (i % 3 === 0 ? i : `id ${i}`));
     const { code, answers } = await run(ids.map((id) => line(id)).join('\n'));
     expect(code).toBe(0);
@@ -33,7 +33,7 @@ describe('presage predict', () => {
     }
   });
 
-  it('names the bad lines, goes on, and exits with 1', async () => {
+  it('reports and skips malformed lines, then exits with 1', async () => {
     const text = [
       line('a'),
       '{broken',
@@ -54,7 +54,7 @@ describe('presage predict', () => {
     );
   });
 
-  it('finds day and week from the step', async () => {
+  it('infers the daily season from the step', async () => {
     const day = Array.from({ length: 24 * 10 }, (_, t) => 50 + 30 * Math.sin((t / 24) * 2 * Math.PI));
     const { answers } = await run(line('day', day), { horizon: 24, seasons: [], level: 80 });
     const mean = answers[0].mean as number[];

@@ -23,7 +23,7 @@ import { seededRandom } from '../../../protocol/ports/random.ts';
 import { type Streams, typedStreams } from '../../../protocol/ports/streams.ts';
 import { CountingMetrics, StepClock, silentLog } from '../../step-clock.ts';
 
-/** What `operator.decided` is told before a charter or a ban has been decided. */
+/** A decision without a charter or revocations. */
 export const NOTHING: Pick<Decision, 'charter' | 'banned' | 'certificate' | 'roster'> = {
   charter: NO_CHARTER,
   banned: 0,
@@ -31,36 +31,36 @@ export const NOTHING: Pick<Decision, 'charter' | 'banned' | 'certificate' | 'ros
   roster: [],
 };
 
-/** A PoP as far as its operator's word goes. */
-export interface WordedPop {
+/** The parts of a PoP that handle operator documents. */
+export interface DocumentPop {
   readonly identity: Identity;
-  readonly word: ClusterDocuments;
+  readonly documents: ClusterDocuments;
   readonly metrics: CountingMetrics;
   readonly charterFile: string;
-  /** What it logged at the level of errors. */
+  /** Messages logged at level `error`. */
   readonly errors: string[];
   readonly proposed: OperatorOperation[];
-  /** Lists of revocations that its network was given. */
+  /** Revocation lists passed to the network. */
   readonly revoked: Uint8Array[];
   close(): Promise<void>;
 }
 
-/** An operator with PoPs that reach each other by frames in memory. */
-export class WordedCluster {
+/** An operator and PoPs that exchange documents in memory. */
+export class DocumentCluster {
   readonly clock = new StepClock();
   readonly operator: OperatorFiles;
-  /** What a PoP answers in place of its own answer. */
+  /** Functions that tamper with the replies of a PoP. */
   readonly lies = new Map<PopId, (honest: Uint8Array) => Uint8Array>();
   readonly #files = new Map<string, PopFiles>();
-  readonly #answerers = new Map<PopId, (request: Uint8Array) => Promise<Uint8Array>>();
-  readonly #running = new Set<WordedPop>();
+  readonly #handlers = new Map<PopId, (request: Uint8Array) => Promise<Uint8Array>>();
+  readonly #running = new Set<DocumentPop>();
 
   private constructor(operator: OperatorFiles) {
     this.operator = operator;
   }
 
-  static async found(directory: string, names: readonly string[]): Promise<WordedCluster> {
-    const cluster = new WordedCluster(await createOperator({ directory, name: 'test' }));
+  static async found(directory: string, names: readonly string[]): Promise<DocumentCluster> {
+    const cluster = new DocumentCluster(await createOperator({ directory, name: 'test' }));
     for (const name of names) {
       await mkdir(join(directory, name));
       const fields = { name, region: 'eu' };
@@ -74,7 +74,7 @@ export class WordedCluster {
     return cluster;
   }
 
-  /** Signs a charter and puts it where a PoP reads it. */
+  /** Signs a charter and writes it to a PoP's `cluster.charter`. */
   async charter(name: string, version: number, more = ''): Promise<string> {
     const path = join(this.operator.directory, name, 'charter.pem');
     const toml = `version = ${version}\nregions = ["eu"]\n${more}\n`;
@@ -85,7 +85,7 @@ export class WordedCluster {
   async start(
     name: string,
     options: { founders?: string | false; revocations?: string } = {},
-  ): Promise<WordedPop> {
+  ): Promise<DocumentPop> {
     const { directory } = this.operator;
     const file = this.#files.get(name);
     if (!file) throw new RangeError(name);
@@ -93,8 +93,10 @@ export class WordedCluster {
     const config = loadConfig({
       env: {},
       flags: {
-        ...{ 'data-dir': join(directory, name), 'cluster-certificate': file.certificatePath },
-        ...{ 'cluster-key': file.keyPath, 'cluster-charter': charterFile },
+        'data-dir': join(directory, name),
+        'cluster-certificate': file.certificatePath,
+        'cluster-key': file.keyPath,
+        'cluster-charter': charterFile,
         ...(options.founders !== false && {
           'cluster-founders': options.founders ?? join(directory, 'founders.pem'),
         }),
@@ -106,30 +108,30 @@ export class WordedCluster {
     const errors: string[] = [];
     const log: Log = { ...silentLog, error: (message) => void errors.push(message), child: () => log };
     const database: Database = await openLevel(join(directory, name, 'db'), { log, metrics });
-    const word = await ClusterDocuments.open(config, identity, { database, log, metrics });
-    const documents = new DocumentExchange({
+    const documents = await ClusterDocuments.open(config, identity, { database, log, metrics });
+    const exchange = new DocumentExchange({
       ...{ clock: this.clock, log, metrics, random: seededRandom(1) },
       streams: this.#streams(identity.self),
       peers: {
         self: identity.self,
-        connected: () => [...this.#answerers.keys()].filter((pop) => pop !== identity.self),
+        connected: () => [...this.#handlers.keys()].filter((pop) => pop !== identity.self),
         roundTripMs: () => undefined,
         watch: () => () => undefined,
       },
     });
     const proposed: OperatorOperation[] = [];
     const revoked: Uint8Array[] = [];
-    word.proposeTo((operation) => void proposed.push(operation));
-    word.connect(documents, (list) => {
+    documents.proposeTo((operation) => void proposed.push(operation));
+    documents.connect(exchange, (list) => {
       revoked.push(list);
-      word.revocations.learned(list);
+      documents.revocations.learned(list);
     });
-    const pop: WordedPop = {
-      ...{ identity, word, metrics, charterFile, errors, proposed, revoked },
+    const pop: DocumentPop = {
+      ...{ identity, documents, metrics, charterFile, errors, proposed, revoked },
       close: async () => {
         this.#running.delete(pop);
-        this.#answerers.delete(identity.self);
-        documents.close();
+        this.#handlers.delete(identity.self);
+        exchange.close();
         await database.close();
       },
     };
@@ -144,13 +146,13 @@ export class WordedCluster {
   #streams(self: PopId): Streams {
     return typedStreams({
       call: async (peer, _protocol, request) => {
-        const answer = this.#answerers.get(peer);
+        const answer = this.#handlers.get(peer);
         if (!answer) throw new PresageError('PEER_UNKNOWN');
         const honest = await answer(request);
         return this.lies.get(peer)?.(honest) ?? honest;
       },
       handle: (_protocol, handler) => {
-        this.#answerers.set(self, (request) => handler(self, request));
+        this.#handlers.set(self, (request) => handler(self, request));
       },
     });
   }

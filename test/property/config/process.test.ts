@@ -24,7 +24,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 const context = { signal: new AbortController().signal };
 
 describe('configuration', () => {
-  it('reads back every amount that it writes', () => {
+  it('parses every size, duration and endpoint that it prints', () => {
     fc.assert(fc.property(fc.maxSafeNat(), (bytes) => parseSize(printSize(bytes)) === bytes));
     fc.assert(fc.property(fc.maxSafeNat(), (ms) => parseDuration(printDuration(ms)) === ms));
     const host = fc.oneof(fc.ipV4(), fc.ipV6(), fc.domain());
@@ -35,7 +35,7 @@ describe('configuration', () => {
     );
   });
 
-  it('answers any flags with a configuration or a coded error', () => {
+  it('returns a configuration or throws a coded error for any flags', () => {
     const flags = fc.dictionary(
       fc.oneof(fc.constantFrom(...PATHS.map(flagOf)), fc.string({ maxLength: 12 })),
       fc.oneof(
@@ -59,7 +59,7 @@ describe('configuration', () => {
     );
   });
 
-  it('finds the nearest word by a true distance', () => {
+  it('suggests keys by an edit distance that is a metric', () => {
     const word = fc.string({ maxLength: 8 });
     fc.assert(
       fc.property(word, word, word, (a, b, c) => {
@@ -88,8 +88,8 @@ const checked = (observation: LogEntry) => {
   expect(observation.bytes).toBeGreaterThanOrEqual(0);
 };
 
-describe('log readers', () => {
-  it('give a sound observation or a reason for any line', () => {
+describe('Log reader', () => {
+  it('returns a valid entry or a reason for any line', () => {
     fc.assert(
       fc.property(line, fc.constantFrom(parseCombined, parseJsonLine), (text, parse) => {
         const result = parse(payloadOf(text), 'h');
@@ -111,7 +111,7 @@ describe('log readers', () => {
     );
   });
 
-  it('account for every line, however the bytes are cut', async () => {
+  it('returns the same result however the input is split', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(line, { maxLength: 20 }),
@@ -119,7 +119,7 @@ describe('log readers', () => {
         fc.constantFrom<LogFormat | 'auto'>('auto', 'combined', 'json', 'tsv'),
         async (lines, size, format) => {
           const bytes = Buffer.from(lines.map((text) => text.replaceAll('\n', ' ')).join('\n'));
-          // What begins as gzip is another matter.
+          // Input that starts like gzip would be decompressed.
           fc.pre(bytes[0] !== 0x1f);
           const run = async (step: number) => {
             async function* pieces() {
@@ -144,7 +144,7 @@ describe('log readers', () => {
 
 describe('JSON-RPC', () => {
   const dispatcher = createDispatcher([], () => undefined);
-  it('answers anything with a reply that is JSON and carries a code', async () => {
+  it('replies to arbitrary input with a coded JSON error', async () => {
     const body = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.json(),
@@ -162,8 +162,8 @@ describe('JSON-RPC', () => {
   });
 });
 
-describe('what is printed', () => {
-  it('never holds a control character from outside', () => {
+describe('Output of untrusted text', () => {
+  it('escapes all control characters', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (text) => {
         for (const character of printable(text)) {

@@ -59,7 +59,7 @@ const documents: [string, Uint8Array, (bytes: Uint8Array) => unknown][] = [
     (bytes) => verifyFounders(bytes, operatorKey, genesis),
   ],
   [
-    'card',
+    'peer record',
     signPeerRecord(
       certificate,
       1,
@@ -81,7 +81,7 @@ const documents: [string, Uint8Array, (bytes: Uint8Array) => unknown][] = [
   ],
 ];
 
-/** A refusal with a code; anything that is taken, or any other error, is a fault. */
+/** Whether `act` throws a coded error. Rethrows unexpected errors. */
 function refused(act: () => unknown): boolean {
   try {
     act();
@@ -92,11 +92,11 @@ function refused(act: () => unknown): boolean {
   }
 }
 
-describe.each(documents)('a signed %s', (_name, genuine, check) => {
-  it('is taken as it is', () => {
+describe.each(documents)('Verification of a signed document: %s', (_name, genuine, check) => {
+  it('accepts the original', () => {
     expect(refused(() => check(genuine))).toBe(false);
   });
-  it('with any one byte changed is refused', () => {
+  it('rejects a change of any single byte', () => {
     fc.assert(
       fc.property(fc.nat(genuine.length - 1), fc.integer({ min: 1, max: 255 }), (at, by) => {
         const forged = new Uint8Array(genuine);
@@ -106,7 +106,7 @@ describe.each(documents)('a signed %s', (_name, genuine, check) => {
       { numRuns: 300 },
     );
   });
-  it('that is cut short, lengthened or random is refused', () => {
+  it('rejects truncated, extended and random data', () => {
     fc.assert(
       fc.property(
         fc.nat(genuine.length - 1),
@@ -121,8 +121,8 @@ describe.each(documents)('a signed %s', (_name, genuine, check) => {
   });
 });
 
-describe('the admission machine', () => {
-  it('never accepts random frames and never fails without a code', () => {
+describe('admission', () => {
+  it('rejects random frames with a coded error', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 100 }), { minLength: 1, maxLength: 4 }), (frames) => {
         const machine = admission('listener', certificate, (bytes) =>

@@ -15,8 +15,8 @@ const keysOf = (line: string, id = 'films') => {
   return back.sites[0]?.accessKeys;
 };
 
-describe('access keys in a charter', () => {
-  it('follow from the operator key, the site and their id, and survive the signed document', () => {
+describe('Charter with access keys', () => {
+  it('derives a stable secret for each site and key id', () => {
     const [next, old] = keysOf('private = true\naccessKeys = ["2026-11", "2026-08"]') ?? [];
     expect([next?.id, old?.id]).toEqual(['2026-11', '2026-08']);
     expect(next?.secret).toHaveLength(32);
@@ -27,7 +27,7 @@ describe('access keys in a charter', () => {
     );
   });
 
-  it('may be given whole, and a private site without any gets one', () => {
+  it('accepts explicit secrets, and adds a key to a private site without any', () => {
     const secret = 'cd'.repeat(40);
     const given = keysOf(`private = true\naccessKeys = [{ id = "a", secret = "${secret}" }]`);
     expect(given).toEqual([{ id: 'a', secret: new Uint8Array(Buffer.from(secret, 'hex')) }]);
@@ -36,11 +36,11 @@ describe('access keys in a charter', () => {
   });
 
   it.each([
-    ['twice the same id', '["a", "a"]'],
-    ['an id that no URL could carry', '["a&b"]'],
+    ['a duplicate id', '["a", "a"]'],
+    ['an id that is not URL-safe', '["a&b"]'],
     ['a secret that is too short', '[{ id = "a", secret = "abcd" }]'],
-    ['more than are ever in force', `[${Array.from({ length: 17 }, (_, at) => `"k${at}"`).join(', ')}]`],
-  ])('are refused: %s', (_, list) => {
+    ['more than 16 keys', `[${Array.from({ length: 17 }, (_, at) => `"k${at}"`).join(', ')}]`],
+  ])('rejects %s', (_, list) => {
     expect(() => keysOf(`private = true\naccessKeys = ${list}`)).toThrow(
       expect.objectContaining({ code: 'CHARTER_INVALID' }),
     );

@@ -57,8 +57,8 @@ hosts = ["*"]
 origin = "http://origin.example.net"
 `;
 
-describe('a charter', () => {
-  it('goes from TOML through the signed document and back', () => {
+describe('Charter document', () => {
+  it('preserves all TOML settings through signing and verification', () => {
     const charter = read(FULL);
     expect(charter).toMatchObject({
       version: 4,
@@ -83,7 +83,7 @@ describe('a charter', () => {
     });
     expect(through(charter)).toEqual(charter);
   });
-  it('gives a site without a secret the same one in every edition, and other sites others', () => {
+  it('derives a stable, distinct secret for each site without one', () => {
     const site = (id: string) =>
       `version = 1\nregions = ["eu"]\n[[sites]]\nid = "${id}"\nhosts = ["*"]\norigin = "http://o"`;
     const secret = (id: string) => Buffer.from(read(site(id)).sites[0]!.secret).toString('hex');
@@ -95,17 +95,17 @@ describe('a charter', () => {
     ['a key that does not exist', 'version = 1\nregions = ["eu"]\nsomething = 1', 'something'],
     ['no version', 'regions = ["eu"]', 'version'],
     ['a region that is not listed', 'version = 1\nregions = ["eu"]\n[countries]\nDE = "us"', 'us'],
-    ['no TOML at all', 'version = = 1', ''],
-    ['an epoch that is no duration', 'version = 1\nregions = ["eu"]\nepoch = "soon"', 'epoch'],
-    ['a committee that is no number', 'version = 1\nregions = ["eu"]\ncommittee = 1.5', 'committee'],
+    ['invalid TOML', 'version = = 1', ''],
+    ['an epoch that is not a duration', 'version = 1\nregions = ["eu"]\nepoch = "soon"', 'epoch'],
+    ['a committee that is not an integer', 'version = 1\nregions = ["eu"]\ncommittee = 1.5', 'committee'],
     ['an epoch that is too short', 'version = 1\nregions = ["eu"]\nepoch = "1ms"', ''],
     [
-      'an origin that is no URL',
+      'an origin that is not a URL',
       'version = 1\nregions = ["eu"]\n[[sites]]\nid = "a"\nhosts = ["*"]\norigin = "x"',
       'origin',
     ],
     [
-      'a host of two sites',
+      'the same host in two sites',
       'version = 1\nregions = ["eu"]\n[[sites]]\nid = "a"\nhosts = ["*"]\norigin = "http://x"\n[[sites]]\nid = "b"\nhosts = ["*"]\norigin = "http://x"',
       '*',
     ],
@@ -114,19 +114,19 @@ describe('a charter', () => {
       'version = 1\nregions = ["eu"]\n[[sites]]\nid = "a"\nhosts = ["A.example"]\norigin = "http://x"',
       '',
     ],
-  ])('with %s is refused, naming it', (_what, toml, named) => {
+  ])('rejects a charter with %s', (_what, toml, named) => {
     const outcome = code(() => encodeCharter(read(toml), genesis, operator));
     expect(outcome).toMatch(/^CHARTER_INVALID: /);
     expect(outcome).toContain(named);
   });
-  it('of another operator or cluster is refused', () => {
+  it('rejects a charter of another operator or cluster', () => {
     const document = encodeCharter(read(FULL), genesis, operator);
     const foreign = rawPublicKey(generateKeyPairSync('ed25519').privateKey);
     expect(code(() => openCharter(document, foreign, genesis))).toMatch(/^CHARTER_INVALID/);
     const other = genesisOf({ operatorKey, name: 'other', generation: 1 });
     expect(code(() => openCharter(document, operatorKey, other))).toMatch(/^CHARTER_INVALID/);
   });
-  it('is signed by its terms, which verify without the document and are those of no other', () => {
+  it('binds the document to terms that can be verified separately', () => {
     const signed = (toml: string) =>
       openCharter(encodeCharter(read(toml), genesis, operator), operatorKey, genesis);
     const one = signed(`committee = 0${FULL}`);
@@ -137,14 +137,14 @@ describe('a charter', () => {
     const [, document] = unpack(other.encoded) as [Uint8Array, Uint8Array];
     const mixed = encode([one.signedTerms, document]);
     expect(code(() => openCharter(mixed, operatorKey, genesis))).toMatch(/^CHARTER_INVALID/);
-    // An operator's tool that signs terms which its document does not have.
+    // These terms have a valid signature and hash, but contradict the document.
     const hash = createHash('sha256').update(document).digest('hex');
     const crooked = issueTerms({ ...other.terms, hash, epochMs: 1_000 }, genesis, operator);
     expect(code(() => openCharter(encode([crooked, document]), operatorKey, genesis))).toMatch(
       /^CHARTER_INVALID/,
     );
   });
-  it('does not let a name reach into objects', () => {
+  it('prevents prototype pollution through names', () => {
     const charter = { ...read(FULL), distances: JSON.parse('{"eu":{"__proto__":5,"constructor":6}}') };
     const back = through(charter);
     expect(Object.getPrototypeOf(back.distances)).toBe(Object.prototype);

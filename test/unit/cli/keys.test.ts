@@ -15,7 +15,7 @@ beforeEach(async () => {
 });
 afterEach(() => rm(dir, { recursive: true }));
 
-/** Runs `presage keys …` and returns what it printed; throws what it throws. */
+/** Runs `presage keys …` and returns its output. */
 async function keys(...args: string[]): Promise<string> {
   let out = '';
   const command = new Command('keys').exitOverride();
@@ -27,7 +27,7 @@ const at = (name: string) => join(dir, name);
 const paths = (name: string) => ({ certificate: at(`${name}.pem`), key: at(`${name}.key`) });
 
 describe('presage keys', () => {
-  it('makes all that a PoP starts from, readable by its owner alone', async () => {
+  it('creates all files of a PoP with access for the owner only', async () => {
     await keys('cluster', '--name', 'demo');
     await keys(
       'pop',
@@ -105,7 +105,7 @@ describe('presage keys', () => {
     expect(membership.own.expiry).toBeGreaterThan(Date.now() + 499 * 86_400_000);
   });
 
-  it('revokes by file and by peer id, each edition newer than the last', async () => {
+  it('revokes by file or peer id, raising the version each time', async () => {
     await keys('cluster', '--name', 'demo');
     const one = JSON.parse(await keys('pop', '--name', 'a', '--region', 'eu', '--json'));
     const two = JSON.parse(await keys('pop', '--name', 'b', '--region', 'eu', '--json'));
@@ -123,7 +123,7 @@ describe('presage keys', () => {
     ).rejects.toMatchObject({ code: 'ADMIT_REVOKED' });
   });
 
-  it('shows what a file holds, and no secret of it', async () => {
+  it('shows the content of a file without its secrets', async () => {
     await keys('cluster', '--name', 'demo');
     await keys('pop', '--name', 'fra1', '--region', 'eu');
     await writeFile(at('charter.toml'), CHARTER);
@@ -156,24 +156,28 @@ describe('presage keys', () => {
   });
 });
 
-describe('what a PoP starts from', () => {
+describe('loadMembership', () => {
   it.each([
     ['a key of another PoP', async () => ({ certificate: at('a.pem'), key: at('b.key') }), 'ADMIT_IDENTITY'],
-    ['no file', async () => ({ certificate: at('none.pem'), key: at('a.key') }), 'CONFIG_INVALID'],
-    ['a key that is no key', async () => ({ certificate: at('a.pem'), key: at('a.pem') }), 'CONFIG_INVALID'],
+    ['a missing file', async () => ({ certificate: at('none.pem'), key: at('a.key') }), 'CONFIG_INVALID'],
     [
-      'a certificate that is none',
+      'a key file without a key',
+      async () => ({ certificate: at('a.pem'), key: at('a.pem') }),
+      'CONFIG_INVALID',
+    ],
+    [
+      'a certificate file without a certificate',
       async () => ({ certificate: at('cluster.pem'), key: at('a.key') }),
       'CONFIG_INVALID',
     ],
     ['a damaged certificate', () => damaged('a'), 'ADMIT_CERTIFICATE'],
-  ] as const)('is refused with %s', async (_what, pathsOf, code) => {
+  ] as const)('rejects %s', async (_what, pathsOf, code) => {
     await keys('cluster', '--name', 'demo');
     await keys('pop', '--name', 'a', '--region', 'eu');
     await keys('pop', '--name', 'b', '--region', 'eu');
     await expect(loadMembership(await pathsOf(), Date.now())).rejects.toMatchObject({ code });
   });
-  it('may have expired or lie in the future, which is said: the PoP goes on serving', async () => {
+  it('only warns about a certificate that is expiring, expired or not yet valid', async () => {
     await keys('cluster', '--name', 'demo');
     await keys('pop', '--name', 'a', '--region', 'eu', '--days', '30');
     const warnings = async (days: number) =>

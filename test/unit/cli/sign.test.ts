@@ -62,7 +62,7 @@ describe('presage sign', () => {
     expect(checkSignature(claim, keys, 'films.example.net', '/b', now())).toBe('mismatch');
   });
 
-  it('signs prefixes and tokens, with the key that is named', async () => {
+  it('signs prefixes and tokens with the selected key', async () => {
     const at = 'https://films.example.net/1/a.m3u8';
     const { url = '' } = await sign(at, '--prefix', '/1/', '--key', 'old');
     const claim = signatureClaim(url);
@@ -88,7 +88,7 @@ describe('presage sign', () => {
     [['https://films.example.net/a', '--expires', '7'], 'expected a duration'],
     [['ftp://films.example.net/a', '--expires', '2h'], 'http or https'],
     [['https://films.example.net/a', '--expires', '2h', '--dir', 'nowhere'], 'cluster.pem'],
-  ])('says what is wrong with %j', async (args, hint) => {
+  ])('explains the error in %j', async (args, hint) => {
     const { code, err } = await presage('sign', ...args);
     expect([code, err.includes(hint) ? hint : err]).toEqual([1, hint]);
   });

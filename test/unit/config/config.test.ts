@@ -29,7 +29,7 @@ const failure = (run: () => unknown): PresageError => {
 };
 
 describe('configuration', () => {
-  it('has working defaults', () => {
+  it('provides working defaults', () => {
     const config = loadConfig({ cwd: '/srv' });
     expect(config.http.listen).toEqual({ host: '127.0.0.1', port: 8080 });
     expect(config.dns.listen).toEqual([{ host: '127.0.0.1', port: 5353 }]);
@@ -39,7 +39,7 @@ describe('configuration', () => {
     expect(config.origin).toBeUndefined();
   });
 
-  it('lets a flag go before a variable, a variable before the file, the file before the default', () => {
+  it('applies the precedence flag, variable, file, default', () => {
     const path = file(
       'name = "from-file"\nregion = "file"\n[storage]\nbudget = "1GiB"\nmaxObject = "1MiB"\n',
     );
@@ -58,12 +58,12 @@ describe('configuration', () => {
     ]);
   });
 
-  it('takes relative paths from the directory of the file that names them', () => {
+  it('resolves relative paths in a file against its directory', () => {
     const path = file('dataDir = "data"\n');
     expect(loadConfig({ file: path, cwd: '/elsewhere' }).dataDir).toBe(join(path, '..', 'data'));
   });
 
-  it('names file, key and what was meant for an unknown key', () => {
+  it('suggests the closest key for an unknown one', () => {
     const path = file('[storage]\nbuget = "1GiB"\n');
     const error = failure(() => loadConfig({ file: path }));
     expect(error.code).toBe('CONFIG_UNKNOWN');
@@ -74,7 +74,7 @@ describe('configuration', () => {
     expect(failure(() => loadConfig({ flags: { htp: ':80' } })).message).toContain('did you mean http?');
   });
 
-  it('names key, value, source and remedy of every wrong value at once', () => {
+  it('reports all invalid values together, with key, source and remedy', () => {
     const error = failure(() =>
       loadConfig({ flags: { 'epoch-length': '30' }, env: { PRESAGE_STORAGE_BUDGET: 'much' } }),
     );
@@ -104,24 +104,24 @@ describe('configuration', () => {
     [{ 'clock-speed': '0' }, 'clock.speed'],
     [{ 'log-level': 'loud' }, 'log.level'],
     [{ 'storage-max-object': '1TiB' }, 'storage.maxObject'],
-  ])('refuses %j', (flags, key) => {
+  ])('rejects %j', (flags, key) => {
     const error = failure(() => loadConfig({ flags }));
     expect(error.code).toBe('CONFIG_INVALID');
     expect(error.message).toContain(`${key} = `);
   });
 
-  it('says where a file is not TOML, and that one is missing', () => {
+  it('reports a malformed or missing file', () => {
     expect(failure(() => loadConfig({ file: file('name = ') })).code).toBe('CONFIG_INVALID');
     expect(failure(() => loadConfig({ file: '/nonexistent.toml' })).message).toContain('/nonexistent.toml');
   });
 
-  it('gives every key one flag and one variable of its own, and a default that is valid', () => {
+  it('defines a unique flag, a unique variable and a description for every key', () => {
     expect(new Set(PATHS.map(flagOf)).size).toBe(PATHS.length);
     expect(new Set(PATHS.map(variableOf)).size).toBe(PATHS.length);
     for (const path of PATHS) expect(specOf(path).doc.endsWith('.')).toBe(true);
   });
 
-  it('serves without a listener where it is told "off"', () => {
+  it('disables a listener that is set to "off"', () => {
     const config = loadConfig({ flags: { dns: 'off' } });
     expect(config.dns.listen).toEqual([]);
   });

@@ -11,8 +11,8 @@ const kinds = ({ send }: AdmissionStep) =>
 const side = (role: 'dialler' | 'listener', own: string) =>
   admission(role, Buffer.from(own), (bytes) => certificate(Buffer.from(bytes).toString()));
 
-describe('the admission exchange', () => {
-  it('is CERT, CERT, OK, OK; each accepts on the certificate and opens streams only on the OK', () => {
+describe('admission', () => {
+  it('exchanges CERT, CERT, OK, OK, accepting on CERT and confirming on OK', () => {
     const dialler = side('dialler', 'a');
     const listener = side('listener', 'b');
     expect(kinds(listener.start())).toEqual([]);
@@ -32,15 +32,15 @@ describe('the admission exchange', () => {
     ['a second certificate', [encode([0, Buffer.from('x')]), encode([0, Buffer.from('y')])]],
     ['a second OK', [encode([0, Buffer.from('x')]), encode([1]), encode([1])]],
     ['an unknown frame', [encode([9])]],
-    ['no frame at all', [Buffer.alloc(0)]],
+    ['an empty frame', [Buffer.alloc(0)]],
     ['a certificate that is text', [encode([0, 'x'])]],
-  ])('refuses %s', (_what, frames) => {
+  ])('rejects %s', (_what, frames) => {
     const listener = side('listener', 'b');
     expect(() => {
       for (const frame of frames) listener.receive(frame);
     }).toThrow(PresageError);
   });
-  it('passes on why the other refused, and why it refuses itself', () => {
+  it('reports the error code of a rejection by either side', () => {
     const dialler = side('dialler', 'a');
     expect(() => dialler.receive(refusal('ADMIT_EXPIRED'))).toThrow(/ADMIT_EXPIRED/);
     const strict = admission('listener', Buffer.from('b'), () => {

@@ -44,8 +44,8 @@ const thrown = (act: () => unknown): unknown => {
   return undefined;
 };
 
-describe('a peer id', () => {
-  it('is the one that libp2p computes, and gives the key back', () => {
+describe('Peer id', () => {
+  it('matches the id that libp2p computes and contains the public key', () => {
     for (let i = 0; i < 20; i += 1) {
       const k = key();
       const { d, x } = k.export({ format: 'jwk' });
@@ -57,16 +57,16 @@ describe('a peer id', () => {
     }
   });
   it.each(['', 'garbage', `12D3KooW${'z'.repeat(44)}`, `12D3KooW${'1'.repeat(44)}`])(
-    'is refused when it is %j',
+    'rejects the malformed id %j',
     (text) => expect(thrown(() => publicKeyOf(text as PopId))).toEqual(code('ADMIT_IDENTITY')),
   );
-  it('is not made of keys of another type', () => {
+  it('rejects keys other than Ed25519', () => {
     const rsa = generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey;
     expect(thrown(() => popIdOf(rsa))).toEqual(code('ADMIT_CERTIFICATE'));
   });
 });
 
-describe('a genesis', () => {
+describe('genesisOf', () => {
   it('differs by key, name and generation', () => {
     const others = [
       genesis,
@@ -79,22 +79,22 @@ describe('a genesis', () => {
   });
 });
 
-describe('a certificate', () => {
+describe('Certificate', () => {
   const issued = issueCertificate(fields, operator);
   const check = (now: number, bytes = issued, operatorKey = cluster.operatorKey, of = genesis) =>
     thrown(() => verifyCertificate(bytes, operatorKey, of, now));
 
-  it('comes back as it was issued', () => {
+  it('preserves all fields through issuing and verification', () => {
     expect(verifyCertificate(issued, cluster.operatorKey, genesis, NOW)).toEqual(fields);
   });
-  it('is valid from notBefore, with tolerance for clocks, until expiry', () => {
+  it('verifies from notBefore, minus the clock tolerance, until expiry', () => {
     expect(check(NOW - CLOCK_TOLERANCE_MS)).toBeUndefined();
     expect(check(NOW - CLOCK_TOLERANCE_MS - 1)).toEqual(code('ADMIT_CERTIFICATE'));
     expect(check(NOW + 999)).toBeUndefined();
     expect(check(NOW + 1000)).toEqual(code('ADMIT_EXPIRED'));
     expect(inspectCertificate(issued, cluster.operatorKey, genesis)).toEqual(fields);
   });
-  it('of another operator, another cluster or another kind of document is refused', () => {
+  it('fails verification for another operator, cluster or document type', () => {
     expect(check(NOW, issued, rawPublicKey(key()))).toEqual(code('ADMIT_CERTIFICATE'));
     expect(
       check(
@@ -119,32 +119,32 @@ describe('a certificate', () => {
     ['peer id', { pop: 'nobody' as PopId }],
     ['expiry', { expiry: -1 }],
     ['storage', { storageCeilingMiB: 1.5 }],
-  ] satisfies [string, Partial<Certificate>][])('with a wrong %s is never issued', (_what, wrong) => {
+  ] satisfies [string, Partial<Certificate>][])('cannot be issued with an invalid %s', (_what, wrong) => {
     expect(thrown(() => issueCertificate({ ...fields, ...wrong }, operator))).toEqual(
       code('ADMIT_CERTIFICATE'),
     );
   });
 });
 
-describe('a peer card', () => {
+describe('Signed peer record', () => {
   const certificate = issueCertificate(fields, operator);
   const places = {
     addresses: ['/ip4/192.0.2.1/tcp/4101'],
     transfer: { fingerprint: 'ab'.repeat(32), addresses: ['/ip4/192.0.2.1/tcp/4102'] },
   };
   it('carries certificate, addresses and the transfer port, signed by the PoP itself', () => {
-    const card = signPeerRecord(certificate, 7, places, popKey);
-    const { certificateBytes, ...rest } = verifyPeerRecord(card, cluster.operatorKey, genesis, NOW);
+    const record = signPeerRecord(certificate, 7, places, popKey);
+    const { certificateBytes, ...rest } = verifyPeerRecord(record, cluster.operatorKey, genesis, NOW);
     expect(rest).toEqual({ certificate: fields, sequence: 7, ...places });
     expect(Buffer.compare(certificateBytes, certificate)).toBe(0);
   });
-  it('is refused from anybody else, and with an expired certificate', () => {
+  it('fails verification with another signer or an expired certificate', () => {
     const forged = signPeerRecord(certificate, 7, places, key());
     expect(thrown(() => verifyPeerRecord(forged, cluster.operatorKey, genesis, NOW))).toEqual(
       code('ADMIT_CERTIFICATE'),
     );
-    const card = signPeerRecord(certificate, 7, places, popKey);
-    expect(thrown(() => verifyPeerRecord(card, cluster.operatorKey, genesis, NOW + 1000))).toEqual(
+    const record = signPeerRecord(certificate, 7, places, popKey);
+    expect(thrown(() => verifyPeerRecord(record, cluster.operatorKey, genesis, NOW + 1000))).toEqual(
       code('ADMIT_EXPIRED'),
     );
   });
@@ -157,11 +157,11 @@ describe('a peer card', () => {
     ['/unix/tmp/socket', false],
     ['/ip4/192.0.2.1/tcp/1/p2p-circuit', false],
     [`/dns4/${'a'.repeat(200)}/tcp/1`, false],
-  ])('takes the address %s: %s', (address, takes) => expect(isPeerAddress(address)).toBe(takes));
+  ])('allows the address %s: %s', (address, takes) => expect(isPeerAddress(address)).toBe(takes));
 });
 
-describe('a revocation list', () => {
-  it('comes back as it was issued, and only for its own cluster', () => {
+describe('Revocation list', () => {
+  it('verifies only for its own cluster, with all fields preserved', () => {
     const list = { genesis, version: 3, revoked: [{ pop: fields.pop, at: NOW, reason: 'stolen' }] };
     const issued = issueRevocations(list, operator);
     expect(verifyRevocations(issued, cluster.operatorKey, genesis)).toEqual(list);

@@ -15,7 +15,7 @@ import { FOUNDERS_MAX, issueFounders, verifyFounders } from '../../../protocol/m
 import { genesisOf } from '../../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../../protocol/membership/pop-key.ts';
 
-/** An Ed25519 key from a name (PKCS #8 header, then the seed). */
+/** Derives an Ed25519 key from a name: the PKCS #8 header, then the seed. */
 function keyOf(name: string): KeyObject {
   const seed = createHash('sha256').update(name).digest();
   const der = Buffer.concat([Buffer.from('302e020100300506032b657004220420', 'hex'), seed]);
@@ -44,10 +44,10 @@ const code = (act: () => unknown): string => {
   }
 };
 
-describe('a list of founders', () => {
+describe('List of founders', () => {
   const names = ['c', 'a', 'b'];
 
-  it('is the same whatever the order of the certificates, sorted by peer id, and outlives them', () => {
+  it('sorts certificates by peer id, regardless of their order and validity period', () => {
     const list = issueFounders(
       names.map((name) => certificateOf(name)),
       genesis,
@@ -90,7 +90,7 @@ describe('a list of founders', () => {
         ),
     ],
     [
-      'too many',
+      'too many founders',
       () =>
         issueFounders(
           Array.from({ length: FOUNDERS_MAX + 1 }, (_, i) => certificateOf(`p${i}`)),
@@ -116,11 +116,11 @@ describe('a list of founders', () => {
           genesisOf({ operatorKey, name: 'x', generation: 1 }),
         ),
     ],
-  ])('is refused with %s', (_what, act) => {
+  ])('fails with %s', (_what, act) => {
     expect(code(act)).toBe('FOUNDERS_INVALID');
   });
 
-  it('may be as long as its limit', () => {
+  it('accepts the maximum number of founders', () => {
     const many = Array.from({ length: FOUNDERS_MAX }, (_, i) => certificateOf(`p${i}`));
     expect(verifyFounders(issueFounders(many, genesis, operator), operatorKey, genesis)).toHaveLength(
       FOUNDERS_MAX,
@@ -128,39 +128,39 @@ describe('a list of founders', () => {
   });
 });
 
-describe('founders in the files of a PoP', () => {
+describe('Founders file', () => {
   let dir: string;
   beforeEach(async () => {
     dir = await mkdtemp(join(tmpdir(), 'presage-founders-'));
   });
   afterEach(() => rm(dir, { recursive: true }));
   const at = (name: string) => join(dir, name);
-  const said = { out: '', err: '' };
+  const printed = { out: '', err: '' };
   const keys = async (...args: string[]) => {
-    said.out = '';
-    said.err = '';
+    printed.out = '';
+    printed.err = '';
     const command = new Command('keys').exitOverride();
     keysCommand(command, {
-      stdout: { write: (text) => (said.out += text) },
-      stderr: { write: (text) => (said.err += text) },
+      stdout: { write: (text) => (printed.out += text) },
+      stderr: { write: (text) => (printed.err += text) },
     });
     await command.parseAsync([...args, '--dir', dir], { from: 'user' });
-    return said.out;
+    return printed.out;
   };
   const configOf = (flags: Record<string, string>) =>
     loadConfig({ env: {}, cwd: dir, flags: { 'data-dir': dir, ...flags } });
 
-  it('are those of the operator directory by default; a PoP without the list has nothing to agree from', async () => {
+  it('defaults to all certificates of the operator and determines the genesis state', async () => {
     await keys('cluster', '--name', 'demo');
     for (const name of ['a', 'b']) await keys('pop', '--name', name, '--region', 'eu');
     await writeFile(at('charter.toml'), 'version = 1\nregions = ["eu"]\n');
     await keys('charter', at('charter.toml'));
     expect(JSON.parse(await keys('founders', '--json')).founders.toSorted()).toEqual(['a', 'b']);
-    expect(said.err).toBe('');
+    expect(printed.err).toBe('');
     await expect(keys('founders')).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
     const before = await readFile(at('founders.pem'), 'utf8');
     await keys('founders', at('a.pem'), '--force');
-    expect(said.err).toContain('must never change');
+    expect(printed.err).toContain('must never change');
     expect(JSON.parse(await keys('show', at('founders.pem'), '--json')).founders).toMatchObject([
       { name: 'a' },
     ]);
@@ -186,7 +186,7 @@ describe('founders in the files of a PoP', () => {
     ).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   });
 
-  it('include PoPs whose files went elsewhere, of which none has the name of another or of a file', async () => {
+  it('includes PoPs created with --out, whose names must be unique and not reserved', async () => {
     await keys('cluster', '--name', 'demo');
     for (const name of ['a', 'b']) await keys('pop', '--name', name, '--region', 'eu', '--out', at(name));
     expect(JSON.parse(await keys('founders', '--json')).founders.toSorted()).toEqual(['a', 'b']);
@@ -199,7 +199,7 @@ describe('founders in the files of a PoP', () => {
     expect(JSON.parse(await keys('show', at('a.pem'), '--json')).region).toBe('us');
   });
 
-  it('are the PoP itself where it is alone, the same cluster at every start', async () => {
+  it('can be omitted by a standalone PoP, which founds the same cluster at every start', async () => {
     const first = await loadIdentity(configOf({ name: 'Desk', region: 'eu' }), NOW);
     const again = await loadIdentity(configOf({ name: 'Desk', region: 'us' }), NOW + 1);
     expect(again.cluster?.genesis).toBe(first.cluster?.genesis);

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { demandClock, systemClock } from '../../../node/platform/clock.ts';
 
-describe('the clocks', () => {
-  it('demand time runs at its speed from its offset, in whole ms', () => {
+describe('demandClock', () => {
+  it('applies offset and speed, in whole ms', () => {
     let real = 1_700_000_000_123;
     const start = Date.UTC(1995, 7, 1);
     const demand = demandClock(
@@ -16,14 +16,16 @@ describe('the clocks', () => {
     expect(Number.isInteger(demand.now())).toBe(true);
   });
 
-  it('is real time unless told otherwise', () => {
+  it('defaults to real time', () => {
     expect(demandClock({ now: () => 42 }).now()).toBe(42);
   });
+});
 
-  it('fires once, or not at all when called off, and not early for delays beyond what a timer takes', async () => {
+describe('systemClock', () => {
+  it('fires due timers once, but not cancelled ones or those beyond the range of setTimeout', async () => {
     const fired: string[] = [];
     systemClock.after(5, () => fired.push('short'));
-    systemClock.after(5, () => fired.push('called off'))();
+    systemClock.after(5, () => fired.push('cancelled'))();
     const cancel = systemClock.after(2 ** 40, () => fired.push('far'));
     systemClock.after(-1, () => fired.push('past'));
     await new Promise((resolve) => setTimeout(resolve, 50));

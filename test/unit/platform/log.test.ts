@@ -7,8 +7,8 @@ const capture = () => {
   return { lines, destination: { write: (line: string) => lines.push(line) } };
 };
 
-describe('the log', () => {
-  it('writes one JSON object a line, with fields of parents, and keeps to its level', () => {
+describe('openLog', () => {
+  it('writes one JSON object per line at or above its level, with inherited fields', () => {
     const { lines, destination } = capture();
     const log = openLog({ destination, readable: false, level: 'info', fields: { pop: 'fra1' } }).child({
       part: 'edge',
@@ -27,7 +27,7 @@ describe('the log', () => {
     expect(Date.parse(JSON.parse(lines[0] ?? '').time)).toBeGreaterThan(0);
   });
 
-  it('writes foreseen errors with code and remedy, defects with their stack', () => {
+  it('writes expected errors with code and remedy, and others with their stack', () => {
     const { lines, destination } = capture();
     const log = openLog({ destination, readable: false });
     log.error('a', {
@@ -45,7 +45,7 @@ describe('the log', () => {
     expect(defect.stack).toContain('log.test.ts');
   });
 
-  it('survives fields that JSON cannot hold', () => {
+  it('tolerates fields that JSON cannot represent', () => {
     const { lines, destination } = capture();
     const log = openLog({ destination, readable: false });
     const loop: Record<string, unknown> = {};
@@ -54,7 +54,7 @@ describe('the log', () => {
     expect(JSON.parse(lines[0] ?? '').message).toBe('loop');
   });
 
-  it('is readable on a terminal', () => {
+  it('writes plain text in readable mode', () => {
     const { lines, destination } = capture();
     const log = openLog({ destination, readable: true });
     log.warn('slow origin', { ms: 12 });
