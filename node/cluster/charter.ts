@@ -213,9 +213,9 @@ export class ActiveCharter {
       .obtain({ kind: 'charter', hash }, accept, () => needed() && this.#decided.hash === hash)
       .then((signed) => {
         this.#fetching = false;
-        if (signed && this.#decided.hash === hash) this.#activate(signed);
-        // Another may have been decided meanwhile.
-        this.#fetch();
+        // Fetch again only for a new decision. A closed exchange returns immediately, so retries would never end.
+        if (this.#decided.hash !== hash) this.#fetch();
+        else if (signed) this.#activate(signed);
       });
   }
 

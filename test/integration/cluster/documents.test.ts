@@ -90,6 +90,16 @@ describe('ActiveCharter', () => {
     expect(version(b!)).toBe(2);
   });
 
+  it('stops fetching a missing charter when the PoP shuts down', async () => {
+    const a = await cluster.start('a');
+    const charter = { ...a.documents.charters.terms(), version: 2, hash: 'ab'.repeat(32) };
+    a.documents.decided({ ...NOTHING, charter });
+    expect(a.documents.charters.lacking()).toBe(2);
+    await a.close();
+    await cluster.clock.advance(20_000);
+    expect(a.documents.charters.lacking()).toBeUndefined();
+  });
+
   it('prefers the decided charter to another with the same version', async () => {
     const [a, b] = await Promise.all(['a', 'b'].map((name) => cluster.start(name)));
     a!.documents.decided(NOTHING);
