@@ -117,12 +117,12 @@ interface Outgoing {
   readonly call: number;
   readonly kind: number;
   readonly payload: Uint8Array;
-  readonly sent?: () => void;
+  readonly done?: () => void;
 }
 
 export interface FrameWriter {
-  /** Queues a frame; `sent` is called when the last byte was handed to the stream. */
-  push(call: number, kind: number, payload: Uint8Array, sent?: () => void): void;
+  /** Queues a frame. Calls `done` when its last byte is written, or when it is dropped because the stream failed. */
+  push(call: number, kind: number, payload: Uint8Array, done?: () => void): void;
   /** Number of frames that are queued or being sent. */
   readonly pending: number;
 }
@@ -132,7 +132,7 @@ export function frameWriter(stream: Stream, failed: (error: unknown) => void): F
   const queue: Outgoing[] = [];
   let running = false;
 
-  const write = async ({ call, kind, payload, sent }: Outgoing) => {
+  const write = async ({ call, kind, payload, done }: Outgoing) => {
     await drained(stream);
     const first = Math.min(payload.length, JOIN_BYTES);
     const head = Buffer.allocUnsafe(HEADER_BYTES + first);
@@ -144,7 +144,7 @@ export function frameWriter(stream: Stream, failed: (error: unknown) => void): F
     for (let at = first; at < payload.length; at += SLICE_BYTES) {
       if (!stream.send(payload.subarray(at, at + SLICE_BYTES))) await drained(stream);
     }
-    sent?.();
+    done?.();
   };
   const run = async () => {
     running = true;
@@ -154,15 +154,15 @@ export function frameWriter(stream: Stream, failed: (error: unknown) => void): F
         queue.shift();
       }
     } catch (error) {
-      queue.length = 0;
       failed(error);
+      for (const dropped of queue.splice(0)) dropped.done?.();
     } finally {
       running = false;
     }
   };
   return {
-    push(call, kind, payload, sent) {
-      queue.push({ call, kind, payload, ...(sent && { sent }) });
+    push(call, kind, payload, done) {
+      queue.push({ call, kind, payload, ...(done && { done }) });
       if (!running) void run();
     },
     get pending() {

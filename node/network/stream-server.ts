@@ -38,10 +38,10 @@ export function serveStream(stream: Stream, spec: StreamProtocol, deps: StreamSe
     if (full()) stream.pause();
     else stream.resume();
   };
-  const send = (call: number, kind: number, payload: Uint8Array, sent?: () => void) => {
-    if (!open) return sent?.();
+  const send = (call: number, kind: number, payload: Uint8Array, done?: () => void) => {
+    if (!open) return done?.();
     writer.push(call, kind, payload, () => {
-      sent?.();
+      done?.();
       queueMicrotask(balance);
     });
     queueMicrotask(balance);
