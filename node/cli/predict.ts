@@ -38,7 +38,7 @@ export interface PredictOptions {
 
 /**
  * `presage predict`: reads series as NDJSON and writes their forecasts as NDJSON, in order and one at a time. Reports a
- * line that it cannot read with its number and skips it; the exit code is then 1. Shows its progress on `errorOutput` if
+ * line that it cannot read with its number and skips it; the exit code is then 1. Shows progress on `errorOutput` if
  * that is a terminal.
  */
 export async function predict(

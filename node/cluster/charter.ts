@@ -107,13 +107,13 @@ export class ActiveCharter {
   }
 
   /** Whether the active charter changes the epoch or horizon, which needs a restart. */
-  get beatDiffers(): boolean {
+  get needsRestart(): boolean {
     const { epochMs, horizonMs } = this.#active?.charter ?? this.#charter;
     return epochMs !== this.#charter.epochMs || horizonMs !== this.#charter.horizonMs;
   }
 
   /** Returns the decided version while its document is being fetched. */
-  lacking(): number | undefined {
+  missingVersion(): number | undefined {
     return this.#fetching ? this.#decided.version : undefined;
   }
 

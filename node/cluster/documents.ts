@@ -42,15 +42,15 @@ export class ClusterDocuments {
   /** Loads the documents from `identity` and from the database. */
   static async open(
     config: Pick<Config, 'cluster'>,
-    { membership: trust, cluster: origin, charter, own }: Identity,
+    { membership: trust, cluster, charter, own }: Identity,
     deps: { readonly database: Database; readonly log: Log; readonly metrics: Metrics },
   ): Promise<ClusterDocuments> {
-    const founders = await Founders.open({ origin, signed: trust?.founders?.signed, trust }, deps);
+    const founders = await Founders.open({ cluster, signed: trust?.founders?.signed, trust }, deps);
     const charters = await ActiveCharter.open(
       { own: trust?.charter ?? charter, trust, file: config.cluster.charter },
       deps,
     );
-    if (founders.origin()) charters.agree();
+    if (founders.cluster()) charters.agree();
     founders.watch(() => charters.agree());
     return new ClusterDocuments(
       own,

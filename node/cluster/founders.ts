@@ -14,7 +14,7 @@ const COMPARE_MS = 60_000;
 
 export interface FoundersOptions {
   /** Genesis from the configured founders, if any. A standalone PoP is its own founder. */
-  readonly origin: ClusterGenesis | undefined;
+  readonly cluster: ClusterGenesis | undefined;
   /** The signed list of founders. */
   readonly signed: Uint8Array | undefined;
   /** Undefined for a standalone PoP. */
@@ -29,8 +29,8 @@ export class Founders {
   readonly #options: FoundersOptions;
   readonly #table: Table<Uint8Array>;
   readonly #log: Log;
-  readonly #listeners = new Set<(origin: ClusterGenesis) => void>();
-  #origin: ClusterGenesis | undefined;
+  readonly #listeners = new Set<(cluster: ClusterGenesis) => void>();
+  #cluster: ClusterGenesis | undefined;
   #signed: Uint8Array | undefined;
   #agrees = false;
   #disputed = false;
@@ -39,7 +39,7 @@ export class Founders {
     this.#options = options;
     this.#table = table;
     this.#log = log;
-    this.#origin = options.origin;
+    this.#cluster = options.cluster;
     this.#signed = options.signed;
   }
 
@@ -49,7 +49,7 @@ export class Founders {
     { database, log }: { database: Database; log: Log },
   ): Promise<Founders> {
     const founders = new Founders(options, database.table(OPERATOR_DOCUMENTS), log);
-    const stored = founders.#origin === undefined ? await founders.#table.get(RECORD) : undefined;
+    const stored = founders.#cluster === undefined ? await founders.#table.get(RECORD) : undefined;
     try {
       if (stored) founders.#adopt(stored);
     } catch (error) {
@@ -59,19 +59,19 @@ export class Founders {
   }
 
   /** Returns the cluster's genesis, or `undefined` until the founders are known. */
-  origin(): ClusterGenesis | undefined {
-    return this.#origin;
+  cluster(): ClusterGenesis | undefined {
+    return this.#cluster;
   }
 
   /** Calls `listener` once, when the list arrives from a peer. */
-  watch(listener: (origin: ClusterGenesis) => void): void {
+  watch(listener: (cluster: ClusterGenesis) => void): void {
     this.#listeners.add(listener);
   }
 
   /** Starts serving the list to peers, and fetches it if it is missing. */
   connect(documents: DocumentExchange): void {
     documents.offer((wanted) => (wanted.kind === 'founders' ? this.#signed : undefined));
-    if (this.#origin === undefined) this.#ask(documents);
+    if (this.#cluster === undefined) this.#ask(documents);
     else documents.after(COMPARE_MS, () => this.#compare(documents));
   }
 
@@ -111,13 +111,13 @@ export class Founders {
         (signed) => this.#adopt(signed),
         () => true,
       )
-      .then((origin) => {
-        if (!origin || !this.#signed) return;
-        this.#log.info('list of founders received from a peer', { founders: origin.founders.length });
+      .then((cluster) => {
+        if (!cluster || !this.#signed) return;
+        this.#log.info('list of founders received from a peer', { founders: cluster.founders.length });
         this.#table.put(RECORD, this.#signed).catch((error: unknown) => {
           this.#log.warn('list of founders could not be stored', { reason: String(error) });
         });
-        for (const listener of this.#listeners) listener(origin);
+        for (const listener of this.#listeners) listener(cluster);
       });
   }
 
@@ -126,7 +126,7 @@ export class Founders {
     if (!trust) return undefined;
     const founders: readonly Founder[] = verifyFounders(signed, trust.operatorKey, trust.genesis);
     this.#signed = signed;
-    this.#origin = { genesis: trust.genesis, operatorKey: trust.operatorKey, founders, terms: NO_CHARTER };
-    return this.#origin;
+    this.#cluster = { genesis: trust.genesis, operatorKey: trust.operatorKey, founders, terms: NO_CHARTER };
+    return this.#cluster;
   }
 }

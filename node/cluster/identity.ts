@@ -43,7 +43,7 @@ export interface ClusterGenesis {
   readonly terms: CharterTerms;
 }
 
-/** Returns the name in the certificate of a PoP, or `config.name` of a standalone PoP. Throws as `loadIdentity` does. */
+/** Returns the name in the certificate of a PoP, or `config.name` of a standalone PoP. Throws like `loadIdentity`. */
 export async function readName({ name, cluster: { certificate: path } }: Config): Promise<string> {
   if (path === undefined) return name;
   const { cluster, certificate } = decodeCertificateFile(await readText(path, 'cluster.certificate'), path);
@@ -159,15 +159,15 @@ async function standaloneKey(path: string): Promise<KeyObject> {
 export function agreementMembership(
   { self, privateKey, membership }: Pick<Identity, 'self' | 'privateKey' | 'membership'>,
   options: {
-    readonly origin: ClusterGenesis | undefined;
+    readonly cluster: ClusterGenesis | undefined;
     readonly epochMs: number;
     readonly random: Random;
     readonly decided: (decision: Decision) => void;
   },
 ): AgreementMembership | undefined {
-  const { origin, epochMs, random, decided } = options;
-  if (!origin) return undefined;
-  const { genesis, operatorKey, founders } = origin;
+  const { cluster, epochMs, random, decided } = options;
+  if (!cluster) return undefined;
+  const { genesis, operatorKey, founders } = cluster;
   return {
     setup: {
       ...{ genesis, operatorKey, founders, epochMs, seed: random.uint32() },

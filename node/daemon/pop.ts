@@ -291,7 +291,7 @@ function planningOf(
     neuralNetwork: () => platform.neuralNetwork(),
     membership: () =>
       agreementMembership(identity, {
-        ...{ origin: founders.origin(), random, epochMs: charters.current().epochMs },
+        ...{ cluster: founders.cluster(), random, epochMs: charters.current().epochMs },
         decided: (decision) => operator.decided(decision),
       }),
   };

@@ -10,16 +10,16 @@ interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'capacity'>
 /** Returns the current readiness problems, with remedies where the operator can act. */
 export function findProblems({ identity, operator, peers, store, capacity, config }: Checked): string[] {
   const problems: string[] = [];
-  if (!operator.founders.origin()) {
+  if (!operator.founders.cluster()) {
     problems.push('no list of founders, so the PoPs cannot agree: sign one with `presage keys founders`');
   }
   if (operator.founders.disputed)
     problems.push(
       'a peer has a different list of founders: install the same list on all founders, and none on PoPs that joined later',
     );
-  if (operator.charters.beatDiffers)
+  if (operator.charters.needsRestart)
     problems.push('the epoch or horizon in the charter has changed: restart this PoP');
-  const lacking = operator.charters.lacking();
+  const lacking = operator.charters.missingVersion();
   if (lacking !== undefined)
     problems.push(`version ${lacking} of the charter was decided, but no peer has sent it yet`);
   if (operator.charters.current().sites.length === 0)

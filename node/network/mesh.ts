@@ -46,7 +46,7 @@ export interface MeshDeps extends Pick<World, 'log' | 'metrics' | 'clock' | 'ran
   readonly onRevocations?: (list: Uint8Array) => void;
 }
 
-/** Manages the connections of a libp2p node: discovers peers, dials and admits them, and replaces broken connections. */
+/** Manages libp2p connections: discovers peers, dials and admits them, and replaces broken connections. */
 export class Mesh {
   readonly directory: Directory;
   readonly gate: AdmissionGate;

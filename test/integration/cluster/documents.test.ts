@@ -81,12 +81,12 @@ describe('ActiveCharter', () => {
     a!.documents.decided(NOTHING);
     b!.documents.decided({ ...NOTHING, charter: proposedTerms(a!)! });
     await cluster.clock.advance(20_000);
-    expect(b!.documents.charters.lacking()).toBe(2);
+    expect(b!.documents.charters.missingVersion()).toBe(2);
     expect(version(b!)).toBe(1);
     expect(b!.metrics.counts.get('errors_total CHARTER_INVALID')).toBeGreaterThan(0);
     cluster.lies.clear();
     await cluster.clock.advance(20_000);
-    expect(b!.documents.charters.lacking()).toBeUndefined();
+    expect(b!.documents.charters.missingVersion()).toBeUndefined();
     expect(version(b!)).toBe(2);
   });
 
@@ -94,10 +94,10 @@ describe('ActiveCharter', () => {
     const a = await cluster.start('a');
     const charter = { ...a.documents.charters.terms(), version: 2, hash: 'ab'.repeat(32) };
     a.documents.decided({ ...NOTHING, charter });
-    expect(a.documents.charters.lacking()).toBe(2);
+    expect(a.documents.charters.missingVersion()).toBe(2);
     await a.close();
     await cluster.clock.advance(20_000);
-    expect(a.documents.charters.lacking()).toBeUndefined();
+    expect(a.documents.charters.missingVersion()).toBeUndefined();
   });
 
   it('prefers the decided charter to another with the same version', async () => {
@@ -147,12 +147,12 @@ describe('ActiveCharter', () => {
       epochMs: 30_000,
       horizonMs: 7_200_000,
     });
-    expect(a.documents.charters.beatDiffers).toBe(true);
+    expect(a.documents.charters.needsRestart).toBe(true);
     await settled();
     await a.close();
     const again = await cluster.start('a');
     expect(again.documents.charters.current()).toMatchObject({ epochMs: 7_000, horizonMs: 3_600_000 });
-    expect(again.documents.charters.beatDiffers).toBe(false);
+    expect(again.documents.charters.needsRestart).toBe(false);
   });
 
   it('activates a newer file immediately if there are no founders', async () => {
@@ -171,17 +171,17 @@ describe('Founders', () => {
     const b = await cluster.start('b');
     cluster.lies.set(b.identity.self, (honest) => honest.map((byte, at) => (at === 300 ? byte ^ 1 : byte)));
     await cluster.clock.advance(30_000);
-    expect(c.documents.founders.origin()).toBeUndefined();
+    expect(c.documents.founders.cluster()).toBeUndefined();
     expect(c.metrics.counts.get('errors_total FOUNDERS_INVALID')).toBeGreaterThan(0);
     cluster.lies.clear();
     await cluster.clock.advance(30_000);
-    expect(c.documents.founders.origin()).toEqual(b.identity.cluster);
+    expect(c.documents.founders.cluster()).toEqual(b.identity.cluster);
     expect(seen).toEqual([3]);
     await settled();
     await c.close();
     await b.close();
     const again = await cluster.start('c', { founders: false });
-    expect(again.documents.founders.origin()).toEqual(b.identity.cluster);
+    expect(again.documents.founders.cluster()).toEqual(b.identity.cluster);
   });
 
   it('reports a peer with a different list only until the first decision', async () => {
