@@ -4,5 +4,5 @@ import { runInNewContext } from 'node:vm';
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as () => void;
 
-/** Collects all garbage now: what a test then measures is what is held, not what the collector has not come to yet. */
+/** Forces a garbage collection, so that a test measures only live memory. */
 export const collectGarbage = (): void => collect();

@@ -24,7 +24,7 @@ export const realClock: Clock = {
   },
 };
 
-/** Demand time that follows the real one, and that a test can push ahead. */
+/** A demand clock that follows real time, and that a test can advance. */
 export class PushedDemand implements DemandClock {
   readonly speed = 1;
   #ahead = 0;
@@ -48,7 +48,7 @@ export interface EdgeUnderTest {
   readonly demand: PushedDemand;
   readonly metrics: CountingMetrics;
   readonly observations: ServedRequest[];
-  /** Where the blobs are. */
+  /** Directory of the blob store. */
   readonly directory: string;
   readonly site: Site;
   close(): Promise<void>;
@@ -63,7 +63,7 @@ export interface EdgeSetting {
   readonly fill?: (under: { readonly index: MemoryIndex; readonly blobs: Blobs }) => PeerFill;
 }
 
-/** A real edge on a loopback port, over a real blob store in a directory of its own. */
+/** Starts a real edge on a loopback port, with a real blob store in a temporary directory. */
 export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
   const directory = await mkdtemp(join(tmpdir(), 'presage-edge-'));
   const maxObjectBytes = setting.options?.maxObjectBytes ?? 64 * 1024 * 1024;

@@ -1,6 +1,6 @@
 import type { EntryPolicy } from '../protocol/ports/entries.ts';
 
-/** Evicts by the number of uses per byte, and has all space for entries. */
+/** Evicts by the number of uses per byte, and leaves the whole budget to entries. */
 export const usePolicy: EntryPolicy = {
   worthOf: ({ uses, bytes }) => (uses + 1) / bytes,
   removed: () => undefined,

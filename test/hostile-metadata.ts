@@ -2,7 +2,7 @@ import type { Replica } from '../protocol/replica.ts';
 
 export type Metadata = Partial<Pick<Replica, 'status' | 'headers'>>;
 
-/** Metadata of replicas that no origin could have sent, or that is not for other PoPs. */
+/** Replica metadata that a PoP must not accept from a peer. */
 export const HOSTILE_METADATA: Readonly<Record<string, Metadata>> = {
   'a character beyond Latin-1': { headers: [['x-title', '€']] },
   'a line break in a value': { headers: [['x-title', 'a\r\nSet-Cookie: evil=1']] },

@@ -1,6 +1,6 @@
 import type { Random } from '../protocol/ports/random.ts';
 
-/** What no server may choke on: the kinds of malformed input that a flood is made of. Hosts are those of loopback. */
+/** Returns generators of malformed HTTP requests for a server on loopback. */
 export function httpGarbage(random: Random): (() => Buffer)[] {
   const below = (n: number) => random.uint32() % n;
   const noise = (length: number) => Buffer.from(Array.from({ length }, () => random.uint32() & 255));
@@ -38,13 +38,13 @@ export function httpGarbage(random: Random): (() => Buffer)[] {
 
 const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 
-/** Frames of HTTP/2 whose lengths, types, flags, streams and contents are drawn by lot (RFC 9113 §4.1). */
+/** Returns HTTP/2 frames with random lengths, types, flags, stream ids and payloads (RFC 9113 §4.1). */
 export function garbageFrames(random: Random, count: number): Buffer {
   const frames: Buffer[] = [];
   for (let n = 0; n < count; n++) {
     const length = random.uint32() % 64;
     const frame = Buffer.from(Array.from({ length: 9 + length }, () => random.uint32() & 255));
-    // Mostly one that is all there, of a type that is known, on a low stream.
+    // Most frames get a correct length, a known type and a low stream id, so that they pass the first checks.
     if (random.float() < 0.9) frame.writeUIntBE(length, 0, 3);
     if (random.float() < 0.9) frame[3] = random.uint32() % 10;
     if (random.float() < 0.9) frame.writeUInt32BE(random.uint32() % 8, 5);

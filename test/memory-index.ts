@@ -2,8 +2,8 @@ import type { Key16, PopId, ResourceKey, SiteId } from '../protocol/ids.ts';
 import type { FetchedResponse, FetchTicket, Replica, ReplicaIndex, Validity } from '../protocol/replica.ts';
 
 /**
- * A replica index in memory with the rules of the real one: a numbered log of purges, tickets that fix a position in
- * it, and stores that are refused when a purge has overtaken their request.
+ * A replica index in memory. Like the real one, it does not store a response that was requested before a purge. Tickets
+ * record a position in its log of purges.
  */
 export class MemoryIndex implements ReplicaIndex {
   readonly replicas = new Map<Key16, Replica[]>();
@@ -24,7 +24,7 @@ export class MemoryIndex implements ReplicaIndex {
   validity(replica: Replica): Validity {
     const known = this.#standings.get(replica);
     if (known || this.get(replica.key16).includes(replica)) return known ?? 'valid';
-    // One that is not held is judged by its fence alone.
+    // For a replica that is not stored here, the purge fence decides.
     const since = replica.fence.get(this.#pop) ?? 0;
     return this.#purges.slice(since).some(({ key16 }) => key16 === replica.key16) ? 'gone' : 'valid';
   }

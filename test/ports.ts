@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 
-/** Ports that the system gives to outgoing connections start here: one of those may be taken between look and use. */
+/** Returns the first ephemeral port. An outgoing connection could take such a port between check and use. */
 function firstEphemeral(): number {
   try {
     return Number(readFileSync('/proc/sys/net/ipv4/ip_local_port_range', 'utf8').split(/\s+/)[0]);
@@ -10,7 +10,7 @@ function firstEphemeral(): number {
   }
 }
 
-/** A TCP port that nothing uses now and that the system gives to nobody by itself, so that it can be taken again. */
+/** Returns a free TCP port below the ephemeral range, so that it stays free while a server restarts. */
 export async function freePort(host = '127.0.0.1'): Promise<number> {
   const [low, high] = [10_000, Math.max(12_000, Math.min(firstEphemeral(), 60_000))];
   for (let attempt = 0; attempt < 100; attempt += 1) {

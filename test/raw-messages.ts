@@ -17,7 +17,7 @@ const rawTopic = (topic: GossipTopic): GossipTopic<Uint8Array> => ({
   message: opaque(topic.message.maxBytes),
 });
 
-/** Protocols and topics as declared, but with any bytes as messages: for tests of what carries them. */
+/** The real protocols and topics with opaque bytes as messages, for tests of the transport. */
 export const RAW_PROTOCOLS = {
   catalogue: rawProtocol(CATALOGUE_PROTOCOL),
   charter: rawProtocol(DOCUMENT_PROTOCOL),

@@ -2,7 +2,7 @@ import type { Clock } from '../protocol/ports/clock.ts';
 import type { Log } from '../protocol/ports/log.ts';
 import type { Metrics } from '../protocol/ports/metrics.ts';
 
-/** Time that moves only when a test says so. */
+/** A clock that moves only when a test calls `advance`. */
 export class StepClock implements Clock {
   #now: number;
   #timers: { at: number; order: number; fn: () => void }[] = [];
@@ -28,7 +28,7 @@ export class StepClock implements Clock {
     };
   }
 
-  /** Moves time on, firing what falls due in order, and lets promises settle after each. */
+  /** Advances time and fires the due timers in order. Promise callbacks run after each timer. */
   async advance(ms: number): Promise<void> {
     const end = this.#now + ms;
     for (;;) {
@@ -44,7 +44,7 @@ export class StepClock implements Clock {
   }
 }
 
-/** Resolves after the promise queue has run dry several times over. */
+/** Waits five turns of the event loop, so that pending promise callbacks run. */
 export async function settled(): Promise<void> {
   for (let turn = 0; turn < 5; turn += 1) await new Promise<void>((resolve) => setImmediate(resolve));
 }

@@ -5,7 +5,7 @@ import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
 import { sizeClassOf } from '../../protocol/math/size-class.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 
-/** Resources that a PoP sees enough of to forecast; their popularity follows Zipf's law, as that of the Web does. */
+/** Number of resources that each PoP forecasts. Their popularity follows Zipf's law. */
 export const RESOURCES = 1_000;
 const REGIONS = ['africa', 'asia', 'europe', 'north', 'oceania', 'south'] as RegionId[];
 const SITES = ['shop', 'video', 'news'] as SiteId[];
@@ -34,14 +34,14 @@ const KNOWN: readonly Known[] = Array.from({ length: RESOURCES }, (_, rank) => (
 }));
 const BY_KEY = new Map(KNOWN.map((known) => [known.key16, known]));
 
-/** Of all resources so many change their demand in an epoch; the rest are forecast nearly as in the epoch before. */
+/** Share of resources whose demand changes in an epoch. */
 const CHANGING = 0.05;
 
 const draw = (...numbers: readonly number[]): number =>
   seededRandom(numbers.reduce((sum, number) => (Math.imul(sum, 31) + number * 7_919) >>> 0, 17)).float();
 
-/** What this PoP makes of a number that all look at: up to a tenth off for good, up to a hundredth anew each epoch. */
-function said(expected: number, pop: number, epoch: number, n: number): number {
+/** Returns one PoP's estimate of `expected`, with a fixed bias of up to 10% and noise of up to 1% per epoch. */
+function estimate(expected: number, pop: number, epoch: number, n: number): number {
   const changed = draw(n, epoch) < CHANGING ? 0.5 + draw(epoch, n) : 1;
   const own = 0.9 + 0.2 * draw(pop, n);
   return Math.round(expected * changed * own * (0.99 + 0.02 * draw(pop, epoch, n)));
@@ -53,7 +53,7 @@ export function viewOf(pop: number, epoch: number, epochMs: number): LocalForeca
   const forecasts = KNOWN.map(({ key16: key, site, size, demand }, n) => ({
     ...{ key16: key, site, sizeClass: sizeClassOf(size) },
     regions: demand.map(([region, expected]) => {
-      const next = said(expected, pop, epoch, n);
+      const next = estimate(expected, pop, epoch, n);
       return { region, next, mean: HORIZON_EPOCHS * next, observed: 0 };
     }),
   }));
@@ -62,18 +62,18 @@ export function viewOf(pop: number, epoch: number, epochMs: number): LocalForeca
   return {
     ...{ at: Date.now(), window, windowMs: epochMs, forecasts },
     cap: { storageBudgetMiB: 200_000, fillKiBps: 50_000, load: 3, state: 'up' },
-    observed: (key, region) => said(expected(key, region), 0, epoch, 1),
+    observed: (key, region) => estimate(expected(key, region), 0, epoch, 1),
   };
 }
 
-/** The summary that the same PoP shares of the same window: what it was asked for itself. */
+/** Returns the summary of the requests that PoP number `pop` received in an epoch. */
 export function summaryOf(pop: number, self: PopId, epoch: number, epochMs: number, pops: number): Summary {
   const own = REGIONS[pop % REGIONS.length]!;
   const resources = KNOWN.flatMap(({ demand, ...one }, n) => {
     const regions = demand
       .filter(([region]) => region === own || n % 7 === pop % 7)
       .map(([region, expected]) => ({
-        ...{ region, count: Math.ceil(said(expected, pop, epoch, n) / 1_000 / Math.max(1, pops / 6)) },
+        ...{ region, count: Math.ceil(estimate(expected, pop, epoch, n) / 1_000 / Math.max(1, pops / 6)) },
         bytes: one.size,
       }));
     return regions.length === 0

@@ -8,14 +8,14 @@ import { founderOf, Member } from '../integration/agreement/member.ts';
 import type { Operator } from '../integration/network/cluster.ts';
 import { summaryOf, viewOf } from './agree-demand.ts';
 
-/** What the bench tells a process that holds some of the PoPs. */
-export type Order =
+/** A command from the benchmark to a process that runs some of the PoPs. */
+export type Command =
   | {
       readonly type: 'open';
       /** PKCS #8 in base64: the operator's key, and the keys and certificates of all PoPs. */
       readonly operator: string;
       readonly pops: readonly { readonly key: string; readonly sealed: string }[];
-      /** Which of them live here. */
+      /** Indices of the PoPs that this process runs. */
       readonly own: readonly number[];
       readonly directory: string;
       readonly epochMs: number;
@@ -24,13 +24,13 @@ export type Order =
   | { readonly type: 'agree' }
   /** All PoPs share the summaries of an epoch. */
   | { readonly type: 'summarise'; readonly epoch: number }
-  /** The window is over, and what proposals are made of is ready. */
+  /** All PoPs propose, as at the end of a window. */
   | { readonly type: 'propose'; readonly epoch: number }
   | { readonly type: 'count' }
   | { readonly type: 'close' };
 
-/** What it says. Times are those of the machine's monotonic clock, ms, which processes share. */
-export type Word =
+/** A report to the benchmark. Times are ms of the machine's monotonic clock, which all processes share. */
+export type Report =
   | { readonly type: 'opened'; readonly addresses: readonly string[] }
   | { readonly type: 'connected'; readonly least: number }
   | { readonly type: 'agreeing' }
@@ -51,13 +51,13 @@ export type Word =
       readonly rssMiB: number;
     };
 
-/** Bytes of payload that came in from the start, copies included, and those of streams both ways. */
+/** Payload bytes since the start: received gossip including duplicates, and streams in both directions. */
 export interface Bytes {
   readonly agreeGossip: number;
   readonly agreeStreams: number;
   readonly summaryGossip: number;
 }
-/** Gossip messages of agreement that were said, and copies of them that came in. */
+/** Numbers of gossip messages of agreement: those published, and the copies received. */
 export interface Messages {
   readonly said: number;
   readonly copies: number;
@@ -76,7 +76,7 @@ interface RpcMessage {
   readonly key?: Uint8Array;
 }
 
-/** Every copy of a message that gossipsub is sent: its public face shows the first one alone. */
+/** Patches gossipsub to count every received copy of a message. Its public API shows only the first. */
 async function countCopies(): Promise<Record<'bytes' | 'copies', (topic: GossipTopic) => number>> {
   const index = import.meta.resolve('@chainsafe/libp2p-gossipsub');
   const { GossipSub } = (await import(new URL('./gossipsub.js', index).href)) as {
@@ -99,22 +99,22 @@ async function countCopies(): Promise<Record<'bytes' | 'copies', (topic: GossipT
 
 /** A process with some PoPs of a cluster. */
 class Pops {
-  readonly #order: Extract<Order, { type: 'open' }>;
+  readonly #command: Extract<Command, { type: 'open' }>;
   readonly #members: Member[];
   readonly #operator: Operator;
   readonly #sealed: readonly Uint8Array[];
   #epoch = 0;
-  /** Summaries of each epoch that have come. */
+  /** Number of received summaries, by epoch. */
   readonly #heard = new Map<number, number>();
 
-  constructor(order: Extract<Order, { type: 'open' }>) {
-    this.#order = order;
-    const key = keyOf(order.operator);
+  constructor(command: Extract<Command, { type: 'open' }>) {
+    this.#command = command;
+    const key = keyOf(command.operator);
     const cluster = { operatorKey: rawPublicKey(key), name: 'bench', generation: 1 };
     this.#operator = { key, cluster, genesis: genesisOf(cluster) };
-    this.#sealed = order.pops.map(({ sealed }) => new Uint8Array(Buffer.from(sealed, 'base64')));
-    const { directory, epochMs, pops } = order;
-    this.#members = order.own.map(
+    this.#sealed = command.pops.map(({ sealed }) => new Uint8Array(Buffer.from(sealed, 'base64')));
+    const { directory, epochMs, pops } = command;
+    this.#members = command.own.map(
       (pop) =>
         new Member(
           {
@@ -131,7 +131,7 @@ class Pops {
   async open(): Promise<void> {
     const addresses: string[] = [];
     for (const member of this.#members) {
-      const network = await member.connect([...this.#order.bootstrap, ...addresses]);
+      const network = await member.connect([...this.#command.bootstrap, ...addresses]);
       addresses.push(...member.addresses());
       network.gossip.subscribe(AGREEMENT_TOPIC, () => ({ verdict: 'ignore', code: 'ACTOR_STOPPED' }));
       network.gossip.subscribe(SUMMARY_TOPIC, (_author, { sequence }) => {
@@ -154,7 +154,7 @@ class Pops {
   }
 
   async summarise(epoch: number): Promise<void> {
-    const { own, pops, epochMs } = this.#order;
+    const { own, pops, epochMs } = this.#command;
     for (const [index, member] of this.#members.entries())
       await member.network?.gossip.publish(
         SUMMARY_TOPIC,
@@ -189,22 +189,22 @@ class Pops {
   }
 }
 
-const say = (word: Word): void => void process.send?.(word);
+const say = (report: Report): void => void process.send?.(report);
 
 if (process.send) {
   const copies = await countCopies();
   let pops: Pops | undefined;
-  process.on('message', async (order: Order) => {
-    switch (order.type) {
+  process.on('message', async (command: Command) => {
+    switch (command.type) {
       case 'open':
-        pops = new Pops(order);
+        pops = new Pops(command);
         return pops.open();
       case 'agree':
         return pops?.agree();
       case 'summarise':
-        return pops?.summarise(order.epoch);
+        return pops?.summarise(command.epoch);
       case 'propose':
-        return pops?.propose(order.epoch);
+        return pops?.propose(command.epoch);
       case 'count': {
         const { user, system } = process.cpuUsage();
         const bytes: Bytes = {

@@ -4,19 +4,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { certify, createOperator, newKey } from '../integration/network/cluster.ts';
 import { RESOURCES } from './agree-demand.ts';
-import { type Bytes, type Messages, monotonicMs, type Order, type Word } from './agree-pops.ts';
+import { type Bytes, type Command, type Messages, monotonicMs, type Report } from './agree-pops.ts';
 
 /**
- * Real PoPs on this machine that decide height after height: libp2p over TLS, gossipsub, streams, LevelDB with fsync,
- * Ed25519, the real application with a thousand resources. They live in two processes and more, up to fifteen in
- * each, so that what a PoP alone on its machine takes is a fraction of the time shown; CPU a PoP and height stands
- * beside it. In each epoch every PoP first shares its summary of the same demand, then all are told to propose at once.
+ * Benchmark of agreement among real PoPs on this machine, with libp2p over TLS, LevelDB with fsync, Ed25519 and 1,000
+ * resources. In each epoch, all PoPs publish their summaries and then propose simultaneously.
+ *
+ * Up to 15 PoPs share a process, so latencies are much higher than on separate machines. The result also has the CPU
+ * time per PoP and height.
  */
 
 /**
- * PoPs, heights before those that are measured (the first states know nothing, so that all is new in them), heights
- * that are measured, and the epoch's length. The beat may come again after half an epoch, and must come
- * within one and a half, or the PoPs go on by themselves: so the more of them share the machine, the longer it is.
+ * Clusters to measure. The first `warmUp` heights do not count, because all resources are new in them. Larger clusters
+ * need longer epochs on one machine: PoPs that are not prompted within 1.5 epochs propose by themselves.
  */
 const CLUSTERS = [
   { pops: 5, warmUp: 3, heights: 20, epochMs: 1_000 },
@@ -24,15 +24,15 @@ const CLUSTERS = [
   { pops: 30, warmUp: 3, heights: 6, epochMs: 15_000 },
   { pops: 60, warmUp: 2, heights: 4, epochMs: 40_000 },
 ];
-/** PoPs in one process: with more, collecting garbage is most of what it does. At least one process a core. */
-const POPS_A_PROCESS = 15;
+/** Maximum number of PoPs per process. With more, garbage collection dominates. */
+const POPS_PER_PROCESS = 15;
 const PROCESSES_MIN = 2;
-/** `AGREE_POPS=5,15` measures those clusters alone. */
+/** `AGREE_POPS=5,15` measures only those cluster sizes. */
 const ONLY = process.env.AGREE_POPS?.split(',').map(Number);
-/** Longest wait for one height, and for the cluster to come together. */
+/** Timeouts for one height, and for all PoPs to connect. */
 const HEIGHT_MS = 300_000;
 const MESH_MS = 600_000;
-/** Gossipsub's meshes form from heartbeat to heartbeat. */
+/** Time for gossipsub to build its meshes, which takes several heartbeats. */
 const SETTLE_MS = 5_000;
 
 interface Size {
@@ -52,7 +52,7 @@ export async function run(_options: { json: boolean }) {
   const largest = sizes.at(-1)!;
   return {
     name: 'agree',
-    unit: `bytes a PoP sends and receives an epoch to agree, ${largest.pops} PoPs`,
+    unit: `bytes of agreement sent and received per PoP and epoch, ${largest.pops} PoPs`,
     ours: largest.agreeBytes,
     peer: largest.summaryBytes,
     ratio: largest.ratio,
@@ -87,7 +87,7 @@ async function measure({ pops, warmUp, heights, epochMs }: Size) {
     const seconds = (monotonicMs() - startedAt) / 1_000;
     const after = await cluster.count();
     const per = (of: (counts: Counts) => number) => (of(after) - of(before)) / pops / heights;
-    // What one PoP receives another has sent; streams are counted at both ends.
+    // Gossip is counted only on receipt, so it is doubled. Streams are already counted at both ends.
     const agreeBytes = Math.round(per(({ bytes }) => 2 * bytes.agreeGossip + bytes.agreeStreams));
     const summaryBytes = Math.round(per(({ bytes }) => 2 * bytes.summaryGossip));
     return {
@@ -117,7 +117,7 @@ interface Counts {
   readonly cpuMs: number;
   readonly rssMiB: number;
 }
-type Decided = Extract<Word, { type: 'decided' }>;
+type Decided = Extract<Report, { type: 'decided' }>;
 
 /** The processes of one cluster. */
 class Cluster {
@@ -125,20 +125,20 @@ class Cluster {
   readonly #epochMs: number;
   readonly #children: ChildProcess[] = [];
   readonly #directory: string;
-  readonly #hear = new Set<(word: Word, child: number) => void>();
+  readonly #listeners = new Set<(report: Report, child: number) => void>();
   #decided: Decided[] = [];
   #proposedAt = 0;
 
   constructor(pops: number, epochMs: number, directory: string) {
     [this.#pops, this.#epochMs, this.#directory] = [pops, epochMs, directory];
-    for (let child = 0; child < Math.max(PROCESSES_MIN, Math.ceil(pops / POPS_A_PROCESS)); child += 1) {
+    for (let child = 0; child < Math.max(PROCESSES_MIN, Math.ceil(pops / POPS_PER_PROCESS)); child += 1) {
       const made = fork(join(import.meta.dirname, 'agree-pops.ts'), {
         stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
       });
       this.#children.push(made);
-      made.on('message', (word: Word) => {
-        if (word.type === 'decided') this.#decided.push(word);
-        for (const hear of this.#hear) hear(word, child);
+      made.on('message', (report: Report) => {
+        if (report.type === 'decided') this.#decided.push(report);
+        for (const listener of this.#listeners) listener(report, child);
       });
     }
     process.on('exit', this.#kill);
@@ -159,64 +159,64 @@ class Cluster {
     let bootstrap: readonly string[] = [];
     for (const [child, { length }] of this.#children.map((_, index) => [index, this.#children] as const)) {
       const own = pops.flatMap((_, pop) => (pop % length === child ? [pop] : []));
-      const opened = this.#words('opened', 1, MESH_MS);
+      const opened = this.#reports('opened', 1, MESH_MS);
       const key = pkcs8(operator.key);
       const directory = this.#directory;
-      this.#tell(
+      this.#send(
         { type: 'open', operator: key, pops, own, directory, epochMs: this.#epochMs, bootstrap },
         child,
       );
-      const [{ addresses }] = (await opened) as [Extract<Word, { type: 'opened' }>];
+      const [{ addresses }] = (await opened) as [Extract<Report, { type: 'opened' }>];
       bootstrap = [...bootstrap, ...addresses];
     }
     const least = new Map<number, number>();
-    await this.#until('the cluster has come together', MESH_MS, (word, child) => {
-      if (word.type === 'connected') least.set(child, word.least);
+    await this.#until('all PoPs are connected', MESH_MS, (report, child) => {
+      if (report.type === 'connected') least.set(child, report.least);
       return (
         least.size === this.#children.length && [...least.values()].every((count) => count === this.#pops - 1)
       );
     });
     await pause(SETTLE_MS);
-    const started = this.#words('agreeing', this.#children.length, MESH_MS);
-    this.#tell({ type: 'agree' });
+    const started = this.#reports('agreeing', this.#children.length, MESH_MS);
+    this.#send({ type: 'agree' });
     await started;
   }
 
-  /** Summaries, then the beat; resolves when all have decided the height. */
+  /** Runs one epoch: summaries, then proposals. Resolves when all PoPs have decided. */
   async decide(epoch: number): Promise<{ delays: number[]; heard: number; included: number }> {
-    const summaries = this.#words('summaries', this.#children.length, HEIGHT_MS);
-    this.#tell({ type: 'summarise', epoch });
+    const summaries = this.#reports('summaries', this.#children.length, HEIGHT_MS);
+    this.#send({ type: 'summarise', epoch });
     const heard = (await summaries).reduce(
-      (sum, word) => sum + (word.type === 'summaries' ? word.heard : 0),
+      (sum, report) => sum + (report.type === 'summaries' ? report.heard : 0),
       0,
     );
-    // A beat that comes too early belongs to the height before.
+    // A prompt within half an epoch of the previous one would count for the previous height.
     await pause(this.#proposedAt + 0.55 * this.#epochMs - monotonicMs());
-    // Without a beat for one and a half epochs they go on by themselves.
-    const height = 1 + this.#decided.reduce((highest, word) => Math.max(highest, word.height), 0);
-    this.#decided = this.#decided.filter((word) => word.height === height - 1);
+    // PoPs may have decided further heights without a prompt.
+    const height = 1 + this.#decided.reduce((highest, report) => Math.max(highest, report.height), 0);
+    this.#decided = this.#decided.filter((report) => report.height === height - 1);
     this.#proposedAt = monotonicMs();
-    this.#tell({ type: 'propose', epoch });
-    // One that was late may have taken a later height from a certificate.
+    this.#send({ type: 'propose', epoch });
+    // A slow PoP may have skipped to a later height with a certificate.
     const past = () =>
-      new Set(this.#decided.filter((word) => word.height >= height).map(({ pop }) => pop)).size;
+      new Set(this.#decided.filter((report) => report.height >= height).map(({ pop }) => pop)).size;
     await this.#until(`height ${height} is decided`, HEIGHT_MS, () => past() >= this.#pops);
-    const words = this.#decided.filter((word) => word.height === height);
-    if (new Set(words.map(({ hash }) => hash)).size !== 1)
-      throw new Error(`height ${height} is decided in two ways`);
+    const reports = this.#decided.filter((report) => report.height === height);
+    if (new Set(reports.map(({ hash }) => hash)).size !== 1)
+      throw new Error(`height ${height} has conflicting decisions`);
     return {
-      delays: words.map(({ at }) => at - this.#proposedAt),
+      delays: reports.map(({ at }) => at - this.#proposedAt),
       heard: heard / this.#children.length,
-      included: words[0]!.included,
+      included: reports[0]!.included,
     };
   }
 
   async count(): Promise<Counts> {
-    const counted = this.#words('counted', this.#children.length, HEIGHT_MS);
-    this.#tell({ type: 'count' });
-    const all = (await counted) as Extract<Word, { type: 'counted' }>[];
-    const sum = (of: (word: (typeof all)[number]) => number) =>
-      all.reduce((total, word) => total + of(word), 0);
+    const counted = this.#reports('counted', this.#children.length, HEIGHT_MS);
+    this.#send({ type: 'count' });
+    const all = (await counted) as Extract<Report, { type: 'counted' }>[];
+    const sum = (of: (report: (typeof all)[number]) => number) =>
+      all.reduce((total, report) => total + of(report), 0);
     return {
       bytes: {
         agreeGossip: sum(({ bytes }) => bytes.agreeGossip),
@@ -237,39 +237,39 @@ class Cluster {
       (child) =>
         new Promise((resolve) => (child.exitCode === null ? child.once('exit', resolve) : resolve(0))),
     );
-    this.#tell({ type: 'close' });
+    this.#send({ type: 'close' });
     await Promise.race([Promise.all(ended), pause(20_000)]);
     this.#kill();
     process.off('exit', this.#kill);
   }
 
-  #tell(order: Order, child?: number): void {
+  #send(command: Command, child?: number): void {
     for (const [index, one] of this.#children.entries())
-      if ((child === undefined || child === index) && one.connected) one.send(order);
+      if ((child === undefined || child === index) && one.connected) one.send(command);
   }
 
-  async #words(type: Word['type'], count: number, withinMs: number): Promise<Word[]> {
-    const words: Word[] = [];
-    await this.#until(`${count} of ${type}`, withinMs, (word) => {
-      if (word.type === type) words.push(word);
-      return words.length >= count;
+  async #reports(type: Report['type'], count: number, withinMs: number): Promise<Report[]> {
+    const reports: Report[] = [];
+    await this.#until(`${count} of ${type}`, withinMs, (report) => {
+      if (report.type === type) reports.push(report);
+      return reports.length >= count;
     });
-    return words;
+    return reports;
   }
 
-  #until(what: string, withinMs: number, done: (word: Word, child: number) => boolean): Promise<void> {
+  #until(what: string, withinMs: number, done: (report: Report, child: number) => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => finish(new Error(`not within ${withinMs} ms: ${what}`)), withinMs);
-      const hear = (word: Word, child: number) => {
-        if (done(word, child)) finish();
+      const timer = setTimeout(() => finish(new Error(`timed out after ${withinMs} ms: ${what}`)), withinMs);
+      const listener = (report: Report, child: number) => {
+        if (done(report, child)) finish();
       };
       const finish = (error?: Error) => {
         clearTimeout(timer);
-        this.#hear.delete(hear);
+        this.#listeners.delete(listener);
         if (error) reject(error);
         else resolve();
       };
-      this.#hear.add(hear);
+      this.#listeners.add(listener);
     });
   }
 }

@@ -1,6 +1,6 @@
 import { parseArgs } from 'node:util';
 
-/** What every bench reports; `ratio` is ours to the peer's, measured in the same run. */
+/** Result of a benchmark. `ratio` compares Presage (`ours`) with a reference (`peer`). */
 export interface BenchResult {
   readonly name: string;
   readonly unit: string;
@@ -14,7 +14,7 @@ interface BenchModule {
   run(options: { json: boolean }): Promise<BenchResult>;
 }
 
-/** The benches by name; each is loaded only when it is asked for. */
+/** Benchmarks by name, loaded on demand. */
 const BENCHES: Record<string, () => Promise<BenchModule>> = {
   dns: () => import('./dns.ts'),
   http: () => import('./http.ts'),

@@ -10,10 +10,10 @@ import { seededRandom } from '../../protocol/ports/random.ts';
 import { key16, originOf, proposal, SITES } from '../property/decision/cluster.ts';
 
 const REGIONS = Array.from({ length: 30 }, (_, i) => `region-${String(i).padStart(2, '0')}` as RegionId);
-/** Regions from which a resource is expected to be requested. */
+/** Number of regions with demand per resource. */
 const EXPECTED = 4;
 
-/** A decided state of so many resources, and bodies of all PoPs that are as long as they may be. */
+/** Creates a decided state with `resources` resources, and a proposal of maximum size for each PoP. */
 export function decisionLoad(resources: number, pops: number): { state: DecidedState; bodies: Uint8Array[] } {
   const random = seededRandom(5);
   const upTo = (max: number) => random.uint32() % (max + 1);
@@ -26,7 +26,9 @@ export function decisionLoad(resources: number, pops: number): { state: DecidedS
     })).sort((a, b) => (a.region < b.region ? -1 : 1)),
   })).sort((a, b) => (a.key16 < b.key16 ? -1 : 1));
   const members = origin.members.map((member, i) => ({
-    ...{ ...member, region: REGIONS[i % REGIONS.length]!, cap: proposal().cap },
+    ...member,
+    region: REGIONS[i % REGIONS.length]!,
+    cap: proposal().cap,
   }));
   const state: DecidedState = { ...origin, members, vector };
   const limit = proposalBytesMax(pops);
@@ -39,7 +41,10 @@ export function decisionLoad(resources: number, pops: number): { state: DecidedS
       const resource: ProposedResource = {
         ...one,
         regions: regions.map(({ region, expected }) => ({
-          ...{ region, next: expected >> 6, mean: expected + upTo(500), observed: 0 },
+          region,
+          next: expected >> 6,
+          mean: expected + upTo(500),
+          observed: 0,
         })),
       };
       left -= resourceBytes(resource);

@@ -1,18 +1,18 @@
 import { createSocket } from 'node:dgram';
 import * as packets from 'dns-packet';
 
-/** Questions under way at once, and how long an answer may take, ms: what a loopback lost is asked again, and counted. */
+/** Maximum number of queries in flight. After `TIMEOUT_MS`, a query counts as lost and is sent again. */
 const WINDOW = 64;
-const PATIENCE_MS = 500;
+const TIMEOUT_MS = 500;
 
 export interface Verified {
-  /** Answers that were right: the whole packet the same as before the flood, but for its id. */
+  /** Number of responses that equal the one before the flood, except for the id. */
   readonly right: number;
   readonly wrong: number;
   readonly lost: number;
 }
 
-/** Asks for names for some seconds, and holds every answer against the one that was given in peace. */
+/** DNS clients that compare every response with one recorded before the flood. */
 export class VerifyingClients {
   readonly #port: number;
   readonly #queries: readonly Buffer[];
@@ -23,7 +23,7 @@ export class VerifyingClients {
     this.#queries = names.map((name) => packets.encode({ type: 'query', questions: [{ type: 'A', name }] }));
   }
 
-  /** Learns the right answers. */
+  /** Records the expected responses. */
   async learn(): Promise<void> {
     const answers: Buffer[] = [];
     await this.#run(Number.POSITIVE_INFINITY, this.#queries.length, (at, bytes) => {
@@ -61,13 +61,13 @@ export class VerifyingClients {
     };
     const patience = setInterval(() => {
       for (const [one, { at, since }] of open) {
-        if (performance.now() - since < PATIENCE_MS) continue;
+        if (performance.now() - since < TIMEOUT_MS) continue;
         open.delete(one);
         outcome.lost += 1;
         if (performance.now() < endAt) ask(at);
       }
       fill();
-    }, PATIENCE_MS / 5);
+    }, TIMEOUT_MS / 5);
     socket.on('message', (bytes) => {
       const asked = open.get(bytes.readUInt16BE(0));
       if (!asked) return;

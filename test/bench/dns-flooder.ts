@@ -3,8 +3,8 @@ import * as packets from 'dns-packet';
 import { seededRandom } from '../../protocol/ports/random.ts';
 
 /**
- * Sends malformed packets to a port of this machine, so many a second for so many seconds, and prints how many: noise,
- * queries cut short, queries with bytes changed, lengths and counts that lie, pointers, answers in place of questions.
+ * `dns-flooder.ts PORT PER_SECOND SECONDS` sends malformed DNS packets to a local port and prints their number. They
+ * include noise, truncated and corrupted queries, wrong counts, pointer loops, and responses.
  */
 const [port = 0, perSecond = 0, seconds = 0] = process.argv.slice(2).map(Number);
 const BATCH_MS = 10;
@@ -51,7 +51,7 @@ const timer = setInterval(() => {
     process.stdout.write(`${sent}\n`);
     return;
   }
-  // What could not be sent in time is not sent at once, or the flood would come in waves.
+  // Limit catching up after a delay, or the flood would come in waves.
   const due = Math.min(elapsed * perSecond - sent, (perSecond * 5 * BATCH_MS) / 1000);
   for (let i = 0; i < due; i += 1) {
     socket.send(flood[sent % VARIETY]!, port, '127.0.0.1');

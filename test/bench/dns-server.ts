@@ -7,8 +7,8 @@ import { type RoutingPop, RoutingTable } from '../../protocol/routing/table.ts';
 import { CountingMetrics, silentLog } from '../step-clock.ts';
 
 /**
- * The server under load, as a process of its own so that it has its own core: 24 PoPs in 8 regions, 512 networks,
- * every second of the asked resources held somewhere, client subnets on, no rate limit. Prints its port.
+ * The DNS server of the benchmark, in its own process so that it can have its own core. It prints its port. Half of the
+ * queried resources are stored on some PoP. Client subnets are on and rate limits are off.
  */
 const REGIONS = 8;
 const POPS = 24;

@@ -11,18 +11,18 @@ import type { BenchResult } from './bench.ts';
 import { VerifyingClients } from './dns-clients.ts';
 import { cpuSeconds, median, residentMiB, say, spread } from './processes.ts';
 
-/** Names in the mix, as many as the acceptance asks for. */
+/** Number of distinct names that are queried. */
 const NAMES = 10_000;
 const RUNS = 5;
 const RUN_SECONDS = 3;
-/** A rate that every server bears, at which latency is measured. */
+/** Query rate for measuring latency, low enough for every server. */
 const PACED_PER_SECOND = 20_000;
 /** 198.18.7.0/24 as a client subnet option, in the form that dnsperf takes. */
 const SUBNET = '8:00011800c61207';
 
 const execute = promisify(execFile);
 
-/** Malformed packets a second that are sent while real clients are served. */
+/** Rate of malformed packets during the flood. */
 const FLOOD_PER_SECOND = 20_000;
 
 interface Contender {
@@ -34,9 +34,9 @@ interface Contender {
 }
 
 /**
- * Queries a second, one thread each, the load on the other core: ours with routed names of single resources and client
- * subnets on, gdnsd with the same names as static records, PowerDNS's geoip backend with the same. Needs Debian's gdnsd,
- * dnsperf and taskset; PowerDNS if it is there.
+ * Measures queries per second with one server thread, and the load on another core. Presage routes names of single
+ * resources by client subnet. gdnsd and the geoip backend of PowerDNS serve the same names as static records. Needs
+ * gdnsd, dnsperf, dig and taskset; PowerDNS is optional.
  */
 export async function run(): Promise<BenchResult & Record<string, unknown>> {
   const dir = mkdtempSync(join(tmpdir(), 'presage-bench-dns-'));
@@ -48,7 +48,7 @@ export async function run(): Promise<BenchResult & Record<string, unknown>> {
     const queries = join(dir, 'queries');
     writeFileSync(queries, names.map((label) => `${label}.r.cdn.example A\n`).join(''));
     contenders.push(await startOurs('presage', []));
-    // With signatures, asked for by every client (DO): each name and PoP is signed once, then remembered.
+    // Every query sets the DO bit. Signatures are cached per name and PoP.
     contenders.push({ ...(await startOurs('presage-signed', ['--signed'])), asks: ['-D'] });
     contenders.push(await startGdnsd(dir, names));
     const powerDns = await startPowerDns(dir, names).catch(() => undefined);
@@ -58,7 +58,7 @@ export async function run(): Promise<BenchResult & Record<string, unknown>> {
     const cpuMicros = new Map<string, number[]>(contenders.map(({ name }) => [name, []]));
     const rssMiB = new Map<string, number[]>(contenders.map(({ name }) => [name, []]));
     for (const contender of contenders) {
-      // By TCP every name is signed, once: by UDP so many a second, lest who forges addresses has us sign for nothing.
+      // Fill the signature cache over TCP. Over UDP, signing is rate-limited because addresses can be spoofed.
       if (contender.asks)
         await execute('dnsperf', dnsperf(contender, queries, ['-m', 'tcp', '-n', '1', '-D', '-E', SUBNET]));
       await load(contender, queries, 1);
@@ -107,7 +107,7 @@ export async function run(): Promise<BenchResult & Record<string, unknown>> {
   }
 }
 
-/** Starts a server on the first core and waits until it answers. */
+/** Starts a server on the first core and waits until it responds. */
 async function start(
   name: string,
   command: string,
@@ -124,7 +124,7 @@ async function start(
   });
   for (let attempt = 0; attempt < 100; attempt += 1) {
     await new Promise((resolve) => setTimeout(resolve, 100));
-    if (child.exitCode !== null) throw new Error(`${name} ended: ${said}`);
+    if (child.exitCode !== null) throw new Error(`${name} exited: ${said}`);
     const found = port ?? (/^\d+$/m.test(said) ? Number(/^\d+$/m.exec(said)![0]) : undefined);
     if (found === undefined) continue;
     const probe = `${labelOfKey16('0'.repeat(32) as Key16)}.r.cdn.example`;
@@ -140,7 +140,7 @@ async function start(
     if (/^\d+\.\d+\.\d+\.\d+$/m.test(stdout)) return { name, port: found, process: child };
   }
   child.kill('SIGKILL');
-  throw new Error(`${name} does not answer: ${said}`);
+  throw new Error(`${name} does not respond: ${said}`);
 }
 
 function startOurs(name: string, args: readonly string[]): Promise<Contender> {
@@ -148,7 +148,7 @@ function startOurs(name: string, args: readonly string[]): Promise<Contender> {
   return start(name, process.execPath, [program, ...args]);
 }
 
-/** A port that nothing listens on by TCP; the servers take it by UDP too. */
+/** Returns a free TCP port. The servers use the same number for UDP. */
 function freePort(): Promise<number> {
   return new Promise((resolve, reject) => {
     const server = createServer();
@@ -226,8 +226,8 @@ const dnsperf = ({ port }: Contender, queries: string, further: readonly string[
 ];
 
 /**
- * As many queries as the server takes, 200 of them under way at a time; and the processor time that each one cost it,
- * in microseconds, which other work on the machine disturbs less.
+ * Saturates a server with 200 queries in flight. Returns the rate and the CPU time per query (µs), which depends less
+ * on other load on the machine.
  */
 async function load(
   contender: Contender,
@@ -243,17 +243,14 @@ async function load(
   const cpu = (await cpuSeconds(contender.process.pid)) - before;
   const completed = Number(/Queries completed:\s+(\d+)/.exec(stdout)?.[1] ?? 0);
   const good = Number(/NOERROR (\d+)/.exec(stdout)?.[1] ?? 0);
-  if (good < completed) throw new Error(`${contender.name} gave other answers than NOERROR: ${stdout}`);
+  if (good < completed) throw new Error(`${contender.name} returned codes other than NOERROR: ${stdout}`);
   return {
     perSecond: Math.round(Number(/Queries per second:\s+([\d.]+)/.exec(stdout)?.[1] ?? 0)),
     cpu: Math.round((cpu * 1e8) / Math.max(1, completed)) / 100,
   };
 }
 
-/**
- * Real clients that verify every answer, in peace and under a flood of malformed packets; answers a second each. The
- * clients and the flood share the other core.
- */
+/** Measures the rate of verified responses with and without a flood of malformed packets. */
 async function underFlood({ port }: Contender, names: readonly string[]): Promise<Record<string, unknown>> {
   const clients = new VerifyingClients(
     port,

@@ -11,7 +11,7 @@ const say = (line: string) => process.stdout.write(`${line}\n`);
 const mean = (values: readonly number[]) => values.reduce((sum, value) => sum + value, 0) / values.length;
 
 const RISE = 10;
-/** Series-hours on which the threshold of the optimal detector is found. */
+/** Number of simulated hours for calibrating the threshold of the optimal detector. */
 const OPTIMAL_HOURS = 20_000;
 
 const random = seededRandom(11);
@@ -26,7 +26,7 @@ function poisson(rate: number): number {
   return k;
 }
 
-/** Injected rises, quiet traffic, and the labelled windows of NAB. */
+/** Prints how the burst detector performs on injected rises, quiet traffic and the labeled windows of NAB. */
 export function bursts(): void {
   say('Injected tenfold rises, within 15 s of the first count above threshold (mean + 4 deviations, over 3)');
   const shares: number[] = [];
@@ -87,8 +87,8 @@ function injected(
 }
 
 /**
- * What no detector can do better on pure Poisson counts: a cumulative sum for exactly this rise (optimal, Moustakides
- * 1986), at the threshold that it passes once in a thousand hours.
+ * Prints the best possible result on Poisson counts: that of a CUSUM test for exactly this rise (Moustakides 1986),
+ * with one false alarm per 1,000 hours.
  */
 function optimal(binMs: number, rate: number): void {
   const mean = (rate * binMs) / 1000;
@@ -148,7 +148,7 @@ function quiet(): void {
     const runs = [1, 3, 10, 40].map((parts) => quietSeconds(name, seconds, parts));
     const found = runs.reduce((sum, run) => sum + run.found, 0);
     const seen = runs.reduce((sum, run) => sum + run.seen, 0);
-    say(`NASA ${name} by the second, all of these: ${((1000 * found) / seen).toFixed(2)} a thousand`);
+    say(`NASA ${name} by the second, all of these: ${((1000 * found) / seen).toFixed(2)} per 1,000 hours`);
   }
 }
 
@@ -166,12 +166,12 @@ function quietSeconds(month: string, seconds: Uint16Array, parts: number): { fou
   const seen = (copies * seconds.length) / 3600;
   say(
     `NASA ${month} by the second, each request kept with probability 1/${parts}: ${found} rises in ` +
-      `${seen.toFixed(0)} series-hours, ${((1000 * found) / seen).toFixed(2)} a thousand`,
+      `${seen.toFixed(0)} series-hours, ${((1000 * found) / seen).toFixed(2)} per 1,000 hours`,
   );
   return { found, seen };
 }
 
-/** Rises by the minute, of the site as a whole and of parts of it, as the windows of a daemon count them. */
+/** Prints the alarms on counts per minute, for the whole NASA log and for random samples of it. */
 function quietMinutes(): void {
   for (const [month, seconds] of (nasaSeconds() ?? []).entries()) {
     const minutes = summed(seconds, 60);
@@ -189,30 +189,30 @@ function quietMinutes(): void {
       const hours = (copies * minutes.length) / 60;
       say(
         `NASA ${['July', 'August'][month]} by the minute, 1/${parts} of the requests: ${found} rises in ` +
-          `${hours.toFixed(0)} series-hours, ${((1000 * found) / hours).toFixed(2)} a thousand`,
+          `${hours.toFixed(0)} series-hours, ${((1000 * found) / hours).toFixed(2)} per 1,000 hours`,
       );
     }
   }
 }
 
-/** What the detector makes of one Numenta series, or of several. */
+/** Score of the detector on one or more series of the Numenta Anomaly Benchmark (NAB). */
 interface WindowScore {
   labelled: number;
-  /** Windows in which the counts of three steps together rise to threefold of what was usual at all. */
+  /** Number of windows in which the mean of three steps exceeds three times that of the previous 30. */
   risen: number;
   found: number;
   inside: number;
   rises: number;
   hours: number;
-  /** Hours from the middle of the window, which is where the label stands, to the first rise in it. */
+  /** Hours from the label, in the middle of the window, to the first detected rise. */
   readonly delays: number[];
 }
 
-/** A rise inside a labelled window counts as found; outside all windows as false. */
+/** Prints the scores on NAB. A rise inside a labeled window is a detection; any other is a false alarm. */
 function windows(): void {
   const samples = nabCounts() ?? [];
   if (samples.length === 0) return void say(absent('nab'));
-  say('NAB windows; a rise is one at the step of the series, as for minutes in a daemon');
+  say('NAB windows, with the settings for minutes scaled to the step of each series');
   const all: WindowScore = { labelled: 0, risen: 0, found: 0, inside: 0, rises: 0, hours: 0, delays: [] };
   for (const sample of samples) {
     const score = windowsOf(sample);
@@ -226,7 +226,7 @@ function windows(): void {
 
 function windowsOf({ id, values, seasons }: Sample): WindowScore {
   const stepMs = 86_400_000 / seasons[0]!;
-  // As for minutes, in steps.
+  // Scale the settings for minutes to the step of the series.
   const detector = new BurstDetector({
     ...MINUTE_BURSTS,
     ...{ currentMs: 3 * stepMs, blockMs: 3 * stepMs, usualMs: 30 * stepMs, longMs: 360 * stepMs },
@@ -250,7 +250,7 @@ function windowsOf({ id, values, seasons }: Sample): WindowScore {
     if (risen) score.risen++;
   }
   for (let t = 0; t < values.length; t++) {
-    // A week before is the expectation, as the forecast is in the daemon.
+    // The value of the previous week replaces the daemon's forecast.
     const expected = t >= seasons[1]! ? values[t - seasons[1]!]! : undefined;
     if (detector.step(id, (t + 1) * stepMs, values[t]!, expected, stepMs) !== 'rise') continue;
     score.rises++;

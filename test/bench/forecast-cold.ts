@@ -11,7 +11,7 @@ const WINDOW_MS = 60_000;
 const HORIZON_MS = 7_200_000;
 const EVERY_MS = 900_000;
 const WARM_UP_MS = 7_200_000;
-/** A forecast of nothing is taken for this many requests, so that its deviance is finite. */
+/** Lower bound on forecasts, requests. A forecast of zero could have infinite deviance. */
 const LEAST = 0.02;
 
 interface ColdScore {
@@ -34,7 +34,7 @@ const keyOf = (resource: number) => resource.toString(16).padStart(32, '0') as K
 const regionOf = (pop: number) => `region-${pop + 1}` as RegionId;
 const timeOf = ({ at }: Trace, request: number) => 1_000 * at[request]!;
 
-/** Young series of a log, every quarter of an hour, against what came within two hours. */
+/** Forecasts the short series of a log every 15 minutes, and compares with the actual demand of the next two hours. */
 function scoreColdStarts(named: NamedTrace): ColdScore {
   const { trace } = named;
   const start = timeOf(trace, 0);
@@ -58,13 +58,13 @@ function scoreColdStarts(named: NamedTrace): ColdScore {
       const { prior: _, ...alone } = series;
       const without = forecastDemand(alone, request).mean / 1000;
       const borrowed = forecastDemand(series, request).mean / 1000;
-      const came = times.get(series.id)!.filter((time) => time >= now && time < now + HORIZON_MS).length;
+      const actual = times.get(series.id)!.filter((time) => time >= now && time < now + HORIZON_MS).length;
       sum.forecasts += 1;
-      sum.requests += came;
-      sum.without += deviance(came, without);
-      sum.with += deviance(came, borrowed);
-      sum.biasWithout += without - came;
-      sum.biasWith += borrowed - came;
+      sum.requests += actual;
+      sum.without += deviance(actual, without);
+      sum.with += deviance(actual, borrowed);
+      sum.biasWithout += without - actual;
+      sum.biasWith += borrowed - actual;
     }
   }
   return {
@@ -77,7 +77,7 @@ function scoreColdStarts(named: NamedTrace): ColdScore {
   };
 }
 
-/** One window of each PoP; returns how far the requests were read. */
+/** Adds one window per PoP to the history. Returns the index of the next unread request. */
 function fold(history: History, { trace, names }: NamedTrace, from: number, now: number): number {
   const pops = Array.from({ length: trace.pops }, () => new Map<number, SummaryResource>());
   let at = from;
@@ -103,12 +103,12 @@ function fold(history: History, { trace, names }: NamedTrace, from: number, now:
   return at;
 }
 
-function deviance(came: number, forecast: number): number {
+function deviance(actual: number, forecast: number): number {
   const mean = Math.max(LEAST, forecast);
-  return 2 * ((came > 0 ? came * Math.log(came / mean) : 0) - came + mean);
+  return 2 * ((actual > 0 ? actual * Math.log(actual / mean) : 0) - actual + mean);
 }
 
-/** A request log of the data folder, dealt out to PoPs. */
+/** Reads an access log from the data folder, and assigns its clients to PoPs. */
 async function traceOf(name: string, pops: number, labelOf: LabelOf): Promise<NamedTrace | undefined> {
   const path = dataPath(name);
   if (path === undefined) return undefined;
@@ -132,7 +132,7 @@ const LOGS = [
   ['apache-combined-2015-05.log', 5, 'network', byNetwork],
 ] as const;
 
-/** `node test/bench/forecast-cold.ts`: what borrowing from a class is worth to series with next to no history. */
+/** `node test/bench/forecast-cold.ts` measures how much short series gain from shrinking toward their class mean. */
 for (const [name, pops, by, labelOf] of LOGS) {
   const named = await traceOf(name, pops, labelOf);
   if (named === undefined) {
@@ -142,7 +142,7 @@ for (const [name, pops, by, labelOf] of LOGS) {
   const score = scoreColdStarts(named);
   const gain = (100 * (score.without - score.with)) / score.without;
   process.stdout.write(
-    `${name}, ${pops} regions by ${by}: ${score.forecasts} forecasts of young series for two hours, ` +
+    `${name}, ${pops} regions by ${by}: ${score.forecasts} forecasts of short series for two hours, ` +
       `deviance ${score.without.toFixed(3)} alone, ${score.with.toFixed(3)} with their class's prior ` +
       `(${gain.toFixed(1)} % less); bias ${score.biasWithout.toFixed(2)}, ${score.biasWith.toFixed(2)}\n`,
   );

@@ -2,23 +2,23 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 
-/** A series with the seasons that are foreseen for it. */
+/** A series and its candidate season lengths. */
 export interface Sample {
   readonly id: string;
   readonly values: Float64Array;
   readonly seasons: readonly number[];
 }
 
-/** Where the data lies that the repository does not hold: `PRESAGE_DATA`, or `../shared/data` beside it. */
+/** Finds a data set in `PRESAGE_DATA`, by default `../shared/data`. Returns undefined if it is missing. */
 export function dataPath(name: string): string | undefined {
   const folder = process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data');
   const path = resolve(folder, name);
   return existsSync(path) ? path : undefined;
 }
 
-/** What is said, and done without, when data is absent. */
+/** Returns the message for a missing data set. */
 export const absent = (name: string): string =>
-  `${name} is not here: set PRESAGE_DATA to the folder that holds it`;
+  `${name} not found: set PRESAGE_DATA to the folder that contains it`;
 
 const rows = (path: string): string[] => readFileSync(path, 'utf8').trim().split('\n').slice(1);
 
@@ -39,10 +39,10 @@ export function m4Hourly(): Sample[] | undefined {
   });
 }
 
-/** Index at which August begins; the days between are cut out of the log. */
+/** Index at which August begins. The last days of July are missing from the log. */
 const NASA_AUGUST = 2_381_544;
 
-/** Requests a second of the NASA log: July, then August 1995. */
+/** Requests per second in the NASA log, for July and for August 1995. */
 export function nasaSeconds(): Uint16Array[] | undefined {
   const path = dataPath('nasa-http-1995-rates-per-second.txt.gz');
   if (path === undefined) return undefined;
@@ -50,14 +50,14 @@ export function nasaSeconds(): Uint16Array[] | undefined {
   return [all.subarray(0, NASA_AUGUST), all.subarray(NASA_AUGUST)];
 }
 
-/** Sums of `size` neighbours. */
+/** Sums each group of `size` consecutive values. */
 export function summed(values: ArrayLike<number>, size: number): Float64Array {
   const out = new Float64Array(Math.floor(values.length / size));
   for (let i = 0; i < out.length * size; i++) out[Math.floor(i / size)]! += values[i]!;
   return out;
 }
 
-/** Hourly requests of NASA, July and August apart. */
+/** Requests per hour in the NASA log, one series per month. */
 export const nasaHourly = (): Sample[] | undefined =>
   nasaSeconds()?.map((seconds, i) => ({
     id: `nasa ${['july', 'august'][i]}`,
@@ -65,7 +65,7 @@ export const nasaHourly = (): Sample[] | undefined =>
     seasons: [24, 168],
   }));
 
-/** The counts of the Numenta benchmark at their own step (five minutes, taxi rides half an hour). */
+/** Series of the Numenta Anomaly Benchmark at their original step: 5 minutes, or 30 for taxi rides. */
 export function nabCounts(): Sample[] | undefined {
   const folder = dataPath('nab');
   if (folder === undefined) return undefined;
@@ -83,7 +83,7 @@ export function nabCounts(): Sample[] | undefined {
 
 const SHOP_START = Date.UTC(2008, 3, 1);
 
-/** Daily page requests of a shop by product page and country; every pair that was ever asked for. */
+/** Daily requests of a shop, one series for each pair of product page and country that occurs. */
 export function shopCounts(): Sample[] | undefined {
   const path = dataPath('uci-eshop-2008.csv');
   if (path === undefined) return undefined;
@@ -102,7 +102,7 @@ export function shopCounts(): Sample[] | undefined {
   return [...series].map(([id, values]) => ({ id, values, seasons: [7] }));
 }
 
-/** Labelled anomaly windows of a Numenta series, as index ranges. */
+/** Labeled anomaly windows of a Numenta series, as index ranges. */
 export function nabWindows(id: string): [from: number, to: number][] {
   const path = dataPath('nab/combined_windows.json');
   const csv = dataPath(`nab/${id}.csv`);

@@ -5,10 +5,10 @@ import { intervalScore, meanAbsoluteError, naive2, naiveScale, smape } from './f
 export const HORIZON = 48;
 const DAY = 24;
 export const LEVEL = 0.95;
-/** Points cut off the end before the hold-out: the last 48 points, and two further shifts. */
+/** Distances of the three holdouts from the end of each series, in points. */
 export const SHIFTS = [0, 48, 96] as const;
 
-/** Forecast of one history: point forecasts, and the interval where there is one. */
+/** Returns point forecasts for a series, and optionally a prediction interval. */
 export type Forecaster = (
   history: Float64Array,
   seasons: readonly number[],
@@ -57,7 +57,7 @@ export function scoreM4(samples: readonly Sample[], shift: number, forecaster: F
   };
 }
 
-/** What `presage predict` does with a history. */
+/** Forecasts a series as `presage predict` does. */
 export const presage: Forecaster = (values, seasons) =>
   predictSeries(
     { id: '', startMs: 0, stepMs: 3_600_000, values },

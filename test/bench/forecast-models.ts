@@ -8,7 +8,7 @@ import { seededRandom } from '../../protocol/ports/random.ts';
 import type { Sample } from './forecast-data.ts';
 import { type Forecaster, HORIZON, scoreM4 } from './forecast-m4.ts';
 
-/** One model on M4 Hourly, the last 48 points held out: alone, and what the selection made of it. */
+/** Score of one model on the last 48 points of M4 Hourly, and its weight in the combination. */
 export interface ModelRow {
   readonly model: string;
   readonly owa: number;
@@ -16,18 +16,18 @@ export interface ModelRow {
   readonly msPerSeries: number;
   /** Mean weight in the combinations. */
   readonly weight: number;
-  /** Series in whose combination it weighs most. */
+  /** Number of series in which the model has the highest weight. */
   readonly heaviest: number;
-  /** Whether it takes part in the forecasts of an epoch as well. */
+  /** Whether the daemon also uses the model in each epoch. */
   readonly epochs: boolean;
 }
 
-/** Every hold-out and its shifts lie behind this many points from the end, which training does not see. */
+/** Number of final points that are excluded from training. They cover all holdouts. */
 const UNSEEN = 144;
 const WINDOWS = 16_000;
 const NETWORK = 'gru';
 
-/** The seasonal models and the recurrent network; the last row is the combination with the network as challenger. */
+/** Scores each seasonal model and the neural network. The last row is their combination. */
 export function modelTable(samples: readonly Sample[]): ModelRow[] {
   const network = recurrent(NETWORK, trained(samples));
   const models = [...SEASONAL_MODELS, network];

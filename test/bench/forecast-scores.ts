@@ -1,4 +1,4 @@
-/** Symmetric mean absolute percentage error, in percent, as the M4 competition has it. */
+/** Symmetric mean absolute percentage error, percent, as defined by the M4 competition. */
 export function smape(actual: ArrayLike<number>, forecast: ArrayLike<number>): number {
   let sum = 0;
   for (let h = 0; h < actual.length; h++) {
@@ -76,7 +76,7 @@ function seasonal(history: Float64Array, season: number): boolean {
   return Math.abs(covariance(season) / variance) > 1.645 * Math.sqrt((1 + 2 * squares) / n);
 }
 
-/** Mean Poisson deviance; a forecast below `floor` counts as `floor`, since nothing forgives an exact zero. */
+/** Mean Poisson deviance. Forecasts are raised to `floor`, because a zero could have infinite deviance. */
 export function poissonDeviance(
   actual: ArrayLike<number>,
   forecast: ArrayLike<number>,
@@ -91,7 +91,7 @@ export function poissonDeviance(
   return sum / actual.length;
 }
 
-/** P(Y < y) and P(Y ≤ y) of a negative binomial count, Poisson's where the variance is not above the mean. */
+/** Returns P(Y < y) and P(Y ≤ y) for a negative binomial count, or a Poisson count if variance ≤ mean. */
 export function countProbabilities(y: number, mean: number, variance: number): [below: number, upTo: number] {
   if (!(mean > 0)) return [y > 0 ? 1 : 0, 1];
   const excess = Math.max(0, variance - mean) / (mean * mean);
@@ -107,9 +107,9 @@ export function countProbabilities(y: number, mean: number, variance: number): [
 }
 
 /**
- * How far a count lies between two quantiles: its probability integral transform, spread over the step that the
- * distribution makes there (Czado, Gneiting and Held 2009). The mean of it is `to - from` for calibrated forecasts,
- * which the share of counts inside an interval of whole numbers is not.
+ * Returns the share of a count's probability mass that lies between two quantile levels: the nonrandomized probability
+ * integral transform (Czado, Gneiting and Held 2009). Unlike plain coverage of an integer interval, its mean is `to -
+ * from` for calibrated forecasts.
  */
 export function spreadCoverage([below, upTo]: readonly [number, number], from: number, to: number): number {
   const step = upTo - below;

@@ -9,13 +9,11 @@ import { presage, row, SHIFTS, scoreM4 } from './forecast-m4.ts';
 import { modelLine, modelTable } from './forecast-models.ts';
 import { countProbabilities, poissonDeviance, spreadCoverage } from './forecast-scores.ts';
 
-/**
- * `node test/bench/forecast-tables.ts [models|network|counts|shop|bursts]…`: the tables behind the forecasting claims.
- */
+/** `node test/bench/forecast-tables.ts [models|network|counts|shop|bursts]…` prints tables of forecast accuracy. */
 const TABLES: Record<string, () => void> = { models, network, counts, shop, bursts };
 const say = (line: string) => process.stdout.write(`${line}\n`);
 
-/** Each model alone on M4 Hourly, the combination, and how much weight the selection gave to whom. */
+/** Prints the score and weight of each model on M4 Hourly, and the score of the combination. */
 function models(): void {
   const samples = m4Hourly();
   if (samples === undefined) return void say(absent('m4-hourly-train.csv'));
@@ -24,7 +22,7 @@ function models(): void {
   for (const shift of SHIFTS) say(row(`combination, shift ${shift}`, scoreM4(samples, shift, presage)));
 }
 
-/** The recurrent network as daemons train it: what it adds to the forecasts of an epoch. */
+/** Prints how much the neural network improves the forecasts of an epoch. */
 function network(): void {
   const samples = m4Hourly();
   if (samples === undefined) return void say(absent('m4-hourly-train.csv'));
@@ -33,7 +31,7 @@ function network(): void {
 
 const WINDOWS = 16_000;
 
-/** As a daemon has them: a fortnight of hours, trained on all but the last day, tried on it six hours ahead. */
+/** Backtests as the daemon does: trains on two weeks except the last day, then forecasts that day six hours ahead. */
 function trials(samples: readonly Sample[]): void {
   for (const shift of [0, 100, 200]) {
     const series = samples.map(({ id, values }) => {
@@ -45,7 +43,7 @@ function trials(samples: readonly Sample[]): void {
     const trial = evaluateNetwork(series, parameters);
     const gain = (100 * (trial.without - trial.with)) / trial.without;
     say(
-      `  a daemon's fortnight, shift ${shift}: epoch's error ${trial.without.toFixed(4)} of the mean without it, ` +
+      `  two weeks, shift ${shift}: error ${trial.without.toFixed(4)} of the mean without the neural network, ` +
         `${trial.with.toFixed(4)} with it, ${gain.toFixed(2)} % less`,
     );
   }
@@ -55,7 +53,7 @@ const FORTNIGHT = 336;
 const STEPS = 24;
 const ORIGINS = 24;
 
-/** Rolling origins on request rates and counts, 24 steps, against the better of two seasonal naives. */
+/** Prints a rolling backtest over 24 steps, compared with the better of two seasonal naive forecasts. */
 function counts(): void {
   const native = nabCounts() ?? [];
   const hourly = native.map(({ id, values, seasons }) => ({
@@ -103,14 +101,14 @@ function rolling({ id, values, seasons }: Sample): number {
 }
 
 const SHOP_HORIZON = 7;
-/** Quantiles between which a share of counts is to lie. */
+/** Ranges of quantile levels whose coverage is measured. */
 const SHOP_RANGES = [
   [0, 0.9],
   [0, 0.95],
   [0.025, 0.975],
 ] as const;
 
-/** Daily counts by resource and country, three origins, a week ahead, against simple exponential smoothing. */
+/** Prints a backtest of daily counts, one week ahead, compared with simple exponential smoothing. */
 function shop(): void {
   const samples = shopCounts();
   if (samples === undefined) return void say(absent('uci-eshop-2008.csv'));
@@ -154,7 +152,9 @@ function shop(): void {
       }
     }
   }
-  say('Shop log, pairs by requests before the origin; Poisson deviance a day, coverage of the 95 % interval');
+  say(
+    'Shop log, pairs by requests before the origin; Poisson deviance per day, coverage of the 95 % interval',
+  );
   for (const [name, { n, ours, ses: theirs, inside, zeros, counts, spread }] of sums) {
     say(
       `${name.padEnd(8)} ${String(n).padStart(6)} forecasts  deviance ${(ours / n).toFixed(4)}  ` +

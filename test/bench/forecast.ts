@@ -21,7 +21,7 @@ import {
 import { modelLine, modelTable } from './forecast-models.ts';
 
 const RUNS = 3;
-/** Every so manieth series goes to the peer as well, which takes some 20 ms a series. */
+/** The reference forecasts only every n-th series, because it takes about 20 ms for each. */
 const PEER_STRIDE = 6;
 const EPOCH_SERIES = 10_000;
 const EPOCH_HOURS = 35 * 24;
@@ -76,8 +76,8 @@ export async function run(options: { json: boolean }) {
   for (const model of models) say(modelLine(model));
   const epoch = epochOf(EPOCH_SERIES);
   say(
-    `epoch of ${EPOCH_SERIES} series: cold ${epoch.coldMs.toFixed(0)} ms of processor, next ${epoch.warmMs.toFixed(0)} ms; ` +
-      `a series takes ${epoch.ringBytes} bytes in the history, ${epoch.residentBytes} of resident memory more after both`,
+    `epoch of ${EPOCH_SERIES} series: cold ${epoch.coldMs.toFixed(0)} ms of CPU, next ${epoch.warmMs.toFixed(0)} ms; ` +
+      `a series takes ${epoch.ringBytes} bytes in the history, ${epoch.residentBytes} more resident bytes after both epochs`,
   );
   return {
     name: 'forecast',
@@ -102,7 +102,9 @@ export async function run(options: { json: boolean }) {
 const median = (values: readonly number[]): number =>
   [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)] ?? Number.NaN;
 
-/** An epoch of a full daemon: five weeks of hours, a day of ten-minutes, two hours of minutes, noisy daily curves. */
+/**
+ * Creates full demand histories with noisy daily cycles: five weeks by hour, a day by 10 minutes, two hours by minute.
+ */
 function epochHistories(count: number, now: number): DemandHistory[] {
   const random = seededRandom(1);
   return Array.from({ length: count }, (_, i) => {
@@ -114,7 +116,7 @@ function epochHistories(count: number, now: number): DemandHistory[] {
       const values = Float64Array.from({ length }, (_, k) => {
         const day = (start + k * stepMs) / 86_400_000 + phase;
         const mean = (perHour * stepMs * (1 + 0.8 * Math.sin(2 * Math.PI * day))) / 3_600_000;
-        // Close enough to Poisson for timing, and cheap: the mean with its noise, rounded.
+        // A cheap approximation of Poisson noise is good enough for timing.
         return Math.max(0, Math.round(mean + Math.sqrt(mean) * (3 * random.float() - 1.5)));
       });
       return { start, stepMs, values };

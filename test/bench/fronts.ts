@@ -11,14 +11,14 @@ import { type Daemon, startDaemon, until } from '../e2e/daemon.ts';
 import { freePort } from '../ports.ts';
 import type { BenchResult } from './bench.ts';
 
-/** Requests for one resource: the first goes on to Presage, the others the front answers. */
+/** Number of requests for one resource, which the front proxy serves from its cache. */
 const REQUESTS = 50;
 const example = (name: string) =>
   fileURLToPath(new URL(`../../node/examples/fronts/${name}`, import.meta.url));
 
 /**
- * The examples with the real nginx and Varnish before a real daemon: what clients ask the front for is what Presage
- * counts, each request once, and a purge at Presage is felt at the front. `ours` counts, `peer` asked.
+ * Runs the example configurations of nginx and Varnish in front of a real daemon. Checks that Presage counts each
+ * client request once, and that a purge reaches the proxy. `ours` is the number counted, `peer` the number sent.
  */
 export async function run(_options: { json: boolean }): Promise<BenchResult> {
   const runs: number[] = [];
@@ -54,22 +54,22 @@ async function through(front: Front): Promise<number> {
     children.push(...(await front(directory, ports)));
     const url = `http://127.0.0.1:${ports.http}/film`;
     const get = async () => (await fetch(url).catch(() => undefined))?.text();
-    await until('the front answers', async () => (await get()) === body, 20_000);
+    await until('the proxy responds', async () => (await get()) === body, 20_000);
     const { rpc } = daemon;
     const counted = async () => {
       const { epochs } = await rpc<{ epochs: { requests: number }[] }>('epochs', { limit: 200 });
       return epochs.reduce((sum, { requests }) => sum + requests, 0);
     };
-    // The first request may have met a front that was not ready, and so have come more than once: it does not count.
+    // Exclude the first request, which may have been retried while the proxy was starting.
     await until('the first is counted', async () => (await counted()) > 0, 20_000);
     const before = await counted();
-    for (let at = 0; at < REQUESTS; at++) if ((await get()) !== body) throw new Error('another answer');
+    for (let at = 0; at < REQUESTS; at++) if ((await get()) !== body) throw new Error('wrong response');
     await until('all are counted', async () => (await counted()) - before >= REQUESTS, 20_000);
     const total = (await counted()) - before;
     body = 'after';
     await rpc('purge', { url: `http://127.0.0.1:${ports.http}/film`, wait: true, timeoutMs: 10_000 });
     await rpc('purge', { url: 'http://127.0.0.1/film', wait: true, timeoutMs: 10_000 });
-    await until('the front has felt the purge', async () => (await get()) === body, 40_000);
+    await until('the purge has reached the proxy', async () => (await get()) === body, 40_000);
     return total;
   } finally {
     for (const child of children) {
@@ -112,7 +112,7 @@ async function startVarnish(directory: string, ports: Ports): Promise<ChildProce
   await writeFile(file, text);
   const work = join(directory, 'varnish');
   const listen = ['-a', `127.0.0.1:${ports.http}`];
-  // Started by root it would become a user who may not read this directory.
+  // As root, Varnish would switch to a user that cannot read this directory.
   const jail = process.getuid?.() === 0 ? ['-j', 'none'] : [];
   const varnish = spawn('varnishd', ['-F', ...jail, '-n', work, ...listen, '-f', file, '-s', 'malloc,64m'], {
     stdio: 'ignore',
@@ -122,11 +122,11 @@ async function startVarnish(directory: string, ports: Ports): Promise<ChildProce
     async () => existsSync(join(work, '_.vsm_child', '_.index')),
     20_000,
   );
-  // The feed is the one that the example names, in its own words.
+  // Run the log pipeline exactly as the comment in the example shows it.
   const [tell, send] = [...text.matchAll(/^# {3}(varnishncsa| {2}logger)(.*?)(?: \|)?$/gm)].map((match) =>
     [...(match[2] ?? '').matchAll(/'([^']*)'|(\S+)/g)].map(([, quoted, plain]) => quoted ?? plain ?? ''),
   );
-  if (!tell || !send) throw new Error('the example names no feed');
+  if (!tell || !send) throw new Error('the example shows no log pipeline');
   const logger = spawn('logger', send, { stdio: ['pipe', 'ignore', 'inherit'] });
   const teller = spawn('varnishncsa', ['-n', work, ...tell], { stdio: ['ignore', 'pipe', 'ignore'] });
   teller.stdout.pipe(logger.stdin);

@@ -1,7 +1,7 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
-/** Node's own HTTP server with a body in memory, for the bench: what anything built on it can reach at best. */
+/** Node's own HTTP server with one body in memory, as a baseline for the benchmark. */
 const size = Number(process.argv[2]);
 if (!Number.isInteger(size)) throw new Error('usage: http-bare.ts BYTES');
 const body = Buffer.alloc(size, 'presage ');

@@ -1,23 +1,23 @@
 import { connect, type Socket } from 'node:net';
 
-/** Connections at a time. */
+/** Number of concurrent connections. */
 const CONNECTIONS = 32;
 
 export interface Verified {
-  /** Whole answers with the very bytes that belong to what was asked. */
+  /** Number of complete responses with the expected body. */
   readonly right: number;
   readonly wrong: number;
-  /** Connections that ended before their answer. */
+  /** Number of connections that closed before their response. */
   readonly lost: number;
 }
 
-/** What is asked for, and the body that it has. */
+/** A path and its expected body. */
 export interface Expected {
   readonly path: string;
   readonly body: Buffer;
 }
 
-/** Asks for some seconds on kept connections, and holds every answer against what it must be. */
+/** Sends requests over persistent connections for `seconds`, and verifies every response. */
 export async function verify(
   port: number,
   resources: readonly Expected[],
@@ -43,7 +43,7 @@ export async function verify(
   return outcome;
 }
 
-/** A kept connection, with no more of HTTP than it takes to tell where an answer ends. */
+/** A persistent connection with just enough HTTP parsing to find the end of a response. */
 class Connection {
   readonly #socket: Socket;
   #received: Buffer = Buffer.alloc(0);
@@ -59,7 +59,9 @@ class Connection {
     this.#socket.on('close', () => this.#answered?.(undefined));
   }
 
-  /** The body of a 200; of any other answer its head, which is no body of ours; `undefined` if there is none. */
+  /**
+   * Returns the body for status 200, the whole response for any other status, or undefined if the connection closes.
+   */
   get(path: string): Promise<Buffer | undefined> {
     if (this.#socket.destroyed) return Promise.resolve(undefined);
     return new Promise((resolve) => {

@@ -1,6 +1,6 @@
 import { startEdge } from '../edge-under-test.ts';
 
-/** The edge alone in a process of its own, for the bench: `node http-edge.ts ORIGIN` prints its port. */
+/** `node http-edge.ts ORIGIN` runs the edge without the rest of the daemon, and prints its port. */
 const origin = process.argv[2];
 if (origin === undefined) throw new Error('usage: http-edge.ts ORIGIN');
 const under = await startEdge({ origin });

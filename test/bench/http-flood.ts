@@ -7,17 +7,14 @@ import { say } from './processes.ts';
 
 const SECONDS = 3;
 const MALFORMED_PER_SECOND = 1_000;
-/** As the bench's origin has them. */
+/** Resources as `http-origin.ts` serves them. */
 const resources: readonly Expected[] = [1024, 10 * 1024].map((bytes) => ({
   path: `/${bytes}`,
   body: Buffer.alloc(bytes, 'presage '),
 }));
 const run = promisify(execFile);
 
-/**
- * Real clients that verify every answer of the edge, in peace and under a flood of malformed requests; answers a second
- * each. The clients share the flood's core.
- */
+/** Measures the rate of verified responses with and without a flood of malformed requests. */
 export async function underFlood(url: string): Promise<Record<string, number>> {
   const port = Number(new URL(url).port);
   const peace = await verify(port, resources, SECONDS);

@@ -3,15 +3,15 @@ import { seededRandom } from '../../protocol/ports/random.ts';
 import { httpGarbage } from '../http-garbage.ts';
 
 /**
- * Sends malformed requests to a port of this machine, each on a connection of its own, so many a second for so many
- * seconds, and prints how many. `http-flooder.ts PORT PER_SECOND SECONDS`
+ * `http-flooder.ts PORT PER_SECOND SECONDS` sends malformed requests to a local port, each on a new connection, and
+ * prints their number.
  */
 const [port = 0, perSecond = 0, seconds = 0] = process.argv.slice(2).map(Number);
 const BATCH_MS = 10;
 const VARIETY = 1_024;
-/** Connections at a time; the edge answers most at once, and some wait for the rest of what will not come. */
+/** Maximum number of open connections. Those with incomplete requests stay open for a while. */
 const OPEN_MAX = 512;
-/** How long such a one is left waiting, ms. */
+/** Idle time after which the flooder closes a connection. */
 const HANG_UP_MS = 200;
 
 const kinds = httpGarbage(seededRandom(9));
@@ -27,7 +27,7 @@ const timer = setInterval(() => {
     process.stdout.write(`${sent}\n`);
     return;
   }
-  // What could not be sent in time is not sent at once, or the flood would come in waves.
+  // Limit catching up after a delay, or the flood would come in waves.
   const due = Math.min(elapsed * perSecond - sent, (perSecond * 5 * BATCH_MS) / 1000, OPEN_MAX - open);
   for (let i = 0; i < due; i += 1) tell(flood[sent % VARIETY]!);
 }, BATCH_MS);

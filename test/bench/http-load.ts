@@ -6,7 +6,7 @@ import { pinned, type Served } from './http-servers.ts';
 import { cpuSeconds, residentMiB } from './processes.ts';
 
 const SECONDS = 2;
-/** Connections of wrk, one request under way on each. */
+/** Number of wrk connections, each with one request in flight. */
 export const CONNECTIONS = 64;
 /** HTTP/2 connections of h2load, and the streams on each. */
 const H2_CONNECTIONS = 16;
@@ -14,19 +14,19 @@ const H2_STREAMS = 4;
 
 const execute = promisify(execFile);
 
-/** What one run of a load brought. */
+/** Result of one load run. */
 export interface Loaded {
   readonly requests: number;
-  /** Requests a second. */
+  /** Requests per second. */
   readonly rate: number;
-  /** The same for a second of the server's own processor time: what other work on the machine disturbs less. */
+  /** Requests per CPU second of the server, which depends less on other load on the machine. */
   readonly ratePerCpu: number;
-  /** Where the tool tells it. */
+  /** Undefined for h2load, which does not report it. */
   readonly p99Ms: number | undefined;
   readonly rssMiB: number;
 }
 
-/** Requests by wrk over HTTP/1.1; `script` is a file that chooses them. */
+/** Generates HTTP/1.1 load with wrk. `script` is a Lua file that chooses the requests. */
 export function byWrk(
   server: Served,
   path: string,
@@ -50,7 +50,7 @@ export function byWrk(
   });
 }
 
-/** Requests by h2load over HTTP/2 and TLS. */
+/** Generates HTTP/2 load over TLS with h2load. */
 export function byH2load(server: Served, path: string): Promise<Loaded> {
   return loaded(server, async () => {
     const limits = ['-t1', `-c${H2_CONNECTIONS}`, `-m${H2_STREAMS}`, `-D${SECONDS}`];
@@ -82,7 +82,7 @@ async function run(command: readonly string[]): Promise<string> {
   return (await execute(file, args)).stdout;
 }
 
-/** One request, on a connection of its own: the length of its body, or nothing if it failed. */
+/** Sends one request on a new connection. Returns the body length, or undefined on failure. */
 function lengthOf(url: string): Promise<number | undefined> {
   const { promise, resolve } = Promise.withResolvers<number | undefined>();
   const request = url.startsWith('https:') ? secure : plain;
@@ -99,7 +99,7 @@ function lengthOf(url: string): Promise<number | undefined> {
   return promise;
 }
 
-/** Asks until the answer is whole and has had time to be stored. */
+/** Warms the cache by requesting a URL until six responses were complete. */
 export async function warm(url: string, bytes: number): Promise<void> {
   let right = 0;
   for (let attempt = 0; attempt < 200; attempt += 1) {
@@ -107,5 +107,5 @@ export async function warm(url: string, bytes: number): Promise<void> {
     if (right > 5) return;
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
-  throw new Error(`${url} does not answer`);
+  throw new Error(`${url} does not respond`);
 }

@@ -2,8 +2,8 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
 /**
- * The origin behind the servers of the bench, which prints its port: `/BYTES` is so long; `/BYTES/…` too, and takes as
- * long as an origin that has to think; `/requests` says how often it was asked. Nothing else is here.
+ * The origin of the HTTP benchmark, which prints its port. `/BYTES` returns a body of that size, `/BYTES/…` does so
+ * after `THINKING_MS`, and `/requests` returns the number of requests so far.
  */
 const THINKING_MS = 10;
 

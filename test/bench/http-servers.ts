@@ -8,20 +8,20 @@ import { fileURLToPath } from 'node:url';
 import { ONE } from '../integration/http/certificates.ts';
 import { freePort } from '../ports.ts';
 
-/** Memory for contents, MB: those of a bench that makes new ones all the time. */
+/** Size of the memory cache of Presage and Varnish, MiB. */
 const MEMORY_MB = 256;
 
 /** A server under load, on the first core. */
 export interface Served {
   readonly process: ChildProcess;
-  /** Where it is asked, without a path. */
+  /** Base URL, without a path. */
   readonly url: string;
 }
 
 const program = (name: string) => fileURLToPath(new URL(name, import.meta.url));
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
-/** On the first core; the load and the origin get the second. */
+/** Pins a command to a core. Servers use core 0; the load generator and the origin use core 1. */
 export function pinned(command: readonly string[], core: 0 | 1 = 0): string[] {
   return availableParallelism() > 1 ? ['taskset', '-c', String(core), ...command] : [...command];
 }
@@ -44,19 +44,19 @@ async function firstLine(child: ChildProcess): Promise<string> {
   throw new Error(`${child.spawnargs.join(' ')} did not start`);
 }
 
-/** A program of this directory that prints its port. */
+/** Starts a program of this directory, and reads its port from its output. */
 async function printing(name: string, args: readonly string[], core: 0 | 1 = 0): Promise<Served> {
   const child = start([process.execPath, program(name), ...args], core);
   return { process: child, url: `http://127.0.0.1:${await firstLine(child)}` };
 }
 
 export const startOrigin = () => printing('./http-origin.ts', [], 1);
-/** The edge alone, with nothing that learns from what it sees. */
+/** Starts the edge without the rest of the daemon. */
 export const startEdge = (origin: string) => printing('./http-edge.ts', [origin]);
-/** Node's own HTTP server with a body in memory and nothing behind it. */
+/** Starts Node's own HTTP server with one body in memory. */
 export const startBare = (bytes: number) => printing('./http-bare.ts', [String(bytes)]);
 
-/** The daemon as an operator starts it; over TLS, HTTP/2 as well. */
+/** Starts the daemon as an operator would. `secure` enables TLS and HTTP/2. */
 export async function startPresage(directory: string, origin: string, secure = false): Promise<Served> {
   const tls = secure ? await certificates(directory) : undefined;
   const child = start([
@@ -76,7 +76,7 @@ export async function startPresage(directory: string, origin: string, secure = f
   return { process: child, url };
 }
 
-/** nginx with one worker, `proxy_cache` on disk, open files remembered, misses for one resource one at a time. */
+/** Starts nginx with one worker, `proxy_cache` on disk, an open file cache and request collapsing. */
 export async function startNginx(directory: string, origin: string): Promise<Served & { secure: string }> {
   const [port, securePort] = [await freePort(), await freePort()];
   const { certificate, key } = await certificates(directory);
@@ -122,16 +122,16 @@ http {
   return { process: child, url: url('http', port), secure: url('https', securePort) };
 }
 
-/** Varnish with its defaults, contents in memory, its shared log as it stands. */
+/** Starts Varnish with its defaults and a memory cache. */
 export async function startVarnish(directory: string, origin: string): Promise<Served> {
   const port = await freePort();
-  // Started by root it would become a user who may not read this directory.
+  // As root, Varnish would switch to a user that cannot read this directory.
   const jail = process.getuid?.() === 0 ? ['-j', 'none'] : [];
   const command = [
     ...['varnishd', '-F', ...jail, '-n', join(directory, 'varnish'), '-T', 'none'],
     ...['-a', `127.0.0.1:${port}`, '-b', new URL(origin).host, '-s', `malloc,${MEMORY_MB}m`],
   ];
-  // It tells of its own start there.
+  // Varnish writes its startup messages to stderr.
   const child = start(command, 0, 'ignore');
   child.stdout?.resume();
   return { process: child, url: `http://127.0.0.1:${port}` };

@@ -15,16 +15,16 @@ import {
 } from './http-servers.ts';
 import { median, say, spread } from './processes.ts';
 
-/** Runs of each server and case, taken in turns so that all see the same machine. */
+/** Number of runs per server and case. Servers alternate, so that other load affects all of them alike. */
 const ROUNDS = Number(process.env.HTTP_ROUNDS ?? 5);
 
 interface Case {
   readonly name: string;
   readonly bytes: number;
-  /** Hits, hits that the client has already, hits over HTTP/2 and TLS, or new resources that all ask for at once. */
+  /** Hits, conditional hits (304), hits over HTTP/2 with TLS, or concurrent misses for the same resource. */
   readonly kind: 'hit' | 'revalidation' | 'h2' | 'miss';
 }
-/** The first is the one that the result is of. */
+/** The first case provides the headline result. */
 const CASES: readonly Case[] = [
   { name: '10 KB hits', bytes: 10 * 1024, kind: 'hit' },
   { name: '1 KB hits', bytes: 1024, kind: 'hit' },
@@ -39,13 +39,13 @@ const CASES: readonly Case[] = [
 type Name = 'ours' | 'peer' | 'varnish' | 'edge' | 'bare';
 type ByName<T> = Partial<Record<Name, T>>;
 
-/** What one case brought, by server. */
+/** Results of one case, by server. */
 interface Measured {
   readonly name: string;
   readonly rate: ByName<number>;
-  /** Ours to nginx's. */
+  /** Rate of Presage divided by that of nginx. */
   readonly ratio: number;
-  /** The same for a second of the servers' own processor time. */
+  /** Like `ratio`, but per CPU second of each server. */
   readonly ratioPerCpu: number;
   readonly varnishRatio?: number;
   readonly varnishRatioPerCpu?: number;
@@ -53,17 +53,17 @@ interface Measured {
   readonly spread: ByName<[low: number, high: number]>;
   readonly runs: ByName<number[]>;
   readonly rssMiB: ByName<[low: number, high: number]>;
-  /** Requests that the origin got for each resource that clients wanted. */
+  /** Origin requests per distinct resource. */
   readonly originRequests?: ByName<number>;
 }
 
 /**
- * Requests a second of a daemon, in a process of its own, against nginx with one worker and `proxy_cache`, and Varnish,
- * before the same origin; beside them the edge alone and Node's own HTTP server with nothing behind it. Servers on one
- * core, load and origin on the other where there are two. The result is that of the first case; `cases` has all.
- * At the end real clients verify every answer of the daemon in peace and under a flood of malformed requests (`flood`).
- * `HTTP_CASES` (words of their names, and `flood`) and `HTTP_ROUNDS` choose less. Needs Debian's nginx-light, varnish, wrk and
- * nghttp2-client.
+ * Measures requests per second of the daemon, nginx and Varnish in front of the same origin. The edge alone and Node's
+ * own HTTP server are further baselines. Finally, clients verify the daemon's responses during a flood of malformed
+ * requests.
+ *
+ * `HTTP_CASES` selects cases by parts of their names, or `flood`. `HTTP_ROUNDS` sets the number of runs. Needs Debian's
+ * nginx-light, varnish, wrk and nghttp2-client.
  */
 export async function run(_options: { json: boolean }) {
   const directory = await mkdtemp(join(tmpdir(), 'presage-bench-http-'));
@@ -100,7 +100,7 @@ export async function run(_options: { json: boolean }) {
     }
     const flood = !wanted || wanted.includes('flood') ? await underFlood(ours.url) : undefined;
     const [first] = cases;
-    if (!first) throw new Error(`No case is named ${wanted}`);
+    if (!first) throw new Error(`no case is named ${wanted}`);
     return {
       name: 'http',
       unit: `requests/s, ${first.name}, one thread each`,
@@ -147,7 +147,7 @@ async function measure(
       const { rate, ratePerCpu, rssMiB } = loaded;
       say(
         `${name}, ${server}, run ${round + 1} of ${ROUNDS}: ${Math.round(rate)} requests/s, ` +
-          `${Math.round(ratePerCpu)} a second of its CPU, ${rssMiB} MiB`,
+          `${Math.round(ratePerCpu)} per CPU second, ${rssMiB} MiB`,
       );
     }
   }
@@ -178,11 +178,11 @@ async function measure(
   };
 }
 
-/** Requests that the origin has had so far. */
+/** Returns the number of requests that the origin has received. */
 const asked = async (origin: string): Promise<number> =>
   Number(await (await fetch(`${origin}/requests`)).text());
 
-/** Every connection asks for the same new resource, then all for the next. */
+/** A wrk script in which all connections request the same new resource, then the next one. */
 const MISS_SCRIPT = `
 local count = 0
 request = function()

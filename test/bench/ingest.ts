@@ -5,14 +5,11 @@ import { createInterface } from 'node:readline';
 import { readLogFile } from '../../node/ingest/log-reader.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 
-/** Requests in the log: some 40 MB, read from the page cache. */
+/** Number of requests in the log. It has about 40 MB and is read from the page cache. */
 const LINES = 200_000;
 const RUNS = 5;
 
-/**
- * Requests a second read, parsed and checked from a combined log, against the limit: `node:readline` over the same
- * file, which splits lines and does nothing with them.
- */
+/** Measures requests parsed per second from a combined log. The reference, `node:readline`, only splits the lines. */
 export async function run(_options: { json: boolean }) {
   const directory = mkdtempSync(join(tmpdir(), 'presage-bench-'));
   try {
@@ -23,7 +20,7 @@ export async function run(_options: { json: boolean }) {
     for (let turn = 0; turn <= RUNS; turn += 1) {
       const read = await rate(() => parsed(file));
       const split = await rate(() => lines(file));
-      // The first turn compiles.
+      // The first run warms up the JIT compiler.
       if (turn === 0) continue;
       ours.push(read);
       peer.push(split);

@@ -1,18 +1,18 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
 import { createOperator } from '../integration/network/cluster.ts';
-import type { Answer, InForce, Pops, Purged, Question } from './invalidate-pops.ts';
+import type { Call, InForce, Pops, Purged, Reply } from './invalidate-pops.ts';
 
-/** PoPs in one process: with more, collecting garbage is most of what it does. At least one process a core. */
-const POPS_A_PROCESS = 15;
+/** Maximum number of PoPs per process. With more, garbage collection dominates. */
+const POPS_PER_PROCESS = 15;
 const PROCESSES_MIN = 2;
-/** Pairs whose round trips are measured: all of a small cluster, the slowest among them in any. */
+/** Approximate limit on the pairs of PoPs whose round trips are measured. */
 const PAIRS_MAX = 400;
-/** What follows new connections comes to rest: first round trips, gossip's meshes. */
+/** Time for the first pings and for gossipsub to build its meshes. */
 const SETTLE_MS = 5_000;
 const CLOSE_MS = 20_000;
 
-/** Real PoPs, spread over processes, and what the bench wants of them. */
+/** Real PoPs, spread over several processes. */
 export class Cluster {
   readonly #pops: number;
   readonly #directory: string;
@@ -20,14 +20,13 @@ export class Cluster {
 
   constructor(pops: number, directory: string) {
     [this.#pops, this.#directory] = [pops, directory];
-    const processes = Math.max(PROCESSES_MIN, Math.ceil(pops / POPS_A_PROCESS));
+    const processes = Math.max(PROCESSES_MIN, Math.ceil(pops / POPS_PER_PROCESS));
     this.#children = Array.from({ length: processes }, () => new Child());
   }
 
   /**
-   * PoPs come one after another and dial all who were there before, so that each pair has one connection and the
-   * later of the two has dialled. One a process at a time, the next as soon as the one before listens: if all were
-   * opened at once, handshakes would time out and be made again.
+   * Starts the PoPs in order. Each dials all earlier ones, so every pair has one connection, dialed by the later PoP.
+   * Only one PoP per process joins at a time, because handshakes would otherwise time out.
    */
   async open(delayOf: (pop: number) => number): Promise<void> {
     const { key } = createOperator('bench');
@@ -45,10 +44,10 @@ export class Cluster {
     await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
   }
 
-  /** Half of the fastest of some round trips, for the slowest pair of PoPs, ms. */
+  /** Returns the one-way delay of the slowest pair of PoPs, ms: half of its minimum round trip. */
   async slowestPath(): Promise<number> {
     let slowest = 0;
-    // From the first: the slowest path is one of its own.
+    // Start with PoP 0, which has the slowest path.
     for (let pop = 0; pop < this.#pops && pop * (this.#pops - 1) <= PAIRS_MAX; pop += 1)
       slowest = Math.max(slowest, await this.#home(pop).ask('slowestPath', pop));
     return slowest;
@@ -58,7 +57,7 @@ export class Cluster {
     return this.#home(pop).ask('purge', pop, path);
   }
 
-  /** At how many PoPs each of some purges is in force, and since when at the last. */
+  /** Returns for each purge how many PoPs have applied it, and when the last one did. */
   async inForce(names: readonly string[]): Promise<InForce[]> {
     const parts = await this.#all((child) => child.ask('inForce', names));
     return names.map((_, i) => ({
@@ -93,14 +92,14 @@ class Child {
     this.#process = fork(join(import.meta.dirname, 'invalidate-pops.ts'), {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
-    this.#process.on('message', ({ id, value, error }: Answer) => {
+    this.#process.on('message', ({ id, value, error }: Reply) => {
       const asked = this.#asked.get(id);
       this.#asked.delete(id);
       if (error === undefined) asked?.resolve(value);
       else asked?.reject(new Error(error));
     });
     this.#process.on('exit', (code, signal) => {
-      this.#gone = new Error(`a process with PoPs has ended: ${signal ?? code}`);
+      this.#gone = new Error(`a process with PoPs exited: ${signal ?? code}`);
       for (const asked of this.#asked.values()) asked.reject(this.#gone);
       this.#asked.clear();
     });
@@ -113,7 +112,7 @@ class Child {
     else {
       this.#id += 1;
       this.#asked.set(this.#id, asked);
-      this.#process.send({ id: this.#id, method, args } satisfies Question);
+      this.#process.send({ id: this.#id, method, args } satisfies Call);
     }
     return asked.promise as ReturnType<Pops[M]>;
   }

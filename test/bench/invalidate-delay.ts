@@ -1,6 +1,6 @@
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 
-/** Forwards connections, each byte late by the same time in either direction. */
+/** A TCP proxy that adds a fixed delay in both directions. */
 export class Delay {
   readonly #delayMs: number;
   readonly #target: number;

@@ -10,31 +10,31 @@ import { RAW_PROTOCOLS } from '../raw-messages.ts';
 import { keyOf, url } from '../unit/invalidation/pops.ts';
 import { Delay } from './invalidate-delay.ts';
 
-/** Longest wait for a PoP to be connected, and for a cluster to come together. */
+/** Timeout for PoPs to connect and reconcile. */
 const TOGETHER_MS = 300_000;
 const ECHOES = 5;
-/** Peers that one PoP measures at once: with more of them answers would wait for each other. */
+/** Number of peers that a PoP pings concurrently. With more, queueing would distort the round trips. */
 const PATHS_AT_ONCE = 4;
 const ECHO_MS = 5_000;
 
-/** One PoP that lives here. */
+/** A PoP in this process. */
 interface Member {
   readonly pop: Pop;
   readonly network: TestPop;
   readonly proxy: Delay;
 }
 
-/** What a purge came to, at the PoP that has issued it; times are those of `monotonicMs`. */
+/** Result of a purge at its issuer. Times come from `monotonicMs`. */
 export interface Purged {
   readonly name: string;
   readonly began: number;
   readonly acknowledged: number;
-  /** PoPs that hold it durably, and those that have not said so. */
+  /** Number of PoPs that have acknowledged the purge. */
   readonly holders: number;
   readonly missing: number;
 }
 
-/** At how many PoPs of this process a purge is in force, and since when at the last. */
+/** Number of PoPs that have applied a purge, and the time at which the last one did. */
 export interface InForce {
   readonly pops: number;
   readonly last: number;
@@ -49,7 +49,7 @@ export class Pops {
   readonly #applied = new Map<string, InForce>();
   #operator: Operator | undefined;
 
-  /** Opens a PoP that goes on to connect to others; returns under which address it is reached. */
+  /** Starts a PoP, which connects to its peers in the background. Returns its address. */
   async open(n: number, options: OpenOptions): Promise<string> {
     this.#operator ??= operatorOf(options.operator);
     const target = await freePort();
@@ -78,13 +78,13 @@ export class Pops {
     return network.addresses()[0]!;
   }
 
-  /** Resolves when a PoP is connected to so many others. */
+  /** Resolves when PoP `n` has at least `others` connected peers. */
   async joined(n: number, others: number): Promise<void> {
     const { peers } = this.#member(n).network;
     await until(`PoP ${n} has joined`, () => peers.connected().length >= others, TOGETHER_MS);
   }
 
-  /** Resolves when each PoP here is connected to so many others and knows their purges. */
+  /** Resolves when each PoP of this process has `others` connected peers and has reconciled purges. */
   async together(others: number): Promise<void> {
     const members = [...this.#members.values()];
     await until(
@@ -95,7 +95,7 @@ export class Pops {
     await until('all reconciled', () => members.every(({ pop }) => pop.notices.reconciled), TOGETHER_MS);
   }
 
-  /** From a PoP, half of the fastest of some round trips for the slowest of its peers, ms. */
+  /** Returns the one-way delay from PoP `n` to its slowest peer, ms: half of the minimum round trip. */
   async slowestPath(n: number): Promise<number> {
     const { network } = this.#member(n);
     const peers = [...network.peers.connected()];
@@ -116,7 +116,7 @@ export class Pops {
     return slowest;
   }
 
-  /** Has a PoP purge a URL; resolves when every peer has acknowledged it. */
+  /** Purges a URL at PoP `n`, and waits for the acknowledgments. */
   async purge(n: number, path: string): Promise<Purged> {
     const { pop } = this.#member(n);
     const began = monotonicMs();
@@ -140,7 +140,7 @@ export class Pops {
 
   #member(n: number): Member {
     const member = this.#members.get(n);
-    if (!member) throw new Error(`PoP ${n} does not live here`);
+    if (!member) throw new Error(`PoP ${n} does not run in this process`);
     return member;
   }
 }
@@ -149,7 +149,7 @@ export interface OpenOptions {
   /** The operator's key, PKCS #8 in base64. */
   readonly operator: string;
   readonly directory: string;
-  /** One way, of the path into this PoP. */
+  /** One-way delay of connections to this PoP. */
   readonly delayMs: number;
   readonly bootstrap: readonly string[];
 }
@@ -162,13 +162,13 @@ function operatorOf(pkcs8: string): Operator {
   return { key, cluster, genesis: genesisOf(cluster) };
 }
 
-/** What the bench asks of such a process: any method of `Pops`. Each question gets one answer. */
-export interface Question {
+/** A call of a `Pops` method from the parent process. Each call gets one reply. */
+export interface Call {
   readonly id: number;
   readonly method: keyof Pops;
   readonly args: readonly unknown[];
 }
-export interface Answer {
+export interface Reply {
   readonly id: number;
   readonly value?: unknown;
   readonly error?: string;
@@ -176,8 +176,8 @@ export interface Answer {
 
 if (process.send) {
   const pops = new Pops();
-  process.on('message', async ({ id, method, args }: Question) => {
-    const answer = (what: Omit<Answer, 'id'>) => void process.send?.({ id, ...what } satisfies Answer);
+  process.on('message', async ({ id, method, args }: Call) => {
+    const answer = (what: Omit<Reply, 'id'>) => void process.send?.({ id, ...what } satisfies Reply);
     try {
       answer({
         value: await (pops[method] as (...args: readonly unknown[]) => Promise<unknown>).call(pops, ...args),

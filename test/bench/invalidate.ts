@@ -6,30 +6,29 @@ import { spreadPurges } from './wide-area/purges.ts';
 import { ROUND_TRIPS, readRoundTrips } from './wide-area/round-trips.ts';
 
 /**
- * From the moment at which a purge is asked for until it is in force at the last PoP, and until the last has
- * acknowledged it: 8, 30 and 60 PoPs, real libp2p, LevelDB with fsync, behind proxies that delay what goes into each PoP
- * and comes out of it. The limit is the slowest one-way path, half of the fastest round trip measured over the same
- * connections in the same run. The PoPs live in two processes and more, up to fifteen in each, and share the cores of
- * this machine, so that signatures, TLS and disk of all machines, and the proxies, are in the figure: the more PoPs, the
- * more of it is that. And 300 PoPs all over the world, simulated: the real machines on virtual time, over links with
- * measured delays (see `scale`), against half of the slowest round trip among them.
+ * Measures the time from a purge request until the last PoP has applied it, and until the last has acknowledged it. The
+ * reference is the slowest one-way path, measured over the same connections.
+ *
+ * Clusters of 8, 30 and 60 PoPs use real libp2p and LevelDB with fsync, behind proxies that add delay. They share this
+ * machine, so the results include the CPU and disk time of all PoPs. A cluster of 300 PoPs is simulated on virtual time
+ * with measured worldwide delays (see `scale.ts`).
  */
 
 /**
- * One-way delay of the path into each PoP, ms: across an ocean, a continent, a country; from the ninth PoP on again from
- * the second. Later PoPs dial earlier ones, so that every PoP has the first at the far end of a path of 80 ms.
+ * One-way delay of connections to each PoP, ms. Further PoPs reuse all values but the first. Later PoPs dial earlier
+ * ones, so every PoP is 80 ms away from the first.
  */
 const DELAYS_MS = [80, 60, 40, 25, 15, 10, 5, 2];
-/** A purge each so many ms, each time from the next PoP: slow enough that PoPs that share a core do not queue. */
+/** PoPs take turns to purge every `everyMs`, which is slow enough to avoid queueing on shared cores. */
 const CLUSTERS = [
   { pops: 8, runs: 5, purges: 40, everyMs: 200 },
   { pops: 30, runs: 3, purges: 20, everyMs: 600 },
   { pops: 60, runs: 3, purges: 12, everyMs: 1_500 },
 ];
 const SIMULATED = { pops: 300, purges: 100 };
-/** What one thread takes for a message and for a further copy of one, ms. */
+/** CPU time for a new message and for a duplicate. */
 const SERVICE = { firstMs: 0.4, copyMs: 0.1 };
-/** `INVALIDATE_POPS=8` measures that cluster alone. */
+/** `INVALIDATE_POPS=8` measures only that cluster size. */
 const ONLY = process.env.INVALIDATE_POPS?.split(',').map(Number);
 
 type Size = (typeof CLUSTERS)[number];
@@ -50,7 +49,7 @@ export async function run(_options: { json: boolean }) {
   const [{ runs, ...first }] = sizes as [(typeof sizes)[number]];
   return {
     name: 'invalidate',
-    unit: `ms (p99, purge in force at the last of ${first.pops} PoPs)`,
+    unit: `ms (p99, purge applied at the last of ${first.pops} PoPs)`,
     ours: first.p99Ms,
     peer: first.oneWayMs,
     ratio: first.ratio,
@@ -64,7 +63,11 @@ function simulate() {
   if (path === undefined) return absent(ROUND_TRIPS);
   const { pops, purges } = SIMULATED;
   const { inForce, acknowledged, slowestPathMs } = spreadPurges({
-    ...{ trips: readRoundTrips(path), pops, purges, seed: 1, service: SERVICE },
+    trips: readRoundTrips(path),
+    pops,
+    purges,
+    seed: 1,
+    service: SERVICE,
   });
   const p99 = quantile(inForce, 0.99);
   return {
@@ -128,7 +131,7 @@ async function round(
   }
   const times = await cluster.inForce(purged.map((one) => one.name));
   for (const time of times)
-    if (time.pops !== pops) throw new Error(`a purge is in force at ${time.pops} PoPs`);
+    if (time.pops !== pops) throw new Error(`a purge was applied at ${time.pops} PoPs`);
   return {
     inForce: purged.map(({ began }, i) => times[i]!.last - began),
     acknowledged: purged.map(({ began, acknowledged }) => acknowledged - began),

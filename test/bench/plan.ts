@@ -8,7 +8,7 @@ import { decisionLoad } from './decision-load.ts';
 
 const RESOURCES = 20_000;
 const POPS = 300;
-/** Within which a decision of this size must be made and planned from, ms. */
+/** Time budget for deciding and planning at this size. */
 const LIMIT_MS = 2_000;
 const RUNS = 7;
 
@@ -17,10 +17,7 @@ interface Stage {
   readonly runs: readonly number[];
 }
 
-/**
- * Processor time of this thread: what the worker that decides and plans spends, whatever else runs on the machine.
- * The first run warms up and does not count.
- */
+/** Measures the CPU time of this thread, which other load does not affect. The first run is a warm-up. */
 function timed(work: () => unknown): Stage {
   const runs: number[] = [];
   for (let i = 0; i <= RUNS; i += 1) {
@@ -32,7 +29,7 @@ function timed(work: () => unknown): Stage {
   return { ms: [...runs].sort((a, b) => a - b)[RUNS >> 1]!, runs };
 }
 
-/** What follows a decision at one PoP, stage by stage: bodies in, the next state, its bytes, and the plan. */
+/** Times the stages that follow a decision: decoding proposals, the transition, coding the state, and planning. */
 function deciding(pops: number): Record<string, Stage> {
   const { state, bodies } = decisionLoad(RESOURCES, pops);
   const limit = proposalBytesMax(pops);
@@ -53,10 +50,7 @@ function deciding(pops: number): Record<string, Stage> {
   };
 }
 
-/**
- * Time to decide and plan for 20,000 resources on 300 PoPs, against the two seconds that an epoch leaves for it; the
- * same at 5 and 30 PoPs beside it.
- */
+/** Measures deciding and planning for 20,000 resources on 5, 30 and 300 PoPs. The reference is `LIMIT_MS`. */
 export async function run(options: {
   json: boolean;
 }): Promise<
@@ -74,9 +68,9 @@ export async function run(options: {
     ...{ resources: RESOURCES, pops: POPS, deciding: sizes },
   };
   if (!options.json) {
-    console.log(`${RESOURCES} resources; processor time, median (least to most) of ${RUNS} runs, ms`);
+    console.log(`${RESOURCES} resources; CPU time, median (range) of ${RUNS} runs, ms`);
     for (const [pops, parts] of Object.entries(sizes)) {
-      console.log(`${pops} PoPs, bodies as long as they may be`);
+      console.log(`${pops} PoPs, proposals of maximum size`);
       for (const [name, { ms, runs }] of Object.entries(parts))
         console.log(`  ${name.padEnd(12)} ${ms} (${Math.min(...runs)} to ${Math.max(...runs)})`);
     }

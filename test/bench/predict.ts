@@ -14,7 +14,7 @@ const RESOURCES = 1_000;
 const REQUESTS_PER_POP = 600;
 /** Shortest time between two requests at a PoP, ms. */
 const PAUSE_MS = 25;
-/** Demand time that passes in a second: an epoch of the test cluster then takes 30 s of it, as in `presage simulate`. */
+/** Ratio of demand time to real time. An epoch then covers 30 s, as in `presage simulate`. */
 const SPEED = 30;
 /** Storage of each PoP, bytes: about an eighth of all content. */
 const STORAGE = 2 << 20;
@@ -41,7 +41,7 @@ function zipf(random: Random): () => number {
   };
 }
 
-/** What `presage simulate` predicts for these requests. */
+/** Returns the prediction of `presage simulate` for these requests. */
 function predict(requests: readonly SentRequest[], sizes: Float64Array) {
   const sorted = [...requests].sort((a, b) => a.at - b.at);
   const trace = {
@@ -56,7 +56,7 @@ function predict(requests: readonly SentRequest[], sizes: Float64Array) {
   return new Replay(trace, options, new PresagePolicy()).run();
 }
 
-/** Sends requests to all PoPs at the same time, one after the other at each. */
+/** Sends requests to all PoPs concurrently, one at a time per PoP. */
 async function sendLoad({ pops }: TestCluster, agent: Agent, random: Random): Promise<SentRequest[]> {
   const isHit = (pop: number, client: number, resource: number): Promise<boolean> =>
     new Promise((resolve, reject) => {
@@ -102,7 +102,7 @@ export async function run(_options: { json: boolean }) {
       flags: () => [
         ...['--clock-speed', `${SPEED}`, '--clock-offset', `${(1 - SPEED) * Date.now()}ms`],
         ...['--storage-budget', `${STORAGE}B`, '--storage-max-object', '1MiB'],
-        // Less than on disk, because the prediction knows only one storage.
+        // Keep memory smaller than the disk budget, because the prediction models only one tier.
         ...['--storage-memory', '512KiB'],
       ],
     },

@@ -1,13 +1,13 @@
 import { readdir, readFile } from 'node:fs/promises';
 
-/** Of the kernel's clock a second, as `getconf CLK_TCK` says on Linux. */
+/** Clock ticks per second on Linux (`getconf CLK_TCK`). */
 const CLOCK_TICKS = 100;
 
-/** Processor time that a process and those that it started (nginx's worker) have used so far, seconds. */
+/** Returns the CPU seconds that a process and its descendants, such as nginx workers, have used. */
 export async function cpuSeconds(pid: number | undefined): Promise<number> {
   let ticks = 0;
   for (const each of await family(pid)) {
-    // proc(5), fields 14 and 15; the second one is the name, which may hold anything.
+    // Fields 14 and 15 of proc(5). Field 2 is the name, which may contain spaces and parentheses.
     const stat = await readFile(`/proc/${each}/stat`, 'utf8').catch(() => '');
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
     ticks += Number(fields[11] ?? 0) + Number(fields[12] ?? 0);
@@ -15,7 +15,7 @@ export async function cpuSeconds(pid: number | undefined): Promise<number> {
   return ticks / CLOCK_TICKS;
 }
 
-/** Memory of a process and those that it started, resident, MiB; what they share counts for each. */
+/** Returns the resident memory of a process and its descendants. Shared pages count once per process. */
 export async function residentMiB(pid: number | undefined): Promise<number> {
   let kib = 0;
   for (const each of await family(pid)) {
@@ -41,11 +41,10 @@ async function family(pid: number | undefined): Promise<number[]> {
 export const median = (values: readonly number[]): number =>
   [...values].sort((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
 
-/** Lowest and highest. */
 export const spread = (values: readonly number[]): [low: number, high: number] => [
   Math.min(...values),
   Math.max(...values),
 ];
 
-/** Progress, for people who wait. */
+/** Prints a progress line to stderr. */
 export const say = (line: string): void => void process.stderr.write(`${line}\n`);

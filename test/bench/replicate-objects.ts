@@ -21,7 +21,7 @@ import { usePolicy } from '../entry-policy.ts';
 import { realClock, startPop, systemRandom, type TestPop, until } from '../integration/network/cluster.ts';
 import { CountingMetrics, silentLog } from '../step-clock.ts';
 
-/** Copies that are requested at the same time, as by the daemon. */
+/** Number of concurrent replica requests, as in the daemon. */
 const AT_ONCE = 256;
 const SITE = {
   ...{ id: 'files' as SiteId, secret: new Uint8Array(32).fill(3), allow: ['*'], private: false },
@@ -31,8 +31,8 @@ const key16At = (number: number) => key16Of(keyOf(number), SITE.secret);
 const demand = { speed: 1, now: () => Date.now(), at: (real: number) => real };
 
 /**
- * Small responses from one PoP to another: the daemon's own calls over libp2p, between two segment stores. The reference
- * is a tar file of the same bodies over TLS, which the receiver extracts.
+ * Copies small responses between two segment stores, with the daemon's own calls over libp2p. The reference is a tar
+ * file of the same bodies over TLS, which the receiver extracts.
  */
 export class ObjectPeer {
   readonly #directory: string;
@@ -56,7 +56,7 @@ export class ObjectPeer {
     return join(this.#directory, 'objects');
   }
 
-  /** Connects to the cluster of an operator; returns where others find this PoP. */
+  /** Joins the cluster of an operator. Returns the addresses of this PoP. */
   async join(operatorKey: string, bootstrap: readonly string[]): Promise<readonly string[]> {
     const key = createPrivateKey(operatorKey);
     const cluster = { operatorKey: rawPublicKey(key), name: 'bench', generation: 1 };
@@ -66,7 +66,7 @@ export class ObjectPeer {
     return network.addresses();
   }
 
-  /** Makes responses of 1 to 10 KB, and the same bodies as files. */
+  /** Creates responses of 1 to 10 KB, and files with the same bodies. */
   async create(count: number): Promise<void> {
     const store = await this.#open();
     for (let folder = 0; folder * 1_000 < count; folder += 1)
@@ -115,7 +115,7 @@ export class ObjectPeer {
     };
   }
 
-  /** Fetches the first `count` responses, checks and stores them; fails unless all have come. */
+  /** Fetches, verifies and stores the first `count` responses. Throws if one is missing. */
   async fetch(count: number): Promise<void> {
     const store = await this.#open();
     const { streams, peers } = this.#network!;
@@ -126,9 +126,8 @@ export class ObjectPeer {
       while (next < count) {
         const key16 = this.#keys[next++]!;
         const { replica, body } = (await requests.send(holder, { key16, variant: undefined }))!;
-        if (typeof body === 'string' || chunkHashOf(body) !== replica.content)
-          throw new Error('another content');
-        if (key16Of(replica.key, SITE.secret) !== key16) throw new Error('another resource');
+        if (typeof body === 'string' || chunkHashOf(body) !== replica.content) throw new Error('wrong body');
+        if (key16Of(replica.key, SITE.secret) !== key16) throw new Error('wrong resource');
         await store.put(key16, REPLICA_RECORD.encode({ ...replica, key16, source: 'plan' }), body);
       }
     };

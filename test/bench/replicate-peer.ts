@@ -11,11 +11,11 @@ import { startEdge } from '../edge-under-test.ts';
 import { manifestAt, openTransferPop, pull } from '../integration/transfer/pop.ts';
 import { ObjectPeer } from './replicate-objects.ts';
 
-/** One PoP of the bench `replicate` in a process of its own: it answers each message of the parent with one. */
+/** One PoP of the benchmark `replicate`, in its own process. It replies to each message of its parent. */
 const pop = await openTransferPop(Number(process.argv[2]));
 const plainFile = join(pop.directory, 'plain');
 
-/** The reference: the file as it is over TLS, hashed and written by the receiver. */
+/** The reference: a plain file over TLS, which the receiver hashes and writes. */
 const plain = createServer(
   { cert: pop.certificate.certificate, key: pop.certificate.key, minVersion: 'TLSv1.3' },
   (socket) => {
@@ -50,7 +50,7 @@ const orders = {
   fetchObjects: (count: number) => objects.fetch(count),
   serveTar: () => objects.serveTar(),
   receiveTar: (port: number) => objects.receiveTar(port),
-  /** Makes a content, and the same bytes for the reference. */
+  /** Creates a blob, and a file with the same bytes for the reference. */
   async content(bytes: number): Promise<Manifest> {
     const random = seededRandom(bytes);
     const body = Buffer.alloc(bytes);
@@ -62,15 +62,15 @@ const orders = {
     pop.transfers.admit(peer, { fingerprint, addresses: [`/ip4/127.0.0.1/tcp/${port}`] });
   },
   permit: async (peer: PopId, hash: BlobHash): Promise<string> => pop.transfers.permit(peer, hash),
-  /** Fetches a content, makes it durable, and forgets it. */
+  /** Fetches a blob, syncs it to disk, and deletes it. */
   async fetch(peer: PopId, token: string, manifest: Manifest): Promise<void> {
     await pull(pop, peer, token, manifest);
     await pop.blobs.delete(manifest.hash);
   },
   plain: receivePlain,
-  /** Serves clients beside the transfers; returns the port. */
+  /** Starts an edge, to serve clients during transfers. Returns its port. */
   edge: async (origin: string): Promise<number> => (await startEdge({ origin })).port,
-  /** Processor time so far, s. */
+  /** Returns the CPU seconds used so far. */
   async cpu(): Promise<number> {
     const { user, system } = process.cpuUsage();
     return (user + system) / 1e6;

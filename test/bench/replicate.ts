@@ -8,14 +8,14 @@ import { median, say } from './processes.ts';
 import type { Orders } from './replicate-peer.ts';
 
 /**
- * One content between two PoPs in processes of their own on loopback, received, verified and made durable, against a
- * plain TLS socket whose receiver computes SHA-256 and writes to disk. Rounds alternate, because others use the machine
- * too. MB are 10⁶ bytes.
+ * Measures the transfer of one blob between two processes on loopback, including verification and fsync. The reference
+ * is a plain TLS socket whose receiver computes SHA-256 and writes to disk. Rounds alternate, so that other load
+ * affects both alike. 1 MB is 10⁶ bytes.
  */
 
 const CONTENT_BYTES = 256 << 20;
 const ROUNDS = Number(process.env.REPLICATE_ROUNDS ?? 5);
-/** Small responses, and how often they are moved. */
+/** Number of small responses per round. */
 const OBJECTS = Number(process.env.REPLICATE_OBJECTS ?? 100_000);
 const OBJECT_ROUNDS = 3;
 /** Client requests for each measured latency. */
@@ -56,7 +56,7 @@ class PeerProcess {
   }
 }
 
-/** Rate and processor time of one way to move the content. */
+/** Rate of one transfer (MB/s), and CPU seconds per GB at both ends. */
 interface Sample {
   readonly rate: number;
   readonly receiver: number;
@@ -84,7 +84,7 @@ export async function run(_options: { json: boolean }) {
       const cpu = [await receiver.order('cpu'), await sender.order('cpu')] as const;
       return { rate, receiver: perGB(cpu[0] - before[0]), sender: perGB(cpu[1] - before[1]) };
     };
-    // So that neither is still being compiled.
+    // Warm up the JIT compiler.
     for (const warmUp of [fetch, plain, fetch, plain]) await warmUp();
     const samples: { readonly ours: Sample; readonly peer: Sample }[] = [];
     for (let round = 0; round < ROUNDS; round += 1)
@@ -110,7 +110,7 @@ export async function run(_options: { json: boolean }) {
   }
 }
 
-/** Small responses a second, against files that tar extracts. */
+/** Measures small responses copied per second, compared with tar over TLS. */
 async function smallObjects(sender: PeerProcess, receiver: PeerProcess) {
   const { privateKey } = generateKeyPairSync('ed25519');
   const operatorKey = privateKey.export({ format: 'pem', type: 'pkcs8' }).toString();
@@ -135,7 +135,7 @@ async function smallObjects(sender: PeerProcess, receiver: PeerProcess) {
   };
 }
 
-/** Median latency of small hits at the receiving PoP, idle and while it fetches contents, in alternating rounds. */
+/** Measures the median latency of small hits at the receiving PoP, alternately idle and during transfers. */
 async function latencies(receiver: PeerProcess, fetch: () => Promise<void>) {
   const origin = createServer((_, response) => {
     response.writeHead(200, { 'cache-control': 'max-age=3600' }).end(Buffer.alloc(1_000, 'a'));

@@ -3,23 +3,23 @@ import { decideHeights, type Heights } from './wide-area/heights.ts';
 import { ROUND_TRIPS, readRoundTrips } from './wide-area/round-trips.ts';
 
 /**
- * Agreement among PoPs all over the world, simulated: the real machines and forecasts on virtual time, over links with
- * the delays of a table of round trips between countries derived from RIPE Atlas pings (which the repository does not
- * hold). PoPs are dealt to its countries in turn. Connections are those that the daemons' redialling makes: to all up
- * to 64 PoPs, above that to some 40, and to any other when something is to be sent to it. Gossip goes along meshes as
- * gossipsub forms them, and every copy is counted, as are its advertisements. Streams go straight.
+ * Simulates agreement among PoPs worldwide, with the real state machines on virtual time. PoPs are assigned to
+ * countries in rotation, and delays come from RIPE Atlas pings (`ROUND_TRIPS`, not in the repository).
+ *
+ * The topology is the daemon's: a full mesh up to 64 PoPs, otherwise about 40 peers and further connections on demand.
+ * Gossip follows gossipsub meshes, and every copy and advertisement is counted. Streams are direct.
  */
 
-/** Heights before those that are measured: the first states know nothing, so that all is new in them. */
+/** Number of initial heights that are not measured, because all resources are new in them. */
 const WARM_UP = 3;
 const SIZES = [
   { pops: 30, heights: 6 },
   { pops: 100, heights: 4 },
   { pops: 300, heights: 3 },
 ];
-/** `SCALE_POPS=30,100` measures those sizes alone. */
+/** `SCALE_POPS=30,100` measures only those cluster sizes. */
 const ONLY = process.env.SCALE_POPS?.split(',').map(Number);
-/** What one thread takes for a gossip message and for a further copy of one, ms, as `agree` measures it. */
+/** CPU time for a new gossip message and for a duplicate, as measured by the benchmark `agree`. */
 const SERVICE = { firstMs: 0.4, copyMs: 0.1 };
 
 export async function run({ json }: { json: boolean }) {
@@ -30,7 +30,13 @@ export async function run({ json }: { json: boolean }) {
   for (const { pops, heights } of SIZES.filter((size) => ONLY?.includes(size.pops) ?? true)) {
     for (const committees of [true, false]) {
       const row = decideHeights({
-        ...{ trips, pops, heights, committees, seed: pops, warmUp: WARM_UP, service: SERVICE },
+        trips,
+        pops,
+        heights,
+        committees,
+        seed: pops,
+        warmUp: WARM_UP,
+        service: SERVICE,
       });
       rows.push(row);
       if (!json) print(row, rows.length === 1);
@@ -40,7 +46,7 @@ export async function run({ json }: { json: boolean }) {
   const largest = rows.findLast(({ committees }) => committees)!;
   return {
     name: 'scale',
-    unit: `bytes a PoP sends and receives an epoch to agree, ${largest.pops} PoPs simulated`,
+    unit: `bytes of agreement sent and received per PoP and epoch, ${largest.pops} PoPs simulated`,
     ours: Math.round(largest.agreeBytes),
     peer: Math.round(largest.summaryBytes),
     ratio: Math.round(100 * largest.ratio) / 100,
@@ -58,7 +64,7 @@ const rounded = (row: Heights) =>
   );
 
 const HEAD = [
-  ...['PoPs', 'committees', 'p50, p99 from window end', 'gossip said, copies heard', 'on streams'],
+  ...['PoPs', 'committees', 'p50, p99 from window end', 'gossip sent, copies received', 'on streams'],
   ...['body', 'bytes (all ECHOs plain, all compact)', 'summaries', 'ratio', 'links, mesh'],
 ];
 

@@ -21,7 +21,7 @@ const BODY = randomBytes(1_000);
 const OBJECT_BYTES = RECORD.length + BODY.length;
 /** Budget for each object: its header and padding, and room for the cleaner. */
 const BUDGET_PER_OBJECT = 1_650;
-/** Requests that are handled at the same time. */
+/** Number of concurrent operations. */
 const CONCURRENCY = 64;
 const READS = 200_000;
 const DELETIONS = 100_000;
@@ -29,7 +29,7 @@ const PEER_OBJECTS = 100_000;
 
 const random = seededRandom(1);
 
-/** Spreads like a hash, because the table relies on it. */
+/** Returns a uniformly distributed key, as the hash table requires. */
 function keyOf(n: number): Key16 {
   let word = n + 1;
   let key = '';
@@ -60,7 +60,7 @@ async function each(from: number, to: number, work: (n: number) => Promise<unkno
 
 interface Measurement {
   readonly perSecond: number;
-  /** Processor time for each operation, which other programs disturb least. */
+  /** CPU time per operation, µs, which depends least on other load. */
   readonly cpuUs: number;
   readonly stallMs: number;
   readonly writtenBytes: number;
@@ -94,7 +94,7 @@ async function privateBytes(): Promise<number> {
   return 1024 * ((await field(file, 'Private_Dirty')) + (await field(file, 'Private_Clean')));
 }
 
-/** Stores/s of LevelDB, which would need no code of our own. */
+/** Measures the reference: stores per second with LevelDB. */
 async function levelStores(directory: string): Promise<number> {
   const database = await openLevel(directory, { log: silentLog, metrics: new CountingMetrics() });
   const spec: TableSpec<Uint8Array> = { name: 'learned', encode: (value) => value, decode: (bytes) => bytes };
@@ -107,7 +107,7 @@ async function levelStores(directory: string): Promise<number> {
   return perSecond;
 }
 
-/** The store of responses up to 64 KiB, when it is full: each new object evicts an old one. */
+/** Measures the store for responses up to 64 KiB when it is full, so that each new object evicts an old one. */
 export async function run(_options: { json: boolean }) {
   const directory = await mkdtemp(join(tmpdir(), 'presage-bench-'));
   try {

@@ -20,7 +20,7 @@ const POPS = 5;
 /** Time after which each resource of a renamed log gets another URL, ms. */
 const RENAMED_MS = 12 * 3_600_000;
 
-/** Gives each URL a new name every 12 hours, at a time of its own, so that old counts say nothing. */
+/** Renames each URL every 12 hours, at staggered times, so that old request counts become useless. */
 const renamed = (url: string, at: number): string =>
   `${url} ${Math.floor(at / RENAMED_MS + hash32(url) / 2 ** 32)}`;
 

@@ -4,19 +4,19 @@ import { seededRandom } from '../../protocol/ports/random.ts';
 import { Mutation } from './mutation.ts';
 import type { Target } from './target.ts';
 
-/** What a decoder may take for any input, and for each KiB of it: some hundred times what it takes. */
+/** Time limit of a decoder: a base, plus an amount per KiB of input. Normal times are over 100 times shorter. */
 const TIME_MS = 50;
 const TIME_MS_PER_KIB = 4;
-/** What a decoder may allocate for any input, and for each byte of it. */
+/** Allocation limit of a decoder: a base, plus an amount per byte of input. */
 const HEAP_BYTES = 8 << 20;
 const HEAP_BYTES_PER_BYTE = 500;
-/** A machine under load, or the collector, may be to blame: what seems too much is measured so often again. */
+/** Number of repeated measurements after a limit is exceeded, to rule out machine load and garbage collection. */
 const MEASURED_AGAIN = 7;
 
 export interface Finding {
   readonly target: string;
   readonly what: string;
-  /** The input in hex, cut at 4 KiB. */
+  /** The first 4 KiB of the input, in hex. */
   readonly input: string;
   readonly bytes: number;
 }
@@ -24,11 +24,11 @@ export interface Finding {
 export interface Report {
   readonly target: string;
   readonly inputs: number;
-  /** Inputs that decoded. */
+  /** Number of inputs that were decoded. */
   readonly accepted: number;
-  /** Refusals by code. */
+  /** Number of rejected inputs, by error code. */
   readonly refused: Readonly<Record<string, number>>;
-  /** Different outcomes, which is how far the inputs reach into the decoder. */
+  /** Number of distinct outcomes, a rough measure of coverage. */
   readonly outcomes: number;
   readonly slowestMs: number;
   readonly findings: readonly Finding[];
@@ -37,11 +37,11 @@ export interface Report {
 export interface FuzzOptions {
   readonly inputs: number;
   readonly seed: number;
-  /** Hears of every input before it is decoded, so that one that never ends is known. */
+  /** Called with each input before it is decoded, to identify one that makes the decoder hang. */
   readonly begin?: (input: Uint8Array) => void;
 }
 
-/** Findings of one target after which there is nothing new to learn. */
+/** Number of findings after which fuzzing of a target stops. */
 const FINDINGS_MAX = 5;
 
 type Outcome = { readonly signature: string; readonly code: string | undefined; readonly failure?: string };
@@ -76,7 +76,7 @@ const heapBytes = (): number => {
   return heap + external;
 };
 
-/** The least time of several runs, which others on the machine only lengthen, and the median of what they allocate. */
+/** Returns the minimum time and the median allocation of several runs. Other load can only add time. */
 async function measure(target: Target, input: Uint8Array): Promise<{ tookMs: number; bytes: number }> {
   let tookMs = Number.POSITIVE_INFINITY;
   const grew: number[] = [];
@@ -92,8 +92,8 @@ async function measure(target: Target, input: Uint8Array): Promise<{ tookMs: num
 }
 
 /**
- * Gives a decoder `inputs` inputs that follow from `seed`. It must answer each or fail with a `PresageError`, within
- * a time and an allocation that the length of the input bounds. Inputs with outcomes that are new are made more of.
+ * Feeds a decoder `inputs` inputs derived from `seed`. It must return or throw a `PresageError`, within limits on time
+ * and allocation. Inputs with a new outcome are kept for further mutation.
  */
 export async function fuzz(target: Target, options: FuzzOptions): Promise<Report> {
   const mutation = new Mutation(target, seededRandom((options.seed ^ hash(target.name)) >>> 0));

@@ -7,11 +7,11 @@ import type { Finding, Report } from './engine.ts';
 import { TARGETS } from './targets.ts';
 import type { WorkerReport, WorkerRequest } from './worker.ts';
 
-/** A decoder's process gets this much memory, and no more: whoever needs it all is found. */
+/** Heap limit of a worker process, so that runaway allocation becomes a finding. */
 const HEAP_MIB = 512;
-/** A thousand inputs that take longer than this hold one that hangs. */
+/** Timeout for 1,000 inputs, after which the decoder counts as hung. */
 const HANG_MS = 180_000;
-/** Reports of one target are asked for in parts, so that little is lost with a process. */
+/** Maximum number of inputs per worker process, so that a crash loses few results. */
 const PART = 250_000;
 
 const { values } = parseArgs({
@@ -25,7 +25,7 @@ const { values } = parseArgs({
 const firstSeed = Number(values.seed);
 const chosen = TARGETS.filter(({ name }) => values.target?.includes(name) ?? true);
 if (chosen.length === 0) {
-  process.stderr.write(`no such target; there are: ${TARGETS.map(({ name }) => name).join(', ')}\n`);
+  process.stderr.write(`unknown target; choose one of: ${TARGETS.map(({ name }) => name).join(', ')}\n`);
   process.exit(2);
 }
 
@@ -33,7 +33,7 @@ let worker: ChildProcess | undefined;
 process.on('exit', () => worker?.kill('SIGKILL'));
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => process.exit(130));
 
-/** Runs an order in a process of its own; gives its report, or how far it came and how it ended. */
+/** Runs a request in a worker process. Returns its report or, if it died, its progress and the cause. */
 function run(order: WorkerRequest): Promise<Report | { readonly from: number; readonly how: string }> {
   const child = fork(join(import.meta.dirname, 'worker.ts'), {
     execArgv: [`--max-old-space-size=${HEAP_MIB}`],
@@ -65,7 +65,7 @@ function run(order: WorkerRequest): Promise<Report | { readonly from: number; re
   });
 }
 
-/** As `run`; a process that was lost is a finding, and the input that it was lost over is looked for. */
+/** Like `run`, but if the worker dies, repeats the run to find the responsible input. */
 async function part(target: string, inputs: number, seed: number): Promise<Report> {
   const outcome = await run({ target, inputs, seed });
   if (!('how' in outcome)) return outcome;

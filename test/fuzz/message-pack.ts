@@ -7,7 +7,7 @@ const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, int64AsTyp
 const below = (random: Random, limit: number): number => Math.floor(random.float() * limit);
 const pick = <T>(random: Random, list: readonly T[]): T => list[below(random, list.length)]!;
 
-/** Values that are at the edge of something. */
+/** Boundary values. */
 const EDGES: readonly unknown[] = [
   ...[0, 1, -1, 2, 15, 16, 31, 32, 127, 128, 255, 256, 0x7fff, 0xffff, 0x10000, 0x7fff_ffff, 0x8000_0000],
   ...[0xffff_ffff, 2 ** 32, 2 ** 47, 2 ** 53 - 1, 2 ** 53, -(2 ** 53), 2 ** 63, 1e308, -0.5, 0.1],
@@ -23,7 +23,7 @@ function leaf(random: Random): unknown {
   return copyOf(pick(random, EDGES), 1);
 }
 
-/** Any plain data, nested a little. */
+/** Returns a random value, nested up to `depth` levels. */
 export function anything(random: Random, depth = 4): unknown {
   if (depth === 0 || random.float() < 0.4) return leaf(random);
   const length = below(random, random.float() < 0.05 ? 200 : 8);
@@ -33,7 +33,7 @@ export function anything(random: Random, depth = 4): unknown {
 
 const isNode = (value: unknown): value is unknown[] => Array.isArray(value);
 
-/** All arrays of a tree, the root among them. */
+/** Returns the arrays of a tree, including the root, up to about 500. */
 function nodes(value: unknown, found: unknown[][] = []): unknown[][] {
   if (!isNode(value) || found.length > 500) return found;
   found.push(value);
@@ -41,7 +41,7 @@ function nodes(value: unknown, found: unknown[][] = []): unknown[][] {
   return found;
 }
 
-/** A copy, so that no tree holds itself. */
+/** Copies nested arrays, so that edits cannot create cycles. */
 function copyOf(value: unknown, depth: number): unknown {
   if (!isNode(value)) return value;
   return depth === 0 ? [] : value.map((child) => copyOf(child, depth - 1));
@@ -61,7 +61,7 @@ function edit(random: Random, list: unknown[], all: readonly unknown[][]): void 
       if (at < list.length) list[at] = anything(random, 2);
       break;
     case 3:
-      // The same again, once or many times: duplicates, and more than a limit.
+      // Repeat an element, to test duplicates and length limits.
       list.splice(at, 0, ...new Array<unknown>(random.float() < 0.1 ? 300 : 1).fill(copyOf(there, 6)));
       break;
     case 4:
@@ -84,7 +84,7 @@ function edit(random: Random, list: unknown[], all: readonly unknown[][]): void 
   }
 }
 
-/** A valid message with its structure changed: still MessagePack, no longer quite what it was. */
+/** Changes the structure of a message. The result is still valid MessagePack. */
 export function mutateMessage(random: Random, input: Uint8Array): Uint8Array {
   let tree: unknown;
   try {
@@ -105,7 +105,7 @@ export function mutateMessage(random: Random, input: Uint8Array): Uint8Array {
   }
 }
 
-/** Bytes that begin as MessagePack does and promise what they do not hold. */
+/** Returns random MessagePack tags, with lengths that do not match the data. */
 export function rawMessage(random: Random): Uint8Array {
   const parts: number[] = [];
   for (let tokens = 1 + below(random, 12); tokens > 0; tokens -= 1) {

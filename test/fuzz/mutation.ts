@@ -6,7 +6,7 @@ import { bytesOf, type Target } from './target.ts';
 const below = (random: Random, limit: number): number => Math.floor(random.float() * limit);
 const pick = <T>(random: Random, list: readonly T[]): T => list[below(random, list.length)]!;
 
-/** Characters and words at which parsers of text stumble. */
+/** Tokens that often break text parsers. */
 const WORDS = [
   ...[
     ' ',
@@ -69,7 +69,7 @@ const WORDS = [
 
 const concat = (parts: readonly Uint8Array[]): Uint8Array => new Uint8Array(Buffer.concat(parts));
 
-/** A slice of an input. */
+/** Returns a random slice of up to 64 bytes. */
 function cut(random: Random, input: Uint8Array): Uint8Array {
   const from = below(random, input.length + 1);
   return input.subarray(from, from + 1 + below(random, Math.min(64, input.length + 1)));
@@ -101,7 +101,7 @@ function editBytes(random: Random, input: Uint8Array, words: readonly string[]):
     case 5:
       return concat([head, cut(random, input), tail]);
     case 6: {
-      // Two or four bytes of a length that is too much, or nothing.
+      // Overwrite a possible length field with zero or a huge value.
       const width = pick(random, [2, 4]);
       return concat([head, new Uint8Array(width).fill(pick(random, [0, 0xff, 0x7f])), tail.subarray(width)]);
     }
@@ -116,7 +116,7 @@ function editBytes(random: Random, input: Uint8Array, words: readonly string[]):
   }
 }
 
-/** One pattern over and over, up to the largest input: what takes too long shows here. */
+/** Repeats a pattern up to the size limit, to expose superlinear running times. */
 function swell(random: Random, input: Uint8Array, words: readonly string[], limit: number): Uint8Array {
   const at = below(random, input.length + 1);
   const unit = random.float() < 0.5 ? bytesOf(pick(random, words)) : cut(random, input);
@@ -129,7 +129,7 @@ function swell(random: Random, input: Uint8Array, words: readonly string[], limi
   ]);
 }
 
-/** Inputs of one target, made of its seeds and of what was interesting so far. */
+/** Generates inputs for one target by mutating its seeds and earlier inputs with new outcomes. */
 export class Mutation {
   readonly #random: Random;
   readonly #target: Target;
@@ -149,7 +149,7 @@ export class Mutation {
     return this.#pool.length;
   }
 
-  /** To be made more of: an input that came to an outcome which no other has had. */
+  /** Adds an input to the corpus. */
   keep(input: Uint8Array): void {
     if (this.#pool.length < 4_096 && input.length <= 8_192) this.#pool.push(input);
   }
@@ -157,7 +157,7 @@ export class Mutation {
   next(): Uint8Array {
     const random = this.#random;
     const chance = random.float();
-    // The seeds count as much as all that was found since.
+    // Start from a valid seed half of the time, however large the corpus grows.
     const pool = random.float() < 0.5 ? this.#target.seeds : this.#pool;
     const from = pool.length === 0 ? new Uint8Array(0) : pick(random, pool);
     if (chance < 0.002) return swell(random, from, this.#words, this.#limit);

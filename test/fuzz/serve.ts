@@ -14,17 +14,15 @@ import { mustHold } from './target.ts';
 
 const KEY = 'shop.example/a' as ResourceKey;
 const BODY = Buffer.from('body');
-/** Turns of the event loop within which a response is complete, unless it never will be. */
+/** Number of event loop turns after which an incomplete response counts as hung. */
 const TURNS_MAX = 1_000;
 
 const site: Site = {
-  ...{
-    id: 'shop' as SiteId,
-    hosts: ['*'],
-    origin: 'http://origin',
-    secret: new Uint8Array(32),
-    allow: ['*'],
-  },
+  id: 'shop' as SiteId,
+  hosts: ['*'],
+  origin: 'http://origin',
+  secret: new Uint8Array(32),
+  allow: ['*'],
   normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
   ...{ private: false, shield: 'off', cutOff: 'serve-stale' },
 };
@@ -48,7 +46,7 @@ const edge = new Edge(
   },
 );
 
-/** Has the edge answer a client from a decoded replica, whose metadata must be fit to be sent as it is. */
+/** Serves a decoded replica through the edge, to check that its metadata is safe to send. */
 export async function serve({ status, headers }: Pick<Replica, 'status' | 'headers'>): Promise<void> {
   const names = varyNames(headers);
   const stored = await index.store(index.begin(KEY, key16Of(KEY, site.secret), site.id), {

@@ -1,23 +1,23 @@
-/** What a decoder's input looks like, which decides how it is mutated. */
+/** Input format of a decoder, which selects the mutations. */
 export type Shape = 'messagepack' | 'text' | 'bytes';
 
-/** One decoder that reads from outside. */
+/** A decoder of untrusted input. */
 export interface Target {
   readonly name: string;
   readonly shape: Shape;
-  /** Valid inputs, from which all others are made. */
+  /** Valid inputs, from which all others are derived. */
   readonly seeds: readonly Uint8Array[];
-  /** Words of its grammar that are put into text. */
+  /** Tokens of the format, which mutations insert. */
   readonly words?: readonly string[];
-  /** Bytes of the largest input that is tried. Default 4,096; real limits above that are tried now and then. */
+  /** Maximum size of a generated input, by default 4,096 bytes. */
   readonly maxBytes?: number;
-  /** Of the inputs of a run, beside those of others. Default 1; less where each costs a signature or a file. */
+  /** Relative number of inputs, by default 1. Use less if each input costs a signature or a file. */
   readonly share?: number;
-  /** Decodes, and checks what must hold of the result. Throws what the decoder throws, or a `Violation`. */
+  /** Decodes an input and checks the result. Throws the error of the decoder, or a `Violation`. */
   run(input: Uint8Array): unknown;
 }
 
-/** Something that must hold of what a decoder gives, and does not. */
+/** A decoded value violates an invariant. */
 export class Violation extends Error {
   override readonly name = 'Violation';
 }
@@ -26,7 +26,7 @@ export function mustHold(holds: boolean, what: string): void {
   if (!holds) throw new Violation(what);
 }
 
-/** A decoder with its encoder: what was decoded, encoded and decoded again is the same, byte for byte. */
+/** Returns a check that a decoded value encodes to the same bytes after another round trip. */
 export function roundTrip<T>(
   decode: (input: Uint8Array) => T,
   encode: (value: T) => Uint8Array,
@@ -37,7 +37,7 @@ export function roundTrip<T>(
     mustHold(before.equals(input), 'the decoder has changed its input');
     const once = encode(value);
     const twice = encode(decode(once));
-    mustHold(Buffer.from(once).equals(twice), 'what was decoded encodes in two ways');
+    mustHold(Buffer.from(once).equals(twice), 'the encoding changes after a round trip');
   };
 }
 

@@ -7,7 +7,7 @@ import { signedTargets } from './targets/signed.ts';
 import { storedTargets } from './targets/stored.ts';
 import { wireTargets } from './targets/wire.ts';
 
-/** Every decoder that reads what others wrote. */
+/** All decoders of untrusted input. */
 export const TARGETS: readonly Target[] = [
   ...wireTargets,
   ...signedTargets,

@@ -2,12 +2,12 @@ import { writeFileSync } from 'node:fs';
 import { fuzz, type Report } from './engine.ts';
 import { TARGETS } from './targets.ts';
 
-/** What a process of its own is told to do, so that a decoder that takes all memory takes only this process along. */
+/** A job for a worker process. Workers isolate the fuzzer from decoders that hang or exhaust memory. */
 export interface WorkerRequest {
   readonly target: string;
   readonly inputs: number;
   readonly seed: number;
-  /** From this input on, each is written to a file before it is decoded: the last one is what killed the process. */
+  /** Writes each input from number `from` on to `file` before decoding it, to capture one that kills the process. */
   readonly trace?: { readonly from: number; readonly file: string };
 }
 export type WorkerReport =
@@ -17,7 +17,7 @@ const PROGRESS_EVERY = 1_000;
 
 const say = (word: WorkerReport) => process.send?.(word);
 process.on('message', async ({ target, inputs, seed, trace }: WorkerRequest) => {
-  // Traces are made for every refusal and looked at for defects alone.
+  // Every rejected input creates a stack trace, so short traces save time.
   Error.stackTraceLimit = 6;
   let count = 0;
   const begin = (input: Uint8Array) => {

@@ -4,15 +4,15 @@ import { readFaults, runClusters } from './cluster/run.ts';
 
 const HELP = `npm run sim -- [options]
 
-Plays seeds on virtual time and prints those that fail, with the command that plays them again.
+Simulates one cluster per seed on virtual time. Prints each failed seed with a command that reproduces it.
 
-  --seeds N      how many (1000)
-  --from N       the first of them (1)
-  --pops N       the size of the cluster, instead of the one that the seed draws
-  --faults LIST  what may go wrong, with commas between, or none, instead of what the seed draws
-  --world NAME   cluster: whole PoPs, all that the daemon runs; agreement: that machine alone, under attacks (cluster)
-  --workers N    processes (one a core)
-  --verbose      a line of JSON for each seed, and the logs of what failed
+  --seeds N      Number of seeds (default: 1000)
+  --from N       First seed (default: 1)
+  --pops N       Cluster size (default: drawn from the seed)
+  --faults LIST  Comma-separated faults, or none (default: drawn from the seed)
+  --world NAME   Scope: cluster for whole PoPs (default), or agreement for that protocol under attack
+  --workers N    Number of processes (default: one per core)
+  --verbose      Print a line of JSON per seed, and the logs of failed seeds
 `;
 
 const { values } = parseArgs({
@@ -34,7 +34,7 @@ const fail = (what: string): never => {
 };
 const number = (name: string, text: string): number => {
   const value = Number(text);
-  return Number.isSafeInteger(value) && value > 0 ? value : fail(`--${name} is a whole number above 0`);
+  return Number.isSafeInteger(value) && value > 0 ? value : fail(`--${name} must be a positive integer`);
 };
 const optional = (name: 'pops' | 'workers') =>
   values[name] === undefined ? undefined : number(name, values[name]);
@@ -59,4 +59,4 @@ else if (values.world === 'cluster') {
   }
   const failed = await runClusters({ ...options, faults, workers: optional('workers') });
   process.exitCode = failed > 0 ? 1 : 0;
-} else fail('--world is cluster or agreement');
+} else fail('--world must be cluster or agreement');

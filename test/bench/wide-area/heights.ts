@@ -24,44 +24,44 @@ import { SharedForecasts } from './shared-forecasts.ts';
 import { type Service, type Traffic, WideNetwork } from './wide-network.ts';
 
 const EPOCH_MS = 30_000;
-/** From the end of the window to the beat: as long as the others' summaries are waited for. */
+/** Time that PoPs wait for summaries after the end of a window, before they propose. */
 const GRACE_MS = 2_000;
-/** How far the beats of PoPs lie apart: clocks kept by NTP, and forecasts that take longer here than there. */
+/** Spread of the times at which PoPs propose, caused by clock skew and forecasting time. */
 const BEAT_SPREAD_MS = 50;
-/** An fsync. */
+/** Duration of an fsync. */
 const DISK = { minMs: 2, maxMs: 10 };
-/** Longest time that a height may take, virtual. */
-const PATIENCE_MS = 120_000;
+/** Timeout for one height, virtual ms. */
+const TIMEOUT_MS = 120_000;
 
 export interface HeightsOptions {
   readonly trips: RoundTrips;
   readonly pops: number;
   readonly seed: number;
   readonly committees: boolean;
-  /** Heights before those that are measured, in which all that is proposed is new. */
+  /** Number of initial heights that are not measured, because all resources are new in them. */
   readonly warmUp: number;
   readonly heights: number;
   readonly service: Service;
 }
 
-/** Of the heights that were measured; bytes are those that a PoP sends and receives in one epoch. */
+/** Results of the measured heights. Traffic is in bytes sent and received per PoP and epoch. */
 export interface Heights {
   readonly pops: number;
   readonly committees: boolean;
-  /** From the end of the window to each PoP's decision, the wait for summaries included, ms. */
+  /** Time from the end of the window to a PoP's decision, including the wait for summaries. */
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** From the end of the window until the last PoP has the last summary. */
+  /** Time from the end of the window until all PoPs have all summaries. */
   readonly summariesMs: number;
   readonly slowestPathMs: number;
   readonly included: number;
-  /** Gossip messages that a PoP publishes, copies of any that reach it, and messages on streams that it sends. */
+  /** Per PoP and height: gossip messages published, copies received, and stream messages sent. */
   readonly published: number;
   readonly copies: number;
   readonly direct: number;
   readonly bodyBytes: number;
   readonly agreeBytes: number;
-  /** The same if every ECHO named its ids, and if none that is not said again did. */
+  /** Value of `agreeBytes` if all gossiped ECHOs were plain, or all compact. */
   readonly plainBytes: number;
   readonly compactBytes: number;
   readonly summaryBytes: number;
@@ -70,7 +70,7 @@ export interface Heights {
   readonly meshDegree: number;
 }
 
-/** Sees when each PoP decides. */
+/** A witness that also records when each PoP decides. */
 class Watch extends Witness {
   readonly times = new Map<PopId, number>();
   included = 0;
@@ -89,13 +89,13 @@ class Watch extends Witness {
   }
 }
 
-/** BODY messages of one height, each kept once: what is the same at all PoPs need not be in memory for each of them. */
+/** Deduplicates the BODY messages of one height, to save memory. */
 class SameBodies {
   readonly #sent = new Map<string, Uint8Array>();
 
   same(bytes: Uint8Array): Uint8Array {
     if (bytes[1] !== BODY) return bytes;
-    // The head and the id.
+    // The first 36 bytes contain the header and the id.
     const name = Buffer.from(bytes.subarray(0, 36)).toString('hex');
     const known = this.#sent.get(name) ?? bytes;
     this.#sent.set(name, known);
@@ -106,10 +106,10 @@ class SameBodies {
     this.#sent.clear();
   }
 }
-/** The kind of a BODY message, which follows the head of the array. */
+/** Type code of a BODY message, which follows the array header. */
 const BODY = 6;
 
-/** The bytes of a message with ECHOs as they are, all plain, and all compact. */
+/** Returns the size of a message with plain ECHOs and with compact ECHOs. */
 function forms(message: AgreementMessage, said: number): readonly [plain: number, compact: number] {
   if (message.kind === 'echo') {
     const { height, echoes } = message;
@@ -127,13 +127,17 @@ function forms(message: AgreementMessage, said: number): readonly [plain: number
 }
 
 /**
- * A cluster of real machines, with real forecasts as what they agree on, on a wide-area network: decides some heights
- * and tells how long that took and what it cost. Fails if two PoPs decide differently or one does not decide.
+ * Runs the real agreement on a simulated wide-area network, and returns its latency and traffic. Throws if two PoPs
+ * decide differently, or if one does not decide.
  */
 export function decideHeights(options: HeightsOptions): Heights {
   const { trips, pops, seed, committees, warmUp, heights, service } = options;
   const world = new AgreementWorld(seed, () => ({
-    ...{ loss: 0, duplicates: 0, minMs: 0, maxMs: 0, stragglers: 0 },
+    loss: 0,
+    duplicates: 0,
+    minMs: 0,
+    maxMs: 0,
+    stragglers: 0,
   }));
   const { clock } = world;
   const area = placePops(trips, pops, world.random);
@@ -214,14 +218,14 @@ export function decideHeights(options: HeightsOptions): Heights {
     bodies.clear();
     const height = watch.highest + 1;
     const done = () => watch.highest === height && watch.times.size === pops;
-    clock.run(PATIENCE_MS, done);
+    clock.run(TIMEOUT_MS, done);
     if (!done()) throw new Error(`height ${height} is decided by ${watch.times.size} of ${pops} PoPs`);
     if (epoch >= warmUp) {
       for (const time of watch.times.values()) delays.push(time - endOfWindow);
       lastSummaries.push(lastSummary - endOfWindow);
       included += watch.included / heights;
     }
-    // What was on its way when the last one decided belongs to this height too.
+    // Messages that are still in flight count toward this height.
     clock.run(Math.max(0, EPOCH_MS - (clock.now - endOfWindow)));
   }
 

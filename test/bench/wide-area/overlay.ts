@@ -2,21 +2,21 @@ import type { PopId } from '../../../protocol/ids.ts';
 import { Topology } from '../../../protocol/membership/topology.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 
-/** Degrees of a gossip mesh that gossipsub strives for, accepts at least, and accepts at most: its defaults. */
+/** Target, minimum and maximum degree of a mesh: the defaults of gossipsub. */
 const MESH = 6;
 const MESH_LOW = 4;
 const MESH_HIGH = 12;
-/** Of a mesh so many at least are peers that the PoP has dialled itself. */
+/** Minimum number of outbound connections in a mesh. */
 const MESH_DIALLED = 2;
 
-/** Who is connected to whom, and along which of the connections gossip flows. */
+/** Connections between PoPs, and the subset that carries gossip. */
 export interface Overlay {
-  /** Connections by PoP; grows where a PoP is dialled on demand. */
+  /** Peers of each PoP. Dialing on demand adds to them. */
   readonly links: readonly Set<number>[];
   readonly mesh: readonly ReadonlySet<number>[];
 }
 
-/** Connections as the daemons' redialling makes them: to all up to 64 PoPs, above that to those that a PoP chooses. */
+/** Returns the peers of each PoP in the daemon's topology. */
 export function linksOf(pops: readonly PopId[]): Set<number>[] {
   const links = Topology.among(pops);
   const indices = new Map(pops.map((pop, index) => [pop, index]));
@@ -24,9 +24,8 @@ export function linksOf(pops: readonly PopId[]): Set<number>[] {
 }
 
 /**
- * A mesh for one topic as gossipsub 1.2 forms it: whoever hears of a subscriber while its own mesh is low grafts it;
- * heartbeats then fill what is still low up to the degree aimed for, see to it that some in it were dialled from here,
- * and prune what is too high.
+ * Builds the mesh of one topic as gossipsub 1.2 does. A PoP grafts new subscribers while its degree is low. Heartbeats
+ * then fill small meshes, ensure enough outbound connections, and prune large meshes.
  */
 export function meshOf(links: readonly ReadonlySet<number>[], random: Random): Set<number>[] {
   const mesh = links.map(() => new Set<number>());
@@ -50,7 +49,7 @@ export function meshOf(links: readonly ReadonlySet<number>[], random: Random): S
         for (const to of more) join(from, to);
         changed ||= more.length > 0;
       }
-      // Of a pair that meets, the one with the lesser id dials.
+      // The PoP with the lower id dials.
       const dialled = [...own].filter((to) => from < to).length;
       const candidates = [...links[from]!].filter((to) => from < to && !own.has(to));
       const lacking = shuffled(candidates).slice(0, Math.max(0, MESH_DIALLED - dialled));
@@ -67,6 +66,5 @@ export function meshOf(links: readonly ReadonlySet<number>[], random: Random): S
   return mesh;
 }
 
-/** Of some sets, how many members they have on average. */
 export const meanSize = (sets: readonly ReadonlySet<number>[]): number =>
   sets.reduce((sum, { size }) => sum + size, 0) / sets.length;

@@ -20,11 +20,11 @@ import { linksOf, meshOf } from './overlay.ts';
 import { placePops, type RoundTrips } from './round-trips.ts';
 import { type Service, WideNetwork } from './wide-network.ts';
 
-/** An fsync. */
+/** Range of the duration of an fsync. */
 const DISK_MS = [2, 10] as const;
-/** From one purge to the next, long enough that they do not meet. */
+/** Interval between purges, long enough that they do not overlap. */
 const EVERY_MS = 3_000;
-/** For the first comparisons of knowledge. */
+/** Time for the initial reconciliation. */
 const SETTLE_MS = 20_000;
 
 export interface PurgesOptions {
@@ -35,11 +35,11 @@ export interface PurgesOptions {
   readonly service: Service;
 }
 
-/** How long purges took, ms, one figure a purge. */
+/** Latencies in ms, one value per purge. */
 export interface Purges {
-  /** From the order until it is in force at the last PoP. */
+  /** Time from the request until the last PoP has applied the purge. */
   readonly inForce: readonly number[];
-  /** From the order until the last PoP has acknowledged it. */
+  /** Time from the request until the last PoP has acknowledged the purge. */
   readonly acknowledged: readonly number[];
   readonly slowestPathMs: number;
 }
@@ -55,7 +55,7 @@ interface World {
   applied(id: string): void;
 }
 
-/** The machine of one PoP on a disk and a network of the simulation. */
+/** The notices machine of one PoP, with a simulated disk and network. */
 class Node {
   readonly #world: World;
   readonly #index: number;
@@ -111,12 +111,10 @@ class Node {
       }
       case 'publish':
         network.publish({
-          ...{
-            topic: 'notices',
-            from,
-            length: NOTICES_TOPIC.message.encode(effect.notices).length,
-            flood: true,
-          },
+          topic: 'notices',
+          from,
+          length: NOTICES_TOPIC.message.encode(effect.notices).length,
+          flood: true,
           heard: (to) => nodes[to]!.#hear(popOf(from), effect.notices),
         });
         return;
@@ -152,7 +150,7 @@ class Node {
 
   #hear(author: PopId, notices: readonly UnverifiedNotice[]): void {
     const { verdict, effects } = this.#machine.gossiped(author, notices, this.#world.clock.now);
-    if (verdict.verdict !== 'accept') throw new Error(`an honest purge was refused: ${verdict.code}`);
+    if (verdict.verdict !== 'accept') throw new Error(`an honest purge was rejected: ${verdict.code}`);
     for (const effect of effects) this.#carryOut(effect);
   }
 
@@ -164,8 +162,8 @@ class Node {
 }
 
 /**
- * Purges from one PoP after another, by the real machines on a wide-area network: flooded to all who are connected,
- * from hop to hop beyond, and pushed over streams. Fails if one does not come to all, or is not acknowledged by all.
+ * Issues purges from different PoPs, with the real state machines on a simulated wide-area network. Throws unless all
+ * PoPs apply and acknowledge each purge.
  */
 export function spreadPurges({ trips, pops, seed, purges, service }: PurgesOptions): Purges {
   const random = seededRandom(seed);
@@ -197,7 +195,7 @@ export function spreadPurges({ trips, pops, seed, purges, service }: PurgesOptio
     clock.run(EVERY_MS);
     const [all = []] = [...times.values()];
     if (times.size !== 1 || all.length !== pops || settledAt === undefined) {
-      throw new Error(`a purge is in force at ${all.length} of ${pops} PoPs`);
+      throw new Error(`a purge was applied at ${all.length} of ${pops} PoPs`);
     }
     inForce.push(Math.max(...all) - began);
     acknowledged.push(settledAt - began);

@@ -3,13 +3,13 @@ import { gunzipSync } from 'node:zlib';
 import type { Random } from '../../../protocol/ports/random.ts';
 
 /**
- * The table that wide-area figures are stated on, which the repository does not hold: round trips between countries as
- * derived from RIPE Atlas pings by input-output-hk/ouroboros-leios, `data/internet`.
+ * File with round trips between countries, which is not in the repository. It was derived from RIPE Atlas pings by
+ * input-output-hk/ouroboros-leios (`data/internet`).
  */
 export const ROUND_TRIPS = 'ripe-atlas-country-rtt.csv.gz';
-/** A pair of countries with fewer measurements than that counts as not measured. */
+/** Minimum number of measurements for a pair of countries to count. */
 const MEASUREMENTS_MIN = 100;
-/** Where the table could not tell which country a probe is in. */
+/** Codes for probes whose country is unknown. */
 const NO_COUNTRY: ReadonlySet<string> = new Set(['None', 'EU', '']);
 
 /** Mean round trips between countries, ms, for every pair of the countries listed, a country with itself included. */
@@ -19,9 +19,8 @@ export interface RoundTrips {
 }
 
 /**
- * Reads a table of round trips between countries as derived from RIPE Atlas pings: gzipped rows of
- * `country,country,count,mean,…` in ms, each pair once. Of the countries in it those are kept, best measured first,
- * that have been measured against all kept before, so that no delay has to be made up.
+ * Reads gzipped rows of `country,country,count,mean,…` in ms, one per pair. Greedily selects countries whose pairs have
+ * all been measured, so that no delay has to be invented.
  */
 export function readRoundTrips(path: string): RoundTrips {
   const means = new Map<string, number>();
@@ -41,17 +40,17 @@ export function readRoundTrips(path: string): RoundTrips {
   return { countries, between: (a, b) => means.get(`${a} ${b}`) ?? Number.NaN };
 }
 
-/** PoPs and how long a packet takes from one to another. */
+/** Locations of PoPs, and the delays between them. */
 export interface WideArea {
   readonly pops: number;
   readonly countries: readonly string[];
   /** Half of the mean round trip between the countries of two PoPs, ms. */
   oneWayMs(from: number, to: number): number;
-  /** Of the slowest pair, ms: no news can be with all sooner over the straight path. */
+  /** One-way delay of the slowest pair. */
   readonly slowestMs: number;
 }
 
-/** Deals PoPs to the countries in turn, in an order drawn from `random`. */
+/** Assigns PoPs to countries in rotation, in a random order. */
 export function placePops(trips: RoundTrips, pops: number, random: Random): WideArea {
   const order = [...trips.countries];
   for (let at = order.length - 1; at > 0; at -= 1) {

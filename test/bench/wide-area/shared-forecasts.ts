@@ -11,8 +11,8 @@ import type { ClusterTrust } from '../../../protocol/decision/roster.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 
 /**
- * What follows from a height is the same at every PoP, and the simulation of agreement holds it to that; where it is
- * only a question of bytes and time, it is worked out once for all.
+ * Validates proposals and computes transitions once for all PoPs, to save time. The simulation of agreement checks
+ * separately that PoPs compute the same results.
  */
 export class SharedForecasts {
   readonly #trust: ClusterTrust;
@@ -21,7 +21,7 @@ export class SharedForecasts {
   readonly #vouched: (height: number, proposer: PopId, id: string) => void;
   #applied: { readonly of: string; readonly transition: Transition } | undefined;
 
-  /** `vouched` hears what a PoP proposes. */
+  /** `vouched` is called for each proposal. */
   constructor(
     trust: ClusterTrust,
     self: PopId,

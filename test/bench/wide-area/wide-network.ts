@@ -2,36 +2,36 @@ import type { VirtualClock } from '../../sim/world/clock.ts';
 import type { Overlay } from './overlay.ts';
 import type { WideArea } from './round-trips.ts';
 
-/** From so many bytes on, as configured, gossipsub 1.2 tells its mesh that it has a message and needs no other copy. */
+/** Message size from which gossipsub 1.2 sends IDONTWANT to its mesh, as configured in the daemon. */
 const IDONTWANT_BYTES = 4096;
-/** A message id, author and sequence number, with what surrounds it in an RPC. */
+/** Size of an IDONTWANT for one message id, including framing. */
 const IDONTWANT_SAID_BYTES = 56;
-/** A message is advertised in so many heartbeats, to so many PoPs outside the mesh, as configured. */
+/** Number of heartbeats in which a message is advertised, each time to `IHAVE_PEERS` peers outside the mesh. */
 const IHAVE_HEARTBEATS = 3;
 const IHAVE_PEERS = 3;
-/** A message id and what is around it in an RPC. */
+/** Size of an IHAVE for one message id, including framing. */
 const IHAVE_BYTES = 48;
-/** Author, sequence number, signature and key that every copy of a gossip message carries beside its topic and data. */
+/** Overhead of each copy of a gossip message: author, sequence number, signature and key. */
 const GOSSIP_BYTES = 38 + 8 + 64 + 36;
 /** Header of a frame on a stream. */
 const FRAME_BYTES = 9;
-/** Round trips until a PoP that was not connected takes a message: TCP, TLS, yamux and protocol, admission. */
+/** Round trips to set up a connection: TCP, TLS, yamux, protocol negotiation and admission. */
 const DIAL_ROUND_TRIPS = 5;
 
-/** What a PoP's thread takes, ms: for a message that is new to it, signature included, and for a further copy. */
+/** CPU time of a PoP for a new message, including signature verification, and for a duplicate. */
 export interface Service {
   readonly firstMs: number;
   readonly copyMs: number;
 }
 
-/** What was sent on one topic or protocol, by all PoPs together; every byte counts once. */
+/** Total traffic of all PoPs on one topic or protocol. Each byte counts once. */
 export interface Traffic {
   /** Gossip messages published, or messages on streams. */
   messages: number;
   /** Copies of gossip messages that arrived, the first included; for streams as many as messages. */
   copies: number;
   bytes: number;
-  /** Bytes of gossip's own remarks on messages: that it has them, and that no further copy is needed. */
+  /** Bytes of IHAVE and IDONTWANT control messages. */
   controlBytes: number;
 }
 
@@ -39,7 +39,7 @@ export interface Publication {
   readonly topic: string;
   readonly from: number;
   readonly length: number;
-  /** Own messages go to all connected subscribers instead of the mesh. */
+  /** Whether the author sends to all its peers instead of only its mesh. */
   readonly flood: boolean;
   readonly heard: (to: number) => void;
   /** Called for every copy that is sent. */
@@ -47,9 +47,8 @@ export interface Publication {
 }
 
 /**
- * Links with the delays of a wide-area matrix. Gossip goes from hop to hop along a mesh, every copy of it an event;
- * a PoP handles one message after another. Streams go straight, over connections that are made when they are needed.
- * Nothing is lost: what a network loses, TCP sends again.
+ * A lossless network with wide-area delays. Gossip travels hop by hop along a mesh, and each PoP handles one message at
+ * a time. Streams are direct, over connections that are dialed on demand.
  */
 export class WideNetwork {
   readonly #clock: VirtualClock;
@@ -65,7 +64,7 @@ export class WideNetwork {
     this.#busyUntil = new Float64Array(area.pops);
   }
 
-  /** Of a topic or protocol since the last `reset`. */
+  /** Returns the traffic of a topic or protocol since the last `reset`. */
   traffic(name: string): Traffic {
     let traffic = this.#traffic.get(name);
     if (!traffic) {
@@ -83,11 +82,12 @@ export class WideNetwork {
     const { topic, from, length, flood } = publication;
     this.traffic(topic).messages += 1;
     new Spreading(this, publication, {
-      ...{ bytes: GOSSIP_BYTES + topic.length + length, quiet: length >= IDONTWANT_BYTES },
+      bytes: GOSSIP_BYTES + topic.length + length,
+      quiet: length >= IDONTWANT_BYTES,
     }).publish(from, flood ? this.#overlay.links[from]! : this.#overlay.mesh[from]!);
   }
 
-  /** A message on a stream; the receiver's empty reply is counted and carries nothing. */
+  /** Sends a message on a stream. The empty reply counts as traffic too. */
   send(protocol: string, from: number, to: number, length: number, deliver: () => void): void {
     const traffic = this.traffic(protocol);
     traffic.messages += 1;
@@ -114,7 +114,7 @@ export class WideNetwork {
     this.#overlay.links[b]!.add(a);
   }
 
-  /** The PoP's thread takes that long, after what it has to do before. */
+  /** Queues `ms` of work on the thread of a PoP. */
   handle(pop: number, ms: number, done: () => void): void {
     const now = this.#clock.now;
     const end = Math.max(now, this.#busyUntil[pop]!) + ms;
@@ -138,21 +138,21 @@ export class WideNetwork {
     return this.#overlay.mesh[pop]!;
   }
 
-  /** Heartbeats tell some of those outside the mesh of a message that the PoP has. */
+  /** Counts the IHAVE messages that a PoP sends for one message. */
   advertise(pop: number, topic: string): void {
     const others = this.#overlay.links[pop]!.size - this.mesh(pop).size;
     this.traffic(topic).controlBytes += IHAVE_HEARTBEATS * Math.min(others, IHAVE_PEERS) * IHAVE_BYTES;
   }
 }
 
-/** One gossip message on its way. */
+/** The propagation of one gossip message. */
 class Spreading {
   readonly #network: WideNetwork;
   readonly #message: Publication;
   readonly #bytes: number;
   readonly #quiet: boolean;
   readonly #seen = new Set<number>();
-  /** Who has told whom, before it forwarded, that it has the message. */
+  /** Links on which an IDONTWANT has arrived, as `sender * 4096 + receiver` of the suppressed copy. */
   readonly #unwanted = new Set<number>();
 
   constructor(network: WideNetwork, message: Publication, options: { bytes: number; quiet: boolean }) {
@@ -197,7 +197,7 @@ class Spreading {
     });
   }
 
-  /** Tells the mesh that no further copy is needed; whoever is told in time sends none. */
+  /** Sends IDONTWANT to the mesh. Peers that receive it in time do not send their copy. */
   #decline(at: number, from: number, mesh: ReadonlySet<number>): void {
     const traffic = this.#network.traffic(this.#message.topic);
     for (const peer of mesh) {

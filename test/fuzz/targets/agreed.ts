@@ -20,7 +20,7 @@ const digest = (text: string) => createHash('sha256').update(text).digest('hex')
 const signature = new Uint8Array(64).fill(9);
 const newcomer = founder(9);
 
-/** States after a few heights, so that vector, tunings and samples are there. */
+/** Returns the state after some heights, so that its fields are populated. */
 function decided(heights: number): DecidedState {
   let state = originOf(4);
   for (let height = 1; height <= heights; height += 1) {
@@ -46,17 +46,20 @@ const operations: RosterOperation[] = [
   },
 ];
 
-/** A valid proposal among honest ones: whatever it says, the state that follows can be written and read. */
+/** Checks that any valid proposal, next to three honest ones, leads to a state that survives a round trip. */
 function follows(input: Uint8Array): unknown {
   const proposal = decodeProposal(input);
   const honest = [1, 2, 3].map((slot) => ({ slot, proposal: decodeProposal(proposals[1]!) }));
   const next = transition(state, digest('chain'), [{ slot: 0, proposal }, ...honest], trust);
   const encoded = encodeState(next);
-  mustHold(Buffer.from(encodeState(decodeState(encoded))).equals(encoded), 'the next state is not read back');
+  mustHold(
+    Buffer.from(encodeState(decodeState(encoded))).equals(encoded),
+    'the next state fails a round trip',
+  );
   return undefined;
 }
 
-/** What PoPs agree on. */
+/** Proposals, states, headers and operations of agreement. */
 export const agreedTargets: readonly Target[] = [
   {
     ...{ name: 'proposal', shape, seeds: proposals, maxBytes: 64 * 1024 },

@@ -22,13 +22,13 @@ const CADDY =
   '{"ts":1431857103.5,"request":{"method":"GET","uri":"/a","host":"h","remote_ip":"::1"},"size":5}';
 const TSV = 'host\tlogname\ttime\tmethod\turl\tresponse\tbytes\treferer\tuseragent';
 
-/** A line is refused with a reason, or is a request that everything behind may rely on. */
+/** Checks that a parser has returned either a reason for rejection or a well-formed request. */
 function observed(result: LogEntry | string): string {
   if (typeof result === 'string') return result;
-  mustHold(result.url.startsWith('/') && !/[\0- \x7f]/.test(result.url), 'a URL that is none');
-  mustHold(Number.isSafeInteger(result.bytes) && result.bytes >= 0, 'a size that is none');
-  mustHold(Number.isSafeInteger(result.at), 'a time that is none');
-  mustHold(result.host === result.host.toLowerCase(), 'a host in capitals');
+  mustHold(result.url.startsWith('/') && !/[\0- \x7f]/.test(result.url), 'invalid URL');
+  mustHold(Number.isSafeInteger(result.bytes) && result.bytes >= 0, 'invalid size');
+  mustHold(Number.isSafeInteger(result.at), 'invalid time');
+  mustHold(result.host === result.host.toLowerCase(), 'the host is not in lower case');
   return 'observed';
 }
 
@@ -56,7 +56,7 @@ function config(input: Uint8Array): string {
   return String(loadConfig({ file: configFile, env: {} }).storage.budget > 0);
 }
 
-/** Whatever the pieces, the lines are the same. */
+/** Checks that line splitting does not depend on chunk boundaries. */
 async function pieces(input: Uint8Array): Promise<string> {
   const read = async (size: number) => {
     const stream = (async function* () {
@@ -66,29 +66,25 @@ async function pieces(input: Uint8Array): Promise<string> {
     for await (const batch of linesOf(stream, 300)) lines.push(...batch);
     return JSON.stringify(lines.map((line) => line ?? null));
   };
-  mustHold((await read(7)) === (await read(10_000)), 'lines depend on the pieces');
+  mustHold((await read(7)) === (await read(10_000)), 'lines depend on chunk boundaries');
   return 'read';
 }
 
-/** Logs, requests of the RPC, configuration. */
+/** Access logs, RPC requests and configuration. */
 export const inputTargets: readonly Target[] = [
   {
-    ...{
-      name: 'log-combined',
-      shape: text,
-      seeds: [bytesOf(COMBINED), bytesOf(`www.example:80 ${COMBINED}`)],
-    },
+    name: 'log-combined',
+    shape: text,
+    seeds: [bytesOf(COMBINED), bytesOf(`www.example:80 ${COMBINED}`)],
     ...{ words: ['" 200 5', '[17/May/2015:10:05:03 -0700]', 'HTTP/', '\\x22'], maxBytes: 64 * 1024 },
     run: (input) => observed(parseCombined(textOf(input), 'd')),
   },
   {
-    ...{
-      name: 'log-json',
-      share: 3,
-      shape: text,
-      seeds: [bytesOf(JSON_LINE), bytesOf(CADDY)],
-      maxBytes: 64 * 1024,
-    },
+    name: 'log-json',
+    share: 3,
+    shape: text,
+    seeds: [bytesOf(JSON_LINE), bytesOf(CADDY)],
+    maxBytes: 64 * 1024,
     words: ['"url":', '"request":', '"at":', '1e400', '{}', '[]', '"http://'],
     run: (input) => observed(parseJsonLine(textOf(input), 'd')),
   },
@@ -113,12 +109,10 @@ export const inputTargets: readonly Target[] = [
     },
   },
   {
-    ...{
-      name: 'log-lines',
-      shape: text,
-      seeds: [bytesOf(`${COMBINED}\r\n${JSON_LINE}\n\n`)],
-      maxBytes: 16 * 1024,
-    },
+    name: 'log-lines',
+    shape: text,
+    seeds: [bytesOf(`${COMBINED}\r\n${JSON_LINE}\n\n`)],
+    maxBytes: 16 * 1024,
     run: pieces,
   },
   {
@@ -167,11 +161,9 @@ export const inputTargets: readonly Target[] = [
     ],
   },
   {
-    ...{
-      name: 'network',
-      shape: text,
-      seeds: ['10.0.0.0/8', '2001:db8::/32', '::ffff:1.2.3.4/96'].map(bytesOf),
-    },
+    name: 'network',
+    shape: text,
+    seeds: ['10.0.0.0/8', '2001:db8::/32', '::ffff:1.2.3.4/96'].map(bytesOf),
     words: ['/', ':', '.', '/129'],
     run: (input) => `${parseNetwork(textOf(input)).length}`,
   },

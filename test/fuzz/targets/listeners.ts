@@ -58,14 +58,14 @@ function answered(transport: 'udp' | 'tcp') {
     const answer = world.raw(input, '203.0.113.5', transport);
     mustHold(before.equals(input), 'the query was changed');
     if (!answer) return 'dropped';
-    mustHold(answer.length <= (transport === 'udp' ? 1_232 : 65_535), 'the answer is too long');
+    mustHold(answer.length <= (transport === 'udp' ? 1_232 : 65_535), 'the response is too long');
     const decoded = packets.decode(Buffer.from(answer));
-    mustHold(decoded.id === before.readUInt16BE(0), 'the answer is to another query');
+    mustHold(decoded.id === before.readUInt16BE(0), 'the response has the wrong id');
     return `rcode ${answer[3]! & 15}`;
   };
 }
 
-/** Header lines of a message, split as Node does it. */
+/** Splits header lines into `[name, value, …]`, as Node does. */
 function linesIn(input: Uint8Array): string[] {
   return textOf(input)
     .split('\n')
@@ -81,7 +81,7 @@ const rule = { dropParameters: ['utm_*', 'sid'], sortParameters: true, ignoreQue
 
 const IGNORES_A: SearchVariance = { names: new Set(['a']), allBut: false, ordered: true, id: '' };
 
-/** Everything that the edge reads from the head of a request. */
+/** Runs every parser that the edge applies to a request head. */
 function requestRead(input: Uint8Array): unknown {
   const [start = '', ...rest] = textOf(input).split('\n');
   const [method = '', url = ''] = start.split(' ');
@@ -91,7 +91,7 @@ function requestRead(input: Uint8Array): unknown {
   const host = canonicalHost(request.host, 80);
   const target = canonicalTarget(host, request.target, rule);
   const again = canonicalTarget(host, target.path, rule);
-  mustHold(again.key === target.key, `the key of a canonical path is another: ${target.key} ${again.key}`);
+  mustHold(again.key === target.key, `canonicalization is not idempotent: ${target.key} ${again.key}`);
   const { conditions, directives } = request;
   const stored: Fields = [
     ['etag', '"a"'],
@@ -103,7 +103,7 @@ function requestRead(input: Uint8Array): unknown {
   const ranges = parseRanges(request.range ?? '', 1_000);
   let last = -1;
   for (const { start: from, end } of ranges ?? []) {
-    mustHold(from < end && end <= 1_000 && from > last, 'ranges overlap or leave the content');
+    mustHold(from < end && end <= 1_000 && from > last, 'ranges overlap or exceed the body');
     last = end;
   }
   preferredLanguage(request.lines('accept-language'));
@@ -113,20 +113,20 @@ function requestRead(input: Uint8Array): unknown {
   return `${request.method.slice(0, 4)} ${ranges?.length}`;
 }
 
-/** Everything that the edge reads from the head of an origin's response. */
+/** Runs every parser that the edge applies to the head of an origin response. */
 function responseRead(input: Uint8Array): unknown {
   const headers = lowered(linesIn(input));
   const request = { hasAuthorization: false, directives: Directives.NONE };
   const heuristic = { fraction: 0.1, maxSeconds: 3_600 };
   const verdict = storability(request, { status: 200, headers }, heuristic, NOW);
   if (verdict.store)
-    mustHold(verdict.lifetime >= 0 && Number.isFinite(verdict.lifetime), 'a lifetime that is none');
+    mustHold(verdict.lifetime >= 0 && Number.isFinite(verdict.lifetime), 'invalid freshness lifetime');
   mustHold(initialAge(headers, NOW - 5, NOW) >= 0, 'a negative age');
   varyNames(headers);
   searchVariance(headers);
   trailingFields(Object.fromEntries(headers));
   const update = freshenedFields(headers, [['etag', '"b"']]);
-  mustHold(update.length <= headers.length + 1, 'an update has grown');
+  mustHold(update.length <= headers.length + 1, 'freshening added too many headers');
   return verdict.store ? 'stored' : verdict.why;
 }
 
@@ -140,7 +140,7 @@ function structured(input: Uint8Array): unknown {
       mustHold(
         significantQuery(`${value}&${encodeURIComponent(name.toWellFormed())}=1`, variance) === counted ||
           name === '',
-        'a parameter that makes no difference makes one',
+        'an ignored parameter changes the key',
       );
   parseTags(value);
   parseDate(value, NOW);
@@ -148,8 +148,8 @@ function structured(input: Uint8Array): unknown {
     try {
       parse(value);
     } catch (error) {
-      // The library throws an error of its own on what is not well formed; callers catch it.
-      mustHold(error instanceof Error && !(error instanceof RangeError), 'not refused but broken');
+      // The library throws its own error on malformed input, which its callers catch.
+      mustHold(error instanceof Error && !(error instanceof RangeError), 'the parser crashed');
     }
   }
   return undefined;
@@ -170,7 +170,7 @@ _sip._tcp SRV 10 20 5060 sip.example.
 mx MX 10 mail
 `;
 
-/** What clients, resolvers and origins send, and what operators write for the name server. */
+/** DNS queries, zone files, HTTP messages and tokens. */
 export const listenerTargets: readonly Target[] = [
   {
     name: 'dns-query',
@@ -255,13 +255,11 @@ export const listenerTargets: readonly Target[] = [
     words: [':AA==:', '?0', '?1', '(', ')', ';a', '1.5', '@1', '%"', '*a/b'],
   },
   {
-    ...{
-      name: 'bearer-token',
-      share: 3,
-      shape: text,
-      seeds: [bytesOf(minted)],
-      words: ['eyJ', '.', '==', 'bnVsbA'],
-    },
+    name: 'bearer-token',
+    share: 3,
+    shape: text,
+    seeds: [bytesOf(minted)],
+    words: ['eyJ', '.', '==', 'bnVsbA'],
     run: (input) => checkToken(textOf(input), keys, 'shop', '/a/b', NOW / 1000),
   },
 ];

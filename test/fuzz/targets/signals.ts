@@ -26,7 +26,7 @@ const validator = new SignalValidator({
   demand: { speed: 1, now: () => clock.now(), at: (real) => real },
   metrics: { count: () => undefined, gauge: () => undefined, observe: () => undefined },
   deliver: (signals) => {
-    for (const { key16: key } of signals) mustHold(/^[0-9a-f]{32}$/.test(key), 'a resource that is none');
+    for (const { key16: key } of signals) mustHold(/^[0-9a-f]{32}$/.test(key), 'invalid key16');
   },
 });
 
@@ -42,7 +42,7 @@ const post = JSON.stringify({
   },
 });
 
-/** What comes from social feeds, webhooks and other PoPs' signals. */
+/** Signals from social feeds, webhooks and other PoPs. */
 export const signalTargets: readonly Target[] = [
   {
     ...{ name: 'signal', shape: 'messagepack' },
@@ -66,7 +66,7 @@ export const signalTargets: readonly Target[] = [
     words: ['"external"', '"facets"', '"features"', '"uri"', '"record"', '"commit"', 'null', '[]'],
     run(input) {
       const read = readPost(textOf(input));
-      mustHold(read === undefined || read.links.length <= 8, 'a post of too many links');
+      mustHold(read === undefined || read.links.length <= 8, 'too many links in a post');
       return read === undefined ? 'other' : read.links.length;
     },
   },

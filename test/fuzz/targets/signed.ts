@@ -40,19 +40,15 @@ const charter: Charter = {
   defaultRegion: region,
   sites: [
     {
-      ...{
-        id: 'shop' as SiteId,
-        hosts: ['shop.example'],
-        origin: 'http://origin.example',
-        zone: 'cdn.example',
-      },
-      ...{
-        secret: new Uint8Array(32).fill(3),
-        allow: ['*'],
-        private: true,
-        shield: 'home',
-        cutOff: 'revalidate',
-      },
+      id: 'shop' as SiteId,
+      hosts: ['shop.example'],
+      origin: 'http://origin.example',
+      zone: 'cdn.example',
+      secret: new Uint8Array(32).fill(3),
+      allow: ['*'],
+      private: true,
+      shield: 'home',
+      cutOff: 'revalidate',
       normalise: { dropParameters: ['utm_*'], sortParameters: true, ignoreQuery: false },
       accessKeys: [{ id: 'k1', secret: new Uint8Array(32).fill(4) }],
     },
@@ -84,7 +80,7 @@ const card = signPeerRecord(
   pop.key,
 );
 const document = encodeCharter(charter, genesis, operator);
-/** `[terms, document]`, as a charter travels. */
+/** Wire format of a charter: `[terms, document]`. */
 const PARTS = { name: 'charter', maxBytes: 1 << 20, schema: v.strictTuple([bytes(1 << 20), bytes(1 << 20)]) };
 
 type Open = (sealed: Uint8Array) => unknown;
@@ -107,7 +103,7 @@ const opened: Readonly<
   'charter-terms': ['charter-terms', terms, 512, (sealed) => openTerms(sealed, operatorKey, genesis)],
 };
 
-/** A body that was changed and then signed: what a stolen key, or a defect of the issuer, could bring. */
+/** Creates a target that signs each mutated body, as a stolen key or a buggy issuer could. */
 function bodyTarget(name: string): Target {
   const [domain, sealed, maxBytes, open] = opened[name]!;
   const kind: EnvelopeKind = { domain: `presage/${domain}/1`, maxBytes: 1 << 20, code: 'WIRE_SCHEMA' };
@@ -134,14 +130,14 @@ const pair = (input: Uint8Array): [Uint8Array, Uint8Array] => {
 const joined = (body: Uint8Array, signature: Uint8Array) => new Uint8Array(Buffer.concat([body, signature]));
 const verifySigner = noticeVerifier();
 
-/** The document behind terms that fit it, whatever it says. */
+/** Opens an arbitrary charter body with correctly signed terms. */
 function openResigned(body: Uint8Array): unknown {
   const hash = createHash('sha256').update(body).digest('hex');
   const fitting = issueTerms({ ...openTerms(terms, operatorKey, genesis), hash }, genesis, operator);
   return openCharter(encode([fitting, body]), operatorKey, genesis).charter.cluster;
 }
 
-/** Documents that somebody signed. */
+/** Signed documents. */
 export const signedTargets: readonly Target[] = [
   ...Object.entries(opened).map(
     ([name, [, sealed, maxBytes, open]]): Target => ({

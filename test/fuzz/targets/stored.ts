@@ -30,8 +30,8 @@ const manifest = manifestOf(Buffer.alloc(1_300_000, 'body'));
 const frame = encodeFrame(manifest, 'disk', undefined);
 const sealed = encodeFrame(manifest, 'memory', Buffer.alloc(16, 1));
 
-/** Frames cut anywhere are the same frames; nothing is kept beyond the cap. */
-function lane(input: Uint8Array): unknown {
+/** Checks that frame parsing does not depend on chunk boundaries. */
+function readFrames(input: Uint8Array): unknown {
   const read = (size: number): string => {
     const seen: string[] = [];
     const reader = frameReader({
@@ -46,7 +46,7 @@ function lane(input: Uint8Array): unknown {
     }
     return seen.join();
   };
-  mustHold(read(3) === read(100_000), 'frames depend on how they are cut');
+  mustHold(read(3) === read(100_000), 'frames depend on chunk boundaries');
   return undefined;
 }
 const framed = (length: number, call: number, kind: number) => {
@@ -69,7 +69,7 @@ const replicas: Target = {
   },
 };
 
-/** What is read back from disk, and the frames of streams. */
+/** Records on disk, and stream frames. */
 export const storedTargets: readonly Target[] = [
   replicas,
   table(VERSIONS, [
@@ -89,7 +89,7 @@ export const storedTargets: readonly Target[] = [
     },
   },
   {
-    ...{ name: 'stream-frames', shape: 'bytes', maxBytes: 16 * 1024, run: lane },
+    ...{ name: 'stream-frames', shape: 'bytes', maxBytes: 16 * 1024, run: readFrames },
     seeds: [framed(5, 1, CALL), framed(100, 2, REPLY), framed(4_096, 3, CALL)],
   },
 ];

@@ -141,11 +141,9 @@ export const wireTargets: readonly Target[] = [
     run: roundTrip(ANNOUNCEMENT_TOPIC.message.decode, ANNOUNCEMENT_TOPIC.message.encode),
   },
   {
-    ...{
-      name: 'notices-gossip',
-      shape,
-      seeds: [NOTICES_TOPIC.message.encode([unverifiedOf(notice), unverifiedOf(notice)])],
-    },
+    name: 'notices-gossip',
+    shape,
+    seeds: [NOTICES_TOPIC.message.encode([unverifiedOf(notice), unverifiedOf(notice)])],
     run: roundTrip(NOTICES_TOPIC.message.decode, NOTICES_TOPIC.message.encode),
   },
   {
@@ -167,12 +165,10 @@ export const wireTargets: readonly Target[] = [
     }),
   ),
   {
-    ...{
-      name: 'catalogue-gossip',
-      shape,
-      seeds: [CATALOGUE_TOPIC.message.encode(delta)],
-      maxBytes: 64 * 1024,
-    },
+    name: 'catalogue-gossip',
+    shape,
+    seeds: [CATALOGUE_TOPIC.message.encode(delta)],
+    maxBytes: 64 * 1024,
     run: roundTrip(CATALOGUE_TOPIC.message.decode, CATALOGUE_TOPIC.message.encode),
   },
   {
@@ -239,11 +235,9 @@ export const wireTargets: readonly Target[] = [
     run: roundTrip(DOCUMENT_PROTOCOL.request.decode, DOCUMENT_PROTOCOL.request.encode),
   },
   {
-    ...{
-      name: 'document-reply',
-      shape,
-      seeds: [DOCUMENT_PROTOCOL.reply.encode(Uint8Array.of(1, 2)), DOCUMENT_PROTOCOL.reply.encode(undefined)],
-    },
+    name: 'document-reply',
+    shape,
+    seeds: [DOCUMENT_PROTOCOL.reply.encode(Uint8Array.of(1, 2)), DOCUMENT_PROTOCOL.reply.encode(undefined)],
     run: roundTrip(DOCUMENT_PROTOCOL.reply.decode, DOCUMENT_PROTOCOL.reply.encode),
   },
   {

@@ -5,7 +5,7 @@ import { Scenario, type ScenarioOptions } from './scenario.ts';
 
 const again = (seed: number) => `npm run sim -- --world agreement --seeds 1 --from ${seed}`;
 
-/** Histories in which something was wrong once: in the machine, or in what watches it. */
+/** Seeds that once exposed a bug, in the protocol or in its checks. */
 const PINNED: readonly ScenarioOptions[] = [
   { seed: 6 },
   { seed: 161 },
@@ -15,19 +15,19 @@ const PINNED: readonly ScenarioOptions[] = [
   { seed: 17, pops: 7, attack: 'belated' },
 ];
 
-describe('agreement under faults', () => {
-  it('keeps its promises in 40 histories', () => {
+describe('Agreement under faults', () => {
+  it('keeps all invariants for 40 seeds', () => {
     for (let seed = 1; seed <= 40; seed += 1) {
       const { broken } = new Scenario({ seed }).run();
       expect(broken, again(seed)).toBeUndefined();
     }
   });
 
-  it.each(PINNED)('keeps them where they were broken once: %o', (options) => {
+  it.each(PINNED)('keeps all invariants for a seed that once failed: %o', (options) => {
     expect(new Scenario(options).run().broken).toBeUndefined();
   });
 
-  it('is the same history for the same seed', () => {
+  it('produces the same history for the same seed', () => {
     expect(new Scenario({ seed: 77 }).run()).toEqual(new Scenario({ seed: 77 }).run());
   });
 
@@ -38,16 +38,16 @@ describe('agreement under faults', () => {
   });
 });
 
-describe('agreement in a large cluster', () => {
-  it('goes on with compact ECHOs, also where liars propose two things', () => {
+describe('Agreement in a large cluster', () => {
+  it('decides with compact ECHOs despite three Byzantine PoPs', () => {
     const { broken, liars } = new Scenario({ seed: 1, pops: 66, calm: { liars: 3 } }).run();
     expect(broken).toBeUndefined();
     expect(liars).toBe(3);
   });
 });
 
-describe('agreement under attack', () => {
-  it.each(ATTACKS)('%s', (attack) => {
+describe('Agreement under attack', () => {
+  it.each(ATTACKS)('keeps all invariants under the attack %s', (attack) => {
     const sizes = [2, 3, 4, 5, 7, 10].filter((pops) => attacksOn(pops).includes(attack));
     for (let seed = 1; seed <= 6; seed += 1) {
       const pops = sizes[seed % sizes.length]!;
@@ -56,8 +56,8 @@ describe('agreement under attack', () => {
   });
 });
 
-describe('the simulation notices', () => {
-  it.each(MUTATIONS)('$name', async (mutation) => {
+describe('Agreement simulation', () => {
+  it.each(MUTATIONS)('detects the mutation $name', async (mutation) => {
     const play = await prepare(mutation);
     const seeds = Array.from({ length: 20 }, (_, index) => index + 1);
     expect(seeds.some((seed) => play(seed) !== undefined)).toBe(true);

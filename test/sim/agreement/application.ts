@@ -21,27 +21,27 @@ import type { Witness } from './witness.ts';
 export interface ApplicationOptions {
   readonly self: PopId;
   readonly random: Random;
-  /** The longest body that the seed's PoPs propose. */
+  /** Maximum amount of padding in a proposal, bytes. */
   readonly bodyBytes: number;
-  /** Absent for liars, whose opinion counts for nothing. */
+  /** Undefined for Byzantine PoPs, which are not checked. */
   readonly witness: Witness | undefined;
   readonly lies: boolean;
 }
 
-/** Operations that fit into one body: fewer than may wait. */
+/** Maximum number of operations per proposal. It is small, so that some operations have to wait. */
 const CARRIED = 3;
 const bodySchema = v.strictTuple([uint(1), uint(), bytes(64 * 1024), rows(bytes(4096), 128)]);
 const stateSchema = v.strictTuple([bytes(32, 32), bytes(1 << 20)]);
 const readBody = (body: Uint8Array) =>
   decode(body, { name: 'body', maxBytes: 128 * 1024, schema: bodySchema });
 
-/** The bytes of a state that nothing was decided in yet. */
+/** Encodes the state before the first decision. */
 export const firstState = (origin: DecidedState): Uint8Array =>
   encode([new Uint8Array(32), encodeState(origin)]);
 
 /**
- * Proposals of random bytes with operations; the state is a hash over all that was included, and what the real
- * operations make of roster, bans and penalties.
+ * An application that proposes padding and operations. Its state consists of a hash of all included proposals, and the
+ * roster, revocations and penalties that the real operations produce.
  */
 export class SimulatedApplication implements Application {
   readonly #options: ApplicationOptions;
@@ -78,7 +78,7 @@ export class SimulatedApplication implements Application {
     const operations: Uint8Array[] = [];
     for (const { slot, body } of included) {
       parts.push(Uint8Array.of(slot), body);
-      // A liar that was vouched for by nobody honest is never included, but its vouched body may be odd all the same.
+      // An included proposal may still be malformed if the scenario has too many Byzantine PoPs.
       try {
         operations.push(...readBody(body)[3]);
       } catch {
@@ -91,7 +91,7 @@ export class SimulatedApplication implements Application {
       missed: present.has(slot) ? 0 : member.missed + 1,
     }));
     const next = { ...state, height, ...applyOperations({ ...state, members, height }, operations, TRUST) };
-    this.#options.witness?.stands(next);
+    this.#options.witness?.applied(next);
     const [before, after] = [rosterOf(state), rosterOf(next)];
     const digest = hash('sha256', Buffer.concat(parts), 'buffer');
     return {

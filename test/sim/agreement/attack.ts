@@ -4,22 +4,22 @@ import { quorumOf } from '../../../protocol/agreement/quorum.ts';
 import type { AgreementWorld } from '../world/agreement-world.ts';
 
 /**
- * Schedules against the protocol, instead of faults at random:
- * - `camps`: honest PoPs hear only their half of each other; every liar lives twice, once in each camp;
- * - `wedge`: a liar's proposal is hidden from some, so that its slot is contested; by one PoP alone the slot is
- *   decided in the first round, and then the liars never vote on it again;
- * - `sway`: the same, but the liars go on to vote for the contrary, and who has decided is not heard;
- * - `gag`: one PoP is not heard from its first AUX on, while the liars vote 0 towards all others;
- * - `belated`: votes are fast and proposals slow;
- * - `drought`: half of what is said is lost;
- * - `relapse`: PoPs crash again and again, mostly before what they have just said is on disk.
+ * Targeted attacks on the protocol, as opposed to random faults:
+ * - `camps`: the honest PoPs are partitioned into two camps, and each Byzantine PoP runs once in each.
+ * - `wedge`: a Byzantine proposal is hidden from some PoPs, so that its slot is contested. A single PoP decides
+ *   the slot in the first round, and the Byzantine PoPs then stop voting on it.
+ * - `sway`: like `wedge`, but the Byzantine PoPs then vote for the opposite, and the decider's votes are lost.
+ * - `gag`: one PoP's votes are lost from its first AUX on, while the Byzantine PoPs send 0 to all other PoPs.
+ * - `belated`: votes are fast and proposals are slow.
+ * - `drought`: half of all messages are lost.
+ * - `relapse`: PoPs crash repeatedly, mostly before their latest votes are on disk.
  */
 export const ATTACKS = ['camps', 'wedge', 'sway', 'gag', 'belated', 'drought', 'relapse'] as const;
 export type AttackKind = (typeof ATTACKS)[number];
-/** In these the liars' votes are part of the plan. */
+/** Attacks that dictate the votes of the Byzantine PoPs. */
 const SCRIPTED: ReadonlySet<AttackKind> = new Set(['wedge', 'sway', 'gag']);
 
-/** Which kinds make sense in a cluster of that size. */
+/** Returns the attacks that are possible in a cluster of `size` PoPs. */
 export function attacksOn(size: number): AttackKind[] {
   const { maxFaulty: liars } = quorumOf(size);
   return ATTACKS.filter((kind) => {
@@ -28,19 +28,19 @@ export function attacksOn(size: number): AttackKind[] {
   });
 }
 
-/** Reads what is said, and steers links and liars by it. What the adversary knows, the seed has drawn. */
+/** An adversary that reads all messages and controls the links and the Byzantine PoPs. */
 export class Attack {
   readonly kind: AttackKind;
-  /** By PoP its camp. */
+  /** Camp (0 or 1) of each PoP. */
   readonly side: number[];
   readonly #size: number;
   readonly #liars: ReadonlySet<number>;
-  /** Who decides alone, and who is kept in the dark. */
+  /** The PoP that decides before all others. */
   readonly #decider: number;
   readonly #victims: ReadonlySet<number>;
-  /** Honest PoPs that the victims do hear. */
+  /** Honest PoPs whose messages still reach the victims. */
   readonly #audible: ReadonlySet<number>;
-  /** The slot that is fought over: that of a liar. */
+  /** The contested slot, which belongs to a Byzantine PoP. */
   readonly #slot: number;
   #active = true;
   #seq = 1_000;
@@ -64,17 +64,17 @@ export class Attack {
     this.#slot = [...liars][0] ?? 0;
   }
 
-  /** Whether the liars follow a script rather than their own lies. */
+  /** Whether the attack dictates what the Byzantine PoPs send. */
   get scripted(): boolean {
     return SCRIPTED.has(this.kind);
   }
 
-  /** From now on every link is open. Liars go on. */
+  /** Restores all links. The Byzantine PoPs continue to misbehave. */
   stop(): void {
     this.#active = false;
   }
 
-  /** Extra ms that a message between honest PoPs takes; infinitely many if it is lost. */
+  /** Returns the extra delay of a message between honest PoPs, ms; infinity if it is lost. */
   delay(from: number, to: number, message: AgreementMessage): number {
     if (!this.#active) return 0;
     if (this.kind === 'camps') return this.side[from] === this.side[to] ? 0 : Number.POSITIVE_INFINITY;
@@ -89,7 +89,7 @@ export class Attack {
     return this.#audible.has(from) ? 0 : Number.POSITIVE_INFINITY;
   }
 
-  /** What a liar says instead of what an honest machine would. */
+  /** Returns the messages that a Byzantine PoP sends instead of `message`. */
   tamper(from: number, to: number, message: AgreementMessage): AgreementMessage[] {
     const hidden = this.kind !== 'gag' && this.#victims.has(to);
     switch (message.kind) {

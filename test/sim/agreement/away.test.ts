@@ -9,19 +9,23 @@ import { decodeOnce, popOf, SimulatedPop } from './pop.ts';
 import { Witness } from './witness.ts';
 
 const EPOCH_MS = 1_000;
-/** Heights that are missed before a PoP is evicted: an hour of epochs of three minutes. */
+/** Number of missed heights after which a PoP is evicted: one hour, with epochs of three minutes. */
 const HOUR = 20;
 
-/** PoPs on a good network, which decide a height with every beat. */
+/** PoPs on a reliable network, which decide one height per epoch. */
 class Cluster {
   readonly world = new AgreementWorld(1, () => ({
-    ...{ loss: 0, duplicates: 0, minMs: 5, maxMs: 40, stragglers: 0 },
+    loss: 0,
+    duplicates: 0,
+    minMs: 5,
+    maxMs: 40,
+    stragglers: 0,
   }));
   readonly pops: SimulatedPop[];
   readonly witness: Witness;
-  /** Those whose DECISIONs carry a state that nobody decided. */
+  /** PoPs that send DECISION messages with a forged state. */
   readonly forgers = new Set<number>();
-  /** DECISIONs that reached each PoP, and the bytes of the longest. */
+  /** DECISION messages sent so far, with receiver and size. */
   readonly decisions: { to: number; forged: boolean; bytes: number }[] = [];
 
   constructor(size: number) {
@@ -72,7 +76,7 @@ class Cluster {
     }
   }
 
-  /** Beats until so many further heights are decided by those who are up. */
+  /** Runs epochs until the running PoPs have decided `heights` more heights. */
   decide(heights: number): void {
     const up = this.pops.filter((pop) => pop.up);
     const goal = this.witness.highest + heights;
@@ -86,7 +90,7 @@ class Cluster {
     return this.witness.roster(this.witness.highest + 1) ?? [];
   }
 
-  /** Virtual ms until the PoP has told its application of the newest height and votes; beats go on meanwhile. */
+  /** Runs epochs until the PoP has applied the latest height and votes again. Returns the virtual ms that passed. */
   currentWithinMs(index: number): number {
     const pop = this.pops[index]!;
     const { clock } = this.world;
@@ -100,8 +104,8 @@ class Cluster {
   }
 }
 
-describe('a PoP that was away', () => {
-  it('for less than an hour is still a member, and current within seconds', () => {
+describe('Catch-up', () => {
+  it('takes seconds for a PoP that was down for less than an hour and is still a member', () => {
     const cluster = new Cluster(5);
     for (const { index } of cluster.pops) cluster.start(index);
     cluster.decide(3);
@@ -110,19 +114,19 @@ describe('a PoP that was away', () => {
     expect(cluster.roster()).toHaveLength(5);
     cluster.start(4);
     expect(cluster.currentWithinMs(4)).toBeLessThan(5_000);
-    // One certificate brought it over all of them.
+    // One certificate covers all missed heights.
     expect(cluster.decisions.filter(({ to }) => to === 4).length).toBeLessThan(20);
     cluster.decide(3);
   });
 
-  it('for hundreds of heights was evicted, and is let in again by certificates alone, whoever answers it', () => {
+  it('readmits an evicted PoP after hundreds of heights, even if some peers forge their replies', () => {
     const cluster = new Cluster(6);
     for (const { index } of cluster.pops) cluster.start(index);
     cluster.decide(3);
     cluster.pops[5]!.crash();
     cluster.decide(HOUR + 5);
     expect(cluster.roster()).toHaveLength(5);
-    // Meanwhile others come and go, so that the roster that it knew is several changes old.
+    // Change the roster several times while PoP 5 is down.
     for (let change = 0; change < 3; change += 1) {
       cluster.pops[4]!.crash();
       cluster.decide(HOUR + 5);
@@ -143,7 +147,7 @@ describe('a PoP that was away', () => {
     expect(answers.some(({ forged }) => !forged)).toBe(true);
     expect(cluster.roster()).toHaveLength(6);
     expect(cluster.roster()).toContain(popOf(5));
-    // The height that it is at was told it by a certificate: those between are nowhere.
+    // The replies are small, because they leave out the heights in between.
     expect(Math.max(...answers.map(({ bytes }) => bytes))).toBeLessThan(20_000);
     cluster.decide(3);
     expect(cluster.witness.told(popOf(5))).toBe(cluster.witness.highest);

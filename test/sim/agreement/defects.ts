@@ -1,21 +1,21 @@
 import { type Edit, loadMutant } from './mutant.ts';
 import { Scenario, type ScenarioOptions } from './scenario.ts';
 
-/** A mutation put in on purpose: the simulation must notice it, or it proves nothing. */
+/** A deliberate bug. The simulation must detect it, which shows that its checks work. */
 export interface Mutation
   extends Pick<ScenarioOptions, 'included' | 'forgetful' | 'extraLiars' | 'lies' | 'attack'> {
   readonly name: string;
-  /** Changes of the source, if the mutation is there and not in the simulated world. */
+  /** Changes to the source code. Absent if the mutation changes only the simulated world. */
   readonly edits?: readonly Edit[];
-  /** Sizes of the cluster, in turn. */
+  /** Cluster sizes, which the seeds use in rotation. */
   readonly pops: readonly number[];
-  /** Share of histories in which it must be noticed at least: as often as the prototype noticed it. */
+  /** Minimum share of seeds that must detect it, as measured with a prototype of the protocol. */
   readonly target: number;
 }
 
 const SIZES = [2, 3, 4, 5, 6, 7];
 
-/** Another size of the quorum for votes. Decisions then include fewer proposals, which alone must not give it away. */
+/** Changes the quorum for votes. `included` relaxes the check of a decision's size, which would fail trivially. */
 const quorum = (code: string, included: ScenarioOptions['included']) => ({
   edits: [
     {
@@ -107,11 +107,11 @@ export const MUTATIONS: readonly Mutation[] = [
     edits: [{ file: 'height.ts', text: 'if (votes.included < this.quorum.quorum) return false;', by: '' }],
     ...{ attack: 'belated', pops: SIZES, target: 0.91 },
   },
-  { name: 'one liar too many, n = 4', extraLiars: 1, attack: 'camps', pops: [4], target: 0.845 },
-  { name: 'one liar too many, n = 7', extraLiars: 1, attack: 'camps', pops: [7], target: 0.946 },
+  { name: 'one Byzantine PoP too many, n = 4', extraLiars: 1, attack: 'camps', pops: [4], target: 0.845 },
+  { name: 'one Byzantine PoP too many, n = 7', extraLiars: 1, attack: 'camps', pops: [7], target: 0.946 },
 ];
 
-/** Prepares a mutation. The result plays one seed, with the mutation or without it, and returns what was broken. */
+/** Returns a function that runs one seed, with the mutation unless `isSound`, and returns the violation, if any. */
 export async function prepare(
   mutation: Mutation,
 ): Promise<(seed: number, isSound?: boolean) => string | undefined> {

@@ -15,11 +15,11 @@ import { proposal, REGIONS, requests, resource, SITES, START } from '../../prope
 import type { ApplicationOptions } from './application.ts';
 import { TRUST } from './operator.ts';
 
-/** Resources that a PoP forecasts; few, as what matters here is that all compute the same. */
+/** Maximum number of resources per forecast. A few suffice to check that all PoPs compute the same state. */
 const RESOURCES = 6;
 const CHARTER = charterOf();
 
-/** Forecasts that differ from PoP to PoP, as they do. */
+/** Returns a random forecast, so that PoPs disagree. */
 function viewOf(random: Random, height: number): LocalForecast {
   const upTo = (most: number) => Math.floor(random.float() * (most + 1));
   return {
@@ -40,7 +40,7 @@ function viewOf(random: Random, height: number): LocalForecast {
   };
 }
 
-/** The daemon's own application, so that the transition and the plan are held to agreement as well. */
+/** Wraps the daemon's real application, to check that PoPs also agree on state transitions and plans. */
 export class SimulatedForecasts implements Application {
   readonly #options: ApplicationOptions;
   readonly #real: ForecastApplication;
@@ -70,7 +70,7 @@ export class SimulatedForecasts implements Application {
   apply(epoch: HeightContext, included: readonly Included[]): Transition {
     const next = this.#real.apply(epoch, included);
     const state = this.#real.stateOf(next.state);
-    this.#options.witness?.stands(state);
+    this.#options.witness?.applied(state);
     this.#options.witness?.plans(digestOf(next.state), new Plan(state.vector, popsOf(state), CHARTER).hash);
     return next;
   }

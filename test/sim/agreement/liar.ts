@@ -10,7 +10,7 @@ import {
 import type { Genesis } from '../../../protocol/membership/genesis.ts';
 import type { SeededDraws } from '../world/random.ts';
 
-/** Kinds of lies; a liar draws some of them for its whole life. `twins` is done by running two machines. */
+/** Kinds of Byzantine behavior. Each Byzantine PoP draws a fixed set. `twins` runs two machines with one identity. */
 export const LIES = [
   'mute',
   'silent',
@@ -27,21 +27,20 @@ export const LIES = [
 ] as const;
 export type Lie = (typeof LIES)[number];
 
-/** Whose name a liar goes by, and what it has to know. */
 export interface LiarOptions {
   readonly genesis: Genesis;
   readonly draws: SeededDraws;
   readonly lies: ReadonlySet<Lie>;
-  /** Members of the cluster. */
+  /** Number of members. */
   readonly size: number;
-  /** Divides the receivers for lies that tell two stories. */
+  /** Side (0 or 1) of each receiver, for sending conflicting messages. */
   readonly side: readonly number[];
   sign(message: Uint8Array): Uint8Array;
-  /** As the receivers decode. */
+  /** Decoder, by default `decodeAgreement`. */
   readonly decode?: (bytes: Uint8Array) => AgreementMessage;
 }
 
-/** Turns what an honest machine would have said into lies, another for each receiver. */
+/** Turns the messages of an honest machine into Byzantine ones, separately for each receiver. */
 export class Liar {
   readonly #genesis: Genesis;
   readonly #world: SeededDraws;
@@ -63,7 +62,7 @@ export class Liar {
     return (this.#size + 7) >> 3;
   }
 
-  /** What a receiver gets in place of an honest message. */
+  /** Returns the messages that receiver `to` gets instead of `bytes`. */
   tell(bytes: Uint8Array, to: number): Uint8Array[] {
     const world = this.#world;
     if (this.#lies.has('mute')) return [];

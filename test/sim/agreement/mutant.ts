@@ -23,7 +23,8 @@ export async function loadMutant(edits: readonly Edit[]): Promise<typeof Agreeme
     cpSync(join(PROTOCOL, 'agreement'), copy, { recursive: true });
     for (const { file, text, by } of edits) {
       const parts = readFileSync(join(copy, file), 'utf8').split(text);
-      if (parts.length !== 2) throw new Error(`${file} contains ${parts.length - 1} times: ${text}`);
+      if (parts.length !== 2)
+        throw new Error(`${file} must contain this text once, not ${parts.length - 1} times: ${text}`);
       writeFileSync(join(copy, file), parts.join(by));
     }
     for (const file of readdirSync(copy)) {

@@ -1,7 +1,7 @@
 import { parseArgs } from 'node:util';
 import { MUTATIONS, prepare } from './defects.ts';
 
-/** Runs every deliberate mutation and tells how often it was noticed, by which promise, and how often it must be. */
+/** Runs every mutation, and prints how often each invariant detected it, next to the required share. */
 const { values } = parseArgs({
   options: {
     seeds: { type: 'string', default: '100' },
@@ -12,7 +12,7 @@ const { values } = parseArgs({
 
 const row = (cells: readonly string[]) => process.stdout.write(`| ${cells.join(' | ')} |\n`);
 const percent = (share: number) => `${(100 * share).toFixed(1)} %`;
-row(['mutation', 'attack', 'noticed', 'share', 'prototype', 'by', 'first seed', 'wrong without it']);
+row(['mutation', 'attack', 'detected', 'share', 'required', 'by', 'first seed', 'wrong without it']);
 row(['---', '---', '---', '---', '---', '---', '---', '---']);
 const chosen = MUTATIONS.filter(({ name }) => values.only === undefined || name.includes(values.only));
 const from = Number(values.from);
@@ -40,5 +40,5 @@ for (const mutation of chosen) {
     blamed.length > 0 ? `seeds ${blamed.join()}` : '0',
   ]);
 }
-process.stdout.write(`${chosen.length - short} as often as they must be, ${short} not\n`);
+process.stdout.write(`${chosen.length - short} passed, ${short} failed\n`);
 process.exitCode = short > 0 ? 1 : 0;

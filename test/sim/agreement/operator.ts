@@ -11,7 +11,7 @@ import { GENESIS, signatureOf } from './pop.ts';
 const operator = keyOf('operator of the simulation');
 const HOUR_MS = 3_600_000;
 
-/** The operator's signatures are real; PoPs sign with a stand-in that costs less. */
+/** The operator's signatures are real. PoPs use a cheaper fake. */
 export const TRUST: ClusterTrust = {
   genesis: GENESIS,
   operatorKey: rawPublicKey(operator),
@@ -37,7 +37,7 @@ function certified(pop: PopId): Certified {
   return one;
 }
 
-/** The state before the first height; `missesAllowed`: heights without inclusion after which a PoP is evicted. */
+/** Returns the genesis state. A PoP is evicted after `missesAllowed` heights without its proposal. */
 export function genesisOf(founders: readonly PopId[], missesAllowed: number): DecidedState {
   return genesisState(GENESIS, founders.map(certified), {
     ...NO_CHARTER,
@@ -45,18 +45,17 @@ export function genesisOf(founders: readonly PopId[], missesAllowed: number): De
   });
 }
 
-/** What lets a PoP in. */
+/** Encodes the join request of a PoP. */
 export const admission = (pop: PopId): Uint8Array =>
   encodeOperation({ kind: 'join', certificate: certified(pop).signed });
 
-/** How a PoP says that it goes. */
 export function leaveRequest(pop: PopId): Uint8Array {
   const to = 1_000_000;
   const signature = signatureOf(pop, leaveStatement(GENESIS, 0, to));
   return encodeOperation({ kind: 'leave', pop, from: 0, to, signature });
 }
 
-/** How the operator shuts a PoP out. */
+/** Encodes the operation by which the operator revokes a PoP. */
 export function revocation(pop: PopId): Uint8Array {
   const revoked = [{ pop, at: 0, reason: 'simulated' }];
   const revocations = issueRevocations({ genesis: GENESIS, version: 1, revoked }, operator);

@@ -1,20 +1,20 @@
 import type { AttackKind } from './attack.ts';
 
-/** How a history went. */
+/** Result of one scenario. */
 export interface Outcome {
   readonly seed: number;
   readonly pops: number;
   readonly liars: number;
   readonly attack: AttackKind | undefined;
-  /** What was broken, if anything. */
+  /** The violated invariant, if any. */
   readonly broken: string | undefined;
   readonly heights: number;
   readonly messages: number;
   readonly crashes: number;
   /** Virtual ms from the end of all faults to convergence. */
   readonly convergedMs: number;
-  /** The binary agreement that went furthest. */
+  /** Highest round that any binary agreement reached. */
   readonly rounds: number;
-  /** Heights at which it took more than one round. */
+  /** Number of heights that needed more than one round. */
   readonly contested: number;
 }

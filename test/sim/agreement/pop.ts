@@ -24,13 +24,13 @@ const ALPHABET = '123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz';
 export const popOf = (index: number): PopId =>
   `12D3KooW${ALPHABET[Math.floor(index / 58)]}${ALPHABET[index % 58]}${'x'.repeat(42)}` as PopId;
 
-/** A stand-in for Ed25519 that only the PoP itself computes; liars sign with no name but their own. */
+/** A cheap fake of Ed25519. It is safe here because simulated Byzantine PoPs sign only as themselves. */
 export function signatureOf(pop: PopId, message: Uint8Array): Uint8Array {
   const digest = hash('sha256', Buffer.concat([Buffer.from(pop), message]), 'buffer');
   return Buffer.concat([digest, digest]);
 }
 
-/** Of the last statements whose signatures were checked: a signature is checked by many receivers. */
+/** Cache of verified signatures, because many receivers check the same one. */
 const checked = new WeakMap<Uint8Array, string>();
 const verify = (pop: PopId, message: Uint8Array, signature: Uint8Array): boolean => {
   const key = pop + Buffer.from(message).toString('latin1');
@@ -41,7 +41,7 @@ const verify = (pop: PopId, message: Uint8Array, signature: Uint8Array): boolean
 };
 
 const decoded = new WeakMap<Uint8Array, AgreementMessage | PresageError>();
-/** Decodes what crossed the wire, a broadcast once for all its receivers. */
+/** Decodes a message. The result is cached, so that a broadcast is decoded once for all receivers. */
 export function decodeOnce(bytes: Uint8Array): AgreementMessage {
   let known = decoded.get(bytes);
   if (!known) {
@@ -57,7 +57,7 @@ export function decodeOnce(bytes: Uint8Array): AgreementMessage {
   return known;
 }
 
-/** Carries what a PoP sends; a liar's carrier sends something else. */
+/** Transport for the messages of a PoP. For a Byzantine PoP, it also tampers with them. */
 export interface Carrier {
   gossip(from: SimulatedPop, bytes: Uint8Array): void;
   direct(from: SimulatedPop, to: PopId, bytes: Uint8Array): void;
@@ -68,23 +68,23 @@ export interface PopOptions {
   readonly founders: readonly PopId[];
   readonly origin: Uint8Array;
   readonly world: AgreementWorld;
-  /** What it asks to be let in with when it is no member. */
+  /** Returns the join request to send while the PoP is not a member. */
   readonly pass: () => Uint8Array | undefined;
   readonly random: Random;
   readonly application: Application;
   readonly carrier: Carrier;
   readonly disk: DiskConditions;
   readonly epochMs: number;
-  /** Absent for liars. */
+  /** Undefined for Byzantine PoPs. */
   readonly witness: Witness | undefined;
-  /** A mutant instead of the machine. */
+  /** A mutant to run instead of `Agreement`. */
   readonly machine?: typeof Agreement;
   readonly forgetful: boolean;
-  /** How often a write is the moment of a crash. */
+  /** Draws whether the PoP crashes during a write. */
   readonly crashAtWrite: () => boolean;
-  /** Whether what was being written at a crash is lost. */
+  /** Draws whether the write in progress is lost in that crash. */
   readonly tearsWrite: () => boolean;
-  /** Called when the PoP has gone down in the middle of something. */
+  /** Called after a crash during a write. */
   readonly crashed: (pop: SimulatedPop) => void;
 }
 
@@ -119,16 +119,14 @@ export class SimulatedPop {
     this.#life += 1;
     const Machine = this.#options.machine ?? Agreement;
     this.#machine = new Machine({
-      ...{
-        self: this.pop,
-        genesis: GENESIS,
-        founders,
-        genesisState: origin,
-        application,
-        verify,
-        random,
-        epochMs,
-      },
+      self: this.pop,
+      genesis: GENESIS,
+      founders,
+      genesisState: origin,
+      application,
+      verify,
+      random,
+      epochMs,
       sign: (message) => signatureOf(this.pop, message),
       ...{ records: this.#disk.records(), decode: decodeOnce },
     });
@@ -168,7 +166,7 @@ export class SimulatedPop {
     const { carrier, witness, world } = this.#options;
     switch (effect.type) {
       case 'publish':
-        witness?.says(this.pop, decodeOnce(effect.bytes));
+        witness?.published(this.pop, decodeOnce(effect.bytes));
         carrier.gossip(this, effect.bytes);
         return;
       case 'send':

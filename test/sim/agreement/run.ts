@@ -7,10 +7,10 @@ export interface AgreementRun {
   readonly verbose: boolean;
 }
 
-/** Seeds between two lines that tell how far it is. */
+/** Number of seeds between two progress lines. */
 const PROGRESS = 1_000;
 
-/** Plays the agreement alone, and tells of seeds that fail; how many did. */
+/** Simulates only the agreement protocol. Prints the seeds that fail and returns their number. */
 export function runAgreement({ seeds, from, pops, verbose }: AgreementRun): number {
   let failed = 0;
   const total = { heights: 0, messages: 0, crashes: 0, liars: 0, rounds: 0, contested: 0, convergedMs: 0 };
@@ -33,7 +33,7 @@ export function runAgreement({ seeds, from, pops, verbose }: AgreementRun): numb
   }
   const seconds = process.uptime().toFixed(1);
   process.stdout.write(
-    `${total.heights} heights, ${total.contested} contested, ${total.messages} messages, ${total.crashes} crashes, ${total.liars} liars, ` +
+    `${total.heights} heights, ${total.contested} contested, ${total.messages} messages, ${total.crashes} crashes, ${total.liars} Byzantine PoPs, ` +
       `round ${total.rounds} at most, slowest convergence ${Math.round(total.convergedMs)} ms, ${seconds} s\n`,
   );
   process.stdout.write(`${seeds - failed} passed, ${failed} failed\n`);

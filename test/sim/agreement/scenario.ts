@@ -14,7 +14,7 @@ import type { Outcome } from './outcome.ts';
 import { type Carrier, decodeOnce, GENESIS, popOf, SimulatedPop, signatureOf } from './pop.ts';
 import { Broken, Witness } from './witness.ts';
 
-/** Virtual ms within which all honest PoPs must have decided two more heights, once nothing goes wrong any more. */
+/** Virtual ms after the last fault within which all honest PoPs must decide two more heights. */
 const CONVERGENCE_MS = 200_000;
 
 export interface ScenarioOptions {
@@ -25,36 +25,37 @@ export interface ScenarioOptions {
   readonly machine?: typeof Agreement;
   /** Minimum number of proposals in a decision, by default a quorum. */
   readonly included?: (quorum: Quorum) => number;
-  /** Deliberate defects of the world: disks forget at a crash; more liars than can be borne. */
+  /** Mutation: disks lose all data in a crash. */
   readonly forgetful?: boolean;
+  /** Mutation: number of Byzantine PoPs beyond the tolerated maximum. */
   readonly extraLiars?: number;
-  /** As many liars as can be borne, and what they do, instead of what the seed draws. */
+  /** Behavior of the Byzantine PoPs. Drawn from the seed if absent. */
   readonly lies?: readonly Lie[];
-  /** A schedule against the protocol, instead of what the seed draws. */
+  /** Drawn from the seed if absent. */
   readonly attack?: AttackKind;
-  /** Nothing goes wrong but for so many liars. */
+  /** Disables all faults, except for the given number of Byzantine PoPs. */
   readonly calm?: { readonly liars: number };
-  /** Sees what honest PoPs say over gossip. */
-  readonly said?: (message: AgreementMessage) => void;
+  /** Called with each message that an honest PoP gossips. */
+  readonly published?: (message: AgreementMessage) => void;
 }
 
-/** One history: faults for a while, then none; all drawn from the seed. */
+/** One simulated history, determined by its seed: a period with faults, then one without. */
 export class Scenario {
   readonly #options: ScenarioOptions;
   readonly #world: AgreementWorld;
   readonly #size: number;
   readonly #witness: Witness;
-  /** By PoP the machines that run under its name: one, or two for twins. */
+  /** Machines of each PoP: one, or two for twins. */
   readonly #machines: SimulatedPop[][] = [];
   readonly #liars = new Map<number, Liar | undefined>();
   #side: number[];
   readonly #epochMs: number;
   /** Heights without inclusion after which a PoP is evicted. */
   #missesAllowed = 100_000;
-  /** The daemon's own application instead of a simulated one. */
+  /** Whether the PoPs run the daemon's real application. */
   readonly #forecasts: boolean;
-  /** Whether machines are told when to propose, as by the beat of the windows. */
-  readonly #beats: boolean;
+  /** Whether machines are prompted to propose once per epoch, as in the daemon. */
+  readonly #prompts: boolean;
   readonly #attack: Attack | undefined;
   #joiner: number | undefined;
   #leaver: PopId | undefined;
@@ -76,14 +77,14 @@ export class Scenario {
     this.#size = options.pops ?? world.between(1, 11);
     this.#epochMs = world.pick([1_000, 1_000, 2_000]);
     this.#side = Array.from({ length: this.#size }, () => world.between(0, 2));
-    const { maxFaulty: bearable } = quorumOf(this.#size);
+    const { maxFaulty } = quorumOf(this.#size);
     const count = options.calm
       ? options.calm.liars
       : options.extraLiars
-        ? bearable + options.extraLiars
+        ? maxFaulty + options.extraLiars
         : world.chance(0.6)
-          ? bearable
-          : world.between(0, bearable + 1);
+          ? maxFaulty
+          : world.between(0, maxFaulty + 1);
     const liars = new Set(
       world.shuffled(Array.from({ length: this.#size }, (_, index) => index)).slice(0, count),
     );
@@ -94,10 +95,10 @@ export class Scenario {
       return options.included?.(quorum) ?? quorum.quorum;
     });
     this.#forecasts = world.chance(0.1);
-    this.#beats = world.chance(0.5);
+    this.#prompts = world.chance(0.5);
     const bodyBytes = world.pick([4, 64, 64, this.#size > 8 ? 12_000 : 200]);
     if (world.chance(0.5)) this.#crashAtWrite = world.pick([0.005, 0.02, 0.1]);
-    if (world.chance(0.6)) this.#tarry();
+    if (world.chance(0.6)) this.#slowLinks();
     const attacks = attacksOn(this.#size);
     const drawn = world.chance(0.25) && attacks.length > 0 && !options.calm ? world.pick(attacks) : undefined;
     const attack = options.attack ?? drawn;
@@ -146,12 +147,10 @@ export class Scenario {
     return {
       ...{ seed, pops: this.#size, liars: this.#liars.size, broken, heights, convergedMs },
       attack: this.#attack?.kind,
-      ...{
-        messages: this.#world.network.delivered,
-        crashes: this.#crashes,
-        rounds: this.#witness.round,
-        contested: this.#witness.contested.size,
-      },
+      messages: this.#world.network.delivered,
+      crashes: this.#crashes,
+      rounds: this.#witness.round,
+      contested: this.#witness.contested.size,
     };
   }
 
@@ -175,7 +174,11 @@ export class Scenario {
           ...{ index, founders, origin, world, random, epochMs: this.#epochMs, witness },
           pass: () => (popOf(index) === this.#leaver ? undefined : admission(popOf(index))),
           application: new (this.#forecasts ? SimulatedForecasts : SimulatedApplication)({
-            ...{ self: popOf(index), random, bodyBytes, witness, lies: kinds.has('invalid') },
+            self: popOf(index),
+            random,
+            bodyBytes,
+            witness,
+            lies: kinds.has('invalid'),
           }),
           carrier: this.#carrier(twins ? twin : undefined),
           disk: { minMs: 1, maxMs: world.pick(this.#attack?.kind === 'relapse' ? [80] : [2, 20, 80]) },
@@ -183,7 +186,7 @@ export class Scenario {
           ...(this.#options.machine && { machine: this.#options.machine }),
           forgetful: !lies && this.#options.forgetful === true,
           crashAtWrite: () => this.#hostile && this.#crashAtWrite > 0 && world.chance(this.#crashAtWrite),
-          crashed: (pop) => this.#fell(pop),
+          crashed: (pop) => this.#restartLater(pop),
         }),
       );
     }
@@ -192,20 +195,18 @@ export class Scenario {
 
   #liar(pop: PopId, lies: ReadonlySet<Lie>): Liar {
     return new Liar({
-      ...{
-        genesis: GENESIS,
-        draws: this.#world,
-        lies,
-        size: this.#size,
-        side: this.#side,
-        decode: decodeOnce,
-      },
+      genesis: GENESIS,
+      draws: this.#world,
+      lies,
+      size: this.#size,
+      side: this.#side,
+      decode: decodeOnce,
       sign: (message) => signatureOf(pop, message),
     });
   }
 
-  /** Some PoPs are heard late by some of the others, about when these give up waiting for them. */
-  #tarry(): void {
+  /** Slows some links, so that messages arrive about when their receivers time out. */
+  #slowLinks(): void {
     const world = this.#world;
     const most = world.pick([400, 800, 1_600]);
     for (let slow = world.between(1, 3); slow > 0; slow -= 1) {
@@ -225,7 +226,7 @@ export class Scenario {
     return new Set(world.shuffled(LIES).slice(0, world.between(1, 4)));
   }
 
-  /** A twin speaks and listens only to its side, and to the twins there; other machines to all. */
+  /** Creates a transport. A twin exchanges messages only with its own side; other machines reach all PoPs. */
   #carrier(twin: number | undefined): Carrier {
     const post = (from: SimulatedPop, to: number, bytes: Uint8Array, type: 'gossip' | 'direct') => {
       const receivers = this.#machines[to];
@@ -245,14 +246,15 @@ export class Scenario {
     const all = Array.from({ length: this.#size + 1 }, (_, index) => popOf(index));
     return {
       gossip: (from, bytes) => {
-        if (this.#options.said && !this.#liars.has(from.index)) this.#options.said(decodeOnce(bytes));
+        if (this.#options.published && !this.#liars.has(from.index))
+          this.#options.published(decodeOnce(bytes));
         for (let to = 0; to < this.#machines.length; to += 1) post(from, to, bytes, 'gossip');
       },
       direct: (from, to, bytes) => post(from, all.indexOf(to), bytes, 'direct'),
     };
   }
 
-  /** What really goes out to a receiver. */
+  /** Returns the messages that are actually sent to a receiver, after any tampering. */
   #told(from: number, to: number, bytes: Uint8Array): Uint8Array[] {
     if (!this.#liars.has(from)) return [bytes];
     if (this.#attack?.scripted) {
@@ -278,7 +280,7 @@ export class Scenario {
     }
   }
 
-  #fell(pop: SimulatedPop): void {
+  #restartLater(pop: SimulatedPop): void {
     this.#crashes += 1;
     const away = this.#world.pick(this.#attack ? [50, 500] : [50, 500, 3_000, 20_000]);
     this.#world.clock.after(away, () => {
@@ -290,7 +292,7 @@ export class Scenario {
     const world = this.#world;
     const { clock, network } = world;
     if (this.#attack) {
-      this.#besiege(this.#attack);
+      this.#runAttack(this.#attack);
       return;
     }
     for (const pop of this.#machines.flat()) {
@@ -300,7 +302,7 @@ export class Scenario {
     if (this.#leaver)
       clock.after(world.between(0, 4_000), () => this.#hostile && this.#leave(world.chance(0.5)));
     if (this.#banned) clock.after(world.between(0, 4_000), () => this.#ban());
-    if (this.#beats) this.#beat();
+    if (this.#prompts) this.#prompt();
     const actions = world.between(1, 5);
     const cuts = world.chance(0.7);
     const holes = world.chance(0.4);
@@ -320,7 +322,7 @@ export class Scenario {
         const pop = world.pick(world.pick(this.#machines));
         if (pop.up) {
           pop.crash();
-          this.#fell(pop);
+          this.#restartLater(pop);
         }
       }
       clock.run(world.between(200, 3 * this.#epochMs));
@@ -328,24 +330,24 @@ export class Scenario {
     }
   }
 
-  /** The attack instead of accidents. */
-  #besiege(attack: Attack): void {
+  /** Runs an attack instead of random faults. */
+  #runAttack(attack: Attack): void {
     const { clock } = this.#world;
     for (const pop of this.#machines.flat()) {
       clock.after(this.#world.between(0, 100), () => this.#hostile && this.#start(pop));
     }
-    if (this.#beats) this.#beat();
+    if (this.#prompts) this.#prompt();
     for (let left = this.#world.between(4, 10); left > 0; left -= 1) {
       clock.run(this.#epochMs);
       const pop = this.#world.pick(this.#world.pick(this.#machines));
       if (attack.kind !== 'relapse' || !pop.up) continue;
       pop.crash();
-      this.#fell(pop);
+      this.#restartLater(pop);
     }
     attack.stop();
   }
 
-  /** At once: the others are told, and carry the leave of one who is gone already. */
+  /** Makes a PoP leave. With `atOnce`, it exits immediately, and its peers must propose its leave request. */
   #leave(atOnce: boolean): void {
     const leaver = this.#machines.flat().find(({ pop }) => pop === this.#leaver);
     if (!leaver?.up || !this.#leaver) return;
@@ -354,7 +356,7 @@ export class Scenario {
     if (atOnce) leaver.crash();
   }
 
-  /** Somebody honest is handed the operator's list. */
+  /** Hands the revocation list to a random honest PoP. */
   #ban(): void {
     const bearers = this.#machines.flat().filter(({ index, up }) => up && !this.#liars.has(index));
     const bearer = bearers.length > 0 ? this.#world.pick(bearers) : undefined;
@@ -362,17 +364,17 @@ export class Scenario {
       bearer?.step({ type: 'operation', operation: revocation(this.#banned), purpose: 'ban' });
   }
 
-  /** The windows close at about the same time everywhere; not all PoPs are done with their forecasts in time. */
-  #beat(): void {
+  /** Prompts the PoPs to propose at about the same time in each epoch. A few miss an epoch, as if overloaded. */
+  #prompt(): void {
     const world = this.#world;
     for (const pop of this.#machines.flat()) {
       if (world.chance(0.05)) continue;
       world.clock.after(world.between(0, this.#epochMs / 4), () => pop.step({ type: 'propose' }));
     }
-    world.clock.after(this.#epochMs, () => this.#beat());
+    world.clock.after(this.#epochMs, () => this.#prompt());
   }
 
-  /** Whoever is to come is there, and whoever is to go is gone. */
+  /** Whether the roster reflects every join, leave and revocation. */
   #settled(): boolean {
     const roster = this.#witness.roster(this.#witness.highest + 1) ?? [];
     if (this.#joiner !== undefined && !roster.includes(popOf(this.#joiner))) return false;
@@ -380,7 +382,7 @@ export class Scenario {
     return this.#leaver === undefined || !roster.includes(this.#leaver);
   }
 
-  /** Nothing goes wrong any more, but for the liars: all honest PoPs have to go on. */
+  /** Ends all faults except Byzantine behavior. Returns the virtual ms until all honest PoPs have made progress. */
   #calm(): number {
     const { clock, network } = this.#world;
     this.#hostile = false;

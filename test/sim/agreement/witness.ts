@@ -4,38 +4,38 @@ import type { Decided, Equivocation } from '../../../protocol/agreement/steps.ts
 import type { DecidedState } from '../../../protocol/decision/state.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 
-/** What was broken; the first word is the promise. */
+/** A violated invariant. The message starts with its name. */
 export class Broken extends Error {}
 
-interface Spoken {
+interface SentVotes {
   readonly height: number;
   readonly echo: Map<number, string>;
-  /** Decided bits first, then AUX by round; votes are cumulative, so that the last copy holds all. */
+  /** Decided bits first, then AUX by round. Votes are cumulative, so the latest message contains them all. */
   readonly votes: (readonly [Uint8Array, Uint8Array])[];
 }
 
 const contrary = (a: Uint8Array, b: Uint8Array): boolean => a.some((byte, at) => (byte & (b[at] ?? 0)) !== 0);
 
-/** Sees what all honest PoPs say and decide, and holds it to the promises. It knows nothing of the machine's inside. */
+/** Checks the invariants of agreement, using only the messages and decisions of honest PoPs. */
 export class Witness {
   readonly #decided = new Map<number, { hash: string; header: Header; roster: readonly PopId[] }>();
   readonly #rosters = new Map<number, readonly PopId[]>();
   readonly #told = new Map<PopId, number>();
   readonly #vouched = new Set<string>();
-  readonly #said = new Map<string, string>();
+  readonly #published = new Map<string, string>();
   readonly #honest: ReadonlySet<PopId>;
   readonly #least: (size: number) => number;
-  /** By PoP what it said of the height it spoke of last. */
-  readonly #votes = new Map<PopId, Spoken>();
-  /** By state the plan that follows from it. */
+  /** Votes of each PoP at its latest height. */
+  readonly #votes = new Map<PopId, SentVotes>();
+  /** Plan hash by state hash. */
   readonly #plans = new Map<string, string>();
   decisions = 0;
-  /** Heights at which somebody honest voted in a round after the first, and the latest round voted in. */
+  /** Heights at which an honest PoP voted beyond the first round. */
   readonly contested = new Set<number>();
   round = 0;
   highest = 0;
 
-  /** `least`: proposals that a decision must include, by the size of the roster. */
+  /** `least` returns the minimum number of proposals in a decision for a roster size. */
   constructor(founders: readonly PopId[], honest: ReadonlySet<PopId>, least: (size: number) => number) {
     this.#least = least;
     this.#rosters.set(1, inSlotOrder(founders));
@@ -47,12 +47,12 @@ export class Witness {
     return this.#rosters.get(height);
   }
 
-  /** The highest decision that a PoP has told its application. */
+  /** Returns the highest height that a PoP has reported as decided. */
   told(pop: PopId): number {
     return this.#told.get(pop) ?? 0;
   }
 
-  /** An honest PoP has made or accepted a body. */
+  /** Records that an honest PoP has proposed or validated a body. */
   vouched(height: number, proposer: PopId, id: string): void {
     this.#vouched.add(`${height} ${proposer} ${id}`);
   }
@@ -60,7 +60,7 @@ export class Witness {
   restarted(pop: PopId, decided: Decided | undefined): void {
     const told = this.told(pop);
     if (told > (decided?.header.height ?? 0))
-      throw new Broken(`persistence: ${told} was told, then forgotten`);
+      throw new Broken(`persistence: ${told} was decided, then forgotten`);
   }
 
   decides(pop: PopId, { header, hash, roster, again }: Decided): void {
@@ -96,55 +96,55 @@ export class Witness {
     }
   }
 
-  /** A state that an honest PoP computed: nobody honest is punished, and whom the operator shut out is out. */
-  stands({ height, members, banned }: DecidedState): void {
+  /** Checks that a state penalizes no honest PoP and has no revoked member. */
+  applied({ height, members, banned }: DecidedState): void {
     for (const { pop, penaltyUntil } of members) {
       if (penaltyUntil > 0 && this.#honest.has(pop)) throw new Broken(`penalty: an honest PoP at ${height}`);
       if (banned.pops.includes(pop)) throw new Broken(`roster: a banned PoP is a member after ${height}`);
     }
   }
 
-  /** What an honest PoP plans from a state. */
+  /** Checks that all honest PoPs derive the same plan from a state. */
   plans(state: string, plan: string): void {
     const known = this.#plans.get(state) ?? plan;
     if (known !== plan) throw new Broken('agreement: two plans of one state');
     this.#plans.set(state, plan);
   }
 
-  /** An honest PoP has been shown to have signed two things. */
+  /** Checks that evidence of equivocation never names an honest PoP. */
   accused({ pop, height }: Equivocation): void {
     if (this.#honest.has(pop)) throw new Broken(`constancy: an honest PoP proposed twice at ${height}`);
   }
 
-  /** An honest PoP has found that the others decided something else. */
+  /** Throws, because an honest PoP has computed a different state than the cluster. */
   diverged(height: number): void {
-    throw new Broken(`agreement: an honest PoP computed another state at height ${height}`);
+    throw new Broken(`agreement: an honest PoP computed a different state at height ${height}`);
   }
 
-  /** An honest PoP has said something over the network: it must never contradict itself, not even after a crash. */
-  says(pop: PopId, message: AgreementMessage): void {
+  /** Checks that a message of an honest PoP contradicts none of its earlier ones, even across crashes. */
+  published(pop: PopId, message: AgreementMessage): void {
     if (message.kind !== 'propose' && message.kind !== 'echo' && message.kind !== 'vote') return;
-    let spoken = this.#votes.get(pop);
-    if (!spoken || spoken.height < message.height) {
-      spoken = { height: message.height, echo: new Map(), votes: [] };
-      this.#votes.set(pop, spoken);
+    let sent = this.#votes.get(pop);
+    if (!sent || sent.height < message.height) {
+      sent = { height: message.height, echo: new Map(), votes: [] };
+      this.#votes.set(pop, sent);
     }
-    if (message.height < spoken.height) throw new Broken('constancy: back to a height that was left');
+    if (message.height < sent.height) throw new Broken('constancy: a PoP returned to an earlier height');
     if (message.kind === 'propose') this.#once(pop, `${message.height} propose`, message.id);
     else if (message.kind === 'echo') {
       for (const [slot, id] of message.echoes) {
-        if ((spoken.echo.get(slot) ?? id) !== id) throw new Broken('constancy: two ECHOs for a slot');
-        spoken.echo.set(slot, id);
+        if ((sent.echo.get(slot) ?? id) !== id) throw new Broken('constancy: two ECHOs for a slot');
+        sent.echo.set(slot, id);
       }
     } else {
       if (message.commit) this.#once(pop, `${message.height} commit`, message.commit.hash);
       const pairs = [message.decided, ...message.rounds.map(([, , a0, a1]) => [a0, a1] as const)];
       for (const [at, pair] of pairs.entries()) {
-        const said = spoken.votes[at];
-        if (said && (contrary(pair[0], said[1]) || contrary(pair[1], said[0]))) {
+        const published = sent.votes[at];
+        if (published && (contrary(pair[0], published[1]) || contrary(pair[1], published[0]))) {
           throw new Broken(`constancy: ${at === 0 ? 'two decisions' : 'two AUX'} for a slot`);
         }
-        spoken.votes[at] = pair;
+        sent.votes[at] = pair;
         if (at > 1 && (pair[0].length > 0 || pair[1].length > 0)) {
           this.round = Math.max(this.round, at - 1);
           this.contested.add(message.height);
@@ -155,8 +155,8 @@ export class Witness {
 
   #once(pop: PopId, what: string, value: string): void {
     const key = `${pop} ${what}`;
-    const said = this.#said.get(key);
-    if (said !== undefined && said !== value) throw new Broken(`constancy: ${what} contradicted`);
-    this.#said.set(key, value);
+    const published = this.#published.get(key);
+    if (published !== undefined && published !== value) throw new Broken(`constancy: ${what} contradicted`);
+    this.#published.set(key, value);
   }
 }

@@ -9,20 +9,20 @@ import { Scenario } from './scenario.ts';
 
 const again = (seed: number) => `npm run sim -- --seeds 1 --from ${seed} --verbose`;
 
-/** Histories in which something was wrong once: in what the daemon runs, in the simulated world, or in who watches. */
+/** Seeds that once exposed a bug in the daemon, the simulated world or a checker. */
 const PINNED = [1, 4, 11, 31, 112, 120, 237, 239, 243, 909, 1000, 1055, 1252, 1548, 7000081, 20000102];
-/** The same, of another size than the seed draws. */
+/** Seeds that once exposed a bug with a given number of PoPs. */
 const PINNED_SIZES = [
   [23100334, 2],
   [25000031, 3],
 ] as const;
 
-/** Seeds in which a mutation must be noticed at least once. */
+/** Number of seeds within which a mutation must be detected. */
 const NOTICED_WITHIN = 2;
 
-describe('whole clusters under faults', () => {
-  it('keep their promises in histories that nobody has seen before', async () => {
-    // Fresh seeds with every run of the tests; a failure tells the seed.
+describe('Simulated cluster', () => {
+  it('keeps all invariants for new seeds', async () => {
+    // Each test run uses different seeds. A failure prints the seed.
     const from = 1_000_000 + (Math.floor(Date.now() / 1000) % 1_000_000);
     for (let seed = from; seed < from + 12; seed += 1) {
       const { broken } = await new Scenario({ seed, pops: 1 + (seed % 6) }).run();
@@ -30,36 +30,39 @@ describe('whole clusters under faults', () => {
     }
   });
 
-  it.each(PINNED)('keep them where they were broken once: seed %i', async (seed) => {
+  it.each(PINNED)('keeps all invariants for seed %i, which once failed', async (seed) => {
     expect((await new Scenario({ seed }).run()).broken, again(seed)).toBeUndefined();
   });
 
-  it.each(PINNED_SIZES)('keep them where they were broken once: seed %i, %i PoPs', async (seed, pops) => {
-    expect(
-      (await new Scenario({ seed, pops }).run()).broken,
-      `${again(seed)} --pops ${pops}`,
-    ).toBeUndefined();
-  });
+  it.each(PINNED_SIZES)(
+    'keeps all invariants for seed %i with %i PoPs, which once failed',
+    async (seed, pops) => {
+      expect(
+        (await new Scenario({ seed, pops }).run()).broken,
+        `${again(seed)} --pops ${pops}`,
+      ).toBeUndefined();
+    },
+  );
 
-  it('take a seat away though the one that was told of it crashes before it could tell anybody', async () => {
+  it('removes a revoked PoP even if the only PoP with the revocation list crashes before sending it', async () => {
     const faults = new Set<Fault>(['flapping', 'crash', 'slow-disk', 'revoke', 'jump']);
     const { broken } = await new Scenario({ seed: 26000159, pops: 3, faults }).run();
     expect(broken, `${again(26000159)} --pops 3 --faults ${[...faults].join()}`).toBeUndefined();
   });
 
   // In these histories, replicas with forged metadata would reach clients if it were not checked.
-  it.each([6, 9])('serve nothing of what a Byzantine PoP forges: seed %i', async (seed) => {
+  it.each([6, 9])('serves no response that a Byzantine PoP has forged: seed %i', async (seed) => {
     const { broken } = await new Scenario({ seed, pops: 4, faults: new Set<Fault>(['liars']) }).run();
     expect(broken, `${again(seed)} --pops 4 --faults liars`).toBeUndefined();
   });
 
-  it('are the same history for the same seed', async () => {
+  it('produces the same history for the same seed', async () => {
     const [one, other] = [await new Scenario({ seed: 77 }).run(), await new Scenario({ seed: 77 }).run()];
     expect(other).toEqual(one);
   });
 
   it.each([1, 2, 3, 4, 5, 7, 10])(
-    'decide, plan, mirror and purge with %i PoPs and no faults',
+    'decides, plans, mirrors and purges with %i PoPs and no faults',
     async (pops) => {
       const { broken, heights, counts } = await new Scenario({
         seed: 5,
@@ -73,24 +76,25 @@ describe('whole clusters under faults', () => {
     },
   );
 
-  it('decide with thirty PoPs through every fault at once', async () => {
+  it('decides with 30 PoPs under all faults combined', async () => {
     const { broken, heights } = await new Scenario({ seed: 3, pops: 30, faults: new Set(FAULTS) }).run();
     expect(broken, `${again(3)} --pops 30 --faults ${FAULTS.join()}`).toBeUndefined();
     expect(heights).toBeGreaterThan(1);
   });
 });
 
-describe('the simulation of clusters notices', () => {
-  it.each(MUTATIONS)('$name', async (mutation) => {
+describe('Cluster simulation', () => {
+  it.each(MUTATIONS)('detects the mutation $name', async (mutation) => {
     expect((await hunt(mutation, NOTICED_WITHIN, mutation.seed)).caught).toBeGreaterThan(0);
   });
 });
 
-describe('the checker of bounds', () => {
-  it('notices a demand history beyond its budget', () => {
+describe('BoundsChecker', () => {
+  it('detects a demand history that exceeds its budget', () => {
     const checker = new BoundsChecker(1_000);
-    const stands = (bytes: number) => checker.stands({ index: 0 } as SimulatedPop, {} as DecidedState, bytes);
-    expect(() => stands(1_000)).not.toThrow();
-    expect(() => stands(1_001)).toThrow(Broken);
+    const applied = (bytes: number) =>
+      checker.applied({ index: 0 } as SimulatedPop, {} as DecidedState, bytes);
+    expect(() => applied(1_000)).not.toThrow();
+    expect(() => applied(1_001)).toThrow(Broken);
   });
 });

@@ -4,24 +4,24 @@ import type { EventData } from '../../../protocol/ports/events.ts';
 import type { OriginResource } from '../world/origin.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 
-/** What happens in a simulated cluster, as those who watch it are told. They know nothing of what causes it. */
+/** Events of a simulated cluster, as the checkers observe them. */
 
-/** A decision as a PoP makes it known. */
-export type Told = Pick<
+/** A decision as a PoP reports it. */
+export type Decision = Pick<
   EventData['decision'],
   'height' | 'hash' | 'stateHash' | 'planHash' | 'included' | 'again'
 >;
 
-/** A purge that was asked for, and the least version of each resource that may be served after it. */
-export interface Ordered {
+/** A requested purge. */
+export interface RequestedPurge {
   readonly scope: PurgeScope;
   readonly soft: boolean;
-  /** By key; what was true when it was asked for. */
+  /** Oldest version that may be served afterwards, by key: the origin's version at the time of the purge. */
   readonly floors: ReadonlyMap<string, number>;
   readonly at: number;
 }
 
-/** An answer that a client got, whole. */
+/** A complete response that a client received. */
 export interface Served {
   readonly pop: SimulatedPop;
   readonly resource: OriginResource;
@@ -29,66 +29,66 @@ export interface Served {
   readonly status: number;
   readonly headers: ReadonlyMap<string, string>;
   readonly body: Buffer;
-  /** What the PoP said of it (RFC 9211). */
+  /** The Cache-Status header (RFC 9211). */
   readonly cacheStatus: string | undefined;
-  /** Whether it had reconciled purges when it was asked. */
+  /** Whether the PoP had reconciled purges when the request arrived. */
   readonly reconciled: boolean;
 }
 
-/** What all checkers may look at. */
+/** Current state of the cluster, for the checkers. */
 export interface Scene {
   /** Virtual time, ms. */
   readonly now: number;
-  /** Without those that lie. */
+  /** All PoPs except the Byzantine ones. */
   readonly honest: readonly SimulatedPop[];
   readonly resources: readonly OriginResource[];
   /** Whether the origin has ever failed, and whether a disk has. */
   readonly originFailed: boolean;
   readonly disksFailed: boolean;
   /**
-   * All are to know the same of contents in the end. Stamps of a clock that is far ahead of the own are not believed,
-   * and a liar can make others believe that nobody holds what it has garbled, which costs them time.
+   * Whether all catalogues must converge. They need not if clocks are far apart, because PoPs postpone versions from
+   * the future, or if Byzantine PoPs corrupt catalogue messages.
    */
   readonly comparable: boolean;
-  /** Nothing went wrong that the seed could have drawn. */
+  /** Whether the scenario has no faults. */
   readonly faultless: boolean;
-  /** Those that are to be members in the end, without those that lie. */
+  /** Honest PoPs that must be members in the end. */
   readonly members: readonly SimulatedPop[];
-  /** How many there are to be in the end, liars included. */
-  readonly seats: number;
-  /** How many have gone when perhaps nobody heard them say so: their seats last for an hour. */
-  readonly unheard: number;
+  /** Expected size of the final roster, including Byzantine PoPs. */
+  readonly rosterSize: number;
+  /** Number of PoPs whose leave request may have been lost. They can remain members for an hour. */
+  readonly unconfirmedLeaves: number;
 }
 
-/** Holds what happens to one promise. It throws `Broken` when the promise is broken. */
+/** Checks one invariant. Its hooks throw `Broken` on a violation. */
 export interface Checker {
   readonly name: string;
-  /** Of honest PoPs alone. */
+  /** An honest PoP is starting. */
   started?(pop: SimulatedPop): void;
   /** An honest PoP has read its disk and serves clients. */
   running?(pop: SimulatedPop): void;
-  told?(pop: SimulatedPop, decision: Told): void;
-  /** The state that a PoP stands on after a decision, and how large its demand history is. */
-  stands?(pop: SimulatedPop, state: DecidedState, historyBytes: number): void;
-  ordered?(purge: Ordered): void;
-  /** An honest PoP has said that it holds a purge. */
-  acknowledged?(pop: SimulatedPop, purge: Ordered): void;
+  told?(pop: SimulatedPop, decision: Decision): void;
+  /** A PoP has applied a decision. `historyBytes` is the size of its demand history. */
+  applied?(pop: SimulatedPop, state: DecidedState, historyBytes: number): void;
+  ordered?(purge: RequestedPurge): void;
+  /** An honest PoP has acknowledged a purge. */
+  acknowledged?(pop: SimulatedPop, purge: RequestedPurge): void;
   announced?(): void;
   textSet?(): void;
   served?(served: Served): void;
-  /** Contents that a PoP has mirrored. */
+  /** A PoP has mirrored a response of `size` bytes. */
   mirrored?(pop: SimulatedPop, size: number, source: 'plan' | 'speculative'): void;
-  /** A message of an honest PoP was refused as no honest PoP's. */
+  /** An honest PoP has rejected a gossip message of another honest PoP. */
   rejected?(author: SimulatedPop, by: SimulatedPop, topic: string, code: string): void;
-  /** From time to time. */
+  /** Called periodically. */
   sampled?(scene: Scene): void;
-  /** Whether all is as it is to be in the end; undefined if it is. */
+  /** Returns the reason why the cluster has not converged yet, or undefined if it has. */
   unsettled?(scene: Scene): string | undefined;
-  /** The same for what comes about only when nothing happens any more. */
-  restless?(scene: Scene): string | undefined;
+  /** Like `unsettled`, for conditions that hold only after client requests have stopped. */
+  unsettledWhenIdle?(scene: Scene): string | undefined;
 }
 
-/** A promise that was broken: the name of its checker first. */
+/** A violated invariant. The message starts with the name of the checker. */
 export class Broken extends Error {
   constructor(checker: string, what: string) {
     super(`${checker}: ${what}`);

@@ -10,19 +10,19 @@ import type { SeededDraws } from '../world/random.ts';
 import { lie } from './lie.ts';
 import { GENESIS, popOf } from './operator.ts';
 
-/** What a PoP may do that lies, beside twisting its votes. */
-const VICES = ['garbage', 'replay', 'deaf', 'corrupt', 'wild', 'votes'] as const;
-type Vice = (typeof VICES)[number];
+/** Kinds of misbehavior of a Byzantine PoP. */
+const MISBEHAVIORS = ['garbage', 'replay', 'deaf', 'corrupt', 'wild', 'votes'] as const;
+type Misbehavior = (typeof MISBEHAVIORS)[number];
 
-/** Protocols that hand over what the operator or an origin made. */
+/** Protocols that carry data from the operator or an origin. */
 const CONTENT: ReadonlySet<string> = new Set(['replica', 'chunk', 'name', 'charter', 'catalogue']);
-/** Field of every replica with forged metadata: no client may ever see it. */
+/** Header that marks a replica with forged metadata. No client may ever see it. */
 export const FORGED = 'x-forged';
 const FORGERIES = Object.values(HOSTILE_METADATA);
-/** Messages that are kept to be said again. */
+/** Number of messages per topic that are kept for replay. */
 const REPLAYED = 50;
 
-/** A Byzantine PoP: an honest one whose words are tampered on their way out, and whose forecasts may be nonsense. */
+/** Returns the hooks that make a PoP Byzantine, by tampering with its outgoing messages or its forecasts. */
 export function lyingPop(
   index: number,
   draws: SeededDraws,
@@ -34,12 +34,12 @@ export function lyingPop(
     readonly wild: boolean;
   },
 ): PlannerTamperings & { readonly network: Tampering } {
-  const drawn = draws.shuffled(VICES).slice(0, draws.between(1, 4));
-  const vices = new Set<Vice>(cluster.wild ? ['wild'] : drawn);
-  // Two machines under one name are for the scenario of the agreement alone.
+  const drawn = draws.shuffled(MISBEHAVIORS).slice(0, draws.between(1, 4));
+  const misbehaviors = new Set<Misbehavior>(cluster.wild ? ['wild'] : drawn);
+  // Only the simulation of agreement can run two machines with one identity.
   const lies = new Set(draws.shuffled(LIES.filter((one) => one !== 'twins')).slice(0, draws.between(1, 4)));
-  const network = new TamperedNetwork(draws, vices, liarOf(index, draws, lies, cluster));
-  if (!vices.has('wild')) return { network };
+  const network = new TamperedNetwork(draws, misbehaviors, liarOf(index, draws, lies, cluster));
+  if (!misbehaviors.has('wild')) return { network };
   const { sites, regions } = cluster.charter;
   const fill = (key: Uint8Array) =>
     key.forEach((_, at) => {
@@ -65,35 +65,37 @@ function liarOf(
 
 class TamperedNetwork implements Tampering {
   readonly #draws: SeededDraws;
-  readonly #vices: ReadonlySet<Vice>;
+  readonly #misbehaviors: ReadonlySet<Misbehavior>;
   readonly #liar: Liar;
-  readonly #said = new Map<string, Uint8Array[]>();
+  readonly #sent = new Map<string, Uint8Array[]>();
   #forgeries = 0;
 
-  constructor(draws: SeededDraws, vices: ReadonlySet<Vice>, liar: Liar) {
-    [this.#draws, this.#vices, this.#liar] = [draws, vices, liar];
+  constructor(draws: SeededDraws, misbehaviors: ReadonlySet<Misbehavior>, liar: Liar) {
+    [this.#draws, this.#misbehaviors, this.#liar] = [draws, misbehaviors, liar];
   }
 
   gossip(topic: string, bytes: Uint8Array, to: number): readonly Uint8Array[] {
-    const said = topic === 'agree' && this.#vices.has('votes') ? this.#votes(bytes, to) : [bytes];
-    if (this.#vices.has('garbage') && this.#draws.chance(0.2)) said.push(this.#garbage(bytes));
-    if (this.#vices.has('replay')) said.push(...this.#replayed(topic, bytes));
+    const said = topic === 'agree' && this.#misbehaviors.has('votes') ? this.#votes(bytes, to) : [bytes];
+    if (this.#misbehaviors.has('garbage') && this.#draws.chance(0.2)) said.push(this.#garbage(bytes));
+    if (this.#misbehaviors.has('replay')) said.push(...this.#replayed(topic, bytes));
     return said;
   }
 
   request(protocol: string, bytes: Uint8Array, to: number): Uint8Array | undefined {
-    if (protocol === 'agreeSync' && this.#vices.has('votes')) return this.#votes(bytes, to)[0];
-    return this.#vices.has('garbage') && this.#draws.chance(0.2) ? this.#garbage(bytes) : bytes;
+    if (protocol === 'agreeSync' && this.#misbehaviors.has('votes')) return this.#votes(bytes, to)[0];
+    return this.#misbehaviors.has('garbage') && this.#draws.chance(0.2) ? this.#garbage(bytes) : bytes;
   }
 
   reply(protocol: string, bytes: Uint8Array): Uint8Array | undefined {
-    if (this.#vices.has('deaf') && this.#draws.chance(0.5)) return undefined;
-    const corrupts = this.#vices.has('corrupt') && CONTENT.has(protocol) && this.#draws.chance(0.7);
+    if (this.#misbehaviors.has('deaf') && this.#draws.chance(0.5)) return undefined;
+    const corrupts = this.#misbehaviors.has('corrupt') && CONTENT.has(protocol) && this.#draws.chance(0.7);
     if (corrupts && protocol === 'replica') return this.#forged(bytes);
-    return corrupts || (this.#vices.has('garbage') && this.#draws.chance(0.2)) ? this.#garbage(bytes) : bytes;
+    return corrupts || (this.#misbehaviors.has('garbage') && this.#draws.chance(0.2))
+      ? this.#garbage(bytes)
+      : bytes;
   }
 
-  /** The replicas that a peer asked for, with their true contents and metadata that no origin could have sent. */
+  /** Gives the offered replicas metadata that no origin could have sent. Their blobs stay intact. */
   #forged(replies: Uint8Array): Uint8Array {
     const forged = REPLICA_PROTOCOL.reply.decode(replies).map((reply) => {
       const offered = typeof reply === 'string' ? undefined : REPLICA_OFFER.decode(reply);
@@ -112,15 +114,15 @@ class TamperedNetwork implements Tampering {
     try {
       return this.#liar.tell(bytes, to);
     } catch (error) {
-      // What was tampered before may not decode any more.
+      // A message that was already tampered with may fail to decode.
       if (!(error instanceof PresageError)) throw error;
       return [bytes];
     }
   }
 
   #replayed(topic: string, bytes: Uint8Array): Uint8Array[] {
-    const said = this.#said.get(topic) ?? [];
-    this.#said.set(topic, said);
+    const said = this.#sent.get(topic) ?? [];
+    this.#sent.set(topic, said);
     said.push(bytes);
     if (said.length > REPLAYED) said.shift();
     return this.#draws.chance(0.2) ? [this.#draws.pick(said)] : [];

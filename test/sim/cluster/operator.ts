@@ -25,7 +25,7 @@ export const REGIONS = ['east', 'north', 'south', 'west'] as RegionId[];
 const YEAR_MS = 365 * 86_400_000;
 const BEGIN_MS = 1_700_000_000_000;
 
-/** One site serves what it holds while it is cut off, the other has it validated first. */
+/** During a partition, the first site serves stored responses, and the second revalidates them. */
 export const STALE_HOST = 'files.example';
 export const STRICT_HOST = 'strict.example';
 
@@ -34,7 +34,7 @@ interface Certified extends Founder {
 }
 const certified = new Map<number, Certified>();
 
-/** The same PoPs in every scenario: keys and certificates are made once a process. */
+/** Returns the key and certificate of a PoP. They are cached, and the same in every scenario. */
 export function popOf(index: number): Certified {
   const known = certified.get(index);
   if (known) return known;
@@ -42,12 +42,10 @@ export function popOf(index: number): Certified {
   const certificate: Certificate = {
     ...{ genesis: GENESIS, pop: popIdOf(key), name: `pop-${index}`, region: regionOf(index) },
     ...{ addressesV4: [], addressesV6: [], ports: { http: 0, https: 0, dns: 0 } },
-    ...{
-      storageCeilingMiB: 0,
-      fillCeilingKiBps: 0,
-      notBefore: BEGIN_MS - YEAR_MS,
-      expiry: BEGIN_MS + YEAR_MS,
-    },
+    storageCeilingMiB: 0,
+    fillCeilingKiBps: 0,
+    notBefore: BEGIN_MS - YEAR_MS,
+    expiry: BEGIN_MS + YEAR_MS,
   };
   const made = { key, certificate, signed: issueCertificate(certificate, operator) };
   certified.set(index, made);
@@ -60,7 +58,7 @@ export const regionOf = (index: number): RegionId => REGIONS[index % REGIONS.len
 export const addressIn = (index: number, client: number): string =>
   `10.${index % REGIONS.length}.${client % 250}.7`;
 
-/** `speed`: of demand time against real time; plans look four windows ahead. */
+/** Creates a charter whose plans look four windows ahead. `speed` is the ratio of demand time to real time. */
 export function charterOf(epochMs: number, speed: number): Charter {
   const site = (id: string, host: string, cutOff: 'serve-stale' | 'revalidate') => ({
     ...{ id: id as SiteId, hosts: [host], origin: `http://${host}` },
@@ -90,13 +88,13 @@ export function key16In({ sites }: Charter, key: string): Key16 {
 export const signedCharter = (charter: Charter) =>
   openCharter(encodeCharter(charter, GENESIS, operator), operatorKey, GENESIS);
 
-/** What the operator gave each of a cluster's PoPs; those after the first `founders` came later. */
+/** Creates the credentials of `pops` PoPs. The first `founders` of them found the cluster; the rest join later. */
 export function credentialsOf(pops: number, founders: number, charter: Charter): Credentials[] {
   const list = Array.from({ length: founders }, (_, index) => popOf(index)).sort((a, b) =>
     a.certificate.pop < b.certificate.pop ? -1 : 1,
   );
   const signedDocument = signedCharter(charter);
-  const sealedFounders =
+  const signedFounders =
     founders > FOUNDERS_MAX
       ? undefined
       : issueFounders(
@@ -110,7 +108,7 @@ export function credentialsOf(pops: number, founders: number, charter: Charter):
     return {
       ...{ key, own: { certificate, signed }, cluster: CLUSTER, genesis: GENESIS, charter: signedDocument },
       founders: founding ? list : undefined,
-      sealedFounders: founding ? sealedFounders : undefined,
+      signedFounders: founding ? signedFounders : undefined,
     };
   });
 }
@@ -126,7 +124,7 @@ interface Revocations {
   readonly revoked: readonly PopId[];
 }
 
-/** A list is one array wherever it is told on, and checked once. */
+/** Cache of verified revocation lists. PoPs forward the same array, so each list is verified once. */
 const READ = new WeakMap<Uint8Array, Revocations>();
 
 export function readRevocations(list: Uint8Array): Revocations {

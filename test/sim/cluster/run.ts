@@ -4,7 +4,7 @@ import { SeededDraws } from '../world/random.ts';
 import { draw, FAULTS, type Fault } from './draw.ts';
 import { type Outcome, Scenario } from './scenario.ts';
 
-/** Simulates whole clusters, a seed each, as many at a time as there are cores. */
+/** Simulates one cluster per seed, in parallel processes. */
 export interface RunOptions {
   readonly seeds: number;
   readonly from: number;
@@ -14,13 +14,13 @@ export interface RunOptions {
   readonly verbose: boolean;
 }
 
-/** Seeds that a process is given at once. */
+/** Number of seeds per batch of a worker process. */
 const BATCH = 10;
-/** Clusters of more PoPs take their time. */
+/** Cluster size above which a seed gets its own batch. */
 const LARGE = 30;
-/** Seeds of which each is played twice, to see that it is the same history. */
+/** Every n-th seed runs twice, to check determinism. */
 const TWICE = 20;
-/** Real ms between two lines that tell how far it is. */
+/** Interval between progress lines, real ms. */
 const PROGRESS_MS = 10_000;
 
 interface Batch {
@@ -44,7 +44,7 @@ interface Totals {
   readonly counts: Record<string, number>;
 }
 
-/** The number of seeds that failed. */
+/** Runs the seeds, prints a summary, and returns the number of failures. */
 export async function runClusters(options: RunOptions): Promise<number> {
   const { seeds } = options;
   const totals: Totals = {
@@ -79,10 +79,7 @@ export async function runClusters(options: RunOptions): Promise<number> {
         toldAt = Date.now();
         process.stderr.write(`${totals.passed + totals.failed} of ${seeds}, ${totals.failed} failed\n`);
       });
-      child.on(
-        'exit',
-        (code) => code !== 0 && reject(new Error(`a process of the simulation ended with ${code}`)),
-      );
+      child.on('exit', (code) => code !== 0 && reject(new Error(`a simulation worker exited with ${code}`)));
       give();
     });
   const count = Math.max(1, Math.min(options.workers ?? availableParallelism(), batches.length));
@@ -90,15 +87,15 @@ export async function runClusters(options: RunOptions): Promise<number> {
   await Promise.all(children.map(work));
   const { counts } = totals;
   process.stdout.write(
-    `${totals.heights} heights, ${totals.messages} messages, ${totals.crashes} crashes, ${totals.liars} liars, ` +
-      `${counts.served ?? 0} answers, ${counts.ordered ?? 0} purges, ${counts.acknowledged ?? 0} acknowledgements, ` +
-      `${counts.mirrored ?? 0} mirrors, slowest convergence ${Math.round(totals.convergedMs)} ms, ` +
+    `${totals.heights} heights, ${totals.messages} messages, ${totals.crashes} crashes, ${totals.liars} Byzantine PoPs, ` +
+      `${counts.served ?? 0} responses, ${counts.ordered ?? 0} purges, ${counts.acknowledged ?? 0} acknowledgments, ` +
+      `${counts.mirrored ?? 0} mirrored replicas, slowest convergence ${Math.round(totals.convergedMs)} ms, ` +
       `${process.uptime().toFixed(0)} s\n${totals.passed} passed, ${totals.failed} failed\n`,
   );
   return totals.failed;
 }
 
-/** The large clusters come first and one by one, so that no process is left with one at the end. */
+/** Splits the seeds into batches. Large clusters come first, so that the run does not wait for one at the end. */
 function batchesOf({ from, seeds, pops, faults, verbose }: RunOptions): Batch[] {
   const small: number[] = [];
   const large: { readonly seed: number; readonly size: number }[] = [];
@@ -134,7 +131,7 @@ function add(totals: Totals, report: Report, { pops, faults, verbose }: RunOptio
   const sized = pops === undefined ? '' : ` --pops ${pops}`;
   const faulty = faults === undefined ? '' : ` --faults ${faults.join() || 'none'}`;
   process.stdout.write(
-    `seed ${report.seed}, ${report.pops} PoPs, ${report.liars} liars: ${report.broken}\n` +
+    `seed ${report.seed}, ${report.pops} PoPs, ${report.liars} Byzantine: ${report.broken}\n` +
       `  drawn: ${report.faults.join(', ') || 'no faults'}\n` +
       `  again: npm run sim -- --seeds 1 --from ${report.seed}${sized}${faulty} --verbose\n`,
   );
@@ -162,12 +159,12 @@ async function play({ seeds, pops, faults, verbose }: Batch, say: (report: Repor
   }
 }
 
-/** `none`, or names of faults with commas between them. Throws on what is neither. */
+/** Parses `none` or a comma-separated list of faults. Throws on an unknown name. */
 export function readFaults(text: string): readonly Fault[] {
   if (text === 'none') return [];
   return text.split(',').map((name) => {
     const fault = FAULTS.find((one) => one === name);
-    if (!fault) throw new Error(`--faults ${name}: none, or some of ${FAULTS.join()}`);
+    if (!fault) throw new Error(`--faults ${name}: expected none, or some of ${FAULTS.join()}`);
     return fault;
   });
 }

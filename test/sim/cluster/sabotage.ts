@@ -4,24 +4,24 @@ import type { SimulatedPop } from '../world/pop.ts';
 import type { Draw, Fault } from './draw.ts';
 import { type Outcome, Scenario } from './scenario.ts';
 
-/** A mutation that is put in on purpose: a checker must notice it, or the simulation proves nothing. */
+/** A deliberate bug. The simulation must detect it, which shows that its checkers work. */
 export interface Mutation {
   readonly name: string;
-  /** The checker that is to notice it. */
+  /** Name of the checker that must detect it. */
   readonly by: string;
   readonly pops: number;
   readonly faults: readonly Fault[];
-  /** The first seed in which it was noticed; the tests look from there on. */
+  /** First seed known to detect it. The tests start there. */
   readonly seed: number;
-  /** What the seed drew, changed. */
+  /** Overrides parameters that the seed has drawn. */
   redraw?(drawn: Draw): Partial<Draw>;
-  /** What honest PoPs send in place of what they should. */
+  /** Changes the outgoing messages of honest PoPs. */
   readonly tampering?: Tampering;
-  /** Once, before the PoP starts for the first time. */
+  /** Called once, before the first start of a PoP. */
   build?(pop: SimulatedPop): void;
-  /** Before each start. */
+  /** Called before each start. */
   start?(pop: SimulatedPop): void;
-  /** When it runs, before anybody is served. */
+  /** Called after each start, before the first client request. */
   running?(pop: SimulatedPop): void;
 }
 
@@ -35,9 +35,9 @@ const purgesOf = (pop: SimulatedPop): PurgeSet | undefined => pop.running?.store
 
 export const MUTATIONS: readonly Mutation[] = [
   {
-    name: 'a disk that says that it has written before it has',
+    name: 'fsync returns before the data is on disk',
     ...{ seed: 1, by: 'agreement', pops: 4, faults: ['crash', 'torn'] },
-    // Lost purges would be noticed first.
+    // Disable purges, or their loss would be detected first.
     redraw: () => ({ purgeMs: Number.MAX_SAFE_INTEGER }),
     build: (pop) => {
       pop.database.liesAboutSync = true;
@@ -93,7 +93,7 @@ export const MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'what a peer hands over is taken whatever its fence says',
+    name: 'replicas from peers are accepted regardless of their purge fence',
     ...{ seed: 1, by: 'stale', pops: 5, faults: ['one-way', 'network'] },
     redraw: () => ({ purgeMs: 300, requestMs: 20 }),
     running: (pop) => {
@@ -106,7 +106,7 @@ export const MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'stored bytes are handed out as they are found',
+    name: 'stored blobs are served without verification',
     ...{ seed: 44, by: 'content', pops: 2, faults: ['damage'] },
     redraw: ({ resources }) => ({ resources: resources.map((one) => ({ ...one, size: 70_000 + one.size })) }),
     build: (pop) => {
@@ -114,23 +114,23 @@ export const MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'purges travel by no other way than gossip, and that is lost',
+    name: 'all messages that carry purges are lost',
     ...{ seed: 1, by: 'progress', pops: 4, faults: [] },
     tampering: withoutCalls('notices'),
   },
   {
-    name: 'nobody tells what it holds',
+    name: 'all catalogue messages are lost',
     ...{ seed: 1, by: 'catalogues', pops: 4, faults: [] },
     tampering: withoutCalls('catalogue'),
   },
   {
-    name: 'more liars than can be borne, all with wild forecasts',
+    name: 'too many Byzantine PoPs propose absurd forecasts',
     ...{ seed: 1, by: 'demand', pops: 4, faults: ['liars'] },
     redraw: () => ({ liars: new Set([0, 1, 2]), wild: true }),
   },
 ];
 
-/** Seeds with the mutation, and how many of them it was noticed in by the checker that is to notice it. */
+/** Runs seeds with a mutation, and counts those in which the expected checker detects it. */
 export async function hunt(
   mutation: Mutation,
   seeds: number,

@@ -1,7 +1,7 @@
 import { parseArgs } from 'node:util';
 import { hunt, MUTATIONS } from './sabotage.ts';
 
-/** Plays seeds with each deliberate mutation, and tells how often the checker for it noticed. */
+/** Runs every mutation, and prints how often the expected checker detected it. */
 const { values } = parseArgs({
   options: {
     seeds: { type: 'string', default: '20' },
@@ -10,7 +10,9 @@ const { values } = parseArgs({
   },
 });
 const seeds = Number(values.seeds);
-process.stdout.write('| mutation | PoPs | noticed by | in | first seed |\n| --- | --- | --- | --- | --- |\n');
+process.stdout.write(
+  '| mutation | PoPs | detected by | in | first seed |\n| --- | --- | --- | --- | --- |\n',
+);
 let unnoticed = 0;
 for (const mutation of MUTATIONS.filter(
   ({ name }) => values.only === undefined || name.includes(values.only),

@@ -20,33 +20,36 @@ import { ProgressChecker } from './checkers/progress.ts';
 import { StaleChecker } from './checkers/stale.ts';
 import { type Draw, draw, type Fault } from './draw.ts';
 import type { Scene } from './facts.ts';
+import { FaultInjector } from './faults.ts';
 import { lyingPop } from './lying-pop.ts';
-import { Mischief } from './mischief.ts';
 import { charterOf, credentialsOf, key16In, readRevocations } from './operator.ts';
 import type { Mutation } from './sabotage.ts';
 import { Watch } from './watch.ts';
 import { Workload } from './workload.ts';
 
-/** Virtual ms within which all must be as it is to be, once nothing goes wrong any more. */
+/** Virtual ms after the last fault within which the cluster must converge. */
 const CONVERGENCE_MS = 180_000;
-/** Between two looks at the whole. */
+/** Interval between periodic checks, virtual ms. */
 const SAMPLE_MS = 500;
-/** Until the last requests have been answered. */
+/** Time allowed for the final client requests, virtual ms. */
 const LAST_MS = 3_000;
-/** Within that time at rest, and so much for each connection of the PoP that has most, all know what each holds: a lost call, and a comparison. */
+/**
+ * Time allowed for the catalogues of an idle cluster to converge after a lost call, virtual ms. `REST_PEER_MS` is added
+ * for each connection of the best-connected PoP.
+ */
 const REST_MS = 20_000;
 const REST_PEER_MS = 2_500;
-/** Requests, thousandths, beyond what any honest forecast says of these loads. */
+/** Upper bound on any honest forecast of these workloads, thousandths of a request. */
 const DEMAND_MAX = 950_000;
 
 export interface ScenarioOptions {
   readonly seed: number;
   readonly pops?: number;
-  /** Instead of those that the seed draws. */
+  /** Drawn from the seed if absent. */
   readonly faults?: ReadonlySet<Fault>;
-  /** A deliberate mutation that somebody must notice. */
+  /** A deliberate bug that a checker must detect. */
   readonly mutation?: Mutation | undefined;
-  /** Keep logs. */
+  /** Keeps 2,000 log lines per PoP instead of 20. */
   readonly verbose?: boolean;
 }
 
@@ -55,22 +58,22 @@ export interface Outcome {
   readonly pops: number;
   readonly liars: number;
   readonly faults: readonly Fault[];
-  /** The promise that was broken, and how. */
+  /** The violated invariant, if any. */
   readonly broken: string | undefined;
   readonly heights: number;
-  /** From the end of all faults until all was as it is to be, virtual ms. */
+  /** Time from the last fault to convergence, virtual ms. */
   readonly convergedMs: number;
   readonly messages: number;
   readonly crashes: number;
-  /** Plans that differ from each other. */
+  /** Number of distinct plans. */
   readonly plans: number;
   readonly mirroredBytes: number;
   readonly counts: Readonly<Record<string, number>>;
-  /** Hash of all that happened: the same for the same seed. */
+  /** Hash of the history, which must be the same for the same seed. */
   readonly trace: string;
 }
 
-/** One history of a whole cluster: faults for a while, then none; all drawn from the seed. */
+/** One history of a whole cluster, determined by its seed: a period with faults, then one without. */
 export class Scenario {
   readonly #options: ScenarioOptions;
   readonly #drawn: Draw;
@@ -80,7 +83,7 @@ export class Scenario {
   readonly #pops: SimulatedPop[];
   readonly #watch: Watch;
   readonly #workload: Workload;
-  readonly #mischief: Mischief;
+  readonly #faults: FaultInjector;
   readonly #agreement: AgreementChecker;
   readonly #plans = new PlanChecker();
   readonly #budgets: BudgetChecker;
@@ -140,7 +143,7 @@ export class Scenario {
       ...{ drawn, clock, watch: this.#watch, draws: draws.apart() },
       pops: () => honest.filter((pop) => pop.running),
     });
-    this.#mischief = new Mischief({
+    this.#faults = new FaultInjector({
       ...{ drawn, clock, origin, network: this.#network, pops: this.#pops, draws: draws.apart() },
       start: (pop) => this.#start(pop),
       crash: (pop) => this.#crash(pop),
@@ -165,7 +168,7 @@ export class Scenario {
     };
   }
 
-  /** The logs of all PoPs, for who looks into a seed. */
+  /** Returns the recent log lines of all PoPs, for debugging a seed. */
   logs(): string {
     return this.#pops.map((pop) => `--- PoP ${pop.index} ${pop.id}\n${pop.log.lines.join('\n')}`).join('\n');
   }
@@ -207,21 +210,19 @@ export class Scenario {
         ? lyingPop(index, draws.apart(), { size: pops, side, charter, work, wild })
         : undefined;
       const pop = new SimulatedPop({
-        ...{
-          index,
-          credentials,
-          config,
-          clock: this.#clock,
-          network: this.#network,
-          origin,
-          work,
-          disk,
-          speed,
-        },
+        index,
+        credentials,
+        config,
+        clock: this.#clock,
+        network: this.#network,
+        origin,
+        work,
+        disk,
+        speed,
         ...{ random: draws.apart().random, logLines: this.#options.verbose ? 2_000 : 20 },
         lies: lies ?? this.#honestly(index),
         happened: (one, event) => this.#happened(one, event),
-        synced: (one) => this.#mischief.tear(one),
+        synced: (one) => this.#faults.tear(one),
       });
       pop.skewMs = skews[index]!;
       this.#options.mutation?.build?.(pop);
@@ -232,7 +233,7 @@ export class Scenario {
   #honestly(index: number): SimulatedPopOptions['lies'] {
     return {
       network: this.#options.mutation?.tampering,
-      decided: (state, bytes) => this.#watch.tell('stands', this.#pops[index]!, state, bytes),
+      decided: (state, bytes) => this.#watch.tell('applied', this.#pops[index]!, state, bytes),
     };
   }
 
@@ -255,7 +256,7 @@ export class Scenario {
       if (pop.up && !this.#drawn.liars.has(pop.index)) this.#watch.tell('running', pop);
     });
     running.catch((error: unknown) => {
-      // A full disk may keep it from starting; the operator starts it again.
+      // A full disk may prevent the start. An operator would then try again.
       if (!pop.diskFails)
         this.#watch.broken ??= `crash: PoP ${pop.index} did not start: ${(error as Error).stack}`;
       this.#crash(pop);
@@ -275,16 +276,16 @@ export class Scenario {
       clock.after(draws.between(0, late), () => this.#start(pop));
     }
     this.#workload.start();
-    if (drawn.faults.size > 0) this.#mischief.begin();
+    if (drawn.faults.size > 0) this.#faults.begin();
     await this.#watched(drawn.hostileMs);
-    this.#mischief.end();
+    this.#faults.end();
     const healedAt = clock.now;
-    const open = () => this.#mischief.pending ?? watch.open('unsettled', this.#scene());
+    const open = () => this.#faults.pending ?? watch.open('unsettled', this.#scene());
     let left = open();
     let quiet = false;
     while (watch.broken === undefined && clock.now - healedAt < CONVERGENCE_MS) {
       await this.#watched(SAMPLE_MS);
-      this.#mischief.end();
+      this.#faults.end();
       if (!quiet && clock.now - healedAt > drawn.epochMs) {
         this.#workload.quieten();
         quiet = true;
@@ -298,7 +299,7 @@ export class Scenario {
     return convergedMs;
   }
 
-  /** Everybody is asked for everything once more; then nothing happens any more. */
+  /** Requests every resource once more from up to ten PoPs, then waits for the idle cluster to converge. */
   async #rest(): Promise<void> {
     const { members } = this.#scene();
     this.#workload.end();
@@ -317,32 +318,32 @@ export class Scenario {
     const links = Math.max(0, ...members.map(({ running }) => running?.peers.connected().length ?? 0));
     const until = this.#clock.now + REST_MS + REST_PEER_MS * links;
     do {
-      left = this.#watch.open('restless', this.#scene());
+      left = this.#watch.open('unsettledWhenIdle', this.#scene());
       if (left !== undefined) await this.#watched(SAMPLE_MS);
     } while (left !== undefined && this.#watch.broken === undefined && this.#clock.now < until);
     if (left !== undefined) this.#watch.broken ??= `rest: ${left}`;
   }
 
   async #watched(ms: number): Promise<void> {
-    const [clock, eyes] = [this.#clock, this.#watch];
+    const [clock, watch] = [this.#clock, this.#watch];
     const end = clock.now + ms;
-    while (clock.now < end && eyes.broken === undefined) {
-      await clock.runSettled(Math.min(SAMPLE_MS, end - clock.now), () => eyes.broken !== undefined);
-      eyes.tell('sampled', this.#scene());
+    while (clock.now < end && watch.broken === undefined) {
+      await clock.runSettled(Math.min(SAMPLE_MS, end - clock.now), () => watch.broken !== undefined);
+      watch.tell('sampled', this.#scene());
     }
   }
 
   #scene(): Scene {
     const { liars, resources, faults } = this.#drawn;
     const honest = this.#pops.filter(({ index }) => !liars.has(index));
-    const { gone, unheard, originFailed, disksFailed, clocksApartMs } = this.#mischief;
+    const { gone, unconfirmedLeaves, originFailed, disksFailed, clocksApartMs } = this.#faults;
     return {
       ...{ now: this.#clock.now, honest, resources, originFailed, disksFailed },
       comparable: liars.size === 0 && clocksApartMs < MAX_DRIFT_MS,
       faultless: faults.size === 0,
       members: honest.filter((pop) => !gone.has(pop)),
-      seats: this.#pops.length - gone.size,
-      unheard,
+      rosterSize: this.#pops.length - gone.size,
+      unconfirmedLeaves,
     };
   }
 }

@@ -1,22 +1,29 @@
 import { createHash } from 'node:crypto';
 import { expectReply, NOTICES_PROTOCOL } from '../../../protocol/notices/messages.ts';
 import type { SimulatedPop } from '../world/pop.ts';
-import { Broken, type Checker, type Ordered, type Scene, type Served, type Told } from './facts.ts';
+import {
+  Broken,
+  type Checker,
+  type Decision,
+  type RequestedPurge,
+  type Scene,
+  type Served,
+} from './facts.ts';
 
-type Hook = Exclude<keyof Checker, 'name' | 'unsettled' | 'restless'>;
+type Hook = Exclude<keyof Checker, 'name' | 'unsettled' | 'unsettledWhenIdle'>;
 type Given<H extends Hook> = Parameters<NonNullable<Checker[H]>>;
 
-/** Tells all checkers what happens, and keeps what the first of them found wrong. */
+/** Sends events to all checkers, and records the first violation. */
 export class Watch {
   readonly #checkers: readonly Checker[];
   readonly #trace = createHash('sha256');
   readonly #now: () => number;
-  /** Purges by the id that acknowledgements name. */
-  readonly #purges = new Map<string, Ordered>();
-  /** Acknowledgements of purges whose id is still to become known: their issuer waits for them. */
+  /** Purges by id. */
+  readonly #purges = new Map<string, RequestedPurge>();
+  /** Acknowledgments that arrived before the issuer returned the id of the purge. */
   readonly #early = new Map<string, SimulatedPop[]>();
   broken: string | undefined;
-  /** What happened, so that a run in which nothing did is noticed. */
+  /** Number of events by hook, so that tests can detect a run in which nothing happened. */
   readonly counts: Record<string, number> = {};
 
   constructor(checkers: readonly Checker[], now: () => number) {
@@ -24,7 +31,7 @@ export class Watch {
     this.#now = now;
   }
 
-  /** Hash of all that was told so far, in order and with its time. */
+  /** Hash of all marked events so far, with their order and times. */
   get trace(): string {
     return this.#trace.copy().digest('hex').slice(0, 16);
   }
@@ -40,8 +47,8 @@ export class Watch {
     }
   }
 
-  /** What is not yet as it is to be in the end: while clients still ask, or when nothing happens any more. */
-  open(when: 'unsettled' | 'restless', scene: Scene): string | undefined {
+  /** Returns the first reason that a checker gives why the cluster has not converged, if any. */
+  open(when: 'unsettled' | 'unsettledWhenIdle', scene: Scene): string | undefined {
     for (const checker of this.#checkers) {
       const what = checker[when]?.(scene);
       if (what !== undefined) return `${checker.name}: ${what}`;
@@ -53,7 +60,7 @@ export class Watch {
     this.#trace.update(`${this.#now().toFixed(3)} ${what.join(' ')}\n`);
   }
 
-  decided(pop: SimulatedPop, told: Told): void {
+  decided(pop: SimulatedPop, told: Decision): void {
     this.mark('decided', pop.index, told.height, told.hash, told.planHash ?? '');
     this.tell('told', pop, told);
   }
@@ -63,8 +70,8 @@ export class Watch {
     this.tell('served', served);
   }
 
-  /** The PoP that issued a purge has said that it is done, which tells its id. */
-  issued(id: string, ordered: Ordered): void {
+  /** Records the id of a purge, which is known only once its issuer has replied. */
+  issued(id: string, ordered: RequestedPurge): void {
     this.mark('issued', id);
     this.#purges.set(id, ordered);
     for (const pop of this.#early.get(id) ?? []) this.settled(pop, id);
@@ -77,13 +84,13 @@ export class Watch {
     else this.#early.set(id, [...(this.#early.get(id) ?? []), pop]);
   }
 
-  /** What a PoP replies on the protocol of notices. */
+  /** Records the acknowledgments in a reply of the notices protocol. */
   replied(pop: SimulatedPop, reply: Uint8Array): void {
     let ids: readonly string[];
     try {
       ids = expectReply(NOTICES_PROTOCOL.reply.decode(reply), 'push').acknowledged;
     } catch {
-      // It answers a comparison.
+      // Replies to reconciliation contain no acknowledgments.
       return;
     }
     this.mark('acknowledged', pop.index, ...ids);

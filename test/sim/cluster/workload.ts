@@ -6,14 +6,14 @@ import type { OriginResource } from '../world/origin.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import type { SeededDraws } from '../world/random.ts';
 import type { Draw } from './draw.ts';
-import type { Ordered } from './facts.ts';
+import type { RequestedPurge } from './facts.ts';
 import { addressIn, REGIONS, STRICT_HOST } from './operator.ts';
 import type { Watch } from './watch.ts';
 
 const WAIT_MS = 4_000;
-/** Longer than a history. */
+/** Lifetime of a TXT record, ms. It exceeds the length of any scenario. */
 const TEXT_LIFE_MS = 3_600_000;
-/** Requests of a flash crowd, and the time that they come in, ms. */
+/** Number of requests in a flash crowd, which lasts `CROWD_MS`. */
 const CROWD = 25;
 const CROWD_MS = 1_500;
 
@@ -22,11 +22,11 @@ export interface WorkloadDeps {
   readonly draws: SeededDraws;
   readonly clock: VirtualClock;
   readonly watch: Watch;
-  /** Who may be asked now. */
+  /** Returns the honest PoPs that are running. */
   readonly pops: () => readonly SimulatedPop[];
 }
 
-/** Clients that ask, an origin that changes, and an operator who purges. */
+/** Generates client requests, changes at the origin, purges, announcements and TXT records. */
 export class Workload {
   readonly #deps: WorkloadDeps;
   #begunAt = 0;
@@ -47,17 +47,17 @@ export class Workload {
     this.#every(3_000, () => this.#setText());
   }
 
-  /** Nobody changes or purges anything any more; clients ask on. */
+  /** Stops everything except client requests. */
   quieten(): void {
     this.#stopped = true;
   }
 
-  /** Nobody asks for anything any more. */
+  /** Stops client requests too. */
   end(): void {
     this.#ended = true;
   }
 
-  /** One client's request at a PoP. */
+  /** Sends one client request to a PoP, and reports a complete response to the checkers. */
   async ask(pop: SimulatedPop | undefined, resource: OriginResource): Promise<void> {
     if (!pop?.running) return;
     const { clock, draws, watch, drawn } = this.#deps;
@@ -85,15 +85,15 @@ export class Workload {
     });
   }
 
-  #somebody(): SimulatedPop | undefined {
+  #randomPop(): SimulatedPop | undefined {
     const pops = this.#deps.pops();
     return pops.length > 0 ? this.#deps.draws.pick(pops) : undefined;
   }
 
-  /** What is known in a PoP's region is asked for there, some of it far more than the rest. */
+  /** Requests a resource that is already in demand in the region of a random PoP. Popularity is skewed. */
   #request(): void {
     const { drawn, clock, draws } = this.#deps;
-    const pop = this.#somebody();
+    const pop = this.#randomPop();
     if (!pop) return;
     const now = clock.now - this.#begunAt;
     const { region } = pop.certificate;
@@ -104,16 +104,16 @@ export class Workload {
 
   #crowd(): void {
     const { draws, clock, drawn } = this.#deps;
-    const pop = this.#somebody();
+    const pop = this.#randomPop();
     const resource = draws.pick(drawn.resources);
     for (let one = 0; one < CROWD; one += 1)
       clock.after(draws.between(0, CROWD_MS), () => this.ask(pop, resource));
   }
 
-  /** The operator says that something will be asked for soon: its region is to have it before. */
+  /** Announces future demand for a resource, so that PoPs mirror it. */
   #announce(): void {
     const { draws, drawn, watch } = this.#deps;
-    const pop = this.#somebody();
+    const pop = this.#randomPop();
     if (this.#stopped || !pop?.running) return;
     const resource = draws.pick(drawn.resources);
     const key = resource.key as ResourceKey;
@@ -130,14 +130,14 @@ export class Workload {
         (reply) => ({ type: 'announce', own: { announcement, name: { key, site: site.id } }, reply }),
         WAIT_MS,
       )
-      // Who is gone, or has a full disk, has announced nothing.
+      // The announcement may fail if the PoP stops or its disk is full.
       .catch(() => undefined);
   }
 
-  /** An ACME client sets a record that all PoPs are to answer with. */
+  /** Sets a TXT record, as an ACME client does. */
   #setText(): void {
     const { draws, watch } = this.#deps;
-    const pop = this.#somebody();
+    const pop = this.#randomPop();
     if (this.#stopped || !pop?.running) return;
     const value = String(draws.between(0, 1_000));
     const record = {
@@ -149,14 +149,14 @@ export class Workload {
     watch.tell('textSet');
     pop.running.actors.notices
       .ask<Acknowledged>((reply) => ({ type: 'issue', request, reply }), WAIT_MS)
-      // A full disk refuses it, or the PoP has crashed: then nothing was promised.
+      // A request that fails because of a full disk or a crash guarantees nothing.
       .catch(() => undefined);
   }
 
   #purge(): void {
     if (this.#stopped) return;
     const { draws, drawn, clock, watch } = this.#deps;
-    const pop = this.#somebody();
+    const pop = this.#randomPop();
     const resource = draws.pick(drawn.resources);
     const strict = resource.key.startsWith(STRICT_HOST);
     const scope = this.#scopeOf(resource);
@@ -165,7 +165,7 @@ export class Workload {
     );
     if (draws.chance(0.85)) for (const one of hit) if (draws.chance(0.8)) one.version += 1;
     if (!pop?.running || draws.chance(0.1)) return;
-    const ordered: Ordered = {
+    const ordered: RequestedPurge = {
       ...{ scope, soft: draws.chance(0.15), at: clock.now },
       floors: new Map(hit.map(({ key, version }) => [key, version])),
     };
@@ -183,7 +183,7 @@ export class Workload {
           watch.issued(purge.id, ordered);
           watch.settled(pop, purge.id);
         },
-        // A full disk refuses it, or the PoP is gone: then nothing was promised.
+        // A purge that fails because of a full disk or a crash guarantees nothing.
         () => undefined,
       );
   }

@@ -23,14 +23,14 @@ import {
   WINDOW,
 } from '../../property/decision/cluster.ts';
 
-/** Resources that 5 PoPs know: more than one body has room for. */
+/** Number of resources, more than fit into one proposal. */
 const RESOURCES = 9_000;
-/** Heights within which all of them are decided. */
+/** Number of heights within which all resources must be decided. */
 const REACHED = 4;
-/** How far apart the PoPs' forecasts of one thing are, percent. */
+/** Maximum error of a forecast, percent. */
 const NOISE = 10;
 
-/** PoPs that know the same resources, each with errors of its own. */
+/** PoPs that forecast the same resources with independent errors. */
 class Cluster {
   state: DecidedState;
   bytes = 0;
@@ -41,7 +41,10 @@ class Cluster {
     const upTo = (max: number) => random.uint32() % (max + 1);
     this.state = originOf(pops);
     const truth = Array.from({ length: resources }, (_, n) => ({
-      ...{ site: SITES[n % 2]!, sizeClass: 64 + upTo(96), mean: 60 + upTo(2_500), home: n % 4 },
+      site: SITES[n % 2]!,
+      sizeClass: 64 + upTo(96),
+      mean: 60 + upTo(2_500),
+      home: n % 4,
     }));
     this.#own = Array.from({ length: distinct }, () =>
       truth.map(({ site, sizeClass, mean, home }, n) => {
@@ -54,7 +57,7 @@ class Cluster {
     );
   }
 
-  /** One height; `alive` says what is still asked for. */
+  /** Decides one height. `alive` selects the resources that are still in demand. */
   step(alive: (number: number) => boolean = () => true): Proposal[] {
     const { state } = this;
     const committees = committeesOf(state);
@@ -81,12 +84,12 @@ class Cluster {
 
 const keysOf = (state: DecidedState) => new Set(state.vector.map((one) => one.key16));
 
-test(`more resources than a body holds are decided within ${REACHED} heights, stay, and go when nobody asks`, () => {
+test(`decides more resources than fit into a proposal within ${REACHED} heights, and keeps them until demand ends`, () => {
   const cluster = new Cluster(5, RESOURCES);
   while (cluster.state.vector.length < RESOURCES && cluster.state.height < REACHED) {
     const said = cluster.step().map(({ resources }) => new Set(resources.map((one) => one.key16)));
     expect(cluster.bytes).toBeLessThanOrEqual(256 * 1024);
-    // PoPs whose forecasts differ choose the same keys all the same.
+    // PoPs choose nearly the same keys, although their forecasts differ.
     const [one, other] = said as [Set<Key16>, Set<Key16>];
     expect([...one].filter((key) => other.has(key)).length).toBeGreaterThan(0.97 * one.size);
   }
@@ -94,14 +97,14 @@ test(`more resources than a body holds are decided within ${REACHED} heights, st
   expect(cluster.state.height).toBeGreaterThan(1);
   cluster.step();
   cluster.step();
-  // What has not changed is repeated for less than a summary takes.
+  // Proposals are small while demand does not change.
   expect(cluster.bytes).toBeLessThan(40 * 1024);
 
   const { heights } = refreshRangeAfter(cluster.state, committeesOf(cluster.state));
   expect(heights).toBeLessThan(64);
   const alive = (number: number) => number % 2 === 0;
   const asked = Array.from({ length: RESOURCES / 2 }, (_, n) => key16(2 * n));
-  // From here on two PoPs' words stand for all five, which saves the time of the test.
+  // To save time, the five PoPs now share two distinct proposals.
   const half = new Cluster(5, RESOURCES, 2);
   half.state = cluster.state;
   for (let height = 0; height < heights + 4; height += 1) {
@@ -110,12 +113,12 @@ test(`more resources than a body holds are decided within ${REACHED} heights, st
     const known = keysOf(half.state);
     expect(asked.filter((key) => !known.has(key))).toEqual([]);
   }
-  // Each turn halves what is silent eight times over, and what is left of it is not kept.
+  // Each rotation halves the demand of an unmentioned resource eight times, which removes it.
   expect(half.state.vector.length).toBe(RESOURCES / 2);
   expect(keysOf(half.state)).toEqual(new Set(asked));
 });
 
-test('with committees the same holds: nobody speaks on all, together they speak on everything', () => {
+test('covers all resources with committees, although each PoP proposes only some', () => {
   const cluster = new Cluster(60, 300);
   for (let height = 0; height < 3; height += 1) {
     for (const { resources } of cluster.step()) {
@@ -128,7 +131,7 @@ test('with committees the same holds: nobody speaks on all, together they speak 
   expect(keysOf(cluster.state)).toEqual(new Set(Array.from({ length: 100 }, (_, n) => key16(n))));
 });
 
-test('a resource whose turn is missed by too few to matter stays; one that none but a liar repeats goes', () => {
+test('keeps a resource that one PoP omits, but drops one that only one PoP proposes', () => {
   const cluster = new Cluster(4, 300);
   for (let height = 0; height < 4; height += 1) cluster.step();
   expect(cluster.state.vector.length).toBe(300);

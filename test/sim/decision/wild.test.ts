@@ -28,21 +28,21 @@ const POPS = 5;
 const HEIGHTS = 50;
 const RESOURCES = 200;
 const VALUE_MAX = 0x7fff_ffff;
-/** Slot of the one that may be wild. */
+/** Slot of the Byzantine PoP. */
 const WILD = 2;
 
-/** Requests of a resource in a region in the window that begins then, thousandths. */
+/** Actual demand for a resource in a region during the window that starts at `from`, thousandths of a request. */
 const truth = (number: number, region: RegionId, from: number) =>
   1000 * ((number * 7 + REGIONS.indexOf(region) + ((from - START) / WINDOW) * 3) % 12);
 const numbers = new Map(Array.from({ length: RESOURCES }, (_, n) => [key16(n), n]));
 
-/** The least and the most that honest PoPs expected of a region over the whole run. */
+/** Range of the honest forecasts for one resource and region over the whole run. */
 interface Range {
   least: number;
   most: number;
 }
 
-/** Five PoPs, each with errors of its own; one may say a thousandfold, and of keys that do not exist. */
+/** Runs five PoPs with independent errors. With `wild`, one multiplies its forecasts by 1,000 and invents keys. */
 function run(wild: boolean): { state: DecidedState; ranges: Map<string, Range> } {
   const random = seededRandom(5);
   const about = (value: number) => Math.floor((value * (95 + (random.uint32() % 11))) / 100);
@@ -92,13 +92,16 @@ function exaggerated(honest: Proposal, from: number): Proposal {
   const resources = honest.resources.map((one) => ({
     ...one,
     regions: one.regions.map(({ region, next, mean, observed }) => ({
-      ...{ region, next: times(next), mean: times(mean), observed: times(observed) },
+      region,
+      next: times(next),
+      mean: times(mean),
+      observed: times(observed),
     })),
   }));
   return proposal({ ...honest, resources: [...resources, ...invented] });
 }
 
-it('one wild PoP of five moves nothing beyond what honest ones say, and its word comes to count for nothing', () => {
+it('keeps decided demand within the honest range, and discounts the one Byzantine PoP of five', () => {
   const { state, ranges } = run(true);
   expect(state.vector.length).toBe(RESOURCES);
   for (const { key16: key, regions } of state.vector) {

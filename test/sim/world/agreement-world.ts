@@ -4,7 +4,7 @@ import { VirtualClock } from './clock.ts';
 import { type NetworkConditions, PERFECT, VirtualNetwork } from './links.ts';
 import { SeededDraws } from './random.ts';
 
-/** A disk whose writes last a while, and which keeps what was complete when the power went. */
+/** The tables of agreement in memory. They survive crashes of the PoP. */
 export class VirtualDisk {
   readonly #tables: Record<AgreementTable, Map<string, Uint8Array>> = {
     own: new Map(),
@@ -25,13 +25,13 @@ export class VirtualDisk {
     }
   }
 
-  /** All of it is gone: a fault that only a deliberate mutation may bring. */
+  /** Deletes all data. Only mutations do this. */
   forget(): void {
     for (const table of Object.values(this.#tables)) table.clear();
   }
 }
 
-/** One seed's world: time, network and draws. */
+/** Clock, network and random generator of one seed. */
 export class AgreementWorld extends SeededDraws {
   readonly clock = new VirtualClock();
   readonly network: VirtualNetwork;

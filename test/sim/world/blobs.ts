@@ -17,7 +17,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import type { DiskConditions } from './database.ts';
 
-/** Of arrays that nobody writes to any more; contents are hashed each time that they are read. */
+/** Cached hashes of immutable arrays, because every read verifies its chunks. */
 const HASHES = new WeakMap<Uint8Array, BlobHash>();
 
 function sha256(bytes: Uint8Array): BlobHash {
@@ -35,7 +35,7 @@ const chunksOf = (bytes: Uint8Array): Uint8Array[] => {
   return chunks;
 };
 
-/** What one life of a PoP brings to its blobs. */
+/** Dependencies of the blob store during one run of a PoP. */
 export interface BlobWorld {
   readonly clock: Pick<Clock, 'after'>;
   readonly random: Random;
@@ -56,7 +56,7 @@ interface Content {
   readonly chunks: readonly BlobHash[];
 }
 
-/** A content that is being fetched, or was before a crash. */
+/** A blob whose transfer is in progress, or was interrupted by a crash. */
 interface Partial {
   readonly held: Map<number, Uint8Array>;
   /** Readers that wait for a chunk, or for the end. */
@@ -70,13 +70,13 @@ function wake(partial: Partial): void {
   for (const resolve of waiting) resolve();
 }
 
-/** Contents on a simulated disk. They outlive the PoP: what was finished whole, of the rest the chunks that were written. */
+/** Blobs on a simulated disk. Complete blobs and written chunks survive a crash. */
 export class VirtualBlobs {
   readonly #contents = new Map<BlobHash, Content>();
   readonly #partials = new Map<BlobHash, Partial>();
   #life = 0;
 
-  /** A deliberate mutation: bytes are handed out as they are found. */
+  /** A mutation sets this to false, so that reads skip verification. */
   verifies = true;
 
   open(world: BlobWorld): OpenBlobs {
@@ -95,7 +95,7 @@ export class VirtualBlobs {
     for (const partial of this.#partials.values()) partial.isOpen = false;
   }
 
-  /** A bit of a stored content flips; false if there is none. */
+  /** Flips a bit of a random blob. Returns false if there is none. */
   damage(random: Random): boolean {
     const contents = [...this.#contents];
     const [hash, content] = contents[Math.floor(random.float() * contents.length)] ?? [];
@@ -113,7 +113,7 @@ export class OpenBlobs implements Blobs {
   readonly #partials: Map<BlobHash, Partial>;
   readonly #lives: () => boolean;
   readonly #verifies: () => boolean;
-  /** The memory tier: copies, which the damage of a disk does not touch. */
+  /** The memory tier, which disk corruption does not affect. */
   readonly #memory = new Map<BlobHash, Uint8Array>();
   /** Bytes that are being written. */
   #reserved = 0;
@@ -179,7 +179,7 @@ export class OpenBlobs implements Blobs {
     return chunk;
   }
 
-  /** Writes a chunk of a content that `resume` has begun, if it is the requested one. */
+  /** Verifies and writes a chunk of a blob that `resume` has opened. */
   async write({ content, index, hash }: ChunkRequest, bytes: Uint8Array): Promise<void> {
     const own = new Uint8Array(bytes);
     if (sha256(own) !== hash) throw new PresageError('CONTENT_MISMATCH', content);
@@ -303,7 +303,7 @@ export class OpenBlobs implements Blobs {
     return manifest;
   }
 
-  /** Room for so many bytes, and the time that writing them takes. */
+  /** Reserves space for `bytes`, evicting if necessary, and waits for the duration of a write. */
   async #disk(bytes: number): Promise<void> {
     const { budgetBytes, freeSpace, refuses, clock, random, conditions } = this.#world;
     const over = () => this.usage().diskBytes + bytes - budgetBytes;

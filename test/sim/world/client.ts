@@ -12,12 +12,12 @@ export interface ClientRequest {
   /** Path and query. */
   readonly path: string;
   readonly method?: string;
-  /** Raw header lines, `[name, value, …]`, beside Host. */
+  /** Raw headers other than Host, as `[name, value, …]`. */
   readonly headers?: readonly string[];
   readonly address: string;
 }
 
-/** What a client got; a response that was cut is of no use to it. */
+/** A response as the client received it. `whole` is false if it was truncated. */
 export interface ClientResponse {
   readonly status: number;
   readonly headers: ReadonlyMap<string, string>;
@@ -25,7 +25,7 @@ export interface ClientResponse {
   readonly whole: boolean;
 }
 
-/** As much of `ServerResponse` as the edge uses; the client takes all at once. */
+/** The part of `ServerResponse` that the edge uses, without backpressure. */
 class Sink extends EventEmitter {
   headersSent = false;
   writableFinished = false;
@@ -42,7 +42,7 @@ class Sink extends EventEmitter {
     this.#done = done;
   }
 
-  /** Throws on what Node refuses to write. */
+  /** Throws on invalid headers, as Node does. */
   writeHead(status: number, fields: readonly string[] = []): this {
     for (let at = 0; at + 1 < fields.length; at += 2) {
       validateHeaderName(fields[at]!);
@@ -76,11 +76,11 @@ class Sink extends EventEmitter {
   }
 
   writeProcessing(): void {
-    // Interim responses are of no interest to these clients.
+    // Simulated clients ignore interim responses.
   }
 
   writeEarlyHints(): void {
-    // As above.
+    // Simulated clients ignore interim responses.
   }
 
   #finish(whole: boolean): void {
@@ -94,10 +94,10 @@ class Sink extends EventEmitter {
   }
 }
 
-/** What stands for the connections of clients, by address: the edge looks a client up once a connection. */
+/** Fake sockets by client address. They are reused, because the edge looks a client up once per connection. */
 export type Connections = Map<string, { readonly remoteAddress: string }>;
 
-/** A request to the edge of a simulated PoP, past parser and socket. */
+/** Sends a request directly to the edge of a simulated PoP, without a socket or parser. */
 export function ask(edge: Edge, request: ClientRequest, connections: Connections): Promise<ClientResponse> {
   const { address } = request;
   const socket = connections.get(address) ?? { remoteAddress: address };

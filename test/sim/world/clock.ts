@@ -3,13 +3,13 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 interface Event {
   readonly at: number;
   readonly order: number;
-  /** Undefined once called off. */
+  /** Undefined once cancelled. */
   run: (() => void) | undefined;
 }
 
 const before = (a: Event, b: Event): boolean => a.at < b.at || (a.at === b.at && a.order < b.order);
 
-/** Virtual time in ms: events in order of their time, equal times in order of their making. */
+/** Virtual time in ms. Events that are due at the same time run in the order in which they were scheduled. */
 export class VirtualClock {
   #now = 1_000_000;
   #order = 0;
@@ -19,7 +19,7 @@ export class VirtualClock {
     return this.#now;
   }
 
-  /** Runs `run` once after `delayMs`; the returned function calls it off. */
+  /** Runs `run` once after `delayMs`. Returns a function that cancels the timer. */
   after(delayMs: number, run: () => void): () => void {
     const heap = this.#heap;
     const event: Event = { at: this.#now + Math.max(0, delayMs), order: this.#order++, run };
@@ -36,7 +36,7 @@ export class VirtualClock {
     };
   }
 
-  /** Runs what is due within the next `ms`, or until `done`. */
+  /** Runs the events of the next `ms`. Stops early when `done` returns true. */
   run(ms: number, done: () => boolean = () => false): void {
     const end = this.#now + ms;
     while (!done()) {
@@ -47,8 +47,8 @@ export class VirtualClock {
   }
 
   /**
-   * The same where promises are at work: each moment is followed by all that it sets off, before time goes on. Nothing
-   * may wait for the real world, which takes no part in virtual time.
+   * Like `run`, but lets promise callbacks run before time advances. The simulated code must not wait for real I/O or
+   * real timers.
    */
   async runSettled(ms: number, done: () => boolean = () => false): Promise<void> {
     const end = this.#now + ms;
@@ -60,14 +60,14 @@ export class VirtualClock {
           return;
         }
         event.run?.();
-        // What falls due at the same moment belongs to the same turn.
+        // Events that are due at the same time share one turn of the event loop.
         for (let at = this.#at(this.#now); at; at = this.#at(this.#now)) at.run?.();
         setImmediate(turn, resolve, reject);
       } catch (error) {
         reject(error);
       }
     };
-    // Ticks and microtasks run dry between two turns of the event loop.
+    // Node drains all ticks and microtasks between two turns of the event loop.
     await new Promise<void>((resolve, reject) => setImmediate(turn, resolve, reject));
   }
 
@@ -79,7 +79,7 @@ export class VirtualClock {
     return next;
   }
 
-  /** Moves time on to the next event, or to `end` if there is none before. */
+  /** Advances time to the next event, or to `end` if that is earlier. */
   #next(end: number): Event | undefined {
     for (;;) {
       const next = this.#heap[0];
@@ -111,7 +111,7 @@ export class VirtualClock {
   }
 }
 
-/** The same clock in whole ms: what many are told at about the same time comes as one event. */
+/** Rounds timers up to whole ms and merges those that coincide, which makes broadcasts cheaper to simulate. */
 export class CoalescingClock {
   readonly #clock: VirtualClock;
   readonly #due = new Map<number, (() => void)[]>();
@@ -120,7 +120,7 @@ export class CoalescingClock {
     this.#clock = clock;
   }
 
-  /** Not to be called off. */
+  /** Schedules `run`. The timer cannot be cancelled. */
   after(delayMs: number, run: () => void): () => void {
     const at = Math.ceil(this.#clock.now + delayMs);
     const known = this.#due.get(at);
@@ -137,12 +137,12 @@ export class CoalescingClock {
   }
 }
 
-/** 14 November 2023, 22:13:20 UTC: where virtual time begins. */
+/** Unix time at virtual time 0: 14 November 2023, 22:13:20 UTC. */
 const EPOCH_MS = 1_700_000_000_000;
 
 /**
- * One run of a simulated PoP, from its start to its end or crash. Nothing of it goes on after that: timers do not fire,
- * and what was asked of disk or network is never answered.
+ * One run of a simulated PoP, from its start to its exit or crash. Afterwards its timers do not fire, and its pending
+ * disk and network operations never complete.
  */
 export class ProcessLife {
   #alive = true;
@@ -155,7 +155,7 @@ export class ProcessLife {
     this.#alive = false;
   }
 
-  /** `run` as long as this life lasts. */
+  /** Wraps `run` so that it does nothing once the process has ended. */
   while<A extends readonly unknown[]>(run: (...given: A) => void): (...given: A) => void {
     return (...given) => {
       if (this.#alive) run(...given);
@@ -163,7 +163,7 @@ export class ProcessLife {
   }
 }
 
-/** The clock of one PoP in one life; its time of day may be wrong, and jump. */
+/** Creates the clock for one run of a PoP. Its wall time may be skewed and may jump. */
 export const lifeClock = (life: ProcessLife, clock: VirtualClock, skewMs: () => number): Clock => ({
   now: () => Math.floor(EPOCH_MS + clock.now + skewMs()),
   monotonic: () => clock.now,

@@ -3,7 +3,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Database, Table, TableName, TableSpec, TableWrite } from '../../../protocol/ports/database.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 
-/** What a disk does, drawn anew for each seed: how long an fsync takes. */
+/** Range of the duration of an fsync. */
 export interface DiskConditions {
   readonly minMs: number;
   readonly maxMs: number;
@@ -19,14 +19,14 @@ interface Commit {
   readonly reject: (error: unknown) => void;
 }
 
-/** What one life of a PoP brings to its database. */
+/** Dependencies of the database during one run of a PoP. */
 export interface DatabaseWorld {
   readonly clock: Pick<Clock, 'after'>;
   readonly random: Random;
   readonly conditions: () => DiskConditions;
   /** Whether the disk refuses writes now. */
   readonly refuses?: () => boolean;
-  /** Called when an fsync has just succeeded, before anybody is told: a good moment to crash. */
+  /** Called after a successful fsync but before its callers resume, so that a scenario can crash the PoP there. */
   readonly synced?: () => void;
 }
 
@@ -45,19 +45,19 @@ const copyOf = (rows: Rows): Rows => new Map([...rows].map(([table, values]) => 
 const byBytes = (a: string, b: string): number => Buffer.compare(Buffer.from(a), Buffer.from(b));
 
 /**
- * A database on virtual time with the guarantees of LevelDB and no better ones: batches are atomic and take effect in
- * order, waiting writes share an fsync, and of what was not synced a crash leaves some beginning. It outlives the PoP.
+ * A database on virtual time with exactly the guarantees of LevelDB. Batches are atomic and ordered, and queued writes
+ * share an fsync. Synced data survives a crash.
  */
 export class VirtualDatabase {
   #durable: Rows = new Map();
   #view: Rows = new Map();
-  /** Committed, and lost by a crash unless an fsync comes before. */
+  /** Batches that were committed since the last fsync. */
   #unsynced: (readonly Write[])[] = [];
   #queue: Commit[] = [];
   #flushing = false;
   #life = 0;
 
-  /** A deliberate mutation: an fsync that answers before anything is on disk. */
+  /** Mutation: fsync returns without making anything durable. */
   liesAboutSync = false;
 
   open(world: DatabaseWorld): Database {
@@ -84,7 +84,7 @@ export class VirtualDatabase {
     };
   }
 
-  /** The power goes: memory is gone, and of what was written since the last fsync all but some beginning. */
+  /** Simulates a power failure: of the writes since the last fsync, only a random prefix survives. */
   crash(random: Random): void {
     this.#life += 1;
     const kept = Math.floor(random.float() * (this.#unsynced.length + 1));
@@ -95,7 +95,7 @@ export class VirtualDatabase {
     this.#flushing = false;
   }
 
-  /** A table is gone, as no disk loses one: a fault that only a deliberate mutation may bring. */
+  /** Deletes a table. Only mutations do this. */
   forget(table: TableName): void {
     this.#durable.delete(table);
     this.#view.delete(table);
@@ -113,7 +113,7 @@ export class VirtualDatabase {
       if (life !== this.#life) return;
       this.#flushing = false;
       if (world.refuses?.()) {
-        for (const { reject } of commits) reject(new PresageError('STORE_IO', 'the simulated disk refuses'));
+        for (const { reject } of commits) reject(new PresageError('STORE_IO', 'simulated write error'));
       } else {
         for (const { writes } of commits) {
           apply(this.#view, writes);
@@ -188,7 +188,7 @@ class VirtualTable<V> implements Table<V> {
   async batch(writes: readonly TableWrite<V>[], options?: { readonly sync?: boolean }): Promise<void> {
     const encoded = writes.map((write): Write => {
       const { key } = write;
-      // Copied: the caller may reuse its buffer, and a disk keeps what it was given.
+      // Copy the value, because the caller may reuse its buffer.
       return {
         table: this.name,
         key,
@@ -198,7 +198,7 @@ class VirtualTable<V> implements Table<V> {
     if (encoded.length > 0) await this.#commit(encoded, options?.sync === true);
   }
 
-  /** A damaged record is set aside and counts as absent. */
+  /** Decodes a record. A corrupt record is deleted and counts as absent. */
   #decode(key: string, bytes: Uint8Array): V | undefined {
     try {
       return this.#spec.decode(new Uint8Array(bytes));

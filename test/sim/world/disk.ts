@@ -8,7 +8,7 @@ const PAGE = 4_096;
 /** A disk writes whole sectors, but a page may consist of old and new ones after a power failure. */
 const SECTOR = 512;
 
-/** What one life of a PoP brings to its disk. */
+/** Dependencies of the disk during one run of a PoP. */
 export interface DiskWorld {
   readonly clock: Pick<Clock, 'after'>;
   readonly random: Random;
@@ -18,14 +18,14 @@ export interface DiskWorld {
 }
 
 interface StoredFile {
-  /** What a reader sees. */
+  /** Current pages, including unsynced writes. */
   readonly pages: Map<number, Buffer>;
   length: number;
   /** Pages as they were before the writes that no fsync covers; undefined for pages that are new. */
   unsynced: Map<number, Buffer | undefined>;
 }
 
-/** Files on virtual time with the guarantees of a file system and no better ones. They outlive the PoP. */
+/** Files on virtual time with exactly the guarantees of a file system. Synced data survives a crash. */
 export class VirtualDisk {
   readonly #files = new Map<string, StoredFile>();
   #life = 0;
@@ -40,7 +40,7 @@ export class VirtualDisk {
       });
     const write = async (share: number) => {
       await wait(share);
-      if (world.refuses?.()) throw new PresageError('STORE_IO', 'the simulated disk refuses');
+      if (world.refuses?.()) throw new PresageError('STORE_IO', 'simulated write error');
     };
     return {
       files: async () => new Map([...this.#files].map(([name, { length }]) => [name, length])),
@@ -58,7 +58,7 @@ export class VirtualDisk {
     };
   }
 
-  /** The process ends. If the power fails too, each page that was not synced may be old, new, or a mixture. */
+  /** Simulates a crash. If the power fails too, each unsynced page may be old, new, or a mixture. */
   crash(random: Random, isPowerLost = true): void {
     this.#life += 1;
     if (!isPowerLost) return;

@@ -1,10 +1,10 @@
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 
-/** A lost part of a connection is sent again after that time, then after twice as long, ms. */
+/** Initial retransmission timeout, ms. It doubles with each loss. */
 const RESENT_MS = 200;
 
-/** How badly the network treats what it carries, drawn anew for each seed. */
+/** Network quality, drawn for each seed. */
 export interface NetworkConditions {
   /** Share of messages lost, 0 … 1. */
   readonly loss: number;
@@ -12,13 +12,13 @@ export interface NetworkConditions {
   /** Delay of most messages, ms. */
   readonly minMs: number;
   readonly maxMs: number;
-  /** Share of messages that take up to ten times as long: these are overtaken. */
+  /** Share of messages that take up to ten times as long, and therefore arrive out of order. */
   readonly stragglers: number;
 }
 
 export const PERFECT: NetworkConditions = { loss: 0, duplicates: 0, minMs: 5, maxMs: 60, stragglers: 0 };
 
-/** Links between numbered nodes: lossy, duplicating, reordering, cut in two or dead in one direction. */
+/** Links between numbered nodes, with loss, duplication, reordering, partitions and one-way failures. */
 export class VirtualNetwork {
   conditions: NetworkConditions;
   readonly #clock: Pick<Clock, 'after'>;
@@ -34,22 +34,22 @@ export class VirtualNetwork {
     this.conditions = conditions;
   }
 
-  /** Messages that arrived. */
+  /** Number of delivered messages. */
   get delivered(): number {
     return this.#delivered;
   }
 
-  /** Nodes on different sides do not hear each other. */
+  /** Drops all messages between nodes on different sides. */
   partition(side: readonly number[]): void {
     this.#side = side;
   }
 
-  /** What `from` sends does not reach `to`; the other direction is as it was. */
+  /** Drops all messages from `from` to `to`, but not in the other direction. */
   blackHole(from: number, to: number): void {
     this.#holes.add(from * 4096 + to);
   }
 
-  /** What `from` sends to `to` takes so much longer, until all is healed. */
+  /** Delays messages from `from` to `to` by `extraMs`, until `heal` is called. */
   slow(from: number, to: number, extraMs: number): void {
     this.#slow.set(from * 4096 + to, extraMs);
   }
@@ -59,14 +59,14 @@ export class VirtualNetwork {
     this.#holes.clear();
   }
 
-  /** From now on nothing goes wrong. */
+  /** Ends all network faults. */
   heal(): void {
     this.mend();
     this.#slow.clear();
     this.conditions = PERFECT;
   }
 
-  /** What a measurement would show, ms. */
+  /** Returns the mean round-trip time, ms. */
   roundTripMs(a: number, b: number): number {
     const { minMs, maxMs } = this.conditions;
     return minMs + maxMs + (this.#slow.get(a * 4096 + b) ?? 0) + (this.#slow.get(b * 4096 + a) ?? 0);
@@ -77,7 +77,7 @@ export class VirtualNetwork {
     return (this.#side && this.#side[from] !== this.#side[to]) || this.#holes.has(from * 4096 + to);
   }
 
-  /** A datagram: it may be lost, or come twice. */
+  /** Sends a datagram, which may be lost or duplicated. */
   carry(from: number, to: number, deliver: () => void): void {
     const { loss, duplicates } = this.conditions;
     const random = this.#random;
@@ -87,7 +87,7 @@ export class VirtualNetwork {
     for (let copy = 0; copy < copies; copy += 1) this.#after(this.#delay(from, to), deliver);
   }
 
-  /** Part of a connection: what is lost is sent again, so that loss costs time. */
+  /** Sends data over a reliable connection, where loss causes delay. */
   stream(from: number, to: number, deliver: () => void): void {
     if (this.severed(from, to)) return;
     let delay = this.#delay(from, to);

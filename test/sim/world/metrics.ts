@@ -1,8 +1,8 @@
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Labels, Metrics } from '../../../protocol/ports/metrics.ts';
 
-/** Counters and gauges of a simulated PoP, by name and label values. They outlive its crashes. */
-export class Tallies implements Metrics {
+/** Counters and gauges of a simulated PoP, by name and label values. They survive its crashes. */
+export class SimulatedMetrics implements Metrics {
   readonly values = new Map<string, number>();
 
   count(name: string, labels: Labels = {}, by = 1): void {
@@ -18,7 +18,7 @@ export class Tallies implements Metrics {
     this.count(name, labels);
   }
 
-  /** Sum over all label values of a name; `with` picks those that hold a label value. */
+  /** Sums all series of a metric, or only those that have the label value `value`. */
   sum(name: string, value?: string): number {
     let sum = 0;
     for (const [key, counted] of this.values) {
@@ -31,7 +31,7 @@ export class Tallies implements Metrics {
 
 const keyOf = (name: string, labels: Labels): string => [name, ...Object.values(labels)].join(' ');
 
-/** The last lines that a simulated PoP has logged, for those who look into a failing seed. */
+/** The latest log lines of a simulated PoP, for debugging a failed seed. */
 export class RecentLog implements Log {
   readonly #lines: string[];
   readonly #at: () => number;

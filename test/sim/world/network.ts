@@ -9,31 +9,31 @@ import { type CallOptions, type StreamProtocol, typedStreams } from '../../../pr
 import type { ProcessLife, VirtualClock } from './clock.ts';
 import type { VirtualNetwork } from './links.ts';
 
-/** What a PoP that lies puts in the place of what it would have sent. */
+/** Hooks that replace the outgoing messages of a PoP. */
 export interface Tampering {
   gossip(topic: string, bytes: Uint8Array, to: number): readonly Uint8Array[];
-  /** Undefined: nothing comes. */
+  /** Returns undefined to drop the request. */
   request(protocol: string, bytes: Uint8Array, to: number): Uint8Array | undefined;
   reply(protocol: string, bytes: Uint8Array, to: number): Uint8Array | undefined;
 }
 
-/** Sees what crosses the network. */
+/** Observer of network traffic. */
 export interface Wiretap {
   published?(from: PopId, topic: string, bytes: Uint8Array): void;
   rejected?(by: PopId, author: PopId, topic: string, code: string): void;
   replied?(from: PopId, to: PopId, protocol: string, reply: Uint8Array): void;
 }
 
-/** What the operator's revocations mean to the network. */
+/** Verifies and decodes revocation lists. */
 export interface RevocationReader {
   read(list: Uint8Array): { readonly version: number; readonly revoked: readonly PopId[] };
 }
 
-/** Calls to one peer that may wait for a place, as in the real lanes. */
+/** Maximum number of queued calls per peer and protocol, as in the real network. */
 const WAITING_CALLS = 256;
-/** Until a lost or refused connection is tried again, ms. */
+/** Mean delay before a lost or refused connection is dialed again, ms. */
 const REDIAL_MS = 1_000;
-/** Longest time until a silent connection is taken for dead, ms. */
+/** Maximum time until a silent connection counts as dead, ms. */
 const SILENCE_MS = 6_000;
 
 type Handler = (from: PopId, request: Uint8Array) => Promise<Uint8Array>;
@@ -44,7 +44,7 @@ interface Call {
   readonly fail: (error: PresageError) => void;
 }
 
-interface Lane {
+interface CallQueue {
   outstanding: number;
   readonly waiting: (() => void)[];
 }
@@ -60,16 +60,16 @@ interface Node {
   readonly handlers: Map<string, Handler>;
   readonly watchers: Set<(peer: PopId, up: boolean) => void>;
   readonly links: Set<Node>;
-  readonly lanes: Map<Node, Map<string, Lane>>;
+  readonly queues: Map<Node, Map<string, CallQueue>>;
   revocations: { readonly list: Uint8Array; readonly version: number; readonly revoked: ReadonlySet<PopId> };
 }
 
 const NONE = { list: new Uint8Array(0), version: 0, revoked: new Set<PopId>() };
 
 /**
- * The network of a simulated cluster. Gossip is a lossy, duplicating, reordering broadcast with authenticated authors;
- * calls go over connections that break where the links below them do. Bytes cross it, so that codecs and validators
- * are at work; of libp2p only what the ports promise is modelled.
+ * The network of a simulated cluster. Gossip is an authenticated broadcast that loses, duplicates and reorders
+ * messages. Calls use connections, which break when their links do. Messages travel as bytes, to exercise codecs and
+ * validators. The model covers the guarantees of the ports, not the internals of libp2p.
  */
 export class ClusterNetwork {
   readonly links: VirtualNetwork;
@@ -78,8 +78,8 @@ export class ClusterNetwork {
   readonly #read: RevocationReader;
   readonly #tap: Wiretap;
   readonly #nodes = new Map<PopId, Node>();
-  readonly #cards = new Map<PopId, Certificate>();
-  /** All that ever came; another list with each that is new. */
+  readonly #certificates = new Map<PopId, Certificate>();
+  /** All PoPs that ever joined. The array is replaced, never changed in place. */
   #pops: readonly PopId[] = [];
   readonly #calls = new Set<Call>();
   readonly #dialling = new Set<number>();
@@ -95,7 +95,7 @@ export class ClusterNetwork {
     this.#tap = deps.tap ?? {};
   }
 
-  /** A PoP comes, or comes back; connections follow by themselves. */
+  /** Adds a new or restarted PoP, and starts dialing its peers. */
   join(
     index: number,
     certificate: Certificate,
@@ -109,16 +109,16 @@ export class ClusterNetwork {
     const node: Node = {
       ...{ index, pop, life, certificate, tampering: own.tampering, onRevocations: own.onRevocations },
       ...{ receivers: new Map(), handlers: new Map(), watchers: new Set() },
-      ...{ links: new Set(), lanes: new Map(), revocations: NONE },
+      ...{ links: new Set(), queues: new Map(), revocations: NONE },
     };
     this.#nodes.set(pop, node);
-    if (!this.#cards.has(pop)) this.#pops = [...this.#pops, pop];
-    this.#cards.set(pop, certificate);
+    if (!this.#certificates.has(pop)) this.#pops = [...this.#pops, pop];
+    this.#certificates.set(pop, certificate);
     for (const other of this.#nodes.values()) if (other !== node) this.#dial(node, other);
     return this.#portsOf(node);
   }
 
-  /** A PoP is gone: by crash in silence, or with its connections closed. */
+  /** Removes a PoP. With `silently`, as after a crash, its peers notice only after a timeout. */
   leave(pop: PopId, silently: boolean): void {
     const node = this.#nodes.get(pop);
     if (!node) return;
@@ -129,7 +129,7 @@ export class ClusterNetwork {
     }
   }
 
-  /** The links below have changed: connections across a cut are noticed to be dead, sooner or later. */
+  /** Closes the connections over severed links, each after a random timeout. */
   cut(): void {
     for (const node of this.#nodes.values())
       for (const other of node.links) {
@@ -149,7 +149,7 @@ export class ClusterNetwork {
   }
 
   #dial(a: Node, b: Node): void {
-    // Connections are those that the daemon chooses.
+    // Use the same topology as the daemon.
     if (!Topology.among(this.#pops).of(a.pop).has(b.pop)) return;
     const pair = Math.min(a.index, b.index) * 4096 + Math.max(a.index, b.index);
     if (this.#dialling.has(pair)) return;
@@ -172,8 +172,8 @@ export class ClusterNetwork {
   }
 
   /**
-   * One end of a new connection. Whether the peer was connected already: it may have come back before its old
-   * connection was found dead, which is then no news.
+   * Registers one end of a new connection. Returns true if it replaces an old one, which happens when the peer restarts
+   * before its old connection has timed out.
    */
   #relink(node: Node, peer: Node): boolean {
     const old = [...node.links].find(({ pop }) => pop === peer.pop);
@@ -209,7 +209,7 @@ export class ClusterNetwork {
     if (this.#lives(node)) for (const watcher of node.watchers) watcher(peer, up);
   }
 
-  /** Peers tell each other of the newest list of revocations. */
+  /** Sends the latest revocation list to a peer. */
   #exchange(from: Node, to: Node): void {
     const { list, version } = from.revocations;
     if (version === 0) return;
@@ -231,13 +231,15 @@ export class ClusterNetwork {
 
   #portsOf(node: Node): Network {
     const certificateOf = (pop: PopId) =>
-      node.revocations.revoked.has(pop) ? undefined : this.#cards.get(pop);
+      node.revocations.revoked.has(pop) ? undefined : this.#certificates.get(pop);
     return {
       self: node.pop,
       certificate: node.certificate,
       certificateOf,
       known: () =>
-        [...this.#cards.keys()].filter((pop) => pop !== node.pop && !node.revocations.revoked.has(pop)),
+        [...this.#certificates.keys()].filter(
+          (pop) => pop !== node.pop && !node.revocations.revoked.has(pop),
+        ),
       addresses: () => [],
       revoke: (list) => this.#revoke(node, list),
       close: async () => {
@@ -277,11 +279,11 @@ export class ClusterNetwork {
       if (to === node) continue;
       const said = node.tampering ? node.tampering.gossip(topic.name, copy, to.index) : [copy];
       for (const message of said)
-        this.links.carry(node.index, to.index, () => this.#hear(to, node.pop, topic, message));
+        this.links.carry(node.index, to.index, () => this.#receive(to, node.pop, topic, message));
     }
   }
 
-  #hear(to: Node, author: PopId, topic: GossipTopic, bytes: Uint8Array): void {
+  #receive(to: Node, author: PopId, topic: GossipTopic, bytes: Uint8Array): void {
     if (!this.#lives(to) || to.revocations.revoked.has(author)) return;
     const receive = to.receivers.get(topic.id);
     if (!receive) return;
@@ -305,8 +307,8 @@ export class ClusterNetwork {
       if (request.length > protocol.request.maxBytes) return reject(new PresageError('WIRE_TOO_LARGE'));
       if (!to || !node.links.has(to)) return reject(new PresageError('PEER_UNKNOWN'));
       if (signal?.aborted) return reject(new PresageError('CANCELLED'));
-      const lane = this.#lane(node, to, protocol);
-      if (lane.waiting.length >= WAITING_CALLS) return reject(new PresageError('PEER_BUSY'));
+      const queue = this.#queue(node, to, protocol);
+      if (queue.waiting.length >= WAITING_CALLS) return reject(new PresageError('PEER_BUSY'));
       let begun = false;
       let settled = false;
       const settle = (act: () => void) => {
@@ -316,8 +318,8 @@ export class ClusterNetwork {
         signal?.removeEventListener('abort', aborted);
         this.#calls.delete(call);
         if (begun) {
-          lane.outstanding -= 1;
-          lane.waiting.shift()?.();
+          queue.outstanding -= 1;
+          queue.waiting.shift()?.();
         }
         if (node.life.alive) act();
       };
@@ -329,27 +331,27 @@ export class ClusterNetwork {
       this.#calls.add(call);
       const begin = () => {
         if (settled) {
-          lane.waiting.shift()?.();
+          queue.waiting.shift()?.();
           return;
         }
         begun = true;
-        lane.outstanding += 1;
+        queue.outstanding += 1;
         this.#ask(node, to, protocol, new Uint8Array(request), (reply) => settle(() => resolve(reply)), fail);
       };
-      if (lane.outstanding < protocol.concurrency) begin();
-      else lane.waiting.push(begin);
+      if (queue.outstanding < protocol.concurrency) begin();
+      else queue.waiting.push(begin);
     });
   }
 
-  #lane(from: Node, to: Node, protocol: StreamProtocol): Lane {
-    const lanes = from.lanes.get(to) ?? new Map<string, Lane>();
-    from.lanes.set(to, lanes);
-    const lane = lanes.get(protocol.id) ?? { outstanding: 0, waiting: [] };
-    lanes.set(protocol.id, lane);
-    return lane;
+  #queue(from: Node, to: Node, protocol: StreamProtocol): CallQueue {
+    const queues = from.queues.get(to) ?? new Map<string, CallQueue>();
+    from.queues.set(to, queues);
+    const queue = queues.get(protocol.id) ?? { outstanding: 0, waiting: [] };
+    queues.set(protocol.id, queue);
+    return queue;
   }
 
-  /** Over the wire, to the handler, and back. */
+  /** Delivers a request to the handler of the peer, and the reply to the caller. */
   #ask(
     from: Node,
     to: Node,
@@ -370,7 +372,7 @@ export class ClusterNetwork {
     this.links.stream(from.index, to.index, () => {
       if (!this.#lives(to)) return;
       const handler = to.handlers.get(protocol.id);
-      // Its actors are still to start.
+      // The actors of the peer have not started yet.
       if (!handler) return back(() => failed(new PresageError('PEER_BUSY')));
       handler(from.pop, said).then((reply) => {
         if (reply.length > protocol.reply.maxBytes) return refused(new PresageError('WIRE_TOO_LARGE'));

@@ -15,7 +15,7 @@ export interface OriginResource {
   version: number;
 }
 
-/** What paths to the origin are like, one way, ms. */
+/** One-way delay and failure rate of origin requests. */
 export interface OriginConditions {
   readonly minMs: number;
   readonly maxMs: number;
@@ -24,7 +24,7 @@ export interface OriginConditions {
 }
 
 const bodies = new Map<string, Buffer>();
-/** The bytes of a version: its name, again and again. */
+/** Returns the body of a version: its key and number, repeated. */
 export function bodyOf({ key, size }: Pick<OriginResource, 'key' | 'size'>, version: number): Buffer {
   const name = `${key} ${version}\n`;
   const known = bodies.get(name);
@@ -34,7 +34,7 @@ export function bodyOf({ key, size }: Pick<OriginResource, 'key' | 'size'>, vers
   return body;
 }
 
-/** The version that bytes are of; undefined if they are of none. */
+/** Returns the version that `body` belongs to, or undefined if it matches none. */
 export function versionOf(
   resource: Pick<OriginResource, 'key' | 'size'>,
   body: Uint8Array,
@@ -48,12 +48,12 @@ export function versionOf(
   return Buffer.compare(bodyOf(resource, number), body) === 0 ? number : undefined;
 }
 
-/** The origin of all simulated sites: it knows what is true, and may be slow, failing or gone. */
+/** The origin of all simulated sites. It can be slow, unreliable or down. */
 export class VirtualOrigin {
   conditions: OriginConditions;
   down = false;
   readonly resources: ReadonlyMap<string, OriginResource>;
-  /** Requests that it answered with a body. */
+  /** Number of responses with status 200. */
   served = 0;
   readonly #random: Random;
 
@@ -63,7 +63,7 @@ export class VirtualOrigin {
     this.conditions = conditions;
   }
 
-  /** How one PoP in one life reaches it. */
+  /** Creates the origin client for one run of a PoP. */
   client(clock: Clock): OriginClient {
     return { fetch: (request) => this.#fetch(request, clock), close: async () => undefined };
   }

@@ -14,16 +14,16 @@ import type { PopId } from '../../../protocol/ids.ts';
 import { publicKeyFromRaw, publicKeyOf } from '../../../protocol/membership/pop-key.ts';
 import type { ProcessLife } from './clock.ts';
 
-/** How a PoP's proposals come about; a liar's view is another. */
+/** Changes the forecast that a PoP proposes. */
 export type ViewTampering = (view: LocalForecast) => LocalForecast;
 
 export interface PlannerTamperings {
   readonly view?: ViewTampering | undefined;
-  /** Sees the state that each decision leads to, and how large the demand history is by then, bytes. */
+  /** Called after each decision with the new state and the size of the demand history. */
   readonly decided?: ((state: DecidedState, historyBytes: number) => void) | undefined;
 }
 
-/** The planner of a simulated PoP, with its tamperings. */
+/** Wraps the real planner with the hooks of `PlannerTamperings`. */
 class SimulatedPlanner {
   readonly #planner: Planner;
   readonly #tamperings: PlannerTamperings;
@@ -58,7 +58,7 @@ class SimulatedPlanner {
   }
 }
 
-/** What all PoPs of a world share, as it is the same to each: checked signatures and decoded broadcasts. */
+/** Caches of verified signatures and decoded broadcasts, which all simulated PoPs share to save time. */
 export class SharedWork {
   readonly #decoded = new WeakMap<Uint8Array, AgreementMessage | PresageError>();
   readonly #checked = new WeakMap<Uint8Array, Map<string, boolean>>();
@@ -85,12 +85,12 @@ export class SharedWork {
     this.#checked.set(signature, checked);
     const known = checked.get(name);
     if (known !== undefined) return known;
-    const holds = this.#holdsUp(pop, message, signature);
+    const holds = this.#isValid(pop, message, signature);
     checked.set(name, holds);
     return holds;
   };
 
-  #holdsUp(pop: PopId, message: Uint8Array, signature: Uint8Array): boolean {
+  #isValid(pop: PopId, message: Uint8Array, signature: Uint8Array): boolean {
     try {
       const key = this.#keys.get(pop) ?? publicKeyFromRaw(publicKeyOf(pop));
       this.#keys.set(pop, key);
@@ -118,7 +118,7 @@ export function simulatedPlanner(
   const methods = new Map<string | symbol, ReturnType<typeof later>>();
   const remote = new Proxy(planner, {
     get: (_target, name) => {
-      // Otherwise a promise that resolves to it would take it for a promise.
+      // Otherwise `await` would treat the proxy as a promise.
       if (name === 'then') return undefined;
       const known = methods.get(name) ?? later(name);
       methods.set(name, known);

@@ -17,23 +17,23 @@ import { ask, type ClientRequest, type ClientResponse, type Connections } from '
 import { lifeClock, ProcessLife, type VirtualClock } from './clock.ts';
 import { type DiskConditions, VirtualDatabase } from './database.ts';
 import { VirtualDisk } from './disk.ts';
-import { RecentLog, Tallies } from './metrics.ts';
+import { RecentLog, SimulatedMetrics } from './metrics.ts';
 import type { ClusterNetwork, Tampering } from './network.ts';
 import type { VirtualOrigin } from './origin.ts';
 import { type PlannerTamperings, type SharedWork, simulatedPlanner } from './planner.ts';
 import { virtualTransfers } from './transfers.ts';
 
-/** What the operator gave a PoP. */
+/** Keys and signed documents that the operator installs on a PoP. */
 export interface Credentials {
   readonly key: KeyObject;
   readonly own: Founder;
   readonly cluster: Cluster;
   readonly genesis: Genesis;
   readonly charter: SignedCharter;
-  /** Absent for one that is to get the list from its peers. */
+  /** Undefined for a PoP that must fetch the list from its peers. */
   readonly founders: readonly Founder[] | undefined;
-  /** The list as it was signed, to be handed on; none where it would be too long. */
-  readonly sealedFounders: Uint8Array | undefined;
+  /** The signed list of founders, for peers. Undefined if there are more than `FOUNDERS_MAX`. */
+  readonly signedFounders: Uint8Array | undefined;
 }
 
 export interface SimulatedPopOptions {
@@ -46,36 +46,36 @@ export interface SimulatedPopOptions {
   readonly work: SharedWork;
   readonly random: Random;
   readonly disk: DiskConditions;
-  /** Of demand time against real time. */
+  /** Ratio of demand time to real time. */
   readonly speed: number;
-  /** Lines of its log that are kept. */
+  /** Number of log lines to keep. */
   readonly logLines: number;
   readonly lies?: (PlannerTamperings & { readonly network?: Tampering | undefined }) | undefined;
-  /** Hears what the PoP makes known, as by `GET /events`. */
+  /** Receives the events that the daemon would send on `GET /events`. */
   readonly happened: (pop: SimulatedPop, event: PopEvent) => void;
-  /** Called at each fsync that succeeded, before anybody was told; a good moment to crash. */
+  /** Called after a successful fsync but before its callers resume, so that a scenario can crash the PoP there. */
   readonly synced?: ((pop: SimulatedPop) => void) | undefined;
 }
 
-/** One PoP of a simulated cluster: what the daemon runs, in a virtual world. Its disk outlives its crashes. */
+/** One PoP of a simulated cluster: the daemon's code in a virtual world. Its disk survives crashes. */
 export class SimulatedPop {
   readonly index: number;
   readonly certificate: Certificate;
   readonly database = new VirtualDatabase();
   readonly blobs = new VirtualBlobs();
-  /** Small responses. */
+  /** Storage for small responses. */
   readonly disk = new VirtualDisk();
-  readonly metrics = new Tallies();
+  readonly metrics = new SimulatedMetrics();
   readonly log: RecentLog;
-  /** The operator's list of revocations, in a file that it reads when it starts; a crash takes it from nobody. */
+  /** The revocation file, which the PoP reads at each start. */
   revocations: Uint8Array | undefined;
-  /** How wrong its time of day is, ms. */
+  /** Error of the wall clock, ms. */
   skewMs = 0;
-  /** Its disk refuses writes. */
+  /** Whether disk writes fail. */
   diskFails = false;
-  /** How slow its disk is, beside what the seed drew. */
+  /** Factor on the disk latency that the seed has drawn. */
   diskFactor = 1;
-  /** That its actors have given up, or it could not start. */
+  /** The fatal error, if the actors have reached their restart limit. */
   failure: PresageError | undefined;
   readonly #options: SimulatedPopOptions;
   #life = new ProcessLife();
@@ -95,27 +95,27 @@ export class SimulatedPop {
     return this.certificate.pop;
   }
 
-  /** It was started, and has neither ended nor crashed since. */
+  /** Whether the PoP is starting or running. */
   get up(): boolean {
     return this.#up;
   }
 
-  /** Its parts, once it runs. */
+  /** The parts of the PoP, once its startup has completed. */
   get running(): Pop | undefined {
     return this.#pop;
   }
 
-  /** Its time of day, Unix ms. */
+  /** Wall time, Unix ms. */
   get now(): number {
     return lifeClock(this.#life, this.#options.clock, () => this.skewMs).now();
   }
 
-  /** What its demand clock shows, Unix ms. */
+  /** Demand time, Unix ms. */
   get demandNow(): number {
     return demandClock({ now: () => this.now }, { speed: this.#options.speed }).now();
   }
 
-  /** Resolves when it runs; never if it crashes before. */
+  /** Starts the PoP. Never resolves if the PoP crashes during startup. */
   async start(): Promise<void> {
     if (this.#up) return;
     this.#up = true;
@@ -195,7 +195,7 @@ export class SimulatedPop {
     if (life.alive) this.#pop = pop;
   }
 
-  /** kill -9, or the power. */
+  /** Simulates a power failure. */
   crash(): void {
     if (!this.#up) return;
     this.#end(true);
@@ -204,7 +204,7 @@ export class SimulatedPop {
     this.disk.crash(this.#options.random);
   }
 
-  /** SIGTERM. Resolves when all is closed. */
+  /** Shuts the PoP down cleanly, as SIGTERM does. */
   async stop(): Promise<void> {
     if (!this.#up || !this.#pop) return;
     const life = this.#life;
@@ -213,7 +213,7 @@ export class SimulatedPop {
     if (life.alive) this.#end(false);
   }
 
-  /** A client's request; undefined if nobody answers. */
+  /** Sends a client request. Returns undefined if the PoP is down. */
   async request(request: ClientRequest): Promise<ClientResponse | undefined> {
     const life = this.#life;
     if (!this.#pop) return undefined;
@@ -236,7 +236,7 @@ function identityOf({
   genesis,
   charter,
   founders,
-  sealedFounders,
+  signedFounders,
 }: Credentials): Identity {
   const { certificate, signed } = own;
   const { operatorKey } = cluster;
@@ -245,7 +245,7 @@ function identityOf({
     charter: charter.charter,
     membership: {
       ...{ privateKey: key, certificate: signed, operatorKey, genesis, cluster, own: certificate, charter },
-      ...(founders && sealedFounders && { founders: { list: founders, signed: sealedFounders } }),
+      ...(founders && signedFounders && { founders: { list: founders, signed: signedFounders } }),
       warnings: [],
     },
     cluster: founders && { genesis, operatorKey, founders, terms: NO_CHARTER },

@@ -1,6 +1,6 @@
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
 
-/** Draws from one seed. */
+/** A seeded random generator with convenience methods. */
 export class SeededDraws {
   readonly random: Random;
 
@@ -12,7 +12,7 @@ export class SeededDraws {
     return this.random.float() < probability;
   }
 
-  /** Uniform, whole, from `low` to below `high`. */
+  /** Returns a uniform integer from `low` (inclusive) to `high` (exclusive). */
   between(low: number, high: number): number {
     return low + Math.floor(this.random.float() * (high - low));
   }
@@ -28,7 +28,7 @@ export class SeededDraws {
     return order;
   }
 
-  /** Further draws, whose draws do not disturb these. */
+  /** Creates an independent generator, whose use does not affect this one. */
   apart(): SeededDraws {
     return new SeededDraws(this.random.uint32());
   }

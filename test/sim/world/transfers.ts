@@ -8,11 +8,11 @@ import type { Transfers } from '../../../protocol/ports/transfers.ts';
 import { opaque } from '../../../protocol/wire/codec.ts';
 import type { OpenBlobs } from './blobs.ts';
 
-/** As the real transfers have them, ms. */
+/** Token lifetime and timeout, as in real transfers. */
 const TOKEN_MS = 60_000;
 const SILENCE_MS = 5_000;
 
-/** What stands for the HTTPS connections: requests are a token and an index. */
+/** Replaces the HTTPS connections of real transfers. A request consists of a token and a chunk index. */
 const CHUNK = streamProtocol({
   ...{ name: 'chunk', id: '/simulated/chunk', concurrency: 16 },
   ...{ request: opaque(64), reply: opaque(CHUNK_BYTES) },
@@ -24,7 +24,7 @@ interface Permit {
   readonly until: number;
 }
 
-/** Transfers over the links of the simulated cluster, which break, and whose PoPs freeze and lie. */
+/** Transfers over the simulated network, so that its faults and tampering affect them too. */
 export function virtualTransfers(
   streams: Streams,
   blobs: OpenBlobs,

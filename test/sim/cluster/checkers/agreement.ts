@@ -2,14 +2,14 @@ import { quorumOf } from '../../../../protocol/agreement/quorum.ts';
 import type { DecidedState } from '../../../../protocol/decision/state.ts';
 import type { PopId } from '../../../../protocol/ids.ts';
 import type { SimulatedPop } from '../../world/pop.ts';
-import { Broken, type Checker, type Scene, type Told } from '../facts.ts';
+import { Broken, type Checker, type Decision, type Scene } from '../facts.ts';
 
-/** Two honest PoPs never decide differently, and what one decided outlives its crashes (guarantee 1). */
+/** Checks that honest PoPs never decide differently, and that decisions survive crashes. */
 export class AgreementChecker implements Checker {
   readonly name = 'agreement';
-  readonly #decided = new Map<number, Told>();
+  readonly #decided = new Map<number, Decision>();
   readonly #highest = new Map<SimulatedPop, number>();
-  /** Those whose first word since their start is still to come. */
+  /** PoPs that have not reported a decision since their last start. */
   readonly #fresh = new Set<SimulatedPop>();
   /** Members at a height, once the one before is decided. */
   readonly #rosters = new Map<number, readonly PopId[]>();
@@ -18,7 +18,7 @@ export class AgreementChecker implements Checker {
     this.#rosters.set(1, Array.from({ length: founders }));
   }
 
-  /** The greatest height that anybody has told of. */
+  /** Highest height that any PoP has reported. */
   get height(): number {
     return Math.max(0, ...this.#decided.keys());
   }
@@ -27,7 +27,7 @@ export class AgreementChecker implements Checker {
     return this.#highest.get(pop) ?? 0;
   }
 
-  /** Members after the greatest height. */
+  /** Members after the latest height. */
   get roster(): readonly PopId[] {
     return this.#rosters.get(Math.max(...this.#rosters.keys())) ?? [];
   }
@@ -36,14 +36,14 @@ export class AgreementChecker implements Checker {
     this.#fresh.add(pop);
   }
 
-  told(pop: SimulatedPop, told: Told): void {
+  told(pop: SimulatedPop, told: Decision): void {
     const { height } = told;
     const highest = this.heightOf(pop);
     const first = this.#fresh.delete(pop);
     if (height < highest)
       throw new Broken(
         this.name,
-        `PoP ${pop.index} told of ${highest}, and ${first ? 'after a restart ' : ''}of ${height}`,
+        `PoP ${pop.index} reported height ${highest}, then ${height}${first ? ' after a restart' : ''}`,
       );
     if (height === highest && highest > 0 && !told.again && !first)
       throw new Broken(this.name, `PoP ${pop.index} decided ${height} twice`);
@@ -57,7 +57,7 @@ export class AgreementChecker implements Checker {
       throw new Broken(this.name, `height ${height} includes ${told.included} of ${roster.length}`);
   }
 
-  stands(_pop: SimulatedPop, { height, members }: DecidedState): void {
+  applied(_pop: SimulatedPop, { height, members }: DecidedState): void {
     const roster = members.map(({ pop }) => pop);
     const known = this.#rosters.get(height + 1);
     if (known && known.length > 0 && known.join() !== roster.join())
@@ -65,11 +65,11 @@ export class AgreementChecker implements Checker {
     this.#rosters.set(height + 1, roster);
   }
 
-  unsettled({ members, seats, unheard }: Scene): string | undefined {
+  unsettled({ members, rosterSize, unconfirmedLeaves }: Scene): string | undefined {
     const roster = new Set(this.roster);
     const missing = members.filter(({ id }) => !roster.has(id));
-    if (missing.length > 0) return `no members yet: ${missing.map(({ index }) => index).join()}`;
-    if (roster.size > seats + unheard) return `${roster.size} members, not ${seats}`;
+    if (missing.length > 0) return `not members yet: ${missing.map(({ index }) => index).join()}`;
+    if (roster.size > rosterSize + unconfirmedLeaves) return `${roster.size} members, not ${rosterSize}`;
     return undefined;
   }
 }

@@ -2,10 +2,10 @@ import type { DecidedState } from '../../../../protocol/decision/state.ts';
 import type { SimulatedPop } from '../../world/pop.ts';
 import { Broken, type Checker, type Scene } from '../facts.ts';
 
-/** The longest mailbox of any actor. */
+/** Capacity of the largest mailbox. */
 const MAILBOX_MAX = 8_192;
 
-/** Mailboxes and memory stay within their bounds, no actor fails, and where nothing goes wrong no message is lost. */
+/** Checks that mailboxes and memory stay bounded, that no actor fails, and that only faults cause dead letters. */
 export class BoundsChecker implements Checker {
   readonly name = 'bounds';
   readonly #historyBytes: number;
@@ -18,7 +18,7 @@ export class BoundsChecker implements Checker {
     throw new Broken(this.name, `PoP ${by.index} rejects ${topic} of PoP ${author.index}: ${code}`);
   }
 
-  stands(pop: SimulatedPop, _state: DecidedState, historyBytes: number): void {
+  applied(pop: SimulatedPop, _state: DecidedState, historyBytes: number): void {
     if (historyBytes > this.#historyBytes)
       throw new Broken(this.name, `PoP ${pop.index}: the demand history takes ${historyBytes} bytes`);
   }
@@ -26,7 +26,7 @@ export class BoundsChecker implements Checker {
   sampled({ honest, disksFailed, faultless }: Scene): void {
     for (const pop of honest) {
       const { metrics, running } = pop;
-      if (pop.failure) throw new Broken(this.name, `PoP ${pop.index} has given up: ${pop.failure.message}`);
+      if (pop.failure) throw new Broken(this.name, `PoP ${pop.index} has failed: ${pop.failure.message}`);
       for (const [actor, waiting] of running?.actors.system.backlogs() ?? [])
         if (waiting > MAILBOX_MAX) throw new Broken(this.name, `${waiting} messages wait for ${actor}`);
       const failures = metrics.sum('actor_failures_total');
@@ -35,7 +35,7 @@ export class BoundsChecker implements Checker {
       if (metrics.sum('errors_total', 'INTERNAL') > 0)
         throw new Broken(this.name, `PoP ${pop.index}: INTERNAL: ${lastError(pop)}`);
       if (faultless && metrics.sum('dead_letters_total') > 0)
-        throw new Broken(this.name, `PoP ${pop.index}: dead letters though nothing went wrong`);
+        throw new Broken(this.name, `PoP ${pop.index}: dead letters without any fault`);
     }
   }
 }

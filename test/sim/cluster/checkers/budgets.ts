@@ -1,10 +1,10 @@
 import type { SimulatedPop } from '../../world/pop.ts';
 import { Broken, type Checker, type Scene } from '../facts.ts';
 
-/** Large copies that a PoP makes at the same time. */
+/** Maximum number of large responses that a PoP mirrors concurrently. */
 const LARGE_COPIES = 8;
 
-/** Of what a PoP may take for itself, however the world is: disk, the rate of mirroring, what reports alone may bring. */
+/** Checks the budgets for disk space, mirroring bandwidth and speculative mirroring. */
 export class BudgetChecker implements Checker {
   readonly name = 'budgets';
   readonly #scene: () => Scene;
@@ -24,7 +24,8 @@ export class BudgetChecker implements Checker {
     list.push({ at: now, size, speculative: source === 'speculative' });
     this.bytes += size;
     const { bytesPerSecond } = this.#limits;
-    // The bucket holds a second's worth, but at least 1 MiB. Copies in progress have received most of their bytes before.
+    // The token bucket holds one second of bandwidth, at least 1 MiB. Transfers count when they end, so those that were
+    // in progress received most of their bytes earlier.
     const burst = Math.max(bytesPerSecond, 1 << 20);
     const sizes = list.map((one) => one.size).sort((a, b) => b - a);
     const inProgress = sizes.slice(0, LARGE_COPIES).reduce((sum, one) => sum + one, 0);
@@ -38,7 +39,7 @@ export class BudgetChecker implements Checker {
     );
   }
 
-  /** In no span do more bytes come than the rate and one burst allow. A restart fills the bucket anew. */
+  /** Checks that no interval ending now contains more bytes than the rate and one burst allow. */
   #within(list: readonly { at: number; size: number }[], rate: number, burst: number, what: string): void {
     let bytes = 0;
     const { now } = this.#scene();

@@ -1,7 +1,7 @@
 import type { Key16 } from '../../../../protocol/ids.ts';
 import type { Checker, Scene } from '../facts.ts';
 
-/** In the end PoPs that know a resource know the same version of it, and of its holders what is true. */
+/** Checks that PoPs eventually agree on the version of each resource, and know which peers store it. */
 export class CatalogueChecker implements Checker {
   readonly name = 'catalogues';
   readonly #keys: ReadonlyMap<string, Key16>;
@@ -10,7 +10,7 @@ export class CatalogueChecker implements Checker {
     this.#keys = keys;
   }
 
-  restless({ members, comparable }: Scene): string | undefined {
+  unsettledWhenIdle({ members, comparable }: Scene): string | undefined {
     if (!comparable) return undefined;
     for (const [key, key16] of this.#keys) {
       const [contents, stamps] = [new Map<string, number>(), new Map<string, number>()];
@@ -18,8 +18,8 @@ export class CatalogueChecker implements Checker {
         const version = running?.store.replicas.catalogue.versions.get(key16);
         if (!version) continue;
         contents.set(version.content, index);
-        // A PoP tells of what it stamped by itself. Of one that has gone, the stamp of a content that all know may have
-        // reached some alone; each would tell of another content as soon as it fetches it.
+        // A PoP announces only the versions that it stamped itself. The stamp of a PoP that has left may therefore have
+        // reached only some members, which is harmless as long as they agree on the blob.
         const { time, pop } = version.stamp;
         if (members.some(({ id }) => id === pop)) stamps.set(`${time} ${pop}`, index);
       }
@@ -32,7 +32,7 @@ export class CatalogueChecker implements Checker {
           return own?.get(key16).some((replica) => own.validity(replica) === 'valid');
         }),
       );
-      // Nobody is told of small responses before they have been used. Peers may go on asking for what has left memory.
+      // Small responses are not announced before their first use, and may stay announced after they have left memory.
       const stored = new Set(
         members.filter(({ running }) => {
           const own = running?.store.replicas;

@@ -2,7 +2,7 @@ import { versionOf } from '../../world/origin.ts';
 import { Broken, type Checker, type Served } from '../facts.ts';
 import { FORGED } from '../lying-pop.ts';
 
-/** Bytes served are those of some version that the origin has had (guarantee 3), and no metadata is forged. */
+/** Checks that every served body is a version that the origin once had, and that no metadata is forged. */
 export class ContentChecker implements Checker {
   readonly name = 'content';
 
@@ -14,6 +14,6 @@ export class ContentChecker implements Checker {
     if (version === undefined)
       throw new Broken(this.name, `PoP ${pop.index} served ${body.length} wrong bytes for ${resource.key}`);
     if (version > resource.version)
-      throw new Broken(this.name, `PoP ${pop.index} served a version of ${resource.key} that never was`);
+      throw new Broken(this.name, `PoP ${pop.index} served a version of ${resource.key} that never existed`);
   }
 }

@@ -1,9 +1,9 @@
 import { key16Of, type ResourceKey } from '../../../../protocol/ids.ts';
 import type { OriginResource } from '../../world/origin.ts';
 import type { SimulatedPop } from '../../world/pop.ts';
-import { Broken, type Checker, type Ordered, type Scene } from '../facts.ts';
+import { Broken, type Checker, type RequestedPurge, type Scene } from '../facts.ts';
 
-/** A purge that a PoP has acknowledged is still in effect there after a crash (guarantee 2). */
+/** Checks that a purge that a PoP has acknowledged is still in effect there after a crash. */
 export class DurableChecker implements Checker {
   readonly name = 'durable';
   readonly #acknowledged = new Map<SimulatedPop, Set<string>>();
@@ -13,7 +13,7 @@ export class DurableChecker implements Checker {
     this.#scene = scene;
   }
 
-  acknowledged(pop: SimulatedPop, { floors }: Ordered): void {
+  acknowledged(pop: SimulatedPop, { floors }: RequestedPurge): void {
     const keys = this.#acknowledged.get(pop) ?? new Set();
     this.#acknowledged.set(pop, keys);
     for (const key of floors.keys()) keys.add(key);

@@ -2,12 +2,12 @@ import type { SimulatedPop } from '../../world/pop.ts';
 import type { Checker, Scene } from '../facts.ts';
 import type { AgreementChecker } from './agreement.ts';
 
-/** Heights that all are to decide once nothing goes wrong any more; in a large cluster each is much work. */
+/** Heights that all PoPs must decide after the last fault. Large clusters are slow to simulate and decide fewer. */
 const HEIGHTS = 2;
 const HEIGHTS_LARGE = 1;
 const LARGE = 10;
 
-/** Once nothing goes wrong any more, all decide on, and all notices are known to all. */
+/** Checks that after the last fault all PoPs keep deciding, and receive all notices. */
 export class ProgressChecker implements Checker {
   readonly name = 'progress';
   readonly #agreement: AgreementChecker;

@@ -1,22 +1,22 @@
 import { versionOf } from '../../world/origin.ts';
 import type { SimulatedPop } from '../../world/pop.ts';
-import { Broken, type Checker, type Ordered, type Scene, type Served } from '../facts.ts';
+import { Broken, type Checker, type RequestedPurge, type Scene, type Served } from '../facts.ts';
 import { STRICT_HOST } from '../operator.ts';
 
-/** A version that must not be served any more, and since when, virtual ms. */
+/** Oldest version that may still be served, and the virtual time (ms) from which this applies. */
 interface Floor {
   readonly version: number;
   readonly since: number;
 }
 
 /**
- * A PoP never serves what it acknowledged as purged, through crashes too (guarantee 2); and one that has not reconciled
- * purges since its start serves of a site whose rule is `revalidate` only what it has asked the origin about.
+ * Checks that a PoP never serves a version whose purge it has acknowledged, even after a crash. Also checks that it
+ * revalidates responses of sites with the rule `revalidate` from its start until it has reconciled purges.
  */
 export class StaleChecker implements Checker {
   readonly name = 'stale';
   readonly #floors = new Map<SimulatedPop, Map<string, Floor[]>>();
-  /** What was true when a PoP started. */
+  /** Versions at the origin when each PoP last started. */
   readonly #atStart = new Map<SimulatedPop, ReadonlyMap<string, number>>();
   readonly #scene: () => Scene;
 
@@ -28,8 +28,8 @@ export class StaleChecker implements Checker {
     this.#atStart.set(pop, new Map(this.#scene().resources.map(({ key, version }) => [key, version])));
   }
 
-  acknowledged(pop: SimulatedPop, { floors, soft }: Ordered): void {
-    // What was purged softly may still stand in for a failing origin.
+  acknowledged(pop: SimulatedPop, { floors, soft }: RequestedPurge): void {
+    // After a soft purge, a response may still be served stale on error.
     if (soft) return;
     const own = this.#floors.get(pop) ?? new Map<string, Floor[]>();
     this.#floors.set(pop, own);
@@ -48,6 +48,6 @@ export class StaleChecker implements Checker {
     if (reconciled || originFailed || !resource.key.startsWith(STRICT_HOST)) return;
     const least = this.#atStart.get(pop)?.get(resource.key) ?? 0;
     if (version < least)
-      throw new Broken(this.name, `${said}, not reconciled since it started, when ${least} was true`);
+      throw new Broken(this.name, `${said}, not reconciled since it started, when ${least} was current`);
   }
 }

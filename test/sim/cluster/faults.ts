@@ -6,14 +6,14 @@ import type { SeededDraws } from '../world/random.ts';
 import type { Draw, Fault } from './draw.ts';
 import { revocationsOf } from './operator.ts';
 
-/** How long a PoP stays away after a crash, ms. */
+/** Possible downtimes after a crash, ms. */
 const AWAY_MS = [50, 500, 3_000, 15_000];
-/** Longer than a dead connection goes unnoticed. */
+/** Time within which every dead connection is detected, ms. */
 const SILENT_MS = 8_000;
 /** More messages than any mailbox holds. */
 const FLOOD = 9_000;
 
-export interface MischiefDeps {
+export interface FaultInjectorDeps {
   readonly drawn: Draw;
   readonly draws: SeededDraws;
   readonly clock: VirtualClock;
@@ -25,26 +25,26 @@ export interface MischiefDeps {
   stop(pop: SimulatedPop): void;
 }
 
-/** What goes wrong, drawn from the seed, until it is called off. */
-export class Mischief {
-  readonly #deps: MischiefDeps;
+/** Injects the faults that the seed has drawn, until `end` is called. */
+export class FaultInjector {
+  readonly #deps: FaultInjectorDeps;
   #over = false;
   #endedAt: number | undefined;
-  /** Those that are not to come back. */
+  /** PoPs that have left or were revoked. */
   readonly gone = new Set<SimulatedPop>();
-  /** Of those, how many nobody may have heard say so. */
-  unheard = 0;
+  /** Number of PoPs whose leave request may have been lost. */
+  unconfirmedLeaves = 0;
   originFailed = false;
   disksFailed = false;
   #fastestMs = 0;
   #slowestMs = 0;
 
-  constructor(deps: MischiefDeps) {
+  constructor(deps: FaultInjectorDeps) {
     this.#deps = deps;
     this.originFailed = deps.drawn.origin.failures > 0;
   }
 
-  /** How far the fastest clock that there was is from the slowest, ms: a stamp outlives the error that it was made with. */
+  /** Range of all clock skews so far, ms. Past skews count, because their timestamps persist. */
   get clocksApartMs(): number {
     return this.#fastestMs - this.#slowestMs;
   }
@@ -54,7 +54,7 @@ export class Mischief {
     const { hostileMs } = drawn;
     const has = (fault: Fault) => drawn.faults.has(fault);
     const some = (fault: Fault, meanMs: number, act: () => void) => {
-      if (has(fault)) this.#nowAndThen(meanMs, act);
+      if (has(fault)) this.#repeat(meanMs, act);
     };
     const { pops: size } = drawn;
     const pace = size > 10 ? 3 : 1;
@@ -88,14 +88,14 @@ export class Mischief {
     if (drawn.revoked !== undefined) this.#once(() => this.#revoke(), hostileMs);
   }
 
-  /** At an fsync: whether this is the moment to crash. */
+  /** Called at each fsync. Crashes the PoP with the drawn probability. */
   tear(pop: SimulatedPop): void {
     const { drawn, draws } = this.#deps;
     if (this.#over || drawn.tear === 0 || !draws.chance(drawn.tear)) return;
     this.#crash(pop);
   }
 
-  /** From now on nothing goes wrong; who is to go has gone. */
+  /** Ends all faults, restarts crashed PoPs, and attempts any pending leave or revocation. */
   end(): void {
     const { drawn, network, origin, pops, clock } = this.#deps;
     this.#over = true;
@@ -112,28 +112,27 @@ export class Mischief {
     if (drawn.revoked !== undefined) this.#revoke();
   }
 
-  /** Who is to go and is still here. */
+  /** Description of a leave or revocation that has not happened yet. */
   get pending(): string | undefined {
     const { drawn, pops } = this.#deps;
     const goer = drawn.leaver ?? drawn.revoked;
-    return goer === undefined || this.gone.has(pops[goer]!) ? undefined : `PoP ${goer} has still to go`;
+    return goer === undefined || this.gone.has(pops[goer]!) ? undefined : `PoP ${goer} has not left yet`;
   }
 
-  /** SIGTERM, for good. */
+  /** Shuts the leaving PoP down permanently, as SIGTERM does. */
   #leave(): void {
     const { drawn, pops, stop, clock } = this.#deps;
     const pop = pops[drawn.leaver!]!;
     const connected = pop.running?.peers.connected().length ?? 0;
-    // By then every connection that was dead has been found out.
     const settled = this.#endedAt !== undefined && clock.now - this.#endedAt > SILENT_MS;
     const heard = settled && connected >= Math.min(drawn.pops - 1, 40);
     if (this.gone.has(pop) || !pop.running || (this.#over && !heard)) return;
     this.gone.add(pop);
-    if (!heard) this.unheard += 1;
+    if (!heard) this.unconfirmedLeaves += 1;
     stop(pop);
   }
 
-  /** The operator's list is put beside the certificate of somebody who is up, and a signal sent. */
+  /** Installs a revocation list on one running PoP, as an operator does with a file and SIGHUP. */
   #revoke(): void {
     const { drawn, pops, draws } = this.#deps;
     const banned = pops[drawn.revoked!]!;
@@ -152,12 +151,12 @@ export class Mischief {
     }
   }
 
-  #nowAndThen(meanMs: number, act: () => void): void {
+  #repeat(meanMs: number, act: () => void): void {
     const { clock, draws } = this.#deps;
     clock.after(-meanMs * Math.log(1 - draws.random.float()), () => {
       if (this.#over) return;
       act();
-      this.#nowAndThen(meanMs, act);
+      this.#repeat(meanMs, act);
     });
   }
 
@@ -209,7 +208,7 @@ export class Mischief {
     });
   }
 
-  /** Far more at once than a mailbox holds: what is freshest counts, and commands are refused. */
+  /** Overflows the mailbox of the forecaster. */
   #flood({ running }: SimulatedPop): void {
     for (let sent = 0; running && sent < FLOOD; sent += 1)
       running.actors.forecaster.tell({ type: 'signals', signals: [] });
