@@ -94,7 +94,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
   };
   const origin = createOrigin(setting.originOptions ?? {}, { clock: realClock, log: silentLog, metrics });
   const edge = new Edge(
-    { name: 'pop-1', maxObjectBytes, ...setting.options },
+    { name: 'pop-1', maxObjectBytes, staleIfErrorSeconds: 3600, ...setting.options },
     {
       index,
       blobs,

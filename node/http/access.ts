@@ -4,36 +4,36 @@ import { checkSignature, type SignatureFault, signatureClaim } from '../../proto
 import { checkToken, type TokenFault } from '../../protocol/sites/token.ts';
 import type { ResolvedRequest } from './cache/request.ts';
 
-/** Methods that a private site answers: what signs a URL says nothing of changing what is behind it. */
+/** Methods that a private site allows. A signed URL grants only read access. */
 const METHODS = new Set(['GET', 'HEAD']);
 
 const SIGNATURE_FAULTS: Record<SignatureFault, string> = {
-  'unknown-key': 'The URL is signed with a key that is not in force',
-  mismatch: 'The signature does not fit the URL',
-  expired: 'The signed URL has expired',
-  outside: 'The signature covers another path',
+  'unknown-key': 'the URL is signed with an unknown key',
+  mismatch: 'the signature does not match the URL',
+  expired: 'the signed URL has expired',
+  outside: 'the signature covers another path',
 };
 const TOKEN_FAULTS: Record<Exclude<TokenFault, 'outside'>, string> = {
-  malformed: 'The token cannot be read',
-  'unknown-key': 'The token is signed with a key that is not in force',
-  mismatch: 'The signature of the token is wrong',
-  expired: 'The token is not in force now',
-  audience: 'The token is for another site',
+  malformed: 'the token is malformed',
+  'unknown-key': 'the token is signed with an unknown key',
+  mismatch: 'the signature of the token is invalid',
+  expired: 'the token has expired or is not valid yet',
+  audience: 'the token is for another site',
 };
 
 /**
- * Lets a request for a private site pass, or throws `HTTP_FORBIDDEN` with the status and the challenge to answer with:
- * 421 where this PoP may not hold the site, 401 without credentials or with a bad token (RFC 6750 §3), 403 with a bad
- * signature or a token for other paths. A token of ours ends here: neither the origin nor the cache sees it, so that
- * RFC 9111 §3.5 does not apply to what it opened.
+ * Checks access to a private site. Throws `HTTP_FORBIDDEN` with the status and header for the response: 421 if this PoP
+ * may not store the site, 405 for methods other than GET and HEAD, 401 without credentials or with an invalid token
+ * (RFC 6750 §3), 403 with an invalid signature or a token for other paths.
+ *
+ * A valid token is removed from the request. It never reaches the origin or the cache, so RFC 9111 §3.5 does not apply.
  *
  * @param now real Unix ms
  */
 export function admitPrivate({ request, resolved }: ResolvedRequest, pop: string, now: number): void {
   const { site, key } = resolved;
-  if (!siteAllows(site, pop)) deny(421, 'This PoP may not hold the site');
-  if (!METHODS.has(request.method))
-    deny(405, 'A private site answers GET and HEAD alone', 'allow: GET, HEAD');
+  if (!siteAllows(site, pop)) deny(421, 'this PoP may not store the site');
+  if (!METHODS.has(request.method)) deny(405, 'a private site allows only GET and HEAD', 'allow: GET, HEAD');
   const seconds = now / 1000;
   const keys = site.accessKeys ?? [];
   const claim = signatureClaim(request.target);
@@ -44,19 +44,19 @@ export function admitPrivate({ request, resolved }: ResolvedRequest, pop: string
     if (fault === undefined) return;
     if (token === undefined) deny(403, SIGNATURE_FAULTS[fault]);
   } else if (claim === 'malformed' && token === undefined) {
-    deny(403, 'The parameters that sign the URL are incomplete or unreadable');
+    deny(403, 'the signature parameters of the URL are incomplete or malformed');
   }
-  if (token === undefined) deny(401, 'A signed URL or a bearer token is needed', challenge(site));
+  if (token === undefined) deny(401, 'a signed URL or a bearer token is needed', challenge(site));
   const fault = checkToken(token, keys, site.id, resolved.path, seconds);
   if (fault === 'outside')
-    deny(403, 'The token does not open this path', challenge(site, 'insufficient_scope'));
+    deny(403, 'the token does not cover this path', challenge(site, 'insufficient_scope'));
   if (fault !== undefined) deny(401, TOKEN_FAULTS[fault], challenge(site, 'invalid_token'));
   request.consumeAuthorization();
 }
 
-/** RFC 6750 §2.1; more than one field is none that could be trusted. */
-function bearerToken(lines: readonly string[]): string | undefined {
-  return lines.length === 1 ? /^Bearer +([\w.~+/-]+=*)$/i.exec(lines[0]!)?.[1] : undefined;
+/** Returns the bearer token (RFC 6750 §2.1). Several Authorization lines are ambiguous and count as none. */
+function bearerToken([line, second]: readonly string[]): string | undefined {
+  return line && second === undefined ? /^Bearer +([\w.~+/-]+=*)$/i.exec(line)?.[1] : undefined;
 }
 
 const challenge = (site: Site, error?: string): string =>

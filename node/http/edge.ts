@@ -1,4 +1,3 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
@@ -7,37 +6,39 @@ import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica
 import { hostName } from '../../protocol/sites/key.ts';
 import { admitPrivate } from './access.ts';
 import { Clients } from './cache/client.ts';
-import { EDGE_DEFAULTS, EdgeContext, type EdgeDependencies, type EdgeOptions } from './cache/context.ts';
+import { EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { Lookup } from './cache/lookup.ts';
 import { EdgeRequest, type Exchange, type ResolvedRequest } from './cache/request.ts';
 import { Directives } from './caching/directives.ts';
 import { COMMON_ENCODINGS, type RequestLines } from './caching/vary.ts';
 import type { EdgeTls } from './connections/certificates.ts';
-import type { FastRequest } from './connections/fast-connection.ts';
 import type { ResponseHost } from './connections/fast-response.ts';
 import { type ListenerDeps, type Listening, openListener } from './connections/listener.ts';
+import type { HttpRequest, HttpResponse, RequestHead } from './connections/messages.ts';
 import type { Pace } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
 import { forwardUnsafe } from './fetching/unsafe.ts';
 import { MemoryHits, type OnServed } from './memory-hits.ts';
 import { Server } from './server.ts';
 
-/** Methods that no client of a cache needs: they mirror, tunnel or purge. */
+/** Methods that clients must not use, because they echo requests, open tunnels or purge. */
 const REFUSED_METHODS = new Set(['TRACE', 'TRACK', 'CONNECT', 'PURGE']);
 
-/** Requests that are known word for word, some 2 KB each. */
+/** Maximum number of memoized requests, about 2 KB each. */
 const REQUESTS_MAX = 2_048;
 
-/** As much of a TLS connection as a request looks at. */
+/** Limits without a configuration key. */
+const CLIENT_LIMITS = { clientTimeoutMs: 60_000, maxConnections: 16_384 };
+
+/** Minimal substitute for the TLS socket of an HTTP/2 stream. */
 const SECURE = { encrypted: true };
 
 /**
- * The HTTP edge: a shared cache (RFC 9111) in front of the sites' origins, its content in the blob store, its
- * metadata in the replica index.
+ * The HTTP edge: a shared cache (RFC 9111) in front of the sites' origins.
  *
  * @example
- * const edge = new Edge({ name: 'fra1', maxObjectBytes: 1e9 }, { index, blobs, site, fill, origin, … });
+ * const edge = new Edge(edgeOptions(config, 'fra1'), { index, blobs, site, fill, origin, … });
  * const { address, close } = await edge.listen('::', 8080);
  */
 export class Edge {
@@ -52,11 +53,8 @@ export class Edge {
   readonly #listeners = new Set<Listening>();
   readonly #ownVia: RegExp;
 
-  constructor(
-    options: Pick<EdgeOptions, 'name' | 'maxObjectBytes'> & Partial<EdgeOptions>,
-    deps: EdgeDependencies,
-  ) {
-    const context = new EdgeContext({ ...EDGE_DEFAULTS, ...options }, deps);
+  constructor(options: EdgeSettings, deps: EdgeDependencies) {
+    const context = new EdgeContext({ ...CLIENT_LIMITS, ...options }, deps);
     this.#context = context;
     this.#lookup = new Lookup(context);
     this.#fills = new Fills(context);
@@ -67,9 +65,7 @@ export class Edge {
     this.#ownVia = new RegExp(`(?:^|,)\\s*[\\w./]+ ${name}\\s*(?:,|$)`);
   }
 
-  /**
-   * Serves HTTP/1.1 on an address; where a certificate is given, HTTP/2 and HTTP/1.1 over TLS. Port 0 chooses one.
-   */
+  /** Listens for HTTP/1.1, or with `tls` for HTTP/2 and HTTP/1.1 over TLS. Port 0 selects a free port. */
   async listen(host: string, port: number, tls?: EdgeTls): Promise<Listening> {
     const { options, deps } = this.#context;
     const { clientTimeoutMs, maxConnections } = options;
@@ -94,9 +90,9 @@ export class Edge {
   }
 
   /**
-   * Fetches a resource into the store without a client. Shares the request with clients that request the same. With a
-   * `pace`, it is a copy, which other PoPs may provide; else it comes from the origin. Returns `undefined` if the
-   * response could not be stored. Throws if the origin fails.
+   * Fetches a resource into the store without a client, collapsed with client requests for it. With `pace`, other PoPs
+   * are tried first; otherwise only the origin is used. Returns `undefined` if the response could not be stored. Throws
+   * if the origin fails.
    */
   async fetchIntoStore(
     ticket: FetchTicket,
@@ -116,7 +112,8 @@ export class Edge {
       ...{ path, hasQuery: path.includes('?'), signed: false },
     };
     const { fill, leader } = this.#fills.join({
-      ...{ resolved, lines },
+      resolved,
+      lines,
       headers: [
         ['accept', '*/*'],
         ['accept-encoding', COMMON_ENCODINGS],
@@ -125,7 +122,7 @@ export class Edge {
       ],
       hasAuthorization: false,
       directives: Directives.NONE,
-      // What a soft purge has made stale is confirmed, not fetched anew.
+      // After a soft purge, revalidation avoids downloading the body again.
       stored: this.#lookup.select(resolved, lines, replicas)?.stored,
       staleIfError: false,
       source,
@@ -143,8 +140,8 @@ export class Edge {
     return fill.done;
   }
 
-  /** Answers one request, whoever has read it. */
-  readonly handle = (message: IncomingMessage, response: ServerResponse): void => {
+  /** Serves one request from any kind of connection. */
+  readonly handle = (message: HttpRequest, response: HttpResponse): void => {
     let requested: ResolvedRequest;
     try {
       requested = this.#admit(message);
@@ -153,17 +150,13 @@ export class Edge {
       return;
     }
     if (this.#hits.respond(this.#clients.of(message), requested, response)) {
-      const { text } = message as Partial<FastRequest>;
-      if (text !== undefined) this.#remember(text, requested);
+      if (message.text !== undefined) this.#remember(message.text, requested);
       return;
     }
     this.#serve({ ...requested, message, response }).catch((error) => this.#refuse(message, response, error));
   };
 
-  /**
-   * A request that says the same word for word is the same request. Where leave to ask is given to each request, by a
-   * signature or a token, it is asked for each time.
-   */
+  /** Memoizes a parsed request by its exact text, unless it has credentials, which must be checked every time. */
   #remember(text: string, requested: ResolvedRequest): void {
     const { request, resolved } = requested;
     if (!resolved.site.private && !request.hasAuthorization && !resolved.signed)
@@ -185,27 +178,29 @@ export class Edge {
     if (!session || stream.destroyed) return false;
     try {
       const message = { method, url, rawHeaders, httpVersionMajor: 2, socket: SECURE };
-      const requested = this.#admit(message as unknown as IncomingMessage);
+      const requested = this.#admit(message);
       return this.#hits.onStream(stream, this.#clients.ofConnection(session), requested);
     } catch (error) {
-      // Whoever takes the request next comes to the same, and says so.
+      // The regular handler runs into the same error and sends the error response.
       if (!stream.headersSent) return false;
       const failure = coded(error);
       this.#context.deps.metrics.count('edge_refused_total', { code: failure.code });
-      this.#context.deps.log.error('A request failed', { reason: failure.stack ?? failure.message });
+      this.#context.deps.log.error('request failed', { reason: failure.stack ?? failure.message });
       stream.destroy();
       return true;
     }
   };
 
-  /** Reads a request and finds its site and key; throws the reason of a refusal. */
-  #admit(message: IncomingMessage): ResolvedRequest {
+  /** Parses a request, finds its site and key, and checks access. Throws `HTTP_*` if the request is rejected. */
+  #admit(message: RequestHead): ResolvedRequest {
     const request = new EdgeRequest(message);
     if (REFUSED_METHODS.has(request.method))
-      throw new PresageError('HTTP_MALFORMED', 'Method refused', { status: 405 });
+      throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
     const resolved = this.#lookup.resolve(request.host, request.target, request.secure);
     if (request.via !== undefined && this.#ownVia.test(request.via))
-      throw new PresageError('HTTP_MALFORMED', 'The request came back to us', { status: 508 });
+      throw new PresageError('HTTP_MALFORMED', 'forwarding loop: Via already names this PoP', {
+        status: 508,
+      });
     const requested = { request, resolved };
     if (resolved.site.private)
       admitPrivate(requested, this.#context.options.name, this.#context.deps.clock.now());
@@ -250,20 +245,20 @@ export class Edge {
     });
   };
 
-  #refuse(message: IncomingMessage, response: ServerResponse, error: unknown): void {
+  #refuse(message: HttpRequest, response: HttpResponse, error: unknown): void {
     const failure = coded(error);
     const { deps, pop } = this.#context;
     deps.metrics.count('edge_refused_total', { code: failure.code });
     if (failure.code === 'INTERNAL')
-      deps.log.error('A request failed', { reason: failure.stack ?? failure.message });
+      deps.log.error('request failed', { reason: failure.stack ?? failure.message });
     const { status } = failure.data;
-    // A body that nobody reads would be taken for the next request.
+    // An unread body would be parsed as the next request.
     if (!message.complete && !message.readableEnded && message.httpVersionMajor === 1)
       response.shouldKeepAlive = false;
     try {
       sendError(response, failure, pop, undefined, typeof status === 'number' ? status : undefined);
     } catch {
-      // What was to be answered is no answer, and stands in the way of any other.
+      // The failed attempt left the response in a state in which no head can be written.
       response.destroy();
     }
   }

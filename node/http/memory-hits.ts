@@ -1,4 +1,4 @@
-import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { OutgoingHttpHeaders } from 'node:http';
 import type { ServerHttp2Stream } from 'node:http2';
 import { PIECE_BYTES } from '../../protocol/ports/blobs.ts';
 import type { Client } from './cache/client.ts';
@@ -7,17 +7,19 @@ import type { Lookup } from './cache/lookup.ts';
 import type { Served } from './cache/observation.ts';
 import type { EdgeRequest, ResolvedRequest } from './cache/request.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
+import { forEachLine } from './caching/fields.ts';
 import { evaluate, type Precondition } from './caching/validators.ts';
 import { FastResponse, type ResponseHost } from './connections/fast-response.ts';
+import type { HttpResponse } from './connections/messages.ts';
 import { PreparedResponses } from './prepared-responses.ts';
 
-/** Hears of an answer once all of it has been handed on; `at` is demand ms of the request. */
+/** Called after the last write of a response. `at` is the arrival time of the request, demand ms. */
 export type OnServed = (client: Client, requested: ResolvedRequest, at: number, served: Served) => void;
 
 /** Writes a response; a 304 has no body. */
 type Write = (status: number, head: string[], body: Uint8Array | undefined) => void;
 
-/** The common case, without a promise: a fresh stored response whose bytes are in memory. */
+/** Fast path for cache hits: sends fresh responses from memory without creating a promise. */
 export class MemoryHits {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
@@ -31,20 +33,20 @@ export class MemoryHits {
     this.#onServed = onServed;
   }
 
-  /** Answers if it can; false if nothing was sent. */
-  respond(client: Client, requested: ResolvedRequest, response: ServerResponse): boolean {
+  /** Tries to serve a request from memory. Returns false if nothing was sent. */
+  respond(client: Client, requested: ResolvedRequest, response: HttpResponse): boolean {
     const host = response instanceof FastResponse ? response.host : undefined;
     return this.#send(client, requested, host, (status, head, body) =>
       response.writeHead(status, head).end(body),
     );
   }
 
-  /** Answers a request that was read before, if the answer stands ready. */
+  /** Serves a memoized request if its response is prepared. */
   serveRepeated(host: ResponseHost, client: Client, requested: ResolvedRequest): boolean {
     return this.#send(client, requested, host);
   }
 
-  /** The same on a stream of HTTP/2, without Node's request and response objects, which cost as much as all the rest. */
+  /** Like `respond`, but directly on an HTTP/2 stream. Node's request and response objects would double the cost. */
   onStream(stream: ServerHttp2Stream, client: Client, requested: ResolvedRequest): boolean {
     return this.#send(client, requested, undefined, (status, head, body) => {
       stream.respond(headersOf(status, head), { endStream: !body });
@@ -53,9 +55,8 @@ export class MemoryHits {
   }
 
   /**
-   * Answers from the stored response that the request selects, if there is one: in one piece if that stands ready for a
-   * connection, else by `write`. If its head cannot be written, the replica is dropped, and the request continues as a
-   * miss.
+   * Sends the stored response that matches the request: as a prepared buffer to `host` if possible, otherwise with
+   * `write`. If the head cannot be written, drops the replica, and the request continues as a miss.
    */
   #send(client: Client, requested: ResolvedRequest, host: ResponseHost | undefined, write?: Write): boolean {
     const { deps, pop } = this.#context;
@@ -97,7 +98,7 @@ export class MemoryHits {
     if (request.method !== 'GET' || request.range !== undefined || !request.directives.empty)
       return undefined;
     const own = this.#lookup.select(resolved, request.lines);
-    if (own?.standing === 'valid' && own.stored.fresh(now)) return own.stored;
+    if (own?.validity === 'valid' && own.stored.fresh(now)) return own.stored;
     return this.#lookup.selectEquivalent(resolved, request.lines, now)?.stored;
   }
 
@@ -111,20 +112,18 @@ export class MemoryHits {
       stored.headers,
       this.#context.deps.clock.now(),
     );
-    // A date with two digits for its year may come to mean another; tags mean the same for ever.
+    // Memoize only comparisons of entity tags. The meaning of a two-digit year depends on the current time.
     if (conditions.ifNoneMatch !== undefined && conditions.ifUnmodifiedSince === undefined)
       request.evaluated = { stored, verdict };
     return verdict;
   }
 }
 
-/** Fields as a stream of HTTP/2 takes them; those that come more than once as lists. */
+/** Converts `[name, value, …]` to a header object for an HTTP/2 stream. Repeated fields become arrays. */
 function headersOf(status: number, fields: readonly string[]): OutgoingHttpHeaders {
   const headers: OutgoingHttpHeaders = { ':status': status };
-  for (let at = 0; at + 1 < fields.length; at += 2) {
-    const name = fields[at]!;
-    const before = headers[name];
-    headers[name] = before === undefined ? fields[at + 1] : [before, fields[at + 1]!].flat().map(String);
-  }
+  forEachLine(fields, (name, value) => {
+    headers[name] = Object.hasOwn(headers, name) ? [headers[name], value].flat().map(String) : value;
+  });
   return headers;
 }

@@ -2,24 +2,23 @@ import { LRUCache } from 'lru-cache';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { headText } from './connections/fast-response.ts';
 
-/** Bytes of ready-made responses, besides the memory tier that their bodies stand in. */
+/** Maximum total size of prepared responses with a body, bytes, in addition to the memory cache of the store. */
 const BYTES_MAX = 16 * 1024 * 1024;
-/** The body of a larger one is not copied behind its head. */
+/** Maximum body size of a prepared response, bytes. */
 const BODY_MAX = 64 * 1024;
-/** Bytes of ready-made 304s, some hundreds each. */
+/** Maximum total size of prepared 304 responses, bytes. Each takes a few hundred. */
 const SHORT_BYTES_MAX = 1024 * 1024;
 
-/** Good for the second whose Age its head states. */
 interface PreparedResponse {
-  /** Seconds. */
+  /** Value of Age in the head, seconds. */
   readonly age: number;
-  /** As it goes out; there once the response is asked for twice within a second. */
+  /** The serialized response. Set on the second request with the same age. */
   readonly bytes: Buffer | undefined;
 }
 
 /**
- * Responses of the hottest resources as they go out, head and body in one piece: one write, and nothing to put
- * together. Each is good for the second whose Age it states.
+ * Serialized responses for the most requested resources, so that a hit takes a single write. Each is valid for one
+ * second, until its Age changes.
  */
 export class PreparedResponses {
   readonly #pop: string;
@@ -30,7 +29,7 @@ export class PreparedResponses {
     this.#pop = pop;
   }
 
-  /** Head and body, or without a body a 304. */
+  /** Returns the serialized response, or a 304 without `body`. Returns `undefined` if it is not worth preparing. */
   of(
     stored: StoredResponse,
     now: number,
@@ -54,7 +53,7 @@ type Cache = LRUCache<StoredResponse, PreparedResponse>;
 const bounded = (maxSize: number): Cache =>
   new LRUCache({ maxSize, sizeCalculation: ({ bytes }) => 64 + (bytes?.length ?? 0) });
 
-/** The bytes for this second; made when they are asked for the second time. */
+/** Returns the bytes for the current age. They are built on the second request, so cold resources cost no copy. */
 function prepared(cache: Cache, stored: StoredResponse, now: number, make: () => Buffer): Buffer | undefined {
   const age = Math.floor(stored.ageMs(now) / 1000);
   const known = cache.get(stored);
@@ -64,7 +63,7 @@ function prepared(cache: Cache, stored: StoredResponse, now: number, make: () =>
   return bytes;
 }
 
-/** The head with its end, and a date if the stored response has none. */
+/** Terminates a head, and adds Date if the stored response has none. */
 function dated(head: string, stored: StoredResponse): Buffer {
   const has = stored.headers.some(([name]) => name === 'date');
   return Buffer.from(`${head}${has ? '' : `Date: ${new Date().toUTCString()}\r\n`}\r\n`, 'latin1');

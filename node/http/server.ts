@@ -1,4 +1,3 @@
-import type { ServerResponse } from 'node:http';
 import { siteAllows } from '../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { EdgeContext } from './cache/context.ts';
@@ -9,8 +8,10 @@ import type { PartialResponse } from './cache/partial-responses.ts';
 import type { EdgeRequest, Exchange } from './cache/request.ts';
 import { type BodySource, type Draft, send } from './cache/response.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
+import { forEachLine } from './caching/fields.ts';
 import { parseRanges } from './caching/ranges.ts';
 import { variantOf } from './caching/vary.ts';
+import type { HttpResponse } from './connections/messages.ts';
 import type { OriginResponse } from './connections/origin.ts';
 import type { Fill, FillRequest, Outcome, Streaming } from './fetching/fill.ts';
 import type { Fills } from './fetching/fills.ts';
@@ -18,36 +19,36 @@ import { forwardRange } from './fetching/forward.ts';
 import { forwarded, pass, passInterim, proxiedHead } from './fetching/pass.ts';
 import { WINDOW_BYTES } from './fetching/streaming-body.ts';
 
-/** A range that begins this far beyond the bytes that have come is fetched by itself. */
+/** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
 const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
-/** Times that a request looks again after a shared answer turned out not to be for it. */
+/** Maximum number of fills that a request tries before it is proxied. */
 const ATTEMPTS_MAX = 3;
 
-/** A request that the store cannot answer as it is. */
+/** A request that needs a fetch or a revalidation. */
 interface Miss extends Exchange {
   /** Reason for `fwd` in Cache-Status (RFC 9211 §2.2). */
   readonly why: string;
-  /** The stored response that the origin may confirm. */
+  /** The stored response to revalidate. */
   selected: Selected | undefined;
-  /** Whether other PoPs may have a response that fits. */
+  /** Whether other PoPs may have a matching response. */
   askPeers: boolean;
-  /** Whether it needs an answer of its own, because a shared one is too old for it. */
+  /** Whether the request needs its own fetch, because the shared response is too old for it. */
   uncollapsed: boolean;
 }
 
-/** What came of a fill that a request began, or joined in this state. */
+/** A fill and its state at the time when a request started or joined it. */
 interface Filled {
   readonly fill: Fill;
   readonly leader: boolean;
-  /** The whole answer had come before the request. */
+  /** Whether the complete response had already arrived. */
   readonly whole: boolean;
-  /** The head of the answer had come before the request. */
+  /** Whether the response head had already arrived. */
   readonly late: boolean;
-  /** A stored response could stand in for a failing origin. */
+  /** Whether the stored response may be served if the origin fails. */
   readonly staleIfError: boolean;
 }
 
-/** Answers GET and HEAD: from the store where it may, else from peers or the origin. */
+/** Serves GET and HEAD requests: from the store if possible, otherwise from peers or the origin. */
 export class Server {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
@@ -63,7 +64,7 @@ export class Server {
     const { deps, options, partialResponses, pop } = this.#context;
     const { request, response, resolved } = exchange;
     if (!siteAllows(resolved.site, options.name)) {
-      // A client that DNS did not send here: it is served, and nothing is kept.
+      // This PoP may not store the site. DNS sends no clients here, but those that arrive are still served.
       return forwardRange(this.#context, exchange, `${pop}; fwd=bypass; detail=not-allowed`, false);
     }
     const replicas = await deps.index.load(resolved.key16);
@@ -83,10 +84,13 @@ export class Server {
       selected = undefined;
     }
     const part = selected ? undefined : partialResponses.find(resolved, request, deps.clock.now());
-    if (part && reuseOf({ stored: part.stored, standing: 'valid' }, request, now) === 'fresh')
+    if (part && reuseOf({ stored: part.stored, validity: 'valid' }, request, now) === 'fresh')
       return this.#sendPart(exchange, part, now);
     if (request.directives.has('only-if-cached')) {
-      const error = new PresageError('ORIGIN_TIMEOUT', 'Nothing stored answers this only-if-cached request');
+      const error = new PresageError(
+        'ORIGIN_TIMEOUT',
+        'no stored response matches this only-if-cached request',
+      );
       const status = `${pop}; fwd=request; detail=only-if-cached`;
       return notFromStore(sendError(response, error, pop, status, 504), 'miss');
     }
@@ -119,10 +123,7 @@ export class Server {
     }
   }
 
-  /**
-   * What was just received is about to be stored: its validator, or that it fits what the client asks of its variant or
-   * age, saves asking.
-   */
+  /** Waits for a complete response that is being stored. It may satisfy the request or provide a validator. */
   async #awaitEnding(miss: Miss): Promise<Served | undefined> {
     const { request, resolved } = miss;
     const ending = this.#fills.ending(resolved.key16);
@@ -134,7 +135,7 @@ export class Server {
     return this.#sendSelected(miss, miss.selected.stored, now, 'hit', 'hit');
   }
 
-  /** Answers with what came of a fill; `undefined` if it is not for this request, which then has to look again. */
+  /** Serves the outcome of a fill. Returns `undefined` if the request cannot use it and must try again. */
   #use(miss: Miss, filled: Filled, outcome: Outcome): Promise<Served | undefined> {
     switch (outcome.kind) {
       case 'stored':
@@ -155,13 +156,13 @@ export class Server {
   ): Promise<Served | undefined> {
     const { deps } = this.#context;
     const stored = this.#context.stored(replica, miss.resolved.site.private);
-    const standing = deps.index.validity(replica);
+    const validity = deps.index.validity(replica);
     const now = deps.demand.now();
-    // What the peers have is stale, or another variant: the origin has to confirm or to send it.
+    // If the peer's replica is stale or another variant, the next attempt must go to the origin.
     miss.askPeers = false;
     miss.selected =
-      stored.selectedBy(miss.request.lines) && standing !== 'gone' ? { stored, standing } : undefined;
-    if (!miss.selected || standing !== 'valid' || (how === 'peer' && !stored.fresh(now))) return undefined;
+      stored.selectedBy(miss.request.lines) && validity !== 'gone' ? { stored, validity } : undefined;
+    if (!miss.selected || validity !== 'valid' || (how === 'peer' && !stored.fresh(now))) return undefined;
     const detail = how === 'peer' ? 'detail=peer; stored' : 'fwd-status=304';
     const status = `fwd=${miss.why}; ${detail}${leader ? '' : '; collapsed'}`;
     return this.#sendSelected(miss, stored, now, status, how);
@@ -180,7 +181,7 @@ export class Server {
         this.#fills.withdraw(fill);
         return undefined;
       }
-      if (late && reuseOf({ stored: streaming, standing: 'valid' }, request, now) !== 'fresh') {
+      if (late && reuseOf({ stored: streaming, validity: 'valid' }, request, now) !== 'fresh') {
         miss.uncollapsed = true;
         return undefined;
       }
@@ -191,7 +192,7 @@ export class Server {
       ? 'hit; detail=storing'
       : `fwd=${why}${leader ? '' : '; collapsed'}; fwd-status=${streaming.status}; stored`;
     const served = await this.#sendStreaming(miss, streaming, leader, whole ? 'hit' : 'miss', status);
-    // The bytes that this request needs were given up before it could read them.
+    // The bytes that this request needs were discarded before it could read them.
     if (!served) this.#fills.withdraw(fill);
     return served;
   }
@@ -203,7 +204,7 @@ export class Server {
   ): Promise<Served | undefined> {
     if (!leader) return undefined;
     if (miss.request.range !== undefined && wasteful(response)) {
-      // The client asked for less than the whole, and the whole is of no use to anyone.
+      // The client wants only a range, and the large body cannot be stored. Retry with the range.
       response.body.destroy();
       return undefined;
     }
@@ -214,7 +215,7 @@ export class Server {
   async #useFailure(miss: Miss, { staleIfError }: Filled, error: PresageError): Promise<Served | undefined> {
     const { deps, pop } = this.#context;
     const { selected, why, response } = miss;
-    // A purge may have come while the origin was failing.
+    // A purge may have arrived during the failed request.
     if (!staleIfError || !selected || deps.index.validity(selected.stored.replica) !== 'valid')
       return notFromStore(sendError(response, error, pop, `${pop}; fwd=${why}`), 'miss');
     const { status: code } = error.data;
@@ -223,12 +224,12 @@ export class Server {
     return this.#sendSelected(miss, selected.stored, deps.demand.now(), status, 'stale');
   }
 
-  /** What a request wants of the origin; `response` hears interim responses. */
+  /** Builds the parameters of a fill. Interim responses are forwarded to `response`. */
   #fillRequest(
     exchange: Exchange,
     selected: Selected | undefined,
     separate: boolean,
-    response?: ServerResponse,
+    response?: HttpResponse,
   ): FillRequest {
     const { deps, options } = this.#context;
     const { request, resolved } = exchange;
@@ -239,7 +240,7 @@ export class Server {
       headers: forwarded(this.#context, exchange, true),
       stored: selected?.stored,
       staleIfError:
-        selected?.standing === 'valid' &&
+        selected?.validity === 'valid' &&
         selected.stored.allowsStaleIfError(deps.demand.now(), options.staleIfErrorSeconds),
       askPeers: !selected && !uncollapsed,
       ...(response && {
@@ -250,7 +251,7 @@ export class Server {
     };
   }
 
-  /** Renews a stale response while it is being served; nobody waits for it. */
+  /** Revalidates a stale response in the background. */
   #refresh(exchange: Exchange, selected: Selected): void {
     const { fill, leader } = this.#fills.join(this.#fillRequest(exchange, selected, false));
     if (!leader) return;
@@ -259,7 +260,7 @@ export class Server {
     });
   }
 
-  /** Sends the stored response that a miss selects; forgets it and returns `undefined` if it cannot be sent. */
+  /** Like `#sendStored`, but also clears the selection of the miss if the response cannot be sent. */
   async #sendSelected(
     miss: Miss,
     stored: StoredResponse,
@@ -272,7 +273,7 @@ export class Server {
     return served;
   }
 
-  /** Sends a stored response; `undefined` if it cannot be sent, and then nothing was. */
+  /** Sends a stored response. Returns `undefined` if that fails before anything is sent. */
   async #sendStored(
     { request, response }: Exchange,
     stored: StoredResponse,
@@ -323,7 +324,7 @@ export class Server {
     return { ...sent, hit: 'hit', size, used: undefined, setsCookie: stored.setsCookie };
   }
 
-  /** Sends a body as it comes; `undefined` if its beginning is not there any more, and then nothing was sent. */
+  /** Sends a body as it arrives. Returns `undefined`, with nothing sent, if its start is no longer available. */
   async #sendStreaming(
     { request, response, resolved }: Exchange,
     streaming: Streaming,
@@ -367,18 +368,19 @@ export class Server {
 
 function without(head: readonly string[], names: readonly string[]): string[] {
   const kept: string[] = [];
-  for (let at = 0; at < head.length; at += 2)
-    if (!names.includes(head[at]!)) kept.push(head[at]!, head[at + 1]!);
+  forEachLine(head, (name, value) => {
+    if (!names.includes(name)) kept.push(name, value);
+  });
   return kept;
 }
 
-/** Whether a range lies so far beyond what has come that waiting for it would take longer than asking for it. */
+/** Whether the requested range is more than `AHEAD_MAX_BYTES` ahead of the received bytes. */
 function farAhead(request: EdgeRequest, streaming: Streaming): boolean {
   if (request.range === undefined || streaming.length === undefined || streaming.status !== 200) return false;
   const [first] = parseRanges(request.range, streaming.length) ?? [];
   return first !== undefined && first.start - streaming.body.length > AHEAD_MAX_BYTES;
 }
 
-/** Whether the whole of an answer is large against what a client wants who asked for a range. */
+/** Whether a complete response may be too large to send in place of a requested range. */
 const wasteful = (response: OriginResponse): boolean =>
   response.status === 200 && (response.length === undefined || response.length > WINDOW_BYTES);

@@ -29,7 +29,7 @@ const site: Site = {
 const index = new MemoryIndex();
 const metrics = new CountingMetrics();
 const edge = new Edge(
-  { name: 'pop', maxObjectBytes: 1_000 },
+  { name: 'pop', maxObjectBytes: 1_000, staleIfErrorSeconds: 3600 },
   {
     ...{ index, metrics, clock: new StepClock(), log: silentLog, site: () => site, observe: () => undefined },
     blobs: { peek: () => BODY } as Partial<Blobs> as Blobs,

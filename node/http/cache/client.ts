@@ -1,35 +1,33 @@
 import { createHmac, createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
-import type { IncomingMessage } from 'node:http';
-import type { Http2Session, ServerHttp2Stream } from 'node:http2';
+import type { Http2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { RegionId } from '../../../protocol/ids.ts';
 import { prefixOf } from '../../platform/address.ts';
+import type { HttpRequest } from '../connections/messages.ts';
 
-/** What the edge remembers of a connection's client: its region and a hash of its prefix, never its address. */
+/** The client of a connection: its region and a hash of its network prefix. The address itself is never kept. */
 export interface Client {
   readonly region: RegionId;
   readonly prefixHash: string;
 }
 
-/** Places clients once per connection. */
+/** Identifies the client once per connection. */
 export class Clients {
   readonly #key: KeyObject;
   readonly #known = new WeakMap<object, Client>();
   readonly #regionOf: (address: string) => RegionId;
 
-  /** `key`: under which prefixes are hashed. */
+  /** @param key HMAC key for network prefixes */
   constructor(regionOf: (address: string) => RegionId, key: Uint8Array = randomBytes(32)) {
     this.#regionOf = regionOf;
     this.#key = createSecretKey(key);
   }
 
-  of(message: IncomingMessage): Client {
-    // Over HTTP/2 each request has a stand-in for the socket; what lasts is the session.
-    const { stream } = message as IncomingMessage & { stream?: ServerHttp2Stream };
-    return this.ofConnection(stream?.session ?? message.socket);
+  of(message: HttpRequest): Client {
+    // Over HTTP/2, each request has its own proxy for the socket, so the session identifies the connection.
+    return this.ofConnection(message.stream?.session ?? message.socket);
   }
 
-  /** The client of a connection, be it a socket or a session of HTTP/2. */
   ofConnection(connection: Socket | Http2Session): Client {
     const known = this.#known.get(connection);
     if (known) return known;

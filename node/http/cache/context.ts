@@ -3,9 +3,7 @@ import { codeOf } from '../../../protocol/errors.ts';
 import type { RegionId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
-import type { Clock, DemandClock } from '../../../protocol/ports/clock.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import type { World } from '../../../protocol/ports/world.ts';
 import type { ArrivingReplica, Replica, ReplicaIndex, ReplicaSource } from '../../../protocol/replica.ts';
 import type { Config } from '../../config/config.ts';
 import type { Heuristic } from '../caching/freshness.ts';
@@ -16,19 +14,13 @@ import { PartialResponses } from './partial-responses.ts';
 import type { Resolved } from './request.ts';
 import { StoredResponse } from './stored-response.ts';
 
-export const EDGE_DEFAULTS = {
-  staleIfErrorSeconds: 3600,
-  clientTimeoutMs: 60_000,
-  maxConnections: 16_384,
-} as const;
-
-/** What all parts of the edge share. */
+/** Options, dependencies and state that all parts of the edge share. */
 export class EdgeContext {
   readonly options: EdgeOptions;
   readonly deps: EdgeDependencies;
-  /** Own entry in Via. */
+  /** This PoP's entry in Via. */
   readonly via: string;
-  /** Own name in Cache-Status and Proxy-Status, quoted (RFC 9211 §2). */
+  /** This PoP's name in Cache-Status and Proxy-Status, quoted (RFC 9211 §2). */
   readonly pop: string;
   readonly partialResponses: PartialResponses;
   readonly equivalentUrls = new EquivalentUrls();
@@ -42,7 +34,7 @@ export class EdgeContext {
     this.partialResponses = new PartialResponses(deps.index, options.heuristic, this.via);
   }
 
-  /** What serving a replica needs; `isPrivate` if its site is private, by default as when it was served last. */
+  /** Returns the parsed form of a replica, memoized. `isPrivate` describes its site and defaults to the last value. */
   stored(replica: Replica, isPrivate?: boolean): StoredResponse {
     const known = this.#stored.get(replica);
     if (known && (isPrivate === undefined || known.isPrivate === isPrivate)) return known;
@@ -52,7 +44,7 @@ export class EdgeContext {
     return made;
   }
 
-  /** Bytes `start` … `end` (exclusive) of the content. */
+  /** Yields the bytes of the body from `start` to `end` (exclusive). */
   async *read({ body, content }: Replica, start?: number, end?: number): AsyncGenerator<Uint8Array> {
     if (body) yield body.subarray(start, end);
     else yield* this.deps.blobs.read(content, start, end);
@@ -62,7 +54,7 @@ export class EdgeContext {
   async lost({ key16, variant }: Replica, error: unknown): Promise<void> {
     const code = codeOf(error);
     this.deps.metrics.count('edge_lost_content_total', { code });
-    // A drop that cannot be written holds in memory all the same.
+    // If the write fails, the replica is still removed from memory.
     if (!code.startsWith('STORE_')) await this.deps.index.drop(key16, variant).catch(() => undefined);
   }
 }
@@ -70,45 +62,44 @@ export class EdgeContext {
 export interface EdgeOptions {
   /** Name of this PoP in Via and Cache-Status. */
   readonly name: string;
-  /** Largest content that is stored, bytes; larger ones are passed on. */
+  /** Maximum size of a stored body, bytes. Larger responses are only proxied. */
   readonly maxObjectBytes: number;
   /**
-   * How long a stale response may stand in for a failing origin if the response itself does not say, demand seconds.
-   * 0 turns it off. Never applied against must-revalidate and its like.
+   * How long a stale response may be served while the origin fails, demand seconds; 0 disables it. Does not apply if
+   * the response sets its own limit or forbids stale use.
    */
   readonly staleIfErrorSeconds: number;
-  /** Guessed freshness for responses that state none; by default nothing is guessed. */
+  /** Heuristic freshness for responses without an explicit lifetime; off by default. */
   readonly heuristic?: Heuristic;
-  /** A client that neither reads nor sends for this long is cut off, real ms. */
+  /** Idle timeout of client connections, real ms. */
   readonly clientTimeoutMs: number;
-  /** Connections of one listener at a time. */
+  /** Maximum number of concurrent connections per listener. */
   readonly maxConnections: number;
 }
 
-export interface EdgeDependencies {
+/** Options for `Edge`. Limits without a configuration key are optional. */
+export type EdgeSettings = Omit<EdgeOptions, 'clientTimeoutMs' | 'maxConnections'> & Partial<EdgeOptions>;
+
+export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
-  /** Site of a host name (lower case, without port). The same object for as long as its rules stand. */
+  /** Returns the site of a host name (lower case, no port). The object stays the same until the charter changes. */
   readonly site: (host: string) => Site | undefined;
-  /** The host name whose resource a name of its own (`<label>.r.<zone>`) stands for, if it is one. */
+  /** Returns the site's host name if `host` is the DNS name of a resource (`<label>.r.<zone>`). */
   readonly hostOf?: (host: string) => string | undefined;
   readonly fill: PeerFill;
   readonly origin: OriginClient;
-  /** Receives how long fetches from origins take. */
+  /** Records the duration of origin fetches. */
   readonly fetchTimes: FetchTimes;
-  readonly demand: DemandClock;
-  readonly clock: Clock;
   readonly observe: (observation: ServedRequest) => void;
   readonly regionOf: (address: string) => RegionId;
-  /** Under which clients' prefixes are hashed, 32 bytes; by default one that dies with the process. */
+  /** HMAC key for the network prefixes of clients, 32 bytes; random by default. */
   readonly clientKey?: Uint8Array;
-  readonly log: Log;
-  readonly metrics: Metrics;
 }
 
 /**
- * Fetches a resource from other PoPs: known holders, else the key's home PoP. `undefined`, or any failure, means that the
- * origin must be asked.
+ * Fetches a resource from PoPs that store it, or else from its home PoP. After `undefined` or an error, the caller
+ * falls back to the origin.
  */
 export interface PeerFill {
   fill(
@@ -124,11 +115,8 @@ export interface PeerFill {
   ): Promise<ArrivingReplica | undefined>;
 }
 
-/** What the configuration says about the HTTP edge. */
-export function edgeOptions(
-  { http, storage }: Pick<Config, 'http' | 'storage'>,
-  name: string,
-): Pick<EdgeOptions, 'name' | 'maxObjectBytes'> & Partial<EdgeOptions> {
+/** Converts the configuration to options for `Edge`. */
+export function edgeOptions({ http, storage }: Pick<Config, 'http' | 'storage'>, name: string): EdgeSettings {
   const { heuristic, heuristicMax, staleIfError } = http;
   const seconds = (ms: number) => Math.floor(ms / 1000);
   return {

@@ -2,38 +2,38 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
 import { type SearchVariance, significantQuery } from '../caching/search-variance.ts';
 
-/** Paths whose responses stand for more URLs than their own. */
+/** Maximum number of paths with No-Vary-Search rules. */
 const PATHS_MAX = 4_096;
-/** Rules of one path; of an origin that changes its mind more often the oldest are forgotten. */
+/** Maximum number of rules per path. The oldest rule is evicted first. */
 const RULES_MAX = 4;
-/** Stored responses that stand for others. */
+/** Maximum number of indexed responses. */
 const MEMBERS_MAX = 16_384;
-/** Longer rules are not followed. */
+/** Maximum length of a rule, characters. Longer rules are ignored. */
 const RULE_MAX = 1_024;
-/** Longer keys stand for themselves, so that clients cannot fill memory with them. */
+/** Maximum length of an indexed key, characters, so that clients cannot exhaust memory. */
 const KEY_MAX = 1_024;
 
-/** A stored response that may stand for a URL, to be held against what it now says itself. */
+/** A resource with an equivalent URL. The caller must check that its stored response still has this rule. */
 export interface Candidate {
   readonly key16: Key16;
   readonly variance: SearchVariance;
 }
 
 /**
- * Which stored response stands for URLs that differ from its own in nothing but what its No-Vary-Search leaves out.
- * In memory only: after a restart it is learnt anew as responses are used.
+ * Index of stored responses that can serve other URLs, according to their No-Vary-Search header. The index lives in
+ * memory; after a restart, it is rebuilt as responses are used.
  */
 export class EquivalentUrls {
   readonly #rules = new BoundedMap<string, BoundedMap<string, SearchVariance>>(PATHS_MAX);
-  /** The newest stored, by path, rule, and what of the query counts under it. */
+  /** Most recently indexed resource, by path, rule and significant query. */
   readonly #members = new BoundedMap<string, Key16>(MEMBERS_MAX);
 
-  /** Whether there is none, which is so on nearly every site. */
+  /** Whether the index is empty. It usually is, because few sites send No-Vary-Search. */
   get empty(): boolean {
     return this.#rules.size === 0;
   }
 
-  /** Notes that a response is stored under a key. */
+  /** Adds a stored response to the index. */
   note(key: ResourceKey, key16: Key16, variance: SearchVariance): void {
     if (key.length > KEY_MAX || variance.id.length > RULE_MAX) return;
     const [path, query] = splitQuery(key);
@@ -43,7 +43,7 @@ export class EquivalentUrls {
     this.#members.set(`${path}\n${variance.id}\n${significantQuery(query, variance)}`, key16);
   }
 
-  /** Who may stand for a key, itself left out. */
+  /** Returns the other resources whose URL is equivalent to `key`. */
   of(key: ResourceKey, key16: Key16): Candidate[] {
     const [path, query] = splitQuery(key);
     const rules = key.length > KEY_MAX ? undefined : this.#rules.get(path);

@@ -1,5 +1,6 @@
-import { type ServerResponse, STATUS_CODES } from 'node:http';
+import { STATUS_CODES } from 'node:http';
 import { ERRORS, type ErrorCode, type PresageError } from '../../../protocol/errors.ts';
+import type { HttpResponse } from '../connections/messages.ts';
 
 const STATUS: Partial<Record<ErrorCode, number>> = {
   HTTP_MALFORMED: 400,
@@ -14,11 +15,11 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
 };
 
 /**
- * Answers with an error: the status that fits its code, problem details (RFC 9457) with code and reason, a header field
- * if `data.field` is one, and for what happened beyond us Proxy-Status (RFC 9209). Never stored by anyone.
+ * Sends an uncacheable error response with problem details (RFC 9457). Adds the header line in `data.field`, if any,
+ * and Proxy-Status (RFC 9209) for origin errors. Aborts the response if its head was already sent.
  */
 export function sendError(
-  response: ServerResponse,
+  response: HttpResponse,
   error: PresageError,
   pop: string,
   cacheStatus?: string,
@@ -29,7 +30,7 @@ export function sendError(
     return { status, bytes: 0 };
   }
   const [meaning] = ERRORS[error.code];
-  // What a request did wrong may be told; what happened behind us may name what clients have no business to know.
+  // Clients see details of `HTTP_*` errors only. Other messages could reveal internal details.
   const detail = error.code.startsWith('HTTP_') ? error.message : meaning;
   const text = `${JSON.stringify({ title: STATUS_CODES[status], status, code: error.code, detail })}\n`;
   const head = ['content-type', 'application/problem+json', 'cache-control', 'no-store'];

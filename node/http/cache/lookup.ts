@@ -10,18 +10,18 @@ import type { EdgeContext } from './context.ts';
 import type { EdgeRequest, Resolved } from './request.ts';
 import type { StoredResponse } from './stored-response.ts';
 
-/** Request targets whose key is remembered. */
+/** Maximum number of memoized request targets. */
 const ALIASES_MAX = 16_384;
-/** Longer targets are worked out each time, so that the memory of the aliases stays small. */
+/** Maximum length of a memoized host and target, characters. */
 const ALIAS_LENGTH_MAX = 512;
 
-/** A stored response that fits a request. */
+/** A stored response that matches a request. */
 export interface Selected {
   readonly stored: StoredResponse;
-  readonly standing: Validity;
+  readonly validity: Validity;
 }
 
-/** From a request to its site, key and stored response. */
+/** Finds the site, cache key and stored response for a request. */
 export class Lookup {
   readonly #context: EdgeContext;
   readonly #aliases = new BoundedMap<string, Resolved>(ALIASES_MAX);
@@ -39,22 +39,22 @@ export class Lookup {
     const host = this.#context.deps.hostOf?.(requested) ?? requested;
     const name = hostName(host);
     const site = this.#context.deps.site(name);
-    if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `No site is configured for ${host}`);
+    if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site is configured for ${host}`);
     const { path, key, hasQuery, signed } = canonicalTarget(host, target, site.normalise);
     const resolved = { site, host, name, key, key16: key16Of(key, site.secret), path, hasQuery, signed };
-    // Each client's signed URL is another: remembering them would push out those that come again.
+    // Signed URLs differ for each client, so they would evict the targets that recur.
     if (alias.length <= ALIAS_LENGTH_MAX && !target.includes(SIGNATURE)) this.#aliases.set(alias, resolved);
     return resolved;
   }
 
-  /** A new edition of the charter brings new site objects; what was resolved under an old one is worked out anew. */
+  /** Whether a result of `resolve` is still valid. A new charter version replaces the site objects. */
   isCurrent({ name, site }: Resolved): boolean {
     return this.#context.deps.site(name) === site;
   }
 
   /**
-   * The newest response that the request selects (RFC 9111 §4.1), unless it may never be served again. By default, only
-   * those in memory are considered.
+   * Returns the newest usable response that matches the request (RFC 9111 §4.1). By default, considers only replicas in
+   * memory.
    */
   select(
     resolved: Resolved,
@@ -67,16 +67,15 @@ export class Lookup {
       if (best && best.stored.replica.receivedAt >= replica.receivedAt) continue;
       const stored = this.#context.stored(replica, resolved.site.private);
       if (!stored.selectedBy(lines)) continue;
-      const standing = index.validity(replica);
-      if (standing === 'gone') continue;
-      best = { stored, standing };
+      const validity = index.validity(replica);
+      if (validity === 'gone') continue;
+      best = { stored, validity };
     }
     return best;
   }
 
   /**
-   * A fresh stored response of another URL that stands for this one, as its No-Vary-Search says. What was ever purged
-   * by this URL itself is not answered from others.
+   * Returns a fresh response that is stored under an equivalent URL (No-Vary-Search). Purges of either URL apply to it.
    */
   selectEquivalent({ key, key16, site }: Resolved, lines: RequestLines, now: number): Selected | undefined {
     const { equivalentUrls, deps } = this.#context;
@@ -87,26 +86,26 @@ export class Lookup {
         if (stored.variance?.id !== candidate.variance.id || !stored.fresh(now) || !stored.selectedBy(lines))
           continue;
         if (deps.index.validity(replica) !== 'valid') continue;
-        if (deps.index.validity({ ...replica, key, key16 }) === 'valid') return { stored, standing: 'valid' };
+        if (deps.index.validity({ ...replica, key, key16 }) === 'valid') return { stored, validity: 'valid' };
       }
     }
     return undefined;
   }
 }
 
-/** What a stored response may do for a request now. */
+/** How a stored response may be reused for a request. */
 export type Reuse = 'fresh' | 'while-revalidating' | 'revalidate';
 
-/** When a response was made, demand ms, and how long it may be used. */
+/** The age of a response and the limits on its reuse. */
 export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;
 
-/** RFC 9111 §4: whether a selected response answers the request as it is. */
+/** Decides whether a selected response can be served without revalidation (RFC 9111 §4). */
 export function reuseOf(
-  { stored, standing }: { readonly stored: Aged; readonly standing: Validity },
+  { stored, validity }: { readonly stored: Aged; readonly validity: Validity },
   { directives }: Pick<EdgeRequest, 'directives'>,
   now: number,
 ): Reuse {
-  if (standing === 'stale') return 'revalidate';
+  if (validity === 'stale') return 'revalidate';
   const age = Math.max(0, now - stored.bornAt);
   const staleness = age - stored.lifetimeMs;
   if (!directives.empty) {
@@ -122,6 +121,6 @@ export function reuseOf(
     }
   }
   if (staleness < 0) return 'fresh';
-  // In the very millisecond in which it becomes stale, one without leave to be used stale is not used either.
+  // Not `<=`: without stale-while-revalidate, a response must be revalidated from the millisecond it expires.
   return staleness < stored.limits.whileRevalidate * 1000 ? 'while-revalidating' : 'revalidate';
 }

@@ -5,42 +5,46 @@ import type { Sent } from './response.ts';
 import type { StoredResponse } from './stored-response.ts';
 
 /**
- * How a request was answered. `hit`: from the store, fresh. `stale`: from the store, past its freshness (while it is
- * revalidated, or because the origin failed). `revalidated`: from the store, after the origin confirmed it. `peer`:
- * another PoP had it. `miss`: the origin was asked. `pass`: the origin was asked, and nothing could have been stored.
+ * How a request was served.
+ * - `hit`: fresh from the store
+ * - `stale`: stale from the store, during revalidation or because the origin failed
+ * - `revalidated`: from the store, after a 304 from the origin
+ * - `peer`: from another PoP
+ * - `miss`: from the origin
+ * - `pass`: proxied from the origin, without storing a replica
  */
 export type HitKind = 'hit' | 'miss' | 'stale' | 'revalidated' | 'peer' | 'pass';
 
-/** What the edge tells of one finished request; no client address, only a keyed hash of its prefix. */
+/** Report of a finished request. It does not contain the client's address. */
 export interface ServedRequest {
   readonly key16: Key16;
   readonly key: ResourceKey;
   readonly site: Site;
   readonly region: RegionId;
   /**
-   * HMAC of the client's /24 or /48 under a key that lives as long as the process, 16 hex digits: good for counting
-   * distinct prefixes here, and for nothing else.
+   * HMAC of the client's /24 or /48, 16 hex digits. Each process has its own key, so hashes cannot be compared across
+   * PoPs or restarts.
    */
   readonly clientPrefixHash: string;
-  /** Body bytes that were sent (all that were queued, if the client went away). */
+  /** Body bytes that were written. A client that disconnected may have received fewer. */
   readonly bytes: number;
-  /** Length of the whole content, 0 if unknown. */
+  /** Size of the complete body, bytes; 0 if unknown. */
   readonly size: number;
   readonly status: number;
   readonly hit: HitKind;
-  /** The replica was mirrored, and this is its first use here. */
+  /** Whether this is the first use of a mirrored replica on this PoP. */
   readonly mirrored: boolean;
-  /** Demand ms at which the request came. */
+  /** Arrival time of the request, demand ms. */
   readonly at: number;
   /**
-   * Whether other PoPs may hear of it: GET or HEAD without Authorization, an answer without Set-Cookie, no token of
-   * the origin's in the query.
+   * Whether the request may be reported to other PoPs: a GET or HEAD without Authorization, without a token for the
+   * origin in the query, and without Set-Cookie in the response.
    */
   readonly shareable: boolean;
   readonly query: boolean;
 }
 
-/** How a request was answered, for the observation. */
+/** The result of serving a request. */
 export interface Served extends Sent {
   readonly hit: HitKind;
   readonly size: number;
@@ -48,8 +52,12 @@ export interface Served extends Sent {
   readonly setsCookie: boolean;
 }
 
-/** A response with these headers that did not come from the store. */
+/** Describes a response that did not come from the store. */
 export const notFromStore = ({ status, bytes }: Sent, hit: HitKind, headers: Fields = []): Served => ({
-  ...{ status, bytes, hit, size: bytes, used: undefined },
+  status,
+  bytes,
+  hit,
+  size: bytes,
+  used: undefined,
   setsCookie: firstOf(headers, 'set-cookie') !== undefined,
 });

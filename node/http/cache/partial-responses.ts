@@ -11,37 +11,37 @@ import { hasUnkeyedCoding, variantOf, varyNames } from '../caching/vary.ts';
 import type { EdgeRequest, Resolved } from './request.ts';
 import { type Fetched, StoredResponse, storedFields } from './stored-response.ts';
 
-/** Bytes of parts that are kept, of all contents together. */
+/** Maximum total size of cached partial responses, bytes. */
 const BYTES_MAX = 32 * 1024 * 1024;
-/** Largest part that is kept. */
+/** Maximum size of one cached range, bytes. */
 export const PART_MAX = 4 * 1024 * 1024;
-/** Pieces of one content. */
+/** Maximum number of cached ranges per resource. */
 const PIECES_MAX = 256;
 
 interface Piece extends ByteRange {
   readonly bytes: Buffer;
 }
 
-/** What is here of one content that is not stored whole. */
+/** The cached ranges of one response. */
 interface PartialEntry {
   readonly stored: StoredResponse;
   readonly ticket: FetchTicket;
   readonly tags: readonly string[];
   readonly size: number;
-  /** Apart from each other, in order. */
+  /** Sorted by start offset. */
   readonly pieces: readonly Piece[];
 }
 
-/** What answers a request for a range: the response that it is part of, and the bytes. */
+/** A response whose cached bytes cover a requested range. `read` takes offsets in the complete body. */
 export interface PartialResponse {
   readonly stored: StoredResponse;
   read(start?: number, end?: number): AsyncIterable<Uint8Array>;
 }
 
 /**
- * Parts (206) of contents that are too large to be stored, or whose wanted range lay far ahead: kept in memory, put
- * together where a strong validator says that they belong together (RFC 9110 §15.3.7.3, RFC 9111 §3.4), and served
- * under the same rules as what is stored whole. They are never replicated.
+ * Memory cache of partial responses (206), for bodies too large to store and ranges far ahead of a fill. Ranges with
+ * the same strong validator are combined (RFC 9110 §15.3.7.3, RFC 9111 §3.4). They follow the same caching rules as
+ * complete responses, but are never replicated.
  */
 export class PartialResponses {
   readonly #index: ReplicaIndex;
@@ -62,7 +62,7 @@ export class PartialResponses {
     this.#known.delete(key16);
   }
 
-  /** The part that answers a request for one range, if it is here. `now` is real Unix ms. */
+  /** Returns the partial response that covers a request for a single range, if any. `now` is real Unix ms. */
   find({ key16 }: Resolved, request: EdgeRequest, now: number): PartialResponse | undefined {
     const known = request.range === undefined ? undefined : this.#known.get(key16);
     if (!known || request.range === undefined || !known.stored.selectedBy(request.lines)) return undefined;
@@ -83,12 +83,12 @@ export class PartialResponses {
     };
   }
 
-  /** Keeps a part, if it is what it says that it is, and the response may be stored. */
+  /** Caches a partial response if it is storable and its length matches Content-Range. */
   keep(resolved: Resolved, request: EdgeRequest, fetched: Fetched, bytes: Buffer): void {
     const { site, key16 } = resolved;
     const { ticket, response } = fetched;
     const range = contentRange(firstOf(response.headers, 'content-range'));
-    // Before purges are reconciled nothing but the origin's word counts where the site says so; a part has none.
+    // Other `cutOff` rules require revalidation until purges are reconciled, which partial responses do not support.
     if (
       response.status !== 206 ||
       !range ||
@@ -119,7 +119,7 @@ export class PartialResponses {
     { response, requestedAt, receivedAt, ticket }: Fetched,
     size: number,
   ): StoredResponse | undefined {
-    // It says about the whole what a 200 would say (RFC 9110 §15.3.7).
+    // A 206 has the same caching headers as the complete response (RFC 9110 §15.3.7).
     const whole = { status: 200, headers: response.headers };
     const verdict = storability(request, whole, this.#heuristic, response.receivedAt);
     if (!verdict.store || verdict.lifetime === 0) return undefined;
@@ -142,7 +142,7 @@ export class PartialResponses {
   }
 }
 
-/** A range of a content whose whole length is told; `undefined` for all else. */
+/** Parses Content-Range. Returns `undefined` if it is invalid or lacks the complete length. */
 function contentRange(text: string | undefined): (ByteRange & { readonly size: number }) | undefined {
   const match = /^bytes (\d{1,15})-(\d{1,15})\/(\d{1,15})$/i.exec(text ?? '');
   if (!match) return undefined;
@@ -156,7 +156,7 @@ function sameContent(a: StoredResponse, b: StoredResponse): boolean {
   return strong && tag === firstOf(b.headers, 'etag') && a.replica.variant === b.replica.variant;
 }
 
-/** Pieces with one more; what touches or overlaps becomes one, up to the largest part. */
+/** Adds a piece and merges it with adjacent or overlapping ones, up to `PART_MAX` bytes. */
 function joined(pieces: readonly Piece[], added: Piece): Piece[] {
   let { start, end, bytes } = added;
   const apart: Piece[] = [];

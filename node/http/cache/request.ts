@@ -1,15 +1,15 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { TLSSocket } from 'node:tls';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
 import { Directives } from '../caching/directives.ts';
 import type { Conditions, Precondition } from '../caching/validators.ts';
+import type { HttpRequest, HttpResponse, RequestHead } from '../connections/messages.ts';
 import type { StoredResponse } from './stored-response.ts';
 
-/** Header lines of one request; more are refused. */
+/** Maximum number of header lines per request. */
 const LINES_MAX = 128;
-/** Length of a header section over HTTP/2, which Node does not limit as it does for HTTP/1.1. */
+/** Maximum size of a header section over HTTP/2, bytes. Node enforces this limit only for HTTP/1.1. */
 const HEADER_LENGTH_MAX = 16 * 1024;
 const NO_CACHE = new Directives(['no-cache']);
 const ABSOLUTE = /^https?:\/\/([^/?#@]*)(\/[^#]*)?$/i;
@@ -20,10 +20,10 @@ export interface ResolvedRequest {
   readonly resolved: Resolved;
 }
 
-/** The same with Node's objects for the request and its response. */
+/** A resolved request with the objects that read its body and write its response. */
 export interface Exchange extends ResolvedRequest {
-  readonly message: IncomingMessage;
-  readonly response: ServerResponse;
+  readonly message: HttpRequest;
+  readonly response: HttpResponse;
 }
 
 /** The site and resource that a request is for. */
@@ -39,14 +39,14 @@ export interface Resolved {
   readonly signed: boolean;
 }
 
-/** A request as the edge reads it. Throws `HTTP_MALFORMED` for what could be read in two ways. */
+/** The parsed head of a request. Throws `HTTP_TOO_LARGE`, or `HTTP_MALFORMED` if the host is ambiguous. */
 export class EdgeRequest {
   readonly method: string;
   readonly target: string;
   readonly host: string;
   /** Header lines, `[name, value, …]`. */
   raw: readonly string[];
-  /** Whether it came over TLS. */
+  /** Whether the request arrived over TLS. */
   readonly secure: boolean;
   readonly range: string | undefined;
   readonly via: string | undefined;
@@ -54,14 +54,14 @@ export class EdgeRequest {
   readonly conditional: boolean;
   readonly directives: Directives;
   hasAuthorization: boolean;
-  /** What its entity tags say of a stored response, once they have been held against it. */
+  /** Memoized result of evaluating the preconditions against a stored response. */
   evaluated: { readonly stored: StoredResponse; readonly verdict: Precondition } | undefined;
 
-  constructor(message: IncomingMessage) {
+  constructor(message: RequestHead) {
     const raw = message.rawHeaders;
-    if (raw.length > 2 * LINES_MAX) throw new PresageError('HTTP_TOO_LARGE', 'Too many header lines');
+    if (raw.length > 2 * LINES_MAX) throw new PresageError('HTTP_TOO_LARGE', 'too many header lines');
     if (message.httpVersionMajor === 2 && lengthOf(raw) > HEADER_LENGTH_MAX)
-      throw new PresageError('HTTP_TOO_LARGE', 'The header section is too long');
+      throw new PresageError('HTTP_TOO_LARGE', 'the header section is too long');
     this.raw = raw;
     this.method = message.method ?? '';
     this.secure = (message.socket as TLSSocket).encrypted === true;
@@ -81,19 +81,19 @@ export class EdgeRequest {
     this.conditional = Object.values(this.conditions).some((value) => value !== undefined);
     const target = message.url ?? '';
     const absolute = target.startsWith('/') ? null : ABSOLUTE.exec(target);
-    // The authority of an absolute target goes before Host (RFC 9112 §3.2.2).
+    // The authority of an absolute target overrides Host (RFC 9112 §3.2.2).
     const host = this.#namedHost();
-    this.host = absolute ? absolute[1]! : host;
+    this.host = absolute?.[1] ?? host;
     this.target = absolute ? absolute[2] || '/' : target;
   }
 
-  /** Authorization was meant for the edge: from here on the request is as if it had come without. */
+  /** Removes an Authorization header that was meant for the edge. */
   consumeAuthorization(): void {
     this.hasAuthorization = false;
-    this.raw = this.raw.filter((_, at) => this.raw[at & ~1]!.toLowerCase() !== 'authorization');
+    this.raw = this.raw.filter((_, at) => this.raw[at & ~1]?.toLowerCase() !== 'authorization');
   }
 
-  /** All lines of a field, by its name in lower case. */
+  /** Returns all values of a header. `name` must be in lower case. */
   lines = (name: string): readonly string[] => {
     const lines: string[] = [];
     for (let at = 0; at < this.raw.length; at += 2) {
@@ -103,7 +103,7 @@ export class EdgeRequest {
     return lines;
   };
 
-  /** The lines of a field as one (RFC 9110 §5.3). */
+  /** Returns the combined value of a header (RFC 9110 §5.3). */
   #value(name: string): string | undefined {
     const lines = this.lines(name);
     return lines.length > 1 ? lines.join(', ') : lines[0];
@@ -111,7 +111,7 @@ export class EdgeRequest {
 
   #namedHost(): string {
     const hosts = this.lines('host');
-    if (hosts.length > 1) throw new PresageError('HTTP_MALFORMED', 'More than one Host field');
+    if (hosts.length > 1) throw new PresageError('HTTP_MALFORMED', 'more than one Host field');
     const [host] = hosts;
     const authority = this.#value(':authority');
     // RFC 9113 §8.3.1: the two must name the same host.

@@ -1,28 +1,28 @@
 import { randomBytes } from 'node:crypto';
-import type { ServerResponse } from 'node:http';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Fields } from '../caching/fields.ts';
+import { type Fields, forEachLine, groupByName } from '../caching/fields.ts';
 import { type ByteRange, contentRange, parseRanges, partHead, partsEnd } from '../caching/ranges.ts';
 import { evaluate, ifRangeMatches } from '../caching/validators.ts';
+import { bodiless, type HttpResponse } from '../connections/messages.ts';
 import type { EdgeRequest } from './request.ts';
 
-/** Where the bytes of a body come from. `whole` is there if they are all in memory now. */
+/** Source of a response body. `whole` is set if the complete body is in memory. */
 export interface BodySource {
-  /** Length of the whole; `undefined` while it is not known. */
+  /** Size of the complete body, bytes, if known. */
   readonly size: number | undefined;
   readonly whole: Uint8Array | undefined;
   read(start?: number, end?: number): AsyncIterable<Uint8Array>;
-  /** Fields that follow the whole; asked for when all of it has been read. */
+  /** Returns the trailers. Call it after reading the complete body. */
   trailers?(): Fields;
 }
 
-/** What was sent. */
+/** The status and the number of body bytes that were sent. */
 export interface Sent {
   readonly status: number;
   readonly bytes: number;
 }
 
-/** A response before conditions and ranges are applied: fields as `[name, value, …]` without Content-Length. */
+/** A response before conditions and ranges are applied. Heads are `[name, value, …]`, without Content-Length. */
 export interface Draft {
   readonly status: number;
   readonly stored: Fields;
@@ -30,25 +30,24 @@ export interface Draft {
   /** Fields for a 304. */
   readonly shortHead: string[];
   readonly body: BodySource;
-  /** How long the client may take for one piece of the body, real ms. */
+  /** Maximum time for the client to read one piece of the body, real ms. */
   readonly timeoutMs: number;
 }
 
-/** Drawn anew by each process, so that no content can be made to hold it. */
+/** Multipart boundary. It is random for each process, so that a body cannot be prepared to contain it. */
 const BOUNDARY = `presage-${randomBytes(12).toString('hex')}`;
-/** A body in memory that is longer than this goes out in pieces, so that a client that does not read is noticed. */
+/** Maximum size of a body that is sent in one write, bytes. Sending larger ones in pieces detects stalled clients. */
 const WHOLE_MAX = PIECE_BYTES;
-/** Statuses without a body. */
-export const bodiless = (status: number): boolean => status === 204 || status === 304 || status < 200;
 
 /**
- * Sends a draft under the request's conditions, range and method. Resolves when all is handed to the connection. A
- * source that fails before its first byte makes this throw with nothing sent; later the connection is cut, so that
- * no client takes part of a body for the whole.
+ * Applies the request's conditions, range and method to a draft and sends it. Resolves after the last write.
+ *
+ * If the source fails before its first byte, throws without sending anything. A later failure aborts the response, so
+ * that the client can detect the truncation.
  */
 export async function send(
   request: EdgeRequest,
-  response: ServerResponse,
+  response: HttpResponse,
   draft: Draft,
   now: number,
 ): Promise<Sent> {
@@ -73,7 +72,8 @@ export async function send(
       ? parseRanges(request.range, size)
       : undefined;
   if (ranges && size !== undefined) {
-    if (ranges.length === 0) {
+    const [first] = ranges;
+    if (!first) {
       response.writeHead(416, [
         ...draft.shortHead,
         'content-range',
@@ -84,7 +84,7 @@ export async function send(
       response.end();
       return { status: 416, bytes: 0 };
     }
-    if (ranges.length === 1) return sendRange(response, draft, ranges[0]!, size);
+    if (ranges.length === 1) return sendRange(response, draft, first, size);
     return sendParts(response, draft, ranges, size);
   }
   const head =
@@ -98,54 +98,46 @@ export async function send(
   return sendBody(response, draft, draft.status, head, 0, size);
 }
 
-function sendRange(response: ServerResponse, draft: Draft, range: ByteRange, size: number): Promise<Sent> {
+function sendRange(response: HttpResponse, draft: Draft, range: ByteRange, size: number): Promise<Sent> {
   const head = [...draft.head, 'content-range', contentRange(range, size)];
   head.push('content-length', String(range.end - range.start));
   return sendBody(response, draft, 206, head, range.start, range.end);
 }
 
 async function sendParts(
-  response: ServerResponse,
+  response: HttpResponse,
   draft: Draft,
   ranges: readonly ByteRange[],
   size: number,
 ): Promise<Sent> {
   const head: string[] = [];
   let contentType: string | undefined;
-  for (let at = 0; at < draft.head.length; at += 2) {
-    if (draft.head[at] === 'content-type') contentType = draft.head[at + 1];
-    else head.push(draft.head[at]!, draft.head[at + 1]!);
-  }
-  const heads = ranges.map((range) => partHead(BOUNDARY, range, size, contentType));
+  forEachLine(draft.head, (name, value) => {
+    if (name === 'content-type') contentType = value;
+    else head.push(name, value);
+  });
+  const parts = ranges.map((range) => ({ ...range, head: partHead(BOUNDARY, range, size, contentType) }));
   const end = partsEnd(BOUNDARY);
-  let length = end.length;
-  for (const [at, range] of ranges.entries()) length += heads[at]!.length + range.end - range.start;
+  const length = parts.reduce((sum, part) => sum + part.head.length + part.end - part.start, end.length);
   head.push('content-type', `multipart/byteranges; boundary=${BOUNDARY}`, 'content-length', String(length));
-  async function* parts(): AsyncGenerator<Uint8Array> {
-    for (const [at, range] of ranges.entries()) {
-      yield Buffer.from(heads[at]!, 'latin1');
-      yield* draft.body.read(range.start, range.end);
+  async function* read(): AsyncGenerator<Uint8Array> {
+    for (const part of parts) {
+      yield Buffer.from(part.head, 'latin1');
+      yield* draft.body.read(part.start, part.end);
     }
     yield Buffer.from(end, 'latin1');
   }
-  const body = { size: length, whole: undefined, read: parts };
+  const body = { size: length, whole: undefined, read };
   return sendBody(response, { ...draft, body }, 206, head, 0, length);
 }
 
-/**
- * Has trailer fields follow the body, where its framing allows: over HTTP/2, and chunked over HTTP/1.1; elsewhere they
- * are left out (RFC 9110 §6.5.1).
- */
-export function addTrailers(response: ServerResponse, fields: Fields): void {
-  if (fields.length === 0) return;
-  const trailers: Record<string, string | string[]> = Object.create(null);
-  for (const [name, value] of fields)
-    trailers[name] = trailers[name] === undefined ? value : [trailers[name], value].flat();
-  response.addTrailers(trailers);
+/** Adds trailers to a response. They are sent only over HTTP/2 or with chunked encoding (RFC 9110 §6.5.1). */
+export function addTrailers(response: HttpResponse, fields: Fields): void {
+  if (fields.length > 0) response.addTrailers(groupByName(fields));
 }
 
 async function sendBody(
-  response: ServerResponse,
+  response: HttpResponse,
   { body, timeoutMs }: Draft,
   status: number,
   head: string[],
@@ -183,10 +175,10 @@ async function sendBody(
 }
 
 /**
- * Waits until the client has taken what was written, or is gone. One that takes longer than `patienceMs` is cut off,
- * even if it reads a byte now and then.
+ * Waits until the write buffer drains or the client disconnects. Aborts the response after `timeoutMs`, even if the
+ * client is still reading slowly.
  */
-export async function drained(response: ServerResponse, timeoutMs: number): Promise<void> {
+export async function drained(response: HttpResponse, timeoutMs: number): Promise<void> {
   if (response.destroyed || !response.writableNeedDrain) return;
   await new Promise<void>((resolve) => {
     const late = setTimeout(() => response.destroy(), timeoutMs);

@@ -17,7 +17,7 @@ import type { OriginResponse } from '../connections/origin.ts';
 
 /** Fields that the edge writes itself when it serves a stored response. */
 const OWN = new Set(['content-length', 'age', 'connection', 'via', 'cache-status', 'transfer-encoding']);
-/** Fields of a 304: those that RFC 9110 §15.4.5 asks for. */
+/** Stored fields that a 304 repeats (RFC 9110 §15.4.5). */
 const WITH_304 = new Set([
   'cache-control',
   'content-location',
@@ -28,24 +28,24 @@ const WITH_304 = new Set([
   'last-modified',
 ]);
 
-/** What serving a replica needs, worked out once a replica. Times are ms. */
+/** The parsed caching metadata and response heads of a replica, computed once. Times are demand ms. */
 export class StoredResponse {
   readonly replica: Replica;
   readonly isPrivate: boolean;
   readonly names: readonly string[] | '*';
   readonly lifetimeMs: number;
   readonly limits: StaleLimits;
-  /** Demand ms at which the response was made, as far as its age tells. */
+  /** Time at which the age of the response was 0. */
   readonly bornAt: number;
   readonly contentType: string | undefined;
-  /** Language of a response that differs by nothing but Accept-Language, if it says so. */
+  /** Content-Language in lower case, if it names one language and the response varies only by Accept-Language. */
   readonly language: string | undefined;
   readonly setsCookie: boolean;
-  /** For which other queries it stands. */
+  /** The rule from No-Vary-Search. */
   readonly variance: SearchVariance | undefined;
   readonly via: string;
   readonly upstreamStatus: string | undefined;
-  /** Demand ms of its last use here; 0 before the first. */
+  /** Time of the last use on this PoP; 0 before the first. */
   usedAt = 0;
   readonly #fields: string[] = [];
   readonly #short: string[] = [];
@@ -82,8 +82,8 @@ export class StoredResponse {
   }
 
   /**
-   * Whether a request selects it (RFC 9111 §4.1): all that it varies by is the same, or it is in the very language that
-   * the client wants above all others, which the origin would choose too.
+   * Whether the response matches a request (RFC 9111 §4.1). Either all headers named by Vary match, or the response is
+   * in the client's preferred language, which the origin would also choose.
    */
   selectedBy(lines: RequestLines): boolean {
     if (this.names === '*') return false;
@@ -103,22 +103,19 @@ export class StoredResponse {
     return this.lifetimeMs > this.ageMs(now);
   }
 
-  /** Ms past the end of freshness; negative while fresh. */
+  /** Returns the time since the response expired; negative while it is fresh. */
   stalenessMs(now: number): number {
     return this.ageMs(now) - this.lifetimeMs;
   }
 
-  /** Whether it may stand in for a failing origin (RFC 5861 §4, RFC 9111 §4.2.4); the default is the operator's. */
+  /** Whether the response may be served while the origin fails (RFC 5861 §4, RFC 9111 §4.2.4). */
   allowsStaleIfError(now: number, defaultSeconds: number): boolean {
     const { forbidden, ifError } = this.limits;
     const seconds = ifError ?? (forbidden ? undefined : defaultSeconds);
     return seconds !== undefined && this.stalenessMs(now) <= seconds * 1000;
   }
 
-  /**
-   * Head of a fresh 200 with the whole body; the same array for all requests of one second, so it must not be
-   * changed.
-   */
+  /** Returns the fields for a fresh hit with the complete body. Requests share the array, so do not modify it. */
   freshHead(now: number, pop: string): string[] {
     const age = Math.floor(this.ageMs(now) / 1000);
     if (this.#stamped && age === this.#stampedAge) return this.#stamped;
@@ -130,25 +127,25 @@ export class StoredResponse {
     return head;
   }
 
-  /** Fields of a 304 while it is fresh. */
+  /** Returns the fields of a 304 for a fresh hit. */
   freshShortHead(now: number, pop: string): string[] {
     const age = Math.floor(this.ageMs(now) / 1000);
     return this.shortHead(age, `${pop}; hit; ttl=${Math.floor(this.lifetimeMs / 1000) - age}`);
   }
 
-  /** Stored fields, Age, Via and Cache-Status; without Content-Length. */
+  /** Returns the stored fields plus Age, Via and Cache-Status, without Content-Length. */
   head(ageSeconds: number, cacheStatus: string): string[] {
     const status = this.upstreamStatus === undefined ? cacheStatus : `${this.upstreamStatus}, ${cacheStatus}`;
     return [...this.#fields, 'age', String(ageSeconds), 'via', this.via, 'cache-status', status];
   }
 
-  /** Fields of a 304. */
+  /** Returns the fields of a 304. */
   shortHead(ageSeconds: number, cacheStatus: string): string[] {
     return [...this.#short, 'age', String(ageSeconds), 'via', this.via, 'cache-status', cacheStatus];
   }
 }
 
-/** A response of the origin with what the store needs to know of its request. */
+/** An origin response with the ticket and times of its request. */
 export interface Fetched {
   readonly ticket: FetchTicket;
   readonly response: OriginResponse;
@@ -158,8 +155,8 @@ export interface Fetched {
 }
 
 /**
- * Fields as they are stored: those that name no connection, a Date if the origin sent no readable one, and as Age the
- * age that the response really had, so that from here on only the demand clock counts.
+ * Returns the fields to store, without Content-Length and those in `omit`. Replaces a missing or invalid Date. Sets Age
+ * to the corrected initial age, so that later ages depend only on the demand clock.
  */
 export function storedFields(
   response: OriginResponse,

@@ -1,50 +1,37 @@
-const MONTHS = new Map(
-  ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'].map((name, at) => [
-    name,
-    at,
-  ]),
-);
-const IMF = /^[a-z]{3}, (\d{2}) ([a-z]{3}) (\d{4}) (\d{2}):(\d{2}):(\d{2}) gmt$/i;
-const RFC850 = /^[a-z]{6,9}, (\d{2})-([a-z]{3})-(\d{2}) (\d{2}):(\d{2}):(\d{2}) gmt$/i;
-const ASCTIME = /^[a-z]{3} ([a-z]{3}) ([ \d]\d) (\d{2}):(\d{2}):(\d{2}) (\d{4})$/i;
+const MONTHS = ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'];
+const IMF = /^[a-z]{3}, (?<day>\d{2}) (?<month>[a-z]{3}) (?<year>\d{4}) (?<time>\d{2}:\d{2}:\d{2}) gmt$/i;
+const RFC850 =
+  /^[a-z]{6,9}, (?<day>\d{2})-(?<month>[a-z]{3})-(?<year>\d{2}) (?<time>\d{2}:\d{2}:\d{2}) gmt$/i;
+const ASCTIME = /^[a-z]{3} (?<month>[a-z]{3}) (?<day>[ \d]\d) (?<time>\d{2}:\d{2}:\d{2}) (?<year>\d{4})$/i;
 
 /**
- * An HTTP date (RFC 9110 §5.6.7) as Unix ms, in any of its three forms, letters in either case; `undefined` if it is
- * none of them or names no such day. `now` (Unix ms) places the two-digit years of RFC 850: one that seems more than
- * fifty years ahead is past.
+ * Parses an HTTP date (RFC 9110 §5.6.7) in any of its three formats, ignoring case. Returns Unix ms, or `undefined` if
+ * the date is invalid. `now` (Unix ms) determines the century of a two-digit year.
  */
 export function parseDate(text: string, now: number): number | undefined {
-  let match = IMF.exec(text);
-  if (match) return utc(match[3]!, match[2]!, match[1]!, match[4]!, match[5]!, match[6]!);
-  match = RFC850.exec(text);
-  if (match) {
-    const thisYear = new Date(now).getUTCFullYear();
-    let year = thisYear - (thisYear % 100) + Number(match[3]);
-    if (year > thisYear + 50) year -= 100;
-    return utc(String(year), match[2]!, match[1]!, match[4]!, match[5]!, match[6]!);
-  }
-  match = ASCTIME.exec(text);
-  if (match) return utc(match[6]!, match[1]!, match[2]!, match[3]!, match[4]!, match[5]!);
-  return undefined;
-}
-
-function utc(
-  year: string,
-  month: string,
-  day: string,
-  hour: string,
-  minute: string,
-  second: string,
-): number | undefined {
-  const monthIndex = MONTHS.get(month.toLowerCase());
-  if (monthIndex === undefined || Number(hour) > 23 || Number(minute) > 59 || Number(second) > 60)
-    return undefined;
+  const { year, month, day, time } =
+    (IMF.exec(text) ?? RFC850.exec(text) ?? ASCTIME.exec(text))?.groups ?? {};
+  if (!year || !month || !time) return undefined;
+  const monthIndex = MONTHS.indexOf(month.toLowerCase());
+  const hour = Number(time.slice(0, 2));
+  const minute = Number(time.slice(3, 5));
+  const second = Number(time.slice(6));
+  if (monthIndex < 0 || hour > 23 || minute > 59 || second > 60) return undefined;
   const date = new Date(0);
-  date.setUTCFullYear(Number(year), monthIndex, Number(day));
-  if (date.getUTCMonth() !== monthIndex) return undefined;
-  date.setUTCHours(Number(hour), Number(minute), Number(second));
-  return date.getTime();
+  date.setUTCFullYear(
+    year.length === 2 ? fullYear(Number(year), now) : Number(year),
+    monthIndex,
+    Number(day),
+  );
+  return date.getUTCMonth() === monthIndex ? date.setUTCHours(hour, minute, second) : undefined;
 }
 
-/** A time in Unix ms as IMF-fixdate. */
+/** Places a two-digit year in this century, or in the previous one if it would be more than 50 years ahead. */
+function fullYear(twoDigits: number, now: number): number {
+  const thisYear = new Date(now).getUTCFullYear();
+  const year = thisYear - (thisYear % 100) + twoDigits;
+  return year > thisYear + 50 ? year - 100 : year;
+}
+
+/** Formats Unix ms as IMF-fixdate. */
 export const formatDate = (ms: number): string => new Date(ms).toUTCString();

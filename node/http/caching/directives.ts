@@ -1,15 +1,14 @@
 import { membersOf } from './fields.ts';
 
-/** Largest delta-seconds, as RFC 9111 §1.2.2 names it; anything larger counts as this. */
+/** Maximum delta-seconds (RFC 9111 §1.2.2). Larger values are clamped. */
 export const DELTA_MAX = 2_147_483_648;
 
-/** A directive with an argument that cannot be read. */
+/** Marks a directive whose argument is missing or malformed. */
 export const INVALID = Symbol('invalid');
 
 /**
- * The directives of a Cache-Control field (RFC 9111 §5.2): names without regard to case, arguments as token or as
- * quoted string. A member that does not fit the grammar is no directive. Of a directive that comes more than once the
- * first counts where it has an argument; flags count wherever they stand.
+ * The directives of a Cache-Control field (RFC 9111 §5.2). Names are case-insensitive, and malformed members are
+ * ignored. The first of repeated directives wins, except for `private` and `no-cache`, which are merged.
  */
 export class Directives {
   readonly #values = new Map<string, string | undefined>();
@@ -17,12 +16,12 @@ export class Directives {
 
   constructor(lines: readonly string[]) {
     for (const member of membersOf(lines)) {
-      const match = DIRECTIVE.exec(member);
-      if (!match) continue;
-      const name = match[1]!.toLowerCase();
-      const value = match[2] ?? (match[3] === undefined ? undefined : match[3].replace(/\\(.)/gs, '$1'));
+      const [, rawName, token, quoted] = DIRECTIVE.exec(member) ?? [];
+      if (rawName === undefined) continue;
+      const name = rawName.toLowerCase();
+      const value = token ?? quoted?.replace(/\\(.)/gs, '$1');
       const known = this.#values.has(name);
-      // An unqualified private or no-cache is wider than a qualified one, whichever comes first.
+      // An unqualified `private` or `no-cache` overrides a qualified one, in either order.
       if (!known || (value === undefined && this.#values.get(name) !== undefined && QUALIFIED.has(name)))
         this.#values.set(name, value);
       else if (QUALIFIED.has(name) && value !== undefined && this.#values.get(name) !== undefined)
@@ -38,7 +37,7 @@ export class Directives {
     return this.#values.has(name);
   }
 
-  /** Whether the directive stands without an argument. */
+  /** Whether the directive is present without an argument. */
   unqualified(name: string): boolean {
     return this.#values.has(name) && this.#values.get(name) === undefined;
   }
@@ -54,7 +53,7 @@ export class Directives {
           .filter((field) => field !== '');
   }
 
-  /** The argument as seconds; `INVALID` if there is one that is no number, `undefined` if the directive is absent. */
+  /** Returns the argument as seconds, `INVALID` if it is not a number, or `undefined` if the directive is absent. */
   seconds(name: string): number | typeof INVALID | undefined {
     if (!this.#values.has(name)) return undefined;
     const value = this.#values.get(name);

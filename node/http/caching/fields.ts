@@ -3,6 +3,19 @@ import { FIELD_VALUE, HOP_BY_HOP } from '../../../protocol/wire/http-metadata.ts
 /** Header fields in order, names in lower case; a name may occur more than once. */
 export type Fields = readonly (readonly [name: string, value: string])[];
 
+/** Visits each header line of a flat list, `[name, value, …]`. */
+export function forEachLine(raw: readonly string[], visit: (name: string, value: string) => void): void {
+  for (let at = 0; at + 1 < raw.length; at += 2) visit(raw[at]!, raw[at + 1]!);
+}
+
+/** Converts fields to a header object for Node. Repeated fields become arrays. */
+export function groupByName(fields: Fields): Record<string, string | string[]> {
+  const grouped: Record<string, string | string[]> = Object.create(null);
+  for (const [name, value] of fields)
+    grouped[name] = grouped[name] === undefined ? value : [grouped[name], value].flat();
+  return grouped;
+}
+
 /** All lines of a field. */
 export function linesOf(fields: Fields, name: string): string[] {
   const lines: string[] = [];
@@ -16,10 +29,7 @@ export function firstOf(fields: Fields, name: string): string | undefined {
   return undefined;
 }
 
-/**
- * Members of a comma-separated list (RFC 9110 §5.6.1): lines combined, quoted strings kept whole, white space around
- * members cut, empty members left out.
- */
+/** Splits comma-separated lines (RFC 9110 §5.6.1) into trimmed, non-empty members. Quoted strings stay intact. */
 export function membersOf(lines: readonly string[]): string[] {
   const members: string[] = [];
   for (const line of lines) {
@@ -35,7 +45,7 @@ export function membersOf(lines: readonly string[]): string[] {
         start = at + 1;
       }
     }
-    // A quotation that never ends, or ends in a backslash, swallows the rest of its line.
+    // An unterminated quoted string extends to the end of its line.
     if (start <= line.length && quoted) {
       const member = line.slice(start).trim();
       if (member !== '' && members.at(-1) !== member) members.push(member);
@@ -45,8 +55,8 @@ export function membersOf(lines: readonly string[]): string[] {
 }
 
 /**
- * Fields that mean something only before the content (RFC 9110 §6.5.1): they frame or route the message, steer caches or
- * the client, authenticate, or say how the content is to be read.
+ * Fields that are not allowed in trailers (RFC 9110 §6.5.1). They control framing, routing, caching, authentication or
+ * the interpretation of the body.
  */
 const NEVER_TRAILING = new Set([
   ...HOP_BY_HOP,
@@ -78,7 +88,7 @@ const NEVER_TRAILING = new Set([
 ]);
 const TRAILERS_MAX = 32;
 
-/** What of an answer's trailer section (names in lower case) may be passed on. */
+/** Returns the trailers that may be forwarded. Names in `section` must be in lower case. */
 export function trailingFields(section: Readonly<Record<string, string | string[] | undefined>>): Fields {
   const fields: [string, string][] = [];
   for (const [name, value] of Object.entries(section))
@@ -91,13 +101,11 @@ export function trailingFields(section: Readonly<Record<string, string | string[
 export function endToEnd(raw: readonly string[]): [name: string, value: string][] {
   const named = new Set<string>();
   const fields: [string, string][] = [];
-  for (let at = 0; at + 1 < raw.length; at += 2) {
-    const name = raw[at]!.toLowerCase();
-    // Pseudo-fields of HTTP/2 are no fields.
-    if (name.startsWith(':')) continue;
-    if (name === 'connection')
-      for (const option of membersOf([raw[at + 1]!])) named.add(option.toLowerCase());
-    if (!HOP_BY_HOP.has(name)) fields.push([name, raw[at + 1]!]);
-  }
+  forEachLine(raw, (rawName, value) => {
+    const name = rawName.toLowerCase();
+    if (name === 'connection') for (const option of membersOf([value])) named.add(option.toLowerCase());
+    // A colon marks the pseudo-headers of HTTP/2.
+    if (!name.startsWith(':') && !HOP_BY_HOP.has(name)) fields.push([name, value]);
+  });
   return named.size === 0 ? fields : fields.filter(([name]) => !named.has(name));
 }

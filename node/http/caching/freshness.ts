@@ -3,11 +3,11 @@ import { DELTA_MAX, type Directives, INVALID } from './directives.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
 import type { Policy } from './policy.ts';
 
-/** When freshness is not stated, it may be guessed as a share of the time since the last change (RFC 9111 §4.2.2). */
+/** Parameters of heuristic freshness, for responses without an explicit lifetime (RFC 9111 §4.2.2). */
 export interface Heuristic {
   /** Share of the time since Last-Modified; 0.1 is usual. */
   readonly fraction: number;
-  /** Never longer than this, seconds. */
+  /** Maximum heuristic lifetime. */
   readonly maxSeconds: number;
 }
 
@@ -15,8 +15,8 @@ export interface Heuristic {
 const HEURISTIC = new Set([200, 203, 204, 206, 300, 301, 308, 404, 405, 410, 414, 501]);
 
 /**
- * Freshness lifetime in seconds (RFC 9111 §4.2.1) for a shared cache, or `undefined` if the response states none.
- * Unreadable freshness is none: 0. `now` is Unix ms of the clock by which the origin's dates are read.
+ * Returns the freshness lifetime for a shared cache (RFC 9111 §4.2.1), seconds: `undefined` if the response states
+ * none, 0 if it is malformed. `now` (Unix ms) replaces a missing Date.
  */
 export function explicitLifetime(policy: Policy, headers: Fields, now: number): number | undefined {
   const { directives } = policy;
@@ -26,15 +26,15 @@ export function explicitLifetime(policy: Policy, headers: Fields, now: number): 
     if (seconds !== undefined) return seconds;
   }
   if (policy.targeted) return undefined;
-  const expires = linesOf(headers, 'expires');
-  if (expires.length === 0) return undefined;
-  const at = expires.length === 1 ? parseDate(expires[0]!, now) : undefined;
+  const [expires, duplicate] = linesOf(headers, 'expires');
+  if (expires === undefined) return undefined;
+  const at = duplicate === undefined ? parseDate(expires, now) : undefined;
   if (at === undefined) return 0;
   const date = parseDate(firstOf(headers, 'date') ?? '', now) ?? now;
   return clamp((at - date) / 1000);
 }
 
-/** Lifetime guessed from Last-Modified, seconds; 0 where guessing is not allowed. */
+/** Estimates the lifetime from Last-Modified, seconds. Returns 0 if heuristic freshness is not allowed. */
 export function heuristicLifetime(
   status: number,
   policy: Policy,
@@ -49,10 +49,7 @@ export function heuristicLifetime(
   return Math.floor(Math.min(clamp(((date - modified) / 1000) * heuristic.fraction), heuristic.maxSeconds));
 }
 
-/**
- * Age that a response had when it arrived, seconds (`corrected_initial_age`, RFC 9111 §4.2.3). All three times are
- * Unix ms of the real clock.
- */
+/** Returns the age on arrival, seconds (`corrected_initial_age`, RFC 9111 §4.2.3). Both times are real Unix ms. */
 export function initialAge(headers: Fields, requestedAt: number, receivedAt: number): number {
   const date = parseDate(firstOf(headers, 'date') ?? '', receivedAt);
   const apparent = date === undefined ? 0 : Math.max(0, Math.floor((receivedAt - date) / 1000));
@@ -60,26 +57,24 @@ export function initialAge(headers: Fields, requestedAt: number, receivedAt: num
   return Math.max(apparent, ageValue(headers) + delay);
 }
 
-/** Value of Age, seconds. Of a list the first member counts; what is no number is ignored (RFC 9111 §5.1). */
+/** Returns the first member of Age, seconds, or 0 if it is missing or not a number (RFC 9111 §5.1). */
 export function ageValue(headers: Fields): number {
-  const lines = linesOf(headers, 'age');
-  if (lines.length === 0) return 0;
-  const text = lines.join(',').split(',')[0]!.trim();
-  return /^\d+$/.test(text) ? Math.min(Number(text), DELTA_MAX) : 0;
+  const text = firstOf(headers, 'age')?.split(',')[0]?.trim();
+  return text && /^\d+$/.test(text) ? Math.min(Number(text), DELTA_MAX) : 0;
 }
 
-/** How long beyond its lifetime a response may still be served, seconds, by the reason. */
+/** How long a response may be served after it expires, seconds. */
 export interface StaleLimits {
   readonly whileRevalidate: number;
-  /** After a failure of the origin; `undefined` if the response does not say. */
+  /** Limit while the origin fails; `undefined` if the response grants none. */
   readonly ifError: number | undefined;
-  /** Nothing that the operator or the client says lets the stale response be served unasked. */
+  /** Whether the response overrides the operator's `http.staleIfError` and the client's `max-stale`. */
   readonly forbidden: boolean;
 }
 
 /**
- * What a response says of its stale use. `must-revalidate`, `proxy-revalidate` and `no-cache` forbid it altogether;
- * `s-maxage` (RFC 9111 §4.2.4) unless the response itself grants it by one of RFC 5861's directives.
+ * Reads the limits on serving a response stale. `must-revalidate`, `proxy-revalidate` and `no-cache` forbid it. So does
+ * `s-maxage` (RFC 9111 §4.2.4), unless the response also has a directive of RFC 5861.
  */
 export function staleLimits(directives: Directives): StaleLimits {
   const strict =

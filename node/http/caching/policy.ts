@@ -2,20 +2,17 @@ import { parseDictionary } from 'structured-headers';
 import { Directives } from './directives.ts';
 import { type Fields, linesOf } from './fields.ts';
 
-/** Fields of directives meant for caches of our kind (RFC 9213), the most specific first. */
+/** Cache-control fields that target CDNs (RFC 9213), the most specific first. */
 const TARGETED = ['cdn-cache-control'] as const;
 /** Directives whose value is a number of seconds. */
 const SECONDS = new Set(['max-age', 's-maxage', 'stale-while-revalidate', 'stale-if-error']);
-/** Fields that would let other networks' caches keep what Cache-Control forbids them. */
+/** Fields that could override Cache-Control in a downstream cache. */
 const OTHER_CACHE_CONTROL = /^(?:.+-)?cache-control$|^surrogate-control$/;
 
-/**
- * What a response says about caching, read once: the targeted field if there is a valid one (then Cache-Control and
- * Expires do not count at all, RFC 9213 §2.1), else Cache-Control.
- */
+/** The caching directives of a response. A valid targeted field overrides Cache-Control and Expires (RFC 9213 §2.1). */
 export interface Policy {
   readonly directives: Directives;
-  /** Whether a targeted field decides, so that Expires is to be ignored. */
+  /** Whether the directives come from a targeted field. */
   readonly targeted: boolean;
 }
 
@@ -29,9 +26,8 @@ export function policyOf(headers: Fields): Policy {
 }
 
 /**
- * Fields of an answer of a private site as clients get them: whoever caches for more than one client must not keep it,
- * since it would be handed out without being asked for credentials (RFC 9111 §5.2.2.7). The origin's word to us stands
- * in the store unchanged.
+ * Returns the fields that clients of a private site receive. Adds `private` (RFC 9111 §5.2.2.7) and removes targeted
+ * fields, because a shared cache downstream would serve the response without checking credentials.
  */
 export function markPrivate(fields: Fields): Fields {
   const kept = fields.filter(([name]) => name === 'cache-control' || !OTHER_CACHE_CONTROL.test(name));
@@ -44,8 +40,8 @@ export function markPrivate(fields: Fields): Fields {
 }
 
 /**
- * A targeted field is a dictionary of structured fields. One that is empty, does not parse, or states a time in
- * another type than an integer counts as absent (RFC 9213 §2.1).
+ * Parses a targeted field, which is a structured dictionary. Returns `undefined` if it is empty, malformed, or has a
+ * duration that is not an integer (RFC 9213 §2.1).
  */
 function targetedDirectives(lines: readonly string[]): Directives | undefined {
   let dictionary: ReturnType<typeof parseDictionary>;

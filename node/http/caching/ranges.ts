@@ -1,28 +1,25 @@
-/** Ranges that one request may ask for; more are ignored, since they only cost the server (RFC 9110 §17.15). */
+/** Maximum number of ranges per request. With more, Range is ignored to prevent denial of service (RFC 9110 §17.15). */
 const RANGES_MAX = 16;
 
-/** Bytes `start` … `end`, exclusive. */
+/** The bytes from `start` to `end` (exclusive). */
 export interface ByteRange {
   readonly start: number;
   readonly end: number;
 }
 
 /**
- * The byte ranges that a Range field asks of a content of `size` bytes (RFC 9110 §14.1.2): `undefined` if the field
- * is to be ignored (malformed, another unit, too many), empty if nothing can be satisfied. Ranges that overlap or
- * touch are joined, so that no request makes the answer larger than the content.
+ * Parses Range for a body of `size` bytes (RFC 9110 §14.1.2). Returns `undefined` if the field must be ignored
+ * (malformed, another unit, too many ranges), and an empty list if no range is satisfiable. Merges adjacent and
+ * overlapping ranges, so that no byte is sent twice.
  */
 export function parseRanges(text: string, size: number): ByteRange[] | undefined {
-  const match = /^bytes=(.*)$/i.exec(text.trim());
-  if (!match) return undefined;
-  const specs = match[1]!.split(',').map((spec) => spec.trim());
-  if (specs.length > RANGES_MAX) return undefined;
+  const specs = /^bytes=(.*)$/i.exec(text.trim())?.[1]?.split(',');
+  if (!specs || specs.length > RANGES_MAX) return undefined;
   const ranges: ByteRange[] = [];
-  for (const spec of specs) {
+  for (const spec of specs.map((each) => each.trim())) {
     if (spec === '') continue;
-    const parts = /^(\d*)-(\d*)$/.exec(spec);
-    if (!parts || (parts[1] === '' && parts[2] === '')) return undefined;
-    const [, first, last] = parts as unknown as [string, string, string];
+    const [, first, last] = /^(\d*)-(\d*)$/.exec(spec) ?? [];
+    if (!first && !last) return undefined;
     if (first === '') {
       const length = Math.min(Number(last), size);
       if (length > 0) ranges.push({ start: size - length, end: size });
@@ -39,9 +36,6 @@ export function parseRanges(text: string, size: number): ByteRange[] | undefined
 function joined(ranges: ByteRange[]): ByteRange[] {
   if (ranges.length < 2) return ranges;
   const sorted = [...ranges].sort((a, b) => a.start - b.start);
-  const apart = sorted.every((range, at) => at === 0 || sorted[at - 1]!.end < range.start);
-  // The client's order is kept where nothing overlaps (RFC 9110 §15.3.7.2).
-  if (apart) return ranges;
   const result: ByteRange[] = [];
   for (const range of sorted) {
     const last = result.at(-1);
@@ -49,7 +43,8 @@ function joined(ranges: ByteRange[]): ByteRange[] {
       result[result.length - 1] = { start: last.start, end: Math.max(last.end, range.end) };
     else result.push(range);
   }
-  return result;
+  // Keep the client's order if nothing was merged (RFC 9110 §15.3.7.2).
+  return result.length === ranges.length ? ranges : result;
 }
 
 /** Value of Content-Range. */

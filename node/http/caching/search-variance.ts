@@ -1,20 +1,20 @@
 import { parseDictionary } from 'structured-headers';
 import { type Fields, linesOf } from './fields.ts';
 
-/** Which differences between queries make no other resource, as a response's No-Vary-Search says. */
+/** A No-Vary-Search rule: the differences between queries that do not change the response. */
 export interface SearchVariance {
-  /** Parameters by their decoded names that make no difference, or all but these. */
+  /** Decoded names of the ignored parameters; with `allBut`, of the only significant ones. */
   readonly names: ReadonlySet<string>;
   readonly allBut: boolean;
   /** Whether the order of parameters with different names makes a difference. */
   readonly ordered: boolean;
-  /** The same for all rules that mean the same. */
+  /** Canonical form, equal for equivalent rules. */
   readonly id: string;
 }
 
 /**
- * Reads No-Vary-Search (draft-ietf-httpbis-no-vary-search): a dictionary of structured fields with `params`, `except`
- * and `key-order`. `undefined` if every difference counts: the field is absent, says so, or is wrong anywhere.
+ * Parses No-Vary-Search (draft-ietf-httpbis-no-vary-search), a structured dictionary with `params`, `except` and
+ * `key-order`. Returns `undefined` if the field is absent, malformed or ignores nothing.
  */
 export function searchVariance(headers: Fields): SearchVariance | undefined {
   const lines = linesOf(headers, 'no-vary-search');
@@ -49,17 +49,17 @@ function namesIn(list: unknown): ReadonlySet<string> | undefined {
   for (const item of list as readonly (readonly unknown[])[]) {
     const [text] = item;
     if (typeof text !== 'string') return undefined;
-    // As a name in a query is read, but for what would end it there.
+    // Decode it like a name in a query. Unescaped, `&` and `=` would end the name.
     const whole = `?${text.replace(/[&=]/g, encodeURIComponent)}`;
     names.add(new URLSearchParams(whole).keys().next().value ?? '');
   }
   return names;
 }
 
-/** What of a query (without its question mark) tells resources apart: equal for URLs that stand for one. */
+/** Reduces a query (without `?`) to a string that is equal for equivalent URLs. */
 export function significantQuery(query: string, { names, allBut, ordered }: SearchVariance): string {
   const kept = [...new URLSearchParams(`?${query}`)].filter(([name]) => names.has(name) === allBut);
-  // Stable: parameters of one name keep their order.
+  // The sort is stable, so parameters with the same name keep their order.
   if (!ordered) kept.sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
   return JSON.stringify(kept);
 }

@@ -4,12 +4,12 @@ import { explicitLifetime, type Heuristic, heuristicLifetime } from './freshness
 import { policyOf } from './policy.ts';
 import { varyNames } from './vary.ts';
 
-/** Final statuses that this cache understands; `must-understand` binds it to them (RFC 9111 §5.2.2.3). */
+/** Statuses that this cache may store under `must-understand` (RFC 9111 §5.2.2.3). */
 const UNDERSTOOD = new Set([
   200, 203, 204, 300, 301, 302, 303, 307, 308, 400, 403, 404, 405, 410, 414, 421, 451, 500, 501, 502, 503,
   504,
 ]);
-/** Statuses that are no whole response of their own. */
+/** Statuses that do not carry a complete representation. */
 const PARTIAL = new Set([206, 304]);
 
 export type NotStored =
@@ -33,7 +33,7 @@ export type Storability =
       readonly omit: readonly string[];
     };
 
-/** What decides whether the response to a GET may be stored, beside the response itself. */
+/** The properties of a request that affect whether its response may be stored. */
 export interface StoringRequest {
   readonly hasAuthorization: boolean;
   readonly directives: Directives;
@@ -42,9 +42,9 @@ export interface StoringRequest {
 const no = (why: NotStored): Storability => ({ store: false, why });
 
 /**
- * Whether a shared cache may keep a response (RFC 9111 §3). Nothing without stated freshness is kept, unless a
- * heuristic is configured or a validator allows that it is asked for each time. A response with Set-Cookie needs
- * Cache-Control's word for it: Expires alone, which sites send by habit, is not enough.
+ * Decides whether a shared cache may store a response (RFC 9111 §3). It needs an explicit lifetime, a heuristic
+ * lifetime or a validator. With Set-Cookie, it also needs `public`, `max-age` or `s-maxage`; Expires is not enough,
+ * because many sites send it by default.
  */
 export function storability(
   request: StoringRequest,
@@ -73,7 +73,7 @@ export function storability(
   return { store: true, lifetime: directives.unqualified('no-cache') ? 0 : lifetime, omit };
 }
 
-/** What lets a shared cache keep the answer to an authorised request (RFC 9111 §3.5). */
+/** Whether a shared cache may store the response to a request with Authorization (RFC 9111 §3.5). */
 function sharable(directives: Directives): boolean {
   return directives.has('public') || directives.has('must-revalidate') || directives.has('s-maxage');
 }

@@ -1,13 +1,13 @@
 import { type Fields, linesOf } from './fields.ts';
 
-/** Tags kept of one response. */
+/** Maximum number of surrogate keys per response. */
 const TAGS_MAX = 64;
-/** Longest tag, characters. */
+/** Maximum length of a surrogate key, characters. */
 const TAG_LENGTH_MAX = 128;
 
 /**
- * Tags under which a response can be purged: Surrogate-Key (separated by spaces) and Cache-Tag (by commas). Tags
- * beyond the limits are left out.
+ * Returns the keys by which a response can be purged, from Surrogate-Key (space-separated) and Cache-Tag
+ * (comma-separated). Ignores keys beyond the limits.
  */
 export function surrogateKeysOf(headers: Fields): string[] {
   const tags = new Set<string>();

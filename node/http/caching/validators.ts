@@ -5,13 +5,11 @@ import { type Fields, firstOf } from './fields.ts';
 const opaque = (tag: string): string => (tag.startsWith('W/') ? tag.slice(2) : tag);
 
 /** Weak comparison (RFC 9110 §8.8.3.2). */
-export const weakMatch = (a: string, b: string): boolean => opaque(a) === opaque(b);
+const weakMatch = (a: string, b: string): boolean => opaque(a) === opaque(b);
 
-/** Strong comparison. */
-export const strongMatch = (a: string, b: string): boolean =>
-  a === b && !a.startsWith('W/') && !b.startsWith('W/');
+const strongMatch = (a: string, b: string): boolean => a === b && !a.startsWith('W/') && !b.startsWith('W/');
 
-/** Entity tags of If-None-Match or If-Match; tags are quoted and may hold commas, others are taken as they stand. */
+/** Parses the entity tags of If-None-Match or If-Match. Quoted tags may contain commas; unquoted ones are tolerated. */
 export function parseTags(text: string): readonly string[] | '*' {
   const trimmed = text.trim();
   if (trimmed === '*') return '*';
@@ -19,7 +17,7 @@ export function parseTags(text: string): readonly string[] | '*' {
 }
 const TAG = /(?:W\/)?"[^"]*"|[^\s,]+/g;
 
-/** Conditional fields of a request, absent ones undefined. */
+/** The conditional headers of a request. */
 export interface Conditions {
   readonly ifMatch?: string | undefined;
   readonly ifNoneMatch?: string | undefined;
@@ -31,8 +29,8 @@ export interface Conditions {
 export type Precondition = 'proceed' | 'not-modified' | 'failed';
 
 /**
- * What the conditions of a GET or HEAD say of a selected stored response, in the precedence of RFC 9110 §13.2.2.
- * Conditions apply to successful responses only.
+ * Evaluates the preconditions of a GET or HEAD against a stored response, in the order of RFC 9110 §13.2.2. They apply
+ * only to 2xx responses.
  */
 export function evaluate(conditions: Conditions, status: number, headers: Fields, now: number): Precondition {
   if (status < 200 || status > 299) return 'proceed';
@@ -53,7 +51,7 @@ export function evaluate(conditions: Conditions, status: number, headers: Fields
   }
   if (conditions.ifModifiedSince !== undefined) {
     const since = parseDate(conditions.ifModifiedSince, now);
-    // RFC 9111 §4.3.2: without Last-Modified the Date of the stored response stands in for it.
+    // Date is the fallback for Last-Modified (RFC 9111 §4.3.2).
     const changed = modified() ?? parseDate(firstOf(headers, 'date') ?? '', now);
     if (since !== undefined && changed !== undefined && changed <= since) return 'not-modified';
   }
@@ -71,7 +69,7 @@ export function ifRangeMatches(ifRange: string | undefined, headers: Fields, now
   const since = parseDate(text, now);
   const modified = parseDate(firstOf(headers, 'last-modified') ?? '', now);
   const date = parseDate(firstOf(headers, 'date') ?? '', now);
-  // A date is a strong validator only if it lies at least a second before the response (§8.8.2.2).
+  // Last-Modified is a strong validator only if it is at least one second before Date (§8.8.2.2).
   return since !== undefined && since === modified && date !== undefined && date - modified >= 1000;
 }
 
@@ -85,7 +83,7 @@ export function revalidationFields(headers: Fields): [name: string, value: strin
   return fields;
 }
 
-/** Fields of the stored content that a 304 does not change (RFC 9111 §3.2). */
+/** Fields that describe the stored body, which a 304 does not update (RFC 9111 §3.2). */
 const KEPT = new Set([
   'content-encoding',
   'content-length',
@@ -96,12 +94,12 @@ const KEPT = new Set([
   'content-digest',
 ]);
 
-/** Stored fields renewed by those of a 304 (RFC 9111 §3.2, §4.3.4). */
+/** Returns the stored fields, updated with those of a 304 (RFC 9111 §3.2, §4.3.4). */
 export function freshenedFields(stored: Fields, update: Fields): [name: string, value: string][] {
   const replaced = new Set<string>();
   for (const [name] of update) if (!KEPT.has(name)) replaced.add(name);
-  // The age of the stored copy ends with its validation; said outright, so that whoever merges these fields with the
-  // stored ones once more comes to the same.
+  // Revalidation resets the age. Age must be explicit, because the catalogue merges the result with the stored fields
+  // again and would keep the old value.
   replaced.add('age');
   const fields: [string, string][] = [];
   for (const [name, value] of stored) if (!replaced.has(name)) fields.push([name, value]);

@@ -1,14 +1,14 @@
 import { type Fields, linesOf, membersOf } from './fields.ts';
 
-/** Content codings that are asked of origins. */
+/** Content codings that the edge requests from origins. */
 const ENCODINGS = ['br', 'gzip'] as const;
-/** What a client of today sends, for requests that no client made. */
+/** Accept-Encoding for fetches without a client. It selects the variant that current browsers use. */
 export const COMMON_ENCODINGS: string = ENCODINGS.join(', ');
 
-/** All lines of a request's field, by its name in lower case. */
+/** Returns all values of a request header. `name` must be in lower case. */
 export type RequestLines = (name: string) => readonly string[];
 
-/** Names that a response's Vary lists, in lower case, sorted, once each; `*` if nothing but the origin can tell. */
+/** Returns the distinct names in Vary, sorted and in lower case, or `*` if Vary contains it. */
 export function varyNames(headers: Fields): readonly string[] | '*' {
   const lines = linesOf(headers, 'vary');
   if (lines.length === 0) return [];
@@ -17,8 +17,8 @@ export function varyNames(headers: Fields): readonly string[] | '*' {
 }
 
 /**
- * The variant that a request selects under a Vary list: one line per name with the request's canonical value, `-`
- * where the request lacks the field. Empty if nothing varies.
+ * Returns the variant key of a request: each name from Vary with the request's canonical value, or `-` if the header is
+ * absent. The key is empty without Vary.
  */
 export function variantOf(names: readonly string[], request: RequestLines): string {
   let variant = '';
@@ -33,9 +33,8 @@ export function variantOf(names: readonly string[], request: RequestLines): stri
 }
 
 /**
- * What Accept-Encoding is cut down to, in variants and in requests to the origin: those of the two common codings
- * that the client takes. Clients spell this field in dozens of ways, and each would be a variant of its own, which no
- * mirror could foresee. Empty where the client takes neither.
+ * Reduces Accept-Encoding to the members of `ENCODINGS` that the client accepts; empty if it accepts none. Otherwise,
+ * each of the many spellings of this header would be a separate variant, and mirrored replicas would rarely match.
  */
 export function canonicalEncodings(lines: readonly string[]): string {
   const members = membersOf(lines).map(weighted);
@@ -44,7 +43,7 @@ export function canonicalEncodings(lines: readonly string[]): string {
   ).join(', ');
 }
 
-/** The one language that a client wants above all others, in lower case; `undefined` if there is no such one. */
+/** Returns the language with the highest weight, in lower case; `undefined` for a tie or a wildcard. */
 export function preferredLanguage(lines: readonly string[]): string | undefined {
   const [first, second] = membersOf(lines)
     .map(weighted)
@@ -54,8 +53,8 @@ export function preferredLanguage(lines: readonly string[]): string | undefined 
 }
 
 /**
- * Whether an answer to a request that went to the origin as the client wrote it is in a coding which its variant does
- * not tell of: others of the same variant may not take it.
+ * Whether a proxied response uses a content coding that is missing from its variant key. Other clients with the same
+ * key might not accept that coding.
  */
 export function hasUnkeyedCoding(headers: Fields, lines: RequestLines): boolean {
   const accepted = membersOf([canonicalEncodings(lines('accept-encoding'))]);
@@ -65,8 +64,8 @@ export function hasUnkeyedCoding(headers: Fields, lines: RequestLines): boolean 
 }
 
 /**
- * Lines combined and white space around commas cut (RFC 9111 §4.1). For content negotiation also case, order and
- * default weights are levelled, as the definitions of those fields allow.
+ * Combines lines and removes white space around commas (RFC 9111 §4.1). For languages and charsets, also normalizes
+ * case, order and default weights.
  */
 function canonicalValue(name: string, lines: readonly string[]): string {
   if (name === 'accept-encoding') return canonicalEncodings(lines);

@@ -5,7 +5,7 @@ import { createSecureContext, type SecureContext } from 'node:tls';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Config } from '../../config/config.ts';
 
-/** Further certificates read from a directory; more are a mistake. */
+/** Maximum number of certificates in `http.tls.directory`. */
 const CERTIFICATES_MAX = 4096;
 
 /** Certificate chain and private key, PEM text. */
@@ -14,16 +14,16 @@ export interface KeyPair {
   readonly key: string;
 }
 
-/** What a TLS door shows: the certificate for clients that name none we have, and others by their names. */
+/** The certificates of a TLS listener: the default one, and others that SNI can select. */
 export interface EdgeTls extends KeyPair {
   readonly others?: readonly KeyPair[];
 }
 
-/** Chooses a certificate by the server name that a client asks for (SNI, RFC 6066 §3). */
+/** Selects a certificate by the requested server name (SNI, RFC 6066 §3). */
 export class Certificates {
   readonly #byName = new Map<string, SecureContext>();
 
-  /** Throws what OpenSSL says of a pair that does not fit. The first certificate that has a name keeps it. */
+  /** Throws OpenSSL's error for an invalid pair. If certificates share a name, the first one wins. */
   constructor({ certificate, key, others = [] }: EdgeTls) {
     for (const pair of [{ certificate, key }, ...others]) {
       const context = createSecureContext(contextOptions(pair));
@@ -33,7 +33,7 @@ export class Certificates {
     }
   }
 
-  /** The certificate of that very name, else the wildcard one level up; `undefined` if there is none. */
+  /** Returns the certificate with exactly this name, or else a matching wildcard certificate. */
   of(servername: string): SecureContext | undefined {
     const name = servername.toLowerCase().replace(/\.$/, '');
     const dot = name.indexOf('.');
@@ -42,9 +42,9 @@ export class Certificates {
 }
 
 /**
- * The PEM files of `http.tls`, or nothing: certificate and key for clients that ask for no name of ours, and from the
- * directory every `NAME.key` with its `NAME.pem` or `NAME.crt`. Without the former the first of the latter, by name,
- * stands in. Fails with `CONFIG_INVALID`, naming the file.
+ * Reads the PEM files of `http.tls`: the default pair, and each `NAME.key` in the directory with its `NAME.pem` or
+ * `NAME.crt`. Without a default pair, uses the first in alphabetical order. Returns `undefined` if TLS is not
+ * configured. Throws `CONFIG_INVALID`.
  */
 export async function readTls({ http: { tls } }: Pick<Config, 'http'>): Promise<EdgeTls | undefined> {
   try {
@@ -56,10 +56,10 @@ export async function readTls({ http: { tls } }: Pick<Config, 'http'>): Promise<
     const [first] = own ? [own] : others;
     if (!first) {
       if (tls.directory === undefined) return undefined;
-      throw new Error(`${tls.directory} holds no certificate`);
+      throw new Error(`${tls.directory} contains no certificate`);
     }
     const read = { ...first, others };
-    // Whether the pairs fit shows here, not at the first client.
+    // Detect mismatched pairs now, before a client connects.
     new Certificates(read);
     return read;
   } catch (error) {
@@ -73,12 +73,10 @@ export const contextOptions = ({ certificate, key }: KeyPair) => ({
   minVersion: 'TLSv1.2' as const,
 });
 
-/** DNS names of the leaf certificate, in lower case; its common name counts for nothing, as with clients of today. */
+/** Returns the DNS names of the leaf certificate, in lower case. Ignores the common name, as browsers do. */
 function namesOf(certificate: string): string[] {
   const { subjectAltName } = new X509Certificate(certificate);
-  return [...(subjectAltName ?? '').matchAll(/(?:^|, )DNS:([^,"]+)/g)].map((match) =>
-    match[1]!.toLowerCase(),
-  );
+  return subjectAltName?.match(/(?<=(?:^|, )DNS:)[^,"]+/g)?.map((name) => name.toLowerCase()) ?? [];
 }
 
 async function readPair(certificate: string, key: string): Promise<KeyPair> {
@@ -89,12 +87,13 @@ async function readPair(certificate: string, key: string): Promise<KeyPair> {
 async function readDirectory(directory: string): Promise<KeyPair[]> {
   const names = new Set(await readdir(directory));
   const keys = [...names].filter((name) => name.endsWith('.key')).sort();
-  if (keys.length > CERTIFICATES_MAX) throw new Error(`${directory} holds ${keys.length} certificates`);
+  if (keys.length > CERTIFICATES_MAX)
+    throw new Error(`${directory} has more than ${CERTIFICATES_MAX} certificates`);
   return Promise.all(
     keys.map(async (key) => {
       const base = key.slice(0, -'.key'.length);
       const certificate = [`${base}.pem`, `${base}.crt`].find((name) => names.has(name));
-      if (certificate === undefined) throw new Error(`${join(directory, key)} has no ${base}.pem beside it`);
+      if (certificate === undefined) throw new Error(`${join(directory, key)} has no matching ${base}.pem`);
       return readPair(join(directory, certificate), join(directory, key));
     }),
   );

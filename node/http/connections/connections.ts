@@ -13,8 +13,8 @@ interface Connection {
 type Connected = Set<Connection>;
 
 /**
- * Open connections of a listener, limited in total and for each client, which is an IPv4 address or an IPv6 /64. Above a
- * limit, a new connection replaces an idle one: of the same client, or else of the client with the most connections.
+ * Open connections of a listener, limited in total and per client (an IPv4 address or IPv6 /64). At a limit, a new
+ * connection replaces an idle one of the same client, or else of the client with the most connections.
  */
 export class Connections {
   readonly #max: number;
@@ -25,7 +25,7 @@ export class Connections {
     this.#max = max;
   }
 
-  /** Closes the socket and returns false if there is no room for it. */
+  /** Registers a connection. At a limit with no idle connection to replace, closes the socket and returns false. */
   add(socket: Socket, idle: () => boolean): boolean {
     const client = senderAddress(socket.remoteAddress ?? '')
       .subarray(0, 8)

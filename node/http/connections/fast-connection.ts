@@ -1,45 +1,35 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Server, Socket } from 'node:net';
 import { FastResponse, type ResponseHost } from './fast-response.ts';
+import type { HttpRequest, HttpResponse } from './messages.ts';
 import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, readHead } from './request-head.ts';
 import { readIntoSharedBuffer, type SocketReader } from './shared-buffer.ts';
 
-/** A longer request is read anew each time, so that the memory of those that are known stays small. */
+/** Maximum size of a memoized request, bytes. Longer requests are parsed each time. */
 const KNOWN_BYTES_MAX = 1024;
 
-/** A request as a lane gives it on: as much of Node's `IncomingMessage` as the edge uses. */
-export interface FastRequest
-  extends Pick<IncomingMessage, 'method' | 'url' | 'rawHeaders' | 'httpVersion' | 'httpVersionMajor'> {
-  readonly complete: true;
-  readonly readableEnded: true;
-  readonly socket: Socket;
-  /** All of it, as it came, if it is short and came by itself. */
-  readonly text: string | undefined;
-}
-
 export interface FastConnectionDeps {
-  readonly handle: (message: IncomingMessage, response: ServerResponse) => void;
-  /** Answers a request that has been answered before, if it knows this very text and the answer stands ready. */
+  readonly handle: (message: HttpRequest, response: HttpResponse) => void;
+  /** Sends the prepared response for a memoized request with exactly this text. Returns false if there is none. */
   readonly serveRepeated: (text: string, host: ResponseHost) => boolean;
-  /** Gives the connection to Node's server for good; it has read nothing of what it is given again. */
+  /** Hands the connection to Node's server permanently, with the bytes that are not processed yet. */
   readonly handOver: (bytes: Buffer) => void;
-  /** A client that neither reads nor sends for this long is cut off, real ms. */
+  /** Idle timeout, real ms. */
   readonly clientTimeoutMs: number;
 }
 
 /**
- * A connection of HTTP/1.1 on which plain GET and HEAD requests are read and answered without Node's parser and
- * response objects, which cost more than all the rest of a hit. At the first request of any other kind the connection
- * goes to Node's server. One request at a time; what a client sends ahead waits.
+ * An HTTP/1.1 connection that serves plain GET and HEAD requests without Node's parser and response objects, which cost
+ * more than the rest of a hit. The first request of any other kind moves the connection to Node's server. Pipelined
+ * requests are served one at a time.
  */
 export class FastConnection implements ResponseHost {
   readonly socket: Socket;
   readonly persistence: string;
   readonly #deps: FastConnectionDeps;
   readonly #reader: SocketReader;
-  /** The response under way. */
+  /** The response in progress. */
   #response: FastResponse | undefined;
-  /** Received and not read yet. */
+  /** Bytes that are received but not parsed yet. */
   #rest: Buffer | undefined;
   #reading = false;
   #halfClosed = false;
@@ -66,7 +56,7 @@ export class FastConnection implements ResponseHost {
     return !this.#response;
   }
 
-  /** Closes the connection, after the response that is under way. */
+  /** Closes the connection after the response in progress. */
   close(): void {
     this.#closing = true;
     if (!this.#response) this.socket.destroy();
@@ -83,7 +73,7 @@ export class FastConnection implements ResponseHost {
     this.#response = undefined;
     if (last || this.#closing) socket.destroySoon();
     else if (this.#halfClosed && !this.#rest) socket.end();
-    // Who does not read what was asked for is not read from either.
+    // Backpressure: read no further requests while the client is not reading its responses.
     else if (!this.#reading && !socket.writableNeedDrain) this.#resume();
   }
 
@@ -113,7 +103,7 @@ export class FastConnection implements ResponseHost {
     if (this.#rest) this.#read();
   }
 
-  /** Answers what has come, until a response takes its time or Node's server takes over. */
+  /** Serves buffered requests until a response has to wait or Node's server takes over. */
   #read(): void {
     this.#reading = true;
     while (this.#rest && !this.#response && !this.socket.writableNeedDrain && !this.socket.writableEnded) {
@@ -131,18 +121,17 @@ export class FastConnection implements ResponseHost {
       }
       const response = new FastResponse(this, head.method === 'HEAD');
       this.#response = response;
-      const message: FastRequest = {
+      const message: HttpRequest = {
         method: head.method,
         url: head.target,
         rawHeaders: head.raw,
-        httpVersion: '1.1',
         httpVersionMajor: 1,
         complete: true,
         readableEnded: true,
         socket: this.socket,
         text: whole && bytes.length <= KNOWN_BYTES_MAX ? bytes.toString('latin1') : undefined,
       };
-      this.#deps.handle(message as unknown as IncomingMessage, response as unknown as ServerResponse);
+      this.#deps.handle(message, response);
     }
     this.#reading = false;
   }
@@ -156,7 +145,7 @@ export class FastConnection implements ResponseHost {
     socket.off('timeout', this.#timedOut);
     socket.off('error', ignore);
     socket.off('close', this.#closed);
-    // The end of the stream was heard here: Node's server would wait for it.
+    // The `end` event has already fired, so Node's server would wait for it forever.
     if (this.#halfClosed) socket.destroy();
     else this.#deps.handOver(bytes);
   }

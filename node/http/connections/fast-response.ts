@@ -1,60 +1,54 @@
 import { EventEmitter } from 'node:events';
 import { STATUS_CODES, validateHeaderName, validateHeaderValue } from 'node:http';
 import type { Socket } from 'node:net';
+import { forEachLine } from '../caching/fields.ts';
+import { bodiless, type HttpResponse } from './messages.ts';
 
-/** A body of this length at most is copied behind its head, so that both go in one call. */
+/** Maximum size of a body that is copied into one buffer with its head to save a write, bytes. */
 const JOINED_MAX = 64 * 1024;
 
-const bodiless = (status: number): boolean => status === 204 || status === 304 || status < 200;
-
-/** Status line, fields and how long the connection lasts, without the empty line. Throws on what no header may hold. */
+/** Serializes a response head without the final empty line. Throws if a header name or value is invalid. */
 export function headText(status: number, fields: readonly string[], persistence: string): string {
   return `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? 'Unknown'}\r\n${fieldLines(fields)}${persistence}`;
 }
 
 function fieldLines(fields: readonly string[]): string {
   let text = '';
-  for (let at = 0; at + 1 < fields.length; at += 2) {
-    const name = fields[at]!;
-    const value = fields[at + 1]!;
+  forEachLine(fields, (name, value) => {
     validateHeaderName(name);
     validateHeaderValue(name, value);
     text += `${name}: ${value}\r\n`;
-  }
+  });
   return text;
 }
 
 const flat = (fields: Readonly<Record<string, string | readonly string[]>>): string[] =>
   Object.entries(fields).flatMap(([name, value]) => [value].flat().flatMap((each) => [name, each]));
 
-/** The connection on which a response goes out. */
+/** The connection that sends a response. */
 export interface ResponseHost {
   readonly socket: Socket;
-  /** Lines that say that the connection stays, and for how long. */
+  /** The serialized Connection and Keep-Alive headers. */
   readonly persistence: string;
-  /** Sends a response that is ready, head and body. */
+  /** Sends a serialized response, head and body. */
   sendWhole(bytes: Buffer): void;
-  /** The response is complete, and the next request may be read. */
+  /** Marks the response as complete, so that the next request can be read. */
   finished(): void;
 }
 
-/**
- * A response to a request that a lane has read: as much of Node's `ServerResponse` as the edge uses, framed by
- * RFC 9112 §6: by Content-Length where it is given, chunked where not, without a body where there can be none.
- */
-export class FastResponse {
+/** A response on a `FastConnection`. The body is chunked unless Content-Length is given (RFC 9112 §6). */
+export class FastResponse implements HttpResponse {
   headersSent = false;
   writableFinished = false;
-  /** False: the connection is closed after this response. */
   shouldKeepAlive = true;
   readonly host: ResponseHost;
   readonly #isHead: boolean;
-  /** Head that waits for the first bytes of the body, to go out with them. */
+  /** The serialized head, buffered until the first write of the body. */
   #head = '';
   #omitsBody = false;
   #chunked = false;
   #trailers = '';
-  /** Bytes of the announced length that are still to come. */
+  /** Remaining bytes of Content-Length. */
   #left: number | undefined;
   #events: EventEmitter | undefined;
 
@@ -71,15 +65,13 @@ export class FastResponse {
   }
 
   writeHead(status: number, fields: readonly string[] = []): this {
-    if (this.headersSent) throw new Error('The head was sent before');
+    if (this.headersSent) throw new Error('the response head was already sent');
     let dated = false;
     this.#left = undefined;
-    for (let at = 0; at + 1 < fields.length; at += 2) {
-      const name = fields[at]!;
+    forEachLine(fields, (name, value) => {
       if (name.length === 4 && name.toLowerCase() === 'date') dated = true;
-      else if (name.length === 14 && name.toLowerCase() === 'content-length')
-        this.#left = Number(fields[at + 1]);
-    }
+      else if (name.length === 14 && name.toLowerCase() === 'content-length') this.#left = Number(value);
+    });
     this.#omitsBody = this.#isHead || bodiless(status);
     this.#chunked = !this.#omitsBody && this.#left === undefined;
     const persistence = this.shouldKeepAlive ? this.host.persistence : 'Connection: close\r\n';
@@ -97,7 +89,7 @@ export class FastResponse {
     if (this.#left !== undefined) {
       this.#left -= bytes.length;
       if (this.#left < 0) {
-        // More than was announced would be taken for the next response.
+        // The client would parse bytes beyond Content-Length as the next response.
         socket.destroy();
         return false;
       }
@@ -136,17 +128,17 @@ export class FastResponse {
       this.#flush();
     }
     this.writableFinished = true;
-    // Less than was announced would leave the client waiting for the rest.
+    // A body shorter than Content-Length would leave the client waiting for the rest.
     if (!this.#omitsBody && this.#left !== undefined && this.#left > 0) socket.destroy();
     else this.host.finished();
   }
 
-  /** Fields to follow the body; left out where it is not chunked, as Node does. */
+  /** Sets the trailers. As in Node, they are sent only with a chunked body. */
   addTrailers(trailers: Readonly<Record<string, string | readonly string[]>>): void {
     this.#trailers = fieldLines(flat(trailers));
   }
 
-  /** Cuts the connection, so that nobody takes part of a body for the whole. */
+  /** Closes the connection, so that the client can detect a truncated body. */
   destroy(): void {
     this.host.socket.destroy();
   }

@@ -1,4 +1,4 @@
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { createServer, type Server } from 'node:http';
 import {
   constants,
   createSecureServer,
@@ -14,35 +14,35 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import { Certificates, contextOptions, type EdgeTls } from './certificates.ts';
 import { Connections } from './connections.ts';
 import { FastConnection, type FastConnectionDeps } from './fast-connection.ts';
+import type { HttpRequest, HttpResponse } from './messages.ts';
 import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, REQUEST_TIMEOUT_MS } from './request-head.ts';
 
-/** How often those two are enforced. */
+/** Interval at which Node checks the header and request timeouts, real ms. */
 const CHECKING_INTERVAL_MS = 2_000;
-/** Streams at a time on one HTTP/2 connection, as browsers expect. */
+/** Maximum number of concurrent streams per HTTP/2 connection. */
 const STREAMS_MAX = 128;
-/** Memory of one HTTP/2 connection, MB: headers, buffered frames. */
+/** Maximum memory for headers and buffered frames per HTTP/2 connection, MB. */
 const SESSION_MEMORY_MB = 4;
-/** What answers under way get when the door closes, real ms. */
+/** Grace period for responses in progress when the listener closes, real ms. */
 const CLOSING_MS = 1_000;
 
 export interface ListenerOptions {
   readonly host: string;
   readonly port: number;
   readonly tls: EdgeTls | undefined;
-  /** A client that neither reads nor sends for this long is cut off, real ms. */
+  /** Idle timeout of client connections, real ms. */
   readonly clientTimeoutMs: number;
   readonly maxConnections: number;
 }
 
 export interface ListenerDeps {
   readonly clock: Clock;
-  /** Requests of HTTP/2 come in the same shape as those of HTTP/1.1. */
-  readonly handle: (message: IncomingMessage, response: ServerResponse) => void;
-  /** Answers a request of HTTP/2 without a body from memory; false if it does not, and nothing was sent. */
+  /** Handles a request over HTTP/1.1 or HTTP/2. */
+  readonly handle: (message: HttpRequest, response: HttpResponse) => void;
+  /** Tries to serve a bodiless HTTP/2 request from memory. Returns false if nothing was sent. */
   readonly onStream: (stream: ServerHttp2Stream, method: string, url: string, raw: string[]) => boolean;
-  /** See `LaneDeps`. */
   readonly serveRepeated: FastConnectionDeps['serveRepeated'];
-  /** Hears what was refused before it became a request. */
+  /** Reports input that was rejected before it could be parsed as a request. */
   readonly refused: (code: 'HTTP_MALFORMED' | 'HTTP_TOO_LARGE') => void;
 }
 
@@ -50,7 +50,7 @@ export interface Listening {
   /** `HOST:PORT`, an IPv6 host in brackets. */
   readonly address: string;
   readonly port: number;
-  /** Takes renewed certificates for the connections to come. Nothing where TLS was not asked for. */
+  /** Replaces the certificates for new connections. Does nothing on a listener without TLS. */
   renew(tls: EdgeTls): void;
   close(): Promise<void>;
 }
@@ -64,9 +64,9 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
     requestTimeout: REQUEST_TIMEOUT_MS,
     connectionsCheckingInterval: CHECKING_INTERVAL_MS,
     keepAliveTimeout: options.clientTimeoutMs,
-    // Requests without a body, which are nearly all, then cost no stream events: some 15 % of a hit.
+    // Skips stream events for requests without a body, which saves about 15% of the cost of a hit.
     optimizeEmptyRequests: true,
-    // A missing Host is answered by us, with a coded reason.
+    // The edge rejects a missing Host itself, with an error code.
     requireHostHeader: false,
   };
   const connections = new Connections(options.maxConnections);
@@ -93,7 +93,6 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
     port: bound.port,
     renew: (tls) => secure?.renew(tls),
     close: async () => {
-      // Answers under way get a moment; then the connections are cut.
       const cancelTimeout = deps.clock.after(CLOSING_MS, () => connections.destroyAll());
       await new Promise<void>((resolve) => {
         server.close(() => resolve());
@@ -106,7 +105,7 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
   };
 }
 
-/** A server of Node's whose connections begin in a lane and come to it when they need it. */
+/** Creates a server whose connections start as a `FastConnection` and move to Node's parser when necessary. */
 function plainServer(
   limits: object,
   fastConnections: Set<FastConnection>,
@@ -147,20 +146,21 @@ function secureServer(
     {
       ...limits,
       ...contextOptions(tls),
-      // A name that we have no certificate for gets the one that stands first.
+      // Unknown names get the default certificate.
       SNICallback: (name, chosen) => chosen(null, certificates.of(name)),
       allowHTTP1: true,
       maxSessionMemory: SESSION_MEMORY_MB,
-      // An origin may say twice what may be said but once; clients of HTTP/1.1 get it as it is too.
+      // Origins may repeat single-value headers. Forward them unchanged, as over HTTP/1.1.
       strictSingleValueFields: false,
       settings: { maxConcurrentStreams: STREAMS_MAX, maxHeaderListSize: HEADER_BYTES_MAX, enablePush: false },
     },
     (message, response) => {
       if (message.httpVersionMajor === 2) adapt(response);
-      deps.handle(message as unknown as IncomingMessage, response as unknown as ServerResponse);
+      // Node's types omit that `allowHTTP1` delivers HTTP/1.1 objects, and that `writeHead` accepts a flat list.
+      deps.handle(message, response as unknown as HttpResponse);
     },
   );
-  // What is not answered at once goes to Node's request and response objects.
+  // Try the fast path before Node creates its request and response objects.
   const [defaultListener] = server.listeners('stream') as [(...event: StreamEvent) => void];
   server.removeAllListeners('stream');
   server.on('stream', (...event: StreamEvent) => {
@@ -188,7 +188,7 @@ function secureServer(
     sessions.add(session);
     session.once('close', () => sessions.delete(session));
   });
-  // A broken session ends by itself; without a listener its error would end the process.
+  // Node closes the session itself, so the error only needs to be counted.
   server.on('sessionError', () => deps.refused('HTTP_MALFORMED'));
   return {
     server,
@@ -206,10 +206,10 @@ const ignore = (): void => undefined;
 const underlying = (socket: Socket): Socket => (socket as Socket & { _parent: Socket })._parent;
 
 /** The response that Node's HTTP/1.1 server is sending on a connection. Node does not document it. */
-const responseOn = (socket: Socket): ServerResponse | undefined =>
-  (socket as Socket & { _httpMessage?: ServerResponse | null })._httpMessage ?? undefined;
+const responseOn = (socket: Socket): HttpResponse | undefined =>
+  (socket as Socket & { _httpMessage?: HttpResponse | null })._httpMessage ?? undefined;
 
-/** What the answers of HTTP/2 lack of those of HTTP/1.1, as far as the edge uses it. */
+/** Adds the parts of `HttpResponse` that Node's HTTP/2 responses lack. */
 function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
   const { stream } = response;
   const writeHead = response.writeHead.bind(response) as (
@@ -225,7 +225,7 @@ function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
         try {
           return writeHead(status, fields);
         } catch (error) {
-          // Nothing of a head that cannot be written may be left for the next attempt.
+          // Otherwise, the invalid headers would also break the next response head.
           for (const name of response.getHeaderNames()) response.removeHeader(name);
           throw error;
         }
@@ -234,12 +234,12 @@ function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
   });
 }
 
-/** Errors of connections that no response can reach. */
+/** Errors after which no response can reach the client. */
 const SILENT_ERRORS = new Set<string | undefined>(['ECONNRESET', 'ERR_TLS_HANDSHAKE_TIMEOUT']);
 
-/** Input that never became a request: answered where that is safe, else cut off. */
+/** Responds to input that could not be parsed, or closes the connection if a response would be unsafe. */
 function onClientError(error: NodeJS.ErrnoException, socket: Socket, deps: ListenerDeps): void {
-  // As Node's own handler does: once an answer has begun, anything else on the connection would corrupt it.
+  // An error response would corrupt a response in progress. Node's default handler makes the same check.
   const begun = responseOn(socket)?.headersSent === true;
   if (begun || !socket.writable || SILENT_ERRORS.has(error.code)) {
     socket.destroy();

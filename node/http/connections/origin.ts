@@ -7,13 +7,13 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
-import { endToEnd, type Fields, trailingFields } from '../caching/fields.ts';
+import { endToEnd, type Fields, forEachLine, trailingFields } from '../caching/fields.ts';
 
-/** An idle connection is closed before most servers close theirs, so that a request rarely meets a closing one. */
+/** Idle timeout, real ms. It is shorter than that of most servers, so requests rarely race with their close. */
 const KEEP_ALIVE_MS = 4_000;
-/** Origins with open connections; the least recently used beyond it is closed. */
+/** Maximum number of origins with a connection pool. The oldest pool is closed first. */
 const POOLS_MAX = 256;
-/** undici's and the system's codes, as our code and as the error type of Proxy-Status (RFC 9209 §2.3). */
+/** Maps undici and system error codes to a Presage code and a Proxy-Status error type (RFC 9209 §2.3). */
 const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: string]>> = {
   UND_ERR_CONNECT_TIMEOUT: ['ORIGIN_TIMEOUT', 'connection_timeout'],
   UND_ERR_HEADERS_TIMEOUT: ['ORIGIN_TIMEOUT', 'http_response_timeout'],
@@ -32,19 +32,19 @@ const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: st
 };
 
 export interface OriginOptions {
-  /** Connections to one origin at a time. */
+  /** Maximum number of concurrent connections per origin. */
   readonly connections: number;
-  /** Requests that wait for a connection to one origin; further ones fail with `ORIGIN_TIMEOUT`. */
+  /** Maximum number of queued requests per origin. Further requests throw `ORIGIN_TIMEOUT`. */
   readonly queue: number;
   /** Real ms. */
   readonly connectTimeoutMs: number;
-  /** Until the response begins, real ms. */
+  /** Maximum wait for the response head, real ms. */
   readonly responseTimeoutMs: number;
-  /** Longest silence within a body, real ms. */
+  /** Maximum pause within a body, real ms. */
   readonly bodyTimeoutMs: number;
 }
 
-export const ORIGIN_DEFAULTS: OriginOptions = {
+const ORIGIN_DEFAULTS: OriginOptions = {
   connections: 128,
   queue: 4096,
   connectTimeoutMs: 5_000,
@@ -57,12 +57,12 @@ export interface OriginRequest {
   readonly method: string;
   /** Path and query. */
   readonly path: string;
-  /** Value of Host, unless the site has one of its own. */
+  /** Value of Host, unless the site sets `originHost`. */
   readonly host: string;
   readonly headers: Fields;
   readonly body?: Readable;
   readonly signal?: AbortSignal;
-  /** Hears interim responses (1xx other than 101). */
+  /** Receives interim responses (1xx other than 100 and 101). */
   readonly interim?: (status: number, headers: Fields) => void;
 }
 
@@ -71,13 +71,13 @@ export interface OriginResponse {
   /** End-to-end fields, names in lower case. */
   readonly headers: Fields;
   readonly body: Readable;
-  /** Trailer fields that may be passed on; there once the body has been read to its end. */
+  /** Returns the trailers that may be forwarded. Call it after reading the complete body. */
   readonly trailers: () => Fields;
-  /** Length that the origin announced. */
+  /** Content-Length, if the origin sent it. */
   readonly length: number | undefined;
   /**
-   * Whether the end of the body can be told from a broken connection. One that ends with the connection cannot, and
-   * is never stored.
+   * Whether the body is chunked or has a Content-Length. Other bodies are never stored, because truncation cannot be
+   * detected.
    */
   readonly framed: boolean;
   /** Real Unix ms. */
@@ -86,9 +86,9 @@ export interface OriginResponse {
 }
 
 /**
- * Sends requests to the sites' origins over kept-alive connections. Fails with `ORIGIN_UNREACHABLE`,
- * `ORIGIN_TIMEOUT`, `ORIGIN_PROTOCOL` or `CANCELLED`; so does the body. A GET or HEAD that meets a connection which
- * the origin has just closed is sent once more; nothing else is ever repeated.
+ * Sends requests to origins over persistent connections. `fetch` throws `ORIGIN_UNREACHABLE`, `ORIGIN_TIMEOUT`,
+ * `ORIGIN_PROTOCOL` or `CANCELLED`. The only retry is for a GET or HEAD on a reused connection that the origin has just
+ * closed.
  */
 export interface OriginClient {
   fetch(request: OriginRequest): Promise<OriginResponse>;
@@ -122,7 +122,7 @@ class PooledOrigin implements OriginClient {
   async fetch(request: OriginRequest): Promise<OriginResponse> {
     const pool = this.#poolOf(request.site.origin);
     if (pool.waiting >= this.#options.connections + this.#options.queue)
-      throw new PresageError('ORIGIN_TIMEOUT', 'Too many requests wait for this origin', {
+      throw new PresageError('ORIGIN_TIMEOUT', 'too many requests are queued for this origin', {
         proxyStatus: 'connection_limit_reached',
       });
     pool.waiting++;
@@ -157,12 +157,13 @@ class PooledOrigin implements OriginClient {
       body: request.body ?? null,
       signal: request.signal ?? null,
       responseHeaders: 'raw' as const,
-      // The certificate is that of the origin's own name, whatever Host says.
+      // Verify the certificate against the origin's host name, which may differ from Host.
       servername: pool.servername,
       ...(request.interim && { onInfo: forwardInterim(request.interim) }),
     };
     try {
       const response = await pool.pool.request(call);
+      // undici's types ignore `responseHeaders: 'raw'`.
       const raw = response.headers as unknown as string[];
       const { length, chunked } = framing(raw);
       response.body.on('error', ignore);
@@ -183,7 +184,10 @@ class PooledOrigin implements OriginClient {
       const failure = originError(error, request.signal?.aborted === true);
       if (failure.code !== 'CANCELLED') {
         metrics.count('origin_failures_total', { code: failure.code });
-        this.#deps.log.debug('The origin failed', { origin: request.site.origin, reason: failure.message });
+        this.#deps.log.debug('origin request failed', {
+          origin: request.site.origin,
+          reason: failure.message,
+        });
       }
       throw failure;
     }
@@ -212,7 +216,7 @@ class PooledOrigin implements OriginClient {
   }
 }
 
-/** A failure of a request to the origin, coded; `data.proxyStatus` is the error type of RFC 9209. */
+/** Converts the failure of an origin request. `data.proxyStatus` is the error type of RFC 9209. */
 function originError(error: unknown, aborted: boolean): PresageError {
   if (error instanceof PresageError) return error;
   if (aborted) return new PresageError('CANCELLED', undefined, {}, error);
@@ -240,7 +244,7 @@ const ignore = (): void => undefined;
 const repeatable = (request: OriginRequest): boolean =>
   (request.method === 'GET' || request.method === 'HEAD') && request.body === undefined;
 
-/** Whether the connection had served before and was closed under the request: the usual race of kept-alive ones. */
+/** Whether a previously used connection closed during the request, the usual race with keep-alive. */
 function closedWhileIdle(error: unknown): boolean {
   const cause = (error as PresageError).cause as
     | { code?: string; socket?: { bytesRead?: number } }
@@ -248,21 +252,20 @@ function closedWhileIdle(error: unknown): boolean {
   return cause?.code === 'UND_ERR_SOCKET' && (cause.socket?.bytesRead ?? 0) > 0;
 }
 
-/** 101 would change the protocol under us, and 100 is between us and the origin. */
+/** Skips 100, which concerns only the origin connection, and 101, which would switch protocols. */
 const forwardInterim =
   (interim: NonNullable<OriginRequest['interim']>) =>
   (info: { statusCode: number; headers: unknown }): void => {
-    // Raw, as the final ones are, although undici's types say otherwise.
+    // undici's types ignore `responseHeaders: 'raw'`.
     if (info.statusCode > 101) interim(info.statusCode, endToEnd(info.headers as string[]));
   };
 
 function framing(raw: readonly string[]): { length: number | undefined; chunked: boolean } {
   let length: number | undefined;
   let chunked = false;
-  for (let at = 0; at < raw.length; at += 2) {
-    const name = raw[at]!;
-    if (name.length === 14 && name.toLowerCase() === 'content-length') length = Number(raw[at + 1]);
+  forEachLine(raw, (name, value) => {
+    if (name.length === 14 && name.toLowerCase() === 'content-length') length = Number(value);
     else if (name.length === 17 && name.toLowerCase() === 'transfer-encoding') chunked = true;
-  }
+  });
   return { length: Number.isSafeInteger(length) ? length : undefined, chunked };
 }

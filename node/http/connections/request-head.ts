@@ -1,8 +1,8 @@
-/** Header section of a request, bytes; longer ones get 431, or an aborted stream over HTTP/2. */
+/** Maximum size of a request's header section, bytes. Longer ones get 431, or a stream reset over HTTP/2. */
 export const HEADER_BYTES_MAX = 16 * 1024;
-/** A client has this long to send its header section, real ms. */
+/** Maximum time for a client to send the header section, real ms. */
 export const HEADERS_TIMEOUT_MS = 10_000;
-/** And this long for the whole request, body included. */
+/** Maximum time for a client to send a complete request, including the body, real ms. */
 export const REQUEST_TIMEOUT_MS = 300_000;
 const FRAMING = new Set([
   'content-length',
@@ -13,24 +13,23 @@ const FRAMING = new Set([
   'upgrade',
 ]);
 const VISIBLE = /^[\x21-\x7e]+$/;
-/** Field lines and the empty line, from where the last search ended. */
+/** Matches the header lines and the final empty line, starting at `lastIndex`. */
 const FIELDS = /(?:[\w!#$%&'*+.^`|~-]+:[\t\x20-\x7e\x80-\xff]*\r\n)*\r\n/y;
 
 /** Head of a request that is read without Node's parser. */
 export interface Head {
   readonly method: 'GET' | 'HEAD';
   readonly target: string;
-  /** `[name, value, …]`, white space around values cut. */
+  /** Header lines as `[name, value, …]`, with trimmed values. */
   readonly raw: string[];
   /** Bytes up to the end of the empty line. */
   readonly length: number;
 }
 
 /**
- * Reads the head of a plain GET or HEAD from the start of `bytes`: HTTP/1.1, whole, in the strict grammar of RFC 9112,
- * without a body and without any field that frames a message or changes the connection. `undefined` for everything
- * else, be it malformed, unusual or not there yet: that is for Node's parser to judge, so that nothing is ever read in
- * two ways.
+ * Parses the head of a plain HTTP/1.1 GET or HEAD at the start of `bytes`, by the strict grammar of RFC 9112. Returns
+ * `undefined` if it is incomplete, malformed, or has a header that affects framing or the connection. Leaving those
+ * cases to Node's parser prevents request smuggling.
  */
 export function readHead(bytes: Buffer): Head | undefined {
   const text = bytes.toString('latin1', 0, Math.min(bytes.length, HEADER_BYTES_MAX));
@@ -55,7 +54,7 @@ export function readHead(bytes: Buffer): Head | undefined {
   return { method, target, raw, length };
 }
 
-/** Whether a field says how the message ends, or what becomes of the connection. */
+/** Whether a header affects message framing or the state of the connection. */
 function framing(name: string, value: string): boolean {
   const lower = name.toLowerCase();
   return FRAMING.has(lower) || (lower === 'connection' && value.toLowerCase() !== 'keep-alive');

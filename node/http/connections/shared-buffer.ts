@@ -1,37 +1,33 @@
 import { type Server, Socket, type SocketConstructorOpts } from 'node:net';
 
-/** Where all connections of a thread are read to, one at a time: a read is dealt with before the next one. */
+/** Read buffer for all connections of a thread. Sharing is safe because each read is processed synchronously. */
 const SHARED_BUFFER = Buffer.alloc(64 * 1024);
 
-/** A connection and how it is read. */
+/** A socket whose incoming bytes go to a callback. */
 export interface SocketReader {
   readonly socket: Socket;
-  /** From here on what comes is for the listeners of the socket, as with any other. */
+  /** Stops the callbacks. The socket emits further bytes as ordinary `data` events. */
   leave(): void;
 }
 
-/** What of a socket's inside is needed; Node documents `onread` for clients alone, though it serves servers as well. */
-interface Inside {
-  _handle: Handle | null;
-  _server: Server | null;
-  server: Server | null;
-}
-interface Handle {
-  readonly useUserBuffer?: unknown;
+/** The private members of a socket that are needed to move its handle. Node offers `onread` only for new sockets. */
+interface SocketInternals extends Socket {
+  _handle?: (SocketConstructorOpts['handle'] & { readonly useUserBuffer?: unknown }) | null;
+  _server?: Server | null;
+  server?: Server | null;
 }
 
 /**
- * Has an accepted connection read into one buffer that all connections share, where Node can do so, instead of into new
- * memory for every read, which costs a fifth of a hit. What `received` is given is good until it returns; the socket
- * that was accepted is of no use any more.
+ * Reads an accepted connection into the shared buffer, if Node supports it. Allocating a buffer for each read would
+ * cost a fifth of a hit. The bytes are valid only until `received` returns. Use the returned socket instead of
+ * `accepted`.
  */
 export function readIntoSharedBuffer(
-  accepted: Socket,
+  accepted: SocketInternals,
   server: Server,
   received: (bytes: Buffer, length: number) => void,
 ): SocketReader {
-  const before = accepted as unknown as Inside;
-  const handle = before._handle;
+  const handle = accepted._handle;
   if (!handle || typeof handle.useUserBuffer !== 'function') return readDataEvents(accepted, received);
   let left = false;
   const callback = (length: number): boolean => {
@@ -39,14 +35,13 @@ export function readIntoSharedBuffer(
     received(SHARED_BUFFER, length);
     return true;
   };
-  before._handle = null;
+  accepted._handle = null;
   const options = { handle, allowHalfOpen: true, onread: { buffer: SHARED_BUFFER, callback } };
-  const socket = new Socket(options as unknown as SocketConstructorOpts);
-  const after = socket as unknown as Inside;
-  // The server counts its connections by this.
-  after.server = server;
-  after._server = server;
-  before._server = null;
+  const socket: SocketInternals = new Socket(options);
+  // The server needs these references to count its connections.
+  socket.server = server;
+  socket._server = server;
+  accepted._server = null;
   return {
     socket,
     leave: () => {

@@ -7,7 +7,7 @@ import {
 import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
 import type { FetchedResponse } from '../../../protocol/replica.ts';
 
-/** Collects the content of a response for the store: in memory while it is small, else as a blob. */
+/** Collects a response body for the store: in memory up to `MAX_BODY_BYTES`, otherwise as a blob. */
 export class ContentWriter {
   readonly #blobs: Pick<Blobs, 'create'>;
   readonly #options: StoreOptions;

@@ -11,22 +11,23 @@ import type { RequestLines } from '../caching/vary.ts';
 import type { OriginRequest, OriginResponse } from '../connections/origin.ts';
 import type { StreamingBody } from './streaming-body.ts';
 
-/** One request to a peer or the origin, and those who wait for it. */
+/** One fetch from a peer or the origin, which collapsed requests share. */
 export class Fill {
   readonly key16: Key16;
-  /** Names under which others find it. */
+  /** Keys under which other requests can find this fill. */
   readonly names = new Set<string>();
   readonly outcome: Promise<Outcome>;
   /** The replica, once it is stored. Never rejects. */
   readonly done: Promise<Replica | undefined>;
-  /** A change of the resource overtook the request: its answer is not to be stored. */
+  /** Whether an unsafe request changed the resource during the fill. If so, the response must not be stored. */
   invalidated = false;
-  /** The head of its answer has come: who asks from now on is given something older than the question. */
+  /** Whether the response head has arrived. Requests that join later must check the age of the response. */
   headReceived = false;
-  /** All bytes have come; what is left is to store them. */
+  /** Whether the body is complete and only remains to be stored. */
   ending = false;
-  /** Where it stands among the purges, and the tags of what came, once they are known. */
+  /** Records which purges were applied before the request. */
   ticket: FetchTicket;
+  /** Surrogate keys of the response, once its head has arrived. */
   tags: readonly string[] | undefined;
   /** Delays a copy, so that it takes no more than its share of the bandwidth, until a client waits for it. */
   readonly pace: Pace | undefined;
@@ -60,7 +61,7 @@ export class Fill {
 /** Resolves when `bytes` more may be received. */
 export type Pace = (bytes: number) => Promise<void>;
 
-/** What is to be brought into the store. */
+/** Parameters of a fill. */
 export interface FillRequest {
   readonly resolved: Resolved;
   readonly lines: RequestLines;
@@ -68,27 +69,27 @@ export interface FillRequest {
   readonly headers: Fields;
   readonly hasAuthorization: boolean;
   readonly directives: Directives;
-  /** The stored response that is to be validated. */
+  /** The stored response to revalidate. */
   readonly stored: StoredResponse | undefined;
-  /** Whether a stored response stands in if the origin fails, so that its failure need not be passed on. */
+  /** Whether the stored response may be served if the origin fails. */
   readonly staleIfError: boolean;
   readonly source: ReplicaSource;
   readonly askPeers: boolean;
   /** Set for copies, for which no client waits. */
   readonly pace?: Pace;
-  /** Not to be shared with other requests. */
+  /** True if no other request may share this response, for example because the client sent `Authorization`. */
   readonly uncollapsed: boolean;
   readonly ticket?: FetchTicket;
   readonly interim?: NonNullable<OriginRequest['interim']>;
 }
 
-/** What came of it. */
+/** The result of a fill. */
 export type Outcome =
-  /** It is in the store, or arriving from a peer, or the origin has confirmed the stored response. */
+  /** The response comes from a peer, or the stored response was revalidated. */
   | (ArrivingReplica & { readonly kind: 'stored'; readonly how: 'peer' | 'revalidated' })
-  /** It is on its way into the store and can be read at once. */
+  /** The response is arriving from the origin and can be read while it is stored. */
   | Streaming
-  /** It cannot be stored; whoever began the fill may pass it on, the others ask for themselves. */
+  /** The response cannot be stored. The leader may proxy it; collapsed requests must fetch their own. */
   | {
       readonly kind: 'uncacheable';
       readonly response: OriginResponse;
@@ -96,18 +97,18 @@ export type Outcome =
     }
   | { readonly kind: 'failed'; readonly error: PresageError };
 
-/** Its age and lifetime say how long it may answer requests beside the one that brought it. */
+/** An origin response that is still arriving. Collapsed requests can use it while it is fresh. */
 export interface Streaming extends Aged {
   readonly kind: 'streaming';
   readonly status: number;
-  /** As the origin sent them, for the client that began the fill. */
+  /** Headers as the origin sent them, for the leader. */
   readonly received: Fields;
-  /** As they are stored, for all others. */
+  /** Headers as they are stored, for collapsed requests. */
   readonly headers: Fields;
   readonly names: readonly string[];
   readonly variant: string;
   readonly body: StreamingBody;
   readonly length: number | undefined;
-  /** The replica, or nothing if it could not be stored. Never rejects. */
+  /** The replica, or `undefined` if it could not be stored. Never rejects. */
   readonly stored: Promise<Replica | undefined>;
 }

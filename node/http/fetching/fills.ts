@@ -5,33 +5,33 @@ import { type ArrivingReplica, arrived, type FetchTicket, type Replica } from '.
 import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Resolved } from '../cache/request.ts';
-import { bodiless } from '../cache/response.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import { ageValue } from '../caching/freshness.ts';
 import { type NotStored, storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { freshenedFields, revalidationFields } from '../caching/validators.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
+import { bodiless } from '../connections/messages.ts';
 import { ContentWriter } from './content-writer.ts';
 import { Fill, type FillRequest, type Outcome, type Pace, type Streaming } from './fill.ts';
 import { StreamingBody } from './streaming-body.ts';
 
-/** Resources whose Vary, or whose unfitness for the store, is remembered. */
+/** Maximum number of resources whose Vary names or hit-for-miss state are remembered. */
 const REMEMBERED_MAX = 16_384;
-/** How long requests for a resource that could not be stored do not wait for each other, real ms. */
+/** How long requests for an uncacheable resource skip request collapsing, real ms (hit-for-miss in Varnish). */
 const HIT_FOR_MISS_MS = 60_000;
-/** Variants kept of one resource; the one used longest ago goes when one more comes, so that no client can fill memory with them. */
+/** Maximum number of variants per resource, since clients can create them. The least recently used one is evicted. */
 const VARIANTS_MAX = 32;
-/** Longest description of a variant, characters; clients choose what stands in it. */
+/** Maximum length of a variant key, characters. Clients control its content. */
 const VARIANT_LENGTH_MAX = 1024;
-/** How often an answer that a purge has overtaken is asked for again; purges without pause must not hold clients up. */
+/** Maximum number of retries after a purge during a fetch, so that continuous purges cannot stall clients. */
 const REPEATS_MAX = 2;
-/** How long a request waits for other PoPs before the origin is asked, real ms. */
+/** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */
 const PEERS_TIMEOUT_MS = 10_000;
-/** Failures of an origin after which a stale response may stand in (RFC 5861 §4). */
+/** Origin statuses that count as errors for stale-if-error (RFC 5861 §4). */
 const FAILURES = new Set([500, 502, 503, 504]);
 
-/** All fills under way, one for each resource and variant. */
+/** The fills in progress. Collapses requests for the same resource and variant. */
 export class Fills {
   readonly #context: EdgeContext;
   readonly #running = new Map<string, Fill>();
@@ -44,23 +44,23 @@ export class Fills {
     this.#context = context;
   }
 
-  /** Whether the last answer for this resource said that it varies by fields of the request. */
+  /** Whether the last storable response for this resource had a Vary header. */
   varies(key16: Key16): boolean {
     return (this.#varyNames.get(key16)?.length ?? 0) > 0;
   }
 
-  /** Whether the last answer for this resource could not be stored. */
+  /** Whether requests for this resource skip collapsing, because a recent response could not be shared. */
   hitForMiss(key16: Key16): boolean {
     return (this.#hitForMiss.get(key16) ?? 0) > this.#context.deps.clock.monotonic();
   }
 
-  /** Joins the fill that is under way, or begins one. */
+  /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
   join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean } {
     const { key16 } = request.resolved;
     const name = nameOf(key16, variantOf(this.#varyNames.get(key16) ?? [], request.lines));
     const running = request.uncollapsed ? undefined : this.#running.get(name);
     if (running) {
-      // Who asks after a purge was acknowledged must not be given what was asked for before it.
+      // A request that arrives after a purge must not share a response that was requested before it.
       if (!this.#context.deps.index.purgedSince(running.ticket, running.tags)) {
         if (!request.pace) running.hurry();
         return { fill: running, leader: false };
@@ -74,7 +74,7 @@ export class Fills {
     return { fill, leader: true };
   }
 
-  /** Has an answer stored that the origin gave to another request than a fill's, unless a change overtakes it. */
+  /** Stores a response that was fetched outside a fill, unless the resource is invalidated in the meantime. */
   storeFetched(request: FillRequest, fetched: Fetched): void {
     this.#begin(request.resolved.key16, fetched.ticket, async (fill) => {
       const outcome = this.#evaluate(fill, request, fetched);
@@ -83,7 +83,7 @@ export class Fills {
     });
   }
 
-  /** Answers that are under way for a resource are older than a change of it: they serve who waits, and end there. */
+  /** Marks the fills of a changed resource as outdated. They still serve their waiting clients, but store nothing. */
   invalidate(key16: Key16): void {
     for (const fill of this.#all) {
       if (fill.key16 !== key16) continue;
@@ -92,13 +92,13 @@ export class Fills {
     }
   }
 
-  /** The fill of a resource whose answer is complete and on its way to the disk, if there is one. */
+  /** Returns a fill of this resource whose complete response is being written to disk, if any. */
   ending(key16: Key16): Fill | undefined {
     for (const fill of this.#all) if (fill.ending && fill.key16 === key16) return fill;
     return undefined;
   }
 
-  /** Waits for the answers that are complete and on their way to the disk: a restart finds what was served before it. */
+  /** Waits until all complete responses are written to disk, so that they survive a restart. */
   async stored(): Promise<void> {
     await Promise.allSettled([...this.#all].filter(({ ending }) => ending).map(({ done }) => done));
   }
@@ -108,7 +108,7 @@ export class Fills {
     this.#running.set(name, fill);
   }
 
-  /** Lets nobody join a fill any more. */
+  /** Prevents further requests from joining a fill. */
   withdraw(fill: Fill): void {
     for (const name of fill.names) if (this.#running.get(name) === fill) this.#running.delete(name);
     fill.names.clear();
@@ -132,7 +132,7 @@ export class Fills {
     const { index } = this.#context.deps;
     if (request.askPeers) {
       const found = await this.#askPeers(fill, request);
-      // The origin can only confirm what is stored.
+      // A stale replica must be stored before it can be revalidated.
       const isFresh = found && this.#context.stored(found.replica).fresh(this.#context.deps.demand.now());
       const stored = isFresh ? undefined : await found?.stored;
       if (found && isFresh) return { ...found, kind: 'stored', how: 'peer' };
@@ -151,9 +151,9 @@ export class Fills {
             ? undefined
             : await index.refresh(ticket, stored.replica, headers, requestedAt, receivedAt);
         if (replica) return { ...arrived(replica), kind: 'stored', how: 'revalidated' };
-        // A purge has overtaken the validation, or the fields have grown too large: the whole is fetched.
+        // The resource was invalidated during revalidation, or the headers grew too large. Fetch it unconditionally.
       } else if (repeated < REPEATS_MAX && index.purgedSince(ticket, surrogateKeysOf(response.headers))) {
-        // A purge has overtaken the request, and nobody has been given a byte of the answer: it is asked for again.
+        // The response was requested before a purge. No client has received any of it, so it can be fetched again.
         response.body.destroy();
         repeated++;
       } else return this.#evaluate(fill, request, fetched);
@@ -172,7 +172,10 @@ export class Fills {
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();
     const response = await origin.fetch({
-      ...{ site, method: 'GET', path, host },
+      site,
+      method: 'GET',
+      path,
+      host,
       headers: stored ? [...headers, ...revalidationFields(stored.headers)] : headers,
       ...(interim && { interim }),
     });
@@ -191,7 +194,9 @@ export class Fills {
     const { key16 } = request.resolved;
     if (request.staleIfError && FAILURES.has(status)) {
       response.body.destroy();
-      const error = new PresageError('ORIGIN_UNREACHABLE', `The origin answered ${status}`, { status });
+      const error = new PresageError('ORIGIN_UNREACHABLE', `the origin responded with status ${status}`, {
+        status,
+      });
       return { kind: 'failed', error };
     }
     const uncacheable = (why: NotStored | 'size' | 'framing'): Outcome => ({
@@ -203,7 +208,7 @@ export class Fills {
     const framed = response.framed || bodiless(status);
     if (!verdict.store || !framed || length > options.maxObjectBytes) {
       const why = !verdict.store ? verdict.why : framed ? 'size' : 'framing';
-      // What only this client's own fields forbade says nothing of the resource: nobody may part others by asking oddly.
+      // A client must not be able to disable collapsing for other clients with its own request headers.
       const clientMade = why === 'authorization' || request.directives.has('no-store');
       if (status < 500 && !clientMade) this.#skipCollapsing(key16);
       return uncacheable(why);
@@ -217,7 +222,7 @@ export class Fills {
     const variant = variantOf(names, request.lines);
     if (variant.length > VARIANT_LENGTH_MAX) return uncacheable('vary');
     if (verdict.lifetime === 0) {
-      // Each request has to be validated on its own: nobody is served by waiting for another's answer.
+      // Each request needs its own revalidation, so collapsing would only delay it.
       this.#skipCollapsing(key16);
       this.withdraw(fill);
     } else {
@@ -245,7 +250,7 @@ export class Fills {
       ...metadata,
       kind: 'streaming',
       bornAt: fetched.receivedAt - ageValue(metadata.headers) * 1000,
-      // Nothing lets it be used stale before it is stored.
+      // A response cannot be served stale before it is stored.
       limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
       status,
       received: headers,
@@ -255,7 +260,7 @@ export class Fills {
     };
   }
 
-  /** Reads the origin to the end, for the clients and for the store at once. */
+  /** Streams the body from the origin to both the clients and the store. */
   async #pump(
     fill: Fill,
     { resolved, source }: FillRequest,
@@ -278,7 +283,8 @@ export class Fills {
         if (fill.pace) await fill.pace(chunk.length);
         body.push(chunk);
         if (writer) await writer.write(chunk).catch(stopStoring);
-        if (!writer && !(await body.room())) throw new PresageError('CANCELLED', 'Nobody reads any more');
+        if (!writer && !(await body.room()))
+          throw new PresageError('CANCELLED', 'no client is reading the body');
       }
     } catch (error) {
       await writer?.abort().catch(() => undefined);
@@ -301,10 +307,10 @@ export class Fills {
         ...{ ...content, variant, status, headers, requestedAt, receivedAt, source },
         tags: surrogateKeysOf(headers),
       });
-      // It may stand for other URLs at once, before it is asked for by its own.
+      // Index its No-Vary-Search rule now, so that equivalent URLs hit immediately.
       if (stored) this.#context.stored(stored, resolved.site.private);
       await this.#limitVariants(resolved.key16);
-      // Some reader needed the stored bytes; nobody else is to have them.
+      // The invalidated response was stored only for readers that had fallen behind the memory window.
       if (fill.invalidated && stored) await index.drop(stored.key16, stored.variant);
       return fill.invalidated ? undefined : stored;
     } catch (error) {
@@ -334,7 +340,9 @@ export class Fills {
     });
     try {
       return await peers.fill(resolved, {
-        ...{ source, awaited, signal: controller.signal },
+        source,
+        awaited,
+        signal: controller.signal,
         ...(pace && { pace }),
       });
     } catch (error) {
@@ -349,7 +357,7 @@ export class Fills {
   #notStored({ key16 }: Resolved, error: unknown): void {
     const failure = coded(error, 'STORE_IO');
     this.#context.deps.metrics.count('edge_not_stored_total', { code: failure.code });
-    this.#context.deps.log.warn('A response could not be stored', {
+    this.#context.deps.log.warn('response could not be stored', {
       key16,
       code: failure.code,
       reason: failure.message,

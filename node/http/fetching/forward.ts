@@ -10,8 +10,8 @@ import { hasUnkeyedCoding } from '../caching/vary.ts';
 import { forward } from './pass.ts';
 
 /**
- * Sends a request on as it is; what comes back of a range is kept for others, unless it may not be, and what comes back
- * of a HEAD tells of the response that is held.
+ * Proxies a GET or HEAD with its conditions and range. With `keep`, caches a storable partial response. A response to
+ * HEAD updates the stored response `held`.
  */
 export async function forwardRange(
   context: EdgeContext,
@@ -49,8 +49,8 @@ export async function forwardRange(
 }
 
 /**
- * What a 200 to HEAD says of the stored response that a GET would have got (RFC 9111 §4.3.5): renewed as by a 304 if
- * validators and length are the same, forgotten if one differs. Without a validator it says too little to do either.
+ * Updates a stored response from a 200 to HEAD (RFC 9111 §4.3.5). Freshens it if validators and length match, and drops
+ * it if any differs. Does nothing if the 200 has no validator.
  */
 async function freshenByHead(
   { deps, options }: EdgeContext,

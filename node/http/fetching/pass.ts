@@ -1,18 +1,18 @@
-import type { ServerResponse } from 'node:http';
-import type { ServerHttp2Stream } from 'node:http2';
 import { PassThrough } from 'node:stream';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { coded } from '../../../protocol/errors.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Exchange, ResolvedRequest } from '../cache/request.ts';
-import { addTrailers, bodiless, drained, type Sent } from '../cache/response.ts';
-import { endToEnd, type Fields } from '../caching/fields.ts';
+import { addTrailers, drained, type Sent } from '../cache/response.ts';
+import { endToEnd, type Fields, groupByName } from '../caching/fields.ts';
 import { markPrivate } from '../caching/policy.ts';
 import { canonicalEncodings } from '../caching/vary.ts';
+import { bodiless, type HttpResponse } from '../connections/messages.ts';
 import type { OriginResponse } from '../connections/origin.ts';
 
 /**
- * Client headers that can change the response but are not part of the cache key. Dropping them prevents cache poisoning.
+ * Client headers that can change the response but are not part of the cache key. Dropping them prevents cache
+ * poisoning.
  */
 const UNKEYED = [
   'forwarded',
@@ -70,8 +70,8 @@ const CONDITIONAL = new Set([
 ]);
 
 /**
- * Fields of a request as the origin gets them. With `whole` conditions and ranges are left out, so that the answer is
- * the whole resource and can be stored, and Accept-Encoding is cut down to what tells variants apart.
+ * Returns the headers for an origin request. `whole` requests a complete, storable response: it omits conditions and
+ * ranges, and normalizes Accept-Encoding.
  */
 export function forwarded(
   { via }: EdgeContext,
@@ -83,7 +83,7 @@ export function forwarded(
   for (const field of endToEnd(request.raw)) {
     const name = field[0];
     if (name === 'cookie') {
-      // HTTP/2 may split it (RFC 9113 §8.2.3).
+      // HTTP/2 may split Cookie into several lines (RFC 9113 §8.2.3).
       cookies = cookies === undefined ? field[1] : `${cookies}; ${field[1]}`;
       continue;
     }
@@ -100,7 +100,7 @@ export function forwarded(
   return fields;
 }
 
-/** Fields of an answer that goes straight through, as `[name, value, …]`. */
+/** Returns the headers of a proxied response as `[name, value, …]`, with this PoP added to Via and Cache-Status. */
 export function proxiedHead(
   context: EdgeContext,
   site: Site,
@@ -119,12 +119,12 @@ export function proxiedHead(
   return head;
 }
 
-/** What was passed on; `whole` if that was the body to its end. */
+/** The result of proxying a response. `whole` is true if a body was sent completely. */
 interface Proxied extends Sent {
   readonly whole: boolean;
 }
 
-/** Passes an answer of the origin on as it comes, holding the origin back when the client is slow. */
+/** Streams an origin response to the client, with backpressure. */
 export async function pass(
   context: EdgeContext,
   { request, response, resolved }: Exchange,
@@ -166,8 +166,8 @@ export async function pass(
 }
 
 /**
- * Sends a request to the origin as it is, its body included, and passes the answer on. `before` hears the head of the
- * answer before the client does, `tap` each piece of its body.
+ * Proxies a request, including its body, to the origin. `before` runs before the client receives the response head.
+ * `tap` receives each piece of the response body.
  */
 export async function forward(
   context: EdgeContext,
@@ -195,8 +195,8 @@ export async function forward(
       host,
       headers,
       signal: gone.signal,
-      // Not the message itself: undici destroys its body when it is done, and with it the client's connection.
-      ...(hasBody && { body: message.pipe(new PassThrough()) }),
+      // undici destroys the body stream when it finishes. Passing the message itself would close the client connection.
+      ...(hasBody && message.pipe && { body: message.pipe(new PassThrough()) }),
     });
     await before(upstream);
     const sent = await pass(context, exchange, upstream, cacheStatus, tap);
@@ -206,24 +206,20 @@ export async function forward(
   }
 }
 
-/** Whether a request without Content-Length has a body: over HTTP/1.1 a coding says so, over HTTP/2 the open stream. */
-function unsizedBody({ message, request }: Exchange): boolean {
-  const { stream } = message as typeof message & { stream?: ServerHttp2Stream };
+/** Whether a request without Content-Length has a body: Transfer-Encoding in HTTP/1.1, an open stream in HTTP/2. */
+function unsizedBody({ message: { stream }, request }: Exchange): boolean {
   return stream ? !stream.endAfterHeaders : request.lines('transfer-encoding').length > 0;
 }
 
-/** Passes on 102 and 103; other interim responses say nothing to a client of ours. */
-export function passInterim(response: ServerResponse, status: number, headers: Fields): void {
+/** Forwards the interim responses 102 and 103, and drops all others. */
+export function passInterim(response: HttpResponse, status: number, headers: Fields): void {
   try {
     if (status === 102) response.writeProcessing();
     else if (status === 103) {
-      const hints: Record<string, string | string[]> = {};
-      for (const [name, value] of headers)
-        hints[name] = hints[name] === undefined ? value : [hints[name], value].flat();
-      const { link } = hints;
-      if (link !== undefined) response.writeEarlyHints({ ...hints, link });
+      const hints = groupByName(headers);
+      if (hints.link !== undefined) response.writeEarlyHints(hints);
     }
   } catch {
-    // Hints that Node does not take are only hints.
+    // Hints are optional, so those that Node rejects must not fail the request.
   }
 }

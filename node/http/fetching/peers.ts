@@ -12,7 +12,7 @@ export interface PeerFillDeps {
   readonly puller: Puller;
   readonly peers: Peers;
   readonly replicas: ReplicaStore;
-  /** This PoP's own name. */
+  /** This PoP's name. */
   readonly name: string;
   readonly clock: Clock;
   /** Whether purges are reconciled with the peers. */
@@ -20,26 +20,26 @@ export interface PeerFillDeps {
   nameOf(pop: PopId): string | undefined;
 }
 
-/** How long a resource that the home PoP could not store is fetched past it, real ms. */
+/** How long requests bypass the home PoP after it could not provide a resource, real ms. */
 const PASS_MS = 60_000;
 const PASSED_MAX = 10_000;
 
 /**
- * Where a miss at the edge goes before the origin: to a PoP that holds the resource, else to its home PoP, which
- * fetches for the whole cluster, so that the origin is asked once.
+ * Fills a miss from a PoP that stores the resource, or else from its home PoP. The home PoP acts as an origin shield:
+ * it fetches once for the whole cluster.
  */
 export function peerFill(deps: PeerFillDeps): PeerFill {
   const { puller, peers, replicas, name, nameOf } = deps;
   /**
-   * Resources of which the home PoP brought nothing, until this monotonic time, ms: asking it again would cost two
-   * origin requests, not one.
+   * Resources that bypass the home PoP until this monotonic time, ms. Another attempt would cost two origin requests
+   * instead of one.
    */
   const passed = new BoundedMap<Key16, number>(PASSED_MAX);
   return {
     async fill({ key, key16, site }, options) {
       const connected = peers.connected();
       if (connected.length === 0 || !siteAllows(site, name)) return undefined;
-      // What a peer holds may have been purged here before the restart, or while this PoP was cut off.
+      // Until purges are reconciled after a restart or partition, a peer could offer a purged response.
       if (site.cutOff === 'revalidate' && !deps.reconciled()) return undefined;
       const holders = replicas.holders(key16, connected);
       if (holders.length > 0) {

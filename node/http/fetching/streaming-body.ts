@@ -3,14 +3,14 @@ import type { BlobHash } from '../../../protocol/ids.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
 import type { Fields } from '../caching/fields.ts';
 
-/** Bytes of a growing body that stay in memory; a reader that falls behind them goes on from the store. */
+/** Size of the most recent part of a streaming body that stays in memory, bytes. */
 export const WINDOW_BYTES = 1024 * 1024;
 
 /**
- * The body of a response that is on its way into the store, while any number of clients read it. The origin is read
- * at the pace of the store, never at that of the slowest client: a client that falls behind the window waits until
- * the content is stored and goes on from there. If nothing is stored (any more), the origin is held back until all
- * readers have come within the window.
+ * A response body that any number of clients can read while it is being stored.
+ *
+ * Slow clients do not delay the origin: a reader that falls behind the memory window waits until the blob is stored and
+ * continues from there. If storing fails, the slowest reader applies backpressure to the origin.
  */
 export class StreamingBody {
   readonly #blobs: Pick<Blobs, 'read'>;
@@ -21,24 +21,20 @@ export class StreamingBody {
   #state: 'open' | 'done' | 'failed' = 'open';
   #failure: PresageError | undefined;
   #storing = true;
-  /** Whether anybody has begun to read. */
+  /** Whether any reader has started. */
   #attached = false;
   /** Trailer fields that came after the last byte; they are not stored (RFC 9110 §6.5.1). */
   trailers: Fields = [];
   #waiting: (() => void)[] = [];
   #draining: (() => void)[] = [];
   readonly #readers = new Set<{ at: number }>();
-  readonly #stored: Promise<BlobHash | undefined>;
-  #settleStored: (hash: BlobHash | undefined) => void = () => undefined;
+  readonly #stored = Promise.withResolvers<BlobHash | undefined>();
 
   constructor(blobs: Pick<Blobs, 'read'>) {
     this.#blobs = blobs;
-    this.#stored = new Promise((resolve) => {
-      this.#settleStored = resolve;
-    });
   }
 
-  /** Bytes so far. */
+  /** Number of bytes received so far. */
   get length(): number {
     return this.#end;
   }
@@ -60,8 +56,8 @@ export class StreamingBody {
   }
 
   /**
-   * Resolves when more may be pushed: at once while the store keeps what the window drops, else when the slowest
-   * reader has come near. `false` if nothing is stored and nobody reads: then the rest is of no use.
+   * Resolves when more bytes may be pushed: immediately while the body is being stored, otherwise when the slowest
+   * reader is within the window. Returns false if neither the store nor a reader needs the rest.
    */
   async room(): Promise<boolean> {
     while (!this.#storing && this.#state === 'open') {
@@ -70,21 +66,21 @@ export class StreamingBody {
       for (const reader of this.#readers) slowest = Math.min(slowest, reader.at);
       this.#trim(slowest);
       if (this.#end - slowest < WINDOW_BYTES) return true;
-      // Who began the fill reads long before the window is full, or not at all.
+      // The leader starts reading long before the window is full, so no reader will come.
       if (!this.#attached) return false;
       await new Promise<void>((resolve) => this.#draining.push(resolve));
     }
     return true;
   }
 
-  /** All bytes are there. */
+  /** Marks the body as complete. */
   end(trailers: Fields = []): void {
     this.trailers = trailers;
     this.#state = 'done';
     this.#wake();
   }
 
-  /** The rest will not come. */
+  /** Aborts the body. Readers throw `error`. */
   fail(error: PresageError): void {
     this.#failure = error;
     this.#state = 'failed';
@@ -92,13 +88,15 @@ export class StreamingBody {
     this.#wake();
   }
 
-  /** The content is in the store, or (`undefined`) will not be: then readers live on what is in memory. */
+  /** Reports the hash of the stored blob. `undefined` means that storing failed and readers depend on the window. */
   stored(hash: BlobHash | undefined): void {
     if (hash === undefined) this.#storing = false;
-    this.#settleStored(hash);
+    this.#stored.resolve(hash);
   }
 
-  /** Bytes `start` … `end` (exclusive) as they come. Fails as the origin failed, or with `CONTENT_MISSING`. */
+  /**
+   * Yields the bytes from `start` to `end` (exclusive) as they arrive. Throws the origin's error or `CONTENT_MISSING`.
+   */
   async *read(start = 0, end = Number.POSITIVE_INFINITY): AsyncGenerator<Uint8Array> {
     const reader = { at: start };
     this.#attached = true;
@@ -106,9 +104,9 @@ export class StreamingBody {
     try {
       while (reader.at < end) {
         if (reader.at < this.#from) {
-          const hash = await this.#stored;
+          const hash = await this.#stored.promise;
           if (hash === undefined)
-            throw this.#failure ?? new PresageError('CONTENT_MISSING', 'The start of the body was not kept');
+            throw this.#failure ?? new PresageError('CONTENT_MISSING', 'the start of the body was not kept');
           yield* this.#blobs.read(hash, reader.at, end);
           return;
         }
@@ -142,8 +140,9 @@ export class StreamingBody {
 
   #trim(to: number): void {
     let dropped = 0;
-    while (dropped < this.#pieces.length && this.#from + this.#pieces[dropped]!.length <= to) {
-      this.#from += this.#pieces[dropped]!.length;
+    for (const { length } of this.#pieces) {
+      if (this.#from + length > to) break;
+      this.#from += length;
       dropped++;
     }
     if (dropped > 0) this.#pieces = this.#pieces.slice(dropped);

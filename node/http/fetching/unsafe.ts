@@ -13,14 +13,14 @@ import { hasUnkeyedCoding } from '../caching/vary.ts';
 import type { Fills } from './fills.ts';
 import { forward } from './pass.ts';
 
-/** Methods that change nothing (RFC 9110 §9.2.1), beside GET and HEAD. */
+/** Safe methods (RFC 9110 §9.2.1) other than GET and HEAD. */
 const SAFE = new Set(['OPTIONS', 'PROPFIND', 'REPORT', 'SEARCH']);
-/** Bytes of a response to POST that may wait for the disk; beyond it the response is not stored. */
+/** Maximum write backlog of a POST response, bytes. Beyond it, the response is not stored. */
 const WAITING_MAX = 4 * 1024 * 1024;
 
 /**
- * Sends any other method to the origin, and after a success forgets what is stored of the resource and of those that
- * Location and Content-Location name on the same host (RFC 9111 §4.4). Such requests are never repeated.
+ * Proxies a request with a method other than GET or HEAD, without retries. A successful unsafe request invalidates its
+ * target, and the URLs on the same host in Location and Content-Location (RFC 9111 §4.4).
  */
 export async function forwardUnsafe(
   context: EdgeContext,
@@ -66,9 +66,9 @@ export async function forwardUnsafe(
 }
 
 /**
- * Has the response to a POST stored for GET requests to come, if that is what they would get: it names the POST's own
- * target as Content-Location, which the caller checks, and states its freshness (RFC 9110 §9.3.3). A POST is never
- * answered from the store. Returns where to copy the body, or `undefined` if the response may not be stored.
+ * Stores a POST response with explicit freshness for later GET requests (RFC 9110 §9.3.3). The caller must check that
+ * Content-Location equals the request target. Returns the stream to copy the body into, or `undefined` if the response
+ * may not be stored.
  */
 function storePostResponse(
   fills: Fills,
@@ -92,7 +92,7 @@ function storePostResponse(
   return body;
 }
 
-/** Forgets every variant of the resource and of its relations on the same host, before the answer goes out. */
+/** Drops all variants of the resource, of equivalent URLs, and of same-host Location and Content-Location URLs. */
 async function invalidate(
   context: EdgeContext,
   lookup: Lookup,

@@ -28,7 +28,7 @@ afterEach(async () => {
   await origin.close();
 });
 
-/** One request on a connection of its own; what the certificate is named and what the answer says. */
+/** Sends one request on a new connection. Returns the certificate's common name and the response body. */
 function get(headers: Record<string, string> = {}, maxVersion: 'TLSv1.1' | 'TLSv1.3' = 'TLSv1.3') {
   return new Promise<{ subject: string; body: string }>((resolve, reject) => {
     const options = { host: '127.0.0.1', port: door.port, path: '/a', agent: false, headers };
@@ -46,20 +46,20 @@ function get(headers: Record<string, string> = {}, maxVersion: 'TLSv1.1' | 'TLSv
   });
 }
 
-describe('the edge over TLS', () => {
-  it('serves, names the scheme to the origin, and takes 443 for no port', async () => {
+describe('TLS listener', () => {
+  it('reports the scheme to the origin and treats 443 as the default port', async () => {
     expect(await get({ host: 'www.example:443' })).toEqual({ subject: 'one.example', body: 'https' });
     expect(await get({ host: 'www.example' })).toEqual({ subject: 'one.example', body: 'https' });
     expect(origin.seen).toHaveLength(1);
     expect(origin.seen[0]?.headers.host).toBe('www.example');
   });
 
-  it('takes a renewed certificate without a restart', async () => {
+  it('uses a renewed certificate without a restart', async () => {
     door.renew(TWO);
     expect((await get()).subject).toBe('two.example');
   });
 
-  it('shows each site’s own certificate, by the name that the client asks for', async () => {
+  it('selects the certificate by SNI', async () => {
     door.renew({ ...ONE, others: [TWO] });
     expect((await get({ host: 'two.example' })).subject).toBe('two.example');
     expect((await get({ host: 'one.example' })).subject).toBe('one.example');
@@ -68,14 +68,14 @@ describe('the edge over TLS', () => {
     expect((await get({ host: 'one.example' })).subject).toBe('two.example');
   });
 
-  it('refuses old versions, and plain text, and goes on', async () => {
+  it('keeps serving after it rejects TLS 1.1 and plain text', async () => {
     await expect(get({}, 'TLSv1.1')).rejects.toThrow();
     expect(await rawExchange(door.port, 'GET / HTTP/1.1\r\nhost: a\r\n\r\n', 200)).not.toContain('200 OK');
     expect((await get()).body).toBe('https');
   });
 });
 
-describe('A TLS listener under pressure', () => {
+describe('TLS connection limits', () => {
   let limited: EdgeUnderTest;
   let port: number;
   const start = async (options: Partial<EdgeOptions>) => {
@@ -96,34 +96,31 @@ describe('A TLS listener under pressure', () => {
     clearInterval(byByte);
   });
 
-  it.each(['http/1.1', 'h2'])(
-    'replaces an idle %s connection, but none that serves a request',
-    async (protocol) => {
-      // An eighth of these is one connection.
-      await start({ maxConnections: 8 });
-      const open = () =>
-        connectTls({ host: '127.0.0.1', port, ALPNProtocols: [protocol], rejectUnauthorized: false });
-      const answer = Promise.withResolvers<void>();
-      origin.handler = async (_message, response) => {
-        await answer.promise;
-        response.writeHead(200, { 'cache-control': 'no-store' }).end('late');
-      };
-      const idle = open();
-      const replaced = closed(idle);
-      await once(idle, 'secureConnect');
-      const dispatcher = new Agent({ allowH2: protocol === 'h2', connect: { rejectUnauthorized: false } });
-      const busy = request(`https://127.0.0.1:${port}/a`, { dispatcher });
-      await replaced;
-      await expect.poll(() => origin.seen.length).toBe(1);
-      await closed(open());
-      answer.resolve();
-      expect(await (await busy).body.text()).toBe('late');
-      await dispatcher.close();
-    },
-  );
+  it.each(['http/1.1', 'h2'])('replaces an idle %s connection, but not a busy one', async (protocol) => {
+    // Each client gets an eighth, which is one connection.
+    await start({ maxConnections: 8 });
+    const open = () =>
+      connectTls({ host: '127.0.0.1', port, ALPNProtocols: [protocol], rejectUnauthorized: false });
+    const answer = Promise.withResolvers<void>();
+    origin.handler = async (_message, response) => {
+      await answer.promise;
+      response.writeHead(200, { 'cache-control': 'no-store' }).end('late');
+    };
+    const idle = open();
+    const replaced = closed(idle);
+    await once(idle, 'secureConnect');
+    const dispatcher = new Agent({ allowH2: protocol === 'h2', connect: { rejectUnauthorized: false } });
+    const busy = request(`https://127.0.0.1:${port}/a`, { dispatcher });
+    await replaced;
+    await expect.poll(() => origin.seen.length).toBe(1);
+    await closed(open());
+    answer.resolve();
+    expect(await (await busy).body.text()).toBe('late');
+    await dispatcher.close();
+  });
 });
 
-describe('the edge over HTTP/2', () => {
+describe('HTTP/2', () => {
   interface Answer {
     readonly status: number;
     readonly fields: Record<string, unknown>;
@@ -159,7 +156,7 @@ describe('the edge over HTTP/2', () => {
   });
   afterEach(() => session.destroy());
 
-  it('serves misses, hits, ranges, conditions and many streams at once', async () => {
+  it('serves misses, hits, ranges and conditional requests on concurrent streams', async () => {
     const body = Buffer.alloc(400_000, 'content ');
     origin.handler = async (message, response) => {
       await new Promise((resolve) => setTimeout(resolve, 30));
@@ -186,11 +183,11 @@ describe('the edge over HTTP/2', () => {
     expect(origin.seen).toHaveLength(6);
   });
 
-  it('counts every hit from memory, and serves none that was purged', async () => {
+  it('counts every memory hit and serves none after a purge', async () => {
     let version = 'a';
     origin.handler = (message, response) => {
       const fields = { 'cache-control': 'max-age=60', etag: `"${version}"`, 'x-two': ['1', '2'] };
-      // An origin may say twice what HTTP/2 servers of Node say but once.
+      // Origins may repeat headers that Node's HTTP/2 server allows only once by default.
       const odd: Record<string, string[]> =
         message.url === '/odd'
           ? { 'last-modified': ['x', 'y'], age: ['0', '0'], te: ['gzip'], 'http2-settings': ['x'] }
@@ -221,7 +218,17 @@ describe('the edge over HTTP/2', () => {
     }
   });
 
-  it('joins split cookies, sends bodies on, and refuses what contradicts itself', async () => {
+  it('sends a header named like a member of Object.prototype unchanged on a memory hit', async () => {
+    origin.handler = (_message, response) =>
+      void response.writeHead(200, ['cache-control', 'max-age=60', 'constructor', 'c']).end('ok');
+    await get2('/a');
+    await expect.poll(() => under.index.replicas.size).toBe(1);
+    const { fields } = await get2('/a');
+    expect(fields['cache-status']).toContain('hit');
+    expect(fields.constructor).toBe('c');
+  });
+
+  it('joins split cookies, forwards bodies and rejects invalid requests', async () => {
     origin.handler = (message, response, seen) =>
       void response
         .writeHead(200, { 'cache-control': 'no-store' })
@@ -238,7 +245,7 @@ describe('the edge over HTTP/2', () => {
     expect((await get2('/a')).status).toBe(200);
   });
 
-  it('lets a client leave in the middle, and cuts the stream when the origin breaks off', async () => {
+  it('survives a cancelled stream and aborts a stream when the origin disconnects', async () => {
     origin.handler = async (_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 3_000_000 });
       response.write(Buffer.alloc(100_000));
@@ -257,7 +264,7 @@ describe('the edge over HTTP/2', () => {
     expect((await get2('/c')).body.toString()).toBe('ok');
   });
 
-  it('refuses headers beyond the limit and goes on', async () => {
+  it('keeps the session open after it rejects oversized headers', async () => {
     expect((await get2('/a', { 'x-a': 'a'.repeat(40_000) })).status).toBe(431);
     expect(origin.seen).toHaveLength(0);
     expect((await get2('/a')).status).toBe(200);

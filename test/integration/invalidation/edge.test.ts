@@ -31,7 +31,7 @@ async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>):
       ...{ private: false, shield: 'off', cutOff: 'serve-stale' },
     };
     const edge = new Edge(
-      { name: 'pop-1', maxObjectBytes: 1_000_000 },
+      { name: 'pop-1', maxObjectBytes: 1_000_000, staleIfErrorSeconds: 3600 },
       {
         ...{ index: pop.replicas, blobs: pop.blobs, origin, demand, clock: realClock, log: quiet, metrics },
         site: () => site,

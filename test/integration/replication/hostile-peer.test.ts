@@ -88,7 +88,7 @@ beforeAll(async () => {
       ...{ name: 'victim', maxObjectBytes: 1_000_000 },
     });
     const edge = new Edge(
-      { name: 'victim', maxObjectBytes: 1_000_000 },
+      { name: 'victim', maxObjectBytes: 1_000_000, staleIfErrorSeconds: 3600 },
       {
         ...{ ...shared, index: pop.replicas, origin, site: () => site, observe: () => undefined },
         fill: peerFill({

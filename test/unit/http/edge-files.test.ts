@@ -40,8 +40,8 @@ describe('the certificates of the edge', () => {
   });
 
   it.each([
-    ['an empty directory', () => undefined, 'holds no certificate'],
-    ['a key alone', () => writeFileSync(join(directory, 'a.key'), ONE.key), 'no a.pem beside it'],
+    ['an empty directory', () => undefined, 'contains no certificate'],
+    ['a key alone', () => writeFileSync(join(directory, 'a.key'), ONE.key), 'no matching a.pem'],
     ['a key of another', () => put('a', { ...ONE, key: TWO.key }), 'http.tls'],
     ['rubbish', () => put('a', { certificate: 'x', key: 'y' }), 'http.tls'],
   ])('are refused: %s', async (_, prepare, reason) => {

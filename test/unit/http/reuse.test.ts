@@ -6,7 +6,7 @@ import { Directives } from '../../../node/http/caching/directives.ts';
 const useAt = (now: number, lifetimeMs: number, whileRevalidate: number) => {
   const limits = { whileRevalidate, ifError: undefined, forbidden: true };
   const stored = { bornAt: 0, lifetimeMs, limits };
-  return reuseOf({ stored, standing: 'valid' }, { directives: Directives.NONE }, now);
+  return reuseOf({ stored, validity: 'valid' }, { directives: Directives.NONE }, now);
 };
 
 describe('the use of a stored response', () => {

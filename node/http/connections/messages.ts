@@ -1,0 +1,48 @@
+import type { ServerHttp2Stream } from 'node:http2';
+import type { Socket } from 'node:net';
+import type { Readable } from 'node:stream';
+
+/** The members of Node's `IncomingMessage` that are needed to parse a request. */
+export interface RequestHead {
+  readonly method?: string | undefined;
+  readonly url?: string | undefined;
+  readonly rawHeaders: readonly string[];
+  readonly httpVersionMajor: number;
+  readonly socket: Socket | { readonly encrypted: boolean };
+}
+
+/** A request from Node's HTTP/1.1 or HTTP/2 server, or from a `FastConnection`. */
+export interface HttpRequest extends RequestHead {
+  readonly socket: Socket;
+  readonly complete: boolean;
+  readonly readableEnded: boolean;
+  /** Absent on a `FastConnection`, whose requests have no body. */
+  readonly pipe?: Readable['pipe'];
+  /** Set only for HTTP/2. */
+  readonly stream?: ServerHttp2Stream;
+  /** The exact text of the request. A `FastConnection` sets it for short requests with no bytes after them. */
+  readonly text?: string | undefined;
+}
+
+/** The members of Node's `ServerResponse` that the edge uses. */
+export interface HttpResponse {
+  readonly headersSent: boolean;
+  readonly destroyed: boolean;
+  readonly writableFinished: boolean;
+  readonly writableNeedDrain: boolean;
+  /** Whether an HTTP/1.1 connection stays open after this response. */
+  shouldKeepAlive: boolean;
+  writeProcessing(): void;
+  writeEarlyHints(hints: Record<string, string | string[]>): void;
+  writeHead(status: number, fields: string[]): this;
+  write(bytes: Uint8Array): boolean;
+  addTrailers(trailers: Record<string, string | string[]>): void;
+  end(body?: Uint8Array | string): void;
+  destroy(): void;
+  on(event: 'drain' | 'close', listener: () => void): void;
+  once(event: 'drain' | 'close', listener: () => void): void;
+  off(event: 'drain' | 'close', listener: () => void): void;
+}
+
+/** Whether responses with this status never have a body. */
+export const bodiless = (status: number): boolean => status === 204 || status === 304 || status < 200;
