@@ -8,13 +8,13 @@ import { type Handler, type OriginUnderTest, rawExchange, startOrigin } from './
 let origin: OriginUnderTest;
 let under: EdgeUnderTest;
 
-const answer =
+const respondWith =
   (headers: Record<string, string | string[]>, body = 'hello', status = 200): Handler =>
   (_request, response) => {
     response.writeHead(status, { 'content-length': body.length, ...headers });
     response.end(body);
   };
-/** Not `fetch`: that adds Cache-Control of its own to conditional requests. */
+/** Avoids `fetch`, which adds its own Cache-Control to conditional requests. */
 const get = async (
   path: string,
   headers: Record<string, string> = {},
@@ -45,10 +45,10 @@ afterEach(async () => {
   await origin.close();
 });
 
-describe('a fresh response', () => {
+describe('Cache with a fresh response', () => {
   beforeEach(() =>
     begin(
-      answer({
+      respondWith({
         'cache-control': 'max-age=60',
         etag: '"v1"',
         'content-type': 'text/plain',
@@ -59,7 +59,7 @@ describe('a fresh response', () => {
     ),
   );
 
-  it('is fetched once, and then served from the store with Age, Via and Cache-Status', async () => {
+  it('serves the second request from the store with Age, Via and Cache-Status', async () => {
     const first = await get('/a?x=1');
     expect(await first.text()).toBe('hello');
     expect(first.headers.get('cache-status')).toBe('"pop-1"; fwd=uri-miss; fwd-status=200; stored');
@@ -88,7 +88,7 @@ describe('a fresh response', () => {
     expect(under.index.get(keyOf('/a?x=1'))[0]?.tags).toEqual(['k1', 'k2']);
   });
 
-  it('answers HEAD, conditions and ranges from the store', async () => {
+  it('serves HEAD, conditional and range requests from the store', async () => {
     await get('/a');
     await stored('/a');
     const head = await get('/a', {}, 'HEAD');
@@ -121,7 +121,7 @@ describe('a fresh response', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
-  it('is asked for again when the client wants newer, and validated', async () => {
+  it('revalidates when the client sends no-cache', async () => {
     await get('/a');
     await stored('/a');
     origin.handler = (message, response) => {
@@ -139,7 +139,7 @@ describe('a fresh response', () => {
     expect(under.observations.at(-2)?.hit).toBe('revalidated');
   });
 
-  it('is gone after a purge and validated after a soft one', async () => {
+  it('revalidates after a soft purge and refetches after a hard purge', async () => {
     await get('/a');
     await stored('/a');
     under.index.purge(keyOf('/a'), true);
@@ -149,7 +149,7 @@ describe('a fresh response', () => {
     };
     expect(await (await get('/a')).text()).toBe('hello');
     under.index.purge(keyOf('/a'));
-    origin.handler = answer({ 'cache-control': 'max-age=60' }, 'new');
+    origin.handler = respondWith({ 'cache-control': 'max-age=60' }, 'new');
     expect(await (await get('/a')).text()).toBe('new');
     expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([
       undefined,
@@ -158,15 +158,15 @@ describe('a fresh response', () => {
     ]);
   });
 
-  it('is forgotten after an unsafe request that succeeded, with its relations', async () => {
+  it('invalidates the target and same-host Location of a successful unsafe request', async () => {
     for (const path of ['/a', '/b', '/c']) {
       await get(path);
       await stored(path);
     }
-    origin.handler = answer({}, 'failed', 500);
+    origin.handler = respondWith({}, 'failed', 500);
     expect((await get('/a', {}, 'POST')).status).toBe(500);
     expect(under.index.get(keyOf('/a'))).toHaveLength(1);
-    origin.handler = answer(
+    origin.handler = respondWith(
       { location: '/b', 'content-location': 'http://elsewhere.example/c' },
       'done',
       201,
@@ -179,7 +179,7 @@ describe('a fresh response', () => {
     expect(under.observations.at(-1)).toMatchObject({ hit: 'pass', shareable: false });
   });
 
-  it('answers only-if-cached without the origin', async () => {
+  it('never contacts the origin for only-if-cached', async () => {
     expect((await get('/a', { 'cache-control': 'only-if-cached' })).status).toBe(504);
     await get('/a');
     await stored('/a');
@@ -188,13 +188,13 @@ describe('a fresh response', () => {
   });
 });
 
-describe('a stale response', () => {
-  it('is served while it is revalidated', async () => {
-    await begin(answer({ 'cache-control': 'max-age=1, stale-while-revalidate=60' }, 'old'));
+describe('Cache with a stale response', () => {
+  it('serves the stale response during revalidation', async () => {
+    await begin(respondWith({ 'cache-control': 'max-age=1, stale-while-revalidate=60' }, 'old'));
     await get('/a');
     await stored('/a');
     under.demand.push(2000);
-    origin.handler = answer({ 'cache-control': 'max-age=60' }, 'new');
+    origin.handler = respondWith({ 'cache-control': 'max-age=60' }, 'new');
     const stale = await get('/a');
     expect([await stale.text(), stale.headers.get('cache-status')]).toEqual([
       'old',
@@ -207,9 +207,9 @@ describe('a stale response', () => {
 
   it.each([
     ['a closed connection', ((_request, response) => void response.destroy()) as Handler],
-    ['a 503', answer({}, 'down', 503)],
-  ])('stands in for an origin that answers with %s', async (_how, failing) => {
-    await begin(answer({ 'cache-control': 'max-age=1' }, 'old'), { staleIfErrorSeconds: 100 });
+    ['a 503', respondWith({}, 'down', 503)],
+  ])('serves the stale response when the origin fails with %s', async (_how, failing) => {
+    await begin(respondWith({ 'cache-control': 'max-age=1' }, 'old'), { staleIfErrorSeconds: 100 });
     await get('/a');
     await stored('/a');
     under.demand.push(50_000);
@@ -224,9 +224,9 @@ describe('a stale response', () => {
   });
 
   it.each(['must-revalidate', 'proxy-revalidate', 's-maxage=1', 'no-cache'])(
-    'does not stand in against %s',
+    'returns 502 instead of a stale response with %s',
     async (directive) => {
-      await begin(answer({ 'cache-control': `max-age=1, ${directive}`, etag: '"a"' }, 'old'));
+      await begin(respondWith({ 'cache-control': `max-age=1, ${directive}`, etag: '"a"' }, 'old'));
       await get('/a');
       await stored('/a');
       under.demand.push(2000);
@@ -238,8 +238,8 @@ describe('a stale response', () => {
     },
   );
 
-  it('does not stand in while a soft purge waits for the origin', async () => {
-    await begin(answer({ 'cache-control': 'max-age=600' }, 'old'));
+  it('returns 502 instead of a soft-purged response', async () => {
+    await begin(respondWith({ 'cache-control': 'max-age=600' }, 'old'));
     await get('/a');
     await stored('/a');
     under.index.purge(keyOf('/a'), true);
@@ -248,8 +248,8 @@ describe('a stale response', () => {
   });
 });
 
-describe('variants', () => {
-  it('are kept apart by Vary and found again in any spelling', async () => {
+describe('Vary', () => {
+  it('stores variants separately and matches languages in any case', async () => {
     await begin((message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60', vary: 'Accept-Language' });
       response.end(message.headers['accept-language'] ?? 'none');
@@ -265,8 +265,8 @@ describe('variants', () => {
   });
 });
 
-describe('a language', () => {
-  it('is chosen from the store when it is the one that the client wants above all', async () => {
+describe('Language negotiation', () => {
+  it('serves a stored variant in the preferred language of the client', async () => {
     await begin((message, response) => {
       const language = String(message.headers['accept-language']).startsWith('de') ? 'de' : 'en';
       const headers = {
@@ -287,8 +287,8 @@ describe('a language', () => {
   });
 });
 
-describe('variants that a client makes up', () => {
-  it('are bounded in number and length', async () => {
+describe('Variant limits', () => {
+  it('limits the number of variants and the length of their keys', async () => {
     await begin((message, response) => {
       response
         .writeHead(200, { 'cache-control': 'max-age=60', vary: 'x-a' })
@@ -308,22 +308,26 @@ describe('variants that a client makes up', () => {
   });
 });
 
-describe('what is not stored', () => {
+describe('Uncacheable responses', () => {
   it.each([
     ['no-store', {}, { 'cache-control': 'no-store' }],
     ['private', {}, { 'cache-control': 'private, max-age=60' }],
-    ['nothing said', {}, {}],
-    ['authorised', { authorization: 'Basic x' }, { 'cache-control': 'max-age=60' }],
+    ['no caching headers', {}, {}],
+    ['Authorization', { authorization: 'Basic x' }, { 'cache-control': 'max-age=60' }],
     ['Vary: *', {}, { 'cache-control': 'max-age=60', vary: '*' }],
-  ] as [string, Record<string, string>, Record<string, string>][])('%s', async (_why, request, response) => {
-    await begin(answer(response));
-    for (let n = 0; n < 2; n++) expect(await (await get('/a', request)).text()).toBe('hello');
-    expect(origin.seen).toHaveLength(2);
-    expect(under.blobs.usage().contents).toBe(0);
-    expect(under.observations[1]?.hit).toBe('pass');
-  });
+  ] as [string, Record<string, string>, Record<string, string>][])(
+    'does not store a response with %s',
+    async (_why, request, response) => {
+      await begin(respondWith(response));
+      for (let n = 0; n < 2; n++) expect(await (await get('/a', request)).text()).toBe('hello');
+      expect(origin.seen).toHaveLength(2);
+      expect(under.blobs.usage().contents).toBe(0);
+      expect(under.index.replicas.size).toBe(0);
+      expect(under.observations[1]?.hit).toBe('pass');
+    },
+  );
 
-  it('is an answer whose end cannot be told from a broken connection', async () => {
+  it('does not store a body that is delimited by closing the connection', async () => {
     await begin((_request, response) => {
       response.socket?.end('HTTP/1.0 200 OK\r\ncache-control: max-age=60\r\n\r\nhalf of it');
     });
@@ -331,9 +335,10 @@ describe('what is not stored', () => {
     await get('/a');
     expect(origin.seen).toHaveLength(2);
     expect(under.blobs.usage().contents).toBe(0);
+    expect(under.index.replicas.size).toBe(0);
   });
 
-  it('is a response whose fields exceed their limit with those that the cache adds', async () => {
+  it('does not store a response whose headers exceed the limit once Date is added', async () => {
     const value = 'x'.repeat(65_490);
     await begin((_request, response) => {
       response.socket?.end(
@@ -347,7 +352,7 @@ describe('what is not stored', () => {
     expect(under.index.replicas.size).toBe(0);
   });
 
-  it('passes what is larger than the limit, whole and in ranges', async () => {
+  it('proxies complete and range requests for a body above the size limit', async () => {
     const big = 'x'.repeat(3_000_000);
     await begin(
       (message, response) => {
@@ -364,12 +369,13 @@ describe('what is not stored', () => {
     expect([range.status, await range.text()]).toEqual([206, 'xxxxxxxxxx']);
     expect((await (await get('/a')).text()).length).toBe(big.length);
     expect(under.blobs.usage().contents).toBe(0);
+    expect(under.index.replicas.size).toBe(0);
   });
 });
 
-describe('what the origin hears', () => {
-  it('gets neither steering nor hop-by-hop fields, nor the client’s conditions on a fill', async () => {
-    await begin(answer({ 'cache-control': 'max-age=60', etag: '"a"' }));
+describe('Origin requests', () => {
+  it('omits unkeyed headers, conditions and ranges from a fill', async () => {
+    await begin(respondWith({ 'cache-control': 'max-age=60', etag: '"a"' }));
     const headers = {
       'x-forwarded-host': 'evil.example',
       'x-original-url': '/admin',

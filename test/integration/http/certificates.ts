@@ -1,6 +1,6 @@
 import type { EdgeTls } from '../../../node/http/connections/certificates.ts';
 
-/** Self-signed certificates for `one.example` and `two.example`, made for these tests and good for nothing else. */
+/** Self-signed certificates for `one.example` and `two.example`, for tests only. */
 export const ONE: EdgeTls = {
   certificate: `-----BEGIN CERTIFICATE-----
 MIIBoTCCAUegAwIBAgIUadWY+AynxqSV6e2qJZuS/mHXGIAwCgYIKoZIzj0EAwIw

@@ -20,7 +20,7 @@ const FLAGS = [
 ];
 
 export interface Browser {
-  /** Loads a page and gives the value that an expression has there, promises awaited. */
+  /** Loads a page and returns the awaited value of an expression in it. */
   evaluate(url: string, expression: string): Promise<unknown>;
   close(): Promise<void>;
 }
@@ -36,7 +36,7 @@ interface Message {
 /** A headless Chromium with a fresh profile that trusts one certificate, driven by its DevTools protocol. */
 export async function startChromium(certificate: string): Promise<Browser> {
   const key = new X509Certificate(certificate).publicKey.export({ type: 'spki', format: 'der' });
-  // With a certificate that is merely not checked it would keep no answers.
+  // Chromium caches no responses if certificate errors are merely ignored.
   const trust = `--ignore-certificate-errors-spki-list=${createHash('sha256').update(key).digest('base64')}`;
   const profile = await mkdtemp(join(tmpdir(), 'presage-chromium-'));
   const child = spawn('chromium', [...FLAGS, trust, `--user-data-dir=${profile}`, 'about:blank'], {

@@ -3,28 +3,28 @@ import { promisify } from 'node:util';
 import { Agent } from 'undici';
 
 const run = promisify(execFile);
-/** Longest that one request may take, on a machine that has much else to do. */
-const PATIENCE_S = 60;
+/** Request timeout, seconds. It is generous, because test machines may be overloaded. */
+const TIMEOUT_S = 60;
 
-export interface Answer {
+export interface ClientResponse {
   readonly status: number;
-  /** Version as the client names it. */
+  /** HTTP version as the client reports it. */
   readonly version: string;
   readonly fields: Readonly<Record<string, string>>;
   readonly body: string;
-  /** Interim responses that came before. */
+  /** Interim responses that preceded the final one. */
   readonly interim: readonly { readonly status: number; readonly fields: Readonly<Record<string, string>> }[];
 }
 
 /** One client program in one version of HTTP. */
 export interface ClientProgram {
   readonly name: string;
-  /** What has to be installed for it. */
+  /** Executable that must be installed. */
   readonly program: string | undefined;
   readonly tls: boolean;
-  /** It tells nothing of interim responses. */
-  readonly deaf: boolean;
-  get(url: string, fields: Readonly<Record<string, string>>): Promise<Answer>;
+  /** Whether the client cannot report interim responses. */
+  readonly hidesInterim: boolean;
+  get(url: string, fields: Readonly<Record<string, string>>): Promise<ClientResponse>;
 }
 
 export const installed = (program: string): Promise<boolean> =>
@@ -36,33 +36,33 @@ export const installed = (program: string): Promise<boolean> =>
 const given = (fields: Readonly<Record<string, string>>): string[] =>
   Object.entries(fields).flatMap(([name, value]) => ['-H', `${name}: ${value}`]);
 
-/** `authority` is a file with the certificate that the edge shows. */
+/** Returns the clients to test. `authority` is the path of the edge's certificate, and `ca` its PEM text. */
 export function clientPrograms(authority: string, ca: string): ClientProgram[] {
   const curl = (name: string, tls: boolean, ...options: string[]): ClientProgram => ({
-    ...{ name, program: 'curl', tls, deaf: false },
+    ...{ name, program: 'curl', tls, hidesInterim: false },
     get: async (url, fields) => {
       const args = [
         '-sS',
         '-i',
         '-m',
-        `${PATIENCE_S}`,
+        `${TIMEOUT_S}`,
         '--cacert',
         authority,
         ...options,
         ...given(fields),
         url,
       ];
-      return curlAnswer((await run('curl', args)).stdout);
+      return parseCurl((await run('curl', args)).stdout);
     },
   });
   const nghttp: ClientProgram = {
-    ...{ name: 'nghttp, HTTP/2', program: 'nghttp', tls: true, deaf: false },
+    ...{ name: 'nghttp, HTTP/2', program: 'nghttp', tls: true, hidesInterim: false },
     get: async (url, fields) => {
-      const args = ['-v', '-n', `--timeout=${PATIENCE_S}`, ...given(fields), url];
+      const args = ['-v', '-n', `--timeout=${TIMEOUT_S}`, ...given(fields), url];
       const { stdout: log } = await run('nghttp', args);
-      // Its log names no body: that is asked for once more.
+      // The verbose log omits the body, so fetch it with a second request.
       const { stdout: body } = await run('nghttp', args.slice(2));
-      return { ...nghttpAnswer(log), body };
+      return { ...parseNghttp(log), body };
     },
   };
   return [
@@ -75,7 +75,7 @@ export function clientPrograms(authority: string, ca: string): ClientProgram[] {
   ];
 }
 
-function curlAnswer(output: string): Answer {
+function parseCurl(output: string): ClientResponse {
   const interim: { status: number; fields: Record<string, string> }[] = [];
   for (let rest = output; ; ) {
     const end = rest.indexOf('\r\n\r\n');
@@ -97,7 +97,7 @@ function fieldsOf(lines: readonly string[]): Record<string, string> {
   return fields;
 }
 
-function nghttpAnswer(log: string): Omit<Answer, 'body'> {
+function parseNghttp(log: string): Omit<ClientResponse, 'body'> {
   const heads: { status: number; fields: Record<string, string> }[] = [];
   for (const [, name = '', value = ''] of log.matchAll(/recv \(stream_id=\d+\) (:?[^:\n]+): (.*)/g)) {
     if (name === ':status') heads.push({ status: Number(value), fields: {} });
@@ -107,13 +107,13 @@ function nghttpAnswer(log: string): Omit<Answer, 'body'> {
     }
   }
   const last = heads.pop();
-  if (!last) throw new Error(`no answer: ${log}`);
+  if (!last) throw new Error(`no response: ${log}`);
   return { ...last, version: /negotiated protocol: (\w+)/.exec(log)?.[1] ?? '', interim: heads };
 }
 
 function undici(name: string, allowH2: boolean, ca: string): ClientProgram {
   return {
-    ...{ name, program: undefined, tls: allowH2, deaf: allowH2 },
+    ...{ name, program: undefined, tls: allowH2, hidesInterim: allowH2 },
     get: async (url, fields) => {
       const agent = new Agent({ allowH2, connect: { ca } });
       const interim: { status: number; fields: Record<string, string> }[] = [];

@@ -30,7 +30,7 @@ beforeEach(async () => {
         response.writeHead(200, { ...fields, vary: 'x-kind' }).end(`kind ${message.headers['x-kind']}`);
         break;
       case '/shared':
-        // Browsers ask each time, with what they have.
+        // Makes browsers revalidate on every request.
         fields['cache-control'] = 'max-age=0, s-maxage=600';
         response.writeHead(200, fields).end(BODY);
         break;
@@ -60,7 +60,7 @@ for (const client of clientPrograms(authority, ONE.certificate)) {
     const get = (path: string, fields: Record<string, string> = {}) =>
       client.get(`${client.tls ? secure : under.url}${path}`, fields);
 
-    it('gets hits, ranges and what it has already', async () => {
+    it('receives hits, ranges and 304 responses', async () => {
       const first = await get('/a');
       expect([first.status, first.body]).toEqual([200, BODY]);
       await stored(1);
@@ -77,7 +77,7 @@ for (const client of clientPrograms(authority, ONE.certificate)) {
       expect(asked('/a')).toBe(1);
     });
 
-    it('gets each variant from the store', async () => {
+    it('receives each variant from the store', async () => {
       for (let round = 0; round < 2; round++)
         for (const kind of ['x', 'y']) {
           const answer = await get('/variants', { 'x-kind': kind });
@@ -87,7 +87,7 @@ for (const client of clientPrograms(authority, ONE.certificate)) {
       expect(asked('/variants')).toBe(2);
     });
 
-    it.skipIf(client.deaf)('hears early hints', async () => {
+    it.skipIf(client.hidesInterim)('receives early hints', async () => {
       const { interim, status } = await get('/hints');
       expect(interim).toMatchObject([{ status: 103, fields: { link: HINT } }]);
       expect(status).toBe(200);
@@ -97,7 +97,7 @@ for (const client of clientPrograms(authority, ONE.certificate)) {
 
 const chromium = await installed('chromium');
 describe.skipIf(!chromium)(`Chromium${chromium ? '' : ' (chromium is not installed)'}`, () => {
-  it('gets hits, ranges, variants and what it has already, and early hints', async () => {
+  it('receives hits, ranges, variants, 304 responses and early hints', async () => {
     const agent = new Agent({ connect: { ca: ONE.certificate } });
     const browser = await startChromium(ONE.certificate);
     try {
@@ -152,7 +152,7 @@ describe.skipIf(!chromium)(`Chromium${chromium ? '' : ' (chromium is not install
             [304, 'hit'],
           ]);
       }
-      // The page itself names no style sheet.
+      // Only the early hint refers to the style sheet.
       await browser.evaluate(`${secure}/hints`, '1');
       await expect.poll(() => asked('/style.css')).toBe(1);
     } finally {

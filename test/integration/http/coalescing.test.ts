@@ -35,7 +35,7 @@ const keyOf = (path: string) => key16Of(`127.0.0.1:${under.port}${path}` as Reso
 const held = (path: string): readonly Replica[] => under.index.get(keyOf(path));
 const digest = (bytes: Uint8Array) => createHash('sha256').update(bytes).digest('hex');
 
-/** Opens a request and reads nothing until told to. */
+/** Sends a request and reads nothing until `rest` is called. */
 function slowClient(path: string) {
   const socket = connect(under.port, '127.0.0.1');
   socket.pause();
@@ -51,8 +51,8 @@ function slowClient(path: string) {
   };
 }
 
-describe('misses at the same time', () => {
-  it('cost one request, and every client gets every byte', async () => {
+describe('Request collapsing', () => {
+  it('sends one origin request for concurrent misses', async () => {
     const body = randomBytes(3_000_000);
     await begin(async (_message, response) => {
       await pause(50);
@@ -77,7 +77,7 @@ describe('misses at the same time', () => {
     expect(held('/a')[0]?.content).toBe(manifestOf(body).hash);
   });
 
-  it('do not wait for a client that reads slowly', async () => {
+  it('does not delay other clients for a slow reader', async () => {
     const body = randomBytes(12_000_000);
     await begin((_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length });
@@ -85,14 +85,14 @@ describe('misses at the same time', () => {
     });
     const slow = slowClient('/a');
     await pause(50);
-    // The slow one reads only after this: whoever waited for it would wait for ever.
+    // The slow client reads only afterwards, so waiting for it would deadlock.
     const quick = await get('/a');
     expect(digest(quick.bytes)).toBe(digest(body));
     expect(origin.seen).toHaveLength(1);
     expect(digest(await slow.rest())).toBe(digest(body));
   });
 
-  it('are served although the client that came first goes away', async () => {
+  it('serves collapsed requests after the leader disconnects', async () => {
     const body = randomBytes(500_000);
     await begin(async (_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length });
@@ -109,7 +109,7 @@ describe('misses at the same time', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
-  it('of different variants each get their own', async () => {
+  it('gives each concurrent request its own variant', async () => {
     await begin(async (message, response) => {
       await pause(50);
       const language = String(message.headers['accept-language']);
@@ -124,10 +124,10 @@ describe('misses at the same time', () => {
     expect(origin.seen.length).toBeLessThanOrEqual(4);
   });
 
-  it('do not queue behind each other where nothing can be stored', async () => {
+  it('does not queue requests for an uncacheable resource', async () => {
     const all = Promise.withResolvers<void>();
     await begin(async (_message, response) => {
-      // Nobody is answered before all have come to the origin: a queue would never end.
+      // The origin responds only after all requests have arrived, so a queue would deadlock.
       if (origin.seen.length === 21) all.resolve();
       if (origin.seen.length > 1) await all.promise;
       response.writeHead(200, { 'cache-control': 'no-store' }).end(String(origin.seen.length));
@@ -137,7 +137,7 @@ describe('misses at the same time', () => {
     expect(origin.seen).toHaveLength(21);
   });
 
-  it('stay together although one client asks that nothing be stored', async () => {
+  it('keeps collapsing after a request with no-store or Authorization', async () => {
     await begin(async (_message, response) => {
       await pause(100);
       response.writeHead(200, { 'cache-control': 'max-age=60' }).end('x');
@@ -149,7 +149,7 @@ describe('misses at the same time', () => {
     expect(origin.seen).toHaveLength(3);
   });
 
-  it('share one validation of a stale response', async () => {
+  it('revalidates a stale response once for concurrent requests', async () => {
     await begin(
       (_message, response) =>
         void response
@@ -169,8 +169,8 @@ describe('misses at the same time', () => {
   });
 });
 
-describe('a client that reads a little now and then', () => {
-  it('is cut off in the end', async () => {
+describe('Client timeout', () => {
+  it('disconnects a client that reads too slowly', async () => {
     const body = randomBytes(20_000_000);
     await begin(
       (_message, response) =>
@@ -195,8 +195,8 @@ describe('a client that reads a little now and then', () => {
   });
 });
 
-describe('a range far beyond what has come', () => {
-  it('is fetched by itself, while the whole goes on into the store', async () => {
+describe('Range requests during a fill', () => {
+  it('fetches a range far ahead separately while the fill continues', async () => {
     const body = randomBytes(8_000_000);
     const served = Promise.withResolvers<void>();
     await begin(async (message, response) => {
@@ -212,7 +212,7 @@ describe('a range far beyond what has come', () => {
       await served.promise;
       response.end(body.subarray(1000));
     });
-    // The whole goes on only when the range has been served.
+    // The origin continues the complete body only after the range is served.
     const tail = await get('/a', { range: 'bytes=7999000-7999999' });
     served.resolve();
     expect([tail.status, tail.bytes.equals(body.subarray(7_999_000, 8_000_000))]).toEqual([206, true]);
@@ -223,12 +223,12 @@ describe('a range far beyond what has come', () => {
   });
 });
 
-describe('what must never be stored', () => {
+describe('Fills', () => {
   it.each([
-    ['of a length', { 'content-length': '1000' }],
-    ['in chunks', {}],
+    ['with Content-Length', { 'content-length': '1000' }],
+    ['with chunked encoding', {}],
   ] as [string, Record<string, string>][])(
-    'is a body %s that breaks off; the client sees the break',
+    'aborts the response and stores nothing if a body %s is truncated',
     async (_how, headers) => {
       await begin(async (_message, response) => {
         response.writeHead(200, { 'cache-control': 'max-age=60', ...headers });
@@ -245,7 +245,7 @@ describe('what must never be stored', () => {
     },
   );
 
-  it('is what a purge has overtaken', async () => {
+  it('does not store a response that was requested before a purge', async () => {
     const purged = Promise.withResolvers<void>();
     await begin(async (_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60' }).write('o');
@@ -260,7 +260,7 @@ describe('what must never be stored', () => {
     expect(held('/a')).toEqual([]);
   });
 
-  it('is what an unsafe request has overtaken', async () => {
+  it('does not store a response that was requested before an unsafe request', async () => {
     const done = Promise.withResolvers<void>();
     await begin(async (message, response) => {
       if (message.method === 'GET') await done.promise;
@@ -276,8 +276,8 @@ describe('what must never be stored', () => {
   });
 });
 
-describe('an edge that closes', () => {
-  it('stores what it has answered first', async () => {
+describe('Edge.close', () => {
+  it('waits until served responses are stored', async () => {
     const body = randomBytes(200_000);
     await begin(
       (_message, response) =>
@@ -292,8 +292,8 @@ describe('an edge that closes', () => {
   });
 });
 
-describe('a store in trouble', () => {
-  it('that is full still lets every byte through, to slow clients too', async () => {
+describe('Storage failures', () => {
+  it('serves complete bodies to fast and slow clients when the store is full', async () => {
     const body = randomBytes(6_000_000);
     await begin(
       (_message, response) =>
@@ -312,7 +312,7 @@ describe('a store in trouble', () => {
     expect([...under.metrics.counts.keys()].some((name) => name.includes('STORE_FULL'))).toBe(true);
   });
 
-  it('whose file is damaged costs a fetch, never a wrong byte', async () => {
+  it('refetches a corrupted blob instead of serving it', async () => {
     const body = randomBytes(300_000);
     await begin(
       (_message, response) =>
@@ -339,8 +339,8 @@ async function storeArrived(index: MemoryIndex, ticket: FetchTicket, response: F
   return stored && arrived(stored);
 }
 
-describe('other PoPs', () => {
-  it('that send a content have it passed on while it is arriving', async () => {
+describe('Peer fill', () => {
+  it('streams a blob to the client while it arrives from a peer', async () => {
     const bytes = randomBytes(3 * CHUNK_BYTES);
     const manifest = manifestOf(bytes);
     const stored = Promise.withResolvers<Replica | undefined>();
@@ -384,7 +384,7 @@ describe('other PoPs', () => {
     expect(origin.seen).toEqual([]);
   });
 
-  it('are asked before the origin, and what they have is served from the store', async () => {
+  it('tries peers before the origin', async () => {
     await begin(
       (_message, response) => void response.writeHead(200, { 'cache-control': 'max-age=60' }).end('origin'),
       {
@@ -415,7 +415,7 @@ describe('other PoPs', () => {
     expect(under.observations.filter(({ hit }) => hit === 'peer')).toHaveLength(2);
   });
 
-  it('that have it stale spare the origin the body, not the question', async () => {
+  it('revalidates a stale replica from a peer instead of refetching it', async () => {
     await begin(
       (message, response) =>
         void response
@@ -444,7 +444,7 @@ describe('other PoPs', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
-  it('that fail cost nothing but time', async () => {
+  it('falls back to the origin when a peer fails', async () => {
     await begin(
       (_message, response) => void response.writeHead(200, { 'cache-control': 'max-age=60' }).end('origin'),
       {
@@ -455,8 +455,8 @@ describe('other PoPs', () => {
   });
 });
 
-describe('a peer that has another variant', () => {
-  it('is asked once, and the origin after it', async () => {
+describe('Peer fill with Vary', () => {
+  it('falls back to the origin after a peer provides another variant', async () => {
     let asked = 0;
     await begin(
       (message, response) =>
@@ -491,8 +491,8 @@ describe('a peer that has another variant', () => {
   });
 });
 
-describe('the mirror', () => {
-  it('gives up at once on what does not fit into the store', async () => {
+describe('Edge.fetchIntoStore', () => {
+  it('aborts when the body does not fit into the store', async () => {
     await begin(
       (_message, response) =>
         void response.writeHead(200, { 'cache-control': 'max-age=60' }).end(randomBytes(5_000_000)),
@@ -504,7 +504,7 @@ describe('the mirror', () => {
     expect(under.blobs.usage().diskBytes).toBe(0);
   });
 
-  it('has what a soft purge made stale confirmed instead of fetching it anew', async () => {
+  it('revalidates a soft-purged response instead of refetching it', async () => {
     await begin((message, response) => {
       const known = message.headers['if-none-match'] === '"v1"';
       response.writeHead(known ? 304 : 200, { 'cache-control': 'max-age=60', etag: '"v1"' });
@@ -512,7 +512,7 @@ describe('the mirror', () => {
     });
     await get('/a');
     await expect.poll(() => held('/a').length).toBe(1);
-    // A hit: by then the fill is over.
+    // After this hit, the fill has finished.
     await get('/a');
     under.index.purge(keyOf('/a'), true);
     const key = `127.0.0.1:${under.port}/a` as ResourceKey;
@@ -523,7 +523,7 @@ describe('the mirror', () => {
     expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, '"v1"']);
   });
 
-  it('brings the coded variant that clients of today ask for', async () => {
+  it('fetches the compressed variant that browsers request', async () => {
     await begin((message, response) => {
       const coded = String(message.headers['accept-encoding']);
       response.writeHead(200, { 'cache-control': 'max-age=60', vary: 'Accept-Encoding' }).end(coded);
@@ -537,7 +537,7 @@ describe('the mirror', () => {
     expect((await get('/a')).bytes.toString()).toBe('undefined');
   });
 
-  it('waits for bandwidth no longer when a client requests what is being copied', async () => {
+  it('stops pacing a copy when a client requests the resource', async () => {
     await begin((_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 4 }).end('body');
     });
@@ -554,7 +554,7 @@ describe('the mirror', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
-  it('copies nothing that a client is receiving from another PoP already', async () => {
+  it('joins the peer fill of a client instead of starting a copy', async () => {
     const arrived = Promise.withResolvers<void>();
     const sources: string[] = [];
     await begin(
@@ -580,7 +580,7 @@ describe('the mirror', () => {
     expect([sources, origin.seen.length]).toEqual([['client'], 1]);
   });
 
-  it('fetches into the store, shares with clients, and its bytes count as mirrored once', async () => {
+  it('shares its fetch with clients and reports only the first hit as mirrored', async () => {
     const joined = Promise.withResolvers<void>();
     await begin(async (_message, response) => {
       await joined.promise;
@@ -591,7 +591,7 @@ describe('the mirror', () => {
     const fetching = under.edge.fetchIntoStore(ticket(), under.site, key, 'plan');
     await expect.poll(() => origin.seen.length).toBe(1);
     const client = get('/a');
-    // Nothing shows that the client has come; it has had ample time.
+    // Joining a fill is not observable, so allow ample time for it.
     await pause(300);
     joined.resolve();
     const replica = await fetching;

@@ -28,7 +28,7 @@ afterEach(async () => {
   await origin.close();
 });
 
-class Wire {
+class RawClient {
   text = '';
   ended = false;
   readonly socket: Socket;
@@ -59,85 +59,85 @@ const stored = async (path: string) => {
 };
 const count = (text: string, part: string) => text.split(part).length - 1;
 
-describe('a connection', () => {
+describe('FastConnection', () => {
   beforeEach(async () => {
     under = await startEdge({ origin: origin.url });
   });
 
-  it('answers requests of every kind one after the other, hits and others, in whole and in parts', async () => {
-    const wire = new Wire();
-    wire.send(get('/a'));
-    await wire.until('hello');
+  it('serves hits, misses, ranges and POST requests on one connection', async () => {
+    const client = new RawClient();
+    client.send(get('/a'));
+    await client.until('hello');
     await stored('/a');
-    wire.send(get('/a'));
-    wire.send(get('/a'));
-    await expect.poll(() => count(wire.text, 'hello')).toBe(3);
-    expect(count(wire.text, '"pop-1"; hit')).toBe(2);
-    wire.send(get('/a', 'If-None-Match: "1"\r\n'));
-    await wire.until('304 Not Modified');
-    wire.send(get('/a', 'Range: bytes=1-2\r\n'));
-    await wire.until('content-range: bytes 1-2/5\r\n', '\r\n\r\nel');
-    wire.send(get('/chunked'));
-    await wire.until('9\r\nin chunks\r\n0\r\n\r\n');
-    wire.send(get('/pass'));
-    await wire.until('6\r\npassed\r\n0\r\n\r\n');
-    wire.send(get('/empty'));
-    await wire.until('204 No Content');
+    client.send(get('/a'));
+    client.send(get('/a'));
+    await expect.poll(() => count(client.text, 'hello')).toBe(3);
+    expect(count(client.text, '"pop-1"; hit')).toBe(2);
+    client.send(get('/a', 'If-None-Match: "1"\r\n'));
+    await client.until('304 Not Modified');
+    client.send(get('/a', 'Range: bytes=1-2\r\n'));
+    await client.until('content-range: bytes 1-2/5\r\n', '\r\n\r\nel');
+    client.send(get('/chunked'));
+    await client.until('9\r\nin chunks\r\n0\r\n\r\n');
+    client.send(get('/pass'));
+    await client.until('6\r\npassed\r\n0\r\n\r\n');
+    client.send(get('/empty'));
+    await client.until('204 No Content');
     // From here on Node's parser has the connection.
-    wire.send('POST /a HTTP/1.1\r\nHost: a.test\r\nContent-Length: 3\r\n\r\nabc');
-    await wire.until('got abc');
-    wire.send(get('/a'));
-    await expect.poll(() => count(wire.text, '\r\n\r\nhello')).toBe(4);
-    expect(wire.ended).toBe(false);
-    expect(count(wire.text, 'HTTP/1.1 ')).toBe(10);
+    client.send('POST /a HTTP/1.1\r\nHost: a.test\r\nContent-Length: 3\r\n\r\nabc');
+    await client.until('got abc');
+    client.send(get('/a'));
+    await expect.poll(() => count(client.text, '\r\n\r\nhello')).toBe(4);
+    expect(client.ended).toBe(false);
+    expect(count(client.text, 'HTTP/1.1 ')).toBe(10);
   });
 
-  it('answers what is sent ahead in order, and what comes in pieces when it is whole', async () => {
-    const wire = new Wire();
-    wire.send(get('/a') + get('/chunked') + get('/nothing?1') + get('/pass'));
-    const text = await wire.until('passed');
+  it('serves pipelined and fragmented requests in order', async () => {
+    const client = new RawClient();
+    client.send(get('/a') + get('/chunked') + get('/nothing?1') + get('/pass'));
+    const text = await client.until('passed');
     expect(text.indexOf('hello')).toBeLessThan(text.indexOf('in chunks'));
     expect(text.indexOf('in chunks')).toBeLessThan(text.lastIndexOf('hello'));
-    wire.send(`${get('/a')}GET /pa`);
-    await expect.poll(() => count(wire.text, 'hello')).toBe(3);
-    for (const byte of 'ss HTTP/1.1\r\nHost: a.test\r\n\r\n') wire.send(byte);
-    await expect.poll(() => count(wire.text, 'passed')).toBe(2);
-    wire.send(
+    client.send(`${get('/a')}GET /pa`);
+    await expect.poll(() => count(client.text, 'hello')).toBe(3);
+    for (const byte of 'ss HTTP/1.1\r\nHost: a.test\r\n\r\n') client.send(byte);
+    await expect.poll(() => count(client.text, 'passed')).toBe(2);
+    client.send(
       `${get('/a')}POST /a HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nxyz\r\n0\r\n\r\n`,
     );
-    await wire.until('got xyz');
-    expect(count(wire.text, 'hello')).toBe(4);
+    await client.until('got xyz');
+    expect(count(client.text, 'hello')).toBe(4);
   });
 
-  it('hands a long body on whole, and goes on', async () => {
-    const wire = new Wire();
-    wire.send(get('/a'));
-    await wire.until('hello');
+  it('stays open after forwarding a large request body', async () => {
+    const client = new RawClient();
+    client.send(get('/a'));
+    await client.until('hello');
     const body = Array.from({ length: 60_000 }, (_, n) => `${n} `).join('');
-    wire.send(`POST /a HTTP/1.1\r\nHost: a.test\r\nContent-Length: ${body.length}\r\n\r\n`);
+    client.send(`POST /a HTTP/1.1\r\nHost: a.test\r\nContent-Length: ${body.length}\r\n\r\n`);
     for (let at = 0; at < body.length; at += 50_000) {
-      wire.send(body.slice(at, at + 50_000));
+      client.send(body.slice(at, at + 50_000));
       await new Promise((resolve) => setTimeout(resolve, 5));
     }
-    await wire.until(`got ${body}`);
-    wire.send(get('/a'));
-    await expect.poll(() => count(wire.text, '\r\n\r\nhello')).toBe(2);
+    await client.until(`got ${body}`);
+    client.send(get('/a'));
+    await expect.poll(() => count(client.text, '\r\n\r\nhello')).toBe(2);
   });
 
-  it('answers HEAD with the length and no body, and goes on', async () => {
-    const wire = new Wire();
-    wire.send(`${get('/a').replace('GET', 'HEAD')}${get('/pass')}`);
-    const text = await wire.until('passed');
+  it('responds to HEAD with Content-Length and no body', async () => {
+    const client = new RawClient();
+    client.send(`${get('/a').replace('GET', 'HEAD')}${get('/pass')}`);
+    const text = await client.until('passed');
     expect(text).toContain('content-length: 5\r\n');
     expect(text).not.toContain('hello');
   });
 
-  it('is closed when the client asks for it, or has no more to say', async () => {
-    const asked = new Wire();
+  it('closes after Connection: close or a half-close by the client', async () => {
+    const asked = new RawClient();
     asked.send(get('/a', 'Connection: close\r\n'));
     await asked.until('Connection: close', 'hello');
     await expect.poll(() => asked.ended).toBe(true);
-    const silent = new Wire();
+    const silent = new RawClient();
     silent.send(get('/chunked'));
     await silent.until('in chunks');
     silent.socket.end(get('/pass'));
@@ -145,29 +145,29 @@ describe('a connection', () => {
     await expect.poll(() => silent.ended).toBe(true);
   });
 
-  it('is not read from while its client reads nothing, and loses nothing', async () => {
+  it('pauses without losing requests while the client is not reading', async () => {
     await (await fetch(`${under.url}/big`, { headers: { host: 'a.test' } })).arrayBuffer();
-    const wire = new Wire();
-    wire.socket.pause();
-    for (let at = 0; at < 8; at++) wire.send(get('/big'));
-    for (let at = 0; at < 1000; at++) wire.send(get(`/a?${at}`, `X-Filler: ${'x'.repeat(200)}\r\n`));
+    const client = new RawClient();
+    client.socket.pause();
+    for (let at = 0; at < 8; at++) client.send(get('/big'));
+    for (let at = 0; at < 1000; at++) client.send(get(`/a?${at}`, `X-Filler: ${'x'.repeat(200)}\r\n`));
     await new Promise((resolve) => setTimeout(resolve, 300));
     expect(under.observations.length).toBeLessThan(500);
     let bytes = 0;
-    wire.socket.removeAllListeners('data');
-    wire.socket.on('data', (part: string) => {
+    client.socket.removeAllListeners('data');
+    client.socket.on('data', (part: string) => {
       bytes += part.length;
     });
-    wire.socket.resume();
+    client.socket.resume();
     await expect.poll(() => under.observations.length, { timeout: 60_000 }).toBe(1009);
     await expect.poll(() => bytes, { timeout: 10_000 }).toBeGreaterThan(8 * 3_000_000 + 1000 * 200);
   }, 90_000);
 
-  it('ends with the door, after the answer that is under way', async () => {
-    const idle = new Wire();
+  it('finishes the response in progress when the listener closes', async () => {
+    const idle = new RawClient();
     idle.send(get('/a'));
     await idle.until('hello');
-    const busy = new Wire();
+    const busy = new RawClient();
     let answer = () => undefined as unknown;
     origin.handler = (_message, response) => {
       answer = () => response.writeHead(200, { 'content-length': 4 }).end('late');
@@ -191,13 +191,13 @@ describe('a connection', () => {
     ['a bare line feed', 'GET /a HTTP/1.1\nHost: a.test\n\n'],
     ['a control character', get('/a', 'X: a\x01b\r\n')],
     ['no host', 'GET /a HTTP/1.1\r\n\r\n'],
-    ['a target that climbs', get('/../a')],
-  ])('refuses %s, also after a request that was well-formed', async (_, bad) => {
-    const wire = new Wire();
-    wire.send(get('/a'));
-    await wire.until('hello');
-    wire.send(bad);
-    await wire.until('HTTP/1.1 400 Bad Request');
+    ['path traversal', get('/../a')],
+  ])('rejects a request with %s after a valid one', async (_, bad) => {
+    const client = new RawClient();
+    client.send(get('/a'));
+    await client.until('hello');
+    client.send(bad);
+    await client.until('HTTP/1.1 400 Bad Request');
     expect(origin.seen.length).toBe(1);
   });
 });

@@ -10,18 +10,18 @@ import { garbageFrames, httpGarbage } from '../../http-garbage.ts';
 import { ONE } from './certificates.ts';
 import { startOrigin } from './origin.ts';
 
-/** Malformed messages, each on a connection of its own, and so many of these at a time. */
+/** Number of malformed messages. Each uses its own connection. */
 const MALFORMED = 1_000;
 const AT_A_TIME = 20;
 const CLIENTS = 8;
 const PATHS = 20;
-/** How long a malformed message may wait for its answer before the sender hangs up, ms. */
+/** Time after which the sender of a malformed message disconnects, ms. */
 const HANG_UP_MS = 40;
 
 const bodyOf = (path: string): Buffer =>
   Buffer.alloc(path.length % 3 === 0 ? 70_000 : 900, createHash('sha256').update(path).digest());
 
-it('gives real clients nothing but right answers while it is flooded with malformed input', async () => {
+it('serves valid requests correctly during a flood of malformed input', async () => {
   const origin = await startOrigin((message, response) => {
     const path = message.url ?? '';
     if (message.method !== 'GET') return void response.writeHead(200).end();
@@ -30,7 +30,7 @@ it('gives real clients nothing but right answers while it is flooded with malfor
     response.writeHead(200, { 'cache-control': control, etag, 'x-path': path }).end(bodyOf(path));
   });
   const under = await startEdge({ origin: origin.url });
-  const door = await under.edge.listen('127.0.0.1', 0, ONE);
+  const listener = await under.edge.listen('127.0.0.1', 0, ONE);
   const rejections: unknown[] = [];
   const note = (error: unknown) => rejections.push(error);
   process.on('unhandledRejection', note);
@@ -42,17 +42,18 @@ it('gives real clients nothing but right answers while it is flooded with malfor
     while (sent < MALFORMED) {
       const n = sent++;
       // One in ten goes to the TLS port, half of these as frames within HTTP/2.
-      if (n % 20 === 0) await tell(connectTls(h2Options(door.port)), h2Garbage(random), 'secureConnect');
+      if (n % 20 === 0)
+        await sendAndClose(connectTls(h2Options(listener.port)), h2Garbage(random), 'secureConnect');
       else if (n % 20 === 10)
-        await tell(connect(door.port, '127.0.0.1'), kinds[n % kinds.length]!(), 'connect');
-      else await tell(connect(under.port, '127.0.0.1'), kinds[n % kinds.length]!(), 'connect');
+        await sendAndClose(connect(listener.port, '127.0.0.1'), kinds[n % kinds.length]!(), 'connect');
+      else await sendAndClose(connect(under.port, '127.0.0.1'), kinds[n % kinds.length]!(), 'connect');
     }
   };
 
   const agents = [
     { base: under.url, agent: new Agent({ connections: CLIENTS }) },
     {
-      base: `https://127.0.0.1:${door.port}`,
+      base: `https://127.0.0.1:${listener.port}`,
       agent: new Agent({ allowH2: true, connect: { ca: ONE.certificate } }),
     },
   ];
@@ -93,20 +94,20 @@ it('gives real clients nothing but right answers while it is flooded with malfor
   await origin.close();
 });
 
-it('shows a client out that asks only to call off, and serves the others (CVE-2023-44487)', async () => {
+it('disconnects a rapid-reset attacker and keeps serving (CVE-2023-44487)', async () => {
   const origin = await startOrigin((_message, response) => {
     response.writeHead(200, { 'cache-control': 'no-store', 'content-length': 2 }).end('ok');
   });
   const under = await startEdge({ origin: origin.url });
-  const door = await under.edge.listen('127.0.0.1', 0, ONE);
-  const socket = connectTls(h2Options(door.port), () => socket.write(calledOff(5_000)));
+  const listener = await under.edge.listen('127.0.0.1', 0, ONE);
+  const socket = connectTls(h2Options(listener.port), () => socket.write(rapidResets(5_000)));
   socket.on('error', () => undefined);
   const received: Buffer[] = [];
   socket.on('data', (chunk: Buffer) => received.push(chunk));
   await once(socket, 'close');
   expect(lastStreamIn(Buffer.concat(received))).toBeLessThan(2 * 5_000);
   const agent = new Agent({ allowH2: true, connect: { ca: ONE.certificate } });
-  const answer = await request(`https://127.0.0.1:${door.port}/real`, { dispatcher: agent });
+  const answer = await request(`https://127.0.0.1:${listener.port}/real`, { dispatcher: agent });
   expect([answer.statusCode, await answer.body.text()]).toEqual([200, 'ok']);
   await agent.close();
   await under.close();
@@ -121,8 +122,8 @@ const SETTINGS = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0
 const h2Garbage = (random: Parameters<typeof garbageFrames>[0]): Buffer =>
   Buffer.concat([SETTINGS, garbageFrames(random, 8)]);
 
-/** Requests over HTTP/2, each of them called off at once. */
-function calledOff(count: number): Buffer {
+/** Encodes HTTP/2 requests that are each cancelled immediately. */
+function rapidResets(count: number): Buffer {
   // GET, https, / and :authority, by the static table of HPACK (RFC 7541, appendix A).
   const head = Buffer.from('\x82\x87\x84\x41\x0bwww.example', 'latin1');
   const frames = [SETTINGS];
@@ -139,15 +140,15 @@ function calledOff(count: number): Buffer {
   return Buffer.concat(frames);
 }
 
-/** The last stream that a GOAWAY says was taken (RFC 9113 §6.8); none if there is no such frame. */
+/** Returns the last stream ID of the GOAWAY frame (RFC 9113 §6.8), or infinity without one. */
 function lastStreamIn(bytes: Buffer): number {
   for (let at = 0; at + 13 <= bytes.length; at += 9 + bytes.readUIntBE(at, 3))
     if (bytes[at + 3] === 7) return bytes.readUInt32BE(at + 9) & 0x7fff_ffff;
   return Number.POSITIVE_INFINITY;
 }
 
-/** Sends bytes, reads whatever comes, and hangs up in the middle if nothing does. */
-function tell(socket: Socket, bytes: Buffer, ready: 'connect' | 'secureConnect'): Promise<void> {
+/** Sends bytes, discards the response, and disconnects after `HANG_UP_MS` at the latest. */
+function sendAndClose(socket: Socket, bytes: Buffer, ready: 'connect' | 'secureConnect'): Promise<void> {
   return new Promise((resolve) => {
     const timer = setTimeout(() => socket.destroy(), HANG_UP_MS);
     socket.once(ready, () => socket.write(bytes));

@@ -17,7 +17,7 @@ afterEach(async () => {
 const ask = (text: string) => rawExchange(under.port, text.replaceAll('\n', '\r\n'), 150);
 const statusOf = (text: string) => Number(/^HTTP\/1\.1 (\d{3})/.exec(text)?.[1]);
 
-describe('what could be read in two ways, or reaches too far', () => {
+describe('Ambiguous and malicious requests', () => {
   it.each([
     ['no Host', 400, 'GET / HTTP/1.1\n\n'],
     ['two Hosts', 400, 'GET / HTTP/1.1\nHost: www.example\nHost: other.example\n\n'],
@@ -25,12 +25,12 @@ describe('what could be read in two ways, or reaches too far', () => {
     ['a Host with a user', 400, 'GET / HTTP/1.1\nHost: a@www.example\n\n'],
     ['an unknown site', 421, 'GET / HTTP/1.1\nHost: other.example\n\n'],
     ['an unknown site in the target', 421, 'GET http://other.example/ HTTP/1.1\nHost: www.example\n\n'],
-    ['a path that climbs', 400, 'GET /../etc/passwd HTTP/1.1\nHost: www.example\n\n'],
-    ['a path that climbs in disguise', 400, 'GET /a/%2e%2e/%2e%2e/b HTTP/1.1\nHost: www.example\n\n'],
+    ['path traversal', 400, 'GET /../etc/passwd HTTP/1.1\nHost: www.example\n\n'],
+    ['encoded path traversal', 400, 'GET /a/%2e%2e/%2e%2e/b HTTP/1.1\nHost: www.example\n\n'],
     ['an encoded line end', 400, 'GET /a%0d%0aX-Evil:1 HTTP/1.1\nHost: www.example\n\n'],
     ['an authority as target', 400, 'GET www.example HTTP/1.1\nHost: www.example\n\n'],
     [
-      'lengths and chunks at once',
+      'Content-Length and Transfer-Encoding',
       400,
       'POST / HTTP/1.1\nHost: www.example\nContent-Length: 5\nTransfer-Encoding: chunked\n\n0\n\nX',
     ],
@@ -50,13 +50,13 @@ describe('what could be read in two ways, or reaches too far', () => {
     ],
     ['too many lines', 431, `GET / HTTP/1.1\nHost: www.example\n${'X-A: b\n'.repeat(200)}\n`],
     ['a target beyond its limit', 431, `GET /${'a'.repeat(9000)} HTTP/1.1\nHost: www.example\n\n`],
-  ])('is refused: %s', async (_what, status, text) => {
+  ])('rejects a request with %s', async (_what, status, text) => {
     expect(statusOf(await ask(text))).toBe(status);
     expect(origin.seen).toHaveLength(0);
     expect(statusOf(await ask('GET / HTTP/1.1\nHost: www.example\n\n'))).toBe(200);
   });
 
-  it('costs a client without a body not its connection, one with a body it does', async () => {
+  it('closes the connection after a rejected request only if it has a body', async () => {
     const next = 'GET /ok HTTP/1.1\nHost: www.example\n\n';
     const without = await ask(`GET /../a HTTP/1.1\nHost: www.example\n\n${next}`);
     expect(without.match(/^HTTP\/1\.1 \d+/gm)).toEqual(['HTTP/1.1 400', 'HTTP/1.1 200']);
@@ -66,7 +66,7 @@ describe('what could be read in two ways, or reaches too far', () => {
     expect(withBody.toLowerCase()).toContain('connection: close');
   });
 
-  it('cannot be hidden behind a request that ends early', async () => {
+  it('does not treat the body of a GET as another request', async () => {
     const smuggled = await ask(
       'GET /a HTTP/1.1\nHost: www.example\nContent-Length: 46\n\nGET /smuggled HTTP/1.1\nHost: www.example\n\nX'.concat(
         'GET /b HTTP/1.1\nHost: www.example\n\n',
@@ -77,14 +77,14 @@ describe('what could be read in two ways, or reaches too far', () => {
   });
 });
 
-describe('what is answered all the same', () => {
+describe('Unusual but valid requests', () => {
   it.each([
     ['an absolute target', 'GET http://WWW.example:80/a HTTP/1.1\nHost: ignored.example\n\n'],
     ['HTTP/1.0', 'GET /a HTTP/1.0\nHost: www.example\n\n'],
     ['a Host in capitals with a dot', 'GET /a HTTP/1.1\nHost: WWW.EXAMPLE.\n\n'],
-    ['Via of others', 'GET /a HTTP/1.1\nHost: www.example\nVia: 1.1 pop-11, 1.1 xpop-1\n\n'],
+    ['other proxies in Via', 'GET /a HTTP/1.1\nHost: www.example\nVia: 1.1 pop-11, 1.1 xpop-1\n\n'],
     ['an Upgrade', 'GET /a HTTP/1.1\nHost: www.example\nConnection: Upgrade\nUpgrade: websocket\n\n'],
-  ])('%s', async (_what, text) => {
+  ])('serves a request with %s', async (_what, text) => {
     const answer = await ask(text);
     expect(statusOf(answer)).toBe(200);
     expect(answer.endsWith('ok')).toBe(true);
@@ -92,7 +92,7 @@ describe('what is answered all the same', () => {
     expect(origin.seen[0]?.headers).not.toHaveProperty('upgrade');
   });
 
-  it('answers pipelined requests in order', async () => {
+  it('serves pipelined requests in order', async () => {
     const answer = await ask(
       'GET /a HTTP/1.1\nHost: www.example\n\nGET /b HTTP/1.1\nHost: www.example\n\nGET /a HTTP/1.1\nHost: www.example\nConnection: close\n\n',
     );
@@ -121,7 +121,7 @@ describe('what is answered all the same', () => {
 });
 
 describe('interim responses', () => {
-  it('reach the client that waits, and are not stored', async () => {
+  it('forwards interim responses without storing them', async () => {
     origin.handler = (_message, response) => {
       response.writeProcessing();
       response.writeEarlyHints({ link: '</style.css>; rel=preload; as=style', 'x-hint': 'one' });
@@ -136,9 +136,9 @@ describe('interim responses', () => {
   });
 });
 
-describe('an origin that misbehaves', () => {
+describe('Origin failures', () => {
   it.each([
-    ['not HTTP at all', 'SSH-2.0-OpenSSH\r\n', 502, 'http_protocol_error'],
+    ['another protocol', 'SSH-2.0-OpenSSH\r\n', 502, 'http_protocol_error'],
     [
       'a header with a line end in its value',
       'HTTP/1.1 200 OK\r\nX: a\rSet-Cookie: b=c\r\n\r\n',
@@ -146,21 +146,21 @@ describe('an origin that misbehaves', () => {
       'http_protocol_error',
     ],
     [
-      'headers without end',
+      'oversized headers',
       `HTTP/1.1 200 OK\r\n${'X-A: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\r\n'.repeat(3000)}`,
       502,
       'http_',
     ],
     ['a control character in a field', 'HTTP/1.1 200 OK\r\nX: a\x7fb\r\n\r\n', 502, 'http_protocol_error'],
     ['nothing', '', 502, 'connection_terminated'],
-  ])('%s: a coded answer', async (_what, bytes, status, reason) => {
+  ])('returns 502 with Proxy-Status if the origin sends %s', async (_what, bytes, status, reason) => {
     origin.handler = (message) => void message.socket.end(bytes, 'latin1');
     const answer = await ask('GET /a HTTP/1.1\nHost: www.example\n\n');
     expect(statusOf(answer)).toBe(status);
     expect(/proxy-status: (.*)\r\n/.exec(answer)?.[1]).toContain(`error=${reason}`);
   });
 
-  it('sends bytes beyond ASCII in a field: they come through unchanged, from the store too', async () => {
+  it('preserves non-ASCII header bytes on a miss and a hit', async () => {
     origin.handler = (message) =>
       void message.socket.end(
         'HTTP/1.1 200 OK\r\ncache-control: max-age=60\r\nx-latin: \xfc\r\ncontent-length: 2\r\n\r\nok',
@@ -174,7 +174,7 @@ describe('an origin that misbehaves', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
-  it('is unreachable or slow: 502 and 504', async () => {
+  it('returns 504 for a slow origin and 502 for an unreachable one', async () => {
     const slow = await startEdge({
       origin: origin.url,
       originOptions: { responseTimeoutMs: 200 },

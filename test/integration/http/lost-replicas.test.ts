@@ -33,7 +33,7 @@ afterEach(async () => {
   await origin.close();
 });
 
-/** Puts a replica into the index, past the schema that messages and the disk have to pass. */
+/** Puts a replica into the index, bypassing the validation of messages and stored entries. */
 async function store(...fields: [name: string, value: string][]): Promise<void> {
   const key16 = key16Of(KEY, under.site.secret);
   const body = Buffer.from('from the store');
@@ -62,14 +62,14 @@ const FROM_STORE = { body: 'from the store', stored: 'yes' };
 const FROM_ORIGIN = { body: 'from the origin', stored: undefined };
 
 describe.each(['HTTP/1.1', 'HTTP/1.1 over TLS', 'HTTP/2'])(
-  'a replica that cannot be sent, over %s',
+  'Replicas with invalid headers over %s',
   (protocol) => {
     it.each([
       ['a plain request', {}],
-      ['a request that is not answered from memory', { 'cache-control': 'max-age=50' }],
-    ])('is dropped and counted, and the origin serves %s', async (_, headers) => {
+      ['a request that bypasses the fast path', { 'cache-control': 'max-age=50' }],
+    ])('drops the replica and serves %s from the origin', async (_, headers) => {
       await store();
-      // Answers are prepared, and requests known by heart, from the second on.
+      // Repeat the request until it is memoized and its response is prepared.
       for (let request = 0; request < 4; request += 1)
         expect(await get(protocol, headers)).toEqual(FROM_STORE);
       await store(['x title', 'a']);

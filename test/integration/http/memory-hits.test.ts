@@ -5,7 +5,7 @@ import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 const SIZES = { '/small': 500, '/middle': 40_000, '/large': 1_500_000 } as const;
-/** Bytes that tell where they stand, so that none may be lost, doubled or moved. */
+/** Returns a body with embedded offsets, so that lost, repeated or moved bytes are detected. */
 function content(path: string, version: string): Buffer {
   const size = SIZES[path as keyof typeof SIZES] ?? 10;
   const bytes = Buffer.alloc(size, version);
@@ -13,7 +13,7 @@ function content(path: string, version: string): Buffer {
   return bytes;
 }
 
-describe('hits from memory', () => {
+describe('Memory hits', () => {
   let origin: OriginUnderTest;
   let under: EdgeUnderTest;
   let version: string;
@@ -45,7 +45,7 @@ describe('hits from memory', () => {
   const request = (path: string, more = '') => `GET ${path} HTTP/1.1\r\nHost: a.test\r\n${more}\r\n`;
   const key16 = (path: string) => key16Of(`a.test${path}` as ResourceKey, under.site.secret);
 
-  /** A client on one connection, which reads whole answers. */
+  /** A client that reads complete responses from one connection. */
   class Client {
     readonly socket: Socket;
     #parts: Buffer[] = [];
@@ -62,7 +62,7 @@ describe('hits from memory', () => {
     send(text: string): void {
       this.socket.write(text, 'latin1');
     }
-    /** Everything received; joined only when it is looked at, because 20 large answers may wait here. */
+    /** Returns all received bytes. Joins them lazily, because 20 large responses may be buffered. */
     #received(): Buffer {
       const whole = this.#parts.length === 1 ? this.#parts[0]! : Buffer.concat(this.#parts);
       this.#parts = [whole];
@@ -86,7 +86,7 @@ describe('hits from memory', () => {
       return this.answer();
     }
   }
-  /** Asks until it is a hit from memory, in each form that a hit may have. */
+  /** Requests a path until it is stored, the request is memoized and the response is prepared. */
   async function warmed(path: string): Promise<Client> {
     const client = new Client();
     await client.get(path);
@@ -95,35 +95,30 @@ describe('hits from memory', () => {
     return client;
   }
 
-  it.each(Object.keys(SIZES))(
-    'bring every byte of %s, time and again, and are counted each',
-    async (path) => {
-      const client = await warmed(path);
-      const expected = content(path, 'a');
-      const before = under.observations.length;
-      for (let time = 0; time < 20; time += 1) {
-        const { head, body } = await client.get(path);
-        expect(head).toContain('"pop-1"; hit');
-        expect(body.equals(expected)).toBe(true);
-      }
-      // Sent ahead, all at once.
-      client.send(request(path).repeat(20));
-      for (let time = 0; time < 20; time += 1)
-        expect((await client.answer()).body.equals(expected)).toBe(true);
-      expect(under.observations.length - before).toBe(40);
-      for (const seen of under.observations.slice(before))
-        expect(seen).toMatchObject({
-          hit: 'hit',
-          status: 200,
-          bytes: expected.length,
-          size: expected.length,
-        });
-      expect(origin.seen.length).toBe(1);
-    },
-  );
+  it.each(Object.keys(SIZES))('serves and counts repeated and pipelined requests for %s', async (path) => {
+    const client = await warmed(path);
+    const expected = content(path, 'a');
+    const before = under.observations.length;
+    for (let time = 0; time < 20; time += 1) {
+      const { head, body } = await client.get(path);
+      expect(head).toContain('"pop-1"; hit');
+      expect(body.equals(expected)).toBe(true);
+    }
+    client.send(request(path).repeat(20));
+    for (let time = 0; time < 20; time += 1) expect((await client.answer()).body.equals(expected)).toBe(true);
+    expect(under.observations.length - before).toBe(40);
+    for (const seen of under.observations.slice(before))
+      expect(seen).toMatchObject({
+        hit: 'hit',
+        status: 200,
+        bytes: expected.length,
+        size: expected.length,
+      });
+    expect(origin.seen.length).toBe(1);
+  });
 
   it.each(Object.keys(SIZES))(
-    'end for %s with a purge, on the connection that asked before',
+    'stops serving the old %s on a reused connection after a purge',
     async (path) => {
       const client = await warmed(path);
       version = 'b';
@@ -131,7 +126,7 @@ describe('hits from memory', () => {
       under.index.purge(key16(path));
       for (let time = 0; time < 5; time += 1)
         expect((await client.get(path)).body.equals(content(path, 'b'))).toBe(true);
-      // What is still on its way to the store is another matter.
+      // The soft purge must apply to a stored replica, not to a fill in progress.
       await expect
         .poll(() => under.index.get(key16(path)).map((replica) => under.index.validity(replica)))
         .toEqual(['valid']);
@@ -142,7 +137,7 @@ describe('hits from memory', () => {
     },
   );
 
-  it('state the Age of the second, and end with freshness', async () => {
+  it('updates Age until the response expires', async () => {
     const client = await warmed('/small');
     for (const [pushed, age] of [
       [10_000, 10],
@@ -162,7 +157,7 @@ describe('hits from memory', () => {
     expect((await client.get('/small')).body.equals(content('/small', 'b'))).toBe(true);
   });
 
-  it('say 304 to who has it, and only to them', async () => {
+  it('returns 304 only for a matching entity tag', async () => {
     const client = await warmed('/small');
     for (let time = 0; time < 5; time += 1) {
       const { head } = await client.get('/small', 'If-None-Match: "x", "a"\r\n');
@@ -170,9 +165,9 @@ describe('hits from memory', () => {
       expect(head).toContain('etag: "a"');
       expect((await client.get('/small', 'If-None-Match: "b"\r\n')).head).toMatch(/^HTTP\/1.1 200 OK\r\n/);
     }
-    const told = under.observations.filter(({ status }) => status === 304);
-    expect(told.length).toBe(5);
-    expect(told[0]).toMatchObject({ hit: 'hit', bytes: 0, size: 500 });
+    const notModified = under.observations.filter(({ status }) => status === 304);
+    expect(notModified.length).toBe(5);
+    expect(notModified[0]).toMatchObject({ hit: 'hit', bytes: 0, size: 500 });
     version = 'b';
     under.index.purge(key16('/small'));
     expect((await client.get('/small', 'If-None-Match: "x", "a"\r\n')).head).toMatch(/^HTTP\/1.1 200 OK\r\n/);
@@ -183,7 +178,7 @@ describe('hits from memory', () => {
       );
   });
 
-  it('heed all that a request says, however often its like was answered', async () => {
+  it('respects Cache-Control, Range and Accept-Language on a reused connection', async () => {
     const client = await warmed('/small');
     const asked = origin.seen.length;
     expect((await client.get('/small', 'Cache-Control: no-cache\r\n')).head).not.toContain('"pop-1"; hit');
@@ -199,7 +194,7 @@ describe('hits from memory', () => {
     }
   });
 
-  it('wait for a client that reads slowly, and let go of one that leaves', async () => {
+  it('keeps serving while one client stalls and another disconnects', async () => {
     const leaver = await warmed('/large');
     const expected = content('/large', 'a');
     const slow = new Client();
@@ -209,7 +204,6 @@ describe('hits from memory', () => {
     leaver.send(request('/large').repeat(12));
     await new Promise((resolve) => setTimeout(resolve, 200));
     leaver.socket.destroy();
-    // Others are served meanwhile.
     expect((await new Client().get('/large')).body.equals(expected)).toBe(true);
     slow.socket.resume();
     for (let time = 0; time < 12; time += 1) expect((await slow.answer()).body.equals(expected)).toBe(true);

@@ -16,14 +16,14 @@ export type Handler = (
 export interface OriginUnderTest {
   readonly url: string;
   readonly seen: Seen[];
-  /** What answers from now on. */
+  /** The request handler, which a test may replace. */
   handler: Handler;
   /** Closes idle connections so that none is reused. */
   rest(): void;
   close(): Promise<void>;
 }
 
-/** A real origin whose answers a test scripts. */
+/** Starts a real origin server that records its requests. */
 export async function startOrigin(handler: Handler): Promise<OriginUnderTest> {
   const seen: Seen[] = [];
   const server = createServer(async (request, response) => {
@@ -31,7 +31,7 @@ export async function startOrigin(handler: Handler): Promise<OriginUnderTest> {
     try {
       for await (const part of request) parts.push(part as Buffer);
     } catch {
-      // Whoever asked has left in the middle.
+      // The client disconnected during the request.
       return;
     }
     const entry = {
@@ -60,15 +60,15 @@ export async function startOrigin(handler: Handler): Promise<OriginUnderTest> {
 }
 
 /**
- * Sends bytes on a bare connection and gathers what comes back until it ends or `quietMs` pass without a byte; the
- * first byte may take `firstMs`.
+ * Sends raw bytes and returns everything received until the connection closes or is idle for `quietMs`. Waits up to
+ * `firstMs` for the first byte.
  */
 export function rawExchange(port: number, text: string, quietMs = 300, firstMs = 20_000): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, '127.0.0.1', () => socket.write(text, 'latin1'));
     let received = '';
     let timer = setTimeout(() => socket.destroy(), firstMs);
-    /** A process that was held up has had no chance to answer: it gets some turns of the loop before it counts as quiet. */
+    /** After a stall of the process, the server needs some event loop turns to respond before it counts as idle. */
     const quiet = async (length: number) => {
       for (let turn = 0; turn < 50; turn += 1) await new Promise((next) => setImmediate(next));
       if (received.length === length) socket.destroy();

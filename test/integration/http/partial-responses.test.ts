@@ -23,7 +23,7 @@ beforeEach(async () => {
     const range = { 'content-range': `bytes ${from}-${to - 1}/${SIZE}`, 'content-length': to - from };
     response.writeHead(206, { ...fields, ...range }).end(BODY.subarray(from, to));
   });
-  // Larger than what is stored whole.
+  // The body exceeds this limit, so only its ranges can be cached.
   under = await startEdge({ origin: origin.url, options: { maxObjectBytes: 50_000 } });
   await (await fetch(`${under.url}/film`, { headers: { range: 'bytes=0-1' } })).arrayBuffer();
   origin.seen.length = 0;
@@ -33,7 +33,7 @@ afterEach(async () => {
   await origin.close();
 });
 
-/** Not `fetch`: that adds Cache-Control of its own to conditional requests. */
+/** Avoids `fetch`, which adds its own Cache-Control to conditional requests. */
 async function part(range: string, more: Record<string, string> = {}) {
   const answer = await request(`${under.url}/film`, { headers: { range, ...more } });
   const bytes = Buffer.from(await answer.body.arrayBuffer());
@@ -48,8 +48,8 @@ async function part(range: string, more: Record<string, string> = {}) {
   };
 }
 
-describe('parts of a content that is too large to be stored', () => {
-  it('serve the ranges that lie within them', async () => {
+describe('PartialResponses', () => {
+  it('serves ranges within a cached range', async () => {
     expect(await part('bytes=1000-1999')).toMatchObject({ right: true, hit: false });
     expect(await part('bytes=1000-1999')).toEqual({
       status: 206,
@@ -66,7 +66,7 @@ describe('parts of a content that is too large to be stored', () => {
     expect(origin.seen).toHaveLength(2);
   });
 
-  it('are put together where they touch, from the end too', async () => {
+  it('combines adjacent ranges and serves suffix ranges', async () => {
     await part('bytes=98000-');
     await part('bytes=96000-97999');
     expect(await part('bytes=97000-98999')).toEqual({
@@ -79,7 +79,7 @@ describe('parts of a content that is too large to be stored', () => {
     expect(await part('bytes=95999-96001')).toMatchObject({ right: true, hit: false });
   });
 
-  it('of different contents are never put together', async () => {
+  it('does not combine ranges with different or weak entity tags', async () => {
     await part('bytes=0-999');
     fields.etag = '"2"';
     await part('bytes=1000-1999');
@@ -94,10 +94,10 @@ describe('parts of a content that is too large to be stored', () => {
     ['no-store', { 'cache-control': 'no-store' }],
     ['private', { 'cache-control': 'private, max-age=60' }],
     ['stale', { 'cache-control': 'max-age=0' }],
-    ['varying by anything', { vary: '*' }],
-    ['in a coding that its variant does not tell of', { 'content-encoding': 'zstd' }],
-    ['of another length than it says', { 'content-range': `bytes 1000-2999/${SIZE}` }],
-  ])('are not kept when the answer is %s', async (_, wrong) => {
+    ['marked Vary: *', { vary: '*' }],
+    ['in a content coding outside its variant key', { 'content-encoding': 'zstd' }],
+    ['shorter than its Content-Range', { 'content-range': `bytes 1000-2999/${SIZE}` }],
+  ])('does not cache a response that is %s', async (_, wrong) => {
     const body = BODY.subarray(1000, 2000);
     origin.handler = (_message, response) => {
       const range = { 'content-range': `bytes 1000-1999/${SIZE}`, 'content-length': body.length };
@@ -107,12 +107,12 @@ describe('parts of a content that is too large to be stored', () => {
     expect(await part('bytes=1000-1999')).toMatchObject({ hit: false });
   });
 
-  it('end with their freshness, with a purge and with a change', async () => {
+  it('stops serving a range after expiry, a purge or an unsafe request', async () => {
     await part('bytes=0-999');
     under.demand.push(61_000);
     expect(await part('bytes=0-999')).toMatchObject({ hit: false });
     expect(await part('bytes=0-999')).toMatchObject({ hit: true });
-    // As the real index says it: a purge came after the ticket.
+    // Like the real index, report the purge for tickets that precede it.
     Object.assign(under.index, { purgedSince: ({ ordinal }: FetchTicket) => ordinal < 1 });
     under.index.purge(key16Of(`127.0.0.1:${under.port}/film` as ResourceKey, under.site.secret));
     expect(await part('bytes=0-999')).toMatchObject({ hit: false });

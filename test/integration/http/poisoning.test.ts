@@ -7,7 +7,7 @@ const LIMIT = 8_000;
 
 let origin: OriginUnderTest;
 let under: EdgeUnderTest;
-/** An origin that builds its answer of whatever it is sent, and tells caches to keep it. */
+/** Starts an origin that echoes each request in a cacheable response. */
 beforeEach(async () => {
   origin = await startOrigin((message, response, seen) => {
     const { 'user-agent': _, ...headers } = message.headers;
@@ -33,7 +33,7 @@ const send = (request: string, ...fields: string[]) =>
   rawExchange(under.port, `${[`${request} HTTP/1.1`, ...fields, 'Connection: close'].join('\r\n')}\r\n\r\n`);
 const victim = (path = '/page') => send(`GET ${path}`, 'Host: www.example');
 
-describe('what one client sends is not what others get', () => {
+describe('Cache poisoning', () => {
   it.each([
     ['a forwarded host', ['X-Forwarded-Host: evil.example']],
     ['a forwarded scheme', ['X-Forwarded-Scheme: evil', 'X-Forwarded-Proto: evil', 'X-Forwarded-Port: evil']],
@@ -48,7 +48,7 @@ describe('what one client sends is not what others get', () => {
     ['a range', ['Range: bytes=0-1']],
     ['a condition', ['If-None-Match: "evil"', 'If-Modified-Since: Mon, 23 Nov 2099 00:00:00 GMT']],
     ['an odd coding', ['Accept-Encoding: evil']],
-  ])('by %s', async (_, fields) => {
+  ])('prevents poisoning through %s', async (_, fields) => {
     await send('GET /page', 'Host: www.example', ...fields);
     const answer = await victim();
     expect(answer).toContain('HTTP/1.1 200 OK');
@@ -57,20 +57,20 @@ describe('what one client sends is not what others get', () => {
     expect(JSON.stringify(origin.seen).toLowerCase()).not.toContain(MARK);
   });
 
-  it('by a body that a GET has no use for', async () => {
+  it('prevents poisoning through the body of a GET', async () => {
     const body = 'callback=evil';
     const asked = `GET /page HTTP/1.1\r\nHost: www.example\r\nContent-Length: ${body.length}\r\nConnection: close\r\n\r\n${body}`;
     expect(await rawExchange(under.port, asked)).toContain('200 OK');
     expect(await victim()).not.toContain(MARK);
   });
 
-  it('by a head that the origin finds too large: its refusal is nobody else’s', async () => {
+  it('does not cache a 400 that oversized headers provoked', async () => {
     const refused = await send('GET /page', 'Host: www.example', `X-Large: ${'x'.repeat(LIMIT)}`);
     expect(refused).toContain('HTTP/1.1 400');
     expect(await victim()).toContain('HTTP/1.1 200 OK');
   });
 
-  it('by parameters that hide in dropped ones', async () => {
+  it('prevents poisoning through parameters hidden in dropped ones', async () => {
     await send('GET /page?utm_source=1;callback=evil&utm_x=evil&a=1', 'Host: www.example');
     expect(await victim('/page?a=1')).not.toContain(MARK);
     expect(origin.seen.map(({ url }) => url)).toEqual(['/page?a=1']);
@@ -85,7 +85,7 @@ describe('what one client sends is not what others get', () => {
     '/PAGE',
     '/page?',
     '/page%20evil',
-  ])('by a path that an origin may take for another: %s', async (path) => {
+  ])('does not serve the response for %s as /page', async (path) => {
     await send(`GET ${path}`, 'Host: www.example');
     const answer = await victim();
     expect(answer).toContain('"/page"');
@@ -93,8 +93,8 @@ describe('what one client sends is not what others get', () => {
   });
 });
 
-describe('The client address', () => {
-  it.each(['GET', 'POST'])('does not reach the origin as the client states it, with %s', async (method) => {
+describe('Client address headers', () => {
+  it.each(['GET', 'POST'])('removes forged addresses from a %s request to the origin', async (method) => {
     const names = ['X-Forwarded-For', 'X-Real-IP', 'Client-IP', 'True-Client-IP', 'X-Client-IP', 'Forwarded'];
     await send(`${method} /page`, 'Host: www.example', ...names.map((name) => `${name}: 192.0.2.66`));
     expect(origin.seen).toHaveLength(1);
@@ -102,13 +102,16 @@ describe('The client address', () => {
   });
 });
 
-describe('what is one client’s is not stored for others', () => {
+describe('Cache deception', () => {
   it.each([
-    ['without stated freshness, whatever its path ends in', { 'content-type': 'text/html' }],
-    ['with a cookie that it sets', { 'set-cookie': 'session=1', expires: 'Fri, 01 Jan 2100 00:00:00 GMT' }],
-    ['that says private', { 'cache-control': 'private, max-age=60' }],
-    ['that varies by more than fields', { 'cache-control': 'max-age=60', vary: '*' }],
-  ])('an answer %s', async (_, fields) => {
+    ['without a lifetime, despite a static file extension', { 'content-type': 'text/html' }],
+    [
+      'with Set-Cookie and only Expires',
+      { 'set-cookie': 'session=1', expires: 'Fri, 01 Jan 2100 00:00:00 GMT' },
+    ],
+    ['marked private', { 'cache-control': 'private, max-age=60' }],
+    ['with Vary: *', { 'cache-control': 'max-age=60', vary: '*' }],
+  ])('does not store a response %s', async (_, fields) => {
     origin.handler = (_message, response) =>
       response.writeHead(200, fields).end('account of one client') && undefined;
     for (let round = 0; round < 2; round++)
@@ -119,7 +122,7 @@ describe('what is one client’s is not stored for others', () => {
     expect([...under.blobs.list()]).toEqual([]);
   });
 
-  it('an answer to credentials, unless it is said to be for all', async () => {
+  it('does not store the response to a request with Authorization by default', async () => {
     const asks = () => send('GET /account', 'Host: www.example', 'Authorization: Basic dTpw');
     await asks();
     await asks();

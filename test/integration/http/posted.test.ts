@@ -31,8 +31,8 @@ const held = () =>
   under.index.get(key16Of(`127.0.0.1:${under.port}/a?b=1` as ResourceKey, under.site.secret));
 const stored = () => expect.poll(() => held().length).toBe(1);
 
-describe('the answer to a POST', () => {
-  it('that names its own URL and states its freshness answers GET and HEAD, and no other POST', async () => {
+describe('POST responses', () => {
+  it('reuses a fresh response with a matching Content-Location for GET and HEAD only', async () => {
     expect(await ask('POST')).toEqual({ text: 'POST sent', hit: false, status: 200 });
     await stored();
     expect(await ask('GET')).toEqual({ text: 'POST sent', hit: true, status: 200 });
@@ -44,7 +44,7 @@ describe('the answer to a POST', () => {
     expect(await ask('GET')).toMatchObject({ text: 'GET ', hit: false });
   });
 
-  it('replaces what is stored, and falls with the next change', async () => {
+  it('replaces the stored response until the next unsafe request', async () => {
     await ask('GET');
     await stored();
     await ask('POST');
@@ -55,18 +55,18 @@ describe('the answer to a POST', () => {
   });
 
   it.each([
-    ['names no URL', { 'content-location': '' }, 200],
-    ['names another', { 'content-location': '/a?b=2' }, 200],
-    ['names one of another host', { 'content-location': 'http://other.example/a?b=1' }, 200],
+    ['has an empty Content-Location', { 'content-location': '' }, 200],
+    ['names another URL', { 'content-location': '/a?b=2' }, 200],
+    ['names a URL on another host', { 'content-location': 'http://other.example/a?b=1' }, 200],
     ['states no freshness', { 'cache-control': 'public' }, 200],
     ['is stale already', { 'cache-control': 'max-age=0', etag: '"a"' }, 200],
-    ['may not be stored', { 'cache-control': 'no-store, max-age=60' }, 200],
-    ['is for one alone', { 'cache-control': 'private, max-age=60' }, 200],
-    ['varies by everything', { vary: '*' }, 200],
-    ['is in a coding that nobody asked for', { 'content-encoding': 'zstd' }, 200],
-    ['says that something was made', {}, 201],
+    ['has no-store', { 'cache-control': 'no-store, max-age=60' }, 200],
+    ['is private', { 'cache-control': 'private, max-age=60' }, 200],
+    ['has Vary: *', { vary: '*' }, 200],
+    ['uses a content coding that was not requested', { 'content-encoding': 'zstd' }, 200],
+    ['has status 201', {}, 201],
     ['is an error', {}, 404],
-  ])('is not stored if it %s', async (_what, changed, code) => {
+  ])('does not store a response that %s', async (_what, changed, code) => {
     Object.assign(fields, changed);
     status = code;
     expect((await ask('POST')).text).toBe('POST sent');
@@ -74,7 +74,7 @@ describe('the answer to a POST', () => {
     expect(held()).toEqual([]);
   });
 
-  it('is not stored if credentials were shown, it breaks off, or a change overtakes it', async () => {
+  it('stores nothing after Authorization, a truncated body or a concurrent unsafe request', async () => {
     await ask('POST', { authorization: 'Bearer x' });
     origin.handler = (_message, response) => {
       response.writeHead(200, { ...fields, 'content-length': '9' });
@@ -97,7 +97,7 @@ describe('the answer to a POST', () => {
     expect(held()).toEqual([]);
   });
 
-  it('is not stored if a purge has overtaken it', async () => {
+  it('does not store a response that was requested before a purge', async () => {
     origin.handler = (_message, response) => {
       under.index.purge(key16Of(`127.0.0.1:${under.port}/a?b=1` as ResourceKey, under.site.secret));
       response.writeHead(200, fields).end('old');

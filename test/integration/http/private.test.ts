@@ -10,7 +10,7 @@ import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 const NEW: AccessKey = { id: 'new', secret: new Uint8Array(32).fill(1) };
 const OLD: AccessKey = { id: 'old', secret: new Uint8Array(32).fill(2) };
-const SECRET_TEXT = 'only for those who are let in';
+const SECRET_TEXT = 'only for authorized customers';
 
 let origin: OriginUnderTest;
 let under: EdgeUnderTest;
@@ -49,7 +49,7 @@ const stored = async (path: string) => {
 };
 
 describe('a private site', () => {
-  it('gives nothing to those who show nothing, whether it is stored or not', async () => {
+  it('rejects requests without credentials, even for stored responses', async () => {
     const refused = await fetch(`${under.url}/a`);
     expect(refused.status).toBe(401);
     expect(refused.headers.get('www-authenticate')).toBe('Bearer realm="test"');
@@ -74,7 +74,7 @@ describe('a private site', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
-  it('shares one replica among all who are let in, under a key without their signatures', async () => {
+  it('shares one replica among all authorized clients', async () => {
     expect(await (await fetch(signed('/a?q=1'))).text()).toBe(SECRET_TEXT);
     await stored('/a?q=1');
     for (const url of [signed('/a?q=1', { prefix: '/' }), signed('/a?q=1', undefined, inSeconds(99), OLD)]) {
@@ -93,7 +93,7 @@ describe('a private site', () => {
     );
   });
 
-  it('keeps its tokens to itself, and passes on other credentials', async () => {
+  it('removes its own tokens but forwards other credentials', async () => {
     expect(await status(`${under.url}/t`, { headers: token() })).toBe(200);
     await stored('/t');
     expect(await status(signed('/u'), { headers: { authorization: 'Basic dTpw' } })).toBe(200);
@@ -101,7 +101,7 @@ describe('a private site', () => {
     expect(under.observations.map(({ shareable }) => shareable)).toEqual([true, false]);
   });
 
-  it('refuses what is expired, forged, for others or of retired keys', async () => {
+  it('rejects expired, forged and out-of-scope credentials, and retired keys', async () => {
     expect(await status(signed('/a', undefined, inSeconds(-1)))).toBe(403);
     expect(await status(signed('/a').replace('/a?', '/b?'))).toBe(403);
     expect(await status(signed('/a', { prefix: '/films/' }))).toBe(403);
@@ -125,14 +125,14 @@ describe('a private site', () => {
     expect(await status(signed('/a'))).toBe(200);
   });
 
-  it('answers reading methods alone', async () => {
+  it('allows only GET and HEAD', async () => {
     const refused = await fetch(signed('/a'), { method: 'POST', body: 'x' });
     expect([refused.status, refused.headers.get('allow')]).toEqual([405, 'GET, HEAD']);
     expect(await status(`${under.url}/a`, { method: 'DELETE', headers: token() })).toBe(405);
     expect(origin.seen).toHaveLength(0);
   });
 
-  it('lets no cache behind us keep what it answers', async () => {
+  it('forbids shared caches downstream to store its responses', async () => {
     for (let round = 0; round < 2; round++) {
       const answer = await fetch(signed('/a'));
       await answer.text();
@@ -147,7 +147,7 @@ describe('a private site', () => {
     ]);
   });
 
-  it('is not served at a PoP that may not hold it, whatever is shown', async () => {
+  it('returns 421 on a PoP that may not store the site', async () => {
     await under.close();
     await begin({ allow: ['pop-2'] });
     const refused = await fetch(signed('/a'));
@@ -159,7 +159,7 @@ describe('a private site', () => {
     expect(origin.seen).toHaveLength(0);
   });
 
-  it('stands on disk encrypted', async () => {
+  it('encrypts its blobs on disk', async () => {
     await (await fetch(signed('/large'))).arrayBuffer();
     await stored('/large');
     const files = (await readdir(under.directory, { recursive: true })).filter((name) =>
@@ -171,7 +171,7 @@ describe('a private site', () => {
 });
 
 describe('a public site', () => {
-  it('is passed on, but not kept, at a PoP that may not hold it', async () => {
+  it('proxies without storing on a PoP that may not store the site', async () => {
     await under.close();
     await begin({ private: false, allow: ['pop-2'] });
     for (let round = 0; round < 2; round++) {

@@ -32,8 +32,8 @@ const store = async (path: string, headers: Record<string, string> = {}) => {
   await stored(path);
 };
 
-describe('a response with No-Vary-Search', () => {
-  it('answers for URLs that differ in nothing that counts', async () => {
+describe('No-Vary-Search', () => {
+  it('reuses a response for URLs that differ only in ignored parameters', async () => {
     await store('/a?utm=1&id=7');
     for (const path of ['/a?utm=2&id=7', '/a?id=7', '/a?id=7&utm', '/a?id=7&utm=3&utm=4'])
       expect(await get(path), path).toEqual({ text: '/a?utm=1&id=7', hit: true, status: 200 });
@@ -44,7 +44,7 @@ describe('a response with No-Vary-Search', () => {
       expect(await get(path), path).toMatchObject({ text: path, hit: false });
   });
 
-  it('answers neither other variants, nor once it is stale, nor against the client’s word', async () => {
+  it('respects Vary, expiry and no-cache for equivalent URLs', async () => {
     await store('/a?utm=1', { 'x-kind': 'one' });
     expect((await get('/a?utm=3', { 'x-kind': 'one' })).hit).toBe(true);
     expect((await get('/a?utm=2', { 'x-kind': 'two' })).hit).toBe(false);
@@ -56,7 +56,7 @@ describe('a response with No-Vary-Search', () => {
     expect(await get('/a?utm=5', { 'x-kind': 'one' })).toMatchObject({ text: '/a?utm=5', hit: false });
   });
 
-  it('answers no more once a newer one of its URL says otherwise', async () => {
+  it('stops applying a rule when a newer response changes it', async () => {
     await store('/a?utm=1');
     rule = 'params=("other")';
     under.demand.push(61_000);
@@ -68,7 +68,7 @@ describe('a response with No-Vary-Search', () => {
     expect((await get('/a?utm=1&other=2')).hit).toBe(true);
   });
 
-  it('falls with a purge of either URL, and with a change of either', async () => {
+  it('stops reusing a response after a purge or unsafe request for either URL', async () => {
     await store('/a?utm=1');
     under.index.purge(keyOf('/a?utm=2'));
     expect((await get('/a?utm=2')).text).toBe('/a?utm=2');

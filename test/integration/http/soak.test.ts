@@ -11,18 +11,18 @@ import { startOrigin } from './origin.ts';
 
 const PATHS = 24;
 const RUN_MS = 6_000;
-/** A slow machine goes on until enough has been tried, but no longer than this. */
+/** Maximum duration, ms. On a slow machine, the test exceeds `RUN_MS` until it has enough samples. */
 const LONGEST_MS = 60_000;
 const CLIENTS = 40;
 
-/** The one true body of a path. */
+/** Returns the expected body of a path. */
 function bodyOf(path: string): Buffer {
   const digest = createHash('sha256').update(path).digest();
   const sizes = [0, 1, 700, 10_000, 262_144, 300_001, 1_500_000];
   return Buffer.alloc(sizes[digest[0]! % sizes.length]!, digest);
 }
 
-it('never gives a wrong byte, whatever origin, disk, purges and clients do at once', async () => {
+it('never serves a wrong byte under concurrent origin failures, disk corruption, purges and disconnects', async () => {
   const seed = Number(process.env.SOAK_SEED ?? Date.now() % 2 ** 31);
   const random = seededRandom(seed);
   const chance = (share: number) => random.float() < share;

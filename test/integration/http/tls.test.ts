@@ -14,14 +14,14 @@ import { type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;
 let under: EdgeUnderTest;
-let door: Listening;
+let listener: Listening;
 beforeEach(async () => {
   origin = await startOrigin((message, response) => {
     const proto = String(message.headers['x-forwarded-proto']);
     response.writeHead(200, { 'cache-control': 'max-age=60' }).end(proto);
   });
   under = await startEdge({ origin: origin.url });
-  door = await under.edge.listen('127.0.0.1', 0, ONE);
+  listener = await under.edge.listen('127.0.0.1', 0, ONE);
 });
 afterEach(async () => {
   await under.close();
@@ -31,7 +31,7 @@ afterEach(async () => {
 /** Sends one request on a new connection. Returns the certificate's common name and the response body. */
 function get(headers: Record<string, string> = {}, maxVersion: 'TLSv1.1' | 'TLSv1.3' = 'TLSv1.3') {
   return new Promise<{ subject: string; body: string }>((resolve, reject) => {
-    const options = { host: '127.0.0.1', port: door.port, path: '/a', agent: false, headers };
+    const options = { host: '127.0.0.1', port: listener.port, path: '/a', agent: false, headers };
     const request = ask(
       { ...options, rejectUnauthorized: false, maxVersion, minVersion: 'TLSv1' },
       async (response) => {
@@ -55,22 +55,24 @@ describe('TLS listener', () => {
   });
 
   it('uses a renewed certificate without a restart', async () => {
-    door.renew(TWO);
+    listener.renew(TWO);
     expect((await get()).subject).toBe('two.example');
   });
 
   it('selects the certificate by SNI', async () => {
-    door.renew({ ...ONE, others: [TWO] });
+    listener.renew({ ...ONE, others: [TWO] });
     expect((await get({ host: 'two.example' })).subject).toBe('two.example');
     expect((await get({ host: 'one.example' })).subject).toBe('one.example');
     expect((await get({ host: 'none.example' })).subject).toBe('one.example');
-    door.renew(TWO);
+    listener.renew(TWO);
     expect((await get({ host: 'one.example' })).subject).toBe('two.example');
   });
 
   it('keeps serving after it rejects TLS 1.1 and plain text', async () => {
     await expect(get({}, 'TLSv1.1')).rejects.toThrow();
-    expect(await rawExchange(door.port, 'GET / HTTP/1.1\r\nhost: a\r\n\r\n', 200)).not.toContain('200 OK');
+    expect(await rawExchange(listener.port, 'GET / HTTP/1.1\r\nhost: a\r\n\r\n', 200)).not.toContain(
+      '200 OK',
+    );
     expect((await get()).body).toBe('https');
   });
 });
@@ -121,7 +123,7 @@ describe('TLS connection limits', () => {
 });
 
 describe('HTTP/2', () => {
-  interface Answer {
+  interface ClientResponse {
     readonly status: number;
     readonly fields: Record<string, unknown>;
     readonly body: Buffer;
@@ -130,7 +132,7 @@ describe('HTTP/2', () => {
     session: ClientHttp2Session,
     headers: Record<string, string | string[]>,
     body?: string,
-  ): Promise<Answer> {
+  ): Promise<ClientResponse> {
     return new Promise((resolve, reject) => {
       const sent = session.request(headers);
       const parts: Buffer[] = [];
@@ -148,7 +150,7 @@ describe('HTTP/2', () => {
   }
   let session: ClientHttp2Session;
   const open = () =>
-    connect(`https://127.0.0.1:${door.port}`, { rejectUnauthorized: false }).on('error', () => undefined);
+    connect(`https://127.0.0.1:${listener.port}`, { rejectUnauthorized: false }).on('error', () => undefined);
   const get2 = (path: string, headers: Record<string, string | string[]> = {}) =>
     stream(session, { ':path': path, ':authority': 'www.example', ...headers });
   beforeEach(() => {

@@ -34,12 +34,12 @@ const ask = (fields = '') =>
 const SECTION = '\r\n0\r\nx-sum: \xfc1\r\nx-list: a\r\nx-list: b\r\nconstructor: c\r\n\r\n';
 
 describe('trailers', () => {
-  it.each(['max-age=60', 'no-store'])('follow the answer that they came with: %s', async (value) => {
+  it.each(['max-age=60', 'no-store'])('forwards the trailers of a response with %s', async (value) => {
     control = value;
     const answer = await ask();
     expect(answer).toContain('one ');
     expect(answer.endsWith(SECTION)).toBe(true);
-    // By Node's own server too, to which a connection goes that asks for anything unusual.
+    // `Connection: TE` moves the connection to Node's server, which must forward trailers too.
     const other = await rawExchange(
       under.port,
       'GET /b HTTP/1.1\r\nHost: www.example\r\nTE: trailers\r\nConnection: TE\r\n\r\n',
@@ -48,7 +48,7 @@ describe('trailers', () => {
     expect(other.endsWith(SECTION)).toBe(true);
   });
 
-  it('are not stored, and belong to the whole alone', async () => {
+  it('omits trailers from hits and ranges', async () => {
     await ask();
     await expect.poll(() => under.index.replicas.size).toBe(1);
     const hit = await ask();
@@ -59,14 +59,14 @@ describe('trailers', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
-  it('are left out where nothing can follow a body: HTTP/1.0', async () => {
+  it('omits trailers over HTTP/1.0', async () => {
     const answer = await rawExchange(under.port, 'GET /a HTTP/1.0\r\nHost: www.example\r\n\r\n', 150);
     expect(answer.endsWith('one two')).toBe(true);
   });
 
-  it('follow over HTTP/2', async () => {
-    const door = await under.edge.listen('127.0.0.1', 0, ONE);
-    const session = connect2(`https://127.0.0.1:${door.port}`, { rejectUnauthorized: false });
+  it('forwards trailers over HTTP/2', async () => {
+    const listener = await under.edge.listen('127.0.0.1', 0, ONE);
+    const session = connect2(`https://127.0.0.1:${listener.port}`, { rejectUnauthorized: false });
     const stream = session.request({ ':path': '/a', ':authority': 'www.example' });
     let trailers: Record<string, unknown> = {};
     stream.on('trailers', (fields) => {

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { readHead } from '../../../node/http/connections/request-head.ts';
 
-/** What Node's parser makes of bytes: the first request, or nothing if it refuses them or waits for more. */
+/** Returns the first request that Node's parser reads, or `undefined` if the bytes are invalid or incomplete. */
 async function byNode(bytes: Buffer): Promise<{ method: string; url: string; raw: string[] } | undefined> {
   const server = createServer({ requireHostHeader: false });
   const seen: IncomingMessage[] = [];
@@ -92,8 +92,8 @@ const line = fc.oneof(
 );
 const ending = fc.constantFrom('\r\n', '\r\n', '\r\n', '\r\n', '\n', '\r', '\r\r\n');
 
-describe('a head that is read without Node’s parser', () => {
-  it('says what Node’s parser says, or nothing', async () => {
+describe('readHead', () => {
+  it("agrees with Node's parser on every head that it accepts", async () => {
     let read = 0;
     await fc.assert(
       fc.asyncProperty(
@@ -113,11 +113,11 @@ describe('a head that is read without Node’s parser', () => {
       ),
       { numRuns: 3000 },
     );
-    // Most of what is plain has to be read here, or the check above says nothing.
+    // The property would hold trivially if `readHead` accepted nothing.
     expect(read).toBeGreaterThan(100);
   });
 
-  it('is never read from less than the whole, and leaves what follows alone', () => {
+  it('requires a complete head and ignores the bytes after it', () => {
     const text = 'GET /a HTTP/1.1\r\nHost: b\r\nX:  y \r\n\r\n';
     for (let cut = 0; cut < text.length; cut++)
       expect(readHead(Buffer.from(text.slice(0, cut)))).toBeUndefined();

@@ -21,7 +21,7 @@ const attempt = (target: string, rule = PLAIN): string | undefined => {
   }
 };
 
-describe('canonical keys', () => {
+describe('canonicalTarget', () => {
   it.each([
     ['/', '/'],
     ['/a/./b/../c', '/a/c'],
@@ -34,16 +34,16 @@ describe('canonical keys', () => {
     ['/a?', '/a?'],
     ['/a?presage-signature=abc&presage-expires=1&x=1', '/a?x=1'],
     ['//double//slash', '//double//slash'],
-  ])('%s becomes %s', (target, expected) => expect(keyOf(target)).toBe(expected));
+  ])('normalizes %s to %s', (target, expected) => expect(keyOf(target)).toBe(expected));
 
   it.each([
     ['/a?b=2&a=1&utm_source=x&fbclid=y&a=0', '/a?a=1&a=0&b=2'],
     ['/a?utm_source=x', '/a'],
-  ])('%s becomes %s where parameters are sorted', (target, expected) =>
+  ])('normalizes %s to %s with sortParameters', (target, expected) =>
     expect(keyOf(target, SORTED)).toBe(expected),
   );
 
-  it('ignores the query where it is told to', () =>
+  it('drops the query with ignoreQuery', () =>
     expect(keyOf('/a?b=2', { ...PLAIN, ignoreQuery: true })).toBe('/a'));
 
   it.each([
@@ -66,11 +66,11 @@ describe('canonical keys', () => {
     'a',
     '*',
     '',
-  ])('refuses %j', (target) => {
+  ])('rejects %j', (target) => {
     expect(() => keyOf(target)).toThrow(PresageError);
   });
 
-  it('refuses what is too long', () => {
+  it('rejects oversized targets and too many parameters', () => {
     const code = (target: string) => {
       try {
         keyOf(target);
@@ -83,7 +83,7 @@ describe('canonical keys', () => {
     expect(code(`/?${'a&'.repeat(300)}`)).toBe('HTTP_MALFORMED');
   });
 
-  it('tells a query that the origin signed', () => {
+  it('detects a query with a signature for the origin', () => {
     expect(canonicalTarget('a', '/a?X-Amz-Signature=1', PLAIN).signed).toBe(true);
     expect(canonicalTarget('a', '/a?x=1', PLAIN).signed).toBe(false);
   });
@@ -109,7 +109,7 @@ describe('canonical keys', () => {
   );
   const targets = fc.array(piece, { maxLength: 24 }).map((parts) => `/${parts.join('')}`);
 
-  it('is idempotent, and never leaves a dot segment', () =>
+  it('returns keys that are already canonical and have no dot segments', () =>
     fc.assert(
       fc.property(targets, fc.constantFrom(PLAIN, SORTED), (target, rule) => {
         const once = attempt(target, rule);
@@ -126,7 +126,7 @@ describe('canonical keys', () => {
       { numRuns: 2000 },
     ));
 
-  it('is one key for all spellings of a path', () =>
+  it('returns the same key for all encodings of a path', () =>
     fc.assert(
       fc.property(fc.stringMatching(/^[a-z0-9~._-]{1,12}$/), fc.boolean(), (name, upper) => {
         fc.pre(name !== '.' && name !== '..');
@@ -139,7 +139,7 @@ describe('canonical keys', () => {
       { numRuns: 500 },
     ));
 
-  it('does not depend on the order of differently named parameters where they are sorted', () =>
+  it('ignores the order of distinct parameters with sortParameters', () =>
     fc.assert(
       fc.property(
         fc
@@ -157,7 +157,7 @@ describe('canonical keys', () => {
       ),
     ));
 
-  it('survives any text', () =>
+  it('throws only PresageError for arbitrary text', () =>
     fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (text) => {
         attempt(text);
@@ -166,7 +166,7 @@ describe('canonical keys', () => {
     ));
 });
 
-describe('canonical hosts', () => {
+describe('canonicalHost', () => {
   it.each([
     ['EXAMPLE.com', 'example.com'],
     ['example.com:80', 'example.com'],
@@ -174,7 +174,7 @@ describe('canonical hosts', () => {
     ['example.com:8080', 'example.com:8080'],
     ['[2001:DB8::1]:80', '[2001:db8::1]'],
     ['127.0.0.1:', '127.0.0.1'],
-  ])('%s becomes %s', (given, expected) => expect(canonicalHost(given, 80)).toBe(expected));
+  ])('normalizes %s to %s', (given, expected) => expect(canonicalHost(given, 80)).toBe(expected));
   it.each([
     '',
     'a b',
@@ -188,5 +188,5 @@ describe('canonical hosts', () => {
     'a\r\nb',
     '.',
     'x'.repeat(64),
-  ])('refuses %j', (given) => expect(() => canonicalHost(given, 80)).toThrow(PresageError));
+  ])('rejects %j', (given) => expect(() => canonicalHost(given, 80)).toThrow(PresageError));
 });

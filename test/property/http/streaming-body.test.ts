@@ -10,7 +10,7 @@ const turns = async (count: number) => {
   for (let turn = 0; turn < count; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
 };
 
-/** Bytes whose value follows from their offset, so that any slip shows. */
+/** Returns bytes that encode their own offset, so that misplaced bytes are detected. */
 function contentOf(size: number): Buffer {
   const bytes = Buffer.alloc(size);
   for (let at = 0; at + 4 <= size; at += 4) bytes.writeUInt32LE(at, at);
@@ -25,8 +25,8 @@ const reader = fc.record({
   leavesAfter: fc.option(fc.nat(20)),
 });
 
-describe('a growing body', () => {
-  it('gives every reader exactly the bytes it asked for, or an error; and never stalls the store for a reader', () =>
+describe('StreamingBody', () => {
+  it('gives each reader its exact range or an error, without stalling the store', () =>
     fc.assert(
       fc.asyncProperty(
         fc.integer({ min: 1, max: 4 * WINDOW_BYTES }),
@@ -83,7 +83,7 @@ describe('a growing body', () => {
               }
               await turns(1);
               if (!storing) {
-                // With nobody there to read, the body is given up after a while, as the fill does when it is told to.
+                // Abort the body if no reader needs it, as a fill does.
                 const room = await Promise.race([body.room(), turns(200).then(() => false)]);
                 if (!room) {
                   body.fail(new PresageError('CANCELLED'));

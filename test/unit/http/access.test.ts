@@ -27,7 +27,7 @@ describe('a signed URL', () => {
       : (checkSignature(claim, keys, host, pathOf(target), now) ?? 'open');
   };
 
-  it('has the form that the documentation gives', () => {
+  it('follows the documented format', () => {
     const expected = createHmac('sha256', NEW.secret)
       .update('presage-url/1\nfilms.example.net\n=/a/film.mp4?q=1\n1800000060\n2026-11')
       .digest('base64url');
@@ -37,7 +37,7 @@ describe('a signed URL', () => {
     expect(sign({ prefix: '/a b/' })).toMatch(/^presage-prefix=\/a%20b\/&presage-expires=/);
   });
 
-  it('opens the resource in every spelling that means the same, and nothing else', () => {
+  it('grants access only to equivalent URLs', () => {
     const query = sign({ path: '/a/film.mp4?q=1&z=2' });
     expect(check(`/a/film.mp4?q=1&z=2&${query}`)).toBe('open');
     expect(check(`/a/./b/../film.mp4?${query}&z=2&utm_source=x&q=1`)).toBe('open');
@@ -52,7 +52,7 @@ describe('a signed URL', () => {
     expect(pathOf(`/a/film.mp4?q=1&z=2&${query}`)).toBe('/a/film.mp4?q=1&z=2');
   });
 
-  it('opens all below a prefix, but no name that merely begins like it', () => {
+  it('grants access only below its prefix', () => {
     const query = sign({ prefix: '/films/1/' });
     expect(check(`/films/1/seg/0001.ts?${query}`)).toBe('open');
     expect(check(`/films/1/?${query}`)).toBe('open');
@@ -62,7 +62,7 @@ describe('a signed URL', () => {
     expect(check(`/films/2/a?${query.replace('presage-prefix=/films/1/&', '')}`)).toBe('mismatch');
   });
 
-  it('is good until the second of its expiry, under any key in force', () => {
+  it('stays valid until it expires or its key is retired', () => {
     const at = (now: number, keys = [NEW, OLD]) =>
       check(`/a?${sign({ path: '/a' }, NOW, OLD)}`, keys, HOST, now);
     expect(at(NOW - 1)).toBe('open');
@@ -75,20 +75,20 @@ describe('a signed URL', () => {
   });
 
   it.each([
-    ['none', '/a?x=1', undefined],
-    ['none of ours', '/a?presage=1', undefined],
-    ['a part', '/a?presage-key=2026-11', 'malformed'],
-    ['a repeated one', `/a?${sign({ path: '/a' })}&presage-expires=1`, 'malformed'],
-    ['a short one', '/a?presage-expires=1&presage-key=a&presage-signature=abc', 'malformed'],
-    ['an expiry that is no number', `/a?${sign({ path: '/a' }).replace('1800', '0x18')}`, 'malformed'],
-    ['a prefix within a name', `/a?presage-prefix=/a&${sign({ path: '/a' })}`, 'malformed'],
+    ['no signature', '/a?x=1', undefined],
+    ['an unrelated parameter', '/a?presage=1', undefined],
+    ['incomplete parameters', '/a?presage-key=2026-11', 'malformed'],
+    ['a repeated parameter', `/a?${sign({ path: '/a' })}&presage-expires=1`, 'malformed'],
+    ['a short signature', '/a?presage-expires=1&presage-key=a&presage-signature=abc', 'malformed'],
+    ['a non-numeric expiry', `/a?${sign({ path: '/a' }).replace('1800', '0x18')}`, 'malformed'],
+    ['a prefix without a final slash', `/a?presage-prefix=/a&${sign({ path: '/a' })}`, 'malformed'],
     ['a broken escape', `/a?presage-prefix=%&${sign({ path: '/a' })}`, 'malformed'],
-  ])('that is %s is told apart', (_, target, expected) => {
+  ])('yields no claim for a URL with %s', (_, target, expected) => {
     expect(signatureClaim(target)).toBe(expected);
   });
 });
 
-describe('a bearer token', () => {
+describe('checkToken', () => {
   const base64 = (value: unknown) => Buffer.from(JSON.stringify(value)).toString('base64url');
   const forge = (header: unknown, claims: unknown, by: AccessKey | undefined = NEW) => {
     const input = `${base64(header)}.${base64(claims)}`;
@@ -99,7 +99,7 @@ describe('a bearer token', () => {
   const HEADER = { alg: 'HS256', kid: NEW.id };
   const CLAIMS = { aud: 'films', exp: NOW + 60 };
 
-  it('opens its site, or the paths that it names', () => {
+  it('grants access to the site or paths that the token names', () => {
     expect(check(mintToken(NEW, { site: 'films', expires: NOW + 60 }))).toBe('open');
     const scoped = mintToken(OLD, { site: 'films', expires: NOW + 60, paths: ['/a/', '/c'] });
     expect([check(scoped), check(scoped, '/c?d'), check(scoped, '/c/d'), check(scoped, '/ab')]).toEqual([
@@ -113,22 +113,22 @@ describe('a bearer token', () => {
 
   it.each([
     ['without a signature', forge({ alg: 'none' }, CLAIMS, undefined), 'malformed'],
-    ['of algorithm none, signed', forge({ alg: 'none' }, CLAIMS), 'malformed'],
-    ['of another algorithm', forge({ alg: 'HS512', kid: NEW.id }, CLAIMS), 'malformed'],
+    ['with algorithm none and a signature', forge({ alg: 'none' }, CLAIMS), 'malformed'],
+    ['with another algorithm', forge({ alg: 'HS512', kid: NEW.id }, CLAIMS), 'malformed'],
     ['with extensions that must be understood', forge({ ...HEADER, crit: ['b64'] }, CLAIMS), 'malformed'],
-    ['by a stranger', forge({ alg: 'HS256' }, CLAIMS, key('x', 9)), 'mismatch'],
-    ['by a key of another name', forge({ alg: 'HS256', kid: OLD.id }, CLAIMS, NEW), 'mismatch'],
-    ['by a retired key', forge({ alg: 'HS256', kid: '2026-01' }, CLAIMS), 'unknown-key'],
+    ['signed with a foreign key', forge({ alg: 'HS256' }, CLAIMS, key('x', 9)), 'mismatch'],
+    ['with the wrong key ID', forge({ alg: 'HS256', kid: OLD.id }, CLAIMS, NEW), 'mismatch'],
+    ['signed with a retired key', forge({ alg: 'HS256', kid: '2026-01' }, CLAIMS), 'unknown-key'],
     ['for another site', forge(HEADER, { ...CLAIMS, aud: 'music' }), 'audience'],
     ['for no site', forge(HEADER, { exp: NOW + 60 }), 'malformed'],
-    ['that never ends', forge(HEADER, { aud: 'films' }), 'malformed'],
-    ['that has ended', forge(HEADER, { ...CLAIMS, exp: NOW }), 'expired'],
-    ['that is not in force yet', forge(HEADER, { ...CLAIMS, nbf: NOW + 1 }), 'expired'],
-    ['with paths that are none', forge(HEADER, { ...CLAIMS, paths: 'x' }), 'malformed'],
-    ['of two parts', 'a.b', 'malformed'],
-    ['that is no JSON', 'a.b.c', 'malformed'],
+    ['without an expiry', forge(HEADER, { aud: 'films' }), 'malformed'],
+    ['that has expired', forge(HEADER, { ...CLAIMS, exp: NOW }), 'expired'],
+    ['that is not valid yet', forge(HEADER, { ...CLAIMS, nbf: NOW + 1 }), 'expired'],
+    ['whose paths are not a list', forge(HEADER, { ...CLAIMS, paths: 'x' }), 'malformed'],
+    ['with only two parts', 'a.b', 'malformed'],
+    ['that is not JSON', 'a.b.c', 'malformed'],
     ['that is too long', `${'a'.repeat(5000)}.b.c`, 'malformed'],
-  ])('%s lets nobody in', (_, token, fault) => {
+  ])('rejects a token %s', (_, token, fault) => {
     expect(check(token)).toBe(fault);
   });
 });

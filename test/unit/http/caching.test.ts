@@ -19,14 +19,14 @@ const NOW = Date.UTC(2026, 10, 23, 5, 0, 0);
 const at = (seconds: number) => new Date(NOW + seconds * 1000).toUTCString();
 const lifetime = (...headers: [string, string][]) => explicitLifetime(policyOf(headers), headers, NOW);
 
-describe('dates', () => {
+describe('parseDate', () => {
   it.each([
     ['Sun, 06 Nov 1994 08:49:37 GMT', Date.UTC(1994, 10, 6, 8, 49, 37)],
     ['Sunday, 06-Nov-94 08:49:37 GMT', Date.UTC(1994, 10, 6, 8, 49, 37)],
     ['Sun Nov  6 08:49:37 1994', Date.UTC(1994, 10, 6, 8, 49, 37)],
     ['Thursday, 18-Aug-50 02:01:18 GMT', Date.UTC(2050, 7, 18, 2, 1, 18)],
     ['Thu, 18 AUG 2050 02:01:18 gMT', Date.UTC(2050, 7, 18, 2, 1, 18)],
-  ])('%s', (text, expected) => expect(parseDate(text, NOW)).toBe(expected));
+  ])('parses %s', (text, expected) => expect(parseDate(text, NOW)).toBe(expected));
   it.each([
     '',
     '0',
@@ -37,7 +37,7 @@ describe('dates', () => {
     'Thu, 18 Aug 2050 2:01:18 GMT',
     'Thu, 31 Feb 2050 02:01:18 GMT',
     'Thu, 18 Aug 2050 25:01:18 GMT',
-  ])('refuses %j', (text) => expect(parseDate(text, NOW)).toBeUndefined());
+  ])('rejects %j', (text) => expect(parseDate(text, NOW)).toBeUndefined());
 });
 
 describe('directives', () => {
@@ -55,13 +55,13 @@ describe('directives', () => {
   it.each(['max-age =3600', 'max-age= 3600', 'ext="max-age=3600'])('finds no max-age in %s', (line) =>
     expect(read(line).seconds('max-age')).toBeUndefined(),
   );
-  it('does not look into quoted strings, takes the first of two, and caps', () => {
+  it('skips quoted strings, keeps the first duplicate and clamps large values', () => {
     expect(read('extension="max-age=3600, no-store", max-age=1').seconds('max-age')).toBe(1);
     expect(read('extension="max-age=3600, no-store", max-age=1').has('no-store')).toBe(false);
     expect(read('max-age=1, max-age=1800').seconds('max-age')).toBe(1);
     expect(read('max-age=99999999999').seconds('max-age')).toBe(DELTA_MAX);
   });
-  it('lets the wider of a qualified and an unqualified no-cache win', () => {
+  it('prefers an unqualified no-cache and merges qualified ones', () => {
     expect(read('no-cache="a", no-cache').unqualified('no-cache')).toBe(true);
     expect(read('no-cache, no-cache="a"').unqualified('no-cache')).toBe(true);
     expect(read('no-cache="a, B"', 'no-cache="c"').fieldsOf('no-cache')).toEqual(['a', 'b', 'c']);
@@ -111,13 +111,13 @@ describe('freshness', () => {
     'ignores the targeted field %j as a whole',
     (line) => expect(lifetime(['cdn-cache-control', line], ['cache-control', 'max-age=7'])).toBe(7),
   );
-  it('takes unreadable freshness for none', () => {
+  it('treats a malformed lifetime as 0', () => {
     expect(lifetime(['cache-control', 'max-age=abc'], ['expires', at(500)])).toBe(0);
     expect(lifetime(['expires', '0'])).toBe(0);
     expect(lifetime(['expires', at(5)], ['expires', at(6)])).toBe(0);
     expect(lifetime()).toBeUndefined();
   });
-  it('guesses only where it is told to', () => {
+  it('applies the heuristic only if it is configured and allowed', () => {
     const headers: Fields = [
       ['last-modified', at(-86_400)],
       ['date', at(0)],
@@ -138,13 +138,13 @@ describe('freshness', () => {
     ['-5', 0],
     ['7200.0', 0],
     ['99999999999', DELTA_MAX],
-  ])('Age %s is %i s', (text, expected) => expect(ageValue([['age', text]])).toBe(expected));
+  ])('reads Age %s as %i s', (text, expected) => expect(ageValue([['age', text]])).toBe(expected));
   it('corrects the age on arrival for the delay and the date', () => {
     expect(initialAge([['age', '30']], NOW - 2500, NOW)).toBe(32);
     expect(initialAge([['date', at(-100)]], NOW, NOW)).toBe(100);
     expect(initialAge([['date', at(100)]], NOW, NOW)).toBe(0);
   });
-  it('knows what may be served stale', () => {
+  it('derives the stale limits from the directives', () => {
     const limits = (line: string) => staleLimits(new Directives([line]));
     expect(limits('max-age=1, stale-while-revalidate=5')).toMatchObject({
       whileRevalidate: 5,
@@ -194,7 +194,7 @@ describe('storability', () => {
       {},
     ],
     ['no-store', control('max-age=60'), { directives: new Directives(['no-store']) }],
-  ] as [string, Fields, object][])('refuses for %s', (why, headers, change) =>
+  ] as [string, Fields, object][])('rejects a response with the reason %s', (why, headers, change) =>
     expect(judge(headers, change)).toEqual({ store: false, why }),
   );
   it.each([
@@ -210,7 +210,7 @@ describe('storability', () => {
   ] as [number, Fields, object][])('stores for %i s', (seconds, headers, change) =>
     expect(judge(headers, change)).toMatchObject({ store: true, lifetime: seconds }),
   );
-  it('keeps out the fields that a qualified directive names', () =>
+  it('omits the fields that a qualified directive names', () =>
     expect(judge(control('max-age=60, private="x-user", no-cache="set-cookie"'))).toMatchObject({
       store: true,
       omit: ['x-user', 'set-cookie'],
@@ -220,7 +220,7 @@ describe('storability', () => {
 describe('vary', () => {
   const variant = (names: string[], ...fields: [string, string][]) =>
     variantOf(names, (name) => fields.filter(([field]) => field === name).map(([, value]) => value));
-  it('lists names once, sorted, and finds the star wherever it stands', () => {
+  it('returns sorted distinct names, or * if any member is *', () => {
     expect(
       varyNames([
         ['vary', 'B, a'],
@@ -229,7 +229,7 @@ describe('vary', () => {
     ).toEqual(['a', 'b']);
     for (const line of ['*', ', *', 'a, *', '*, *']) expect(varyNames([['vary', line]])).toBe('*');
   });
-  it('levels what means the same and nothing else', () => {
+  it('gives only equivalent header values the same variant key', () => {
     expect(variant(['foo'], ['foo', '1, 2'])).toBe(variant(['foo'], ['foo', '1'], ['foo', ' 2 ']));
     expect(variant(['foo'], ['foo', '1, 2'])).not.toBe(variant(['foo'], ['foo', '2, 1']));
     expect(variant(['foo'], ['foo', ''])).not.toBe(variant(['foo']));
@@ -240,15 +240,15 @@ describe('vary', () => {
   });
 });
 
-describe('codings', () => {
+describe('canonicalEncodings', () => {
   it.each([
     [['gzip, deflate, br, zstd'], 'br, gzip'],
     [['BR;q=0.5', 'x, GZIP'], 'br, gzip'],
     [['gzip;q=0, br'], 'br'],
     [['deflate'], ''],
     [[], ''],
-  ])('%j are %j', (lines, expected) => expect(canonicalEncodings(lines)).toBe(expected));
-  it('makes one variant of all that take neither', () => {
+  ])('reduces %j to %j', (lines, expected) => expect(canonicalEncodings(lines)).toBe(expected));
+  it('selects one variant for all clients that accept neither br nor gzip', () => {
     const of = (...lines: string[]) => variantOf(['accept-encoding'], () => lines);
     expect(of()).toBe(of('identity'));
     expect(of('gzip')).not.toBe(of());
@@ -256,7 +256,7 @@ describe('codings', () => {
 });
 
 describe('validation', () => {
-  it('carries both validators', () =>
+  it('sends both validators to the origin', () =>
     expect(
       revalidationFields([
         ['etag', 'W/"a"'],
@@ -266,7 +266,7 @@ describe('validation', () => {
       ['if-none-match', 'W/"a"'],
       ['if-modified-since', at(0)],
     ]));
-  it('renews fields by a 304, but not those that describe the stored bytes', () =>
+  it('updates fields from a 304, except those that describe the stored bytes', () =>
     expect(
       freshenedFields(
         [
@@ -294,8 +294,8 @@ describe('validation', () => {
     ]));
 });
 
-describe('tags', () => {
-  it('reads both fields and bounds them', () => {
+describe('surrogateKeysOf', () => {
+  it('reads Surrogate-Key and Cache-Tag up to the limits', () => {
     expect(
       surrogateKeysOf([
         ['surrogate-key', 'a b  c'],

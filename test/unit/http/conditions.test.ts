@@ -11,7 +11,7 @@ const stored: Fields = [
   ['date', at(0)],
 ];
 
-describe('conditions in the precedence of RFC 9110 §13.2.2', () => {
+describe('Preconditions (RFC 9110 §13.2.2)', () => {
   it.each([
     [{ ifNoneMatch: '"abc"' }, 'not-modified'],
     [{ ifNoneMatch: 'W/"abc"' }, 'not-modified'],
@@ -30,18 +30,18 @@ describe('conditions in the precedence of RFC 9110 §13.2.2', () => {
     [{ ifUnmodifiedSince: at(-9000) }, 'failed'],
     [{ ifUnmodifiedSince: at(0) }, 'proceed'],
     [{ ifMatch: '"abc"', ifNoneMatch: '"abc"' }, 'not-modified'],
-  ] as const)('%o: %s', (conditions, expected) =>
+  ] as const)('evaluates %o as %s', (conditions, expected) =>
     expect(evaluate(conditions, 200, stored, NOW)).toBe(expected),
   );
 
   it('applies to successful responses only', () => {
     expect(evaluate({ ifNoneMatch: '*', ifMatch: '"x"' }, 404, stored, NOW)).toBe('proceed');
   });
-  it('lets Date stand in for a missing Last-Modified', () => {
+  it('falls back to Date without Last-Modified', () => {
     expect(evaluate({ ifModifiedSince: at(1) }, 200, [['date', at(0)]], NOW)).toBe('not-modified');
     expect(evaluate({ ifModifiedSince: at(-1) }, 200, [['date', at(0)]], NOW)).toBe('proceed');
   });
-  it('reads lists of tags that hold commas', () => {
+  it('parses entity tags that contain commas', () => {
     expect(parseTags('"a,b" , W/"c",d')).toEqual(['"a,b"', 'W/"c"', 'd']);
   });
 });
@@ -54,8 +54,8 @@ describe('If-Range', () => {
     [at(-3000), true],
     [at(-2999), false],
     ['rubbish', false],
-  ])('%s: %s', (text, expected) => expect(ifRangeMatches(text, stored, NOW)).toBe(expected));
-  it('does not trust a date of the last second', () => {
+  ])('evaluates %s as %s', (text, expected) => expect(ifRangeMatches(text, stored, NOW)).toBe(expected));
+  it('rejects a Last-Modified less than one second before Date', () => {
     const fresh: Fields = [
       ['last-modified', at(0)],
       ['date', at(0)],
@@ -64,7 +64,7 @@ describe('If-Range', () => {
   });
 });
 
-describe('ranges', () => {
+describe('parseRanges', () => {
   it.each([
     ['bytes=0-1', [[0, 2]]],
     ['bytes=1-', [[1, 10]]],
@@ -83,7 +83,7 @@ describe('ranges', () => {
     ['bytes=5-6,0-4', [[0, 7]]],
     ['bytes=10-', []],
     ['bytes=-0', []],
-  ])('%s', (text, expected) =>
+  ])('parses %s', (text, expected) =>
     expect(parseRanges(text, 10)?.map(({ start, end }) => [start, end])).toEqual(expected),
   );
   it.each(['items=0-1', 'bytes=2-1', 'bytes=a-b', 'bytes=-', 'bytes', `bytes=${'0-0,'.repeat(20)}`])(

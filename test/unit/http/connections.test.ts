@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { Connections } from '../../../node/http/connections/connections.ts';
 
-/** As much of a socket as `Connections` uses. */
+/** The members of a socket that `Connections` uses. */
 class Connected extends EventEmitter {
   readonly remoteAddress: string;
   destroyed = false;
@@ -27,7 +27,7 @@ function open(connections: Connections, addresses: readonly string[]): Connected
 const states = (sockets: readonly Connected[]) => sockets.map(({ destroyed }) => destroyed);
 
 describe('Connections', () => {
-  it('closes the oldest idle connection of a client that has an eighth of all', () => {
+  it('closes the oldest idle connection of a client at its limit', () => {
     const connections = new Connections(24);
     const others = open(connections, ['192.0.2.2', '192.0.2.3']);
     const own = open(connections, Array(4).fill('192.0.2.1'));
@@ -44,10 +44,14 @@ describe('Connections', () => {
   it('counts an IPv6 /64 as one client, and a mapped IPv4 address as IPv4', () => {
     const connections = new Connections(16);
     expect(states(open(connections, ['2001:db8::1', '2001:db8::2', '2001:db8::ffff:3']))).toEqual([
-      ...[true, false, false],
+      true,
+      false,
+      false,
     ]);
     expect(states(open(connections, ['::ffff:192.0.2.1', '::ffff:192.0.2.2', '192.0.2.1']))).toEqual([
-      ...[false, false, false],
+      false,
+      false,
+      false,
     ]);
   });
 
@@ -64,7 +68,7 @@ describe('Connections', () => {
     expect(states([...busy, ...single])).not.toContain(true);
   });
 
-  it('has room again when connections close', () => {
+  it('frees a slot when a connection closes', () => {
     const connections = new Connections(8);
     const [first] = open(connections, ['192.0.2.1!']);
     first?.emit('close');

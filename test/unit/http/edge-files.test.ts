@@ -24,8 +24,8 @@ const config = (toml: string) => {
 };
 const read = (toml: string) => readTls(config(toml));
 
-describe('the certificates of the edge', () => {
-  it('are read by name, the first standing in where a client names none', async () => {
+describe('readTls', () => {
+  it('reads a directory and uses its first certificate unless a default is configured', async () => {
     expect(await read('')).toBeUndefined();
     put('b', TWO, 'crt');
     put('a', ONE);
@@ -41,10 +41,14 @@ describe('the certificates of the edge', () => {
 
   it.each([
     ['an empty directory', () => undefined, 'contains no certificate'],
-    ['a key alone', () => writeFileSync(join(directory, 'a.key'), ONE.key), 'no matching a.pem'],
-    ['a key of another', () => put('a', { ...ONE, key: TWO.key }), 'http.tls'],
-    ['rubbish', () => put('a', { certificate: 'x', key: 'y' }), 'http.tls'],
-  ])('are refused: %s', async (_, prepare, reason) => {
+    [
+      'a key without a certificate',
+      () => writeFileSync(join(directory, 'a.key'), ONE.key),
+      'no matching a.pem',
+    ],
+    ['a mismatched key', () => put('a', { ...ONE, key: TWO.key }), 'http.tls'],
+    ['invalid PEM files', () => put('a', { certificate: 'x', key: 'y' }), 'http.tls'],
+  ])('rejects %s', async (_, prepare, reason) => {
     prepare();
     await expect(read('[http.tls]\ndirectory = "."')).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
@@ -53,15 +57,15 @@ describe('the certificates of the edge', () => {
   });
 });
 
-describe('the configuration of the edge', () => {
-  it('guesses no freshness unless it is told to', () => {
+describe('edgeOptions', () => {
+  it('enables heuristic freshness only if it is configured', () => {
     expect(edgeOptions(config(''), 'a')).toEqual({
       name: 'a',
       maxObjectBytes: 2 ** 30,
       staleIfErrorSeconds: 3600,
     });
-    const told = config('[http]\nheuristic = 0.1\nheuristicMax = "1h"\nstaleIfError = "0s"');
-    expect(edgeOptions(told, 'a')).toMatchObject({
+    const configured = config('[http]\nheuristic = 0.1\nheuristicMax = "1h"\nstaleIfError = "0s"');
+    expect(edgeOptions(configured, 'a')).toMatchObject({
       staleIfErrorSeconds: 0,
       heuristic: { fraction: 0.1, maxSeconds: 3600 },
     });

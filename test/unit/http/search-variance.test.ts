@@ -30,9 +30,9 @@ describe('No-Vary-Search', () => {
     ['params=("a&b")', 'a%26b=1', '', true],
     ['params=("a=b")', 'a%3Db=1', '', true],
     ['params=("")', '=1', '', true],
-    // What is not known is for others.
+    // Unknown members are ignored.
     ['params=("a"), new=1', 'a=1', 'a=2', true],
-  ])('%s: %s and %s', (rule, a, b, expected) => {
+  ])('applies %s when comparing %s and %s', (rule, a, b, expected) => {
     expect(one(rule, a, b)).toBe(expected);
     expect(one(rule, b, a)).toBe(expected);
   });
@@ -52,11 +52,11 @@ describe('No-Vary-Search', () => {
     ['params=("a"', 'params=("a"'],
     ['Params', 'Params'],
     ['(', '('],
-  ])('counts every difference where it is %s', (_what, ...lines) => {
+  ])('returns no rule if the header is %s', (_what, ...lines) => {
     expect(read(...lines)).toBeUndefined();
   });
 
-  it('is one dictionary in however many lines, the last of a name counting', () => {
+  it('combines lines into one dictionary in which the last duplicate wins', () => {
     expect(read('key-order', 'params=("a")')?.id).toBe(read('params=("a"), key-order')?.id);
     expect(read('params', 'params=("b" "a")')?.id).toBe(read('params=("a" "b")')?.id);
   });

@@ -8,20 +8,20 @@ import { type OriginUnderTest, startOrigin } from '../origin.ts';
 
 export type Fields = Readonly<Record<string, string | string[]>>;
 
-/** An answer of the origin. `'cut'` is a connection that ends without one. */
+/** A scripted origin response. `'cut'` closes the connection without a response. */
 export type Given = { readonly status?: number; readonly fields?: Fields; readonly body?: string } | 'cut';
 
-export interface Heard {
+export interface Received {
   readonly status: number;
   readonly fields: IncomingHttpHeaders;
   readonly text: string;
-  /** What the origin was sent for it, if it was asked at all. */
-  readonly asked: IncomingHttpHeaders | undefined;
+  /** Headers of the resulting origin request, if there was one. */
+  readonly forwarded: IncomingHttpHeaders | undefined;
 }
 
 type Method = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'DELETE' | 'PATCH';
 
-/** A client that talks through a real edge to an origin whose answers the test gives, each resource by itself. */
+/** A client, a real edge, and an origin whose responses the test scripts for each path. */
 export class Conversation {
   readonly under: EdgeUnderTest;
   readonly #origin: OriginUnderTest;
@@ -48,24 +48,24 @@ export class Conversation {
     return new Conversation(await startEdge({ origin: origin.url, options }), origin, given);
   }
 
-  /** A path that was not asked for yet. */
+  /** Returns an unused path. */
   path(): string {
     this.#paths += 1;
     return `/${this.#paths}`;
   }
 
-  /** What the origin answers for a path, one after the other; the last stays. */
+  /** Sets the origin's responses for a path, in order. The last one repeats. */
   give(path: string, ...answers: Given[]): void {
     this.#given.set(path, answers);
   }
 
-  async ask(path: string, headers: Fields = {}, method: Method = 'GET'): Promise<Heard> {
+  async ask(path: string, headers: Fields = {}, method: Method = 'GET'): Promise<Received> {
     const before = this.#origin.seen.length;
     const body = method === 'GET' || method === 'HEAD' || method === 'DELETE' ? null : 'sent';
     const answer = await request(this.under.url + path, { method, headers: headers as never, body });
     const text = await answer.body.text();
-    const asked = this.#origin.seen.slice(before).find(({ url }) => url === path)?.headers;
-    return { status: answer.statusCode, fields: answer.headers, text, asked };
+    const forwarded = this.#origin.seen.slice(before).find(({ url }) => url === path)?.headers;
+    return { status: answer.statusCode, fields: answer.headers, text, forwarded };
   }
 
   held(path: string) {
@@ -73,14 +73,14 @@ export class Conversation {
     return this.under.index.get(key16Of(key, this.under.site.secret));
   }
 
-  /** Asks once, waits until the answer is stored if it is to be, and lets time pass. */
-  async first(path: string, given: Given, seconds = 0, headers: Fields = {}): Promise<Heard> {
+  /** Sends one request, waits until a storable response is stored, and advances the demand clock by `seconds`. */
+  async first(path: string, given: Given, seconds = 0, headers: Fields = {}): Promise<Received> {
     this.give(path, given);
-    const heard = await this.ask(path, headers);
-    if (/; stored/.test(String(heard.fields['cache-status'])))
+    const received = await this.ask(path, headers);
+    if (/; stored/.test(String(received.fields['cache-status'])))
       await expect.poll(() => this.held(path).length, { interval: 5 }).toBeGreaterThan(0);
     this.later(seconds);
-    return heard;
+    return received;
   }
 
   later(seconds: number): void {
@@ -93,5 +93,5 @@ export class Conversation {
   }
 }
 
-/** An HTTP date so many seconds from now. */
+/** Returns the HTTP date that is `seconds` from now. */
 export const date = (seconds: number): string => new Date(Date.now() + seconds * 1000).toUTCString();

@@ -7,19 +7,19 @@ beforeAll(async () => {
 });
 afterAll(() => edge.close());
 
-describe('what is stored (RFC 9111 §3)', () => {
+describe('Storing responses (RFC 9111 §3)', () => {
   it.each([
     200, 203, 204, 299, 300, 301, 302, 303, 307, 308, 400, 401, 403, 404, 405, 410, 414, 418, 421, 451, 499,
     500, 501, 502, 503, 504, 599,
-  ])('any final status that states freshness, until that ends: %i', async (status) => {
+  ])('reuses status %i during its explicit lifetime', async (status) => {
     const path = edge.path();
     const fields = { 'cache-control': 'max-age=100', location: '/elsewhere', 'x-a': `${status}` };
     const first = await edge.first(path, { status, fields }, 50);
     const second = await edge.ask(path);
-    expect([second.asked, second.status, second.text]).toEqual([undefined, status, first.text]);
+    expect([second.forwarded, second.status, second.text]).toEqual([undefined, status, first.text]);
     expect(second.fields).toMatchObject({ location: '/elsewhere', 'x-a': `${status}` });
     edge.later(60);
-    // A failure would be hidden by the stale answer that stands in for it.
+    // Respond with 200, because stale-if-error would hide an error status.
     edge.give(path, { status: 200, fields: { 'x-b': 'new' } });
     expect((await edge.ask(path)).fields['x-b']).toBe('new');
   });
@@ -36,33 +36,33 @@ describe('what is stored (RFC 9111 §3)', () => {
     ],
     ['neither freshness nor validator', {}, 200],
     ['a cookie, and Expires alone', { expires: 'Fri, 01 Jan 2100 00:00:00 GMT', 'set-cookie': 'a=1' }, 200],
-  ])('is not what says or lacks: %s', async (_what, fields, status) => {
+  ])('does not store a response with %s', async (_what, fields, status) => {
     const path = edge.path();
     await edge.first(path, { fields, status });
-    expect((await edge.ask(path)).asked).toBeDefined();
+    expect((await edge.ask(path)).forwarded).toBeDefined();
     expect(edge.held(path)).toEqual([]);
   });
 
   it.each<[string, Fields]>([
     [
-      'must-understand beside no-store, where the status is known',
+      'must-understand, no-store and a known status',
       { 'cache-control': 'max-age=100, no-store, must-understand' },
     ],
-    ['a cookie that Cache-Control knows of', { 'cache-control': 'max-age=100', 'set-cookie': 'a=1' }],
+    ['a cookie and max-age', { 'cache-control': 'max-age=100', 'set-cookie': 'a=1' }],
     ['private for one field', { 'cache-control': 'max-age=100, private="x-a"' }],
     ['an attachment', { 'cache-control': 'max-age=100', 'content-disposition': 'attachment' }],
-    ['Pragma, which means nothing here', { 'cache-control': 'max-age=100', pragma: 'no-cache' }],
-  ])('is nevertheless: %s', async (_what, fields) => {
+    ['Pragma: no-cache', { 'cache-control': 'max-age=100', pragma: 'no-cache' }],
+  ])('stores a response with %s', async (_what, fields) => {
     const path = edge.path();
     await edge.first(path, { fields: { ...fields, 'x-a': '1' } });
     const second = await edge.ask(path);
-    expect(second.asked).toBeUndefined();
+    expect(second.forwarded).toBeUndefined();
     expect(second.fields['set-cookie']).toBe(fields['set-cookie']);
   });
 });
 
-describe('fields that are stored (RFC 9111 §3.1)', () => {
-  it('are all but those of the connection, and those that it names', async () => {
+describe('Storing headers (RFC 9111 §3.1)', () => {
+  it('omits hop-by-hop headers and those named in Connection', async () => {
     const path = edge.path();
     const fields = {
       'cache-control': 'max-age=100',
@@ -81,8 +81,8 @@ describe('fields that are stored (RFC 9111 §3.1)', () => {
       'x-frame-options': 'deny',
     };
     await edge.first(path, { fields });
-    const { asked, fields: got } = await edge.ask(path);
-    expect(asked).toBeUndefined();
+    const { forwarded, fields: got } = await edge.ask(path);
+    expect(forwarded).toBeUndefined();
     for (const name of ['x-one', 'x-two', 'te', 'upgrade', 'proxy-connection', 'proxy-authenticate'])
       expect(got, name).not.toHaveProperty(name);
     expect(got['proxy-authentication-info']).toBeUndefined();
@@ -93,18 +93,18 @@ describe('fields that are stored (RFC 9111 §3.1)', () => {
   it.each([
     ['no-cache="x-a, X-B"', ['x-c'], ['x-a', 'x-b']],
     ['private="x-c"', ['x-a', 'x-b'], ['x-c']],
-  ])('are not those that a directive names (§5.2.2): %s', async (directive, kept, left) => {
+  ])('omits the headers named in %s (§5.2.2)', async (directive, kept, left) => {
     const path = edge.path();
     const fields = { 'cache-control': `max-age=100, ${directive}`, 'x-a': '1', 'x-b': '2', 'x-c': '3' };
     expect((await edge.first(path, { fields })).fields).toMatchObject({ 'x-a': '1', 'x-b': '2', 'x-c': '3' });
     const second = await edge.ask(path);
-    expect(second.asked).toBeUndefined();
+    expect(second.forwarded).toBeUndefined();
     for (const name of kept) expect(second.fields).toHaveProperty(name);
     for (const name of left) expect(second.fields).not.toHaveProperty(name);
   });
 });
 
-describe('answers to credentials (RFC 9111 §3.5)', () => {
+describe('Requests with Authorization (RFC 9111 §3.5)', () => {
   it.each([
     ['max-age=100', false],
     ['max-age=100, public', true],
@@ -112,11 +112,11 @@ describe('answers to credentials (RFC 9111 §3.5)', () => {
     ['s-maxage=100', true],
     ['max-age=100, proxy-revalidate', false],
     ['public, no-store', false],
-  ])('are stored only if they say that they may: %s', async (control, expected) => {
+  ])('stores the response only with explicit permission: %s', async (control, expected) => {
     const path = edge.path();
     const secret = { authorization: 'Bearer a' };
     await edge.first(path, { fields: { 'cache-control': control } }, 0, secret);
-    expect((await edge.ask(path)).asked === undefined).toBe(expected);
+    expect((await edge.ask(path)).forwarded === undefined).toBe(expected);
   });
 });
 
@@ -127,9 +127,9 @@ describe('variants (RFC 9111 §4.1)', () => {
     ['another value', 'x-a', { 'x-a': '2' }, false],
     ['none', 'x-a', {}, false],
     ['an empty one', 'x-a', { 'x-a': '' }, false],
-    ['another field that does not count', 'x-a', { 'x-a': '1', 'x-c': '3' }, true],
+    ['an additional header that Vary does not name', 'x-a', { 'x-a': '1', 'x-c': '3' }, true],
     ['the same, the name in capitals', 'X-A', { 'x-a': '1' }, true],
-    ['space about commas', 'x-b', { 'x-b': 'one ,  two' }, true],
+    ['spaces around commas', 'x-b', { 'x-b': 'one ,  two' }, true],
     ['the same in two lines', 'x-b', { 'x-b': ['one', 'two'] }, true],
     ['another order', 'x-b', { 'x-b': 'two, one' }, false],
     ['letters in another case', 'x-b', { 'x-b': 'One, two' }, false],
@@ -137,17 +137,17 @@ describe('variants (RFC 9111 §4.1)', () => {
     ['both the same, in two lines of Vary', ['x-a', 'x-b'], { ...FIELDS }, true],
     ['one of two differs', 'x-a, x-b', { ...FIELDS, 'x-b': 'one' }, false],
     ['one of two is not there', 'x-a, x-b', { 'x-a': '1' }, false],
-    ['what was not there either', 'x-c', {}, true],
-    ['what was not there', 'x-c', { 'x-c': '' }, false],
+    ['a header absent from both requests', 'x-c', {}, true],
+    ['a header absent only from the first request', 'x-c', { 'x-c': '' }, false],
     ['empty members', ', ,x-a,', { 'x-a': '1' }, true],
     ['a star', '*', { ...FIELDS }, false],
     ['a star among names', 'x-a, *', { ...FIELDS }, false],
     ['a star on a line of its own', ['x-a', '*'], { ...FIELDS }, false],
-    ['a star after nothing', ', *', { ...FIELDS }, false],
-  ])('are selected by what Vary names: %s', async (_what, vary, fields, expected) => {
+    ['a star after an empty member', ', *', { ...FIELDS }, false],
+  ])('matches requests by the headers in Vary: %s', async (_what, vary, fields, expected) => {
     const path = edge.path();
     await edge.first(path, { fields: { 'cache-control': 'max-age=100', vary } }, 0, FIELDS);
-    expect((await edge.ask(path, fields)).asked === undefined).toBe(expected);
+    expect((await edge.ask(path, fields)).forwarded === undefined).toBe(expected);
   });
 
   it.each<[string, string, string, boolean]>([
@@ -157,13 +157,13 @@ describe('variants (RFC 9111 §4.1)', () => {
     ['accept-encoding', 'gzip, br', 'br,gzip;q=0.8, deflate', true],
     ['accept-encoding', 'gzip, br', 'gzip', false],
     ['accept-encoding', 'gzip;q=0', 'identity', true],
-  ])('are the same whatever the spelling of %s: %s and %s', async (name, a, b, expected) => {
+  ])('normalizes %s before comparing %s and %s', async (name, a, b, expected) => {
     const path = edge.path();
     await edge.first(path, { fields: { 'cache-control': 'max-age=100', vary: name } }, 0, { [name]: a });
-    expect((await edge.ask(path, { [name]: b })).asked === undefined).toBe(expected);
+    expect((await edge.ask(path, { [name]: b })).forwarded === undefined).toBe(expected);
   });
 
-  it('stand beside each other', async () => {
+  it('stores several variants of one resource', async () => {
     const path = edge.path();
     for (const kind of ['1', '2', '1', '2'])
       await edge.first(path, { fields: { 'cache-control': 'max-age=100', vary: 'x-a' }, body: kind }, 0, {
@@ -171,25 +171,28 @@ describe('variants (RFC 9111 §4.1)', () => {
       });
     expect(edge.held(path)).toHaveLength(2);
     for (const kind of ['1', '2'])
-      expect(await edge.ask(path, { 'x-a': kind })).toMatchObject({ text: kind, asked: undefined });
+      expect(await edge.ask(path, { 'x-a': kind })).toMatchObject({ text: kind, forwarded: undefined });
   });
 });
 
-describe('what a change makes invalid (RFC 9111 §4.4)', () => {
+describe('Invalidation (RFC 9111 §4.4)', () => {
   const fields = { 'cache-control': 'max-age=100' };
-  it.each(['POST', 'PUT', 'DELETE', 'PATCH'] as const)('after %s', async (method) => {
-    const [path, made, other] = [edge.path(), edge.path(), edge.path()];
-    for (const each of [path, made, other]) await edge.first(each, { fields });
-    edge.give(path, { status: 500 });
-    await edge.ask(path, {}, method);
-    expect((await edge.ask(path)).asked, 'a failure changes nothing').toBeUndefined();
-    edge.give(path, {
-      status: 201,
-      fields: { location: made, 'content-location': `http://other.example${other}` },
-    });
-    await edge.ask(path, {}, method);
-    expect((await edge.ask(made)).asked).toBeDefined();
-    expect((await edge.ask(path)).asked).toBeDefined();
-    expect((await edge.ask(other)).asked, 'another host is not ours to judge').toBeUndefined();
-  });
+  it.each(['POST', 'PUT', 'DELETE', 'PATCH'] as const)(
+    'invalidates the target and its Location after a successful %s',
+    async (method) => {
+      const [path, made, other] = [edge.path(), edge.path(), edge.path()];
+      for (const each of [path, made, other]) await edge.first(each, { fields });
+      edge.give(path, { status: 500 });
+      await edge.ask(path, {}, method);
+      expect((await edge.ask(path)).forwarded, 'a failure changes nothing').toBeUndefined();
+      edge.give(path, {
+        status: 201,
+        fields: { location: made, 'content-location': `http://other.example${other}` },
+      });
+      await edge.ask(path, {}, method);
+      expect((await edge.ask(made)).forwarded).toBeDefined();
+      expect((await edge.ask(path)).forwarded).toBeDefined();
+      expect((await edge.ask(other)).forwarded, 'a URL on another host invalidates nothing').toBeUndefined();
+    },
+  );
 });

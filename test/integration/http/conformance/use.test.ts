@@ -1,5 +1,4 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { BlobWriter } from '../../../../protocol/ports/blobs.ts';
 import { Conversation, date, type Fields, type Given } from './conversation.ts';
 
 let edge: Conversation;
@@ -8,7 +7,7 @@ beforeAll(async () => {
 });
 afterAll(() => edge.close());
 
-describe('what the client asks of the age (RFC 9111 §5.2.1)', () => {
+describe('Request directives (RFC 9111 §5.2.1)', () => {
   const CASES: [given: Fields, seconds: number, control: string, served: boolean][] = [
     [{ 'cache-control': 'max-age=100' }, 0, 'no-cache', false],
     [{ 'cache-control': 'max-age=100' }, 0, 'max-age=0', false],
@@ -30,54 +29,49 @@ describe('what the client asks of the age (RFC 9111 §5.2.1)', () => {
     [{ 'cache-control': 'max-age=100, must-revalidate', etag: '"a"' }, 200, 'max-stale', false],
     [{ 'cache-control': 's-maxage=100', etag: '"a"' }, 200, 'max-stale', false],
     [{ 'cache-control': 'max-age=100, no-cache', etag: '"a"' }, 0, 'max-stale', false],
-  ])('%j after %i s, %s', async (fields, seconds, control, served) => {
+  ])('evaluates a response with %j after %i s against %s', async (fields, seconds, control, served) => {
     const path = edge.path();
     await edge.first(path, { fields }, seconds);
-    expect((await edge.ask(path, { 'cache-control': control })).asked === undefined).toBe(served);
+    expect((await edge.ask(path, { 'cache-control': control })).forwarded === undefined).toBe(served);
   });
 
   it.each(CASES.filter(([, seconds]) => seconds === 0))(
-    'holds while the answer is still on its way into the store: %j, %i s, %s',
+    'evaluates a response that is still being stored: %j, %i s, %s',
     async (fields, _seconds, control, served) => {
       const slow = await Conversation.start();
       const store = Promise.withResolvers<void>();
-      const { blobs } = slow.under;
-      const create = blobs.create.bind(blobs);
-      blobs.create = async (options): Promise<BlobWriter> => {
-        const writer = await create(options);
-        const finish = writer.finish.bind(writer);
-        writer.finish = () => store.promise.then(finish);
-        return writer;
-      };
+      const { index } = slow.under;
+      const write = index.store.bind(index);
+      index.store = (ticket, response) => store.promise.then(() => write(ticket, response));
       slow.give('/a', { fields });
       await slow.ask('/a');
       const second = slow.ask('/a', { 'cache-control': control });
       setTimeout(store.resolve, 20);
-      expect((await second).asked === undefined).toBe(served);
+      expect((await second).forwarded === undefined).toBe(served);
       await slow.close();
     },
   );
 
-  it('validates what it does not take', async () => {
+  it('revalidates for no-cache, and for Pragma only without Cache-Control', async () => {
     const path = edge.path();
     await edge.first(path, { fields: { 'cache-control': 'max-age=100', etag: '"a"' } });
     for (const headers of [{ 'cache-control': 'no-cache' }, { pragma: 'no-cache' }])
-      expect((await edge.ask(path, headers)).asked).toMatchObject({ 'if-none-match': '"a"' });
+      expect((await edge.ask(path, headers)).forwarded).toMatchObject({ 'if-none-match': '"a"' });
     expect(
-      (await edge.ask(path, { pragma: 'no-cache', 'cache-control': 'max-age=50' })).asked,
+      (await edge.ask(path, { pragma: 'no-cache', 'cache-control': 'max-age=50' })).forwarded,
     ).toBeUndefined();
   });
 
-  it('answers only-if-cached from the store or not at all', async () => {
+  it('serves only-if-cached from the store or returns 504', async () => {
     const path = edge.path();
     const only = { 'cache-control': 'only-if-cached' };
-    expect(await edge.ask(path, only)).toMatchObject({ status: 504, asked: undefined });
+    expect(await edge.ask(path, only)).toMatchObject({ status: 504, forwarded: undefined });
     await edge.first(path, { fields: { 'cache-control': 'max-age=100' } });
-    expect(await edge.ask(path, only)).toMatchObject({ status: 200, asked: undefined });
+    expect(await edge.ask(path, only)).toMatchObject({ status: 200, forwarded: undefined });
   });
 });
 
-describe('what is stale (RFC 9111 §4.2.4, RFC 5861)', () => {
+describe('Stale responses (RFC 9111 §4.2.4, RFC 5861)', () => {
   const FAILURES: Given[] = ['cut', { status: 500 }, { status: 502 }, { status: 503 }, { status: 504 }];
   it.each<[string, number, boolean]>([
     ['max-age=100', 200, true],
@@ -92,19 +86,19 @@ describe('what is stale (RFC 9111 §4.2.4, RFC 5861)', () => {
     ['s-maxage=100', 101, false],
     ['s-maxage=100, stale-if-error=500', 200, true],
     ['max-age=100, must-revalidate, stale-if-error=500', 101, false],
-  ])('stands in for a failing origin as far as it may: %s after %i s', async (control, seconds, served) => {
+  ])('serves stale on error only within the limits: %s after %i s', async (control, seconds, served) => {
     for (const failure of FAILURES) {
       const path = edge.path();
       await edge.first(path, { fields: { 'cache-control': control, etag: '"a"' } }, seconds);
       edge.give(path, failure);
-      const heard = await edge.ask(path);
+      const received = await edge.ask(path);
       const without = failure === 'cut' ? 502 : failure.status;
-      expect([heard.status, heard.asked !== undefined]).toEqual([served ? 200 : without, true]);
-      if (served) expect(Number(heard.fields.age)).toBeGreaterThanOrEqual(seconds);
+      expect([received.status, received.forwarded !== undefined]).toEqual([served ? 200 : without, true]);
+      if (served) expect(Number(received.fields.age)).toBeGreaterThanOrEqual(seconds);
     }
   });
 
-  it('is not kept in place of any other answer', async () => {
+  it('does not hide a 4xx or 501 behind a stale response', async () => {
     for (const status of [400, 403, 404, 410, 501]) {
       const path = edge.path();
       await edge.first(path, { fields: { 'cache-control': 'max-age=10', etag: '"a"' } }, 20);
@@ -113,14 +107,14 @@ describe('what is stale (RFC 9111 §4.2.4, RFC 5861)', () => {
     }
   });
 
-  it('is served within stale-while-revalidate, while it is renewed', async () => {
+  it('serves stale during revalidation only within stale-while-revalidate', async () => {
     const path = edge.path();
     const fields = { 'cache-control': 'max-age=10, stale-while-revalidate=50', etag: '"a"' };
     await edge.first(path, { fields }, 30);
     edge.give(path, { fields: { ...fields, etag: '"b"' }, body: 'new' });
     expect(await edge.ask(path)).toMatchObject({ text: 'body', fields: { etag: '"a"' } });
     await expect.poll(() => edge.held(path)[0]?.headers).toContainEqual(['etag', '"b"']);
-    expect(await edge.ask(path)).toMatchObject({ text: 'new', asked: undefined });
+    expect(await edge.ask(path)).toMatchObject({ text: 'new', forwarded: undefined });
     edge.later(100);
     edge.give(path, { fields, body: 'newest' });
     expect(await edge.ask(path)).toMatchObject({ text: 'newest' });
@@ -146,12 +140,12 @@ describe('ranges (RFC 9110 §14)', () => {
     ['bytes', 200, BODY, undefined],
     ['lines=1-2', 200, BODY, undefined],
     [`bytes=${'0-0,'.repeat(20)}1-1`, 200, BODY, undefined],
-  ])('of what is stored whole: %s', async (range, status, text, contentRange) => {
+  ])('evaluates %s against a stored response', async (range, status, text, contentRange) => {
     const path = edge.path();
     await edge.first(path, { fields: FIELDS, body: BODY });
-    const heard = await edge.ask(path, { range });
-    expect([heard.asked, heard.status, heard.text]).toEqual([undefined, status, text]);
-    expect(heard.fields['content-range']).toBe(contentRange);
+    const received = await edge.ask(path, { range });
+    expect([received.forwarded, received.status, received.text]).toEqual([undefined, status, text]);
+    expect(received.fields['content-range']).toBe(contentRange);
   });
 
   it.each<[string, number]>([
@@ -161,13 +155,13 @@ describe('ranges (RFC 9110 §14)', () => {
     [FIELDS['last-modified'], 206],
     [date(-2_000), 200],
     ['soon', 200],
-  ])('if nothing has changed (§13.1.5): %s', async (ifRange, status) => {
+  ])('serves a range only if If-Range matches (§13.1.5): %s', async (ifRange, status) => {
     const path = edge.path();
     await edge.first(path, { fields: FIELDS, body: BODY });
     expect(await edge.ask(path, { range: 'bytes=1-2', 'if-range': ifRange })).toMatchObject({ status });
   });
 
-  it('apply to 200 alone, and to GET alone', async () => {
+  it('ignores Range for HEAD and for statuses other than 200', async () => {
     const path = edge.path();
     await edge.first(path, { status: 404, fields: FIELDS, body: BODY });
     expect(await edge.ask(path, { range: 'bytes=1-2' })).toMatchObject({ status: 404, text: BODY });
@@ -176,12 +170,12 @@ describe('ranges (RFC 9110 §14)', () => {
     expect(await edge.ask(other, { range: 'bytes=1-2' }, 'HEAD')).toMatchObject({ status: 200, text: '' });
   });
 
-  it('of a response that is validated', async () => {
+  it('serves a range after revalidating the complete response', async () => {
     const path = edge.path();
     await edge.first(path, { fields: FIELDS, body: BODY }, 200);
     edge.give(path, { status: 304, fields: FIELDS });
-    const heard = await edge.ask(path, { range: 'bytes=1-2' });
-    expect(heard).toMatchObject({ status: 206, text: '12', asked: { 'if-none-match': '"a"' } });
-    expect(heard.asked).not.toHaveProperty('range');
+    const received = await edge.ask(path, { range: 'bytes=1-2' });
+    expect(received).toMatchObject({ status: 206, text: '12', forwarded: { 'if-none-match': '"a"' } });
+    expect(received.forwarded).not.toHaveProperty('range');
   });
 });
