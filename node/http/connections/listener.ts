@@ -219,6 +219,8 @@ function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
   stream.on('error', () => undefined);
   Object.defineProperties(response, {
     destroyed: { get: () => stream.destroyed },
+    // Node 22 lacks this member. Without it, a stalled client would make the edge buffer the complete body.
+    writableNeedDrain: { get: () => stream.writableNeedDrain },
     writeProcessing: { value: () => undefined },
     writeHead: {
       value: (status: number, fields?: string[]) => {

@@ -230,6 +230,18 @@ describe('HTTP/2', () => {
     expect(fields.constructor).toBe('c');
   });
 
+  it('applies backpressure while the client is not reading a stream', async () => {
+    origin.handler = (_message, response) =>
+      void response.writeHead(200, { 'cache-control': 'no-store' }).end(Buffer.alloc(2_000_000));
+    const stalled = session.request({ ':path': '/a', ':authority': 'www.example' });
+    await once(stalled, 'response');
+    // Without backpressure, the edge would buffer the complete body and report the request in this time.
+    await new Promise((resolve) => setTimeout(resolve, 500));
+    expect(under.observations).toHaveLength(0);
+    await once(stalled.resume(), 'end');
+    await expect.poll(() => under.observations[0]?.bytes).toBe(2_000_000);
+  });
+
   it('joins split cookies, forwards bodies and rejects invalid requests', async () => {
     origin.handler = (message, response, seen) =>
       void response
