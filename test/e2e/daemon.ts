@@ -163,7 +163,7 @@ export function http(options: {
 }
 
 /**
- * Polls until `probe` returns true. Retries after errors. The default timeout allows
+ * Polls until `probe` returns true. Retries after errors, but not after a failed assertion. The default timeout allows
  * for a slow machine under load.
  */
 export async function until(
@@ -177,6 +177,7 @@ export async function until(
     try {
       if (await probe()) return;
     } catch (error) {
+      if (error instanceof Error && error.name === 'AssertionError') throw error;
       last = error;
     }
     await new Promise((done) => setTimeout(done, 50));
