@@ -53,8 +53,8 @@ const get = (path: string) =>
     },
   );
 
-describe('health, metrics and events', () => {
-  it('tells alive from ready', async () => {
+describe('RPC server', () => {
+  it('distinguishes liveness from readiness', async () => {
     expect((await get('/healthz')).status).toBe(200);
     expect((await get('/readyz')).status).toBe(200);
     health = { ready: false, lacks: ['no origin: set `origin`'] };
@@ -63,7 +63,7 @@ describe('health, metrics and events', () => {
     expect((await get('/healthz')).status).toBe(200);
   });
 
-  it('gives metrics in the text format of Prometheus', async () => {
+  it('serves metrics in the Prometheus text format', async () => {
     await rpcClient(directory)
       .call('status', {})
       .catch(() => undefined);
@@ -105,7 +105,7 @@ describe('health, metrics and events', () => {
 
   const purge = (seq: number) => ({ issuer: 'a' as PopId, seq, kind: 'url' as const, soft: false });
 
-  it('streams events, of the types asked for, and resumes after the last one seen', async () => {
+  it('filters events by type and resumes after Last-Event-ID', async () => {
     events.emit('purge', purge(1));
     events.emit('charter', { version: 7, hash: '' });
     const all = await stream('/events', { 'last-event-id': '1' });
@@ -120,7 +120,7 @@ describe('health, metrics and events', () => {
     some.stop();
   });
 
-  it('drops the oldest for a client that does not read, and tells it so', async () => {
+  it('drops the oldest events for a slow client and reports how many', async () => {
     const slow = await stream('/events');
     slow.pause();
     const hash = 'x'.repeat(10_000);
@@ -136,7 +136,7 @@ describe('health, metrics and events', () => {
     slow.stop();
   });
 
-  it('ends streams when it closes, and hears no more of clients that left', async () => {
+  it('forgets disconnected clients and closes despite open streams', async () => {
     const left = await stream('/events');
     left.stop();
     await expect.poll(() => events.listeners).toBe(0);
@@ -145,7 +145,7 @@ describe('health, metrics and events', () => {
     expect(existsSync(server.socket)).toBe(false);
   });
 
-  it('opens no more streams than it can feed', async () => {
+  it('returns 503 above the maximum number of event streams', async () => {
     const streams = await Promise.all(Array.from({ length: STREAMS_MAX }, () => stream('/events')));
     expect((await get('/events')).status).toBe(503);
     for (const one of streams) one.stop();

@@ -120,19 +120,19 @@ const rpc = async (body: unknown) => {
 const call = (method: string, params?: unknown, id: unknown = 1) => ({ jsonrpc: '2.0', id, method, params });
 
 describe('JSON-RPC 2.0 on the socket', () => {
-  it('answers by name and by position, and fills in defaults', async () => {
+  it('accepts named and positional parameters, with defaults', async () => {
     expect(await rpc(call('subtract', { a: 42, b: 23 }))).toEqual({ jsonrpc: '2.0', id: 1, result: 19 });
     expect(await rpc(call('subtract', [42, 23], 'x'))).toEqual({ jsonrpc: '2.0', id: 'x', result: 19 });
     expect(await rpc(call('subtract'))).toMatchObject({ result: -1 });
     expect(await rpc(call('link', ['http://a/']))).toMatchObject({ result: { url: 'http://a/' } });
   });
 
-  it('answers a notification with nothing', async () => {
+  it('returns 204 for a notification', async () => {
     const answer = await send({}, '{"jsonrpc":"2.0","method":"subtract"}');
     expect([answer.status, answer.body]).toEqual([204, '']);
   });
 
-  it('answers a batch in order, notifications left out', async () => {
+  it('responds to a batch in order, omitting notifications', async () => {
     const batch = [
       call('subtract', [5, 1], 1),
       { jsonrpc: '2.0', method: 'subtract' },
@@ -175,13 +175,13 @@ describe('JSON-RPC 2.0 on the socket', () => {
     expect(JSON.stringify(error)).not.toContain('secret detail');
   });
 
-  it('names what was meant', async () => {
+  it('suggests the closest name for an unknown method', async () => {
     expect((await rpc(call('substract'))).error.message).toBe(
       'unknown method substract; did you mean subtract?',
     );
   });
 
-  it('tells a handler when its caller has gone', async () => {
+  it('aborts the handler’s signal when the caller disconnects', async () => {
     const body = JSON.stringify(call('forever'));
     const gone = request({ socketPath: server.socket, method: 'POST', path: '/rpc' });
     gone.on('error', () => undefined);
@@ -209,13 +209,13 @@ describe('JSON-RPC 2.0 on the socket', () => {
   });
 });
 
-describe('the doors of the RPC', () => {
-  it('lets only the owner use socket and token', () => {
+describe('RPC listener', () => {
+  it('restricts the socket and the token file to their owner', () => {
     expect(statSync(server.socket).mode & 0o777).toBe(0o600);
     expect(statSync(join(directory, 'rpc.token')).mode & 0o777).toBe(0o600);
   });
 
-  it('asks for the token on the loopback port, for the page alone it does not', async () => {
+  it('requires the token on the loopback port, except for the dashboard page', async () => {
     const body = JSON.stringify(call('subtract'));
     const withToken = (text: string) => ({ authorization: `Bearer ${text}` });
     for (const headers of [
@@ -240,7 +240,7 @@ describe('the doors of the RPC', () => {
     ]);
   });
 
-  it('refuses foreign Host and Origin, token or not', async () => {
+  it('rejects a foreign Host or Origin even with a valid token', async () => {
     const authorization = `Bearer ${token()}`;
     const status = async (headers: Record<string, string>) =>
       (await send({ tcp: true, headers: { authorization, ...headers } }, JSON.stringify(call('subtract'))))
@@ -255,7 +255,7 @@ describe('the doors of the RPC', () => {
     expect((await send({ headers: { origin: 'http://localhost' } }, '{}')).status).toBe(403);
   });
 
-  it('refuses a body that is too large, declared or not', async () => {
+  it('rejects an oversized body with or without Content-Length', async () => {
     const declared = await send({ headers: { 'content-length': String(9 << 20) } }).catch(() => undefined);
     expect(declared?.status ?? 413).toBe(413);
     const status = await new Promise<number>((resolve, reject) => {
@@ -263,7 +263,7 @@ describe('the doors of the RPC', () => {
         response.resume();
         resolve(response.statusCode ?? 0);
       });
-      // The server answers and closes while the body is still on its way.
+      // The server may respond and close before the upload ends.
       upload.on('error', (error: NodeJS.ErrnoException) =>
         error.code === 'EPIPE' || error.code === 'ECONNRESET' ? resolve(413) : reject(error),
       );
@@ -274,7 +274,7 @@ describe('the doors of the RPC', () => {
     expect(await rpc(call('subtract'))).toMatchObject({ result: -1 });
   });
 
-  it('survives what is not HTTP', async () => {
+  it('survives malformed HTTP', async () => {
     for (const garbage of [
       '\u0000\u0001\u0002',
       'GET / HTTP/9.9\r\n\r\n',
@@ -291,7 +291,7 @@ describe('the doors of the RPC', () => {
     expect(await rpc(call('subtract'))).toMatchObject({ result: -1 });
   });
 
-  it('knows no other paths', async () => {
+  it('returns 404 for other methods and paths', async () => {
     for (const [method, path] of [
       ['GET', '/rpc'],
       ['POST', '/'],
@@ -303,19 +303,19 @@ describe('the doors of the RPC', () => {
   });
 });
 
-describe('the socket of another daemon', () => {
-  it('is not taken from it', async () => {
+describe('createRpc', () => {
+  it('throws STORE_LOCKED if another daemon listens on the socket', async () => {
     await expect(open(false)).rejects.toMatchObject({ code: 'STORE_LOCKED' });
     expect(await rpc(call('subtract'))).toMatchObject({ result: -1 });
   });
 
-  it('is replaced where that daemon was killed', async () => {
+  it('replaces the stale socket of a killed daemon', async () => {
     const other = join(directory, 'killed');
     mkdirSync(other);
     const path = join(other, 'rpc.sock');
     const holder = createServer().listen(path);
     await new Promise((resolve) => holder.once('listening', resolve));
-    // Renamed, a socket survives the close of its server, as it survives a kill.
+    // Closing a server deletes its socket file. Moving the file aside keeps it, as a kill would.
     const { renameSync } = await import('node:fs');
     renameSync(path, `${path}.kept`);
     await new Promise((resolve) => holder.close(resolve));
@@ -327,7 +327,7 @@ describe('the socket of another daemon', () => {
     directory = join(other, '..');
   });
 
-  it('is left alone where it is a file of someone', async () => {
+  it('does not overwrite a regular file at the socket path', async () => {
     const other = join(directory, 'file');
     mkdirSync(other);
     writeFileSync(join(other, 'rpc.sock'), 'mine');
@@ -347,8 +347,8 @@ describe('the socket of another daemon', () => {
   });
 });
 
-describe('the client', () => {
-  it('gives results and codes as the daemon does', async () => {
+describe('rpcClient', () => {
+  it('returns the daemon’s results and error codes', async () => {
     const client = rpcClient(directory);
     expect(await client.call('link', { url: 'http://a/' })).toMatchObject({ key: 'http://a/' });
     await expect(client.call('purge', { tag: 'a' })).rejects.toMatchObject({
@@ -358,7 +358,7 @@ describe('the client', () => {
     await expect(client.call('status', {})).rejects.toMatchObject({ code: 'RPC_METHOD' });
   });
 
-  it('says that no daemon is there', async () => {
+  it('throws RPC_UNREACHABLE if no daemon is running', async () => {
     await expect(rpcClient(join(directory, 'empty')).call('status', {})).rejects.toMatchObject({
       code: 'RPC_UNREACHABLE',
     });

@@ -5,7 +5,7 @@ import { isMethodName, METHODS, type MethodName, type Result } from '../../../no
 const T = Date.UTC(2026, 10, 23, 5, 30);
 const KEY16 = '00112233445566778899aabbccddeeff';
 const HASH = 'ab'.repeat(32);
-/** A client asked for it; it must not reach the terminal as it is. */
+/** A client-controlled key with an escape sequence, which must not reach the terminal. */
 export const HOSTILE = 'h/\u001b[2Jevil';
 
 const status: Result<'status'> = {
@@ -85,7 +85,7 @@ const status: Result<'status'> = {
 const pop = { pop: '12D3KooWx', name: 'fra1' };
 const named = { key: HOSTILE, key16: KEY16 };
 
-/** A result for every method, as a daemon in the middle of its work would give. */
+/** A realistic result for every method. */
 export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   status,
   peers: {
@@ -317,7 +317,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   },
 };
 
-/** All methods with their parameters, but returning what `run` returns. */
+/** Binds all methods with their real schemas, but with `run` as the handler. */
 export function methodsReturning(run: (name: MethodName, params: unknown) => unknown): RpcMethod[] {
   const methods = Object.keys(METHODS)
     .filter(isMethodName)

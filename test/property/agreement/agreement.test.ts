@@ -58,8 +58,8 @@ const message: fc.Arbitrary<AgreementMessage> = fc.oneof(
   fc.record({ kind: fc.constant('join' as const), operation: fc.uint8Array({ minLength: 1 }) }),
 );
 
-describe('messages of agreement', () => {
-  it('survive the wire', () => {
+describe('Agreement codec', () => {
+  it('round-trips every message', () => {
     fc.assert(
       fc.property(message, (m) => {
         expect(decodeAgreement(encodeAgreement(m))).toEqual(m);
@@ -67,7 +67,7 @@ describe('messages of agreement', () => {
     );
   });
 
-  it('are refused with a code when damaged, or still have a shape', () => {
+  it('throws only coded errors for corrupted messages', () => {
     fc.assert(
       fc.property(message, fc.nat(), fc.integer({ min: 1, max: 255 }), (m, at, flip) => {
         const bytes = encodeAgreement(m);
@@ -81,7 +81,7 @@ describe('messages of agreement', () => {
     );
   });
 
-  it('headers survive, their rosters sorted', () => {
+  it('round-trips headers with their rosters', () => {
     const roster = fc.option(fc.uniqueArray(slot, { minLength: 1 }), { nil: undefined });
     fc.assert(
       fc.property(height, digest, pairs, digest, roster, (h, previous, included, stateHash, slots) => {
@@ -93,8 +93,8 @@ describe('messages of agreement', () => {
   });
 });
 
-describe('the tally', () => {
-  it('counts the same whatever order the newest votes come in, and however often', () => {
+describe('Tally', () => {
+  it('ignores the order and repetition of votes', () => {
     const senders = fc.array(vote, { minLength: 1, maxLength: 9 });
     fc.assert(
       fc.property(senders, fc.nat(), (votes, turn) => {
@@ -122,8 +122,8 @@ describe('the tally', () => {
   });
 });
 
-describe('the roster', () => {
-  it('follows from what was decided, whatever order operations come in; never empty, never unsorted', () => {
+describe('applyOperations', () => {
+  it('returns the same sorted, non-empty roster for any order of operations', () => {
     const pop = fc.integer({ min: 0, max: 15 }).map(popOf);
     const operation = fc.oneof(
       fc.uint8Array({ minLength: 1, maxLength: 60 }),

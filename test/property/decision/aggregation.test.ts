@@ -21,7 +21,7 @@ interface Said {
   readonly slot: number;
 }
 
-/** The rule, as it is written down. */
+/** Reference implementation of the weighted, trimmed median. */
 function asSpecified(said: readonly Said[], b: number): number {
   const list = [...said];
   for (let pad = 0; list.length < 2 * b + 1; pad += 1) list.push({ value: 0, weight: 1, slot: 10_000 + pad });
@@ -42,11 +42,11 @@ const medianOf = (said: readonly Said[], liars: number): number => {
   return median.take(liars);
 };
 
-describe('the trimmed median', () => {
+describe('TrimmedMedian', () => {
   const small = fc.oneof(fc.integer({ min: 0, max: 3 }), value);
   const lists = fc.array(fc.tuple(small, weight), { maxLength: 24 });
 
-  test('is the one that is specified, in any order of arrival', () => {
+  test('matches the reference implementation for any input order', () => {
     fc.assert(
       fc.property(lists, fc.integer({ min: 0, max: 8 }), fc.integer(), (pairs, liars, shuffle) => {
         const said = pairs.map(([v, w], slot) => ({ value: v, weight: w, slot }));
@@ -62,7 +62,7 @@ describe('the trimmed median', () => {
     );
   });
 
-  test('lies within what honest PoPs said, whatever liars say and weigh', () => {
+  test('stays within the honest range for any Byzantine values and weights', () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 31 }).chain((n) => {
@@ -104,7 +104,7 @@ const voicesOf = (seed: number, size: number): WeightedProposal[] => {
   }));
 };
 
-test('the aggregate is within the honest range in every coordinate, whatever up to b liars propose', () => {
+test('the aggregate stays within the honest range with up to b Byzantine PoPs', () => {
   const coordinates = ['next', 'mean', 'observed'] as const;
   fc.assert(
     fc.property(fc.integer(), fc.constantFrom(4, 7, 10, 13), fc.boolean(), (seed, size, wild) => {
@@ -142,7 +142,7 @@ test('the aggregate is within the honest range in every coordinate, whatever up 
   );
 });
 
-test('every coordinate of the aggregate is the median of those who list it', () => {
+test('every coordinate of the aggregate is the median of the proposals that list it', () => {
   const coordinates = ['next', 'mean', 'observed'] as const;
   fc.assert(
     fc.property(fc.integer(), fc.constantFrom(1, 4, 7, 13), fc.boolean(), (seed, size, alike) => {
@@ -171,7 +171,7 @@ test('every coordinate of the aggregate is the median of those who list it', () 
   );
 });
 
-test('order of arrival does not matter', () => {
+test('the aggregate does not depend on the order of proposals', () => {
   fc.assert(
     fc.property(fc.integer(), fc.constantFrom(1, 4, 7), (seed, size) => {
       const voices = voicesOf(seed, size);
@@ -182,7 +182,7 @@ test('order of arrival does not matter', () => {
   );
 });
 
-test('what no more than b PoPs list vanishes; one more, and it is there', () => {
+test('the aggregate includes a resource only if more than b PoPs list it', () => {
   fc.assert(
     fc.property(fc.constantFrom(4, 5, 7, 10, 13, 30), fc.integer({ min: 0, max: 12 }), (size, listers) => {
       const { maxFaulty: liars } = quorumOf(size);
@@ -198,7 +198,7 @@ test('what no more than b PoPs list vanishes; one more, and it is there', () => 
   );
 });
 
-test('a wrong site by up to b liars does not stand, and what they say of the resource does not count', () => {
+test('the aggregate ignores up to b proposals that assign a resource to the wrong site', () => {
   const voices = Array.from({ length: 7 }, (_, slot) => ({
     ...{ slot, weight: 500 },
     proposal: proposal({
@@ -214,7 +214,7 @@ test('a wrong site by up to b liars does not stand, and what they say of the res
   expect(agreed?.regions[0]?.mean).toBe(20_000);
 });
 
-test('only those who speak on a key are heard on it', () => {
+test('the aggregate counts only the proposals of a key’s committee', () => {
   const voices = Array.from({ length: 20 }, (_, slot) => ({
     ...{ slot, weight: 500 },
     proposal: proposal({
@@ -225,7 +225,7 @@ test('only those who speak on a key are heard on it', () => {
   expect(aggregate(voices, panel)[0]?.regions[0]?.mean).toBe(100);
 });
 
-test('a clock is agreed only when enough speak to trim the liars', () => {
+test('agreedReading needs at least 2b + 1 proposals', () => {
   const voices = [5, 900, 7].map((at, slot) => ({ slot, weight: 1, proposal: proposal({ at }) }));
   expect(agreedReading(voices, 1, ({ at }) => at)).toBe(7);
   expect(agreedReading(voices.slice(0, 2), 1, ({ at }) => at)).toBeUndefined();

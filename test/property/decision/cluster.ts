@@ -17,7 +17,7 @@ import type { Random } from '../../../protocol/ports/random.ts';
 const PKCS8 = Buffer.from('302e020100300506032b657004220420', 'hex');
 const sha = (text: string) => createHash('sha256').update(text).digest();
 
-/** The same key in every process. */
+/** Derives a key from a name, so that every process gets the same one. */
 export const keyOf = (name: string): KeyObject =>
   createPrivateKey({ key: Buffer.concat([PKCS8, sha(name)]), format: 'der', type: 'pkcs8' });
 
@@ -37,7 +37,7 @@ export const REGIONS = ['east', 'north', 'south', 'west'] as RegionId[];
 export const SITES = ['shop', 'video'] as SiteId[];
 export const DAY = 86_400_000;
 export const START = 1_700_000_000_000;
-/** A window, ms. */
+/** Length of a demand window, ms. */
 export const WINDOW = 30_000;
 
 export interface Founder {
@@ -78,7 +78,7 @@ export const signed = (key: KeyObject, message: Uint8Array): Uint8Array =>
 
 export const key16 = (number: number): Key16 => sha(`key ${number}`).toString('hex').slice(0, 32) as Key16;
 
-/** The requests that a PoP expects of a region, thousandths. */
+/** Creates the forecast for one region, in thousandths of a request. */
 export const requests = (region: RegionId, change: Partial<ProposedRegion> = {}): ProposedRegion => ({
   ...{ region, next: 1000, mean: 20_000, observed: 1000 },
   ...change,
@@ -102,7 +102,7 @@ export const proposal = (change: Partial<Proposal> = {}): Proposal => ({
   resources: [...(change.resources ?? [])].sort((a, b) => (a.key16 < b.key16 ? -1 : 1)),
 });
 
-/** What an honest PoP might propose: mostly the same keys, with errors of its own. */
+/** Generates an honest proposal: about nine in ten of the keys, with random counts. */
 export function randomProposal(random: Random, height: number, keys = 30): Proposal {
   const upTo = (max: number) => random.uint32() % (max + 1);
   const resources: ProposedResource[] = [];

@@ -6,18 +6,18 @@ import { type IncludedProposal, transition } from '../../../protocol/decision/tr
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { originOf, randomProposal, trust } from './cluster.ts';
 
-/** How one PoP happens to take in what is the same everywhere. */
+/** Local differences between PoPs, which must not affect the decided state. */
 export interface Circumstances {
-  /** In what order the included proposals lie. */
+  /** Reorders the included proposals. */
   readonly arrange?: (included: IncludedProposal[]) => IncludedProposal[];
-  /** What happens to a state between two heights. */
+  /** Transforms the state between two heights. */
   readonly carry?: (state: DecidedState) => DecidedState;
 }
 
-/** More than is repeated at one height, so that resources take turns. */
+/** More keys than one height refreshes, so that the rotation is exercised. */
 const KEYS = 120;
 
-/** The states of a random history, one a height: late and absent PoPs, keys that only some list, heights in between. */
+/** Returns one state per height of a random history with late PoPs, absent PoPs and partly listed keys. */
 export function statesOf(
   seed: number,
   size: number,
@@ -30,7 +30,7 @@ export function statesOf(
   for (let height = 1; height <= heights; height += 1) {
     const included: IncludedProposal[] = [];
     for (let slot = 0; slot < state.members.length; slot += 1) {
-      // Windows go on at two heights of three, and one PoP in eight speaks of the window before.
+      // The window advances at two of three heights, and one PoP in eight is a window behind.
       const window = Math.floor((2 * height) / 3) - (random.uint32() % 8 === 0 ? 1 : 0);
       const spoken = randomProposal(random, window, KEYS);
       const resources = spoken.resources.filter(() => random.uint32() % 3 > 0);
@@ -51,7 +51,7 @@ export function statesOf(
 export const historyOf = (...history: Parameters<typeof statesOf>): string[] =>
   statesOf(...history).map((state) => hash('sha256', encodeState(state)));
 
-/** Included proposals in another order. */
+/** Returns a function that shuffles the included proposals. */
 export function shuffled(seed: number): (included: IncludedProposal[]) => IncludedProposal[] {
   const random = seededRandom(seed);
   return (included) =>

@@ -64,8 +64,8 @@ const bodies: fc.Arbitrary<Proposal> = fc
   })
   .map(proposal);
 
-describe('the body of a proposal', () => {
-  test('comes back as it was sent', () => {
+describe('Proposal codec', () => {
+  test('round-trips every proposal', () => {
     fc.assert(
       fc.property(bodies, (body) => {
         expect(decodeProposal(encodeProposal(body))).toEqual(body);
@@ -73,7 +73,7 @@ describe('the body of a proposal', () => {
     );
   });
 
-  test('hostile bytes are refused with a code, or mean something that is within bounds', () => {
+  test('rejects hostile bytes with a code, or decodes them to values within bounds', () => {
     const mutated = fc
       .tuple(bodies, fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), { maxLength: 4 }))
       .map(([body, changes]) => {
@@ -114,11 +114,11 @@ describe('the body of a proposal', () => {
     ['a site that is not named', (row) => row.with(7, [[new Uint8Array(16), 9, 1, []]])],
     ['a region twice', (row) => row.with(7, [[new Uint8Array(16), 0, 1, [0, 0, 0, 0, 0, 0, 0, 0]]])],
     ['a region with a field missing', (row) => row.with(7, [[new Uint8Array(16), 0, 1, [0, 0, 0]]])],
-    ['a window of no length', (row) => row.with(5, 0)],
-    ['rules the wrong way round', (row) => row.with(1, 5).with(2, 4)],
+    ['a window of length 0', (row) => row.with(5, 0)],
+    ['rulesMin above rulesMax', (row) => row.with(1, 5).with(2, 4)],
     ['sites out of order', (row) => row.with(9, [...(row[9] as unknown[])].reverse())],
-    ['another edition', (row) => row.with(0, 2)],
-    ['more than there is', (row) => [...row, 1]],
+    ['an unknown format version', (row) => row.with(0, 2)],
+    ['an extra field', (row) => [...row, 1]],
   ])('refuses %s', (_, change) => {
     const bytes = encodeProposal(
       proposal({
@@ -151,8 +151,8 @@ const viewOf = (change: Partial<ProposalView>): ProposalView => ({
 const forecast = (n: number, mean: number) =>
   resource(n, [requests(REGIONS[0]!, { next: mean >> 6, mean, observed: 0 })]);
 
-describe('building a proposal', () => {
-  test('keeps within the bytes of its roster by leaving out the fewest requests', () => {
+describe('buildProposal', () => {
+  test('drops the least requested resources to fit the size limit', () => {
     const random = seededRandom(3);
     const forecasts = Array.from({ length: 9000 }, (_, n) => forecast(n, 1 + (random.uint32() % 100_000)));
     for (const size of [1, 30, 300]) {
@@ -165,7 +165,7 @@ describe('building a proposal', () => {
       const kept = new Set(proposed.map(({ key16: key }) => key));
       const meansOf = (isKept: boolean) =>
         forecasts.filter((one) => kept.has(one.key16) === isKept).map(({ regions: [one] }) => one!.mean);
-      // Within one order of magnitude a hash decides.
+      // Within a factor of two, a hash decides.
       expect(2 * Math.min(...meansOf(true))).toBeGreaterThanOrEqual(Math.max(...meansOf(false)));
     }
   });
@@ -180,7 +180,7 @@ describe('building a proposal', () => {
   const built = (view: ProposalView, state: DecidedState) =>
     decodeProposal(buildProposal(view, state, committeesOf(state))).resources;
 
-  test('tells what was seen in the window that is scored, before all else; without a forecast it tells nothing', () => {
+  test('always includes the actual demand of scored keys, unless the PoP abstains', () => {
     const state: DecidedState = { ...originOf(16), samples: [sampleOf([77, 100]), NO_SAMPLE] };
     const asked: unknown[] = [];
     const observed = (...question: unknown[]) => asked.push(question) && 7;
@@ -199,14 +199,14 @@ describe('building a proposal', () => {
     expect(built({ ...view, abstains: true }, state)).toEqual([]);
   });
 
-  test('repeats what has its turn, and of the rest lists only what would move the decision', () => {
+  test('lists the resources due for a refresh, and others only if they would change the decision', () => {
     const vector = [1, 2, 3, 4]
       .map((n) => ({
         ...{ key16: key16(n), site: SITES[0]!, sizeClass: 120 },
         regions: [{ region: REGIONS[0]!, expected: 5000 }],
       }))
       .sort((a, b) => (a.key16 < b.key16 ? -1 : 1));
-    // The turn is with the last key alone.
+    // Only the last key is due for a refresh.
     const state: DecidedState = { ...originOf(4), vector, refreshFrom: vector[3]!.key16 };
     const means = new Map([
       ...[[vector[0]!.key16, 5100] as const, [vector[1]!.key16, 7000] as const],
@@ -217,7 +217,7 @@ describe('building a proposal', () => {
     expect(keys.sort()).toEqual([vector[1]!.key16, vector[3]!.key16, key16(5)].sort());
   });
 
-  test('an honest body always passes', () => {
+  test('accepts the encoding of any honest proposal', () => {
     fc.assert(
       fc.property(fc.integer(), (seed) => {
         const body = encodeProposal(randomProposal(seededRandom(seed), 1));
@@ -227,11 +227,11 @@ describe('building a proposal', () => {
   });
 });
 
-test('agreement and proposals mean the same limit', () => {
+test('agreement and the proposal codec use the same size limit', () => {
   for (let size = 1; size <= 512; size += 1) expect(proposalBytesMax(size)).toBe(bodyLimit(size));
 });
 
-test('a class of sizes is never below the true size, and at most an eighth above', () => {
+test('a size class is never below the true size, and at most an eighth above', () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 2 ** 40 }), (bytes) => {
       const rounded = sizeOfClass(sizeClassOf(bytes));

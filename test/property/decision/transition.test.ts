@@ -18,7 +18,7 @@ import { historyOf, shuffled, statesOf } from './history-of.ts';
 const seed = fc.integer({ min: 0, max: 0xffff_ffff });
 const size = fc.constantFrom(1, 2, 4, 5, 7, 60);
 
-test('the same bytes for any order of arrival, and restored from the own encoding at every height', () => {
+test('states are identical for any order of proposals and after decoding at every height', () => {
   fc.assert(
     fc.property(seed, size, (from, pops) => {
       const heights = 6;
@@ -32,7 +32,7 @@ test('the same bytes for any order of arrival, and restored from the own encodin
   );
 });
 
-test('these histories have in them what could part PoPs', () => {
+test('random histories cover rotation, weights, scoring and abstention', () => {
   const states = statesOf(4711, 5, 14);
   expect(new Set(states.map(({ refreshFrom: turn }) => turn)).size).toBeGreaterThan(3);
   expect(new Set(states.flatMap(({ members }) => members.map(({ weight }) => weight))).size).toBeGreaterThan(
@@ -45,7 +45,7 @@ test('these histories have in them what could part PoPs', () => {
   expect(said).toContain(ABSTAINED);
 });
 
-test('the same result as ever: a faster transition must be the same transition', () => {
+test('the transition reproduces the recorded hash', () => {
   const hash = createHash('sha256');
   for (const pops of [1, 4, 5, 60]) {
     for (const { vector, refreshFrom: turn, samples, clock, members } of statesOf(815, pops, 10)) {
@@ -68,11 +68,11 @@ test('the same result as ever: a faster transition must be the same transition',
       hash.update(JSON.stringify([demand, turn, kept, weights, times]));
     }
   }
-  // Another value here is another transition. After version 1.0, it needs another number of the rules.
+  // A different hash means different rules. After version 1.0, that requires a new rules version.
   expect(hash.digest('hex')).toBe('bb5ce976621996927e00004141a5c100db9b288402da40dd43e004b99ce3c82f');
 });
 
-test('the same bytes when objects were built in another order of keys', () => {
+test('states do not depend on the order of object properties', () => {
   const reversed = <T>(value: T): T => {
     if (Array.isArray(value)) return value.map(reversed) as T;
     if (value === null || typeof value !== 'object' || value instanceof Uint8Array) return value;
@@ -100,11 +100,11 @@ test('another process computes the same states', () => {
     JSON.parse(execFileSync(process.execPath, [script, '4711', '60', '6', ...more], { encoding: 'utf8' }));
   const own = historyOf(4711, 60, 6);
   expect(child()).toEqual(own);
-  // With other orders of arrival, and every state taken from its bytes.
+  // This run shuffles the proposals and decodes every state from its bytes.
   expect(child('99')).toEqual(own);
 });
 
-test('all numbers of a state are bounded integers, whatever was proposed, and the plan follows', () => {
+test('extreme proposals yield a state of bounded integers and a reproducible plan', () => {
   const value = fc.oneof(fc.constantFrom(0, 1, 0x7fff_ffff), fc.integer({ min: 0, max: 0x7fff_ffff }));
   fc.assert(
     fc.property(seed, fc.array(value, { minLength: 8, maxLength: 8 }), (from, extremes) => {

@@ -10,7 +10,7 @@ const stream = fc.array(
   { maxLength: 400 },
 );
 
-test('an estimate is never too low, and too high by its error at most, which is at most N / m', () => {
+test('SpaceSaving never underestimates, and overestimates by at most N / m', () => {
   fc.assert(
     fc.property(stream, fc.integer({ min: 1, max: 40 }), (offers, capacity) => {
       const sketch = new SpaceSaving(capacity, () => undefined);
@@ -33,7 +33,7 @@ test('an estimate is never too low, and too high by its error at most, which is 
   );
 });
 
-test('entries come in order of count, and attached data is fresh when a slot changes hands', () => {
+test('SpaceSaving sorts entries by count and resets the data of a reused slot', () => {
   fc.assert(
     fc.property(stream, fc.integer({ min: 1, max: 12 }), (offers, capacity) => {
       const sketch = new SpaceSaving(capacity, () => ({ offered: 0 }));

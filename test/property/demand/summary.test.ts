@@ -66,7 +66,7 @@ const summary: fc.Arbitrary<Summary> = fc
     };
   });
 
-test('a summary comes back as it was sent', () => {
+test('a summary survives encoding and decoding', () => {
   fc.assert(
     fc.property(summary, (sent) => {
       expect(SUMMARY_TOPIC.message.decode(SUMMARY_TOPIC.message.encode(fitSummary(sent, 5)))).toEqual(sent);
@@ -74,7 +74,7 @@ test('a summary comes back as it was sent', () => {
   );
 });
 
-test('in a large cluster the least is cut, moved to the tail, and the size holds', () => {
+test('fitSummary moves the least requested resources to the tail to fit the size limit', () => {
   const resources = Array.from({ length: 3000 }, (_, i) => ({
     key16: i.toString(16).padStart(32, '0') as Key16,
     site: 'one' as SiteId,
@@ -132,7 +132,7 @@ test('garbage, truncated and altered summaries fail with a coded error', () => {
   );
 });
 
-test('a summary that speaks for another, goes back or runs ahead is refused', () => {
+test('validateSummary rejects a wrong sender, a stale window and a future window', () => {
   fc.assert(
     fc.property(summary, (sent) => {
       const now = sent.to;
@@ -146,7 +146,7 @@ test('a summary that speaks for another, goes back or runs ahead is refused', ()
   );
 });
 
-test('linear counting: the table is 64 ln(64 / empty)', () => {
+test('clientsOf matches the linear counting estimate 64 ln(64 / empty)', () => {
   for (let full = 0; full <= 64; full += 1) {
     const bits: ClientBits = [
       full >= 32 ? 0xffffffff : 2 ** full - 1,

@@ -22,7 +22,7 @@ const seasons = fc.constantFrom([], [24], [24, 168], [7], [2, 3], [168, 24, 24],
 const sane = (row: ArrayLike<number>) => Array.from(row).every((x) => x >= 0 && Number.isFinite(x));
 
 describe('predictSeries', () => {
-  it('never fails, never gives NaN, infinity or negative demand, and orders its bounds', () => {
+  it('returns finite, non-negative forecasts with ordered bounds for any input', () => {
     fc.assert(
       fc.property(
         values,
@@ -71,7 +71,7 @@ const request = fc.record({
 });
 
 describe('forecastDemand', () => {
-  it('gives ordered integers of 0 … 2³¹−1, whatever the rings hold', () => {
+  it('returns ordered integers from 0 to 2³¹−1 for any history', () => {
     fc.assert(
       fc.property(history, request, (h, r) => {
         const answer = forecastDemand(h, r);

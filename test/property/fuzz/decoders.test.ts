@@ -4,24 +4,24 @@ import { fuzz, type Report } from '../../fuzz/engine.ts';
 import { mustHold, type Target } from '../../fuzz/target.ts';
 import { TARGETS } from '../../fuzz/targets.ts';
 
-/** A fixed seed, so that a failure is one of the change and not of the day; long runs take fresh ones. */
+/** Fixed, so that only a code change can make this test fail. `npm run fuzz` tries other seeds. */
 const SEED = 20261123;
 const INPUTS = 200;
 
-describe('every decoder that reads from outside', () => {
+describe('Decoders of untrusted input', () => {
   it.each(TARGETS.map((target) => [target.name, target] as const))(
-    '%s bears what it is given',
+    '%s survives fuzzing',
     async (_, target) => {
       const { findings, accepted, inputs } = await fuzz(target, { inputs: INPUTS, seed: SEED });
       expect(findings).toEqual([]);
       expect(inputs).toBe(INPUTS);
-      // Its seeds are valid: the inputs made of them go further than its first check.
+      // Some inputs must be accepted, or the fuzzer would test only the first check.
       expect(accepted).toBeGreaterThan(0);
     },
   );
 });
 
-describe('the harness', () => {
+describe('Fuzzer', () => {
   const target = (run: Target['run']): Target => ({
     ...{ name: 'defect', shape: 'bytes', seeds: [Uint8Array.of(1, 2, 3, 4)], maxBytes: 4_096 },
     run,
@@ -31,12 +31,12 @@ describe('the harness', () => {
     return findings.map(({ what }) => what.split(' ')[0]);
   };
 
-  it('finds errors without a code, promises that are not kept, time and memory', async () => {
+  it('detects uncoded errors, violated invariants, slow inputs and large allocations', async () => {
     expect(await whatIsFound((input) => input.length > 5 && (undefined as never as string).length)).toContain(
       'TypeError:',
     );
     expect(await whatIsFound((input) => mustHold(input[0] !== 9, 'nine'))).toContain('Violation:');
-    // One input alone, so that this does not take for ever or fill the memory.
+    // Only one input misbehaves, to limit the time and memory of this test.
     const first = () => {
       let chosen: Uint8Array | undefined;
       return (input: Uint8Array) => {
@@ -57,7 +57,7 @@ describe('the harness', () => {
     expect(await whatIsFound(large)).toContain('allocates');
   });
 
-  it('counts refusals by code, and comes to the same end from the same seed', async () => {
+  it('counts rejections by code, deterministically for a seed', async () => {
     const refuse = (input: Uint8Array) => {
       if (input.length % 3 === 0) throw new PresageError('WIRE_TRAILING');
       if (input.length % 3 === 1) throw new PresageError('WIRE_SCHEMA', `of ${input[0]}`);

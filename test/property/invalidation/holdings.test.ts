@@ -17,7 +17,7 @@ const KEYS = Array.from(
 const contentOf = (n: number) => n.toString(16).padStart(64, '0') as BlobHash;
 const SPEAKER = popOf(1);
 
-/** A PoP that holds things, tells of them, and now and then starts anew. */
+/** A PoP that announces its holdings and can restart. */
 class Speaker {
   readonly held = new Map<Key16, BlobHash>();
   log: HoldingsLog;
@@ -80,14 +80,14 @@ const act = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('restart' as const) }) },
 );
 
-describe('what is known of a peer', () => {
-  it('is what it holds, after one undisturbed conversation, whatever gossip was lost, repeated or reordered', () => {
+describe('PeerHoldings', () => {
+  it('converges after one complete sync despite lost, repeated or reordered gossip', () => {
     fc.assert(
       fc.property(fc.array(act, { maxLength: 60 }), (acts) => {
         const speaker = new Speaker();
         const listener = new PeerHoldings();
         const onTheWay: CatalogueDelta[] = [];
-        /** A call that was answered, the reply to which is on its way: gossip may overtake it. */
+        /** A call whose reply is still in flight, so that newer gossip may arrive first. */
         let slow: { readonly call: NonNullable<NextCall>; readonly reply: CatalogueReply } | undefined;
         const answerOf = (call: NonNullable<NextCall>) =>
           CATALOGUE_PROTOCOL.reply.decode(CATALOGUE_PROTOCOL.reply.encode(speaker.log.answer(call)));
@@ -128,7 +128,7 @@ describe('what is known of a peer', () => {
     );
   });
 
-  it.each(['log', 'page'] as const)('is not set back by a %s that gossip has overtaken', (kind) => {
+  it.each(['log', 'page'] as const)('keeps newer gossip when an outdated %s arrives', (kind) => {
     const speaker = new Speaker();
     const listener = new PeerHoldings();
     const [key] = KEYS as [Key16];

@@ -23,8 +23,8 @@ const version: fc.Arbitrary<Version> = fc.record({
   stamp,
 });
 
-describe('versions', () => {
-  it('merging is commutative, associative and idempotent', () => {
+describe('Versions', () => {
+  it('merges commutatively, associatively and idempotently', () => {
     fc.assert(
       fc.property(version, version, version, (a, b, c) => {
         expect(newer(a, b)).toEqual(newer(b, a));
@@ -35,7 +35,7 @@ describe('versions', () => {
     );
   });
 
-  it('PoPs that heard the same versions in any order and number know the same', () => {
+  it('converges for any order and repetition of versions', () => {
     const id = variantId(keyIn('a/x'), '');
     fc.assert(
       fc.property(
@@ -54,8 +54,8 @@ describe('versions', () => {
   });
 });
 
-describe('the clock', () => {
-  it('never goes back, passes all it adopted, and stays within the drift of the wall clock', () => {
+describe('HybridClock', () => {
+  it('advances past every observed stamp and stays within the maximum drift', () => {
     const step = fc.record({ wall: fc.nat(200_000), heard: fc.option(fc.nat(400_000)) });
     fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
@@ -98,7 +98,7 @@ const scope = fc.constantFrom(
 );
 const order = fc.record({ issuer: fc.constantFrom(1, 2, 3), scope, soft: fc.boolean() });
 
-/** Purges of three PoPs that hear nothing of each other. */
+/** Issues purges from three PoPs that are not connected. */
 function issued(orders: readonly { issuer: number; scope: ReturnType<typeof url>; soft: boolean }[]) {
   const issuers = new Map([1, 2, 3].map((n) => [n, purgesOf(n)]));
   return orders.map(({ issuer, scope, soft }, i) =>
@@ -113,10 +113,10 @@ const shuffled = <T>(list: readonly T[], dice: readonly number[]): T[] =>
     .map(([, item]) => item);
 const dice = fc.array(fc.nat(), { minLength: 1, maxLength: 40 });
 
-describe('purges', () => {
+describe('PurgeSet', () => {
   const runs = { numRuns: 30 };
 
-  it('the set does not depend on order or repetition, nor does what it says of any content', () => {
+  it('does not depend on the order or repetition of purges', () => {
     fc.assert(
       fc.property(fc.array(order, { maxLength: 20 }), dice, dice, (orders, first, second) => {
         const purges = issued(orders);
@@ -134,7 +134,7 @@ describe('purges', () => {
     );
   });
 
-  it('compaction changes nothing: the set says what all purges together say', () => {
+  it('returns the same validity as the uncompacted list of purges', () => {
     fc.assert(
       fc.property(fc.array(order, { maxLength: 20 }), dice, (orders, first) => {
         const purges = issued(orders);
@@ -158,7 +158,7 @@ describe('purges', () => {
     );
   });
 
-  it('content fetched at a position is covered for all applied by then and for nothing after', () => {
+  it('creates fences that cover all earlier purges and no later ones', () => {
     fc.assert(
       fc.property(fc.array(order, { minLength: 1, maxLength: 20 }), fc.nat(), (orders, at) => {
         const purges = issued(orders);
@@ -180,7 +180,7 @@ describe('purges', () => {
     );
   });
 
-  it('checking step by step says the same as checking at once', () => {
+  it('returns the same validity for incremental and full checks', () => {
     fc.assert(
       fc.property(fc.array(order, { maxLength: 20 }), (orders) => {
         const here = purgesOf(8);
@@ -208,7 +208,7 @@ function matchesOne(scope: ReturnType<typeof url>, one: (typeof RESOURCES)[numbe
   return scope.kind === 'tag' ? one.tags.includes(scope.tag) : one.key.startsWith(scope.prefix);
 }
 
-/** Fences that cover each prefix of what each issuer issued. */
+/** Returns fences for every prefix of the list: one for all issuers and one for the last. */
 function fencesOf(purges: readonly PurgeNotice[]): PurgeFence[] {
   const fences: PurgeFence[] = [new Map()];
   const seen = new Map<PurgeNotice['issuer'], number>();
@@ -219,7 +219,7 @@ function fencesOf(purges: readonly PurgeNotice[]): PurgeFence[] {
   return fences;
 }
 
-describe('hostile bytes', () => {
+describe('Notice and catalogue codecs', () => {
   const decoders = [
     NOTICES_TOPIC.message.decode,
     NOTICES_PROTOCOL.request.decode,
@@ -229,7 +229,7 @@ describe('hostile bytes', () => {
     CATALOGUE_PROTOCOL.reply.decode,
   ];
 
-  it('no bytes do more than a coded error', () => {
+  it('throw only coded errors for random bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), fc.nat(decoders.length - 1), (data, i) => {
         try {
@@ -242,7 +242,7 @@ describe('hostile bytes', () => {
     );
   });
 
-  it('a message that was tampered with is refused or read as another, never a crash; whole ones survive', () => {
+  it('round-trip intact messages and throw only coded errors for corrupted ones', () => {
     const held = { content: 'a'.repeat(64) as BlobHash, size: 5, fence: new Map([[POPS[0]!, 9]]) };
     const rows = [{ id: variantId(keyIn('a/x'), ''), held }, { id: variantId(keyIn('a/y'), 'ab'.repeat(8)) }];
     fc.assert(

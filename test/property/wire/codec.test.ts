@@ -24,7 +24,7 @@ const sample = fc.tuple(
   fc.uint8Array({ maxLength: 64 }),
 );
 
-/** Plain data of any shape that MessagePack has. */
+/** Arbitrary data that MessagePack can represent. */
 const anything = fc.anything({ withBigInt: false, withDate: false, withTypedArray: false, maxDepth: 4 });
 
 const attempt = (input: Uint8Array) => {
@@ -37,8 +37,8 @@ const attempt = (input: Uint8Array) => {
   }
 };
 
-describe('the wire codec', () => {
-  it('gives back what was encoded', () => {
+describe('Wire codec', () => {
+  it('round-trips valid messages', () => {
     fc.assert(
       fc.property(sample, (value) => {
         const decoded = decode(encode(value), spec);
@@ -49,7 +49,7 @@ describe('the wire codec', () => {
     );
   });
 
-  it('meets garbage, truncation and altered bytes with a coded error alone', () => {
+  it('throws only coded errors for random, truncated and altered bytes', () => {
     fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), (input) => void attempt(input)));
     fc.assert(
       fc.property(sample, fc.nat(), fc.nat(255), (value, position, byte) => {
@@ -78,7 +78,7 @@ describe('the wire codec', () => {
   });
 });
 
-describe('the prescan', () => {
+describe('prescan', () => {
   const limits = { depth: 4, elements: 100 };
   const codeOf = (input: number[] | Uint8Array) => {
     try {
@@ -89,7 +89,7 @@ describe('the prescan', () => {
     }
   };
 
-  it('refuses depth, count, extensions, lengths beyond the buffer and trailing bytes, each by its code', () => {
+  it('throws a specific code for each kind of malformed structure', () => {
     expect(codeOf([0x91, 0x91, 0x91, 0x91, 0x00])).toBe('accepted');
     expect(codeOf([0x91, 0x91, 0x91, 0x91, 0x91, 0x00])).toBe('WIRE_TOO_DEEP');
     expect(codeOf([0xdc, 0, 120, ...new Array<number>(120).fill(0)])).toBe('WIRE_TOO_MANY');
@@ -102,7 +102,7 @@ describe('the prescan', () => {
     expect(codeOf([0x00, 0x00])).toBe('WIRE_TRAILING');
   });
 
-  it('accepts whatever the encoder makes within the limits', () => {
+  it('accepts any encoder output within the limits', () => {
     fc.assert(
       fc.property(
         fc.array(fc.oneof(fc.maxSafeInteger(), fc.string(), fc.boolean(), fc.double()), { maxLength: 90 }),

@@ -15,7 +15,7 @@ type Node = v.GenericSchema & {
   readonly literal?: unknown;
 };
 
-/** Values at the limits of a schema, as they travel. Fails for parts whose total size is limited: see `hasTotal`. */
+/** Generates the largest wire values of a schema. Not valid for schemas with a total size limit; see `hasTotal`. */
 function largest(schema: v.GenericSchema, length = 0): fc.Arbitrary<unknown> {
   const node = schema as Node;
   if (node.pipe) {
@@ -52,7 +52,7 @@ function largest(schema: v.GenericSchema, length = 0): fc.Arbitrary<unknown> {
   }
 }
 
-/** Whether senders keep a message, or a part of it, below what its fields add up to. */
+/** Whether a message or one of its parts has a total size limit below the sum of its fields. */
 const hasTotal = (schema: v.GenericSchema): boolean => {
   const { pipe, items, item, options, wrapped } = schema as Node;
   if (pipe) return pipe.some((step) => 'metadata' in step) || hasTotal(pipe[0]);

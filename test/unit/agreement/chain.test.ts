@@ -41,14 +41,14 @@ function decided(founders: readonly PopId[], heights: number): DecidedChain {
   return chain;
 }
 
-/** What a PoP is told that lacks what `chain` has, as it comes over the wire. */
+/** Returns the catch-up response of `chain` from `height` on, after encoding and decoding it. */
 function told(chain: DecidedChain, height: number): DecisionMessage {
   const bytes = encodeAgreement({ kind: 'decision', ...chain.answer(height)!, held: [height, 0] });
   expect(bytes.length).toBeLessThan(4 << 20);
   return decodeAgreement(bytes) as DecisionMessage;
 }
 
-/** Asks until it has the tip; returns how many answers that took. */
+/** Requests decisions until `newcomer` has the tip. Returns the number of responses. */
 function catchUp(newcomer: DecidedChain, source: DecidedChain): number {
   for (let answers = 1; answers < 100; answers += 1) {
     const verified = newcomer.verify(told(source, newcomer.nextMissing));
@@ -59,25 +59,25 @@ function catchUp(newcomer: DecidedChain, source: DecidedChain): number {
   throw new Error('not caught up');
 }
 
-describe('the way to a decision', () => {
+describe('DecidedChain', () => {
   it.each([
-    ['short', 5, 20, 1],
+    ['of 20 heights', 5, 20, 1],
     ['of more than a thousand changes', 5, 1_100, 2],
     ['in a cluster of 300', 300, 64, 2],
-  ])('is told in as many parts as it takes: %s', (_name, size, heights, parts) => {
+  ])('catches up on a chain %s', (_name, size, heights, parts) => {
     const founders = popsOf(size);
     const source = decided(founders, heights);
     const newcomer = chainOf(founders);
     expect(catchUp(newcomer, source)).toBe(parts);
     expect(newcomer.hash).toBe(source.hash);
     expect(newcomer.roster).toEqual(source.roster);
-    // It has kept what it was shown, so that it can show it to the next.
+    // The newcomer keeps the certificates, so that other PoPs can catch up from it.
     const next = chainOf(founders);
     catchUp(next, newcomer);
     expect(next.hash).toBe(source.hash);
   });
 
-  it('goes on with another peer where one lied or fell silent', () => {
+  it('resumes catching up after a forged or outdated response', () => {
     const founders = popsOf(5);
     const source = decided(founders, 1_100);
     const newcomer = chainOf(founders);
@@ -92,7 +92,7 @@ describe('the way to a decision', () => {
       'too few valid signatures',
     );
     expect(newcomer.nextMissing).toBe(lacking);
-    // The first part once more, and a peer that is itself behind.
+    // Next come a repeat of the first response and a response from a peer that is behind.
     expect(newcomer.verify(told(source, 1))).toBeUndefined();
     expect(newcomer.nextMissing).toBe(lacking);
     const behind = newcomer.verify(told(decided(founders, 10), 1));

@@ -8,8 +8,8 @@ const id = (slot: number, edition = 0) => digestOf(Uint8Array.of(slot & 255, edi
 const pairs = (slots: readonly number[]): SlotDigest[] => slots.map((slot) => [slot, id(slot)]);
 const every = Array.from({ length: SIZE }, (_, slot) => slot);
 
-describe('a compact ECHO', () => {
-  it('says in 150 bytes what pairs say in five thousand', () => {
+describe('A compact ECHO', () => {
+  it('takes under 150 bytes where the plain form takes over 5,000', () => {
     const compact = encodeAgreement({ kind: 'compact-echo', height: 7, blocks: blocksOf(7, pairs(every)) });
     const plain = encodeAgreement({ kind: 'echo', height: 7, echoes: pairs(every) });
     expect(compact.length).toBeLessThan(150);
@@ -17,7 +17,7 @@ describe('a compact ECHO', () => {
     expect(decodeAgreement(compact)).toMatchObject({ kind: 'compact-echo', height: 7 });
   });
 
-  it('is read by whoever has the same proposals, in whatever order it was made up', () => {
+  it('expands for a receiver with the same proposals, in any slot order', () => {
     const blocks = new CompactEchoes(7, SIZE, (slot) => id(slot));
     const slots = [140, 3, 70, 64, 1];
     const opened = blocks.receive(9, blocksOf(7, pairs(slots)));
@@ -27,7 +27,7 @@ describe('a compact ECHO', () => {
     );
   });
 
-  it('waits for proposals that come later', () => {
+  it('waits for missing proposals', () => {
     const known = new Map([[1, id(1)]]);
     const blocks = new CompactEchoes(7, SIZE, (slot) => known.get(slot));
     expect(blocks.receive(9, blocksOf(7, pairs([1, 2])))).toEqual([]);
@@ -38,13 +38,13 @@ describe('a compact ECHO', () => {
     expect(blocks.proposed(2), 'counted once').toEqual([]);
   });
 
-  it('counts for nothing in the block of a proposal that differs, or of another height', () => {
+  it('ignores a block with a different proposal or height', () => {
     const blocks = new CompactEchoes(7, SIZE, (slot) => id(slot, slot === 2 ? 1 : 0));
     expect(blocks.receive(9, blocksOf(7, pairs([1, 2, 64])))).toEqual([[9, pairs([64])]]);
     expect(blocks.receive(9, blocksOf(8, pairs([64])))).toEqual([]);
   });
 
-  it('keeps a bounded number of a sender waiting, and none out of range', () => {
+  it('limits the waiting blocks per sender and drops slots out of range', () => {
     const known = new Map<number, string>();
     const blocks = new CompactEchoes(7, 70, (slot) => known.get(slot));
     for (let slot = 0; slot < 20; slot += 1) blocks.receive(9, blocksOf(7, pairs([slot, 40])));

@@ -42,7 +42,7 @@ function machine(self: number, size: number, records: AgreementRecords): Agreeme
   });
 }
 
-/** Carries out the writes at once, and what follows from them. */
+/** Completes all writes immediately, including those that follow from them. Returns all effects. */
 function settle(
   agreement: Agreement,
   effects: AgreementEffect[],
@@ -63,8 +63,8 @@ function settle(
   return seen;
 }
 
-describe('a PoP alone', () => {
-  it('decides by itself on every beat, and tells only what is on disk', () => {
+describe('Agreement with one member', () => {
+  it('decides once per epoch and reports only durable decisions', () => {
     const disk = emptyDisk();
     const alone = machine(0, 1, disk);
     settle(alone, alone.step({ type: 'start' }, 0), disk, 0);
@@ -75,13 +75,13 @@ describe('a PoP alone', () => {
     const told = settle(alone, effects, disk, 0).filter(({ type }) => type === 'decided');
     expect(told).toHaveLength(1);
     settle(alone, alone.step({ type: 'propose' }, EPOCH_MS / 2 - 1), disk, EPOCH_MS / 2 - 1);
-    expect(alone.height, 'a beat of the epoch that has begun').toBe(1);
+    expect(alone.height, 'a second proposal in the same epoch').toBe(1);
     settle(alone, alone.step({ type: 'propose' }, EPOCH_MS / 2), disk, EPOCH_MS / 2);
     expect(alone.height).toBe(2);
     expect([...disk.header.keys()]).toEqual([heightKey(1), heightKey(2)]);
   });
 
-  it('goes on without beats, after one and a half epochs', () => {
+  it('decides after one and a half epochs without a `propose` input', () => {
     const disk = emptyDisk();
     const alone = machine(0, 1, disk);
     settle(alone, alone.step({ type: 'start' }, 0), disk, 0);
@@ -96,7 +96,7 @@ describe('a PoP alone', () => {
     }
   });
 
-  it('shows the proposals that counted, again after a restart', () => {
+  it('reports the included proposals again after a restart', () => {
     const disk = emptyDisk();
     const before = machine(0, 1, disk);
     before.step({ type: 'start' }, 0);
@@ -110,7 +110,7 @@ describe('a PoP alone', () => {
     expect(included).toEqual([[one], [one]]);
   });
 
-  it('tells its last decision again after a restart, and goes on from there', () => {
+  it('repeats its last decision after a restart and continues from there', () => {
     const disk = emptyDisk();
     const before = machine(0, 1, disk);
     before.step({ type: 'start' }, 0);
@@ -127,7 +127,7 @@ describe('a PoP alone', () => {
     ]);
   });
 
-  it('tries a refused write again, and tells nothing before it is done', () => {
+  it('retries a failed write before it reports the decision', () => {
     const disk = emptyDisk();
     const alone = machine(0, 1, disk);
     alone.step({ type: 'start' }, 0);
@@ -139,11 +139,11 @@ describe('a PoP alone', () => {
   });
 });
 
-describe('a member', () => {
+describe('Agreement with several members', () => {
   const send = (to: Agreement, from: PopId, bytes: Uint8Array, now: number) =>
     to.receive(from, bytes, now).verdict.verdict;
 
-  it('ignores strangers and itself, and rejects what is malformed or forged', () => {
+  it('ignores non-members and itself, and rejects malformed or forged messages', () => {
     const member = machine(0, 4, emptyDisk());
     member.step({ type: 'start' }, 0);
     const echo = encodeAgreement({ kind: 'echo', height: 1, echoes: [] });
@@ -164,7 +164,7 @@ describe('a member', () => {
     expect(send(member, popOf(1), forged, 1)).toBe('reject');
   });
 
-  it('says that it is degraded when nothing is decided for three epochs', () => {
+  it('reports degradation after three epochs without a decision', () => {
     const member = machine(0, 4, emptyDisk());
     member.step({ type: 'start' }, 0);
     expect(member.step({ type: 'tick' }, 3 * EPOCH_MS - 1).some(({ type }) => type === 'degraded')).toBe(
@@ -177,7 +177,7 @@ describe('a member', () => {
     });
   });
 
-  it('falls silent when its peers hold newer votes from it than its disk', () => {
+  it('stops voting if peers have newer votes from it than its disk has', () => {
     const member = machine(0, 4, emptyDisk());
     member.step({ type: 'start' }, 0);
     const decision = (seq: number) =>
@@ -185,12 +185,12 @@ describe('a member', () => {
         ...{ kind: 'decision', headers: [], snapshot: new Uint8Array(0), tip: undefined, held: [1, seq] },
       });
     member.step({ type: 'direct', from: popOf(1), bytes: decision(50) }, 1);
-    expect(member.voting, 'one may lie').toBe(true);
+    expect(member.voting, 'a single peer may be Byzantine').toBe(true);
     member.step({ type: 'direct', from: popOf(2), bytes: decision(50) }, 2);
     expect(member.voting).toBe(false);
   });
 
-  it('proves that a member proposed two things', () => {
+  it('produces evidence when a member equivocates', () => {
     const member = machine(0, 4, emptyDisk());
     member.step({ type: 'start' }, 0);
     const disk = emptyDisk();
@@ -227,7 +227,7 @@ describe('a member', () => {
     expect(more.filter(({ type }) => type === 'equivocation')).toEqual([]);
   });
 
-  it('proposes on a beat, or as soon as the height before is decided', () => {
+  it('proposes at the start of an epoch, or as soon as the previous height is decided', () => {
     const [one, other] = [machine(0, 2, emptyDisk()), machine(1, 2, emptyDisk())];
     const room = new Room([one, other]);
     room.all({ type: 'start' }, 0);
@@ -244,10 +244,10 @@ describe('a member', () => {
     expect(one.height).toBe(1);
     room.cut = false;
     room.run(8 * EPOCH_MS);
-    // What a PoP proposes is told a moment later.
+    // Proposals are published after the batching delay.
     const starts = room.proposals(0).map((at) => at - batchMs(2));
     expect(starts.slice(0, 2)).toEqual([0, EPOCH_MS]);
-    // The beat of the second epoch was kept for the height after the one that stalled.
+    // The third `propose` input waited until the stalled height was decided.
     expect(starts[2]).toBe(room.decisions(0)[1]);
     expect(starts[3]).toBe(starts[2]! + 1.5 * EPOCH_MS);
   });

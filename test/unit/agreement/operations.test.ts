@@ -10,8 +10,8 @@ import { Room } from './room.ts';
 const operation = (n: number, bytes = 8) => new Uint8Array(bytes).fill(n);
 const pending = () => new PendingOperations(seededRandom(1));
 
-describe('pending operations', () => {
-  it('wait until they are decided: what did not fit is carried next time', () => {
+describe('PendingOperations', () => {
+  it('keeps an operation until it is included or decided', () => {
     const waiting = pending();
     waiting.add(operation(1));
     waiting.add(operation(2));
@@ -24,7 +24,7 @@ describe('pending operations', () => {
     expect(waiting.waiting(4, 0)).toEqual([]);
   });
 
-  it('of one purpose only the newest waits, and never more than there is room for', () => {
+  it('keeps only the newest operation per purpose, and at most 16 in total', () => {
     const waiting = pending();
     for (let n = 0; n < 100; n += 1) expect(waiting.add(operation(n), 'charter')).toBe(true);
     expect(waiting.waiting(1, 0)).toEqual([operation(99)]);
@@ -33,7 +33,7 @@ describe('pending operations', () => {
     expect(waiting.add(operation(50))).toBe(false);
   });
 
-  it('of a member that goes are kept for some heights, of one that wants in for some seconds', () => {
+  it('expires leave requests by height and join requests by time', () => {
     const waiting = pending();
     waiting.receive(popOf(1), operation(1), true, 10, 0);
     waiting.receive(popOf(2), operation(2), false, 10, 0);
@@ -42,7 +42,7 @@ describe('pending operations', () => {
     expect(waiting.waiting(18, 5_000)).toEqual([]);
   });
 
-  it('of others take bounded room: one each, short from members, few from outside', () => {
+  it('limits the number and size of operations from peers', () => {
     const waiting = pending();
     for (let n = 0; n < 50; n += 1) waiting.receive(popOf(1), operation(n), true, 1, 0);
     expect(waiting.waiting(1, 0)).toEqual([operation(49)]);
@@ -53,8 +53,8 @@ describe('pending operations', () => {
   });
 });
 
-describe('a PoP that goes', () => {
-  /** Bodies are the operations themselves, one at most; who is named by one is no member afterwards. */
+describe('A leaving PoP', () => {
+  /** Each body is one operation, whose first byte names the PoP to remove. */
   const application: Application = {
     propose: (_, operations) => ({
       body: operations[0] ?? Uint8Array.of(99),
@@ -86,7 +86,7 @@ describe('a PoP that goes', () => {
       verify: (pop, message, signature) => Buffer.compare(signatureOf(pop, message), signature) === 0,
     });
 
-  it('tells all members and may be gone at once: they carry its leave for it', () => {
+  it('can exit immediately, because the other members propose its leave request', () => {
     const machines = founders.map((_, index) => machine(index));
     const leaver = machines[3]!;
     leaver.step({ type: 'start' }, 0);

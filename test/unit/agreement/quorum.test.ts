@@ -15,7 +15,7 @@ describe('quorumOf', () => {
     [30, 9, 20],
     [100, 33, 67],
     [300, 99, 200],
-  ])('of %i PoPs bears %i liars and decides with %i', (size, maxFaulty, quorum) => {
+  ])('lets %i PoPs tolerate %i Byzantine ones with a quorum of %i', (size, maxFaulty, quorum) => {
     expect(quorumOf(size)).toMatchObject({ size, maxFaulty, quorum });
   });
 
@@ -32,12 +32,12 @@ describe('quorumOf', () => {
 describe('Coin', () => {
   const chain = new Uint8Array(32).fill(7);
 
-  it('favours what is likely first, its contrary next', () => {
+  it('returns the likely value in round 0 and its opposite in round 1', () => {
     const coin = new Coin(chain, 5, [true, false]);
     expect([coin.toss(0, 0), coin.toss(1, 0), coin.toss(0, 1), coin.toss(1, 1)]).toEqual([1, 0, 0, 1]);
   });
 
-  it('is common later: it depends on chain, height, round and slot alone', () => {
+  it('depends only on chain, height, round and slot from round 2 on', () => {
     const one = new Coin(chain, 5, [true]);
     const other = new Coin(chain, 5, [false]);
     const later = new Coin(chain, 6, [true]);

@@ -9,9 +9,9 @@ interface Event {
   readonly input: AgreementInput;
 }
 
-/** Machines with disks and a network that fail at nothing, unless it is cut; for what the simulation need not find. */
+/** Runs agreement machines with instant, reliable disks and links, for tests that need no simulator. */
 export class Room {
-  /** Nothing said now arrives. */
+  /** Whether all messages are dropped. */
   cut = false;
   readonly #machines: readonly Agreement[];
   readonly #timers: number[];
@@ -26,7 +26,7 @@ export class Room {
     this.#decisions = machines.map(() => []);
   }
 
-  /** When a machine first told its proposals, and when it decided. */
+  /** Returns the time at which a machine first published its proposal, for each height. */
   proposals(index: number): readonly number[] {
     return this.#proposals[index]!;
   }
@@ -42,7 +42,7 @@ export class Room {
     for (const to of this.#machines.keys()) this.tell(to, input, at);
   }
 
-  /** Runs what is due by then. */
+  /** Processes all events up to the time `until`. */
   run(until: number): void {
     for (;;) {
       const ticks = this.#timers.map((at, to): Event => ({ at, to, input: { type: 'tick' } }));

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, normalize, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 
-/** All source folders in order. A file imports only files of its own folder and of the folders above it, types included. */
+/** All source folders. A file may import only from its own folder and from those above it, types included. */
 const FOLDERS = [
   'protocol',
   'protocol/math',
@@ -68,7 +68,7 @@ const FOLDERS = [
   'node',
 ];
 
-/** Folders above this line are pure: no socket, disk, clock, timer or unseeded randomness. */
+/** Folders above this one in `FOLDERS` are pure: no socket, disk, clock, timer or unseeded randomness. */
 const FIRST_IMPURE = 'actors/kernel';
 
 /** Impure folders that take the time from `Clock`, so that the simulator can run them. */
@@ -113,7 +113,7 @@ const sources = ['protocol', 'forecasting', 'actors', 'node']
 const paths = new Set(sources.map(({ path }) => path));
 const ownImports = ({ imports }: Source): string[] => imports.filter((name) => paths.has(name));
 
-/** Follows imports from `path` and returns the first circle found, or nothing. Adds finished files to `done`. */
+/** Returns the first import cycle that is reachable from `path`, if any. Adds finished files to `done`. */
 function findCircle(path: string, trail: readonly string[], done: Set<string>): string[] | undefined {
   if (trail.includes(path)) return [...trail.slice(trail.indexOf(path)), path];
   if (done.has(path)) return undefined;

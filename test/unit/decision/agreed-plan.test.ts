@@ -56,13 +56,13 @@ describe('Plan', () => {
     ]);
   });
 
-  it('has the same hash from the state and from its bytes, and another one when the targets change', () => {
+  it('changes its hash only when the targets change', () => {
     const state = decided(3, () => proposal({ resources }));
     expect(planOf(decodeState(encodeState(state))).hash).toBe(planOf(state).hash);
     const more = [...resources, resource(50, [requests(NORTH!)])];
     const grown = decided(1, () => proposal({ resources: more }), state);
     expect(planOf(grown).hash).not.toBe(planOf(state).hash);
-    // More requests of the same regions change nothing.
+    // More requests from the same regions do not change the targets.
     const busier = [...resources, resource(51, [requests(EAST!)])];
     expect(planOf(decided(1, () => proposal({ resources: busier }), state)).hash).toBe(planOf(state).hash);
   });
@@ -80,7 +80,7 @@ describe('Plan', () => {
 });
 
 describe('popsOf', () => {
-  it('leaves out a PoP that has never proposed, and treats one as sick that has been silent for long', () => {
+  it('omits a PoP that has never proposed, and marks one as sick after seven missed heights', () => {
     const first = decided(1, (slot) => (slot === 0 ? undefined : proposal({ resources })));
     expect(popsOf(first)).toHaveLength(3);
     const silent = decided(
@@ -98,7 +98,7 @@ describe('popsOf', () => {
     const state = decided(1, () => proposal({ resources }), genesisState(genesis, founders));
     const claims = new Map(popsOf(state).map(({ name, capacities }) => [name, capacities]));
     expect(claims.get('pop-3')).toMatchObject({ storageBudgetMiB: 300, fillKiBps: 21 });
-    // A ceiling of 0 is none.
+    // A ceiling of 0 means no limit.
     expect(claims.get('pop-0')).toMatchObject({ storageBudgetMiB: 10_000, fillKiBps: 10_000 });
   });
 });

@@ -46,7 +46,7 @@ const viewOf = (now: () => number, wild: boolean): LocalForecast => ({
   observed: () => 500,
 });
 
-/** Machines that hear each other at once and lose nothing: the machine's own tests do worse to it. */
+/** Runs agreement machines over an instant, lossless network. The simulator tests cover faults. */
 class Room {
   readonly pops = new Map<PopId, Pop>();
   readonly #founders: readonly PopId[];
@@ -84,7 +84,7 @@ class Room {
     this.#queue.push({ to, input });
   }
 
-  /** Runs until every one of `who` has decided a height. */
+  /** Runs until all given PoPs have decided `height`. */
   until(height: number, who: Iterable<Pop> = this.pops.values()): void {
     const waiting = [...who];
     for (let i = 0; i < 200_000 && waiting.some(({ decided }) => !decided.has(height)); i += 1) {
@@ -128,8 +128,8 @@ const hashesAt = (pops: Iterable<Pop>, height: number) =>
     return `${digestOf(encodeState(state))} ${planOf(state).hash}`;
   });
 
-describe('agreement on forecasts', () => {
-  it.each([1, 2, 4, 5])('%i PoPs decide the same states and plan alike', (size) => {
+describe('Agreement on forecasts', () => {
+  it.each([1, 2, 4, 5])('yields identical states and plans on %i PoPs', (size) => {
     const room = new Room(foundersOf(size));
     room.until(6);
     for (let height = 1; height <= 6; height += 1) {
@@ -138,11 +138,11 @@ describe('agreement on forecasts', () => {
     const [any] = room.pops.values();
     const state = any!.decided.get(6)!;
     expect(state.vector.length).toBe(40);
-    // Slots beyond a quorum need not be in: their share of heights is for the machine's own tests.
+    // Only a quorum of proposals must be included, so the number of targets may vary.
     expect(planOf(state).targets[0]?.pops.length).toBeGreaterThan(0);
   });
 
-  it('lets a PoP in by its certificate; it takes the state over and takes part', () => {
+  it('admits a certified PoP, which catches up and takes part', () => {
     const room = new Room(foundersOf(4));
     room.until(2);
     const newcomer = founder(8);
@@ -157,7 +157,7 @@ describe('agreement on forecasts', () => {
   });
 });
 
-describe('a body', () => {
+describe('ForecastApplication', () => {
   const [one] = foundersOf(4);
   const application = new ForecastApplication({ self: one!.pop, trust, view: () => viewOf(() => 0, false) });
   const epoch = {
@@ -165,7 +165,7 @@ describe('a body', () => {
     state: encodeState(originOf(4)),
   };
 
-  it('is vouched for if it is well formed, or empty', () => {
+  it('accepts only well-formed or empty bodies', () => {
     const { body } = application.propose(epoch, []);
     expect(body.length).toBeGreaterThan(100);
     expect(application.validate(body, epoch)).toBe(true);
@@ -174,7 +174,7 @@ describe('a body', () => {
     expect(application.validate(Uint8Array.of(1, 2, 3), epoch)).toBe(false);
   });
 
-  it('counts as empty where it is malformed: one that was decided must never stop the others', () => {
+  it('treats a malformed body in a decision as empty', () => {
     const ok = application.propose(epoch, []).body;
     const included = (body: Uint8Array) =>
       epoch.roster.map((proposer, slot) => ({ slot, proposer, body: slot === 0 ? body : ok }));
@@ -182,7 +182,7 @@ describe('a body', () => {
     expect(odd).toEqual(application.apply(epoch, included(new Uint8Array(0))).state);
   });
 
-  it('is empty, and the PoP passive, under rules that it does not know', () => {
+  it('proposes an empty body under unknown rules', () => {
     const newer = encodeState({ ...originOf(4), rules: { version: 2, streak: 0 } });
     expect(knowsRules(application.stateOf(newer))).toBe(false);
     expect(knowsRules(application.stateOf(epoch.state))).toBe(true);

@@ -14,8 +14,8 @@ const roster = (size: number) =>
 const seedOf = (name: string) => createHash('sha256').update(name).digest('hex');
 const keys = Array.from({ length: 2000 }, (_, i) => key16(i));
 
-describe('committees', () => {
-  it('begin with 60 PoPs, and not where they are turned off', () => {
+describe('Committees', () => {
+  it('apply from 60 PoPs on, unless they are disabled', () => {
     expect(new Committees(roster(COMMITTEES_FROM - 1), seedOf('a')).committee(keys[0]!)).toBeUndefined();
     expect(new Committees(roster(COMMITTEES_FROM), seedOf('a')).committee(keys[0]!)).toHaveLength(
       COMMITTEE_SIZE,
@@ -24,13 +24,13 @@ describe('committees', () => {
     expect(new Committees(roster(100), seedOf('a'), 0).maxFaulty).toBe(33);
   });
 
-  it('withstand the liars of their own size, not those of the roster', () => {
+  it('derive their fault tolerance from their own size, not the roster’s', () => {
     expect(new Committees(roster(100), seedOf('a')).maxFaulty).toBe(quorumOf(13).maxFaulty);
     expect(new Committees(roster(100), seedOf('a'), 21).maxFaulty).toBe(6);
     expect(new Committees(roster(7), seedOf('a')).maxFaulty).toBe(2);
   });
 
-  it('are all distinct members, evenly drawn', () => {
+  it('consist of distinct, evenly drawn members', () => {
     const committees = new Committees(roster(70), seedOf('even'));
     const counts = new Array<number>(70).fill(0);
     for (const key of keys) {
@@ -42,7 +42,7 @@ describe('committees', () => {
     for (const count of counts) expect(Math.abs(count - fair)).toBeLessThan(fair * 0.2);
   });
 
-  it('are the first of a rendezvous hash, and each PoP knows whether it is one of them', () => {
+  it('consist of the highest-ranked members by rendezvous hashing', () => {
     const pops = roster(64);
     const committees = new Committees(pops, seedOf('z'));
     const hashes = pops.map((pop) =>
@@ -60,7 +60,7 @@ describe('committees', () => {
     }
   });
 
-  it('lose only the keys of a PoP that goes', () => {
+  it('keep their other members when a PoP leaves', () => {
     const all = roster(62);
     const before = new Committees(all, seedOf('x'));
     const left = all.filter((_, slot) => slot !== 7);
@@ -80,7 +80,7 @@ describe('committees', () => {
     expect(same.length).toBe(0);
   });
 
-  it('of the next era are known a whole era ahead', () => {
+  it('become known a whole era in advance', () => {
     let state = originOf(60);
     const key: Key16 = keys[0]!;
     const drawn: string[] = [];
@@ -101,8 +101,8 @@ describe('committees', () => {
   });
 });
 
-describe('how often a committee breaks', () => {
-  /** Chance that more members lie than the aggregation withstands, each with chance p: a binomial tail. */
+describe('Probability of a compromised committee', () => {
+  /** Probability that more than `maxFaulty` of k members are Byzantine, if each is with probability p. */
   const broken = (k: number, p: number): number => {
     const { maxFaulty: liars } = quorumOf(k);
     let holds = 0;
@@ -118,18 +118,18 @@ describe('how often a committee breaks', () => {
     [7, 0.1, 0.026],
     [13, 0.1, 0.0065],
     [21, 0.1, 0.0033],
-  ])('k = %i, a share of %f lies: %f', (k, p, expected) => {
+  ])('for %i members and a Byzantine share of %f is %f', (k, p, expected) => {
     expect(Math.abs(broken(k, p) - expected)).toBeLessThan(expected * 0.03);
   });
 
-  it('is one in ten to one in seven where a fifth lies', () => {
+  it('lies between 10 and 15 % if a fifth of the PoPs are Byzantine', () => {
     for (const k of [7, 13, 21]) {
       expect(broken(k, 0.2)).toBeGreaterThan(0.095);
       expect(broken(k, 0.2)).toBeLessThan(0.155);
     }
   });
 
-  it('is what drawn committees show', () => {
+  it('matches the rate among drawn committees', () => {
     const size = 100;
     const liars = new Set(Array.from({ length: 10 }, (_, i) => i * 10));
     let bad = 0;
@@ -142,7 +142,7 @@ describe('how often a committee breaks', () => {
           bad += 1;
       }
     }
-    // Drawn without putting back, a little safer than the binomial.
+    // Sampling without replacement is slightly safer than the binomial model.
     expect(bad / drawn).toBeGreaterThan(0.012);
     expect(bad / drawn).toBeLessThan(0.032);
   });

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 
-/** What the agreed state and the plan are computed by. */
+/** Modules that compute the agreed state and the plan. */
 const AGREED = [
   'math/integers',
   'math/size-class',
@@ -22,7 +22,7 @@ const AGREED = [
   'agreement/quorum',
 ];
 
-/** Comments and texts say what code must not. */
+/** Returns the source without comments, regular expressions and strings, which may contain forbidden patterns. */
 const codeOf = (name: string): string =>
   readFileSync(resolve(import.meta.dirname, '../../../protocol', `${name}.ts`), 'utf8')
     .replace(/\/\*[\s\S]*?\*\//g, '')
@@ -33,13 +33,13 @@ const codeOf = (name: string): string =>
 describe.each(AGREED)('protocol/%s.ts', (name) => {
   const code = codeOf(name);
 
-  it('uses of Math only what is exact on integers everywhere', () => {
+  it('uses only Math functions that are exact on every platform', () => {
     const used = [...code.matchAll(/Math\.(\w+)/g)].map((match) => match[1]);
     const exact = new Set(['floor', 'ceil', 'trunc', 'min', 'max', 'abs', 'imul', 'clz32']);
     expect(used.filter((one) => !exact.has(one ?? ''))).toEqual([]);
   });
 
-  it('has no fractions, powers, parsing of floats or collation', () => {
+  it('uses no fractions, powers, float parsing or collation', () => {
     const lax =
       /\d\.\d|\*\*|localeCompare|Intl\.|parseFloat|toFixed|toLocale|Float(32|64)Array|\d e-?\d|\.random\(/;
     expect(code.split('\n').filter((line) => lax.test(line))).toEqual([]);

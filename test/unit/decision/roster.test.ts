@@ -30,7 +30,7 @@ import {
 
 const CHAIN = 'cd'.repeat(32);
 
-/** A height at which all but `absent` are included, and slot 0 carries the operations. */
+/** Decides a height that includes all members except `absent`. Slot 0 proposes the operations. */
 function height(
   state: DecidedState,
   operations: readonly RosterOperation[] = [],
@@ -50,8 +50,8 @@ const join = (number: number, change = {}): RosterOperation => ({
   certificate: founder(number, change).signed,
 });
 
-describe('joining', () => {
-  it('takes a certificate of the operator; the newcomer has to show itself within three heights', () => {
+describe('Join operation', () => {
+  it('admits a certified PoP, which must be included within three heights', () => {
     let state = height(originOf(4), [join(9)]);
     const newcomer = founder(9).pop;
     expect(rosterOf(state)).toEqual([...originOf(4).members.map(({ pop }) => pop), newcomer].sort());
@@ -66,7 +66,7 @@ describe('joining', () => {
     expect(rosterOf(height(height(state), [], [newcomer]))).toContain(newcomer);
   });
 
-  it('lets in one at a time, from eight PoPs on an eighth, in the order of their ids', () => {
+  it('admits one PoP or an eighth of the roster per height, in order of id', () => {
     const newcomers = [20, 21, 22].map((n) => founder(n).pop).sort();
     const five = height(originOf(4), [join(20), join(21), join(22)]);
     expect(five.members.length).toBe(5);
@@ -74,7 +74,7 @@ describe('joining', () => {
     expect(height(originOf(16), [join(20), join(21), join(22)]).members.length).toBe(18);
   });
 
-  it('refuses certificates that another operator signed, that have lapsed, or that are no certificates', () => {
+  it('rejects forged, expired and malformed certificates', () => {
     const [one] = foundersOf(1);
     const forged = new Uint8Array(founder(9).signed);
     forged[forged.length - 1]! ^= 1;
@@ -98,21 +98,21 @@ describe('joining', () => {
   });
 });
 
-describe('leaving', () => {
+describe('Leave operation', () => {
   const [first] = foundersOf(5);
   const leave = (from: number, to: number, key = first!.key): RosterOperation => ({
     ...{ kind: 'leave', pop: first!.pop, from, to },
     signature: signed(key, leaveStatement(genesis, from, to)),
   });
 
-  it('takes the own signature, within its heights', () => {
+  it('removes a member only if it signed a leave request for this height', () => {
     expect(rosterOf(height(originOf(5), [leave(1, 3)]))).not.toContain(first!.pop);
     expect(rosterOf(height(originOf(5), [leave(2, 3)]))).toContain(first!.pop);
     expect(rosterOf(height(originOf(5), [leave(1, 3, keyOf('pop 3'))]))).toContain(first!.pop);
   });
 });
 
-describe('banning', () => {
+describe('Ban operation', () => {
   const shut = founder(3).pop;
   const ban = (version: number, pops: readonly PopId[], key = operator): RosterOperation => ({
     kind: 'ban',
@@ -122,7 +122,7 @@ describe('banning', () => {
     ),
   });
 
-  it('shuts out for good, until a newer list says otherwise', () => {
+  it('excludes a PoP until a newer revocation list omits it', () => {
     let state = height(originOf(5), [ban(2, [shut])]);
     expect(rosterOf(state)).not.toContain(shut);
     state = height(state, [join(3), ban(1, [])]);
@@ -131,12 +131,12 @@ describe('banning', () => {
     expect(rosterOf(state)).toContain(shut);
   });
 
-  it('is for the operator alone', () => {
+  it('requires the operator’s signature', () => {
     expect(rosterOf(height(originOf(5), [ban(2, [shut], keyOf('pop 1'))]))).toContain(shut);
   });
 });
 
-describe('several at once', () => {
+describe('Several roster operations at one height', () => {
   const leave = (number: number): RosterOperation => ({
     ...{ kind: 'leave', pop: founder(number).pop, from: 1, to: 9 },
     signature: signed(founder(number).key, leaveStatement(genesis, 1, 9)),
@@ -149,7 +149,7 @@ describe('several at once', () => {
     ),
   });
 
-  it('whoever leaves does not come back at the same height, and whoever is banned does not join', () => {
+  it('do not admit a PoP that also leaves or is banned', () => {
     const gone = height(originOf(5), [leave(1), join(1, { notBefore: START })]);
     expect(rosterOf(gone)).not.toContain(founder(1).pop);
     expect(gone.members.length).toBe(4);
@@ -157,12 +157,12 @@ describe('several at once', () => {
     expect(rosterOf(height(originOf(4), [ban([founder(9).pop]), join(9)]))).not.toContain(founder(9).pop);
   });
 
-  it('some stay though all leave, or all are banned: nobody would be left to decide that they may return', () => {
+  it('keep the roster unchanged if it would become empty', () => {
     expect(height(originOf(3), [leave(0), leave(1), leave(2)]).members.length).toBe(3);
     expect(height(originOf(2), [ban([founder(0).pop, founder(1).pop])]).members.length).toBe(2);
   });
 
-  it('the same operations make the same roster in any order and from any proposer', () => {
+  it('yield the same roster in any order', () => {
     const operations = [leave(1), join(20), join(21), ban([founder(2).pop]), join(3, { notBefore: START })];
     const one = height(originOf(9), operations);
     expect(one).toEqual(height(originOf(9), operations.toReversed()));
@@ -170,8 +170,8 @@ describe('several at once', () => {
   });
 });
 
-describe('eviction', () => {
-  it('comes after an hour without inclusion, longest first, and never leaves fewer than four', () => {
+describe('Eviction from the roster', () => {
+  it('removes members after an hour of absence, but keeps at least four', () => {
     expect(evictionHeights(30_000)).toBe(120);
     expect(evictionHeights(7_000)).toBe(515);
     let state = originOf(6);
@@ -184,7 +184,7 @@ describe('eviction', () => {
     expect(state.members.length).toBe(4);
   });
 
-  it('is not for those whose body was empty: they live', () => {
+  it('spares members that propose empty bodies', () => {
     let state = originOf(5);
     for (let h = 0; h < 121; h += 1) {
       state = transition(
@@ -198,7 +198,7 @@ describe('eviction', () => {
   });
 });
 
-it('certificates lapse by the agreed clock, which up to b liars cannot move; nobody is left alone with nobody', () => {
+it('expires certificates by the agreed clock, unless the roster would become empty', () => {
   const state = originOf(4);
   const later = START + 400 * DAY;
   const one = state.members.map((_, slot) => ({
@@ -218,7 +218,7 @@ it('certificates lapse by the agreed clock, which up to b liars cannot move; nob
   expect(rosterOf(renewed)).toEqual([founder(0).pop]);
 });
 
-describe('equivocation', () => {
+describe('Evidence of equivocation', () => {
   const culprit = foundersOf(4)[1]!;
   const signatureOf = (digest: string, h: number, key = culprit.key) =>
     [digest, signed(key, proposeStatement(genesis, h, digest))] as const;
@@ -228,25 +228,25 @@ describe('equivocation', () => {
   });
   const weightOf = (state: DecidedState) => state.members.find(({ pop }) => pop === culprit.pop)?.weight;
 
-  it('costs the weight for a thousand heights, and not the place in the roster', () => {
+  it('reduces the weight to 1 for 1,000 heights without ending the membership', () => {
     const state = height(originOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32))]);
     expect(weightOf(state)).toBe(1);
     expect(weightOf(height(height(state)))).toBe(1);
     expect(state.members.find(({ pop }) => pop === culprit.pop)?.penaltyUntil).toBe(1001);
   });
 
-  it('is no longer held against it once the penalty would be over', () => {
+  it('expires 1,000 heights after the equivocation', () => {
     const late = { ...originOf(4), height: 1_001 };
     expect(weightOf(height(late, [evidence('aa'.repeat(32), 'bb'.repeat(32))]))).toBe(500);
     const last = { ...originOf(4), height: 999 };
     expect(weightOf(height(last, [evidence('aa'.repeat(32), 'bb'.repeat(32))]))).toBe(1);
-    // The same again, or an older one, does not prolong it.
+    // Further evidence for the same height does not extend the penalty.
     const state = height(originOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32))]);
     const again = height(state, [evidence('aa'.repeat(32), 'cc'.repeat(32))]);
     expect(again.members.find(({ pop }) => pop === culprit.pop)?.penaltyUntil).toBe(1001);
   });
 
-  it('is believed with two signatures of that PoP under two proposals only', () => {
+  it('requires the PoP’s signatures on two different proposals', () => {
     expect(weightOf(height(originOf(4), [evidence('aa'.repeat(32), 'aa'.repeat(32))]))).toBe(500);
     expect(
       weightOf(height(originOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32), 1, keyOf('pop 9'))])),
@@ -255,7 +255,7 @@ describe('equivocation', () => {
   });
 });
 
-describe('the charter', () => {
+describe('Charter operation', () => {
   const charter = (terms: CharterTerms, key = operator): RosterOperation => ({
     kind: 'charter',
     terms: issueTerms(terms, genesis, key),
@@ -264,7 +264,7 @@ describe('the charter', () => {
     ...{ version, hash: hash.repeat(32), epochMs: 5_000, committee: 0 },
   });
 
-  it('takes effect by its terms, newest first, and only the operator can sign them', () => {
+  it('applies the newest terms that the operator signed', () => {
     let state = height(originOf(4), [charter(edition(2))]);
     expect(state.charter).toEqual(edition(2));
     state = height(state, [charter(edition(1)), charter(edition(2, 'aa'))]);
@@ -273,7 +273,7 @@ describe('the charter', () => {
     expect(height(state, [charter(edition(3), keyOf('pop 1'))]).charter).toEqual(edition(2));
   });
 
-  it('counts for those let in at the same height: they have three heights whatever the epoch', () => {
+  it('gives PoPs admitted at the same height three heights to appear, for any epoch length', () => {
     let state = height(originOf(5), [charter({ ...edition(2), epochMs: 600_000 }), join(9)]);
     const newcomer = founder(9).pop;
     expect(state.members.find(({ pop }) => pop === newcomer)?.missed).toBe(3);
@@ -282,13 +282,13 @@ describe('the charter', () => {
     expect(rosterOf(height(state, [], [newcomer]))).not.toContain(newcomer);
   });
 
-  it('of an edition that was signed twice is the same at all PoPs, whoever proposed which', () => {
+  it('chooses deterministically between two charters with the same version', () => {
     const both = [charter(edition(2)), charter(edition(2, 'aa'))];
     const state = height(originOf(4), both);
     expect(height(originOf(4), both.toReversed()).charter).toEqual(state.charter);
   });
 
-  it('brings its epoch to bear on evictions at once', () => {
+  it('applies a new epoch length to evictions immediately', () => {
     const { pop: away } = originOf(5).members[4]!;
     let state = originOf(5);
     for (let h = 0; h < 5; h += 1) state = height(state, [], [away]);
@@ -298,7 +298,7 @@ describe('the charter', () => {
   });
 });
 
-it('operations come back as they were sent, and nonsense has a code', () => {
+it('round-trips roster operations and throws coded errors for malformed ones', () => {
   const all: RosterOperation[] = [
     join(1),
     { kind: 'leave', pop: founder(1).pop, from: 1, to: 9, signature: new Uint8Array(64) },
@@ -319,7 +319,7 @@ it('operations come back as they were sent, and nonsense has a code', () => {
   }
 });
 
-it('the next rules come into force after ten heights at which all who were included knew them', () => {
+it('activates new rules after ten heights at which all included PoPs support them', () => {
   let state = originOf(4);
   const step = (known: readonly number[]) => {
     const included = known.map((rulesMax, slot) => ({ slot, proposal: proposal({ rulesMax }) }));

@@ -10,13 +10,13 @@ const resources = (count: number, from = 0): VectorResource[] =>
     regions: REGIONS.slice(0, 1 + (n % 3)).map((region) => ({ region, expected: 1000 })),
   })).sort((a, b) => (a.key16 < b.key16 ? -1 : 1));
 
-describe('turns', () => {
+describe('Rotation', () => {
   it.each([
-    ['little, at every height', 30, 5, 5, 1],
-    ['what fits, by quarters', 1_000, 5, 5, 4],
-    ['more, in as many heights as it takes', 20_000, 5, 5, 30],
-    ['more of it where committees share the work', 20_000, 300, 13, 6],
-  ])('take up %s', (_, count, pops, speakers, heights) => {
+    ['a small vector at every height', 30, 5, 5, 1],
+    ['a medium vector in four heights', 1_000, 5, 5, 4],
+    ['a large vector in 30 heights', 20_000, 5, 5, 30],
+    ['a large vector faster with committees', 20_000, 300, 13, 6],
+  ])('refreshes %s', (_, count, pops, speakers, heights) => {
     const vector = resources(count);
     const seen: string[] = [];
     let from = FIRST_KEY;
@@ -25,7 +25,7 @@ describe('turns', () => {
       const turn = nextRange(vector, from, pops, speakers);
       expect(turn.heights).toBe(heights);
       const keys = vector.slice(turn.first, turn.end).map((one) => one.key16);
-      // Where all speak on all it is no more than half of a proposal.
+      // A PoP's share of the range takes at most half of its proposal.
       const bytes = keys.length * 48 * (speakers / pops);
       expect(bytes).toBeLessThan(1.1 * Math.max(4_096, Math.min(32_768, proposalBytesMax(pops) / 2)));
       seen.push(...keys);
@@ -36,7 +36,7 @@ describe('turns', () => {
     expect(Math.abs(taken - heights)).toBeLessThanOrEqual(1);
   });
 
-  it('pass nobody over while resources come and go', () => {
+  it('skips no resource while others are added and removed', () => {
     const lasting = new Set(resources(2_000).map((one) => one.key16));
     const seen = new Set<string>();
     let from = FIRST_KEY;
@@ -53,7 +53,7 @@ describe('turns', () => {
     expect([...lasting].filter((key) => !seen.has(key))).toEqual([]);
   });
 
-  it('go round though there is nothing', () => {
+  it('handles an empty vector', () => {
     const turn = nextRange([], FIRST_KEY, 1, 1);
     expect(turn).toEqual({ first: 0, end: 0, heights: 1 });
     expect(keyAfter([], turn)).toBe(FIRST_KEY);

@@ -17,10 +17,10 @@ import {
 const chain = (height: number) => height.toString(16).padStart(64, '0');
 const [EAST] = REGIONS;
 
-/** Requests of a key in the window that begins at a height, thousandths. */
+/** Actual requests for a key in the window that begins at a height, in thousandths. */
 const truth = (number: number, height: number) => 1000 * ((number * 7 + height * 3) % 20);
 
-/** Heights at which slot s forecasts the truth times `factors[s]`. */
+/** Decides heights at which slot s forecasts the actual demand times `factors[s]`. */
 function run(factors: readonly number[], heights: number, state: DecidedState = originOf(factors.length)) {
   let now = state;
   const from = now.height + 1;
@@ -42,16 +42,16 @@ function run(factors: readonly number[], heights: number, state: DecidedState = 
   return now;
 }
 
-describe('what a word counts', () => {
-  it('follows how well it forecast what was then agreed to have happened', () => {
+describe('The weight of a PoP’s forecasts', () => {
+  it('follows their accuracy against the agreed actual demand', () => {
     expect(run([1, 1, 1, 9], 2).members.map(({ weight }) => weight)).toEqual([500, 500, 500, 500]);
     const weights = run([1, 1, 1, 9], 40).members.map(({ weight }) => weight);
     for (const weight of weights.slice(0, 3)) expect(weight).toBeGreaterThan(950);
     expect(weights[3]).toBeLessThan(10);
   });
 
-  it('tells a liar from those who forecast what nobody can', () => {
-    // Demand of single requests: all are off by more than there was, but some by a thousand times as much.
+  it('drops only for a Byzantine PoP when demand is unpredictable', () => {
+    // With sparse demand, every PoP's error exceeds the demand itself. That of slot 1 is 1,000 times larger.
     let state = originOf(5);
     for (let height = 1; height <= 60; height += 1) {
       const came = (number: number, at: number) => ((number * 7 + at * 13) % 11 === 0 ? 1000 : 0);
@@ -73,32 +73,32 @@ describe('what a word counts', () => {
     for (const slot of [0, 2, 3, 4]) expect(weights[slot]).toBeGreaterThan(700);
   });
 
-  it('comes back with good forecasts', () => {
+  it('recovers with accurate forecasts', () => {
     const fallen = run([1, 1, 1, 9], 40);
     expect(run([1, 1, 1, 1], 40, fallen).members[3]?.weight).toBeGreaterThan(950);
   });
 
-  it('stays as it is while a PoP is away, and where there is nothing to score on', () => {
+  it('stays unchanged while the PoP is absent or there is nothing to score', () => {
     let state = run([1, 1, 1, 9], 20);
     const before = state.members[0]?.weight;
     for (let i = 0; i < 4; i += 1) {
       const included = state.members.map((_, slot) => ({ slot, proposal: undefined }));
       state = transition(state, chain(1), included.slice(1), trust);
     }
-    // Nobody told what was seen of what it forecast before it left, and silence is not a zero.
+    // No PoP reported actual demand for these forecasts, and a missing report does not count as zero.
     expect(state.members[0]?.weight).toBe(before);
     state = transition(state, chain(9), [], trust);
     expect(state.members[0]?.weight).toBe(before);
   });
 
-  it('is scored on 64 keys, others at every height', () => {
+  it('depends on a sample of 64 keys that changes at every height', () => {
     const a = run([1, 1, 1, 1], 5);
     const [asked, pending] = a.samples.map(({ keys }) => keys.map(({ key16 }) => key16));
     expect(asked).toHaveLength(SAMPLE_KEYS);
     expect(pending).not.toEqual(asked);
   });
 
-  it('is exact: scores and steps as specified', () => {
+  it('follows the specified integer formulas', () => {
     expect(scoreOf(0, 0, 0)).toBe(1000);
     expect(scoreOf(500, 10_000, 0)).toBe(950);
     expect(scoreOf(10_000_000, 10_000, 0)).toBe(1);
@@ -110,8 +110,8 @@ describe('what a word counts', () => {
   });
 });
 
-describe('smoothed demand', () => {
-  it('rises by halves, falls by quarters, and holds still within a sixteenth', () => {
+describe('Demand smoothing', () => {
+  it('follows half of a rise and a quarter of a fall, and ignores changes below a sixteenth', () => {
     expect(smooth(1000, 2000)).toBe(1500);
     expect(smooth(1000, 0)).toBe(750);
     expect(smooth(1000, 1062)).toBe(1000);
@@ -132,7 +132,7 @@ describe('smoothed demand', () => {
       trust,
     );
 
-  it('takes the first word in full, does not follow a flutter, and forgets what nobody speaks of', () => {
+  it('adopts the first forecast, ignores jitter and drops resources that are no longer proposed', () => {
     let state = height(originOf(4), [requests(EAST!, { mean: 10_000 })]);
     expect(state.vector[0]?.regions[0]).toMatchObject({ expected: 10_000 });
     state = height(state, [requests(EAST!, { mean: 10_400 })]);
@@ -144,19 +144,19 @@ describe('smoothed demand', () => {
   });
 });
 
-describe('a forecast is held against the window that it was for', () => {
+describe('Scoring', () => {
   const KEYS = 100;
   interface Step {
     /** Number of the window that the height's proposals forecast. */
     readonly window: number;
     /** By slot: how many windows behind the others its proposal is. */
     readonly late?: Readonly<Record<number, number>>;
-    /** Whether anyone speaks. */
+    /** Whether all proposals are empty. */
     readonly mute?: boolean;
   }
   const spanOf = (window: number) => START + window * WINDOW;
 
-  /** Heights at which every PoP forecasts rightly but the last, and tells what it is asked. */
+  /** Decides heights at which all PoPs but the last forecast correctly, and all report the actual demand. */
   function play(steps: readonly Step[], origin = originOf(4)) {
     let state = origin;
     const asked: number[] = [];
@@ -185,26 +185,26 @@ describe('a forecast is held against the window that it was for', () => {
     expect(wild).toBeLessThan(500);
   };
 
-  it('where windows and heights go in step', () => {
+  it('scores every window when there is one height per window', () => {
     const { asked, weights } = play(Array.from({ length: 12 }, (_, window) => ({ window })));
     expect(asked).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
     sound(weights);
   });
 
-  it('where several heights fall into one window, which then counts once', () => {
+  it('scores a window once when it spans several heights', () => {
     const { asked, weights } = play(Array.from({ length: 24 }, (_, i) => ({ window: i >> 2 })));
     expect(asked).toEqual([0, 1, 2, 3, 4]);
     sound(weights);
   });
 
-  it('where heights are skipped: windows run ahead, unevenly', () => {
+  it('scores the right windows when some have no height', () => {
     const windows = [0, 2, 3, 6, 7, 9, 10, 13, 14, 15];
     const { asked, weights } = play(windows.map((window) => ({ window })));
     expect(asked).toEqual([0, 2, 3, 6, 7, 9, 10, 13]);
     sound(weights);
   });
 
-  it('not at all after so long a silence that nobody knows any more what was seen', () => {
+  it('skips windows whose actual demand is no longer known after a long stall', () => {
     const before = play([0, 1, 2, 3].map((window) => ({ window })));
     const after = play([{ window: 40 }, { window: 41 }], before.state);
     expect(after.weights).toEqual(before.weights);
@@ -212,18 +212,18 @@ describe('a forecast is held against the window that it was for', () => {
     expect(asked).toEqual([40, 41]);
   });
 
-  it('a height at which nobody speaks leaves the question open', () => {
+  it('keeps the sample pending at a height with only empty proposals', () => {
     const steps = [{ window: 0 }, { window: 1 }, { window: 2, mute: true }, { window: 2 }, { window: 3 }];
     const { asked, weights } = play(steps);
     expect(asked).toEqual([0, 0, 1]);
     sound(weights);
   });
 
-  it('a proposal for another window counts least, and is not scored as if it were for this one', () => {
+  it('does not score a proposal for another window', () => {
     const steps = Array.from({ length: 12 }, (_, window) => ({ window, late: { 0: window % 2 } }));
     const { state, weights } = play(steps);
     sound(weights.toSpliced(0, 1, weights[1]!));
-    // Scored at half the heights, and there it was right.
+    // Slot 0 was scored at only half of the heights, and was correct at those.
     expect(weights[0]).toBeGreaterThan(500);
     expect(weights[0]).toBeLessThan(weights[1]!);
     const always = play(Array.from({ length: 12 }, (_, window) => ({ window, late: { 0: 1 } })));
@@ -232,7 +232,7 @@ describe('a forecast is held against the window that it was for', () => {
     for (const { agreed } of state.samples[1].keys) expect(agreed[0]![1] % 1000).toBe(0);
   });
 
-  it('the late one carries no weight at that height', () => {
+  it('ignores the weight of a PoP that proposes for an earlier window', () => {
     const heavy = originOf(4);
     const members = heavy.members.map((member, slot) => ({ ...member, weight: slot === 0 ? 1000 : 10 }));
     const included = members.map((_, slot) => ({
@@ -243,7 +243,7 @@ describe('a forecast is held against the window that it was for', () => {
       }),
     }));
     const { vector } = transition({ ...heavy, members }, chain(1), included, trust);
-    // Of 200 and 300, which are left when the ends are cut off.
+    // Trimming leaves 200 and 300.
     expect(vector[0]?.regions[0]?.expected).toBe(200);
   });
 });

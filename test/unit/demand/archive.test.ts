@@ -11,12 +11,12 @@ const tally: AccuracyTally = {
   ...{ next: sums(4), horizon: sums(0.5) },
 };
 
-describe('the table of accuracy', () => {
-  it('gives back what was written', () => {
+describe('Accuracy table', () => {
+  it('round-trips a tally', () => {
     expect(ACCURACY.decode(ACCURACY.encode(tally))).toEqual(tally);
   });
 
-  it('refuses what is not a tally', () => {
+  it('rejects invalid and truncated tallies', () => {
     const damaged: AccuracyTally[] = [
       { ...tally, region: 'No Region' as RegionId },
       { ...tally, next: { ...sums(1), samples: Number.NaN } },

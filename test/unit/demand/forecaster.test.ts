@@ -26,7 +26,7 @@ const charter = standaloneCharter({
 });
 const KEY16 = '0123456789abcdef0123456789abcdef' as Key16;
 
-/** A table in memory; what was written outlives the actor. */
+/** An in-memory table that outlives the actor. */
 function table<V>(rows = new Map<string, V>()): Table<V> {
   return {
     name: 'learned',
@@ -116,7 +116,7 @@ async function forecaster(options: {
     throw error;
   });
   const status = () => actor.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), 1_000);
-  /** So many epochs, each with a window in which the resource is asked for. */
+  /** Runs `count` epochs with 30 requests for the resource in each. */
   const epochs = async (count: number, first = 1) => {
     for (let epoch = first; epoch < first + count; epoch += 1) {
       await clock.advance(EPOCH_MS - 3_000);
@@ -128,8 +128,8 @@ async function forecaster(options: {
   return { actor, planned, status, epochs, system, clock };
 }
 
-describe('the forecaster', () => {
-  it('forecasts what is established and plans once an epoch', async () => {
+describe('Forecaster', () => {
+  it('forecasts established series and plans once per epoch', async () => {
     const { planned, status, epochs } = await forecaster({});
     await epochs(12);
     expect(planned).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]);
@@ -140,7 +140,7 @@ describe('the forecaster', () => {
     expect(forecastAccuracy[0]?.samples).toBeGreaterThan(0);
   });
 
-  it('answers questions while series are forecast, and skips epochs until that is done', async () => {
+  it('stays responsive and skips epochs while a forecast is in progress', async () => {
     const gate = Promise.withResolvers<void>();
     const { planned, status, epochs } = await forecaster({ yieldTurn: () => gate.promise });
     await epochs(12);
@@ -154,7 +154,7 @@ describe('the forecaster', () => {
     expect((await status()).forecasting).toMatchObject({ pending: 0, done: 2, restarts: 0 });
   });
 
-  it('takes its history back after a restart', async () => {
+  it('restores its history after a restart', async () => {
     const [history, learned] = [table<readonly unknown[]>(), table<unknown>()];
     const first = await forecaster({ history, learned });
     await first.epochs(3);
@@ -163,7 +163,7 @@ describe('the forecaster', () => {
     expect((await second.status()).resources).toBe(1);
   });
 
-  it('goes on from its tallies of accuracy without having been stopped', async () => {
+  it('restores its accuracy tallies after a crash', async () => {
     const [history, accuracy] = [table<readonly unknown[]>(), table<AccuracyTally>()];
     const first = await forecaster({ history, accuracy });
     await first.epochs(12);

@@ -39,7 +39,7 @@ function summary(
   };
 }
 
-test('folds the windows of all PoPs, each once', () => {
+test('History adds each window of each PoP once', () => {
   const history = new History();
   const start = 100 * HOUR;
   expect(history.add(summary('a', 1, start, start + 60_000, [[1, EU, 3]]))).toBe(true);
@@ -50,7 +50,7 @@ test('folds the windows of all PoPs, each once', () => {
   expect(history.newest('b' as PopId)).toEqual({ sequence: 1, to: start + 60_000 });
 });
 
-test('a window longer than a minute is spread over its minutes, in every ring, losing nothing', () => {
+test('History spreads a long window over its minutes without losing requests', () => {
   const history = new History();
   const start = 100 * HOUR;
   history.add(summary('a', 1, start, start + 200_000, [[1, EU, 40]]));
@@ -67,7 +67,7 @@ test('a window longer than a minute is spread over its minutes, in every ring, l
   expect(at(history.series(key(1), EU, 'minute', now + 2 * HOUR)!.values)).toBe(0);
 });
 
-test('a region below the floor gets its share of the resource', () => {
+test('History estimates a small region as a share of the resource’s total', () => {
   const history = new History();
   const start = 100 * HOUR;
   history.add(summary('a', 1, start, start + 60_000, [[1, EU, 30]]));
@@ -78,7 +78,7 @@ test('a region below the floor gets its share of the resource', () => {
   expect([...history.established()].map(({ region }) => region.region)).toEqual([EU]);
 });
 
-test('a region that gets rings of its own keeps what its share of the resource was before', () => {
+test('History initializes a region’s new rings from its earlier share', () => {
   const history = new History();
   const start = 100 * HOUR;
   for (let i = 0; i < 60; i += 1) {
@@ -88,7 +88,7 @@ test('a region that gets rings of its own keeps what its share of the resource w
   }
   for (const region of [EU, US]) {
     const { values } = history.series(key(1), region, 'hour', start + HOUR)!;
-    // Three of the resource's own requests came before it had rings.
+    // The first three requests arrived before the resource had rings.
     expect(values.at(-1)).toBeGreaterThanOrEqual(57);
     expect(values.at(-1)).toBeLessThanOrEqual(61);
     const minutes = history.series(key(1), region, 'minute', start + HOUR)!;
@@ -96,7 +96,7 @@ test('a region that gets rings of its own keeps what its share of the resource w
   }
 });
 
-test('what is saved comes back, in deltas and whole; damaged rows are refused', () => {
+test('History restores saved rows and rejects damaged ones', () => {
   const history = new History();
   for (let i = 0; i < 50; i += 1) {
     history.add(summary('a', i + 1, i * 60_000, (i + 1) * 60_000, [[i % 7, EU, 5 + i]]));
@@ -121,7 +121,7 @@ test('what is saved comes back, in deltas and whole; damaged rows are refused', 
   ).toBe(2);
 });
 
-test('memory is bounded: what is asked for keeps its place, the rest gives way', () => {
+test('History evicts rarely requested resources to stay within its budget', () => {
   const history = new History(4 << 20);
   for (let round = 0; round < 40; round += 1) {
     const rows: [number, RegionId, number][] = [[1, EU, 30]];
@@ -137,7 +137,7 @@ test('memory is bounded: what is asked for keeps its place, the rest gives way',
   expect(history.series(key(1), EU, 'hour', HOUR)).toBeDefined();
 });
 
-test('fading halves with each half-life, without a library function', () => {
+test('fade halves with each half-life', () => {
   expect(fade(0, 1000)).toBe(1);
   expect(fade(1000, 1000)).toBe(0.5);
   expect(fade(3000, 1000)).toBe(0.125);
@@ -145,12 +145,12 @@ test('fading halves with each half-life, without a library function', () => {
   expect(Math.abs(fade(500, 1000) - Math.SQRT1_2)).toBeLessThan(0.05);
 });
 
-test('what a region is told to have of a resource lies in its own times of day', () => {
+test('History distributes a region’s share by that region’s daily profile', () => {
   const history = new History();
   const begin = 24 * HOUR * 1000;
   const awake = (hour: number) => hour % 24 < 8;
-  // Europe asks in its first eight hours, America twelve hours later; of resource 1 so little that only its total has
-  // rings.
+  // Europe is active for the first eight hours of the day, America twelve hours later. Resource 1 has too few requests
+  // for rings per region.
   for (let hour = 0; hour < 240; hour += 1) {
     const from = begin + hour * HOUR;
     const few = hour >= 216 && hour % 2 === 0 ? 4 : 0;

@@ -71,8 +71,8 @@ async function observer(timerJitterMs = 0) {
   return { clock, observations, published, epochs, shared, heard, metrics };
 }
 
-describe('the observer', () => {
-  it('closes one window at each multiple of the epoch and shares what was seen in it', async () => {
+describe('Observer', () => {
+  it('closes and publishes one window at each epoch boundary', async () => {
     const { clock, observations, published, epochs } = await observer();
     observations.push(observation(clock.now()));
     observations.push(observation(clock.now()));
@@ -84,13 +84,13 @@ describe('the observer', () => {
     expect(epochs).toEqual([170_000_001, 170_000_002]);
   });
 
-  it('does not beat twice when timers fire early', async () => {
+  it('closes each epoch once when timers fire early', async () => {
     const { clock, epochs } = await observer(3);
     await clock.advance(40_000);
     expect(epochs).toEqual([170_000_001, 170_000_002, 170_000_003, 170_000_004]);
   });
 
-  it('takes the windows of others once, from their authors, and not from the future', async () => {
+  it('accepts summaries of peers unless they are repeated, forged or from the future', async () => {
     const { clock, published, shared, heard } = await observer();
     await clock.advance(8_000);
     const own = published[0]!;

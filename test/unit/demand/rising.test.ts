@@ -5,7 +5,7 @@ import { BURST_REPORTS_MAX, BURST_TOPIC } from '../../../protocol/replication/bu
 
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 
-test('a message of burst reports comes back as it was sent, up to its limit', () => {
+test('burst reports survive encoding, up to the limit per message', () => {
   const reports = Array.from({ length: 40 }, (_, n) => ({ key16: key(n), size: 100_000, expected: n }));
   const { encode, decode, maxBytes } = BURST_TOPIC.message;
   const encoded = encode(reports);
@@ -14,7 +14,7 @@ test('a message of burst reports comes back as it was sent, up to its limit', ()
   expect(() => decode(encoded.slice(1))).toThrowError(/./);
 });
 
-test('rendezvous: an even split, and losing a candidate moves its keys alone', () => {
+test('rendezvous spreads keys evenly and moves only those of a removed candidate', () => {
   const pops = Array.from({ length: 10 }, (_, i) => `pop-${i}`);
   const counts = new Map<string, number>();
   for (let n = 0; n < 10_000; n += 1) {

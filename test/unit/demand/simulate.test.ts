@@ -39,7 +39,7 @@ async function run(more: Partial<Parameters<typeof simulate>[0]> = {}): Promise<
   return text;
 }
 
-test('one JSON object with the promised keys and policies', async () => {
+test('simulate prints one JSON object with all keys and policies', async () => {
   const report = JSON.parse(await run()) as { requests: number; bytes: number; policies: Outcome[] };
   expect(report.requests).toBe(1500);
   const names = report.policies.map(({ policy }) => policy);
@@ -81,13 +81,13 @@ test('one JSON object with the promised keys and policies', async () => {
   expect(of('oracle').latencyMs.mean).toBeLessThan(of('cooperative').latencyMs.mean);
 });
 
-test('a table for people', async () => {
+test('simulate prints a table without --json', async () => {
   expect(await run({ json: false })).toMatch(
     /clients would wait \d+ % less.*1500 requests.*1 malformed lines.*presage/s,
   );
 });
 
-test('wrong options are named', async () => {
+test('simulate throws coded errors for invalid options', async () => {
   await expect(run({ pops: '0' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ pops: join(directory, 'none.json') })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ storage: 'much' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
@@ -95,7 +95,7 @@ test('wrong options are named', async () => {
   await expect(run({ log: [join(directory, 'none.log')] })).rejects.toMatchObject({ code: 'STORE_IO' });
 });
 
-test('a layout from a file', async () => {
+test('simulate reads and validates a PoP layout file', async () => {
   const layout = join(directory, 'pops.json');
   const file = {
     pops: ['a', 'b'],
@@ -111,7 +111,7 @@ test('a layout from a file', async () => {
   await expect(run({ pops: layout })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
 });
 
-test('storage sizes as shares, and the report as a web page', async () => {
+test('simulate accepts storage sizes in percent and writes an HTML report', async () => {
   const html = join(directory, 'report.html');
   const { policies } = JSON.parse(await run({ storage: '10%,all', html })) as { policies: Outcome[] };
   const storages = [...new Set(policies.map(({ storage }) => storage))];

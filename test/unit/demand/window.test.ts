@@ -24,7 +24,7 @@ const seen = (n: number, more: Partial<Observation> = {}): Observation => ({
 });
 const open = () => new DemandWindow('pop' as PopId, 0, 10);
 
-test('counts and bytes by resource and region, the most asked first, and the window moves on', () => {
+test('DemandWindow counts requests and bytes by resource and region, most requested first', () => {
   const window = open();
   window.observe(seen(1));
   window.observe(seen(2));
@@ -37,14 +37,14 @@ test('counts and bytes by resource and region, the most asked first, and the win
   expect(second).toMatchObject({ sequence: 11, from: 30_000, to: 200_000, requests: 0, resources: [] });
 });
 
-test('what may not be shared is counted in the totals alone', () => {
+test('DemandWindow counts unshareable responses only in the totals', () => {
   const window = open();
   window.observe(seen(1, { shareable: false }));
   const summary = window.close(1000, CAPACITIES);
   expect(summary).toMatchObject({ requests: 1, resources: [], tail: { requests: 1, bytes: 1000 } });
 });
 
-test('a resource with a query is spoken of after three client prefixes, not three requests, across windows', () => {
+test('DemandWindow lists a resource with a query only after requests from three client prefixes', () => {
   const window = open();
   for (let i = 0; i < 5; i += 1) window.observe(seen(1, { query: true, clientPrefix: 7 }));
   window.observe(seen(1, { query: true, clientPrefix: 8 }));
@@ -54,14 +54,14 @@ test('a resource with a query is spoken of after three client prefixes, not thre
   expect(window.close(2000, CAPACITIES).resources[0]?.regions[0]?.count).toBe(2);
 });
 
-test('an answer without a body does not change the size', () => {
+test('DemandWindow keeps the size of a resource after a response without a body', () => {
   const window = open();
   window.observe(seen(1));
   window.observe(seen(1, { bytes: 0, size: 0 }));
   expect(window.close(1000, CAPACITIES).resources[0]).toMatchObject({ size: 1000 });
 });
 
-test('companions are what one client asks for within a minute', () => {
+test('DemandWindow pairs resources that one client requests within a minute', () => {
   const window = open();
   window.observe(seen(1, { at: 0 }));
   window.observe(seen(2, { at: 2_000 }));
@@ -72,7 +72,7 @@ test('companions are what one client asks for within a minute', () => {
   expect(named).toEqual([[key(1), key(2), 1]]);
 });
 
-test('a flood of distinct resources neither grows the window nor hides what is asked for often', () => {
+test('DemandWindow stays bounded and keeps popular resources in a flood of distinct ones', () => {
   const window = open();
   for (let i = 0; i < 50_000; i += 1) {
     window.observe(seen(100_000 + i, { clientPrefix: i }));
@@ -81,7 +81,7 @@ test('a flood of distinct resources neither grows the window nor hides what is a
   const summary = window.close(30_000, CAPACITIES);
   expect(summary.resources.length).toBeLessThanOrEqual(4096);
   const often = summary.resources.find((row) => row.key16 === key(7));
-  // At most N / 4096, some 13 requests, may be missing.
+  // The count may be too low by N / 4096, about 13 requests.
   expect(often?.regions[0]?.count).toBeGreaterThanOrEqual(1000 - 13);
   expect(often?.regions[0]?.count).toBeLessThanOrEqual(1000);
   const told = summary.resources.reduce((sum, row) => sum + row.regions.reduce((n, d) => n + d.count, 0), 0);

@@ -11,18 +11,18 @@ const POPS = ['a', 'b', 'c'];
 const served = (...rows: [key: string, pop: string, size: number][]): ServedRequest[] =>
   rows.map(([key, pop, size]) => ({ key, pop, size }));
 
-describe('reactive caches', () => {
+describe('Reactive caches', () => {
   it('miss each pair once', () => {
     const outcome = reactive(served(['x', 'a', 10], ['x', 'a', 10], ['x', 'b', 10], ['y', 'a', 5]));
     expect(outcome).toEqual({ hitRatio: 0.25, pairs: 3, originBytes: 25, originBytesWithPeers: 15 });
   });
 
-  it('of nothing is nothing', () => {
+  it('report a hit ratio of 0 without requests', () => {
     expect(reactive([]).hitRatio).toBe(0);
   });
 });
 
-describe('mirroring everywhere after k requests', () => {
+describe('Mirroring everywhere after k requests', () => {
   const stream = served(
     ['x', 'a', 10],
     ['x', 'a', 10],
@@ -33,7 +33,7 @@ describe('mirroring everywhere after k requests', () => {
     ['z', 'c', 1],
   );
 
-  it('k = 1 with enough budget avoids every cold miss after a first', () => {
+  it('avoids all but the first miss with k = 1 and enough budget', () => {
     expect(bestThreshold(stream, POPS, 1000)).toEqual({
       k: 1,
       pairs: 3,
@@ -48,7 +48,7 @@ describe('mirroring everywhere after k requests', () => {
     expect(bestThreshold(stream, POPS, 171)).toMatchObject({ k: 1, pairs: 3, mirroredBytes: 171 });
   });
 
-  it('a size limit takes the small resources first', () => {
+  it('prefers small resources under a size limit', () => {
     expect(bestSizeLimited(stream, POPS, 25)).toEqual({
       k: 1,
       sizeLimit: 10,
@@ -77,7 +77,7 @@ describe('mirroring everywhere after k requests', () => {
   });
 });
 
-/** The rule carried out request by request, as a machine would. */
+/** Reference implementation that applies the rule request by request. */
 function simulate(requests: readonly ServedRequest[], k: number, limit: number) {
   const held = new Set<string>();
   const mirrored = new Set<string>();

@@ -12,8 +12,8 @@ const file = (size: number, type = 'image/png') => ({
   maxAgeS: 60,
 });
 
-describe('content of the demo origin', () => {
-  it('has the size of its file and follows from path and version alone', () => {
+describe('Demo content', () => {
+  it('generates a deterministic body of the file’s size', () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 100_000 }),
@@ -33,40 +33,40 @@ describe('content of the demo origin', () => {
     expect(bodyOf(file(64), 1).equals(bodyOf({ ...file(64), path: '/a/c.png' }, 1))).toBe(false);
   });
 
-  it('text compresses, pictures do not repeat within a chunk', async () => {
+  it('generates compressible text and incompressible images', async () => {
     const { zstdCompressSync } = await import('node:zlib');
     expect(zstdCompressSync(bodyOf(file(16_000, 'text/html'), 1)).length).toBeLessThan(8_000);
     expect(zstdCompressSync(bodyOf(file(16_000), 1)).length).toBeGreaterThan(15_900);
   });
 
-  it('entity tags name the version', () => {
+  it('encodes the version in the entity tag', () => {
     expect(versionOfEtag(etagOf('/a', 17))).toBe(17);
     expect(versionOfEtag(`W/${etagOf('/a', 3)}`)).toBe(3);
     for (const other of [undefined, '', '"x"', '"v-1-00000000"'])
       expect(versionOfEtag(other)).toBeUndefined();
   });
 
-  it('knows what each version must hash to', () => {
+  it('provides the expected hash of each version', () => {
     const expected = new ExpectedContent(new Map([['/a/b.png', file(500)]]));
     expect(expected.hash('/a/b.png', 2)).toBe(sha256(bodyOf(file(500), 2)));
     expect(expected.hash('/nowhere', 1)).toBeUndefined();
   });
 });
 
-describe('Cache-Status', () => {
+describe('readCacheStatus', () => {
   it.each([
     ['"us-east"; hit; ttl=30; detail=mirrored', { hit: true, detail: 'mirrored' }],
     ['us-east;fwd=uri-miss;stored;collapsed', { hit: false, fwd: 'uri-miss', collapsed: true }],
     ['"asia";hit, "us, \\"east; hit";fwd=miss', { hit: false, fwd: 'miss' }],
     ['"asia";fwd=miss, "us-east";hit;detail="client"', { hit: true, detail: 'client' }],
     [undefined, { hit: false }],
-  ])('%s', (value, expected) => {
+  ])('parses %s', (value, expected) => {
     expect(readCacheStatus(value)).toMatchObject(expected);
   });
 });
 
-describe('client networks', () => {
-  it('cuts addresses at any bit', () => {
+describe('network', () => {
+  it('masks an address at any prefix length', () => {
     expect(network('127.103.77.9', 24)).toBe('127.103.77.0');
     expect(network('127.103.77.9', 16)).toBe('127.103.0.0');
     expect(network('127.103.77.9', 18)).toBe('127.103.64.0');

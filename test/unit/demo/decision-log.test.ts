@@ -9,17 +9,17 @@ const decision = (height: number, plan: string | null = hash(3 * height), state 
   planHash: plan,
 });
 
-describe('the log of decisions', () => {
-  it('counts heights that two PoPs told of, and plans that two had made', () => {
+describe('DecisionLog', () => {
+  it('counts the heights and plans that at least two PoPs reported', () => {
     const log = new DecisionLog();
     for (const height of [1, 2, 3]) log.add('a', decision(height));
     log.add('b', decision(2));
-    // A plan that the next height overtook is no difference.
+    // A skipped plan does not count as a difference.
     log.add('b', decision(3, null));
     expect(log.compare()).toEqual({ heights: 3, sharedHeights: 2, sharedPlans: 1, differing: [] });
   });
 
-  it('tells which part of which height differs, and who told what', () => {
+  it('lists the height, part and hashes of each difference', () => {
     const log = new DecisionLog();
     log.add('a', decision(5));
     log.add('b', decision(5, hash(9), hash(8)));
@@ -29,7 +29,7 @@ describe('the log of decisions', () => {
     ]);
   });
 
-  it('holds a PoP to what it told before its restart', () => {
+  it('detects a PoP that reports a different hash after a restart', () => {
     const log = new DecisionLog();
     log.add('a', decision(5));
     log.add('a', decision(5));

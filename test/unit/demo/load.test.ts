@@ -14,7 +14,7 @@ const counts = (load: Load) => {
   return byPath;
 };
 
-describe('generated loads', () => {
+describe('Generated loads', () => {
   it.each([
     ['zipf', zipfLoad],
     ['null', nullLoad],
@@ -39,7 +39,7 @@ describe('generated loads', () => {
     expect(load.requests.length).toBeGreaterThan(5_000);
   });
 
-  it('zipf: few files draw most requests; null: none stands out', () => {
+  it('concentrate requests on few files for zipf, but not for null', () => {
     const share = (load: Load) => {
       const sorted = [...counts(load).values()].sort((a, b) => b - a);
       const top = sorted.slice(0, 100).reduce((sum, count) => sum + count, 0);
@@ -49,7 +49,7 @@ describe('generated loads', () => {
     expect(share(nullLoad(options))).toBeLessThan(0.06);
   });
 
-  it('zipf: a flash crowd begins in one region and is in all of them within the hour', () => {
+  it('spread a flash crowd from one region to all within an hour', () => {
     const load = zipfLoad(options);
     const begins = new Map<number, number>();
     for (const { path, region, at } of load.requests) {
@@ -61,7 +61,7 @@ describe('generated loads', () => {
     expect(times.at(-1)! - times[0]!).toBeLessThan(HOUR_MS);
   });
 
-  it('zipf: the same client asks for the companions of a page within seconds', () => {
+  it('request the companions of a page from the same client within seconds', () => {
     const { requests } = zipfLoad(options);
     const page = requests.find(({ path }) => path === '/live/story-0.html')!;
     const image = requests.find(
@@ -74,15 +74,15 @@ describe('generated loads', () => {
     expect(image!.at - page.at).toBeLessThan(15_000);
   });
 
-  it('the day curve is highest in the afternoon of the region', () => {
+  it('peak in the local afternoon', () => {
     expect(dayCurve(Date.UTC(2026, 0, 5, 15), 0)).toBeCloseTo(1.6);
     expect(dayCurve(Date.UTC(2026, 0, 5, 6), 9)).toBeCloseTo(1.6);
     expect(dayCurve(Date.UTC(2026, 0, 5, 3), 0)).toBeCloseTo(0.4);
   });
 });
 
-describe('draws', () => {
-  it('a weighted choice follows its weights and never draws a weight of zero', () => {
+describe('Random sampling', () => {
+  it('draws in proportion to the weights, never at weight zero', () => {
     const choice = new WeightedChoice([1, 0, 3]);
     const random = seededRandom(1);
     const drawn = [0, 0, 0];
@@ -92,7 +92,7 @@ describe('draws', () => {
     expect(new WeightedChoice([0, 0]).draw(random)).toBe(-1);
   });
 
-  it.each([0.4, 8, 200])('poisson has mean and variance %d', (mean) => {
+  it.each([0.4, 8, 200])('draws Poisson counts with mean and variance %d', (mean) => {
     const random = seededRandom(2);
     const draws = Array.from({ length: 20_000 }, () => poisson(random, mean));
     const average = draws.reduce((sum, n) => sum + n, 0) / draws.length;

@@ -21,8 +21,8 @@ const make = (over: {
   ...over,
 });
 
-describe('replay of a log', () => {
-  it('keeps answered GET requests in the order of time, and says what it left out', async () => {
+describe('replayLoad', () => {
+  it('sorts successful GET requests by time and counts the skipped lines', async () => {
     const load = await replayLoad(
       [
         line({ at: 5000, url: '/b.html?x=1' }),
@@ -45,7 +45,7 @@ describe('replay of a log', () => {
     expect(load.start).toBe(2000);
   });
 
-  it('makes a file as large as its largest answer, up to a cap', async () => {
+  it('sizes a file by its largest response, up to a limit', async () => {
     const load = await replayLoad(
       [line({ bytes: 10 }), line({ bytes: 70 }), line({ bytes: 20 }), line({ url: '/big', bytes: 1e9 })],
       { regions: 5, name: 'a log' },
@@ -71,7 +71,7 @@ describe('replay of a log', () => {
     ]);
   });
 
-  it('places clients by top-level domain, and by a hash where that tells nothing', () => {
+  it('assigns regions by top-level domain, or else by a hash', () => {
     expect(PLACES[regionOf('host.or.jp', 5)]!.region).toBe('asia');
     expect(PLACES[regionOf('host.se', 5)]).toBeDefined();
     expect(regionOf('host.se', 6)).toBe(5);
@@ -81,8 +81,8 @@ describe('replay of a log', () => {
   });
 });
 
-describe('the world', () => {
-  it('has symmetric distances, a region nearest to itself', () => {
+describe('Demo geography', () => {
+  it('uses symmetric round trips that are shortest within a region', () => {
     for (let i = 0; i < PLACES.length; i += 1) {
       for (let j = 0; j < PLACES.length; j += 1) {
         expect(roundTripMs(i, j)).toBe(roundTripMs(j, i));
@@ -91,7 +91,7 @@ describe('the world', () => {
     }
   });
 
-  it('gives every client an address of its own within its region, neighbours in different networks', () => {
+  it('gives each client a unique address in its region, spread over all /24 networks', () => {
     const addresses = Array.from({ length: 20_000 }, (_, i) => clientAddress(3, i));
     expect(new Set(addresses).size).toBe(20_000);
     expect(new Set(addresses.slice(0, 4096).map((address) => network(address, 24))).size).toBe(4096);

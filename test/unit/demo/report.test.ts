@@ -50,7 +50,7 @@ const findings = (over: Partial<Findings> = {}): Findings => {
   const mirrors = new MirrorLog();
   mirrors.add({ pop: B, path: '/x', size: 100, source: 'plan', atMs: 15 });
   mirrors.add({ pop: B, path: '/y', size: 100, source: 'speculative', atMs: 16 });
-  // Too late: the client came first.
+  // This replica arrives after the first request.
   mirrors.add({ pop: B, path: '/z', size: 100, source: 'plan', atMs: 500 });
   return {
     load: load('zipf'),
@@ -101,8 +101,8 @@ const findings = (over: Partial<Findings> = {}): Findings => {
   };
 };
 
-describe('the report', () => {
-  it('counts pairs that both the PoP and the client saw mirrored, speculative ones apart', () => {
+describe('report', () => {
+  it('counts mirrored pairs by source if both the PoP and the client confirm them', () => {
     const { mirrored, ...facts } = report(findings());
     expect(facts).toMatchObject({
       requests: 4,
@@ -135,11 +135,11 @@ describe('the report', () => {
     expect([unrecorded.mirroredBeforeFirstRequest, unrecorded.homeBeforeFirstRequest]).toEqual([0, 1]);
   });
 
-  it('leaves out what was mirrored after the load had ended', () => {
+  it('ignores replicas that were mirrored after the load ended', () => {
     expect(report(findings({ loadEndMs: 400 })).mirroredBytes).toBe(200);
   });
 
-  it('is one JSON object with the promised keys', () => {
+  it('serializes to JSON with the documented keys', () => {
     const parsed = JSON.parse(JSON.stringify(report(findings())));
     const keys =
       'requests pairsRequested mirroredBeforeFirstRequest hitRatio reactiveHitRatio originBytes peerBytes mirroredBytes unusedMirroredBytes purgeMs epochs decisionsIdentical';
@@ -147,7 +147,7 @@ describe('the report', () => {
   });
 });
 
-describe('the promises', () => {
+describe('promises', () => {
   const broken = (over: Partial<Findings>) =>
     promises(report(findings(over)), findings(over))
       .filter(({ held }) => !held)
@@ -161,9 +161,9 @@ describe('the promises', () => {
     ['a failed request', { results: [{ ...request(1, A, '/x', 'miss'), status: 0 }] }, /got a response/],
     ['wrong bytes', { wrongAnswers: ['/x: other bytes'] }, /content of the origin/],
     ['an unacknowledged purge', { purges: [{ ...purge, acknowledged: false, missing: ['b'] }] }, /purge/],
-    ['an old answer after a purge', { purges: [{ ...purge, fresh: 1 }] }, /purge/],
+    ['an outdated response after a purge', { purges: [{ ...purge, fresh: 1 }] }, /purge/],
     ['no purge at all', { purges: [] }, /purge/],
-    ['a stale answer after a restart', { restart: { ...restart, staleAnswers: 1 } }, /caught up/],
+    ['a outdated response after a restart', { restart: { ...restart, staleAnswers: 1 } }, /caught up/],
     ['a lost history', { restart: { ...restart, restored: false } }, /caught up/],
     ['no restart', { restart: undefined }, /caught up/],
     ['a crash', { crashes: ['b ended'] }, /unexpectedly/],
@@ -177,7 +177,7 @@ describe('the promises', () => {
     expect(broken(over).join()).toMatch(name);
   });
 
-  it('knows a difference from having nothing to compare, and promises nothing of decisions where none are made', () => {
+  it('distinguishes differing decisions from having none to compare', () => {
     const identical = (over: Partial<Findings>) => report(findings(over)).decisionsIdentical;
     expect(identical({})).toBe(true);
     expect(identical({ decisions: { ...decisions, sharedHeights: 0 } })).toBeNull();
@@ -187,11 +187,11 @@ describe('the promises', () => {
     expect(broken({ planning: 'own' })).toEqual([]);
   });
 
-  it('a purge that was not acknowledged has no time', () => {
+  it('reports no duration for an unacknowledged purge', () => {
     expect(report(findings({ purges: [{ ...purge, acknowledged: false }] })).purgeMs).toBeNull();
   });
 
-  it('on a log, waste and the plain rule count too', () => {
+  it('also checks unused bytes and the threshold rule for a log', () => {
     const mirrors = new MirrorLog();
     mirrors.add({ pop: B, path: '/x', size: 100, source: 'plan', atMs: 15 });
     expect(broken({ load: load('log'), mirrors })).toEqual([
@@ -201,7 +201,7 @@ describe('the promises', () => {
   });
 });
 
-describe('the view', () => {
+describe('View', () => {
   it('writes the whole report as text', () => {
     const crashed = findings({ crashes: ['b ended (SIGSEGV)'] });
     const shown = text(report(crashed), promises(report(crashed), crashed));
@@ -210,7 +210,7 @@ describe('the view', () => {
     expect(shown).toContain('seed 3');
   });
 
-  it('draws a bar and a row for each PoP, and a line elsewhere', () => {
+  it('formats progress as a table for terminals and as a line for logs', () => {
     const progress = {
       phase: 'Load',
       done: 0.5,

@@ -34,20 +34,20 @@ const row = (next: number, mean: number, upper: number, model = 'ses', region = 
   region,
 });
 
-describe('accuracy', () => {
-  it('judges the next window and the horizon by hand-computed figures', () => {
+describe('Accuracy', () => {
+  it('matches hand-computed errors for the next window and the horizon', () => {
     const accuracy = new Accuracy(0.9);
     accuracy.addActuals(came(10));
     accuracy.next([row(12, 20, 25)], 0, HORIZON);
     accuracy.addActuals(came(14));
     accuracy.next([row(15, 20, 25)], 30_000, HORIZON);
     accuracy.addActuals(came(16));
-    // The first horizon has passed: 30 requests came where 20 were expected and 25 the upper quantile.
+    // The first horizon ends with 30 requests. The forecast was 20, with an upper quantile of 25.
     accuracy.next([row(16, 20, 50)], 60_000, HORIZON);
     accuracy.addActuals(came(20));
     accuracy.next([row(20, 40, 50)], 90_000, HORIZON);
     accuracy.addActuals(came(20));
-    // And the second, with 40, of which the naive forecast would have said 30.
+    // The second horizon ends with 40 requests. The naive forecast was 30.
     accuracy.next([], 120_000, HORIZON);
     const [shown] = accuracy.rows();
     expect(shown).toMatchObject({ model: 'ses', class: 'short', region: 'eu', samples: 4 });
@@ -66,7 +66,7 @@ describe('accuracy', () => {
     expect(shown?.pinball).toBe(horizon?.pinball);
   });
 
-  it('says nothing of quantiles where no horizon has passed, and divides by nothing', () => {
+  it('reports no coverage before the first horizon ends, and never divides by zero', () => {
     const accuracy = new Accuracy();
     accuracy.next([row(0, 0, 0)], 0, HORIZON);
     accuracy.next([], 30_000, HORIZON);
@@ -87,7 +87,7 @@ describe('accuracy', () => {
     expect(rows[0]?.model).toBe('steady');
   });
 
-  it('tells what changed, once, and goes on from what was kept', () => {
+  it('returns changed rows once and resumes from saved ones', () => {
     const accuracy = new Accuracy();
     for (let i = 0; i < 4; i += 1) {
       accuracy.addActuals(came(3 + i));
@@ -105,11 +105,11 @@ describe('accuracy', () => {
       life.next([], 150_000, HORIZON);
     }
     expect(accuracy.takeChanged().rows[0]?.[1].next.samples).toBe(4);
-    // Forecasts that were open when it ended are lost, and nothing else.
+    // A restart loses only the forecasts that were not yet evaluated.
     expect(later.takeChanged()).toEqual({ rows: [], gone: [] });
   });
 
-  it('tells which rows made room, and takes no more back than it may hold', () => {
+  it('reports evicted rows and restores no more than its limit', () => {
     const accuracy = new Accuracy();
     for (let i = 0; i < 2_060; i += 1) accuracy.next([row(1, 1, 1, `model ${i}`)], i * 1e6, HORIZON);
     const { rows, gone } = accuracy.takeChanged();

@@ -10,7 +10,7 @@ function poisson(mean: number): number {
   return k;
 }
 
-/** Steps a key with Poisson counts; returns the times (ms) of its events. */
+/** Feeds Poisson counts for a key to the detector. Returns the times of its events, ms. */
 function run(
   detector: BurstDetector,
   key: string,
@@ -29,7 +29,7 @@ function run(
 }
 
 describe('BurstDetector', () => {
-  it('finds nine in ten tenfold rises within 15 s, at 1, 5 and 10 s', () => {
+  it('detects 90 % of tenfold rises within 15 s, with bins of 1, 5 and 10 s', () => {
     for (const binMs of [1000, 5000, 10_000]) {
       const detector = new BurstDetector(FAST_BURSTS);
       let found = 0;
@@ -54,20 +54,20 @@ describe('BurstDetector', () => {
     expect(alarms).toBe(0);
   });
 
-  it('finds slow rises on minute counts within three minutes of the first that stands out', () => {
+  it('detects 90 % of gradual rises within six minutes from counts per minute', () => {
     const detector = new BurstDetector(MINUTE_BURSTS);
     let found = 0;
     for (let i = 0; i < 40; i++) {
       const from = 6 * 3_600_000;
       const rate = (ms: number) => 0.2 * (1 + 9 * Math.max(0, Math.min(1, (ms - from) / 600_000)));
       const { rises } = run(detector, `k${i}`, 60_000, from + 360_000, rate);
-      // 12 a minute is usual; 26 stand out, which the ramp reaches in its second minute.
+      // The baseline is 12 per minute. The ramp reaches a significant 26 in its second minute.
       if (rises.some((at) => at > from)) found++;
     }
     expect(found).toBeGreaterThanOrEqual(36);
   });
 
-  it('says rise once and fall once, and finds the next burst as well', () => {
+  it('reports one rise and one fall for each burst', () => {
     const detector = new BurstDetector(FAST_BURSTS);
     const burst = (ms: number) => (ms > 1_800_000 && ms <= 2_100_000) || (ms > 5_400_000 && ms <= 5_700_000);
     const { rises, falls } = run(detector, 'k', 1000, 7_200_000, (ms) => (burst(ms) ? 20 : 1));
@@ -79,8 +79,8 @@ describe('BurstDetector', () => {
     expect(detector.active('k')).toBe(false);
   });
 
-  it('does not take the end of a slump for a burst', () => {
-    // Down to a twentieth for half an hour, as when a line fails, and back: twenty times what was usual of late.
+  it('reports no burst when demand recovers from a slump', () => {
+    // Demand drops to a twentieth for half an hour, so the recovery is a twentyfold rise.
     const slump = (ms: number) => (ms > 10_800_000 && ms <= 12_600_000 ? 0.1 : 2);
     let alarms = 0;
     for (let i = 0; i < 10; i++) {
@@ -89,11 +89,11 @@ describe('BurstDetector', () => {
     expect(alarms).toBe(0);
   });
 
-  it('does not take the end of an outage for a burst, however long it was', () => {
+  it('reports no burst at the end of an outage of up to 70 hours', () => {
     for (const hours of [1, 9, 44, 70]) {
       const detector = new BurstDetector(FAST_BURSTS);
       const [from, to] = [12 * 3_600_000, (12 + hours) * 3_600_000];
-      // Two keys that return as they were, the one in visits of several requests; now and then a probe in between.
+      // Both keys return to their earlier rates, one in clumps of three. An hourly probe continues during the outage.
       const rate = (ms: number) => (ms > from && ms <= to ? (ms % 3_600_000 < 20_000 ? 0.5 : 0) : 1.3);
       const alarms: number[] = [];
       for (let at = 2000; at <= to + 7_200_000; at += 2000) {
@@ -109,7 +109,7 @@ describe('BurstDetector', () => {
     }
   });
 
-  it('does not take it for one on counts of a minute either, at whatever time of day it ends', () => {
+  it('reports no burst at the end of an outage from counts per minute, at any time of day', () => {
     for (let i = 0; i < 24; i++) {
       const detector = new BurstDetector(MINUTE_BURSTS);
       const [from, to] = [30 * 3_600_000, (i % 2 === 0 ? 32 : 54) * 3_600_000];
@@ -120,7 +120,7 @@ describe('BurstDetector', () => {
     }
   });
 
-  it('finds a burst that comes during an outage of the rest, and after one', () => {
+  it('detects a burst during and after an outage of the other keys', () => {
     const detector = new BurstDetector(FAST_BURSTS);
     const rises: string[] = [];
     for (let at = 1000; at <= 12 * 3_600_000; at += 1000) {
@@ -136,24 +136,24 @@ describe('BurstDetector', () => {
     expect(rises).toEqual(['k0 8', 'k0 10']);
   });
 
-  it('finds what is asked for seldom by a few requests', () => {
+  it('detects a burst of a rarely requested key within a minute', () => {
     for (const binMs of [1000, 5000, 10_000]) {
       const detector = new BurstDetector(FAST_BURSTS);
       let found = 0;
       for (let i = 0; i < 60; i++) {
         const from = 1_800_000;
         const rate = (ms: number) => (ms > from ? 0.5 : 0.05);
-        // Ten requests where one is usual take twenty seconds; what tells a crowd from a client takes as many more.
+        // Ten requests take 20 s at this rate. Distinguishing a crowd from one client takes another 20 s.
         if (run(detector, `k${i}`, binMs, from + 60_000, rate).rises.some((at) => at > from)) found++;
       }
       expect(found).toBeGreaterThanOrEqual(51);
     }
   });
 
-  it('remembers through silence how clumpy a key is', () => {
+  it('remembers the dispersion of a key through idle periods', () => {
     const detector = new BurstDetector(FAST_BURSTS);
     let alarms = 0;
-    // Visits of eight requests each, every minute and a half or so; each night nothing, of which nobody tells.
+    // A visit of eight requests arrives about every 90 s. At night, the detector is not called.
     for (let at = 1000; at <= 5 * 86_400_000; at += 1000) {
       if (at % 86_400_000 < 28_800_000) continue;
       const count = 8 * poisson(1 / 90);
@@ -162,7 +162,7 @@ describe('BurstDetector', () => {
     expect(alarms).toBe(0);
   });
 
-  it('does not take a foreseen rise for a burst', () => {
+  it('reports no burst for a rise that was forecast', () => {
     const foreseen = new BurstDetector(MINUTE_BURSTS);
     const blind = new BurstDetector(MINUTE_BURSTS);
     let surprises = 0;
@@ -174,7 +174,7 @@ describe('BurstDetector', () => {
     expect(surprises).toBe(1);
   });
 
-  it('remembers no more keys than it may, and takes bad numbers for none', () => {
+  it('limits its keys and ignores non-finite counts', () => {
     const detector = new BurstDetector({ ...FAST_BURSTS, keysMax: 100 });
     for (let i = 0; i < 1000; i++) detector.step(`k${i}`, i, 1);
     expect(detector.size).toBe(100);

@@ -36,7 +36,7 @@ function fold(history: History, from: number, asked: readonly Asked[]): void {
   history.add(summary);
 }
 
-/** Images (kind 2, directory 7) are asked for six times an hour in Europe, pages hardly; ten hours of it. */
+/** Ten hours of history in Europe: six requests per hour for each image (kind 2, group 7), few for pages. */
 function taught(): { history: History; now: number } {
   const history = new History();
   for (let w = 0; w < 60; w += 1) {
@@ -47,8 +47,8 @@ function taught(): { history: History; now: number } {
   return { history, now: START + 60 * WINDOW };
 }
 
-describe('profiles of classes', () => {
-  it('tell what is asked for apart by kind and directory, and lean on the region for what they do not know', () => {
+describe('ClassProfiles', () => {
+  it('estimates rates by kind and directory, and shrinks unknown classes toward the mean', () => {
     const { history, now } = taught();
     const profiles = new ClassProfiles(history.resources(), now);
     const rate = (kind: number, group: number, region = eu) =>
@@ -66,17 +66,17 @@ describe('profiles of classes', () => {
     expect((prior.requests * HOUR) / prior.overMs).toBeCloseTo(rate(2, 7));
   });
 
-  it('know nothing of an empty history, and say so without a division by nothing', () => {
+  it('returns a prior of zero for an empty history', () => {
     const profiles = new ClassProfiles([], START);
     expect(profiles.prior({ site: 's' as SiteId, kind: 2, group: 7 }, eu).requests).toBe(0);
   });
 });
 
-describe('cold starts', () => {
-  it('forecast a young series by what its like are asked for', () => {
+describe('ShortSeries', () => {
+  it('forecasts a new resource with the prior of its class', () => {
     const { history, now } = taught();
     const cold = new ShortSeries(history);
-    // Two new resources, each asked for five times in Europe; one is an image of the known directory.
+    // Two new resources have five requests each. The first is an image in the known directory.
     fold(history, now, [
       { n: 200, region: eu, count: 5, kind: 2, group: 7 },
       { n: 201, region: eu, count: 5, kind: 1, group: 1 },
@@ -91,7 +91,7 @@ describe('cold starts', () => {
     expect(cold.series(later, 10, (key16) => key16 === key(201)).map(({ id }) => id)).toEqual([
       key(201) + eu,
     ]);
-    // A day later they are young no more.
+    // A day later, the series no longer count as short.
     expect(cold.series(later + 24 * HOUR, 10)).toEqual([]);
   });
 });

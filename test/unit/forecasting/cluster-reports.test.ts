@@ -40,14 +40,14 @@ describe('RecentDemand', () => {
     expect(recent.observed(key(0), REGIONS[1]!, 0, 2 * WINDOW)).toBe(3_000);
   });
 
-  it('counts a window of another clock by how much of it overlaps', () => {
+  it('counts a misaligned window in proportion to its overlap', () => {
     const recent = new RecentDemand();
     recent.add(summaryOf(0, 10_000, [30]));
     expect(recent.observed(key(0), REGIONS[0]!, 0, WINDOW)).toBe(20_000);
     expect(recent.observed(key(0), REGIONS[0]!, WINDOW, WINDOW)).toBe(10_000);
     recent.add(summaryOf(0, 40_000, [60]));
     expect(recent.observed(key(0), REGIONS[0]!, WINDOW, WINDOW)).toBe(50_000);
-    // A window without length is left out.
+    // A window of length 0 is ignored.
     recent.add(summaryOf(0, 70_000, [9], 70_000));
     expect(recent.observed(key(0), REGIONS[0]!, 2 * WINDOW, WINDOW)).toBe(20_000);
   });

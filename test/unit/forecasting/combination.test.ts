@@ -22,7 +22,7 @@ describe('combine', () => {
     });
   });
 
-  it('judges hold-outs by values that came after their origin, and never looks beyond an origin', () => {
+  it('computes the residuals of a hold-out from the values after its origin', () => {
     const calls: number[] = [];
     const spy = {
       ...lastValue,
@@ -38,7 +38,7 @@ describe('combine', () => {
     for (const row of residuals) expect([...row]).toEqual([1, 2, 3, 4, 5]);
   });
 
-  it('leaves out models that lack history, and cuts off those that diverge', () => {
+  it('skips models that need more history and clamps diverging forecasts', () => {
     const wild = {
       ...lastValue,
       name: 'wild',
@@ -58,13 +58,13 @@ describe('holdoutOrigins', () => {
       steps: 10,
     });
   });
-  it('judges a shorter horizon of a short series, and none of a very short one', () => {
+  it('shortens the horizon for a short series and returns no origins for a very short one', () => {
     expect(holdoutOrigins(8, 48, { holdouts: 3, spacing: 1 })).toEqual({ origins: [4, 5, 6], steps: 2 });
     expect(holdoutOrigins(3, 48, { holdouts: 3, spacing: 1 }).origins).toEqual([]);
   });
 });
 
-describe('exponential smoothing', () => {
+describe('exponentialSmoothing', () => {
   it('follows a damped trend and ends below its straight extension', () => {
     const values = Float64Array.from({ length: 60 }, (_, i) => 100 + 2 * i);
     const [row] = exponentialSmoothing('damped', 0.9).forecast({

@@ -9,7 +9,7 @@ const HOUR = 3_600_000;
 const NOW = 480_000 * HOUR + 25 * 60_000;
 const REQUEST = { now: NOW, windowMs: 30_000, horizonMs: 600_000, level: 0.9 };
 
-/** Rings as the history keeps them, of a demand of `rate(t)` requests an hour, without noise. */
+/** Creates history rings for a noiseless demand of `rate(t)` requests per hour. */
 function history(rate: (ms: number) => number, hours = 336): DemandHistory {
   const ring = (stepMs: number, length: number) => {
     const end = Math.floor(NOW / stepMs) * stepMs;
@@ -26,7 +26,7 @@ function history(rate: (ms: number) => number, hours = 336): DemandHistory {
 }
 
 describe('forecastDemand', () => {
-  it('foresees the rise of a day that it has seen', () => {
+  it('predicts the rise of a daily cycle', () => {
     const rate = (ms: number) => 6000 + 5000 * Math.sin(((ms % (24 * HOUR)) / (24 * HOUR)) * 2 * Math.PI);
     const answer = forecastDemand(history(rate), { ...REQUEST, horizonMs: 3 * HOUR });
     const truth = (rate(NOW + 0.5 * HOUR) + rate(NOW + 1.5 * HOUR) + rate(NOW + 2.5 * HOUR)) * 1000;
@@ -35,7 +35,7 @@ describe('forecastDemand', () => {
     expect(answer.model).not.toContain('burst');
   });
 
-  it('answers for ten minutes what a steady demand brings, in thousandths', () => {
+  it('forecasts steady demand in thousandths of a request', () => {
     const answer = forecastDemand(
       history(() => 3600),
       REQUEST,
@@ -45,7 +45,7 @@ describe('forecastDemand', () => {
     expect(answer.upper).toBeGreaterThanOrEqual(answer.mean);
   });
 
-  it('follows a burst in place of the day, and its decay', () => {
+  it('follows the rise and decay of a burst instead of the daily cycle', () => {
     const burst = (from: number) => (ms: number) => 60 * (ms > NOW - from * 60_000 ? 30 : 1);
     const rising = forecastDemand(history(burst(6)), REQUEST);
     expect(rising.mean).toBeGreaterThan(150_000);
@@ -54,16 +54,16 @@ describe('forecastDemand', () => {
     expect(falling.mean).toBeLessThan(200_000);
   });
 
-  it('gives a series without a day the next window of a young burst', () => {
+  it('extrapolates a recent burst without a day of history', () => {
     const young = history((ms) => (ms > NOW - 10 * 60_000 ? 1200 : 0));
     const answer = forecastDemand(young, REQUEST);
     expect(answer.mean).toBeGreaterThan(120_000);
     expect(answer.mean).toBeLessThan(400_000);
   });
 
-  it('knows of a burst that is younger than the newest whole step of a coarse ring', () => {
+  it('detects a burst that the coarse rings do not show yet', () => {
     const request = { ...REQUEST, horizonMs: 2 * HOUR };
-    // At 5 minutes past: 3 minutes of a burst on a quiet day, and of a resource that was never asked for before.
+    // A burst of four minutes, after a quiet day and for a resource without earlier requests.
     for (const before of [2, 0]) {
       const answer = forecastDemand(
         history((ms) => (ms > NOW - 4 * 60_000 ? 3600 : before)),
@@ -74,7 +74,7 @@ describe('forecastDemand', () => {
     }
   });
 
-  it('keeps rare demand visible, and borrows what it lacks', () => {
+  it('forecasts rare demand above zero and uses the prior without history', () => {
     const rare = history((ms) => (Math.floor(ms / HOUR) % 24 === 3 ? 1 : 0));
     const answer = forecastDemand(rare, REQUEST);
     expect(answer.mean).toBeGreaterThan(0);
@@ -86,7 +86,7 @@ describe('forecastDemand', () => {
     expect(unseen).toMatchObject({ model: 'borrowed', mean: 1000, next: 50 });
   });
 
-  it('gives the same integers with a memo, without, and twice', () => {
+  it('returns the same result with and without a memo', () => {
     const memo = new SeasonalMemo();
     const series = history((ms) => 500 + (Math.floor(ms / HOUR) % 24) * 40);
     const plain = forecastDemand(series, REQUEST);
@@ -96,7 +96,7 @@ describe('forecastDemand', () => {
 });
 
 describe('countQuantile', () => {
-  it('is the quantile of Poisson counts', () => {
+  it('matches tabulated Poisson quantiles', () => {
     // Tables: P(X ≤ 2) = 0.9197, P(X ≤ 3) = 0.9810 for mean 1; P(X ≤ 14) = 0.9165, P(X ≤ 15) = 0.9513 for mean 10.
     expect(countQuantile(1, 1, 0.95)).toBe(3);
     expect(countQuantile(1, 1, 0.9)).toBe(2);
@@ -111,7 +111,7 @@ describe('countQuantile', () => {
 });
 
 describe('integral', () => {
-  it('takes parts of steps, and goes on with the last one', () => {
+  it('counts partial steps and extends the last one', () => {
     const curve = { start: 0, stepMs: 10, values: [1, 2] };
     expect(integral(curve, 5, 15)).toBeCloseTo(1.5);
     expect(integral(curve, 10, 40)).toBeCloseTo(6);

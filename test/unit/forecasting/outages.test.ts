@@ -3,8 +3,8 @@ import { imputeOutages } from '../../../forecasting/series/outages.ts';
 
 const busy = () => Float64Array.from({ length: 240 }, (_, t) => 100 + (t % 24));
 
-describe('bridgeOutages', () => {
-  it('fills a hole with the season before or after, and only there', () => {
+describe('imputeOutages', () => {
+  it('fills a gap from the previous or next season', () => {
     for (const [from, to] of [
       [100, 137],
       [3, 30],
@@ -16,7 +16,7 @@ describe('bridgeOutages', () => {
     }
   });
 
-  it('leaves an outage that still lasts, short gaps, nights without demand and quiet series', () => {
+  it('leaves ongoing outages, short gaps, idle nights and sparse series unchanged', () => {
     const lasting = busy().fill(0, 200);
     const short = busy().fill(0, 100, 102);
     const nightly = busy().map((value, t) => (t % 24 < 5 ? 0 : value));

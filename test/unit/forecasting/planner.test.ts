@@ -26,9 +26,9 @@ const capacities: Capacities = {
   ...{ storageBudgetMiB: 1_000, storageFreeMiB: 900, fillKiBps: 10_000, load: 0, state: 'up' },
 };
 
-/** A planner that lives through windows of ten minutes. */
+/** Drives a planner through windows of ten minutes. */
 class Life {
-  /** Called whenever the planner lets other calls have a turn. */
+  /** Called whenever the planner yields to other calls. */
   yielded = (): void => undefined;
   readonly planner = new Planner(
     {
@@ -40,7 +40,7 @@ class Life {
   now = START;
   #sequence = 0;
 
-  /** Ends a window in which each region asked for these. */
+  /** Ends a window with the given request counts. */
   window(asked: readonly (readonly [n: number, region: RegionId, count: number])[]) {
     const from = this.now;
     this.now += WINDOW;
@@ -71,7 +71,7 @@ class Life {
     expect(this.planner.addSignals([signal], this.now)).toBe(1);
   }
 
-  /** A horizon in which twenty resources appear in one region, and another one follows where a signal said so. */
+  /** Runs a horizon with 20 new resources in `eu` and 3 signals for `us`, which come true if `follows` is set. */
   horizon(first: number, follows: boolean): void {
     const fresh = Array.from({ length: 20 }, (_, i) => first + i);
     this.window(fresh.map((n) => [n, eu, 1] as const));
@@ -100,8 +100,8 @@ class Life {
   }
 }
 
-describe('signals', () => {
-  it('cause a copy before anybody has requested the resource', () => {
+describe('Planner with signals', () => {
+  it('mirrors a resource before its first request after a trusted signal', () => {
     const life = new Life();
     for (let i = 0; i < 40; i += 1) life.horizon(100 * i, true);
     expect(life.planner.status().signals[0]?.trust).toBeGreaterThan(0.5);
@@ -121,7 +121,7 @@ describe('signals', () => {
     expect(copies.map(({ key16 }) => key16)).toContain(key(9_000));
   });
 
-  it('expect nothing where they have never been right', () => {
+  it('ignores a source that has never been right', () => {
     const life = new Life();
     for (let i = 0; i < 12; i += 1) life.horizon(100 * i, false);
     expect(life.planner.status().signals).toMatchObject([{ source: 'feed', trust: 0, judged: 36 }]);
@@ -130,7 +130,7 @@ describe('signals', () => {
     expect(life.planner.explain(key(9_000), life.now).forecasts).toEqual([]);
   });
 
-  it('are believed as before after a restart', () => {
+  it('restores its trust in sources after a restart', () => {
     const life = new Life();
     for (let i = 0; i < 12; i += 1) life.horizon(100 * i, true);
     const next = new Life();
@@ -177,7 +177,7 @@ describe('Planner', () => {
     ]);
   });
 
-  it('uses the prior of their class for young series', () => {
+  it('uses the class prior for short series', () => {
     const life = new Life();
     for (let w = 0; w < 6; w += 1) {
       life.window([
@@ -191,7 +191,7 @@ describe('Planner', () => {
     expect(series[1]?.prior?.requests).toBeGreaterThan(0);
   });
 
-  it('lets other calls have a turn every 64 series', async () => {
+  it('yields to other calls every 64 series', async () => {
     const life = new Life();
     for (let w = 0; w < 6; w += 1) {
       life.window(Array.from({ length: 130 }, (_, n) => [n, eu, 10] as const));

@@ -4,7 +4,7 @@ import { select } from '../../../forecasting/series/selection.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 
 const random = seededRandom(12);
-/** Hours that are loud by day and quiet by night. */
+/** Hourly demand whose level and noise follow a daily cycle. */
 const series = (length: number) =>
   Float64Array.from({ length }, (_, t) => {
     const day = 1 + Math.sin((t / 24) * 2 * Math.PI);
@@ -12,7 +12,7 @@ const series = (length: number) =>
   });
 
 describe('predictSeries', () => {
-  it('covers what comes within the next hours, at whatever hour it is asked', () => {
+  it('covers about 95 % of the next three hours at any time of day', () => {
     let inside = 0;
     let count = 0;
     for (let i = 0; i < 150; i++) {
@@ -29,14 +29,14 @@ describe('predictSeries', () => {
     expect(inside / count).toBeLessThan(0.995);
   });
 
-  it('judges models over a whole season, however short the horizon', () => {
+  it('evaluates models over a whole season for any horizon', () => {
     for (const horizon of [1, 3, 10, 24, 48]) {
       const { spacing } = select(series(600), [24, 168], horizon, { holdouts: 10 }).options;
       expect(10 * spacing).toBeGreaterThanOrEqual(24);
     }
   });
 
-  it('is less sure where a season was asked for that is not there yet', () => {
+  it('widens its intervals if the series is shorter than a requested season', () => {
     const values = series(20);
     const width = (seasons: number[]) => {
       const { lower, upper } = predictSeries(

@@ -24,7 +24,7 @@ const two = () => ({ requests: 2, first: false });
 const one = () => ({ requests: 1, first: false });
 const fresh = () => new Signals({ regions: () => [eu, us], horizonMs: () => HORIZON });
 
-/** `rounds` horizons with ten signals each, of which `came` tells the requests. */
+/** Runs `rounds` horizons with ten signals each. `came` returns the actual requests for a resource. */
 function live(signals: Signals, rounds: number, came: (n: number) => number, source = 'feed', from = 0) {
   for (let round = from; round < from + rounds; round += 1) {
     const now = round * HORIZON;
@@ -38,8 +38,8 @@ function live(signals: Signals, rounds: number, came: (n: number) => number, sou
   return (from + rounds) * HORIZON;
 }
 
-describe('signals', () => {
-  it('move nothing before they have proved themselves, then as far as their record goes', () => {
+describe('Signals', () => {
+  it('raise forecasts only after their source has earned trust', () => {
     const signals = fresh();
     signals.add({ source: 'feed', key16: key(999), site, strength: 4, at: 0 }, 0, two);
     expect(signals.uplift(key(999), eu, 0, 2)).toBe(1);
@@ -49,14 +49,14 @@ describe('signals', () => {
     expect(row?.uplift).toBeGreaterThan(4);
     signals.add({ source: 'feed', key16: key(5_000), site, strength: 4, at: now }, now, two);
     expect(signals.uplift(key(5_000), eu, now, 2)).toBeGreaterThan(4);
-    // It fades with what has had time to come, and ends with its horizon.
+    // The uplift fades linearly over the horizon.
     expect(signals.uplift(key(5_000), eu, now + HOUR, 2)).toBeCloseTo(
       (1 + signals.uplift(key(5_000), eu, now, 2)) / 2,
     );
     expect(signals.uplift(key(5_000), eu, now + HORIZON, 2)).toBe(1);
   });
 
-  it('forecast requests for what nobody has requested yet, where there is no other forecast', () => {
+  it('create a forecast for a resource that has none', () => {
     const signals = fresh();
     const now = live(signals, 12, () => 10);
     signals.add({ source: 'feed', key16: key(5_000), site, strength: 4, at: now }, now, two);
@@ -69,13 +69,13 @@ describe('signals', () => {
     expect(one?.next).toBe(Math.round((one?.mean ?? 0) / 10));
     expect(one?.upper).toBeGreaterThanOrEqual(one?.mean ?? 0);
     expect(forecastsFor(key(5_000) + eu).map(({ region }) => region)).toEqual([us]);
-    // A source that has not proved itself forecasts nothing.
+    // An untrusted source creates no forecasts.
     const unknown = fresh();
     unknown.add({ source: 'feed', key16: key(1), site, strength: 4, at: 0 }, 0, two);
     expect(unknown.forecasts({ now: 0, windowMs: 1_000, level: 0.9 }, () => false)).toEqual([]);
   });
 
-  it('raise all of a forecast, and leave others as they are', () => {
+  it('scale all values of the matching forecast, and no others', () => {
     const signals = fresh();
     const now = live(signals, 12, () => 10);
     signals.add({ source: 'feed', key16: key(5_000), site, strength: 4, at: now, region: eu }, now, two);
@@ -100,11 +100,11 @@ describe('signals', () => {
     expect(signals.applyUplift(huge, key(5_000), eu, now).upper).toBe(2 ** 31 - 1);
   });
 
-  it('are not believed where nothing comes of them, nor where chance alone makes some of them right', () => {
+  it('earn no trust without demand or through chance hits', () => {
     const idle = fresh();
     live(idle, 40, () => 0);
     expect(idle.rows()[0]?.trust).toBe(0);
-    // As much as was expected, with bursts that have nothing to do with the signal: two in a hundred bring a hundred.
+    // Demand matches the expectation on average: regardless of signals, 2 % of resources get 100 requests.
     const random = seededRandom(7);
     let believed = 0;
     for (let trial = 0; trial < 40; trial += 1) {
@@ -115,9 +115,9 @@ describe('signals', () => {
     expect(believed).toBeLessThan(5);
   });
 
-  it('are judged on first requests alone where nobody has asked before', () => {
+  it('count only the first request for a resource without earlier demand', () => {
     const signals = fresh();
-    // One pair in four is asked for, as expected, and then forty times: the signal has added nothing.
+    // One pair in four is requested, as expected. Its 40 requests must not count in favor of the signal.
     for (let round = 0; round < 100; round += 1) {
       const now = round * HORIZON;
       for (let i = 0; i < 4; i += 1) {
@@ -132,7 +132,7 @@ describe('signals', () => {
     expect(row?.uplift).toBeCloseTo(1, 1);
   });
 
-  it('lose belief when they turn useless', () => {
+  it('lose trust when they stop predicting demand', () => {
     const signals = fresh();
     live(signals, 12, () => 10);
     expect(signals.rows()[0]?.trust).toBe(1);
@@ -140,7 +140,7 @@ describe('signals', () => {
     expect(signals.rows()[0]?.trust).toBe(0);
   });
 
-  it('are bounded in sources, keys and open outcomes, and refuse what is no strength', () => {
+  it('limit sources, keys and pending outcomes, and reject invalid strengths', () => {
     const signals = fresh();
     for (let i = 0; i < 100; i += 1)
       signals.add({ source: `s${i}`, key16: key(1), site, strength: 1, at: 0 }, 0, one);
@@ -157,7 +157,7 @@ describe('signals', () => {
       expect(signals.add({ source: 's1', key16: key(1), site, strength, at: 0 }, 0, one)).toBe(false);
   });
 
-  it('keep what was learned of a source through a restart, and refuse what is damaged', () => {
+  it('restore trust from a snapshot and ignore damaged data', () => {
     const signals = fresh();
     live(signals, 12, () => 10);
     const restored = fresh();

@@ -25,7 +25,7 @@ interface Fetched {
   readonly now?: number;
 }
 
-/** A catalogue with its purges, and the shortest way to store something. */
+/** A catalogue with its purges, and a shortcut for storing responses. */
 class Fixture {
   readonly purges: TestPurges;
   readonly catalogue: Catalogue;
@@ -63,8 +63,8 @@ class Fixture {
   }
 }
 
-describe('versions', () => {
-  it('are new only if content and validator both differ from the newest known', () => {
+describe('Catalogue versions', () => {
+  it('change only if both the content and the validator differ', () => {
     const { catalogue, fetch } = bound(new Fixture());
     const first = fetch(page, 'one', { etag: '"1"' })!;
     expect(fetch(page, 'one', { etag: '"flapping"' })!.version).toEqual(first.version);
@@ -76,7 +76,7 @@ describe('versions', () => {
     expect(catalogue.versions.get(page.key16)?.content).toBe(hashOf('three'));
   });
 
-  it('an origin that alternates between two contents makes no version each time', () => {
+  it('stop changing when the origin alternates between two bodies', () => {
     const { fetch } = bound(new Fixture());
     const stamps = new Set<string>();
     for (let i = 0; i < 50; i += 1) stamps.add(JSON.stringify(fetch(page, i % 2 ? 'a' : 'b')!.version));
@@ -85,7 +85,7 @@ describe('versions', () => {
     expect(stamps.has(JSON.stringify(fetch(page, 'c')!.version))).toBe(false);
   });
 
-  it('told by a peer make other content stale, equal content not, and a far stamp nothing', () => {
+  it('make a replica stale if a peer reports other content, unless the stamp is in the future', () => {
     const { catalogue, fetch } = bound(new Fixture());
     const held = fetch(page, 'old')!;
     const told = (body: string, time: number) =>
@@ -105,21 +105,21 @@ describe('versions', () => {
     expect(told('new', 5_500).early).toEqual([]);
     expect(catalogue.validity(held)).toBe('stale');
     expect(catalogue.adopt({ ...held, receivedAt: 9_000 }, at(9_000))).toBeUndefined();
-    // The origin says that the old one is right after all: that is the newest, then.
+    // If the origin confirms the old content, it becomes the newest version.
     const { key, key16, site } = page;
     const change = catalogue.refresh(catalogue.begin(key, key16, site), held, [], 9_000, 9_000, at(9_000));
     expect(catalogue.validity(change!.replica!)).toBe('valid');
     expect(change!.replica!.version.time).toBeGreaterThan(5_500);
   });
 
-  it('weak and strong ETags compare as one, else Last-Modified counts', () => {
+  it('treat weak and strong ETags as equal, and fall back to Last-Modified', () => {
     expect(validatorOf([['etag', 'W/"x"']])).toBe(validatorOf([['etag', '"x"']]));
     expect(validatorOf([['last-modified', 'x']])).not.toBe('');
     expect(validatorOf([])).toBe('');
   });
 });
 
-/** Methods that can be taken apart from their object. */
+/** Returns the members of a fixture in a form that can be destructured. */
 function bound(fixture: Fixture) {
   return {
     fixture,
@@ -129,8 +129,8 @@ function bound(fixture: Fixture) {
   };
 }
 
-describe('standing', () => {
-  it('a purge while the fetch is under way keeps its content out', () => {
+describe('Catalogue with purges', () => {
+  it('does not store a response that was requested before a purge', () => {
     const { catalogue, purges, fetch } = bound(new Fixture());
     const ticket = catalogue.begin(page.key, page.key16, page.site);
     purgeAt(purges, tag('news'), { soft: true });
@@ -143,7 +143,7 @@ describe('standing', () => {
     expect(fetch(page, 'x')).toBeDefined();
   });
 
-  it('304 lifts a soft purge, not a hard one, and not one that came meanwhile', () => {
+  it('lets a 304 clear only soft purges from before the request', () => {
     const { catalogue, purges, fetch } = bound(new Fixture());
     const { key, key16, site } = page;
     const begin = () => catalogue.begin(key, key16, site);
@@ -171,7 +171,7 @@ describe('standing', () => {
     expect(catalogue.refresh(begin(), renewed!.replica!, [], 2, 2, at(2))).toBeUndefined();
   });
 
-  it('not reconciled, a site that says so revalidates', () => {
+  it('marks replicas as stale until purges are reconciled, if `cutOff` is revalidate', () => {
     const { fixture, catalogue, fetch } = bound(new Fixture());
     const held = fetch(page, 'x')!;
     fixture.reconciled = false;
@@ -180,7 +180,7 @@ describe('standing', () => {
     expect(catalogue.validity(held)).toBe('valid');
   });
 
-  it('a replica is adopted only if its fence covers what is known here', () => {
+  it('adopts a replica only if its fence covers all known purges', () => {
     const [here, there] = [bound(new Fixture(1)), bound(new Fixture(2))];
     const purge = purgeAt(here.purges, url(page.key));
     const theirs = there.fetch(page, 'x')!;
@@ -191,7 +191,7 @@ describe('standing', () => {
     expect(here.catalogue.validity(here.catalogue.get(page.key16)[0]!)).toBe('valid');
   });
 
-  it('drops what a purge made unusable, by URL at once and by tag in slices', () => {
+  it('drops replicas immediately after a purge by URL, and in batches after one by surrogate key', () => {
     const { catalogue, purges, fetch } = bound(new Fixture());
     const others = Array.from({ length: 10 }, (_, i) => resource(`a/${i}`, [i % 2 ? 'odd' : 'even']));
     for (const other of others) fetch(other, `body ${other.key}`);
@@ -207,10 +207,10 @@ describe('standing', () => {
   });
 });
 
-describe('storage', () => {
+describe('Catalogue storage', () => {
   const sized = (i: number) => resource(`a/${i}`);
 
-  it('evicts what clients request least', () => {
+  it('evicts the least requested replica', () => {
     const { catalogue, fetch } = bound(new Fixture(1, 400));
     const request = (i: number, at: number) =>
       catalogue.worth.request([
@@ -228,7 +228,7 @@ describe('storage', () => {
     expect(catalogue.inventory.blobBytes).toBe(400);
   });
 
-  it('a content that several resources share counts once, and is unused only after the last', () => {
+  it('counts a shared blob once and releases it with its last replica', () => {
     const { catalogue, fetch } = bound(new Fixture());
     fetch(sized(1), 'same', { size: 700 });
     fetch(sized(2), 'same', { size: 700 });
@@ -238,7 +238,7 @@ describe('storage', () => {
     expect(catalogue.inventory.blobBytes).toBe(0);
   });
 
-  it('refuses what can never fit, and bounds the variants of one resource', () => {
+  it('rejects a response above the budget and limits the variants of a resource', () => {
     const { catalogue, fetch } = bound(new Fixture(1, 10_000));
     expect(fetch(sized(1), 'huge', { size: 10_001 })).toBeUndefined();
     for (let i = 0; i < 100; i += 1) fetch(page, `v${i}`, { variant: `accept: ${i}` });
@@ -246,8 +246,8 @@ describe('storage', () => {
   });
 });
 
-describe('holdings', () => {
-  it('a peer learns of adds, removals and gaps, and after a restart of everything', () => {
+describe('Catalogue announcements', () => {
+  it('inform a peer of additions and removals despite lost gossip', () => {
     const [here, there] = [bound(new Fixture(1)), bound(new Fixture(2))];
     const announce = (change: { announce: readonly string[] } | undefined) => {
       for (const id of change?.announce ?? []) here.catalogue.log.append(id);
@@ -289,12 +289,12 @@ describe('holdings', () => {
     expect(there.catalogue.holders(resource('a/4').key16)).toMatchObject([
       { pop: popOf(1), content: hashOf('b4'), variant: '' },
     ]);
-    // A holder whose fence does not cover a purge known here is not named.
+    // A holder is omitted if its fence does not cover a known purge.
     purgeAt(there.purges, url('a/4'));
     expect(there.catalogue.holders(resource('a/4').key16)).toEqual([]);
   });
 
-  it("what a soft purge has made stale is nobody's to take, until it is confirmed", () => {
+  it('withdraw a soft-purged replica until it is revalidated', () => {
     const [here, there] = [bound(new Fixture(1)), bound(new Fixture(2))];
     const held = here.fetch(page, 'x')!;
     const tell = (announce: readonly string[]) => {
@@ -306,19 +306,19 @@ describe('holdings', () => {
     expect(tell([held.key16])).toEqual([popOf(1)]);
     purgeAt(here.purges, tag('news'), { soft: true });
     const sweep = () => here.catalogue.sweep(here.catalogue.inventory[Symbol.iterator](), 9).change;
-    // The other does not hold it, so it does not know its tags: it has to be told, and once is enough.
+    // The peer does not know the replica's surrogate keys, so the holder must announce the change, once.
     const { announce, unused } = sweep();
     expect([tell(announce), unused]).toEqual([[], []]);
     expect(sweep().announce).toEqual([]);
     const { key, key16, site } = page;
     const confirmed = here.catalogue.refresh(here.catalogue.begin(key, key16, site), held, [], 9, 9, at(9));
     expect(tell(confirmed!.announce)).toEqual([popOf(1)]);
-    // By URL the other sees for itself that the fence does not cover it.
+    // For a purge by URL, the peer can check the fence itself.
     purgeAt(there.purges, url(key), { soft: true, time: 50 });
     expect(there.catalogue.holders(key16)).toEqual([]);
   });
 
-  it('peers are told when the store evicts a response, once it has left memory too', () => {
+  it('withdraw a response only after its last entry has left the store', () => {
     const { catalogue, stored } = new Fixture();
     const version = { content: hashOf('small'), size: 5, validator: '', stamp: stampOf(1) };
     const heldRows = () => catalogue.log.publish()?.rows.map(({ held }) => held?.content);
@@ -331,7 +331,7 @@ describe('holdings', () => {
     expect(heldRows()).toEqual([undefined]);
   });
 
-  it('peers are told of a version that a crash has lost, once its replica has been read', () => {
+  it('include a version lost in a crash once its replica is restored', () => {
     const replica = new Fixture(1).fetch(page, 'page')!;
     const { catalogue, stored } = new Fixture(2);
     stored.add(page.key16);
@@ -341,7 +341,7 @@ describe('holdings', () => {
     ]);
   });
 
-  it('pages of a large catalogue stay within a frame, and all come', () => {
+  it('split a large catalogue into pages that fit a frame', () => {
     const here = bound(new Fixture());
     const version = {
       content: hashOf('x'),
@@ -370,8 +370,8 @@ describe('holdings', () => {
   });
 });
 
-describe('what is known of peers', () => {
-  it('is bounded: peers share evenly, and what was told last is kept', () => {
+describe('PeerHoldings', () => {
+  it('divides its limit evenly among peers and keeps the newest rows', () => {
     const peers = new PeerHoldings(2_000);
     const idOf = (i: number) => keyIn(`a/${i}`);
     const held = { content: hashOf('x'), size: 1, fence: new Map() };
@@ -389,8 +389,8 @@ describe('what is known of peers', () => {
   });
 });
 
-describe('tags', () => {
-  it('show how a resource stands', () => {
+describe('Catalogue metadata', () => {
+  it('shows the status, version and surrogate keys of a resource', () => {
     const { catalogue, fetch } = bound(new Fixture());
     expect(catalogue.metadataOf(page.key16)).toMatchObject({ status: 'none', labels: [] });
     const held = fetch(page, 'x', { source: 'plan' })!;

@@ -11,8 +11,8 @@ const row = (name: string, time?: number): CatalogueRow => {
   return { id: variantId(keyIn(name), ''), ...(time !== undefined && { version }) };
 };
 
-describe('rows that are told too early', () => {
-  it('are kept until they are taken, of each variant the newest', () => {
+describe('PostponedRows', () => {
+  it('keeps the newest row of each variant until it is taken', () => {
     const rows = new PostponedRows();
     rows.add([row('a', 5), row('b', 7), row('c')]);
     rows.add([row('a', 9), row('b', 6)]);
@@ -20,7 +20,7 @@ describe('rows that are told too early', () => {
     expect(rows.size).toBe(0);
   });
 
-  it('are bounded, and the first to be told are the first to go', () => {
+  it('evicts the oldest rows at its limit', () => {
     const rows = new PostponedRows();
     rows.add(Array.from({ length: 5_000 }, (_, n) => row(`page ${n}`, n + 1)));
     const kept = rows.take();

@@ -10,7 +10,7 @@ import { noticeSigner } from '../../../protocol/notices/notice.ts';
 /** The PKCS #8 frame of an Ed25519 private key (RFC 8410); the 32 bytes of the seed follow. */
 const PKCS8 = Buffer.from('302e020100300506032b657004220420', 'hex');
 
-/** The same key for the same number, every time. */
+/** Derives a deterministic key from a number. */
 export function keyOf(n: number): KeyObject {
   const seed = createHash('sha256').update(`pop ${n}`).digest();
   return createPrivateKey({ key: Buffer.concat([PKCS8, seed]), format: 'der', type: 'pkcs8' });

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { signNotice } from '../../../protocol/notices/notice.ts';
 import { OTHER_SITE, prefix, purgeAt, purgesOf, resource, SITE, tag, url } from './pops.ts';
 
-describe('fences', () => {
-  it('a purge of the URL makes content fetched before it gone, and content fetched after it valid', () => {
+describe('Purge fences', () => {
+  it('invalidate only responses that were requested before a purge of their URL', () => {
     const here = purgesOf(1);
     const page = resource('a.example/page');
     const before = here.fenceAt(here.ordinal, here.handle(page));
@@ -12,12 +12,12 @@ describe('fences', () => {
     const after = here.fenceAt(here.ordinal, here.handle(page));
     expect(here.covers(before, page)).toBe('gone');
     expect(here.covers(after, page)).toBe('valid');
-    // A fetch that began before the purge ends after it: its fence is that of its beginning.
+    // The fence of a fetch that spans a purge is taken at the start of the fetch.
     expect(here.covers(here.fenceAt(begun, here.handle(page)), page)).toBe('gone');
     expect(here.covers(before, resource('a.example/other'))).toBe('valid');
   });
 
-  it('a soft purge makes stale, and a hard one below it still makes gone', () => {
+  it('yield stale after a soft purge, unless there is also a hard one', () => {
     const here = purgesOf(1);
     const page = resource('a.example/page');
     const fresh = here.fenceAt(here.ordinal, here.handle(page));
@@ -32,7 +32,7 @@ describe('fences', () => {
     expect(here.size).toBe(2);
   });
 
-  it('tags and prefixes match within their site alone, prefixes at any character', () => {
+  it('match surrogate keys and prefixes only within their site', () => {
     const here = purgesOf(1);
     const red = resource('a.example/img/red.png', ['colour', 'red']);
     const green = resource('a.example/img/green.png', ['colour']);
@@ -49,7 +49,7 @@ describe('fences', () => {
     expect(here.covers(later, red)).toBe('valid');
   });
 
-  it('checks only what came since, and still sees it', () => {
+  it('consider only the purges after a given ordinal', () => {
     const here = purgesOf(1);
     const handle = here.handle(resource('a.example/p', ['t']));
     purgeAt(here, tag('t'));
@@ -60,7 +60,7 @@ describe('fences', () => {
     expect(here.check(new Map(), handle)).toBe('gone');
   });
 
-  it('does not call content of an unknown site valid', () => {
+  it('treat content of an unknown site as stale', () => {
     const here = purgesOf(1);
     const stranger = { ...resource('x/'), site: 'nowhere' as typeof SITE };
     expect(here.covers(new Map(), stranger)).toBe('stale');
@@ -68,8 +68,8 @@ describe('fences', () => {
   });
 });
 
-describe('purges', () => {
-  it('names neither site nor tag nor path', () => {
+describe('A purge notice', () => {
+  it('reveals no site, surrogate key or path', () => {
     const here = purgesOf(1);
     for (const scope of [url('secret.example/x'), tag('secret'), prefix('secret.example/')]) {
       const { bytes } = purgeAt(here, scope, { time: Date.now() });
@@ -85,7 +85,7 @@ describe('purges', () => {
   });
 });
 
-describe('bounds', () => {
+describe('PurgeSet', () => {
   it('keeps one purge per scope, and purges a whole site rather than exceed its bound', () => {
     const here = purgesOf(1, 100);
     for (let i = 0; i < 1_000; i += 1) purgeAt(here, url('a/same'), { time: i });
@@ -98,7 +98,7 @@ describe('bounds', () => {
     expect(there.ledger.digest()).toEqual(here.ledger.digest());
   });
 
-  it('refuses an issuer that keeps more than a correct one', () => {
+  it('rejects purges above the limit that an honest issuer observes', () => {
     const here = purgesOf(1);
     const template = purgeAt(purgesOf(2), url('x/'));
     const sign = () => new Uint8Array(64);

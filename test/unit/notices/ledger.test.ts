@@ -3,7 +3,7 @@ import { noticeVerifier, unverifiedOf, verifyNotice } from '../../../protocol/no
 import { purgeAt, purgesOf, tag, url } from '../invalidation/pops.ts';
 
 describe('Ledger', () => {
-  it('issues numbers that rise, follow the clock, and never go back with it', () => {
+  it('issues increasing sequence numbers even if the clock is set back', () => {
     const here = purgesOf(1);
     const first = purgeAt(here, url('a/'), { time: 1_000 });
     const second = purgeAt(here, url('b/'), { time: 500 });
@@ -26,8 +26,8 @@ describe('Ledger', () => {
   });
 });
 
-describe('signed notices', () => {
-  it('are read as they were signed, and rejected if changed or signed by another PoP', () => {
+describe('verifyNotice', () => {
+  it('rejects a notice that was altered or signed by another PoP', () => {
     const verify = noticeVerifier();
     const { ledger } = purgesOf(3);
     const notice = purgeAt(purgesOf(1), tag('x'), { soft: true });

@@ -22,7 +22,7 @@ const defaults: Omit<NoticesOptions, 'ledger'> = {
   roster: () => [],
 };
 
-/** The machine of PoP 1, at a time that the test chooses. */
+/** The notices machine of PoP 1, with a manual clock. */
 class Bench {
   readonly purges = purgesOf(1);
   readonly machine: Notices;
@@ -36,7 +36,7 @@ class Bench {
     return this.machine.step(input, this.now);
   }
 
-  /** Answers the first comparison with a peer: nothing differs. */
+  /** Connects a peer whose notices are already in sync. */
   join(peer: PopId): NoticesEffect[] {
     const [call] = of(this.step({ type: 'peer', peer, up: true }), 'call');
     const reply: NoticesReply = { type: 'compare', ids: new Map(), more: false };
@@ -52,8 +52,8 @@ const push = (...purges: ReturnType<typeof purgeAt>[]): NoticesCall => ({
 });
 const theirs = (time = 1_000) => purgeAt(purgesOf(2), url('a/page'), { time });
 
-describe('issuing', () => {
-  it('writes, then applies, then tells, then waits for acknowledgements', () => {
+describe('Issuing a notice', () => {
+  it('persists, applies and sends it, then waits for acknowledgments', () => {
     const bench = new Bench({ roster: () => [A, B, popOf(9)] });
     bench.join(B);
     const first = bench.step({ type: 'issue', token: 7, request });
@@ -72,7 +72,7 @@ describe('issuing', () => {
     });
   });
 
-  describe('that goes to all there are', () => {
+  describe('with all members connected', () => {
     const issued = () => {
       const bench = new Bench({ roster: () => [A, B, C] });
       bench.join(B);
@@ -90,7 +90,7 @@ describe('issuing', () => {
       return { bench, issue, acknowledge };
     };
 
-    it('is not gossiped if they acknowledge it', () => {
+    it('skips gossip if all peers acknowledge', () => {
       const { bench, issue, acknowledge } = issued();
       const { id, effects, calls } = issue();
       expect(calls.map(({ peer }) => peer).sort()).toEqual([B, C].sort());
@@ -99,35 +99,32 @@ describe('issuing', () => {
       expect(of([...effects, ...after, ...bench.step({ type: 'tick' })], 'publish')).toEqual([]);
     });
 
-    it.each(['fails', 'refuses', 'is silent', 'goes'] as const)(
-      'is gossiped, once, if one of them %s',
-      (how) => {
-        const { bench, issue, acknowledge } = issued();
-        const { id, effects, calls } = issue();
-        const [first, second] = calls;
-        const after = acknowledge(first!.token, id);
-        if (how === 'fails') after.push(...bench.step({ type: 'failed', token: second!.token }));
-        if (how === 'refuses') after.push(...acknowledge(second!.token, 'another'));
-        if (how === 'goes') after.push(...bench.step({ type: 'peer', peer: second!.peer, up: false }));
-        bench.now += 400;
-        after.push(...bench.step({ type: 'tick' }));
-        expect(of(after, 'publish')).toHaveLength(how === 'fails' || how === 'goes' ? 1 : 0);
-        bench.now += 1_000;
-        after.push(...bench.step({ type: 'tick' }), ...bench.step({ type: 'tick' }));
-        expect(of(effects, 'publish')).toEqual([]);
-        const gossips = of(after, 'publish').map(({ notices }) => notices.length);
-        expect(gossips).toEqual([1]);
-      },
-    );
+    it.each(['fails', 'refuses', 'is silent', 'disconnects'] as const)('gossips once if a peer %s', (how) => {
+      const { bench, issue, acknowledge } = issued();
+      const { id, effects, calls } = issue();
+      const [first, second] = calls;
+      const after = acknowledge(first!.token, id);
+      if (how === 'fails') after.push(...bench.step({ type: 'failed', token: second!.token }));
+      if (how === 'refuses') after.push(...acknowledge(second!.token, 'another'));
+      if (how === 'disconnects') after.push(...bench.step({ type: 'peer', peer: second!.peer, up: false }));
+      bench.now += 400;
+      after.push(...bench.step({ type: 'tick' }));
+      expect(of(after, 'publish')).toHaveLength(how === 'fails' || how === 'disconnects' ? 1 : 0);
+      bench.now += 1_000;
+      after.push(...bench.step({ type: 'tick' }), ...bench.step({ type: 'tick' }));
+      expect(of(effects, 'publish')).toEqual([]);
+      const gossips = of(after, 'publish').map(({ notices }) => notices.length);
+      expect(gossips).toEqual([1]);
+    });
 
-    it('is gossiped at once if as many as a stream takes are under way', () => {
+    it('gossips immediately when the limit of concurrent pushes is reached', () => {
       const { issue } = issued();
       const gossiped = Array.from({ length: 10 }, () => of(issue().effects, 'publish').length);
       expect(gossiped).toEqual([0, 0, 0, 0, 0, 0, 0, 0, 1, 1]);
     });
   });
 
-  it('in a cluster too large to be connected to all also goes to the others directly, if it is to be proven', () => {
+  it('also pushes to unconnected members of a large cluster if the caller waits', () => {
     const roster = Array.from({ length: 70 }, (_, n) => popOf(n));
     const bench = new Bench({ roster: () => roster });
     bench.join(B);
@@ -143,7 +140,7 @@ describe('issuing', () => {
     const settled = calls.flatMap(({ peer, token }) =>
       of(
         bench.step(
-          // One cannot be reached.
+          // C is unreachable.
           peer === C ? { type: 'failed', token } : { type: 'answered', token, reply },
         ),
         'settled',
@@ -154,7 +151,7 @@ describe('issuing', () => {
     expect(settled[0]!.result.missing).toEqual([C]);
   });
 
-  it('is handed on by two of those whom its issuer told, to each who is not connected to it', () => {
+  it('reaches each unconnected member through two of the issuer’s neighbors', () => {
     const roster = Array.from({ length: 150 }, (_, n) => popOf(n));
     const links = new Topology(roster);
     const purge = theirs();
@@ -169,7 +166,7 @@ describe('issuing', () => {
       const calls = of(machine.gossiped(issuer, [unverifiedOf(purge)], 1_000).effects, 'call');
       if (!links.of(issuer).has(self)) expect(calls).toEqual([]);
       for (const { peer } of calls) told.set(peer, (told.get(peer) ?? 0) + 1);
-      // Once is enough.
+      // A repeated notice is not forwarded again.
       expect(of(machine.gossiped(issuer, [unverifiedOf(purge)], 1_001).effects, 'call')).toEqual([]);
     }
     for (const pop of roster) {
@@ -179,7 +176,7 @@ describe('issuing', () => {
     }
   });
 
-  it('refused by the disk it never was', () => {
+  it('does not apply a purge that could not be written to disk', () => {
     const bench = new Bench({ standalone: true });
     const [write] = of(bench.step({ type: 'issue', token: 1, request }), 'persist');
     const effects = bench.step({ type: 'not-persisted', token: write!.token, code: 'STORE_FULL' });
@@ -188,7 +185,7 @@ describe('issuing', () => {
     expect(bench.step({ type: 'tick' })).toEqual([]);
   });
 
-  it('pushes again to one who does not answer, and names it as missing in the end', () => {
+  it('retries an unresponsive peer and reports it as missing after the timeout', () => {
     const bench = new Bench();
     bench.join(B);
     const [write] = of(bench.step({ type: 'issue', token: 1, request }), 'persist');
@@ -202,14 +199,14 @@ describe('issuing', () => {
   });
 });
 
-describe('taking', () => {
-  it('is in force at once, acknowledged only when it is on disk', () => {
+describe('Receiving a notice', () => {
+  it('applies it immediately, but acknowledges it only after the write', () => {
     const bench = new Bench();
     const purge = theirs();
     const effects = bench.step({ type: 'request', token: 3, from: B, call: push(purge) });
     expect(effects.map(({ type }) => type)).toEqual(['applied', 'persist']);
     expect(bench.purges.covers(new Map(), page)).toBe('gone');
-    // The same again is no news, but not on disk any sooner.
+    // A repeated push must wait for the same write.
     expect(bench.step({ type: 'request', token: 4, from: C, call: push(purge) })).toEqual([]);
     const [write] = of(effects, 'persist');
     const replies = of(bench.step({ type: 'persisted', token: write!.token }), 'reply');
@@ -219,7 +216,7 @@ describe('taking', () => {
     }
   });
 
-  it('refused by the disk it stays in force, is not acknowledged, and is written again', () => {
+  it('keeps it active but unacknowledged until a failed write is retried', () => {
     const bench = new Bench();
     const purge = theirs();
     const [write] = of(bench.step({ type: 'request', token: 3, from: B, call: push(purge) }), 'persist');
@@ -232,7 +229,7 @@ describe('taking', () => {
     expect(of(bench.step({ type: 'persisted', token: again!.token }), 'reply')[0]?.token).toBe(4);
   });
 
-  it('what was in force before the actor was restarted is written before it is acknowledged', () => {
+  it('writes it before acknowledging if the actor restarted in between', () => {
     const { ledger } = purgesOf(1);
     const purge = theirs();
     ledger.apply(purge);
@@ -243,7 +240,7 @@ describe('taking', () => {
     expect(replies[0]?.token).toBe(3);
   });
 
-  it('of a PoP whose clock is ahead is in force, and leaves own numbers as they are', () => {
+  it('applies a notice from the future without advancing its own sequence numbers', () => {
     const bench = new Bench();
     const purge = theirs(bench.now + 3_600_000);
     bench.step({ type: 'request', token: 1, from: B, call: push(purge) });
@@ -253,8 +250,8 @@ describe('taking', () => {
   });
 });
 
-describe('reconciling', () => {
-  it('holds from the first comparison until no peer is left; alone, until the first peer comes and goes', () => {
+describe('Reconciliation', () => {
+  it('holds from the first comparison until the last peer disconnects', () => {
     const bench = new Bench();
     expect(bench.machine.reconciled).toBe(false);
     expect(of(bench.join(B), 'reconciled')).toEqual([{ type: 'reconciled', reconciled: true }]);
@@ -266,7 +263,7 @@ describe('reconciling', () => {
     expect(first.machine.reconciled).toBe(false);
   });
 
-  it('is not done before what was fetched is on disk', () => {
+  it('completes only after the fetched notices are on disk', () => {
     const bench = new Bench();
     const purge = theirs();
     const [compare] = of(bench.step({ type: 'peer', peer: B, up: true }), 'call');
@@ -283,8 +280,8 @@ describe('reconciling', () => {
   });
 });
 
-describe('hostile peers', () => {
-  it('get a coded refusal, and change nothing', () => {
+describe('Notices with hostile peers', () => {
+  it('rejects forged notices with a code and without changing state', () => {
     const bench = new Bench();
     const purge = theirs();
     const forged = { ...purge, signature: new Uint8Array(64) };
@@ -296,13 +293,13 @@ describe('hostile peers', () => {
     }
     expect(bench.purges.size).toBe(0);
     expect(bench.purges.ledger.lastOwnSeq).toBe(0);
-    // One false record does not keep out a good one beside it.
+    // A forged notice must not block a valid one in the same push.
     const good = theirs();
     const [, , write] = bench.step({ type: 'request', token: 2, from: B, call: push(forged, good) });
     expect(write).toMatchObject({ type: 'persist', puts: [{ id: good.id }] });
   });
 
-  it('cannot fill the memory in the name of PoPs that never were', () => {
+  it('limits the notices of uncertified issuers', () => {
     const bench = new Bench({ certified: (pop) => [A, B].includes(pop), verify: () => true });
     const [n, each] = [9, 2_000];
     const sign = () => new Uint8Array(64);
@@ -329,7 +326,7 @@ describe('hostile peers', () => {
     ).toHaveLength(1);
   });
 
-  it('speak in gossip for themselves alone', () => {
+  it('rejects gossip whose sender is not the issuer', () => {
     const bench = new Bench();
     const notices = [unverifiedOf(theirs())];
     expect(bench.machine.gossiped(popOf(5), notices, 1)).toEqual({
@@ -339,7 +336,7 @@ describe('hostile peers', () => {
     expect(bench.machine.gossiped(B, notices, 1).verdict).toEqual({ verdict: 'accept' });
   });
 
-  it('that answer nonsense are asked again later, not at once', () => {
+  it('backs off after an invalid reply', () => {
     const bench = new Bench();
     bench.step({ type: 'tick' });
     const [call] = of(bench.step({ type: 'peer', peer: B, up: true }), 'call');

@@ -5,7 +5,7 @@ import { Notices } from '../../../protocol/notices/notices.ts';
 import type { NoticesEffect, NoticesInput } from '../../../protocol/notices/steps.ts';
 import { popOf, purgeAt, purgesOf, resource, SITE, type TestPurges, url } from '../invalidation/pops.ts';
 
-/** Machines joined by links of our choosing, with neither gossip nor delay; disks that take no time. */
+/** Notices machines with instant links and disks, and without gossip. */
 class Links {
   readonly machines = new Map<PopId, Notices>();
   readonly purges = new Map<PopId, TestPurges>();
@@ -81,8 +81,8 @@ class Links {
   }
 }
 
-describe('without gossip', () => {
-  it('a purge passes along a line of PoPs of which each knows but its neighbours', () => {
+describe('Reconciliation without gossip', () => {
+  it('spreads a purge along a chain of PoPs', () => {
     const pops = [0, 1, 2, 3, 4, 5].map(popOf);
     const links = new Links(pops.length);
     for (let i = 1; i < pops.length; i += 1) links.link(pops[i - 1]!, pops[i]!);
@@ -93,7 +93,7 @@ describe('without gossip', () => {
     expect(standings).toEqual(pops.map(() => 'gone'));
   });
 
-  it('a PoP that was long away learns of thousands in a few calls, and tells its own', () => {
+  it('exchanges thousands of missed purges in fewer than 20 calls', () => {
     const [here, there] = [popOf(0), popOf(1)];
     const links = new Links(2);
     const [ours, theirs] = [links.purges.get(here)!, links.purges.get(there)!];
@@ -104,7 +104,7 @@ describe('without gossip', () => {
     expect(ours.ledger.differing(theirs.ledger.digest())).toEqual([]);
     expect(links.calls).toBeLessThan(20);
     expect([...links.machines.values()].map(({ reconciled }) => reconciled)).toEqual([true, true]);
-    // In step, a comparison costs next to nothing.
+    // Once the PoPs are in sync, comparisons take few bytes.
     const before = links.bytes;
     for (let i = 0; i < 20; i += 1) links.tick();
     expect(links.bytes - before).toBeLessThan(4_000);

@@ -6,7 +6,7 @@ import type { Database, TableSpec, TableWrite } from '../../../protocol/ports/da
 import { recorder, testLog } from '../../integration/network/cluster.ts';
 import { keyOf, popOf, purgeAt, purgesOf, SITE, secretOf, url } from '../invalidation/pops.ts';
 
-/** Counts the writes of each table, and refuses those of one when told to. */
+/** An in-memory database that counts writes by table, and fails those to the table `refused`. */
 class Disk implements Database {
   readonly writes = new Map<string, number>();
   readonly rows = new Map<string, Uint8Array>();
@@ -53,7 +53,7 @@ const open = (disk: Disk) =>
     { database: disk, log: testLog(), metrics: recorder() },
   );
 
-/** Issues a purge and has it written, as the actor does. */
+/** Issues, writes and applies a purge, as the actor does. */
 async function issue(store: NoticeStore, key: string, time: number): Promise<number> {
   const purges = store.ledger.prepare('purge', purgesIn().purgesFor(SITE, url(key), false), time);
   await store.write(purges, []);
@@ -62,7 +62,7 @@ async function issue(store: NoticeStore, key: string, time: number): Promise<num
 }
 
 describe('NoticeStore', () => {
-  it('takes a write that is asked for in the moment in which another is done', async () => {
+  it('completes a write that is queued just as another finishes', async () => {
     const store = await open(new Disk());
     const peer = purgesOf(2);
     const [first, second] = [purgeAt(peer, url('a/1')), purgeAt(peer, url('a/2'))];
@@ -83,7 +83,7 @@ describe('NoticeStore', () => {
     expect((await open(disk)).damaged).toBe(false);
   });
 
-  it('writes its own last number again only when it has changed', async () => {
+  it('writes its last sequence number only when it has changed', async () => {
     const disk = new Disk();
     const store = await open(disk);
     const peer = purgesOf(2);
@@ -100,7 +100,7 @@ describe('NoticeStore', () => {
     expect(disk.writes.get('meta')).toBe(1);
   });
 
-  it('tries again with the next write where that number was not taken', async () => {
+  it('retries a failed write of its sequence number with the next write', async () => {
     const disk = new Disk();
     const store = await open(disk);
     const peer = purgesOf(2);

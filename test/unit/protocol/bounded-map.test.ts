@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 
-describe('a bounded map', () => {
+describe('BoundedMap', () => {
   it('drops the entry that was set longest ago, and returns it', () => {
     const map = new BoundedMap<string, number>(2);
     map.set('a', 1);

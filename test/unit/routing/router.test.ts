@@ -19,7 +19,7 @@ const charter = {
   sites: [{ id: site, allow: ['*'] }],
 } as unknown as Charter;
 
-/** A router at `here`, to which `near` is connected and nearer. */
+/** Starts a router on the PoP `here`. Its peer `near` is connected and closer to the clients. */
 async function router() {
   const clock = new StepClock();
   const connected = new Set<PopId>(['near' as PopId]);
@@ -57,8 +57,8 @@ async function router() {
   return { clock, connected, certified, actor, link, chosen, metrics, tables: () => tables };
 }
 
-describe('the router', () => {
-  it('passes over a PoP after three looks in vain, and takes it back after two that were not', async () => {
+describe('Router', () => {
+  it('avoids a PoP after three failed connection checks and restores it after two successful ones', async () => {
     const { clock, connected, chosen } = await router();
     expect(chosen()).toEqual(['near', 'here']);
     connected.clear();
@@ -73,7 +73,7 @@ describe('the router', () => {
     expect(chosen()).toEqual(['near', 'here']);
   });
 
-  it('counts the loss itself, and is not taken in by a connection that comes back at once', async () => {
+  it('counts a disconnect as a failure but tolerates an immediate reconnect', async () => {
     const { clock, connected, link, chosen } = await router();
     const near = 'near' as PopId;
     for (let i = 0; i < 5; i += 1) {
@@ -89,7 +89,7 @@ describe('the router', () => {
     expect(chosen()).toEqual(['here']);
   });
 
-  it('goes by checks of the service where they are made: the first decides, then several in a row', async () => {
+  it('follows the first health check immediately, and later ones only after several in a row', async () => {
     const { clock, actor, chosen, metrics } = await router();
     const checked = async (near: boolean) => {
       const answered = new Map([
@@ -112,7 +112,7 @@ describe('the router', () => {
     expect(metrics.counts.get('routing_health_changes_total service sick')).toBe(1);
   });
 
-  it('makes one table of what comes at once', async () => {
+  it('publishes one table for many simultaneous changes', async () => {
     const { clock, link, tables } = await router();
     const before = tables();
     for (let i = 0; i < 50; i += 1) link('near' as PopId, true);

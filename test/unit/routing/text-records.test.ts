@@ -15,7 +15,7 @@ const NAME = '_acme-challenge.cdn.example';
 const NOW = 1_000_000;
 const [A, B, C] = [popOf(1), popOf(2), popOf(3)];
 
-/** The short-lived records of one PoP, and what its DNS server answers with. */
+/** The short-lived records of one PoP, and the view that its DNS server has of them. */
 class Pop {
   readonly texts = new TextRecords();
   readonly ledger: Ledger;
@@ -35,7 +35,7 @@ class Pop {
 }
 
 describe('TextRecords', () => {
-  it('gives the DNS server what is set before and after it starts', () => {
+  it('passes existing and new records to a watcher', () => {
     const pop = new Pop(1);
     pop.set('one');
     const later: string[] = [];
@@ -80,7 +80,7 @@ describe('TextRecords', () => {
     const pop = new Pop(1);
     for (let i = 0; i < 16; i += 1) pop.set(`v${i}`);
     expect(() => pop.set('one too many')).toThrow(tooMany);
-    // Setting a record again needs no further room.
+    // Renewing a record does not count against the limit.
     pop.set('v0', 90_000);
     for (let i = 16; i < MAX_TEXT_RECORDS / 4; i += 1) pop.set('x', 60_000, `n${i}.cdn.example`);
     expect(() => pop.set('x', 60_000, 'other.cdn.example')).toThrow(tooMany);
@@ -115,8 +115,8 @@ describe('isInZone', () => {
   });
 });
 
-describe('a text record from a peer', () => {
-  it('is accepted only if its issuer has a valid certificate', () => {
+describe('Notices with text records', () => {
+  it('accepts a record only if its issuer has a valid certificate', () => {
     const pop = new Pop(1);
     const machine = new Notices({
       ...{ ledger: pop.ledger, standalone: false, damaged: false, unwritten: [], verify: noticeVerifier() },

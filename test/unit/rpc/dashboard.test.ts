@@ -7,8 +7,8 @@ import { METHODS } from '../../../node/rpc/methods/methods.ts';
 const { html, policy } = dashboardPage();
 const between = (tag: string) => new RegExp(`<${tag}>([\\s\\S]*)</${tag}>`).exec(html)?.[1] ?? '';
 
-describe('the dashboard page', () => {
-  it('runs its own script and style under its policy, and nothing else', () => {
+describe('Dashboard page', () => {
+  it('allows only its own script and style in its content security policy', () => {
     for (const [tag, directive] of [
       ['script', 'script-src'],
       ['style', 'style-src'],
@@ -21,7 +21,7 @@ describe('the dashboard page', () => {
     expect(html).not.toMatch(/\son[a-z]+=|\sstyle=|<(link|img|iframe)\b|https?:\/\//);
   });
 
-  it('has a script that compiles, writes no markup and asks for methods that exist', () => {
+  it('contains a valid script that writes no markup and calls only existing methods', () => {
     const script = between('script');
     expect(() => new Script(script)).not.toThrow();
     expect(script).not.toMatch(/innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(/);
@@ -32,8 +32,8 @@ describe('the dashboard page', () => {
   });
 });
 
-describe('the agreement on the page', () => {
-  /** As much of a document as the page writes to. */
+describe('Dashboard agreement section', () => {
+  /** The parts of a DOM element that the page uses. */
   class Element {
     textContent = '';
     className = '';
@@ -83,7 +83,7 @@ describe('the agreement on the page', () => {
     }
   });
 
-  it('says what keeps the PoP from agreeing, and that the plan is its own', () => {
+  it('explains why the PoP is degraded and that it uses its own plan', () => {
     show.showAgreement({ mode: 'degraded', agreement: { ...agreement, degraded: true, planHash: null } });
     expect(elementOf('agreement')).toMatchObject({ className: 'bad' });
     expect(elementOf('agreement').text).toContain('Nothing was decided for three epochs');
@@ -95,7 +95,7 @@ describe('the agreement on the page', () => {
     ]);
   });
 
-  it('lists the members with what their forecasts count', () => {
+  it('lists the members with their weights', () => {
     show.showMembers([
       { name: 'asia', member: true, weight: 0.993, missed: 0 },
       { name: 'europe', member: true, weight: 0.001, missed: 7 },

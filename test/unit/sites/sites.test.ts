@@ -15,11 +15,11 @@ const lone = standaloneCharter({
 });
 const [fallback] = lone.sites;
 
-describe('sites', () => {
+describe('Sites', () => {
   const named = { ...fallback!, id: 'named' as SiteId, hosts: ['www.example', 'img.example'] };
   const sites = new Sites({ sites: [named, fallback!] });
 
-  it('are found by host without port and case, by key and by id', () => {
+  it('finds a site by key, id or host, ignoring port and case', () => {
     expect(sites.ofHost('WWW.example:8080')?.id).toBe('named');
     expect(sites.ofHost('[::1]:80')?.id).toBe('default');
     expect(sites.ofKey('img.example/a?b' as ResourceKey)?.id).toBe('named');
@@ -27,13 +27,13 @@ describe('sites', () => {
     expect(sites.ofId('named' as SiteId)).toBe(named);
   });
 
-  it('are unknown where no site takes every host', () => {
+  it('returns undefined for an unknown host without a wildcard site', () => {
     expect(new Sites({ sites: [named] }).ofHost('other.example')).toBeUndefined();
     expect(new Sites({ sites: [] }).ofHost('')).toBeUndefined();
   });
 });
 
-describe('a charter that comes into force', () => {
+describe('A new charter', () => {
   const at = (id: string, host: string, zone: string): Site => ({
     ...{ ...fallback!, id: id as SiteId, hosts: [host], zone },
   });
@@ -43,7 +43,7 @@ describe('a charter that comes into force', () => {
   };
   const after = { ...lone, sites: [at('a', 'b.example', 'a.test'), at('new', 'new.example', 'new.test')] };
 
-  it('replaces all sites at once', () => {
+  it('replaces all sites', () => {
     const sites = new Sites(before);
     sites.replace(after);
     expect(
@@ -54,7 +54,7 @@ describe('a charter that comes into force', () => {
     expect(sites.ofHost('gone.example')?.id).toBe('default');
   });
 
-  it('gives the names of single resources the hosts of its own zones', () => {
+  it('maps resource names to hosts by the new zones', () => {
     let charter = before;
     const hostOf = resourceHosts(() => charter, { get: () => undefined });
     const label = labelOfKey16('00112233445566778899aabbccddeeff' as Key16);
@@ -65,7 +65,7 @@ describe('a charter that comes into force', () => {
     expect(hostOf(`${label}.r.a.test`)).toBe('b.example');
   });
 
-  it('places clients by its own networks', () => {
+  it('locates clients by the new networks', () => {
     const network = (region: string) => ({
       ...{ ...lone, regions: [region as RegionId], defaultRegion: 'local' as RegionId },
       networks: [{ cidr: '192.0.2.0/24', region: region as RegionId }],
@@ -78,8 +78,8 @@ describe('a charter that comes into force', () => {
   });
 });
 
-describe('the charter of a PoP alone', () => {
-  it('keeps its secret with the key, and has no site without an origin', () => {
+describe('standaloneCharter', () => {
+  it('derives the site secret from the key, and has no site without an origin', () => {
     const again = standaloneCharter({
       region: 'local',
       origin: 'http://p.example',
