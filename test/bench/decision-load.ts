@@ -7,7 +7,7 @@ import {
 import { committeesOf, type DecidedState } from '../../protocol/decision/state.ts';
 import type { RegionId } from '../../protocol/ids.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
-import { key16, originOf, proposal, SITES } from '../property/decision/cluster.ts';
+import { genesisStateOf, key16, proposal, SITES } from '../property/decision/cluster.ts';
 
 const REGIONS = Array.from({ length: 30 }, (_, i) => `region-${String(i).padStart(2, '0')}` as RegionId);
 /** Number of regions with demand per resource. */
@@ -17,7 +17,7 @@ const EXPECTED = 4;
 export function decisionLoad(resources: number, pops: number): { state: DecidedState; bodies: Uint8Array[] } {
   const random = seededRandom(5);
   const upTo = (max: number) => random.uint32() % (max + 1);
-  const origin = originOf(pops);
+  const origin = genesisStateOf(pops);
   const vector = Array.from({ length: resources }, (_, n) => ({
     ...{ key16: key16(n), site: SITES[n % 2]!, sizeClass: 80 + (n % 100) },
     regions: Array.from({ length: EXPECTED }, (__, i) => ({

@@ -19,7 +19,7 @@ export interface TestCluster {
   /** Starts PoP `index` again on its data directory. */
   restart(index: number): Promise<Daemon>;
   /** Signs a new version of the charter, copies it only to PoP `index` and sends SIGHUP. */
-  recharter(index: number, change: (toml: string) => string): Promise<void>;
+  updateCharter(index: number, change: (toml: string) => string): Promise<void>;
   /** Revokes PoP `index` and sends SIGHUP to PoP `at`. */
   revoke(index: number, at: number): Promise<void>;
   /** Waits until all running PoPs are connected to each other. */
@@ -56,9 +56,9 @@ export async function startCluster(
   const networks = regions
     .map((region, i) => `[[networks]]\ncidr = "10.${i}.0.0/16"\nregion = "${region}"`)
     .join('\n');
-  let edition = 1;
+  let version = 1;
   let toml = `epoch = "${options.epoch ?? '1s'}"\nhorizon = "10m"\nregions = [${regions.map((r) => `"${r}"`).join(', ')}]\n${distances}\n${networks}\n[[sites]]\nid = "main"\nhosts = ["*"]\norigin = "${options.origin}"\nzone = "cdn.test"\n${options.site ?? ''}\n`;
-  const sign = () => createCharter(operator, `version = ${edition}\n${toml}`, { force: true });
+  const sign = () => createCharter(operator, `version = ${version}\n${toml}`, { force: true });
   const charter = await sign();
   const names = regions.map((_, index) => `pop${index}`);
   const charterOf = (index: number) => join(directory, names[index] ?? '', 'charter.pem');
@@ -77,8 +77,8 @@ export async function startCluster(
   const certificates = files.flatMap((file, index) => (isFounder(index) ? [file.certificatePath] : []));
   const founders = certificates.length > 0 ? await createFounders(operator, certificates) : undefined;
   // The revocation list must exist at startup, so that SIGHUP can reload it.
-  const shutOut = (pop: string) => revoke(operator, [pop], { now: Date.now() });
-  const revocations = await shutOut(popIdOf(generateKeyPairSync('ed25519').privateKey));
+  const revokePop = (pop: string) => revoke(operator, [pop], { now: Date.now() });
+  const revocations = await revokePop(popIdOf(generateKeyPairSync('ed25519').privateKey));
   const { links } = options;
   /** The p2p port of each PoP; 0 for any. */
   const ports: number[] = [];
@@ -86,9 +86,9 @@ export async function startCluster(
   const transferPorts = await Promise.all(names.map(() => (links ? freePort() : 0)));
   const behindLinks = (of: readonly number[]) =>
     links ? Promise.all(of.map((port, index) => links.open(index, port))) : of;
-  const [doors, transferDoors] = [await behindLinks(ports), await behindLinks(transferPorts)];
+  const [publicPorts, publicTransferPorts] = [await behindLinks(ports), await behindLinks(transferPorts)];
   const pids = new Map<number, number | undefined>();
-  links?.knows((index) => pids.get(index));
+  links?.setPids((index) => pids.get(index));
   const start = (index: number) => {
     const file = files[index];
     if (!file) throw new RangeError(`no PoP ${index}`);
@@ -99,8 +99,8 @@ export async function startCluster(
     );
     const listen = `/ip4/127.0.0.1/tcp/${ports[index]}`;
     const bootstrap =
-      index === 0 ? [] : ['--bootstrap', `/ip4/127.0.0.1/tcp/${doors[0]}/p2p/${files[0]?.pop}`];
-    const announced = [doors[index], `${transferDoors[index]}/https`];
+      index === 0 ? [] : ['--bootstrap', `/ip4/127.0.0.1/tcp/${publicPorts[0]}/p2p/${files[0]?.pop}`];
+    const announced = [publicPorts[index], `${publicTransferPorts[index]}/https`];
     const announce = links ? announced.flatMap((port) => ['--announce', `/ip4/127.0.0.1/tcp/${port}`]) : [];
     const host = addressOf(index);
     return startDaemon(
@@ -130,15 +130,15 @@ export async function startCluster(
       pops[index] = daemon;
       return daemon;
     },
-    async recharter(index, change) {
-      edition += 1;
+    async updateCharter(index, change) {
+      version += 1;
       toml = change(toml);
       const { path } = await sign();
       copyFileSync(path, charterOf(index));
       pops[index]?.process.kill('SIGHUP');
     },
     async revoke(index, at) {
-      await shutOut(files[index]?.pop ?? '');
+      await revokePop(files[index]?.pop ?? '');
       pops[at]?.process.kill('SIGHUP');
     },
     meshed: () =>

@@ -156,7 +156,7 @@ export function http(options: {
         });
       },
     );
-    sent.on('timeout', () => sent.destroy(new Error(`no answer within ${timeoutMs} ms`)));
+    sent.on('timeout', () => sent.destroy(new Error(`no response within ${timeoutMs} ms`)));
     sent.on('error', fail);
     sent.end(body);
   });

@@ -27,7 +27,7 @@ export class Links {
   passing: (from: number, to: number, bytes: number) => void = () => undefined;
 
   /** Sets the pid lookup that identifies the dialing PoP of each connection. */
-  knows(pids: PidOf): void {
+  setPids(pids: PidOf): void {
     this.#pids = pids;
   }
 

@@ -52,9 +52,9 @@ describe('Burst reports', () => {
           return false;
         }
         if (by !== 'speculative' || (await speculativeBytes(pop)) === 0) continue;
-        const answer = await get(pop);
-        expect(answer.body.equals(bodyOf(path, 1, 4_000))).toBe(true);
-        return /; hit/.test(answer.headers['cache-status'] ?? '');
+        const response = await get(pop);
+        expect(response.body.equals(bodyOf(path, 1, 4_000))).toBe(true);
+        return /; hit/.test(response.headers['cache-status'] ?? '');
       }
       return false;
     });

@@ -63,7 +63,7 @@ const others = (index: number) => all.filter((one) => one !== index);
 const heightOf = async (index: number) => (await statusOf(index)).agreement.height;
 
 /** Waits until these PoPs have decided `heights` more heights, in a roster of `members`. */
-async function decideOn(which: readonly number[], members = SIZE, heights = 2): Promise<void> {
+async function decideMore(which: readonly number[], members = SIZE, heights = 2): Promise<void> {
   const from = Math.max(...(await Promise.all(which.map(heightOf))));
   await until(`PoPs ${which} decide further heights`, async () => {
     const found = await Promise.all(which.map(statusOf));
@@ -88,7 +88,9 @@ async function sameState(): Promise<void> {
 
 const purge = (index: number, host: string, path: string) =>
   pop(index).rpc<{ complete: boolean; acknowledged: unknown[]; missing: { name: string }[] }>('purge', {
-    ...{ url: `http://${host}${path}`, wait: true, timeoutMs: 60_000 },
+    url: `http://${host}${path}`,
+    wait: true,
+    timeoutMs: 60_000,
   });
 
 beforeAll(async () => {
@@ -124,7 +126,7 @@ const holds = async (index: number, path: string): Promise<boolean> => {
  * Requests resources from PoP 0 and returns the first that PoP 1 does not store. PoP 1 stores those for which it is the
  * home PoP, so each attempt waits up to a second to see which PoP that is.
  */
-async function lackedBySecond(prefix: string): Promise<string> {
+async function missingAtSecond(prefix: string): Promise<string> {
   for (let n = 0; ; n += 1) {
     const path = `${prefix}/${n}`;
     expect(await versionAt(0, path)).toBe(1);
@@ -139,8 +141,8 @@ async function lackedBySecond(prefix: string): Promise<string> {
 
 /** Requests a large resource until its body is complete. A body may break off, but a complete one must be correct. */
 async function servedWhole(index: number, path: string): Promise<void> {
-  const answer = await get(index, path).catch(() => undefined);
-  if (answer?.body.length === LARGE) expect(answer.body.equals(bodyOf(path, 1, LARGE))).toBe(true);
+  const response = await get(index, path).catch(() => undefined);
+  if (response?.body.length === LARGE) expect(response.body.equals(bodyOf(path, 1, LARGE))).toBe(true);
   await until('it is served whole', async () => (await versionAt(index, path)) === 1);
 }
 
@@ -153,7 +155,7 @@ async function faultInTransfer(
   fault: (sender: number) => void,
 ): Promise<{ readonly sender: number; readonly served: Promise<void> }> {
   for (;;) {
-    const path = await lackedBySecond(prefix);
+    const path = await missingAtSecond(prefix);
     const sending = Promise.withResolvers<number>();
     let received = 0;
     links.passing = (from, receiver, bytes) => {
@@ -173,7 +175,7 @@ async function faultInTransfer(
 describe('A cluster with broken links and processes', () => {
   it('agrees and explains a decision while nothing is broken', async () => {
     await get(0, '/explained');
-    await decideOn(all);
+    await decideMore(all);
     await sameState();
     let steps: readonly { readonly step: string; readonly facts: Record<string, unknown> }[] = [];
     await until('the resource is decided on', async () => {
@@ -209,7 +211,7 @@ describe('A cluster with broken links and processes', () => {
     expect(await versionAt(LAST, '/page', STALE)).toBe(1);
     expect(await versionAt(LAST, '/page', STRICT)).toBe(2);
 
-    await decideOn(others(LAST));
+    await decideMore(others(LAST));
     const height = await heightOf(LAST);
     await until('it is degraded', async () => (await statusOf(LAST)).agreement.degraded);
     expect((await statusOf(LAST)).mode).toBe('degraded');
@@ -231,7 +233,7 @@ describe('A cluster with broken links and processes', () => {
       connected ||= peers.connected > 0;
       return asked > 2 && mode === 'agreed';
     });
-    await decideOn(all);
+    await decideMore(all);
     await sameState();
   });
 
@@ -269,26 +271,26 @@ describe('A cluster with broken links and processes', () => {
       return renewed.size === SIZE;
     });
     await cluster!.meshed();
-    await decideOn(all);
+    await decideMore(all);
     await sameState();
     expect(Math.min(...(await Promise.all(all.map(heightOf))))).toBeGreaterThan(Math.max(...heights));
   });
 
   it('converges after a PoP is killed and restarted', async () => {
     await pop(2).stop('SIGKILL');
-    await decideOn(others(2));
+    await decideMore(others(2));
     await cluster!.restart(2);
     await cluster!.meshed();
-    await decideOn(all);
+    await decideMore(all);
     await sameState();
   });
 
   it('removes a PoP from the roster on shutdown and readmits it after a restart', async () => {
     expect(await pop(3).stop('SIGTERM')).toBe(0);
-    await decideOn(others(3), SIZE - 1);
+    await decideMore(others(3), SIZE - 1);
     await cluster!.restart(3);
     await cluster!.meshed();
-    await decideOn(all);
+    await decideMore(all);
     await sameState();
   });
 
@@ -306,11 +308,11 @@ describe('A cluster with broken links and processes', () => {
       pop(from).process.kill('SIGSTOP');
     });
     try {
-      await Promise.all([served, decideOn(others(sender))]);
+      await Promise.all([served, decideMore(others(sender))]);
     } finally {
       pop(sender).process.kill('SIGCONT');
     }
-    await decideOn(all);
+    await decideMore(all);
     await sameState();
   });
 });

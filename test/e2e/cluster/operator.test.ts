@@ -47,7 +47,7 @@ it('logs the PoP name from the certificate', () => {
 describe('A new charter', () => {
   it('spreads from one PoP to all, and survives a restart with the old file', async () => {
     for (const pop of cluster.pops) expect(await servesFilms(pop, '/before')).toBe(false);
-    await cluster.recharter(
+    await cluster.updateCharter(
       1,
       (toml) =>
         `${toml}\n[[sites]]\nid = "films"\nhosts = ["${NEW_SITE}"]\norigin = "${origin.url}/films"\nzone = "films.test"\n`,
@@ -67,17 +67,17 @@ describe('A new charter', () => {
 
 it('disconnects a revoked PoP everywhere and removes it from the roster', async () => {
   const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];
-  const standing = async (pop: Daemon) => {
+  const statusOf = async (pop: Daemon) => {
     const { peers, agreement } = await pop.rpc<Status>('status');
     return { connected: peers.connected, members: agreement?.members };
   };
-  await until('all three are members', async () => (await standing(third)).members === 3);
+  await until('all three are members', async () => (await statusOf(third)).members === 3);
   await cluster.revoke(2, 1);
   for (const pop of [first, second]) {
     await until('the two are left', async () => {
-      const { connected, members } = await standing(pop);
+      const { connected, members } = await statusOf(pop);
       return connected === 1 && members === 2;
     });
   }
-  await until('the third is alone', async () => (await standing(third)).connected === 0);
+  await until('the third is alone', async () => (await statusOf(third)).connected === 0);
 });

@@ -53,7 +53,7 @@ const pops = () => cluster.pops as [Daemon, Daemon, Daemon];
 
 describe('A private site in a cluster', () => {
   it('serves only authorized clients, and only from allowed PoPs', async () => {
-    const [first, second, stranger] = pops();
+    const [first, second, excluded] = pops();
     expect(await statuses(LARGE)).toEqual([401, 401, 421]);
     for (const path of [LARGE, SMALL]) {
       const body = bodyOf(path, 1, origin.sizeOf(path));
@@ -64,7 +64,7 @@ describe('A private site in a cluster', () => {
       );
       expect((await get(second, signed)).body.equals(body)).toBe(true);
       expect(origin.asked.get(path)).toBe(1);
-      expect((await get(stranger, signed)).status).toBe(421);
+      expect((await get(excluded, signed)).status).toBe(421);
       // Cache hits need credentials too.
       expect(await statuses(path)).toEqual([401, 401, 421]);
       expect(await statuses(path, { range: 'bytes=0-9' })).toEqual([401, 401, 421]);
@@ -112,12 +112,12 @@ describe('A private site in a cluster', () => {
 
   it('rotates access keys without a restart', async () => {
     const old = await signedPath(SMALL);
-    await cluster.recharter(0, (toml) => toml.replace('["old"]', '["new", "old"]'));
+    await cluster.updateCharter(0, (toml) => toml.replace('["old"]', '["new", "old"]'));
     const renewed = await signedPath(SMALL);
     expect(renewed).toContain('presage-key=new');
     await until('the new key works on both PoPs', async () => `${await statuses(renewed)}` === '200,200,421');
     expect(await statuses(old)).toEqual([200, 200, 421]);
-    await cluster.recharter(1, (toml) => toml.replace('["new", "old"]', '["new"]'));
+    await cluster.updateCharter(1, (toml) => toml.replace('["new", "old"]', '["new"]'));
     await until('the old key is rejected', async () => `${await statuses(old)}` === '403,403,421');
     expect(await statuses(renewed)).toEqual([200, 200, 421]);
   });
@@ -125,7 +125,7 @@ describe('A private site in a cluster', () => {
   it('deletes its replicas from a PoP that is no longer allowed', async () => {
     const total = async () => (await pops()[1].rpc<{ total: number }>('replicas', {})).total;
     expect(await total()).toBe(2);
-    await cluster.recharter(0, (toml) => toml.replace('["pop0", "pop1"]', '["pop0"]'));
+    await cluster.updateCharter(0, (toml) => toml.replace('["pop0", "pop1"]', '["pop0"]'));
     await until('the second PoP has deleted its replicas', async () => (await total()) === 0);
     expect(await statuses(await signedPath(SMALL))).toEqual([200, 421, 421]);
   });

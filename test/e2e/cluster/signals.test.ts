@@ -12,14 +12,14 @@ it('relays a signal from one PoP to the others', async () => {
     await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));
   });
   await cluster.meshed();
-  const [told, other] = cluster.pops;
-  const url = `${told!.ready.http}/films/a.mp4`;
+  const [first, other] = cluster.pops;
+  const url = `${first!.ready.http}/films/a.mp4`;
   expect((await http({ url })).status).toBe(200);
   const sources = async () => (await other!.rpc<Result<'accuracy'>>('accuracy')).signals;
   // A new gossip mesh may lose messages. The retry must be stronger, or it is dropped as a repeat.
   for (let strength = 1; strength < 1e6; strength *= 2) {
-    expect(await told!.rpc<Result<'signal'>>('signal', { url, strength })).toMatchObject({ taken: true });
-    const heard = await until(
+    expect(await first!.rpc<Result<'signal'>>('signal', { url, strength })).toMatchObject({ taken: true });
+    const received = await until(
       'the other PoP has received the signal',
       async () => (await sources()).some(({ source, open }) => source === 'rpc@pop0' && open === 1),
       3_000,
@@ -27,7 +27,7 @@ it('relays a signal from one PoP to the others', async () => {
       () => true,
       () => false,
     );
-    if (heard) return;
+    if (received) return;
   }
   expect(await sources()).toMatchObject([{ source: 'rpc@pop0', open: 1 }]);
 });

@@ -71,8 +71,8 @@ describe('Daemon', () => {
     const second = await start();
     for (let n = 0; n < 5; n += 1) {
       // Damage may be detected after sending has begun. The response then breaks off, and a later one is correct.
-      const answer = await get(second, `/d/${n}`).catch(() => undefined);
-      if (answer?.body.length === size) expect(answer.body.equals(bodyOf(`/d/${n}`, 1, size))).toBe(true);
+      const response = await get(second, `/d/${n}`).catch(() => undefined);
+      if (response?.body.length === size) expect(response.body.equals(bodyOf(`/d/${n}`, 1, size))).toBe(true);
       await until('it is served again', () => serves(second, `/d/${n}`, size));
     }
     const asked = Array.from({ length: 5 }, (_, n) => origin.asked.get(`/d/${n}`) ?? 0);

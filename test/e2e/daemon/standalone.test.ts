@@ -27,12 +27,12 @@ afterAll(async () => {
 
 /** Repeats a request until it is a hit, because a response may be stored only after it was sent. */
 async function hit(url: string, headers: Record<string, string> = {}): Promise<HttpResponse> {
-  let answer: HttpResponse | undefined;
+  let response: HttpResponse | undefined;
   await until(`${url} is stored`, async () => {
-    answer = await http({ url, headers });
-    return /; hit/.test(answer.headers['cache-status'] ?? '');
+    response = await http({ url, headers });
+    return /; hit/.test(response.headers['cache-status'] ?? '');
   });
-  return answer!;
+  return response!;
 }
 
 /** Requests that a daemon expects for a resource; 0 if it has counted none. */
@@ -68,16 +68,14 @@ describe('A standalone daemon', () => {
     const url = `${daemon.ready.http}/described`;
     await http({ url });
     const params: Partial<Record<MethodName, object>> = {
-      ...{
-        status: {},
-        peers: {},
-        epochs: {},
-        trending: {},
-        plan: {},
-        accuracy: {},
-        replicas: {},
-        config: {},
-      },
+      status: {},
+      peers: {},
+      epochs: {},
+      trending: {},
+      plan: {},
+      accuracy: {},
+      replicas: {},
+      config: {},
       ...{ tag: { resource: url }, explain: { resource: url }, forecast: { resource: url } },
       ...{ link: { url }, signal: { url }, announce: { url, at: Date.now() + 3_600_000 }, purge: { url } },
       ingest: { observations: [] },

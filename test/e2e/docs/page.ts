@@ -1,12 +1,12 @@
 /** Turns the commands of a page into a bash script that runs them as they are, in order. */
 
 /** Timeout for a command to print the documented output, s. It allows for a slow machine under load. */
-const PATIENCE_S = 120;
+const TIMEOUT_S = 120;
 
 /** A shell function that repeats a block until it prints the expected text. */
 const EXPECT = `
 expect() {
-  local deadline=$((SECONDS + ${PATIENCE_S}))
+  local deadline=$((SECONDS + ${TIMEOUT_S}))
   until output=$(eval "$1" | tr -d '\\r') && [[ $output == $2 ]]; do
     if ((SECONDS > deadline)); then
       printf '%s\\n--- printed:\\n%s\\n--- instead of:\\n%s\\n' "$1" "$output" "$2" >&2

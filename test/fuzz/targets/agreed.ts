@@ -11,7 +11,7 @@ import type { DecidedState } from '../../../protocol/decision/state.ts';
 import { decodeState, encodeState } from '../../../protocol/decision/state-codec.ts';
 import { transition } from '../../../protocol/decision/transition.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
-import { founder, originOf, randomProposal, trust } from '../../property/decision/cluster.ts';
+import { founder, genesisStateOf, randomProposal, trust } from '../../property/decision/cluster.ts';
 import { mustHold, roundTrip, type Shape, type Target } from '../target.ts';
 
 const shape: Shape = 'messagepack';
@@ -22,7 +22,7 @@ const newcomer = founder(9);
 
 /** Returns the state after some heights, so that its fields are populated. */
 function decided(heights: number): DecidedState {
-  let state = originOf(4);
+  let state = genesisStateOf(4);
   for (let height = 1; height <= heights; height += 1) {
     const included = state.members.map((_, slot) => ({ slot, proposal: randomProposal(random, height, 12) }));
     state = transition(state, digest(`chain ${height}`), included, trust);
@@ -67,7 +67,12 @@ export const agreedTargets: readonly Target[] = [
   },
   { name: 'transition', shape, seeds: proposals, share: 0.2, run: follows },
   {
-    ...{ name: 'state', shape, seeds: [encodeState(originOf(2)), encodeState(state)], maxBytes: 64 * 1024 },
+    ...{
+      name: 'state',
+      shape,
+      seeds: [encodeState(genesisStateOf(2)), encodeState(state)],
+      maxBytes: 64 * 1024,
+    },
     run: roundTrip(decodeState, encodeState),
   },
   {

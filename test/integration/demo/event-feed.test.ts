@@ -12,7 +12,7 @@ import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
 describe('EventFeed', () => {
   let dataDir: string;
   let rpc: RpcServer | undefined;
-  const onEvent: FeedEvent[] = [];
+  const received: FeedEvent[] = [];
   let feed: EventFeed;
 
   const serve = async (events: EventHub) => {
@@ -29,11 +29,11 @@ describe('EventFeed', () => {
     return rpc;
   };
   beforeEach(async () => {
-    onEvent.length = 0;
+    received.length = 0;
     dataDir = await mkdtemp(join(tmpdir(), 'presage-feed-'));
     feed = new EventFeed(
       { socket: join(dataDir, 'rpc.sock'), types: ['mirror'] },
-      { onEvent: (event) => onEvent.push(event) },
+      { onEvent: (event) => received.push(event) },
     );
   });
   afterEach(async () => {
@@ -45,26 +45,24 @@ describe('EventFeed', () => {
   it('delivers past and new events of its types exactly once across a reconnect', async () => {
     const events = new EventHub(() => 42);
     const mirror = (size: number) => ({
-      ...{
-        key16: 'a' as Key16,
-        key: 'a.example/' as ResourceKey,
-        size,
-        source: 'plan' as const,
-      },
+      key16: 'a' as Key16,
+      key: 'a.example/' as ResourceKey,
+      size,
+      source: 'plan' as const,
     });
     await serve(events);
     events.emit('mirror', mirror(1));
     events.emit('degraded', { degraded: true });
     feed.open();
-    await vi.waitFor(() => expect(onEvent).toHaveLength(1), { timeout: 30_000 });
+    await vi.waitFor(() => expect(received).toHaveLength(1), { timeout: 30_000 });
     events.emit('mirror', mirror(2));
-    await vi.waitFor(() => expect(onEvent).toHaveLength(2), { timeout: 30_000 });
-    expect(onEvent[1]).toEqual({ type: 'mirror', data: { ...mirror(2), at: 42 } });
+    await vi.waitFor(() => expect(received).toHaveLength(2), { timeout: 30_000 });
+    expect(received[1]).toEqual({ type: 'mirror', data: { ...mirror(2), at: 42 } });
 
     await rpc?.close();
     events.emit('mirror', mirror(3));
     await serve(events);
-    await vi.waitFor(() => expect(onEvent).toHaveLength(3), { timeout: 30_000 });
-    expect(onEvent.map(({ data }) => data)).toMatchObject([{ size: 1 }, { size: 2 }, { size: 3 }]);
+    await vi.waitFor(() => expect(received).toHaveLength(3), { timeout: 30_000 });
+    expect(received.map(({ data }) => data)).toMatchObject([{ size: 1 }, { size: 2 }, { size: 3 }]);
   });
 });

@@ -12,27 +12,27 @@ export const named = (name: string) => resource(`a.example/${name}`, [`tag-${nam
 
 // Stores and purges continuously until the parent process kills it.
 if (process.argv[2] === 'run') {
-  const life = Number(process.argv[4]);
+  const run = Number(process.argv[4]);
   const pop = await openPop(0, {
     directory: process.argv[3] ?? '',
     metrics: recorder(),
     network: standaloneNetwork,
     alone: true,
   });
-  const say = (said: ChildReport) => process.send?.(said);
+  const send = (report: ChildReport) => process.send?.(report);
   const storing = async (worker: number) => {
     for (let i = 0; ; i += 1) {
       const name = `${worker}-${i % 7}`;
-      const stored = await pop.fetched(named(name), `${name} in life ${life}, round ${i}`);
-      if (stored) say({ kind: 'stored', name, content: stored.content });
+      const stored = await pop.fetched(named(name), `${name} in run ${run}, round ${i}`);
+      if (stored) send({ kind: 'stored', name, content: stored.content });
     }
   };
   const purging = async (worker: number) => {
     for (let i = 0; ; i += 1) {
-      const name = `p${worker}-${life}-${i}`;
+      const name = `p${worker}-${run}-${i}`;
       const scope = i % 2 ? 'url' : 'tag';
       const { seq } = await pop.purge(scope === 'url' ? url(named(name).key) : tag(`tag-${name}`));
-      say({ kind: 'purged', scope, name, seq });
+      send({ kind: 'purged', scope, name, seq });
     }
   };
   await Promise.all([storing(0), storing(1), storing(2), purging(0), purging(1)]);

@@ -10,7 +10,7 @@ import { pause, recorder, until } from '../network/cluster.ts';
 import { type ChildReport, named } from './killed.ts';
 import { openPop, withDirectory } from './pop.ts';
 
-const LIVES = 4;
+const RUNS = 4;
 const page = resource('a.example/page', ['news']);
 const other = resource('a.example/other');
 
@@ -28,10 +28,10 @@ describe('A killed PoP', () => {
     await withDirectory(async (directory) => {
       const newest = new Map<string, string[]>();
       const purges: Extract<ChildReport, { kind: 'purged' }>[] = [];
-      for (let life = 0; life < LIVES; life += 1) {
-        await liveAndDie(directory, life, (said) => {
-          if (said.kind === 'purged') purges.push(said);
-          else newest.set(said.name, [...(newest.get(said.name) ?? []), said.content]);
+      for (let run = 0; run < RUNS; run += 1) {
+        await runUntilKilled(directory, run, (report) => {
+          if (report.kind === 'purged') purges.push(report);
+          else newest.set(report.name, [...(newest.get(report.name) ?? []), report.content]);
         });
         const pop = await openPop(0, alone(directory));
         try {
@@ -59,27 +59,27 @@ describe('A killed PoP', () => {
           await pop.close();
         }
       }
-      expect(purges.length).toBeGreaterThan(LIVES);
-      expect(newest.size).toBeGreaterThan(LIVES);
+      expect(purges.length).toBeGreaterThan(RUNS);
+      expect(newest.size).toBeGreaterThan(RUNS);
     });
   });
 });
 
-async function liveAndDie(
+async function runUntilKilled(
   directory: string,
-  life: number,
-  heard: (said: ChildReport) => void,
+  run: number,
+  onReport: (report: ChildReport) => void,
 ): Promise<void> {
-  const child = fork(join(import.meta.dirname, 'killed.ts'), ['run', directory, String(life)]);
+  const child = fork(join(import.meta.dirname, 'killed.ts'), ['run', directory, String(run)]);
   let count = 0;
   const ended = new Promise<void>((resolve) => child.once('close', () => resolve()));
-  child.on('message', (said: ChildReport) => {
+  child.on('message', (report: ChildReport) => {
     count += 1;
-    heard(said);
+    onReport(report);
   });
   try {
     await until('the child is at work', () => count > 20, 90_000);
-    await pause(20 * life);
+    await pause(20 * run);
   } finally {
     child.kill('SIGKILL');
     await ended;

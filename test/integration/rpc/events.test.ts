@@ -58,8 +58,8 @@ describe('RPC server', () => {
     expect((await get('/healthz')).status).toBe(200);
     expect((await get('/readyz')).status).toBe(200);
     health = { ready: false, lacks: ['no origin: set `origin`'] };
-    const answer = await get('/readyz');
-    expect([answer.status, JSON.parse(answer.body)]).toEqual([503, health]);
+    const response = await get('/readyz');
+    expect([response.status, JSON.parse(response.body)]).toEqual([503, health]);
     expect((await get('/healthz')).status).toBe(200);
   });
 

@@ -14,7 +14,7 @@ import { createRpc, type RpcServer } from '../../../node/rpc/server.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { silentLog } from '../../step-clock.ts';
 
-interface Answer {
+interface HttpResponse {
   readonly status: number;
   readonly headers: NodeJS.Dict<string | string[]>;
   readonly body: string;
@@ -94,7 +94,7 @@ const token = () => readFileSync(join(directory, 'rpc.token'), 'utf8').trim();
 function send(
   options: { tcp?: boolean; method?: string; path?: string; headers?: Record<string, string> },
   body = '',
-): Promise<Answer> {
+): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
     const where = options.tcp ? { host: '127.0.0.1', port: port() } : { socketPath: server.socket };
     const { method = 'POST', path = '/rpc', headers = {} } = options;
@@ -128,8 +128,8 @@ describe('JSON-RPC 2.0 on the socket', () => {
   });
 
   it('returns 204 for a notification', async () => {
-    const answer = await send({}, '{"jsonrpc":"2.0","method":"subtract"}');
-    expect([answer.status, answer.body]).toEqual([204, '']);
+    const response = await send({}, '{"jsonrpc":"2.0","method":"subtract"}');
+    expect([response.status, response.body]).toEqual([204, '']);
   });
 
   it('responds to a batch in order, omitting notifications', async () => {
@@ -225,8 +225,8 @@ describe('RPC listener', () => {
       { authorization: token() },
       { authorization: `Basic ${token()}` },
     ]) {
-      const answer = await send({ tcp: true, headers }, body);
-      expect([answer.status, JSON.parse(answer.body).code]).toEqual([401, 'RPC_UNAUTHORISED']);
+      const response = await send({ tcp: true, headers }, body);
+      expect([response.status, JSON.parse(response.body).code]).toEqual([401, 'RPC_UNAUTHORISED']);
     }
     for (const path of ['/metrics', '/events', '/healthz', '/readyz', '/rpc']) {
       expect((await send({ tcp: true, method: 'GET', path })).status).toBe(401);

@@ -71,7 +71,7 @@ export function founder(number: number, change: Partial<Certificate> = {}): Foun
 export const foundersOf = (size: number): Founder[] =>
   Array.from({ length: size }, (_, i) => founder(i)).sort((a, b) => (a.pop < b.pop ? -1 : 1));
 
-export const originOf = (size: number): DecidedState => genesisState(genesis, foundersOf(size));
+export const genesisStateOf = (size: number): DecidedState => genesisState(genesis, foundersOf(size));
 
 export const signed = (key: KeyObject, message: Uint8Array): Uint8Array =>
   new Uint8Array(sign(null, message, key));

@@ -4,7 +4,7 @@ import type { DecidedState } from '../../../protocol/decision/state.ts';
 import { decodeState, encodeState } from '../../../protocol/decision/state-codec.ts';
 import { type IncludedProposal, transition } from '../../../protocol/decision/transition.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
-import { originOf, randomProposal, trust } from './cluster.ts';
+import { genesisStateOf, randomProposal, trust } from './cluster.ts';
 
 /** Local differences between PoPs, which must not affect the decided state. */
 export interface Circumstances {
@@ -26,15 +26,15 @@ export function statesOf(
 ): DecidedState[] {
   const random = seededRandom(seed);
   const states: DecidedState[] = [];
-  let state = originOf(size);
+  let state = genesisStateOf(size);
   for (let height = 1; height <= heights; height += 1) {
     const included: IncludedProposal[] = [];
     for (let slot = 0; slot < state.members.length; slot += 1) {
       // The window advances at two of three heights, and one PoP in eight is a window behind.
       const window = Math.floor((2 * height) / 3) - (random.uint32() % 8 === 0 ? 1 : 0);
-      const spoken = randomProposal(random, window, KEYS);
-      const resources = spoken.resources.filter(() => random.uint32() % 3 > 0);
-      const body = encodeProposal({ ...spoken, resources });
+      const proposed = randomProposal(random, window, KEYS);
+      const resources = proposed.resources.filter(() => random.uint32() % 3 > 0);
+      const body = encodeProposal({ ...proposed, resources });
       const absent = random.uint32() % 8;
       if (absent === 0) continue;
       included.push({ slot, proposal: absent === 1 ? undefined : decodeProposal(body) });

@@ -17,8 +17,8 @@ import { SIZE_CLASS_MAX, sizeClassOf, sizeOfClass } from '../../../protocol/math
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { encode } from '../../../protocol/wire/codec.ts';
 import {
+  genesisStateOf,
   key16,
-  originOf,
   proposal,
   REGIONS,
   randomProposal,
@@ -156,7 +156,7 @@ describe('buildProposal', () => {
     const random = seededRandom(3);
     const forecasts = Array.from({ length: 9000 }, (_, n) => forecast(n, 1 + (random.uint32() % 100_000)));
     for (const size of [1, 30, 300]) {
-      const state = originOf(size);
+      const state = genesisStateOf(size);
       const body = buildProposal(viewOf({ forecasts }), state, committeesOf(state));
       expect(body.length).toBeLessThanOrEqual(proposalBytesMax(size));
       const proposed = decodeProposal(body).resources;
@@ -181,7 +181,7 @@ describe('buildProposal', () => {
     decodeProposal(buildProposal(view, state, committeesOf(state))).resources;
 
   test('always includes the actual demand of scored keys, unless the PoP abstains', () => {
-    const state: DecidedState = { ...originOf(16), samples: [sampleOf([77, 100]), NO_SAMPLE] };
+    const state: DecidedState = { ...genesisStateOf(16), samples: [sampleOf([77, 100]), NO_SAMPLE] };
     const asked: unknown[] = [];
     const observed = (...question: unknown[]) => asked.push(question) && 7;
     const forecasts = Array.from({ length: 9000 }, (_, n) => forecast(n + 100, 5000));
@@ -207,7 +207,7 @@ describe('buildProposal', () => {
       }))
       .sort((a, b) => (a.key16 < b.key16 ? -1 : 1));
     // Only the last key is due for a refresh.
-    const state: DecidedState = { ...originOf(4), vector, refreshFrom: vector[3]!.key16 };
+    const state: DecidedState = { ...genesisStateOf(4), vector, refreshFrom: vector[3]!.key16 };
     const means = new Map([
       ...[[vector[0]!.key16, 5100] as const, [vector[1]!.key16, 7000] as const],
       ...[[vector[2]!.key16, 4900] as const, [vector[3]!.key16, 5000] as const],

@@ -12,7 +12,7 @@ import { decodeState, encodeState } from '../../../protocol/decision/state-codec
 import { transition } from '../../../protocol/decision/transition.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { charterOf } from './charter.ts';
-import { originOf, randomProposal, trust } from './cluster.ts';
+import { genesisStateOf, randomProposal, trust } from './cluster.ts';
 import { historyOf, shuffled, statesOf } from './history-of.ts';
 
 const seed = fc.integer({ min: 0, max: 0xffff_ffff });
@@ -34,38 +34,38 @@ test('states are identical for any order of proposals and after decoding at ever
 
 test('random histories cover rotation, weights, scoring and abstention', () => {
   const states = statesOf(4711, 5, 14);
-  expect(new Set(states.map(({ refreshFrom: turn }) => turn)).size).toBeGreaterThan(3);
+  expect(new Set(states.map(({ refreshFrom }) => refreshFrom)).size).toBeGreaterThan(3);
   expect(new Set(states.flatMap(({ members }) => members.map(({ weight }) => weight))).size).toBeGreaterThan(
     20,
   );
   const samples = states.map(({ samples: [asked] }) => asked);
   expect(samples.some(({ keys }) => keys.length > 0)).toBe(true);
   expect(samples.some(({ keys }) => keys.length === 0)).toBe(true);
-  const said = states.flatMap((state) => state.samples[1].keys.flatMap((one) => one.forecasts));
-  expect(said).toContain(ABSTAINED);
+  const forecasts = states.flatMap((state) => state.samples[1].keys.flatMap((one) => one.forecasts));
+  expect(forecasts).toContain(ABSTAINED);
 });
 
 test('the transition reproduces the recorded hash', () => {
   const hash = createHash('sha256');
   for (const pops of [1, 4, 5, 60]) {
-    for (const { vector, refreshFrom: turn, samples, clock, members } of statesOf(815, pops, 10)) {
+    for (const { vector, refreshFrom, samples, clock, members } of statesOf(815, pops, 10)) {
       const demand = vector.map((one) => [
         ...[one.key16, one.site, one.sizeClass],
         one.regions.map(({ region, expected }) => [region, expected]),
       ]);
       const kept = samples.map((one) => [
         ...[one.window, one.windowMs, one.pops],
-        one.keys.map(({ key16, site, sizeClass, agreed, forecasts: said }) => [
+        one.keys.map(({ key16, site, sizeClass, agreed, forecasts }) => [
           key16,
           site,
           sizeClass,
           agreed,
-          said,
+          forecasts,
         ]),
       ]);
       const weights = members.map(({ missed, weight, age }) => [missed, weight, age]);
       const times = [clock.at, clock.window, clock.windowMs];
-      hash.update(JSON.stringify([demand, turn, kept, weights, times]));
+      hash.update(JSON.stringify([demand, refreshFrom, kept, weights, times]));
     }
   }
   // A different hash means different rules. After version 1.0, that requires a new rules version.
@@ -110,11 +110,11 @@ test('extreme proposals yield a state of bounded integers and a reproducible pla
     fc.property(seed, fc.array(value, { minLength: 8, maxLength: 8 }), (from, extremes) => {
       const random = seededRandom(from);
       const pick = () => extremes[random.uint32() % extremes.length]!;
-      let state = originOf(4);
+      let state = genesisStateOf(4);
       for (let height = 1; height <= 4; height += 1) {
         const included = state.members.map((_, slot) => {
           const honest = randomProposal(random, height);
-          const wild = {
+          const byzantine = {
             ...honest,
             at: random.uint32() % 2 === 0 ? Number.MAX_SAFE_INTEGER : 0,
             window: Number.MAX_SAFE_INTEGER - pick(),
@@ -123,11 +123,14 @@ test('extreme proposals yield a state of bounded integers and a reproducible pla
               ...resource,
               sizeClass: pick() % 320,
               regions: resource.regions.map(({ region }) => ({
-                ...{ region, next: pick(), mean: pick(), observed: pick() },
+                region,
+                next: pick(),
+                mean: pick(),
+                observed: pick(),
               })),
             })),
           };
-          return { slot, proposal: decodeProposal(encodeProposal(wild)) };
+          return { slot, proposal: decodeProposal(encodeProposal(byzantine)) };
         });
         state = transition(state, 'ab'.repeat(32), included, trust);
         const encoded = encodeState(state);

@@ -103,15 +103,15 @@ test('fitSummary moves the least requested resources to the tail to fit the size
     const bytes = SUMMARY_TOPIC.message.encode(fitSummary(full, pops));
     expect(bytes.length).toBeLessThanOrEqual(summaryBytesMax(pops));
     expect(bytes.length).toBeGreaterThan(summaryBytesMax(pops) * 0.8);
-    const heard = SUMMARY_TOPIC.message.decode(bytes);
-    expect(heard.resources.map((row) => row.key16)).toEqual(
-      resources.slice(0, heard.resources.length).map((row) => row.key16),
+    const decoded = SUMMARY_TOPIC.message.decode(bytes);
+    expect(decoded.resources.map((row) => row.key16)).toEqual(
+      resources.slice(0, decoded.resources.length).map((row) => row.key16),
     );
-    const kept = heard.resources.reduce((sum, row) => sum + row.regions[0]!.count, 0);
-    expect(heard.tail.requests).toBe(requests + 5 - kept);
-    expect(heard.companions.every(([a, b]) => a < heard.resources.length && b < heard.resources.length)).toBe(
-      true,
-    );
+    const kept = decoded.resources.reduce((sum, row) => sum + row.regions[0]!.count, 0);
+    expect(decoded.tail.requests).toBe(requests + 5 - kept);
+    expect(
+      decoded.companions.every(([a, b]) => a < decoded.resources.length && b < decoded.resources.length),
+    ).toBe(true);
   }
 });
 

@@ -74,11 +74,11 @@ describe('forecastDemand', () => {
   it('returns ordered integers from 0 to 2³¹−1 for any history', () => {
     fc.assert(
       fc.property(history, request, (h, r) => {
-        const answer = forecastDemand(h, r);
-        for (const number of [answer.next, answer.mean, answer.upper]) {
+        const forecast = forecastDemand(h, r);
+        for (const number of [forecast.next, forecast.mean, forecast.upper]) {
           expect(Number.isInteger(number) && number >= 0 && number < 2 ** 31).toBe(true);
         }
-        expect(answer.upper).toBeGreaterThanOrEqual(answer.mean);
+        expect(forecast.upper).toBeGreaterThanOrEqual(forecast.mean);
       }),
       { numRuns: 150 },
     );

@@ -15,13 +15,13 @@ const KEYS = Array.from(
   (_, i) => (i * 0x111).toString(16).padStart(3, '0').padEnd(32, 'a') as Key16,
 );
 const contentOf = (n: number) => n.toString(16).padStart(64, '0') as BlobHash;
-const SPEAKER = popOf(1);
+const ANNOUNCER = popOf(1);
 
 /** A PoP that announces its holdings and can restart. */
-class Speaker {
+class Announcer {
   readonly held = new Map<Key16, BlobHash>();
   log: HoldingsLog;
-  #life = 1;
+  #incarnation = 1;
 
   constructor() {
     this.log = this.#newLog();
@@ -29,7 +29,7 @@ class Speaker {
 
   #newLog(): HoldingsLog {
     const log = new HoldingsLog(
-      this.#life,
+      this.#incarnation,
       (id) => {
         const content = this.held.get(id as Key16);
         return { id, ...(content && { held: { content, size: 1, fence: new Map() } }) };
@@ -52,7 +52,7 @@ class Speaker {
   }
 
   restart(): void {
-    this.#life += 1;
+    this.#incarnation += 1;
     this.log = this.#newLog();
   }
 }
@@ -84,43 +84,43 @@ describe('PeerHoldings', () => {
   it('converges after one complete sync despite lost, repeated or reordered gossip', () => {
     fc.assert(
       fc.property(fc.array(act, { maxLength: 60 }), (acts) => {
-        const speaker = new Speaker();
+        const announcer = new Announcer();
         const listener = new PeerHoldings();
         const onTheWay: CatalogueDelta[] = [];
         /** A call whose reply is still in flight, so that newer gossip may arrive first. */
         let slow: { readonly call: NonNullable<NextCall>; readonly reply: CatalogueReply } | undefined;
         const answerOf = (call: NonNullable<NextCall>) =>
-          CATALOGUE_PROTOCOL.reply.decode(CATALOGUE_PROTOCOL.reply.encode(speaker.log.answer(call)));
-        const converse = (first: NextCall, calls: number) => {
+          CATALOGUE_PROTOCOL.reply.decode(CATALOGUE_PROTOCOL.reply.encode(announcer.log.answer(call)));
+        const sync = (first: NextCall, calls: number) => {
           let call = first;
           for (let i = 0; call && i < calls; i += 1) {
-            call = listener.answered(SPEAKER, call, answerOf(call));
+            call = listener.answered(ANNOUNCER, call, answerOf(call));
           }
           return call;
         };
         for (const one of acts) {
           if (one.kind === 'set') {
-            speaker.set(KEYS[one.key]!, one.content === null ? undefined : contentOf(one.content));
+            announcer.set(KEYS[one.key]!, one.content === null ? undefined : contentOf(one.content));
           } else if (one.kind === 'publish') {
-            const delta = speaker.log.publish(one.rows);
+            const delta = announcer.log.publish(one.rows);
             if (delta) onTheWay.push(CATALOGUE_TOPIC.message.decode(CATALOGUE_TOPIC.message.encode(delta)));
           } else if (one.kind === 'deliver' && onTheWay.length > 0) {
             const at = one.which % onTheWay.length;
-            listener.heard(SPEAKER, onTheWay[at]!);
+            listener.heard(ANNOUNCER, onTheWay[at]!);
             if (!one.keep) onTheWay.splice(at, 1);
-          } else if (one.kind === 'ask' && !slow) converse(listener.first(SPEAKER), one.calls);
+          } else if (one.kind === 'ask' && !slow) sync(listener.first(ANNOUNCER), one.calls);
           else if (one.kind === 'request' && !slow) {
-            const call = listener.first(SPEAKER);
+            const call = listener.first(ANNOUNCER);
             if (call) slow = { call, reply: answerOf(call) };
           } else if (one.kind === 'answer' && slow) {
-            const next = listener.answered(SPEAKER, slow.call, slow.reply);
+            const next = listener.answered(ANNOUNCER, slow.call, slow.reply);
             slow = next && { call: next, reply: answerOf(next) };
           }
-          if (one.kind === 'restart') speaker.restart();
+          if (one.kind === 'restart') announcer.restart();
         }
-        expect(converse(listener.first(SPEAKER), 20)).toBeUndefined();
+        expect(sync(listener.first(ANNOUNCER), 20)).toBeUndefined();
         for (const key of KEYS) {
-          const content = speaker.held.get(key);
+          const content = announcer.held.get(key);
           expect(listener.holders(key).map((holder) => holder.content)).toEqual(content ? [content] : []);
         }
       }),
@@ -129,23 +129,23 @@ describe('PeerHoldings', () => {
   });
 
   it.each(['log', 'page'] as const)('keeps newer gossip when an outdated %s arrives', (kind) => {
-    const speaker = new Speaker();
+    const announcer = new Announcer();
     const listener = new PeerHoldings();
     const [key] = KEYS as [Key16];
-    const answer = (call: NonNullable<NextCall>) => speaker.log.answer(call);
-    const gossip = () => listener.heard(SPEAKER, speaker.log.publish(9)!);
-    const begin = listener.first(SPEAKER)!;
-    listener.answered(SPEAKER, begin, answer(begin));
-    speaker.set(key, contentOf(1));
+    const answer = (call: NonNullable<NextCall>) => announcer.log.answer(call);
+    const gossip = () => listener.heard(ANNOUNCER, announcer.log.publish(9)!);
+    const begin = listener.first(ANNOUNCER)!;
+    listener.answered(ANNOUNCER, begin, answer(begin));
+    announcer.set(key, contentOf(1));
     gossip();
-    speaker.set(key, undefined);
-    const call: NonNullable<NextCall> = kind === 'page' ? { kind, shard: 1 } : listener.first(SPEAKER)!;
-    const overtaken = answer(call);
+    announcer.set(key, undefined);
+    const call: NonNullable<NextCall> = kind === 'page' ? { kind, shard: 1 } : listener.first(ANNOUNCER)!;
+    const outdated = answer(call);
     gossip();
-    speaker.set(key, contentOf(2));
+    announcer.set(key, contentOf(2));
     gossip();
-    let next: NextCall = listener.answered(SPEAKER, call, overtaken);
-    while (next) next = listener.answered(SPEAKER, next, answer(next));
+    let next: NextCall = listener.answered(ANNOUNCER, call, outdated);
+    while (next) next = listener.answered(ANNOUNCER, next, answer(next));
     expect(listener.holders(key).map(({ content }) => content)).toEqual([contentOf(2)]);
   });
 });

@@ -41,11 +41,11 @@ describe('Versions', () => {
       fc.property(
         fc.array(version, { minLength: 1, maxLength: 12 }),
         fc.infiniteStream(fc.nat()),
-        (list, dice) => {
+        (list, draws) => {
           const one = new Versions(() => false);
           for (const each of list) one.merge(id, each);
           const other = new Versions(() => false);
-          const shuffled = [...list, ...list].sort(() => (dice.next().value % 2 ? 1 : -1));
+          const shuffled = [...list, ...list].sort(() => (draws.next().value % 2 ? 1 : -1));
           for (const each of shuffled) other.merge(id, each);
           expect(other.get(id)).toEqual(one.get(id));
         },
@@ -56,16 +56,16 @@ describe('Versions', () => {
 
 describe('HybridClock', () => {
   it('advances past every observed stamp and stays within the maximum drift', () => {
-    const step = fc.record({ wall: fc.nat(200_000), heard: fc.option(fc.nat(400_000)) });
+    const step = fc.record({ wall: fc.nat(200_000), received: fc.option(fc.nat(400_000)) });
     fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
         const clock = new HybridClock(POPS[0]!);
         let last: Stamp | undefined;
         let highest = 0;
-        for (const { wall, heard } of steps) {
+        for (const { wall, received } of steps) {
           highest = Math.max(highest, wall);
-          if (heard !== null) {
-            const theirs = { time: heard, counter: 7, pop: POPS[1]! };
+          if (received !== null) {
+            const theirs = { time: received, counter: 7, pop: POPS[1]! };
             try {
               clock.observe(theirs, wall);
               const mine = clock.next(wall);
@@ -73,7 +73,7 @@ describe('HybridClock', () => {
               last = last && compareStamps(last, mine) >= 0 ? last : mine;
             } catch (error) {
               expect((error as PresageError).code).toBe('CLOCK_SKEW');
-              expect(heard).toBeGreaterThan(wall + MAX_DRIFT_MS);
+              expect(received).toBeGreaterThan(wall + MAX_DRIFT_MS);
             }
           }
           const next = clock.next(wall);
@@ -106,19 +106,19 @@ function issued(orders: readonly { issuer: number; scope: ReturnType<typeof url>
   );
 }
 
-const shuffled = <T>(list: readonly T[], dice: readonly number[]): T[] =>
+const shuffled = <T>(list: readonly T[], draws: readonly number[]): T[] =>
   list
-    .map((item, i) => [dice[i % dice.length] ?? 0, item] as const)
+    .map((item, i) => [draws[i % draws.length] ?? 0, item] as const)
     .sort((a, b) => a[0] - b[0])
     .map(([, item]) => item);
-const dice = fc.array(fc.nat(), { minLength: 1, maxLength: 40 });
+const draws = fc.array(fc.nat(), { minLength: 1, maxLength: 40 });
 
 describe('PurgeSet', () => {
   const runs = { numRuns: 30 };
 
   it('does not depend on the order or repetition of purges', () => {
     fc.assert(
-      fc.property(fc.array(order, { maxLength: 20 }), dice, dice, (orders, first, second) => {
+      fc.property(fc.array(order, { maxLength: 20 }), draws, draws, (orders, first, second) => {
         const purges = issued(orders);
         const [a, b] = [purgesOf(8), purgesOf(9)];
         for (const purge of shuffled(purges, first)) a.ledger.apply(purge);
@@ -136,7 +136,7 @@ describe('PurgeSet', () => {
 
   it('returns the same validity as the uncompacted list of purges', () => {
     fc.assert(
-      fc.property(fc.array(order, { maxLength: 20 }), dice, (orders, first) => {
+      fc.property(fc.array(order, { maxLength: 20 }), draws, (orders, first) => {
         const purges = issued(orders);
         const here = purgesOf(8);
         for (const purge of shuffled(purges, first)) here.ledger.apply(purge);

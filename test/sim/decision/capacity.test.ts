@@ -11,8 +11,8 @@ import { transition } from '../../../protocol/decision/transition.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import {
+  genesisStateOf,
   key16,
-  originOf,
   proposal,
   REGIONS,
   requests,
@@ -39,7 +39,7 @@ class Cluster {
   constructor(pops: number, resources: number, distinct = pops) {
     const random = seededRandom(17);
     const upTo = (max: number) => random.uint32() % (max + 1);
-    this.state = originOf(pops);
+    this.state = genesisStateOf(pops);
     const truth = Array.from({ length: resources }, (_, n) => ({
       site: SITES[n % 2]!,
       sizeClass: 64 + upTo(96),

@@ -13,8 +13,8 @@ import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { charterOf } from '../../property/decision/charter.ts';
 import {
+  genesisStateOf,
   key16,
-  originOf,
   proposal,
   REGIONS,
   requests,
@@ -48,7 +48,7 @@ function run(wild: boolean): { state: DecidedState; ranges: Map<string, Range> }
   const about = (value: number) => Math.floor((value * (95 + (random.uint32() % 11))) / 100);
   const liar = seededRandom(99);
   const ranges = new Map<string, Range>();
-  let state = originOf(POPS);
+  let state = genesisStateOf(POPS);
   for (let height = 0; height < HEIGHTS; height += 1) {
     const window = START + height * WINDOW;
     const committees = committeesOf(state);

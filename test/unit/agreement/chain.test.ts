@@ -42,7 +42,7 @@ function decided(founders: readonly PopId[], heights: number): DecidedChain {
 }
 
 /** Returns the catch-up response of `chain` from `height` on, after encoding and decoding it. */
-function told(chain: DecidedChain, height: number): DecisionMessage {
+function responseOf(chain: DecidedChain, height: number): DecisionMessage {
   const bytes = encodeAgreement({ kind: 'decision', ...chain.answer(height)!, held: [height, 0] });
   expect(bytes.length).toBeLessThan(4 << 20);
   return decodeAgreement(bytes) as DecisionMessage;
@@ -50,11 +50,11 @@ function told(chain: DecidedChain, height: number): DecisionMessage {
 
 /** Requests decisions until `newcomer` has the tip. Returns the number of responses. */
 function catchUp(newcomer: DecidedChain, source: DecidedChain): number {
-  for (let answers = 1; answers < 100; answers += 1) {
-    const verified = newcomer.verify(told(source, newcomer.nextMissing));
+  for (let responses = 1; responses < 100; responses += 1) {
+    const verified = newcomer.verify(responseOf(source, newcomer.nextMissing));
     if (!verified) continue;
     newcomer.append(verified.built, verified.cert, verified.roster, verified.changes);
-    return answers;
+    return responses;
   }
   throw new Error('not caught up');
 }
@@ -81,21 +81,21 @@ describe('DecidedChain', () => {
     const founders = popsOf(5);
     const source = decided(founders, 1_100);
     const newcomer = chainOf(founders);
-    expect(newcomer.verify(told(source, newcomer.nextMissing))).toBeUndefined();
-    const { nextMissing: lacking } = newcomer;
-    expect(lacking).toBeGreaterThan(1_000);
+    expect(newcomer.verify(responseOf(source, newcomer.nextMissing))).toBeUndefined();
+    const { nextMissing: missing } = newcomer;
+    expect(missing).toBeGreaterThan(1_000);
 
-    const next = told(source, lacking);
+    const next = responseOf(source, missing);
     const [[header, cert]] = next.headers as [DecisionMessage['headers'][number]];
     const forged = cert.map(([slot, signature]) => [slot, signature.map((byte) => byte ^ 1)] as const);
     expect(() => newcomer.verify({ ...next, headers: [[header, forged]] })).toThrow(
       'too few valid signatures',
     );
-    expect(newcomer.nextMissing).toBe(lacking);
+    expect(newcomer.nextMissing).toBe(missing);
     // Next come a repeat of the first response and a response from a peer that is behind.
-    expect(newcomer.verify(told(source, 1))).toBeUndefined();
-    expect(newcomer.nextMissing).toBe(lacking);
-    const behind = newcomer.verify(told(decided(founders, 10), 1));
+    expect(newcomer.verify(responseOf(source, 1))).toBeUndefined();
+    expect(newcomer.nextMissing).toBe(missing);
+    const behind = newcomer.verify(responseOf(decided(founders, 10), 1));
     expect(behind?.built.header.height).toBe(10);
 
     catchUp(newcomer, source);

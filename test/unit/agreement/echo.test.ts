@@ -4,7 +4,7 @@ import { digestOf } from '../../../protocol/agreement/header.ts';
 import { decodeAgreement, encodeAgreement, type SlotDigest } from '../../../protocol/agreement/messages.ts';
 
 const SIZE = 150;
-const id = (slot: number, edition = 0) => digestOf(Uint8Array.of(slot & 255, edition));
+const id = (slot: number, version = 0) => digestOf(Uint8Array.of(slot & 255, version));
 const pairs = (slots: readonly number[]): SlotDigest[] => slots.map((slot) => [slot, id(slot)]);
 const every = Array.from({ length: SIZE }, (_, slot) => slot);
 

@@ -28,14 +28,12 @@ const emptyDisk = (): Tables => ({ own: new Map(), body: new Map(), header: new 
 function machine(self: number, size: number, records: AgreementRecords): Agreement {
   const founders = Array.from({ length: size }, (_, index) => popOf(index));
   return new Agreement({
-    ...{
-      self: popOf(self),
-      genesis: GENESIS,
-      founders,
-      genesisState: Uint8Array.of(0),
-      application,
-      records,
-    },
+    self: popOf(self),
+    genesis: GENESIS,
+    founders,
+    genesisState: Uint8Array.of(0),
+    application,
+    records,
     ...{ random: seededRandom(self + 1), epochMs: EPOCH_MS },
     sign: (message) => signatureOf(popOf(self), message),
     verify: (pop, message, signature) => Buffer.compare(signatureOf(pop, message), signature) === 0,
@@ -72,8 +70,8 @@ describe('Agreement with one member', () => {
     const effects = alone.step({ type: 'propose' }, 0);
     expect(effects.map(({ type }) => type)).toContain('persist');
     expect(effects.map(({ type }) => type)).not.toContain('decided');
-    const told = settle(alone, effects, disk, 0).filter(({ type }) => type === 'decided');
-    expect(told).toHaveLength(1);
+    const decisions = settle(alone, effects, disk, 0).filter(({ type }) => type === 'decided');
+    expect(decisions).toHaveLength(1);
     settle(alone, alone.step({ type: 'propose' }, EPOCH_MS / 2 - 1), disk, EPOCH_MS / 2 - 1);
     expect(alone.height, 'a second proposal in the same epoch').toBe(1);
     settle(alone, alone.step({ type: 'propose' }, EPOCH_MS / 2), disk, EPOCH_MS / 2);
@@ -152,14 +150,12 @@ describe('Agreement with several members', () => {
     expect(send(member, popOf(1), echo, 1)).toBe('accept');
     expect(send(member, popOf(1), Uint8Array.of(0x91, 99), 1)).toBe('reject');
     const forged = encodeAgreement({
-      ...{
-        kind: 'propose',
-        height: 1,
-        id: 'ab'.repeat(32),
-        length: 1,
-        signature: new Uint8Array(64),
-        body: undefined,
-      },
+      kind: 'propose',
+      height: 1,
+      id: 'ab'.repeat(32),
+      length: 1,
+      signature: new Uint8Array(64),
+      body: undefined,
     });
     expect(send(member, popOf(1), forged, 1)).toBe('reject');
   });
@@ -182,7 +178,11 @@ describe('Agreement with several members', () => {
     member.step({ type: 'start' }, 0);
     const decision = (seq: number) =>
       encodeAgreement({
-        ...{ kind: 'decision', headers: [], snapshot: new Uint8Array(0), tip: undefined, held: [1, seq] },
+        kind: 'decision',
+        headers: [],
+        snapshot: new Uint8Array(0),
+        tip: undefined,
+        held: [1, seq],
       });
     member.step({ type: 'direct', from: popOf(1), bytes: decision(50) }, 1);
     expect(member.voting, 'a single peer may be Byzantine').toBe(true);
@@ -197,20 +197,18 @@ describe('Agreement with several members', () => {
     const other = { ...application, propose: () => ({ body: Uint8Array.of(1, 99), carried: [] }) };
     const proposals = [application, other].map((app) => {
       const twin = new Agreement({
-        ...{
-          self: popOf(1),
-          genesis: GENESIS,
-          founders: [0, 1, 2, 3].map(popOf),
-          genesisState: Uint8Array.of(0),
-        },
+        self: popOf(1),
+        genesis: GENESIS,
+        founders: [0, 1, 2, 3].map(popOf),
+        genesisState: Uint8Array.of(0),
         ...{ application: app, records: disk, random: seededRandom(1), epochMs: EPOCH_MS },
         sign: (message) => signatureOf(popOf(1), message),
         verify: () => true,
       });
       twin.step({ type: 'start' }, 0);
       settle(twin, twin.step({ type: 'propose' }, 0), emptyDisk(), 0);
-      const said = settle(twin, twin.step({ type: 'tick' }, 200), emptyDisk(), 200);
-      return said.flatMap((effect) =>
+      const emitted = settle(twin, twin.step({ type: 'tick' }, 200), emptyDisk(), 200);
+      return emitted.flatMap((effect) =>
         effect.type === 'publish' && decodeAgreement(effect.bytes).kind === 'propose' ? [effect.bytes] : [],
       )[0]!;
     });

@@ -73,14 +73,12 @@ describe('A leaving PoP', () => {
   const founders = [0, 1, 2, 3].map(popOf);
   const machine = (self: number) =>
     new Agreement({
-      ...{
-        self: popOf(self),
-        genesis: GENESIS,
-        founders,
-        genesisState: Uint8Array.of(0),
-        application,
-        records,
-      },
+      self: popOf(self),
+      genesis: GENESIS,
+      founders,
+      genesisState: Uint8Array.of(0),
+      application,
+      records,
       ...{ random: seededRandom(self + 1), epochMs: 1_000 },
       sign: (message) => signatureOf(popOf(self), message),
       verify: (pop, message, signature) => Buffer.compare(signatureOf(pop, message), signature) === 0,

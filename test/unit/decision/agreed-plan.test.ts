@@ -8,7 +8,7 @@ import { charterOf } from '../../property/decision/charter.ts';
 import {
   founder,
   genesis,
-  originOf,
+  genesisStateOf,
   proposal,
   REGIONS,
   requests,
@@ -24,14 +24,14 @@ const resources = Array.from({ length: 20 }, (_, n) =>
 
 function decided(
   heights: number,
-  say: (slot: number) => Proposal | undefined,
-  from = originOf(4),
+  propose: (slot: number) => Proposal | undefined,
+  from = genesisStateOf(4),
 ): DecidedState {
   let state = from;
   for (let i = 0; i < heights; i += 1) {
     const included = state.members.flatMap((_, slot) => {
-      const said = say(slot);
-      return said === undefined ? [] : [{ slot, proposal: said }];
+      const proposed = propose(slot);
+      return proposed === undefined ? [] : [{ slot, proposal: proposed }];
     });
     state = transition(state, 'ab'.repeat(32), included, trust);
   }

@@ -15,7 +15,7 @@ import {
   founder,
   foundersOf,
   genesis,
-  originOf,
+  genesisStateOf,
   proposal,
   REGIONS,
   requests,
@@ -35,13 +35,13 @@ interface Pop {
   timer: number;
 }
 
-const viewOf = (now: () => number, wild: boolean): LocalForecast => ({
+const viewOf = (now: () => number, byzantine: boolean): LocalForecast => ({
   at: START + now(),
   window: START + EPOCH_MS * Math.floor(now() / EPOCH_MS),
   windowMs: EPOCH_MS,
   cap: proposal().cap,
   forecasts: Array.from({ length: 40 }, (_, n) =>
-    resource(n, [requests(REGIONS[0]!, { mean: wild ? 2 ** 31 - 1 : 5000, observed: 0 })]),
+    resource(n, [requests(REGIONS[0]!, { mean: byzantine ? 2 ** 31 - 1 : 5000, observed: 0 })]),
   ),
   observed: () => 500,
 });
@@ -50,27 +50,34 @@ const viewOf = (now: () => number, wild: boolean): LocalForecast => ({
 class Room {
   readonly pops = new Map<PopId, Pop>();
   readonly #founders: readonly PopId[];
-  readonly #origin: Uint8Array;
+  readonly #genesisState: Uint8Array;
   #queue: { to: PopId; input: AgreementInput }[] = [];
   #now = 0;
 
   constructor(founders: readonly Founder[]) {
     this.#founders = founders.map(({ pop }) => pop);
-    this.#origin = encodeState(originOf(founders.length));
+    this.#genesisState = encodeState(genesisStateOf(founders.length));
     for (const one of founders) this.add(one);
     for (const pop of founders) this.#queue.push({ to: pop.pop, input: { type: 'start' } });
   }
 
-  add({ pop: self, key }: Founder, wild = false): Pop {
-    const application = new ForecastApplication({ self, trust, view: () => viewOf(() => this.#now, wild) });
+  add({ pop: self, key }: Founder, byzantine = false): Pop {
+    const application = new ForecastApplication({
+      self,
+      trust,
+      view: () => viewOf(() => this.#now, byzantine),
+    });
     const none = new Map<string, Uint8Array>();
     const records: Record<AgreementTable, ReadonlyMap<string, Uint8Array>> = {
-      ...{ own: none, body: none, header: none, snapshot: none },
+      own: none,
+      body: none,
+      header: none,
+      snapshot: none,
     };
     const machine = new Agreement({
       ...{ self, genesis, application, records, epochMs: EPOCH_MS },
       founders: this.#founders,
-      genesisState: this.#origin,
+      genesisState: this.#genesisState,
       sign: (message) => signed(key, message),
       verify: trust.verify,
       random: seededRandom(1),
@@ -85,8 +92,8 @@ class Room {
   }
 
   /** Runs until all given PoPs have decided `height`. */
-  until(height: number, who: Iterable<Pop> = this.pops.values()): void {
-    const waiting = [...who];
+  until(height: number, pops: Iterable<Pop> = this.pops.values()): void {
+    const waiting = [...pops];
     for (let i = 0; i < 200_000 && waiting.some(({ decided }) => !decided.has(height)); i += 1) {
       const next = this.#queue.shift();
       if (next !== undefined) this.#step(next.to, next.input);
@@ -161,8 +168,8 @@ describe('ForecastApplication', () => {
   const [one] = foundersOf(4);
   const application = new ForecastApplication({ self: one!.pop, trust, view: () => viewOf(() => 0, false) });
   const epoch = {
-    ...{ height: 1, chain: '00'.repeat(32), roster: rosterOf(originOf(4)) },
-    state: encodeState(originOf(4)),
+    ...{ height: 1, chain: '00'.repeat(32), roster: rosterOf(genesisStateOf(4)) },
+    state: encodeState(genesisStateOf(4)),
   };
 
   it('accepts only well-formed or empty bodies', () => {
@@ -183,7 +190,7 @@ describe('ForecastApplication', () => {
   });
 
   it('proposes an empty body under unknown rules', () => {
-    const newer = encodeState({ ...originOf(4), rules: { version: 2, streak: 0 } });
+    const newer = encodeState({ ...genesisStateOf(4), rules: { version: 2, streak: 0 } });
     expect(knowsRules(application.stateOf(newer))).toBe(false);
     expect(knowsRules(application.stateOf(epoch.state))).toBe(true);
     expect(application.propose({ ...epoch, state: newer }, []).body.length).toBe(0);
@@ -191,13 +198,13 @@ describe('ForecastApplication', () => {
 });
 
 it('one PoP with wildly wrong forecasts does not change the plan', () => {
-  const decidedWith = (wild: boolean) => {
+  const decidedWith = (byzantine: boolean) => {
     const founders = foundersOf(4);
     const applications = founders.map(
       ({ pop }, i) =>
-        new ForecastApplication({ self: pop, trust, view: () => viewOf(() => 0, wild && i === 2) }),
+        new ForecastApplication({ self: pop, trust, view: () => viewOf(() => 0, byzantine && i === 2) }),
     );
-    let encoded: Uint8Array = encodeState(originOf(4));
+    let encoded: Uint8Array = encodeState(genesisStateOf(4));
     for (let height = 1; height <= 5; height += 1) {
       const epoch = {
         height,

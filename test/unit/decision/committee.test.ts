@@ -7,7 +7,7 @@ import { committeesOf, nextCommitteesOf } from '../../../protocol/decision/state
 import { transition } from '../../../protocol/decision/transition.ts';
 import type { Key16, PopId } from '../../../protocol/ids.ts';
 import { hash32, rendezvousWeight } from '../../../protocol/math/rendezvous.ts';
-import { key16, originOf, trust } from '../../property/decision/cluster.ts';
+import { genesisStateOf, key16, trust } from '../../property/decision/cluster.ts';
 
 const roster = (size: number) =>
   Array.from({ length: size }, (_, i) => `pop-${String(i).padStart(3, '0')}` as PopId);
@@ -51,10 +51,10 @@ describe('Committees', () => {
     for (const key of keys.slice(0, 100)) {
       const weights = hashes.map((hash) => rendezvousWeight(hash32(key), hash));
       const ranked = [...pops.keys()].sort((a, b) => weights[b]! - weights[a]! || a - b);
-      const speakers = committees.committee(key)!;
-      expect(speakers).toEqual(ranked.slice(0, COMMITTEE_SIZE));
+      const members = committees.committee(key)!;
+      expect(members).toEqual(ranked.slice(0, COMMITTEE_SIZE));
       for (const [slot, pop] of pops.entries()) {
-        expect(committees.includes(key, pop)).toBe(speakers.includes(slot));
+        expect(committees.includes(key, pop)).toBe(members.includes(slot));
       }
       expect(committees.includes(key, 'stranger' as PopId)).toBe(false);
     }
@@ -81,7 +81,7 @@ describe('Committees', () => {
   });
 
   it('become known a whole era in advance', () => {
-    let state = originOf(60);
+    let state = genesisStateOf(60);
     const key: Key16 = keys[0]!;
     const drawn: string[] = [];
     const announced: string[] = [];
@@ -104,10 +104,10 @@ describe('Committees', () => {
 describe('Probability of a compromised committee', () => {
   /** Probability that more than `maxFaulty` of k members are Byzantine, if each is with probability p. */
   const broken = (k: number, p: number): number => {
-    const { maxFaulty: liars } = quorumOf(k);
+    const { maxFaulty: faulty } = quorumOf(k);
     let holds = 0;
     let term = (1 - p) ** k;
-    for (let i = 0; i <= liars; i += 1) {
+    for (let i = 0; i <= faulty; i += 1) {
       holds += term;
       term = (term * (k - i) * p) / ((i + 1) * (1 - p));
     }
@@ -131,14 +131,14 @@ describe('Probability of a compromised committee', () => {
 
   it('matches the rate among drawn committees', () => {
     const size = 100;
-    const liars = new Set(Array.from({ length: 10 }, (_, i) => i * 10));
+    const faulty = new Set(Array.from({ length: 10 }, (_, i) => i * 10));
     let bad = 0;
     let drawn = 0;
     for (let seed = 0; seed < 8; seed += 1) {
       const committees = new Committees(roster(size), seedOf(`draw ${seed}`), 7);
       for (const key of keys) {
         drawn += 1;
-        if (committees.committee(key)!.filter((slot) => liars.has(slot)).length > committees.maxFaulty)
+        if (committees.committee(key)!.filter((slot) => faulty.has(slot)).length > committees.maxFaulty)
           bad += 1;
       }
     }

@@ -19,9 +19,9 @@ import {
   founder,
   foundersOf,
   genesis,
+  genesisStateOf,
   keyOf,
   operator,
-  originOf,
   proposal,
   START,
   signed,
@@ -52,9 +52,9 @@ const join = (number: number, change = {}): RosterOperation => ({
 
 describe('Join operation', () => {
   it('admits a certified PoP, which must be included within three heights', () => {
-    let state = height(originOf(4), [join(9)]);
+    let state = height(genesisStateOf(4), [join(9)]);
     const newcomer = founder(9).pop;
-    expect(rosterOf(state)).toEqual([...originOf(4).members.map(({ pop }) => pop), newcomer].sort());
+    expect(rosterOf(state)).toEqual([...genesisStateOf(4).members.map(({ pop }) => pop), newcomer].sort());
     expect(state.members.find(({ pop }) => pop === newcomer)).toMatchObject({
       name: 'pop-9',
       missed: 117,
@@ -68,17 +68,17 @@ describe('Join operation', () => {
 
   it('admits one PoP or an eighth of the roster per height, in order of id', () => {
     const newcomers = [20, 21, 22].map((n) => founder(n).pop).sort();
-    const five = height(originOf(4), [join(20), join(21), join(22)]);
+    const five = height(genesisStateOf(4), [join(20), join(21), join(22)]);
     expect(five.members.length).toBe(5);
     expect(rosterOf(five)).toContain(newcomers[0]);
-    expect(height(originOf(16), [join(20), join(21), join(22)]).members.length).toBe(18);
+    expect(height(genesisStateOf(16), [join(20), join(21), join(22)]).members.length).toBe(18);
   });
 
   it('rejects forged, expired and malformed certificates', () => {
     const [one] = foundersOf(1);
     const forged = new Uint8Array(founder(9).signed);
     forged[forged.length - 1]! ^= 1;
-    const before = originOf(4);
+    const before = genesisStateOf(4);
     expect(rosterOf(height(before, [{ kind: 'join', certificate: forged }]))).toEqual(rosterOf(before));
     expect(rosterOf(height(before, [join(9, { expiry: START })]))).toEqual(rosterOf(before));
     expect(rosterOf(height(before, [{ kind: 'join', certificate: one!.signed.slice(9) }]))).toEqual(
@@ -89,7 +89,7 @@ describe('Join operation', () => {
   it('renews the certificate of a member, never with an older one', () => {
     const member = founder(2);
     const renewed = founder(2, { notBefore: START, region: 'west' as never, fillCeilingKiBps: 50 });
-    let state = height(originOf(4), [{ kind: 'join', certificate: renewed.signed }]);
+    let state = height(genesisStateOf(4), [{ kind: 'join', certificate: renewed.signed }]);
     const found = () => state.members.find(({ pop }) => pop === member.pop);
     expect(found()).toMatchObject({ certificate: hash('sha256', renewed.signed), region: 'west', missed: 0 });
     state = height(state, [{ kind: 'join', certificate: member.signed }]);
@@ -106,14 +106,14 @@ describe('Leave operation', () => {
   });
 
   it('removes a member only if it signed a leave request for this height', () => {
-    expect(rosterOf(height(originOf(5), [leave(1, 3)]))).not.toContain(first!.pop);
-    expect(rosterOf(height(originOf(5), [leave(2, 3)]))).toContain(first!.pop);
-    expect(rosterOf(height(originOf(5), [leave(1, 3, keyOf('pop 3'))]))).toContain(first!.pop);
+    expect(rosterOf(height(genesisStateOf(5), [leave(1, 3)]))).not.toContain(first!.pop);
+    expect(rosterOf(height(genesisStateOf(5), [leave(2, 3)]))).toContain(first!.pop);
+    expect(rosterOf(height(genesisStateOf(5), [leave(1, 3, keyOf('pop 3'))]))).toContain(first!.pop);
   });
 });
 
 describe('Ban operation', () => {
-  const shut = founder(3).pop;
+  const banned = founder(3).pop;
   const ban = (version: number, pops: readonly PopId[], key = operator): RosterOperation => ({
     kind: 'ban',
     revocations: issueRevocations(
@@ -123,16 +123,16 @@ describe('Ban operation', () => {
   });
 
   it('excludes a PoP until a newer revocation list omits it', () => {
-    let state = height(originOf(5), [ban(2, [shut])]);
-    expect(rosterOf(state)).not.toContain(shut);
+    let state = height(genesisStateOf(5), [ban(2, [banned])]);
+    expect(rosterOf(state)).not.toContain(banned);
     state = height(state, [join(3), ban(1, [])]);
-    expect(rosterOf(state)).not.toContain(shut);
+    expect(rosterOf(state)).not.toContain(banned);
     state = height(height(state, [ban(3, [])]), [join(3)]);
-    expect(rosterOf(state)).toContain(shut);
+    expect(rosterOf(state)).toContain(banned);
   });
 
   it('requires the operator’s signature', () => {
-    expect(rosterOf(height(originOf(5), [ban(2, [shut], keyOf('pop 1'))]))).toContain(shut);
+    expect(rosterOf(height(genesisStateOf(5), [ban(2, [banned], keyOf('pop 1'))]))).toContain(banned);
   });
 });
 
@@ -150,22 +150,24 @@ describe('Several roster operations at one height', () => {
   });
 
   it('do not admit a PoP that also leaves or is banned', () => {
-    const gone = height(originOf(5), [leave(1), join(1, { notBefore: START })]);
+    const gone = height(genesisStateOf(5), [leave(1), join(1, { notBefore: START })]);
     expect(rosterOf(gone)).not.toContain(founder(1).pop);
     expect(gone.members.length).toBe(4);
     expect(rosterOf(height(gone, [join(1, { notBefore: START })]))).toContain(founder(1).pop);
-    expect(rosterOf(height(originOf(4), [ban([founder(9).pop]), join(9)]))).not.toContain(founder(9).pop);
+    expect(rosterOf(height(genesisStateOf(4), [ban([founder(9).pop]), join(9)]))).not.toContain(
+      founder(9).pop,
+    );
   });
 
   it('keep the roster unchanged if it would become empty', () => {
-    expect(height(originOf(3), [leave(0), leave(1), leave(2)]).members.length).toBe(3);
-    expect(height(originOf(2), [ban([founder(0).pop, founder(1).pop])]).members.length).toBe(2);
+    expect(height(genesisStateOf(3), [leave(0), leave(1), leave(2)]).members.length).toBe(3);
+    expect(height(genesisStateOf(2), [ban([founder(0).pop, founder(1).pop])]).members.length).toBe(2);
   });
 
   it('yield the same roster in any order', () => {
     const operations = [leave(1), join(20), join(21), ban([founder(2).pop]), join(3, { notBefore: START })];
-    const one = height(originOf(9), operations);
-    expect(one).toEqual(height(originOf(9), operations.toReversed()));
+    const one = height(genesisStateOf(9), operations);
+    expect(one).toEqual(height(genesisStateOf(9), operations.toReversed()));
     expect(one.members.length).toBe(8);
   });
 });
@@ -174,7 +176,7 @@ describe('Eviction from the roster', () => {
   it('removes members after an hour of absence, but keeps at least four', () => {
     expect(evictionHeights(30_000)).toBe(120);
     expect(evictionHeights(7_000)).toBe(515);
-    let state = originOf(6);
+    let state = genesisStateOf(6);
     const away = state.members.slice(3).map(({ pop }) => pop);
     for (let h = 0; h < 119; h += 1) state = height(state, [], h < 5 ? away.slice(0, 1) : away);
     expect(state.members.length).toBe(6);
@@ -185,7 +187,7 @@ describe('Eviction from the roster', () => {
   });
 
   it('spares members that propose empty bodies', () => {
-    let state = originOf(5);
+    let state = genesisStateOf(5);
     for (let h = 0; h < 121; h += 1) {
       state = transition(
         state,
@@ -199,7 +201,7 @@ describe('Eviction from the roster', () => {
 });
 
 it('expires certificates by the agreed clock, unless the roster would become empty', () => {
-  const state = originOf(4);
+  const state = genesisStateOf(4);
   const later = START + 400 * DAY;
   const one = state.members.map((_, slot) => ({
     slot,
@@ -229,29 +231,29 @@ describe('Evidence of equivocation', () => {
   const weightOf = (state: DecidedState) => state.members.find(({ pop }) => pop === culprit.pop)?.weight;
 
   it('reduces the weight to 1 for 1,000 heights without ending the membership', () => {
-    const state = height(originOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32))]);
+    const state = height(genesisStateOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32))]);
     expect(weightOf(state)).toBe(1);
     expect(weightOf(height(height(state)))).toBe(1);
     expect(state.members.find(({ pop }) => pop === culprit.pop)?.penaltyUntil).toBe(1001);
   });
 
   it('expires 1,000 heights after the equivocation', () => {
-    const late = { ...originOf(4), height: 1_001 };
+    const late = { ...genesisStateOf(4), height: 1_001 };
     expect(weightOf(height(late, [evidence('aa'.repeat(32), 'bb'.repeat(32))]))).toBe(500);
-    const last = { ...originOf(4), height: 999 };
+    const last = { ...genesisStateOf(4), height: 999 };
     expect(weightOf(height(last, [evidence('aa'.repeat(32), 'bb'.repeat(32))]))).toBe(1);
     // Further evidence for the same height does not extend the penalty.
-    const state = height(originOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32))]);
+    const state = height(genesisStateOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32))]);
     const again = height(state, [evidence('aa'.repeat(32), 'cc'.repeat(32))]);
     expect(again.members.find(({ pop }) => pop === culprit.pop)?.penaltyUntil).toBe(1001);
   });
 
   it('requires the PoP’s signatures on two different proposals', () => {
-    expect(weightOf(height(originOf(4), [evidence('aa'.repeat(32), 'aa'.repeat(32))]))).toBe(500);
+    expect(weightOf(height(genesisStateOf(4), [evidence('aa'.repeat(32), 'aa'.repeat(32))]))).toBe(500);
     expect(
-      weightOf(height(originOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32), 1, keyOf('pop 9'))])),
+      weightOf(height(genesisStateOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32), 1, keyOf('pop 9'))])),
     ).toBe(500);
-    expect(weightOf(height(originOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32), 9)]))).toBe(500);
+    expect(weightOf(height(genesisStateOf(4), [evidence('aa'.repeat(32), 'bb'.repeat(32), 9)]))).toBe(500);
   });
 });
 
@@ -260,21 +262,24 @@ describe('Charter operation', () => {
     kind: 'charter',
     terms: issueTerms(terms, genesis, key),
   });
-  const edition = (version: number, hash = 'ef'): CharterTerms => ({
-    ...{ version, hash: hash.repeat(32), epochMs: 5_000, committee: 0 },
+  const termsOf = (version: number, hash = 'ef'): CharterTerms => ({
+    version,
+    hash: hash.repeat(32),
+    epochMs: 5_000,
+    committee: 0,
   });
 
   it('applies the newest terms that the operator signed', () => {
-    let state = height(originOf(4), [charter(edition(2))]);
-    expect(state.charter).toEqual(edition(2));
-    state = height(state, [charter(edition(1)), charter(edition(2, 'aa'))]);
-    expect(state.charter).toEqual(edition(2));
-    expect(height(state, [charter(edition(4)), charter(edition(3, 'aa'))]).charter).toEqual(edition(4));
-    expect(height(state, [charter(edition(3), keyOf('pop 1'))]).charter).toEqual(edition(2));
+    let state = height(genesisStateOf(4), [charter(termsOf(2))]);
+    expect(state.charter).toEqual(termsOf(2));
+    state = height(state, [charter(termsOf(1)), charter(termsOf(2, 'aa'))]);
+    expect(state.charter).toEqual(termsOf(2));
+    expect(height(state, [charter(termsOf(4)), charter(termsOf(3, 'aa'))]).charter).toEqual(termsOf(4));
+    expect(height(state, [charter(termsOf(3), keyOf('pop 1'))]).charter).toEqual(termsOf(2));
   });
 
   it('gives PoPs admitted at the same height three heights to appear, for any epoch length', () => {
-    let state = height(originOf(5), [charter({ ...edition(2), epochMs: 600_000 }), join(9)]);
+    let state = height(genesisStateOf(5), [charter({ ...termsOf(2), epochMs: 600_000 }), join(9)]);
     const newcomer = founder(9).pop;
     expect(state.members.find(({ pop }) => pop === newcomer)?.missed).toBe(3);
     for (let h = 0; h < 2; h += 1) state = height(state, [], [newcomer]);
@@ -283,17 +288,17 @@ describe('Charter operation', () => {
   });
 
   it('chooses deterministically between two charters with the same version', () => {
-    const both = [charter(edition(2)), charter(edition(2, 'aa'))];
-    const state = height(originOf(4), both);
-    expect(height(originOf(4), both.toReversed()).charter).toEqual(state.charter);
+    const both = [charter(termsOf(2)), charter(termsOf(2, 'aa'))];
+    const state = height(genesisStateOf(4), both);
+    expect(height(genesisStateOf(4), both.toReversed()).charter).toEqual(state.charter);
   });
 
   it('applies a new epoch length to evictions immediately', () => {
-    const { pop: away } = originOf(5).members[4]!;
-    let state = originOf(5);
+    const { pop: away } = genesisStateOf(5).members[4]!;
+    let state = genesisStateOf(5);
     for (let h = 0; h < 5; h += 1) state = height(state, [], [away]);
     expect(rosterOf(state)).toContain(away);
-    state = height(state, [charter({ ...edition(2), epochMs: 600_000 })], [away]);
+    state = height(state, [charter({ ...termsOf(2), epochMs: 600_000 })], [away]);
     expect(rosterOf(state)).not.toContain(away);
   });
 });
@@ -320,7 +325,7 @@ it('round-trips roster operations and throws coded errors for malformed ones', (
 });
 
 it('activates new rules after ten heights at which all included PoPs support them', () => {
-  let state = originOf(4);
+  let state = genesisStateOf(4);
   const step = (known: readonly number[]) => {
     const included = known.map((rulesMax, slot) => ({ slot, proposal: proposal({ rulesMax }) }));
     state = transition(state, CHAIN, included, trust);

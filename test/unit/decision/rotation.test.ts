@@ -16,20 +16,20 @@ describe('Rotation', () => {
     ['a medium vector in four heights', 1_000, 5, 5, 4],
     ['a large vector in 30 heights', 20_000, 5, 5, 30],
     ['a large vector faster with committees', 20_000, 300, 13, 6],
-  ])('refreshes %s', (_, count, pops, speakers, heights) => {
+  ])('refreshes %s', (_, count, pops, committeeSize, heights) => {
     const vector = resources(count);
     const seen: string[] = [];
     let from = FIRST_KEY;
     let taken = 0;
     do {
-      const turn = nextRange(vector, from, pops, speakers);
-      expect(turn.heights).toBe(heights);
-      const keys = vector.slice(turn.first, turn.end).map((one) => one.key16);
+      const range = nextRange(vector, from, pops, committeeSize);
+      expect(range.heights).toBe(heights);
+      const keys = vector.slice(range.first, range.end).map((one) => one.key16);
       // A PoP's share of the range takes at most half of its proposal.
-      const bytes = keys.length * 48 * (speakers / pops);
+      const bytes = keys.length * 48 * (committeeSize / pops);
       expect(bytes).toBeLessThan(1.1 * Math.max(4_096, Math.min(32_768, proposalBytesMax(pops) / 2)));
       seen.push(...keys);
-      from = keyAfter(vector, turn);
+      from = keyAfter(vector, range);
       taken += 1;
     } while (from !== FIRST_KEY);
     expect(seen).toEqual(vector.map((one) => one.key16));
@@ -45,17 +45,17 @@ describe('Rotation', () => {
       const vector = [...resources(2_000), ...resources(500, 10_000 + 300 * height)].sort((a, b) =>
         a.key16 < b.key16 ? -1 : 1,
       );
-      const turn = nextRange(vector, from, 5, 5);
-      for (const one of vector.slice(turn.first, turn.end)) seen.add(one.key16);
-      from = keyAfter(vector, turn);
+      const range = nextRange(vector, from, 5, 5);
+      for (const one of vector.slice(range.first, range.end)) seen.add(one.key16);
+      from = keyAfter(vector, range);
       height += 1;
     } while (from !== FIRST_KEY);
     expect([...lasting].filter((key) => !seen.has(key))).toEqual([]);
   });
 
   it('handles an empty vector', () => {
-    const turn = nextRange([], FIRST_KEY, 1, 1);
-    expect(turn).toEqual({ first: 0, end: 0, heights: 1 });
-    expect(keyAfter([], turn)).toBe(FIRST_KEY);
+    const range = nextRange([], FIRST_KEY, 1, 1);
+    expect(range).toEqual({ first: 0, end: 0, heights: 1 });
+    expect(keyAfter([], range)).toBe(FIRST_KEY);
   });
 });

@@ -4,7 +4,7 @@ import { ABSTAINED, reweigh, SAMPLE_KEYS, scoreOf } from '../../../protocol/deci
 import type { DecidedState } from '../../../protocol/decision/state.ts';
 import { transition } from '../../../protocol/decision/transition.ts';
 import {
-  originOf,
+  genesisStateOf,
   proposal,
   REGIONS,
   requests,
@@ -21,7 +21,11 @@ const [EAST] = REGIONS;
 const truth = (number: number, height: number) => 1000 * ((number * 7 + height * 3) % 20);
 
 /** Decides heights at which slot s forecasts the actual demand times `factors[s]`. */
-function run(factors: readonly number[], heights: number, state: DecidedState = originOf(factors.length)) {
+function run(
+  factors: readonly number[],
+  heights: number,
+  state: DecidedState = genesisStateOf(factors.length),
+) {
   let now = state;
   const from = now.height + 1;
   for (let height = from; height < from + heights; height += 1) {
@@ -52,15 +56,15 @@ describe('The weight of a PoP’s forecasts', () => {
 
   it('drops only for a Byzantine PoP when demand is unpredictable', () => {
     // With sparse demand, every PoP's error exceeds the demand itself. That of slot 1 is 1,000 times larger.
-    let state = originOf(5);
+    let state = genesisStateOf(5);
     for (let height = 1; height <= 60; height += 1) {
-      const came = (number: number, at: number) => ((number * 7 + at * 13) % 11 === 0 ? 1000 : 0);
+      const actual = (number: number, at: number) => ((number * 7 + at * 13) % 11 === 0 ? 1000 : 0);
       const included = state.members.map((_, slot) => {
         const resources = Array.from({ length: 100 }, (_, number) =>
           resource(number, [
             requests(EAST!, {
               next: slot === 1 ? 400_000 : 300 + 20 * slot,
-              observed: came(number, height - 2),
+              observed: actual(number, height - 2),
             }),
           ]),
         );
@@ -133,7 +137,7 @@ describe('Demand smoothing', () => {
     );
 
   it('adopts the first forecast, ignores jitter and drops resources that are no longer proposed', () => {
-    let state = height(originOf(4), [requests(EAST!, { mean: 10_000 })]);
+    let state = height(genesisStateOf(4), [requests(EAST!, { mean: 10_000 })]);
     expect(state.vector[0]?.regions[0]).toMatchObject({ expected: 10_000 });
     state = height(state, [requests(EAST!, { mean: 10_400 })]);
     expect(state.vector[0]?.regions[0]).toMatchObject({ expected: 10_000 });
@@ -157,7 +161,7 @@ describe('Scoring', () => {
   const spanOf = (window: number) => START + window * WINDOW;
 
   /** Decides heights at which all PoPs but the last forecast correctly, and all report the actual demand. */
-  function play(steps: readonly Step[], origin = originOf(4)) {
+  function play(steps: readonly Step[], origin = genesisStateOf(4)) {
     let state = origin;
     const asked: number[] = [];
     for (const { window, late = {}, mute = false } of steps) {
@@ -179,10 +183,10 @@ describe('Scoring', () => {
     }
     return { state, asked, weights: state.members.map(({ weight }) => weight) };
   }
-  const sound = ([a, b, c, wild]: readonly number[]) => {
+  const sound = ([a, b, c, byzantine]: readonly number[]) => {
     expect(Math.min(a!, b!, c!)).toBeGreaterThan(500);
     expect(new Set([a, b, c]).size).toBe(1);
-    expect(wild).toBeLessThan(500);
+    expect(byzantine).toBeLessThan(500);
   };
 
   it('scores every window when there is one height per window', () => {
@@ -228,12 +232,12 @@ describe('Scoring', () => {
     expect(weights[0]).toBeLessThan(weights[1]!);
     const always = play(Array.from({ length: 12 }, (_, window) => ({ window, late: { 0: 1 } })));
     expect(always.weights[0]).toBe(500);
-    for (const { forecasts: said } of always.state.samples[1].keys) expect(said[0]).toBe(ABSTAINED);
+    for (const { forecasts } of always.state.samples[1].keys) expect(forecasts[0]).toBe(ABSTAINED);
     for (const { agreed } of state.samples[1].keys) expect(agreed[0]![1] % 1000).toBe(0);
   });
 
   it('ignores the weight of a PoP that proposes for an earlier window', () => {
-    const heavy = originOf(4);
+    const heavy = genesisStateOf(4);
     const members = heavy.members.map((member, slot) => ({ ...member, weight: slot === 0 ? 1000 : 10 }));
     const included = members.map((_, slot) => ({
       slot,

@@ -4,7 +4,14 @@ import { ACCURACY } from '../../../node/storage/storage.ts';
 import type { RegionId } from '../../../protocol/ids.ts';
 
 const sums = (samples: number) => ({
-  ...{ samples, absolute: 1.25, scaled: 1, naive: 3, signed: -0.5, actual: 9, covered: 3, pinball: 0.1 },
+  samples,
+  absolute: 1.25,
+  scaled: 1,
+  naive: 3,
+  signed: -0.5,
+  actual: 9,
+  covered: 3,
+  pinball: 0.1,
 });
 const tally: AccuracyTally = {
   ...{ model: 'burst:fading-2+growth-fast', class: 'burst', region: 'eu' as RegionId },

@@ -44,15 +44,13 @@ function table<V>(rows = new Map<string, V>()): Table<V> {
 }
 
 const summary = (sequence: number, to: number, count: number): Summary => ({
-  ...{
-    pop: self,
-    sequence,
-    from: to - EPOCH_MS,
-    to,
-    requests: count,
-    bytes: count,
-    tail: { requests: 0, bytes: 0 },
-  },
+  pop: self,
+  sequence,
+  from: to - EPOCH_MS,
+  to,
+  requests: count,
+  bytes: count,
+  tail: { requests: 0, bytes: 0 },
   capacities: { storageBudgetMiB: 10, storageFreeMiB: 10, fillKiBps: 100, load: 0, state: 'up' },
   resources: [
     {

@@ -37,11 +37,11 @@ async function observer(timerJitterMs = 0) {
   const published: Summary[] = [];
   const epochs: number[] = [];
   const shared: Summary[] = [];
-  const heard: { receive?: GossipReceiver<Uint8Array> } = {};
+  const subscription: { receive?: GossipReceiver<Uint8Array> } = {};
   const gossip = typedGossip({
     publish: async (_topic, bytes) => void published.push(SUMMARY_TOPIC.message.decode(bytes)),
     subscribe: (_topic, receive) => {
-      heard.receive = receive;
+      subscription.receive = receive;
     },
   });
   const observations = new ObservationBuffer(metrics);
@@ -68,7 +68,7 @@ async function observer(timerJitterMs = 0) {
     system.group('root', 'one-for-one', { restarts: 1, withinMs: 1_000 }, [actor]),
     () => undefined,
   );
-  return { clock, observations, published, epochs, shared, heard, metrics };
+  return { clock, observations, published, epochs, shared, subscription, metrics };
 }
 
 describe('Observer', () => {
@@ -91,20 +91,25 @@ describe('Observer', () => {
   });
 
   it('accepts summaries of peers unless they are repeated, forged or from the future', async () => {
-    const { clock, published, shared, heard } = await observer();
+    const { clock, published, shared, subscription } = await observer();
     await clock.advance(8_000);
     const own = published[0]!;
     shared.length = 0;
     const theirs = SUMMARY_TOPIC.message.encode({ ...own, pop: pop('b') });
-    expect(await heard.receive?.(pop('b'), theirs)).toEqual({ verdict: 'accept' });
-    expect(await heard.receive?.(pop('b'), theirs)).toEqual({ verdict: 'ignore', code: 'WIRE_STALE' });
-    expect(await heard.receive?.(pop('c'), theirs)).toEqual({ verdict: 'reject', code: 'WIRE_ORIGIN' });
+    expect(await subscription.receive?.(pop('b'), theirs)).toEqual({ verdict: 'accept' });
+    expect(await subscription.receive?.(pop('b'), theirs)).toEqual({ verdict: 'ignore', code: 'WIRE_STALE' });
+    expect(await subscription.receive?.(pop('c'), theirs)).toEqual({
+      verdict: 'reject',
+      code: 'WIRE_ORIGIN',
+    });
     const later = { ...own, pop: pop('c'), from: own.from + 1e9, to: own.to + 1e9 };
-    expect(await heard.receive?.(pop('c'), SUMMARY_TOPIC.message.encode(later))).toEqual({
+    expect(await subscription.receive?.(pop('c'), SUMMARY_TOPIC.message.encode(later))).toEqual({
       verdict: 'ignore',
       code: 'WIRE_FUTURE',
     });
-    expect(await heard.receive?.(pop('c'), Uint8Array.of(0x91, 0x91))).toMatchObject({ verdict: 'reject' });
+    expect(await subscription.receive?.(pop('c'), Uint8Array.of(0x91, 0x91))).toMatchObject({
+      verdict: 'reject',
+    });
     expect(shared.map((summary) => summary.pop)).toEqual([pop('b')]);
   });
 });

@@ -84,6 +84,9 @@ test('DemandWindow stays bounded and keeps popular resources in a flood of disti
   // The count may be too low by N / 4096, about 13 requests.
   expect(often?.regions[0]?.count).toBeGreaterThanOrEqual(1000 - 13);
   expect(often?.regions[0]?.count).toBeLessThanOrEqual(1000);
-  const told = summary.resources.reduce((sum, row) => sum + row.regions.reduce((n, d) => n + d.count, 0), 0);
-  expect(told + summary.tail.requests).toBe(51_000);
+  const listed = summary.resources.reduce(
+    (sum, row) => sum + row.regions.reduce((n, d) => n + d.count, 0),
+    0,
+  );
+  expect(listed + summary.tail.requests).toBe(51_000);
 });

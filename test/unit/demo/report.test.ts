@@ -173,7 +173,7 @@ describe('promises', () => {
     ['a difference', { decisions: { ...decisions, differing: [difference] } }, /decisions/],
     ['nothing mirrored', { mirrors: new MirrorLog() }, /before it was requested/],
     ['much mirrored on a null load', { load: load('null') }, /almost nothing/],
-  ])('%s breaks one', (_what, over, name) => {
+  ])('reports a broken promise for %s', (_what, over, name) => {
     expect(broken(over).join()).toMatch(name);
   });
 

@@ -8,7 +8,7 @@ const key16 = 'a'.repeat(32) as Key16;
 const eu = 'eu' as RegionId;
 const HORIZON = 60_000;
 
-const came = (count: number, region = eu): Pick<Summary, 'resources'> => ({
+const actuals = (count: number, region = eu): Pick<Summary, 'resources'> => ({
   resources: [
     {
       key16,
@@ -37,16 +37,16 @@ const row = (next: number, mean: number, upper: number, model = 'ses', region = 
 describe('Accuracy', () => {
   it('matches hand-computed errors for the next window and the horizon', () => {
     const accuracy = new Accuracy(0.9);
-    accuracy.addActuals(came(10));
+    accuracy.addActuals(actuals(10));
     accuracy.next([row(12, 20, 25)], 0, HORIZON);
-    accuracy.addActuals(came(14));
+    accuracy.addActuals(actuals(14));
     accuracy.next([row(15, 20, 25)], 30_000, HORIZON);
-    accuracy.addActuals(came(16));
+    accuracy.addActuals(actuals(16));
     // The first horizon ends with 30 requests. The forecast was 20, with an upper quantile of 25.
     accuracy.next([row(16, 20, 50)], 60_000, HORIZON);
-    accuracy.addActuals(came(20));
+    accuracy.addActuals(actuals(20));
     accuracy.next([row(20, 40, 50)], 90_000, HORIZON);
-    accuracy.addActuals(came(20));
+    accuracy.addActuals(actuals(20));
     // The second horizon ends with 40 requests. The naive forecast was 30.
     accuracy.next([], 120_000, HORIZON);
     const [shown] = accuracy.rows();
@@ -90,7 +90,7 @@ describe('Accuracy', () => {
   it('returns changed rows once and resumes from saved ones', () => {
     const accuracy = new Accuracy();
     for (let i = 0; i < 4; i += 1) {
-      accuracy.addActuals(came(3 + i));
+      accuracy.addActuals(actuals(3 + i));
       accuracy.next([row(5, 10, 12)], i * 30_000, HORIZON);
     }
     const { rows, gone } = structuredClone(accuracy.takeChanged());
@@ -100,9 +100,9 @@ describe('Accuracy', () => {
     const later = new Accuracy();
     later.restore(rows.map(([, tally]) => tally));
     expect(later.rows()).toEqual(accuracy.rows());
-    for (const life of [accuracy, later]) {
-      life.addActuals(came(8));
-      life.next([], 150_000, HORIZON);
+    for (const instance of [accuracy, later]) {
+      instance.addActuals(actuals(8));
+      instance.next([], 150_000, HORIZON);
     }
     expect(accuracy.takeChanged().rows[0]?.[1].next.samples).toBe(4);
     // A restart loses only the forecasts that were not yet evaluated.

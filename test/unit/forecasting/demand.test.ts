@@ -28,21 +28,21 @@ function history(rate: (ms: number) => number, hours = 336): DemandHistory {
 describe('forecastDemand', () => {
   it('predicts the rise of a daily cycle', () => {
     const rate = (ms: number) => 6000 + 5000 * Math.sin(((ms % (24 * HOUR)) / (24 * HOUR)) * 2 * Math.PI);
-    const answer = forecastDemand(history(rate), { ...REQUEST, horizonMs: 3 * HOUR });
+    const forecast = forecastDemand(history(rate), { ...REQUEST, horizonMs: 3 * HOUR });
     const truth = (rate(NOW + 0.5 * HOUR) + rate(NOW + 1.5 * HOUR) + rate(NOW + 2.5 * HOUR)) * 1000;
-    expect(answer.mean / truth).toBeGreaterThan(0.93);
-    expect(answer.mean / truth).toBeLessThan(1.07);
-    expect(answer.model).not.toContain('burst');
+    expect(forecast.mean / truth).toBeGreaterThan(0.93);
+    expect(forecast.mean / truth).toBeLessThan(1.07);
+    expect(forecast.model).not.toContain('burst');
   });
 
   it('forecasts steady demand in thousandths of a request', () => {
-    const answer = forecastDemand(
+    const forecast = forecastDemand(
       history(() => 3600),
       REQUEST,
     );
-    expect(answer.mean / 600_000).toBeCloseTo(1, 1);
-    expect(answer.next / 30_000).toBeCloseTo(1, 1);
-    expect(answer.upper).toBeGreaterThanOrEqual(answer.mean);
+    expect(forecast.mean / 600_000).toBeCloseTo(1, 1);
+    expect(forecast.next / 30_000).toBeCloseTo(1, 1);
+    expect(forecast.upper).toBeGreaterThanOrEqual(forecast.mean);
   });
 
   it('follows the rise and decay of a burst instead of the daily cycle', () => {
@@ -55,30 +55,30 @@ describe('forecastDemand', () => {
   });
 
   it('extrapolates a recent burst without a day of history', () => {
-    const young = history((ms) => (ms > NOW - 10 * 60_000 ? 1200 : 0));
-    const answer = forecastDemand(young, REQUEST);
-    expect(answer.mean).toBeGreaterThan(120_000);
-    expect(answer.mean).toBeLessThan(400_000);
+    const recent = history((ms) => (ms > NOW - 10 * 60_000 ? 1200 : 0));
+    const forecast = forecastDemand(recent, REQUEST);
+    expect(forecast.mean).toBeGreaterThan(120_000);
+    expect(forecast.mean).toBeLessThan(400_000);
   });
 
   it('detects a burst that the coarse rings do not show yet', () => {
     const request = { ...REQUEST, horizonMs: 2 * HOUR };
     // A burst of four minutes, after a quiet day and for a resource without earlier requests.
     for (const before of [2, 0]) {
-      const answer = forecastDemand(
+      const forecast = forecastDemand(
         history((ms) => (ms > NOW - 4 * 60_000 ? 3600 : before)),
         request,
       );
-      expect(answer.mean).toBeGreaterThan(2_000_000);
-      expect(answer.upper).toBeGreaterThan(answer.mean);
+      expect(forecast.mean).toBeGreaterThan(2_000_000);
+      expect(forecast.upper).toBeGreaterThan(forecast.mean);
     }
   });
 
   it('forecasts rare demand above zero and uses the prior without history', () => {
     const rare = history((ms) => (Math.floor(ms / HOUR) % 24 === 3 ? 1 : 0));
-    const answer = forecastDemand(rare, REQUEST);
-    expect(answer.mean).toBeGreaterThan(0);
-    expect(answer.mean).toBeLessThan(100);
+    const forecast = forecastDemand(rare, REQUEST);
+    expect(forecast.mean).toBeGreaterThan(0);
+    expect(forecast.mean).toBeLessThan(100);
     const unseen = forecastDemand(
       { ...history(() => 0), prior: { requests: 12, overMs: 2 * HOUR } },
       REQUEST,

@@ -23,11 +23,15 @@ const members = [
   { id: founder(1).pop, name: 'pop-1', region: us },
 ];
 const capacities: Capacities = {
-  ...{ storageBudgetMiB: 1_000, storageFreeMiB: 900, fillKiBps: 10_000, load: 0, state: 'up' },
+  storageBudgetMiB: 1_000,
+  storageFreeMiB: 900,
+  fillKiBps: 10_000,
+  load: 0,
+  state: 'up',
 };
 
 /** Drives a planner through windows of ten minutes. */
-class Life {
+class Driver {
   /** Called whenever the planner yields to other calls. */
   yielded = (): void => undefined;
   readonly planner = new Planner(
@@ -102,74 +106,74 @@ class Life {
 
 describe('Planner with signals', () => {
   it('mirrors a resource before its first request after a trusted signal', () => {
-    const life = new Life();
-    for (let i = 0; i < 40; i += 1) life.horizon(100 * i, true);
-    expect(life.planner.status().signals[0]?.trust).toBeGreaterThan(0.5);
-    life.signal(9_000, us);
-    life.window([]);
-    const { demand, forecasts } = life.planner.explain(key(9_000), life.now);
+    const driver = new Driver();
+    for (let i = 0; i < 40; i += 1) driver.horizon(100 * i, true);
+    expect(driver.planner.status().signals[0]?.trust).toBeGreaterThan(0.5);
+    driver.signal(9_000, us);
+    driver.window([]);
+    const { demand, forecasts } = driver.planner.explain(key(9_000), driver.now);
     expect(demand).toBeUndefined();
     expect(forecasts).toMatchObject([{ region: us, model: 'signals' }]);
 
-    const plan = life.decide();
-    expect(life.planner.explain(key(9_000), life.now).decided?.agreed?.regions[0]?.region).toBe(us);
+    const plan = driver.decide();
+    expect(driver.planner.explain(key(9_000), driver.now).decided?.agreed?.regions[0]?.region).toBe(us);
     expect(plan?.forecasts.map(({ key16 }) => key16)).toContain(key(9_000));
 
     const storage = { budgetBytes: 1 << 30, has: () => false, random: () => undefined };
     const worth = new ReplicaWorth(FOUNDER.pop, storage, new PeerHoldings(), 1_000);
-    const copies = worth.expect(plan?.forecasts ?? [], life.now);
+    const copies = worth.expect(plan?.forecasts ?? [], driver.now);
     expect(copies.map(({ key16 }) => key16)).toContain(key(9_000));
   });
 
   it('ignores a source that has never been right', () => {
-    const life = new Life();
-    for (let i = 0; i < 12; i += 1) life.horizon(100 * i, false);
-    expect(life.planner.status().signals).toMatchObject([{ source: 'feed', trust: 0, judged: 36 }]);
-    life.signal(9_000, us);
-    life.window([]);
-    expect(life.planner.explain(key(9_000), life.now).forecasts).toEqual([]);
+    const driver = new Driver();
+    for (let i = 0; i < 12; i += 1) driver.horizon(100 * i, false);
+    expect(driver.planner.status().signals).toMatchObject([{ source: 'feed', trust: 0, judged: 36 }]);
+    driver.signal(9_000, us);
+    driver.window([]);
+    expect(driver.planner.explain(key(9_000), driver.now).forecasts).toEqual([]);
   });
 
   it('restores its trust in sources after a restart', () => {
-    const life = new Life();
-    for (let i = 0; i < 12; i += 1) life.horizon(100 * i, true);
-    const next = new Life();
-    const { signals } = structuredClone(life.planner.changes());
+    const driver = new Driver();
+    for (let i = 0; i < 12; i += 1) driver.horizon(100 * i, true);
+    const next = new Driver();
+    const { signals } = structuredClone(driver.planner.changes());
     next.planner.restore({ rows: [], windows: [], accuracy: [], signals });
-    expect(next.planner.status().signals).toEqual([{ ...life.planner.status().signals[0], open: 0 }]);
+    expect(next.planner.status().signals).toEqual([{ ...driver.planner.status().signals[0], open: 0 }]);
   });
 });
 
 describe('Planner', () => {
-  const busy = async (life: Life) => {
+  const busy = async (driver: Driver) => {
     for (let w = 0; w < 6; w += 1)
-      life.window([
+      driver.window([
         [1, eu, 100],
         [1, us, 50],
         [2, us, 10],
       ]);
-    await life.planner.forecast({ now: life.now, windowMs: WINDOW });
-    return life.window([]).plan;
+    await driver.planner.forecast({ now: driver.now, windowMs: WINDOW });
+    return driver.window([]).plan;
   };
 
   it('lists the resources with the most expected requests and the PoPs that will receive them', async () => {
-    const life = new Life();
-    const plan = await busy(life);
+    const driver = new Driver();
+    const plan = await busy(driver);
     expect(plan).toMatchObject({ basis: 'own', height: 0 });
     expect(plan?.preferred).toEqual(members.map(({ id, region }) => [SITES[0], region, id]));
     // Only requests of its own region are expected at a PoP.
     expect(plan?.forecasts.map(({ key16 }) => key16)).toEqual([key(1)]);
-    const [one, other] = life.planner.listPlan(10).listed;
+    const [one, other] = driver.planner.listPlan(10).listed;
     expect(one).toMatchObject({ key16: key(1), targets: members.map(({ id }) => id) });
     expect(other).toMatchObject({ key16: key(2), targets: [members[1]!.id] });
-    expect(life.planner.listPlan(1)).toMatchObject({ resources: 2, listed: [one] });
-    expect(life.planner.listPlan(10, 'pop-0')).toMatchObject({ resources: 1, listed: [one] });
+    expect(driver.planner.listPlan(1)).toMatchObject({ resources: 2, listed: [one] });
+    expect(driver.planner.listPlan(10, 'pop-0')).toMatchObject({ resources: 1, listed: [one] });
   });
 
   it('explains the targets of a resource', async () => {
-    const life = new Life();
-    await busy(life);
-    const { demand, targets } = life.planner.explain(key(1), life.now);
+    const driver = new Driver();
+    await busy(driver);
+    const { demand, targets } = driver.planner.explain(key(1), driver.now);
     expect(demand).toMatchObject({ requests: 900, size: 1_000, pops: members.map(({ id }) => id) });
     expect(targets).toMatchObject([
       { region: eu, pops: members.map(({ id }) => id) },
@@ -178,31 +182,31 @@ describe('Planner', () => {
   });
 
   it('uses the class prior for short series', () => {
-    const life = new Life();
+    const driver = new Driver();
     for (let w = 0; w < 6; w += 1) {
-      life.window([
+      driver.window([
         [1, eu, 10],
         [2, eu, 1],
       ]);
     }
-    const series = life.planner.series(life.now).map((read) => read());
+    const series = driver.planner.series(driver.now).map((read) => read());
     expect(series.map((one) => one?.id)).toEqual([key(1) + eu, key(2) + eu]);
     expect(series[0]?.prior).toBeUndefined();
     expect(series[1]?.prior?.requests).toBeGreaterThan(0);
   });
 
   it('yields to other calls every 64 series', async () => {
-    const life = new Life();
+    const driver = new Driver();
     for (let w = 0; w < 6; w += 1) {
-      life.window(Array.from({ length: 130 }, (_, n) => [n, eu, 10] as const));
+      driver.window(Array.from({ length: 130 }, (_, n) => [n, eu, 10] as const));
     }
     const pending: number[] = [];
-    life.yielded = () => void pending.push(life.planner.status().forecasting.pending);
-    await life.planner.forecast({ now: life.now, windowMs: WINDOW });
+    driver.yielded = () => void pending.push(driver.planner.status().forecasting.pending);
+    await driver.planner.forecast({ now: driver.now, windowMs: WINDOW });
     expect(pending).toEqual([130, 66, 2]);
-    expect(life.planner.status().forecasting).toEqual({ pending: 0, done: 130 });
-    life.window([]);
-    const { forecasts } = life.planner.explain(key(129), life.now);
+    expect(driver.planner.status().forecasting).toEqual({ pending: 0, done: 130 });
+    driver.window([]);
+    const { forecasts } = driver.planner.explain(key(129), driver.now);
     expect(forecasts[0]?.mean).toBeGreaterThan(0);
   });
 });

@@ -24,14 +24,14 @@ const two = () => ({ requests: 2, first: false });
 const one = () => ({ requests: 1, first: false });
 const fresh = () => new Signals({ regions: () => [eu, us], horizonMs: () => HORIZON });
 
-/** Runs `rounds` horizons with ten signals each. `came` returns the actual requests for a resource. */
-function live(signals: Signals, rounds: number, came: (n: number) => number, source = 'feed', from = 0) {
+/** Runs `rounds` horizons with ten signals each. `actuals` returns the actual requests for a resource. */
+function live(signals: Signals, rounds: number, actuals: (n: number) => number, source = 'feed', from = 0) {
   for (let round = from; round < from + rounds; round += 1) {
     const now = round * HORIZON;
     for (let i = 0; i < 10; i += 1) {
       const n = round * 10 + i;
       signals.add({ source, key16: key(n), site, strength: 4, at: now, region: eu }, now, two);
-      signals.addActuals(window([[n, eu, came(n)]]));
+      signals.addActuals(window([[n, eu, actuals(n)]]));
     }
     signals.evaluate(now + HORIZON);
   }
@@ -106,13 +106,13 @@ describe('Signals', () => {
     expect(idle.rows()[0]?.trust).toBe(0);
     // Demand matches the expectation on average: regardless of signals, 2 % of resources get 100 requests.
     const random = seededRandom(7);
-    let believed = 0;
+    let trusted = 0;
     for (let trial = 0; trial < 40; trial += 1) {
       const chance = fresh();
       live(chance, 30, () => (random.float() < 0.02 ? 100 : 0));
-      if ((chance.rows()[0]?.trust ?? 0) > 0) believed += 1;
+      if ((chance.rows()[0]?.trust ?? 0) > 0) trusted += 1;
     }
-    expect(believed).toBeLessThan(5);
+    expect(trusted).toBeLessThan(5);
   });
 
   it('count only the first request for a resource without earlier demand', () => {
@@ -163,15 +163,15 @@ describe('Signals', () => {
     const restored = fresh();
     restored.restore(structuredClone(signals.snapshot()));
     expect(restored.rows()).toEqual(signals.rows());
-    const gate = new SourceTrust();
+    const trust = new SourceTrust();
     for (const wrong of [
       null,
       [],
       [1, 1, 99, [], []],
       [1, -1, 1, new Array(16).fill(0), new Array(16).fill(0)],
     ])
-      gate.restore(wrong);
-    expect(gate.row).toEqual(new SourceTrust().row);
+      trust.restore(wrong);
+    expect(trust.row).toEqual(new SourceTrust().row);
     fresh().restore([['a', null], 7, 'x']);
   });
 });

@@ -88,7 +88,7 @@ describe('Catalogue versions', () => {
   it('make a replica stale if a peer reports other content, unless the stamp is in the future', () => {
     const { catalogue, fetch } = bound(new Fixture());
     const held = fetch(page, 'old')!;
-    const told = (body: string, time: number) =>
+    const learn = (body: string, time: number) =>
       catalogue.learn(
         [
           {
@@ -98,11 +98,11 @@ describe('Catalogue versions', () => {
         ],
         at(6_000),
       );
-    told('old', 5_000);
+    learn('old', 5_000);
     expect(catalogue.validity(held)).toBe('valid');
-    expect(told('from the future', 6_000 + 600_000).early).toHaveLength(1);
+    expect(learn('from the future', 6_000 + 600_000).early).toHaveLength(1);
     expect(catalogue.validity(held)).toBe('valid');
-    expect(told('new', 5_500).early).toEqual([]);
+    expect(learn('new', 5_500).early).toEqual([]);
     expect(catalogue.validity(held)).toBe('stale');
     expect(catalogue.adopt({ ...held, receivedAt: 9_000 }, at(9_000))).toBeUndefined();
     // If the origin confirms the old content, it becomes the newest version.
@@ -256,11 +256,11 @@ describe('Catalogue announcements', () => {
       here.fetch(resource(`a/${i}`), `b${i}`);
       announce({ announce: [resource(`a/${i}`).key16] });
     };
-    const hear = () => {
+    const gossip = () => {
       const delta = here.catalogue.log.publish()!;
       return { delta, next: there.catalogue.peers.heard(popOf(1), delta) };
     };
-    const converse = (first: ReturnType<typeof there.catalogue.peers.first> | undefined) => {
+    const sync = (first: ReturnType<typeof there.catalogue.peers.first> | undefined) => {
       let call = first;
       let calls = 0;
       for (; call; calls += 1) {
@@ -270,21 +270,21 @@ describe('Catalogue announcements', () => {
     };
     const known = (i: number) => there.catalogue.peers.holders(resource(`a/${i}`).key16).length;
     store(1);
-    converse(there.catalogue.peers.first(popOf(1)));
+    sync(there.catalogue.peers.first(popOf(1)));
     expect(known(1)).toBe(1);
-    hear();
+    gossip();
     store(2);
-    expect(hear().next).toBeUndefined();
+    expect(gossip().next).toBeUndefined();
     expect(known(2)).toBe(1);
     store(3);
     here.catalogue.log.publish();
     store(4);
-    const { next } = hear();
+    const { next } = gossip();
     expect(next).toMatchObject({ kind: 'log' });
-    converse(next);
+    sync(next);
     expect([known(3), known(4)]).toEqual([1, 1]);
     announce(here.catalogue.drop(resource('a/3').key16));
-    hear();
+    gossip();
     expect(known(3)).toBe(0);
     expect(there.catalogue.holders(resource('a/4').key16)).toMatchObject([
       { pop: popOf(1), content: hashOf('b4'), variant: '' },
@@ -297,22 +297,22 @@ describe('Catalogue announcements', () => {
   it('withdraw a soft-purged replica until it is revalidated', () => {
     const [here, there] = [bound(new Fixture(1)), bound(new Fixture(2))];
     const held = here.fetch(page, 'x')!;
-    const tell = (announce: readonly string[]) => {
+    const publish = (announce: readonly string[]) => {
       for (const id of announce) here.catalogue.log.append(id);
       const delta = here.catalogue.log.publish();
       if (delta) there.catalogue.peers.heard(popOf(1), delta);
       return there.catalogue.holders(page.key16).map(({ pop }) => pop);
     };
-    expect(tell([held.key16])).toEqual([popOf(1)]);
+    expect(publish([held.key16])).toEqual([popOf(1)]);
     purgeAt(here.purges, tag('news'), { soft: true });
     const sweep = () => here.catalogue.sweep(here.catalogue.inventory[Symbol.iterator](), 9).change;
     // The peer does not know the replica's surrogate keys, so the holder must announce the change, once.
     const { announce, unused } = sweep();
-    expect([tell(announce), unused]).toEqual([[], []]);
+    expect([publish(announce), unused]).toEqual([[], []]);
     expect(sweep().announce).toEqual([]);
     const { key, key16, site } = page;
     const confirmed = here.catalogue.refresh(here.catalogue.begin(key, key16, site), held, [], 9, 9, at(9));
-    expect(tell(confirmed!.announce)).toEqual([popOf(1)]);
+    expect(publish(confirmed!.announce)).toEqual([popOf(1)]);
     // For a purge by URL, the peer can check the fence itself.
     purgeAt(there.purges, url(key), { soft: true, time: 50 });
     expect(there.catalogue.holders(key16)).toEqual([]);

@@ -128,13 +128,13 @@ describe('Issuing a notice', () => {
     const roster = Array.from({ length: 70 }, (_, n) => popOf(n));
     const bench = new Bench({ roster: () => roster });
     bench.join(B);
-    const told = (wait: boolean) => {
+    const pushes = (wait: boolean) => {
       const [write] = of(bench.step({ type: 'issue', token: 1, request: { ...request, wait } }), 'persist');
       const calls = of(bench.step({ type: 'persisted', token: write!.token }), 'call');
       return { id: write!.puts[0]!.id, calls };
     };
-    expect(told(false).calls.map(({ peer }) => peer)).toEqual([B]);
-    const { id, calls } = told(true);
+    expect(pushes(false).calls.map(({ peer }) => peer)).toEqual([B]);
+    const { id, calls } = pushes(true);
     expect(calls.map(({ peer }) => peer).sort()).toEqual(roster.filter((pop) => pop !== A).sort());
     const reply: NoticesReply = { type: 'push', acknowledged: [id] };
     const settled = calls.flatMap(({ peer, token }) =>
@@ -156,7 +156,7 @@ describe('Issuing a notice', () => {
     const links = new Topology(roster);
     const purge = theirs();
     const issuer = purge.issuer;
-    const told = new Map<PopId, number>();
+    const pushes = new Map<PopId, number>();
     for (const n of roster.keys()) {
       const self = roster[n]!;
       if (self === issuer) continue;
@@ -165,14 +165,14 @@ describe('Issuing a notice', () => {
       for (const peer of links.of(self)) machine.step({ type: 'peer', peer, up: true }, 1_000);
       const calls = of(machine.gossiped(issuer, [unverifiedOf(purge)], 1_000).effects, 'call');
       if (!links.of(issuer).has(self)) expect(calls).toEqual([]);
-      for (const { peer } of calls) told.set(peer, (told.get(peer) ?? 0) + 1);
+      for (const { peer } of calls) pushes.set(peer, (pushes.get(peer) ?? 0) + 1);
       // A repeated notice is not forwarded again.
       expect(of(machine.gossiped(issuer, [unverifiedOf(purge)], 1_001).effects, 'call')).toEqual([]);
     }
     for (const pop of roster) {
       const common = [...links.of(pop)].filter((one) => links.of(issuer).has(one)).length;
       const others = pop === issuer || links.of(issuer).has(pop) ? 0 : Math.min(2, common);
-      expect(told.get(pop) ?? 0).toBe(others);
+      expect(pushes.get(pop) ?? 0).toBe(others);
     }
   });
 

@@ -89,8 +89,8 @@ describe('Reconciliation without gossip', () => {
     const bodies = purgesOf(0).purgesFor(SITE, url('a/page'), false);
     links.step(pops[0]!, { type: 'issue', token: 1, request: { kind: 'purge', bodies, wait: false } });
     for (let i = 0; i < 3; i += 1) links.tick();
-    const standings = pops.map((pop) => links.purges.get(pop)!.covers(new Map(), resource('a/page')));
-    expect(standings).toEqual(pops.map(() => 'gone'));
+    const validities = pops.map((pop) => links.purges.get(pop)!.covers(new Map(), resource('a/page')));
+    expect(validities).toEqual(pops.map(() => 'gone'));
   });
 
   it('exchanges thousands of missed purges in fewer than 20 calls', () => {

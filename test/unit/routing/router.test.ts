@@ -10,7 +10,7 @@ import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock
 
 const eu = 'eu' as RegionId;
 const site = 'www' as SiteId;
-const card = (name: string): PopAddresses => ({
+const addressesOf = (name: string): PopAddresses => ({
   ...{ pop: name as PopId, name, region: eu },
   ...{ addressesV4: ['192.0.2.1'], addressesV6: [] },
 });
@@ -32,7 +32,7 @@ async function router() {
   const actor = system.run(
     system.reference<RouterMessage>('router', MAILBOX),
     createRouter({
-      ...{ charter: () => charter, self: card('here'), holders: () => undefined },
+      ...{ charter: () => charter, self: addressesOf('here'), holders: () => undefined },
       peers: {
         ...{ self: 'here' as PopId, roundTripMs: () => undefined },
         connected: () => [...connected],
@@ -41,7 +41,7 @@ async function router() {
           return () => undefined;
         },
       },
-      certificateOf: (pop) => (certified.has(pop) ? card(pop) : undefined),
+      certificateOf: (pop) => (certified.has(pop) ? addressesOf(pop) : undefined),
       publish: (next) => {
         table = next;
         tables += 1;

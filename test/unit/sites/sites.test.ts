@@ -7,13 +7,13 @@ import { labelOfKey16 } from '../../../protocol/sites/label.ts';
 import { resourceHosts } from '../../../protocol/sites/resources.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 
-const lone = standaloneCharter({
+const standalone = standaloneCharter({
   region: 'local',
   origin: 'http://o.example',
   epochMs: 30_000,
   key: new Uint8Array(32),
 });
-const [fallback] = lone.sites;
+const [fallback] = standalone.sites;
 
 describe('Sites', () => {
   const named = { ...fallback!, id: 'named' as SiteId, hosts: ['www.example', 'img.example'] };
@@ -35,13 +35,19 @@ describe('Sites', () => {
 
 describe('A new charter', () => {
   const at = (id: string, host: string, zone: string): Site => ({
-    ...{ ...fallback!, id: id as SiteId, hosts: [host], zone },
+    ...fallback!,
+    id: id as SiteId,
+    hosts: [host],
+    zone,
   });
   const before = {
-    ...lone,
+    ...standalone,
     sites: [at('a', 'a.example', 'a.test'), at('gone', 'gone.example', 'gone.test')],
   };
-  const after = { ...lone, sites: [at('a', 'b.example', 'a.test'), at('new', 'new.example', 'new.test')] };
+  const after = {
+    ...standalone,
+    sites: [at('a', 'b.example', 'a.test'), at('new', 'new.example', 'new.test')],
+  };
 
   it('replaces all sites', () => {
     const sites = new Sites(before);
@@ -50,7 +56,7 @@ describe('A new charter', () => {
       ['a.example', 'b.example', 'new.example', 'gone.example'].map((host) => sites.ofHost(host)?.id),
     ).toEqual([undefined, 'a', 'new', undefined]);
     expect(sites.ofId('gone' as SiteId)).toBeUndefined();
-    sites.replace(lone);
+    sites.replace(standalone);
     expect(sites.ofHost('gone.example')?.id).toBe('default');
   });
 
@@ -67,7 +73,7 @@ describe('A new charter', () => {
 
   it('locates clients by the new networks', () => {
     const network = (region: string) => ({
-      ...{ ...lone, regions: [region as RegionId], defaultRegion: 'local' as RegionId },
+      ...{ ...standalone, regions: [region as RegionId], defaultRegion: 'local' as RegionId },
       networks: [{ cidr: '192.0.2.0/24', region: region as RegionId }],
     });
     const geography = new Geography(network('eu'), () => ({ country: 'US', prefixLength: 8 }));
