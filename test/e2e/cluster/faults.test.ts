@@ -219,18 +219,18 @@ describe('A cluster with broken links and processes', () => {
   });
 
   it('serves no purged content and converges after the partition heals', async () => {
-    let connected = false;
+    let reconciled = false;
     let asked = 0;
     links.between([LAST], 'open');
     await until('it is back', async () => {
-      // Once the PoP is connected again, it must not serve the purged version.
+      // `serve-stale` allows the purged version only until the PoP has reconciled its purges with a peer.
       const version = await versionAt(LAST, '/page', STALE);
-      if (connected) {
+      if (reconciled) {
         asked += 1;
         expect(version, 'served after the heal').toBe(2);
       }
-      const { peers, mode } = await statusOf(LAST);
-      connected ||= peers.connected > 0;
+      const { peers, mode, lacks } = await statusOf(LAST);
+      reconciled ||= peers.connected > 0 && !lacks.some((problem) => problem.includes('purges'));
       return asked > 2 && mode === 'agreed';
     });
     await decideMore(all);
