@@ -9,6 +9,7 @@ Simulates one cluster per seed on virtual time. Prints each failed seed with a c
   --seeds N      Number of seeds (default: 1000)
   --from N       First seed (default: 1)
   --pops N       Cluster size (default: drawn from the seed)
+  --max-pops N   Skip seeds that draw a larger cluster; one of 100 PoPs takes minutes
   --faults LIST  Comma-separated faults, or none (default: drawn from the seed)
   --world NAME   Scope: cluster for whole PoPs (default), or agreement for that protocol under attack
   --workers N    Number of processes (default: one per core)
@@ -20,6 +21,7 @@ const { values } = parseArgs({
     seeds: { type: 'string', default: '1000' },
     from: { type: 'string', default: '1' },
     pops: { type: 'string' },
+    'max-pops': { type: 'string' },
     faults: { type: 'string' },
     world: { type: 'string', default: 'cluster' },
     workers: { type: 'string' },
@@ -36,7 +38,7 @@ const number = (name: string, text: string): number => {
   const value = Number(text);
   return Number.isSafeInteger(value) && value > 0 ? value : fail(`--${name} must be a positive integer`);
 };
-const optional = (name: 'pops' | 'workers') =>
+const optional = (name: 'pops' | 'max-pops' | 'workers') =>
   values[name] === undefined ? undefined : number(name, values[name]);
 
 if (values.help) {
@@ -57,6 +59,11 @@ else if (values.world === 'cluster') {
   } catch (error) {
     fail((error as Error).message);
   }
-  const failed = await runClusters({ ...options, faults, workers: optional('workers') });
+  const failed = await runClusters({
+    ...options,
+    faults,
+    maxPops: optional('max-pops'),
+    workers: optional('workers'),
+  });
   process.exitCode = failed > 0 ? 1 : 0;
 } else fail('--world must be cluster or agreement');

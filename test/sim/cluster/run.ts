@@ -10,6 +10,7 @@ export interface RunOptions {
   readonly from: number;
   readonly pops: number | undefined;
   readonly faults: readonly Fault[] | undefined;
+  readonly maxPops: number | undefined;
   readonly workers: number | undefined;
   readonly verbose: boolean;
 }
@@ -46,7 +47,6 @@ interface Totals {
 
 /** Runs the seeds, prints a summary, and returns the number of failures. */
 export async function runClusters(options: RunOptions): Promise<number> {
-  const { seeds } = options;
   const totals: Totals = {
     ...{
       passed: 0,
@@ -61,6 +61,7 @@ export async function runClusters(options: RunOptions): Promise<number> {
     counts: {},
   };
   const batches = batchesOf(options);
+  const seeds = batches.flatMap((batch) => batch.seeds).length;
   let toldAt = Date.now();
   const work = (child: ChildProcess) =>
     new Promise<void>((resolve, reject) => {
@@ -96,11 +97,12 @@ export async function runClusters(options: RunOptions): Promise<number> {
 }
 
 /** Splits the seeds into batches. Large clusters come first, so that the run does not wait for one at the end. */
-function batchesOf({ from, seeds, pops, faults, verbose }: RunOptions): Batch[] {
+function batchesOf({ from, seeds, pops, maxPops, faults, verbose }: RunOptions): Batch[] {
   const small: number[] = [];
   const large: { readonly seed: number; readonly size: number }[] = [];
   for (let seed = from; seed < from + seeds; seed += 1) {
     const size = pops ?? draw(new SeededDraws(seed), {}).pops;
+    if (size > (maxPops ?? size)) continue;
     if (size > LARGE) large.push({ seed, size });
     else small.push(seed);
   }
