@@ -12,9 +12,8 @@ export interface StructureLimits {
  * Checks the structure of a MessagePack message without decoding it, so that hostile input cannot use up memory. All
  * lengths must be within the buffer, nesting and number of elements within `limits`. The message must be exactly one
  * value without extension types. Throws `WIRE_*`.
- *
- * This function is long because it has one case for each type of the MessagePack specification.
  */
+// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each type of the MessagePack specification
 export function prescan(bytes: Uint8Array, limits: StructureLimits): void {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   /** Number of values that must still follow, at each level of nesting. */
