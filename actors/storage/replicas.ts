@@ -154,7 +154,7 @@ export class ReplicaStore implements ReplicaIndex {
       log.error('large responses could not be loaded', { code: codeOf(error) });
       return;
     }
-    const nameless = stored.filter((hash) => this.catalogue.inventory.references(hash) === 0);
+    const nameless = stored.filter((hash) => this.catalogue.references.count(hash) === 0);
     for (const hash of nameless) this.#discard(hash);
     if (nameless.length > 0) {
       metrics.count('contents_nameless_total', {}, nameless.length);
@@ -362,7 +362,7 @@ export class ReplicaStore implements ReplicaIndex {
     for (const [content, due] of [...this.#unused]) {
       if (due > until) continue;
       this.#unused.delete(content);
-      if (this.catalogue.inventory.references(content) > 0) continue;
+      if (this.catalogue.references.count(content) > 0) continue;
       const size = this.#blobs.size(content) ?? 0;
       try {
         await this.#blobs.delete(content);
@@ -408,7 +408,7 @@ export class ReplicaStore implements ReplicaIndex {
       !change?.replica &&
       fetched &&
       !fetched.body &&
-      this.catalogue.inventory.references(fetched.content) === 0
+      this.catalogue.references.count(fetched.content) === 0
     )
       this.#discard(fetched.content);
     if (!change) return undefined;

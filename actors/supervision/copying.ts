@@ -37,11 +37,9 @@ export function copierDeps(
       const site = sites.ofId(id);
       return site && siteAllows(site, self.name) ? copying.copy(key, key16, site, source, pace) : undefined;
     },
-    copied: (request, { key16, key, size, content }) => {
+    copied: (request, { key16, key, size }) => {
       const source = sourceOf(request);
       forecaster.tell({ type: 'mirrored', size, source });
-      // Copies that may never be used must not evict requested blobs from memory.
-      copying.place(content, request.kind === 'burst' ? 'memory' : 'disk');
       events.emit('mirror', { key16, key, size, source });
     },
   };

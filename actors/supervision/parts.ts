@@ -8,10 +8,9 @@ import type { Decision } from '../../protocol/decision/decision.ts';
 import type { AgreementSetup } from '../../protocol/decision/participant.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
-import type { BlobHash, Key16, PopId, ResourceKey } from '../../protocol/ids.ts';
+import type { Key16, PopId, ResourceKey } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/notices/notice.ts';
-import type { Tier } from '../../protocol/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
@@ -105,8 +104,6 @@ export interface Copying {
     source: ReplicaSource,
     pace: (bytes: number) => Promise<void>,
   ): Promise<Replica | undefined>;
-  /** Moves a blob to or from the memory tier. */
-  place(content: BlobHash, tier: Tier): void;
 }
 
 /** All PoPs with a valid certificate, this one included. */

@@ -297,14 +297,10 @@ function planningOf(
   };
 }
 
-const copyingOf = (config: PopConfig, { replicas, blobs }: Store, edge: Edge): Copying => ({
+const copyingOf = (config: PopConfig, { replicas }: Store, edge: Edge): Copying => ({
   bytesPerSecond: config.mirror.bandwidth,
   copy: (key, key16, site, source, pace) =>
     edge.fetchIntoStore(replicas.begin(key, key16, site.id), site, key, source, pace),
-  place: (content, tier) => {
-    // The blob may have been deleted meanwhile.
-    blobs.setTier(content, tier).catch(() => undefined);
-  },
 });
 
 /** Answers requests of other PoPs for replicas. */

@@ -83,7 +83,7 @@ export interface Store {
 
 /** Opens the blob store, which calls `hooks` to free space and to report lost blobs. */
 export type OpenBlobs = (
-  hooks: Required<Pick<BlobDependencies, 'freeSpace' | 'lost' | 'usedElsewhere'>>,
+  hooks: Required<Pick<BlobDependencies, 'freeSpace' | 'lost' | 'usedElsewhere' | 'worthOf'>>,
 ) => Promise<Blobs>;
 
 /** Share of `storage.budget` for replicas. File headers, partial blobs and pending deletions take the rest. */
@@ -165,6 +165,7 @@ export async function openStore(
     freeSpace: async (bytes) => replicas?.freeSpace(bytes),
     lost: (hash) => void replicas?.lost(hash).catch(failed),
     usedElsewhere: () => replicas?.entryBytes ?? 0,
+    worthOf: (hash) => replicas?.catalogue.worthOfBlob(hash, demand.now()) ?? 0,
   });
   const hybrid = new HybridClock(self);
   const purges = new PurgeSet({ self, secretOf: (site) => sites.ofId(site)?.secret });

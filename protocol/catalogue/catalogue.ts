@@ -5,6 +5,7 @@ import type { PurgeSet } from '../invalidation/purge-set.ts';
 import { type Entries, tagOf } from '../ports/entries.ts';
 import type { Random } from '../ports/random.ts';
 import type { FetchedResponse, FetchTicket, PurgeFence, Replica, Validity } from '../replica.ts';
+import { type BlobReference, BlobReferences } from './blob-references.ts';
 import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFences } from './change.ts';
 import { HeldReplica, plainReplica } from './held-replica.ts';
 import { type Holder, HoldingsLog, PeerHoldings } from './holdings.ts';
@@ -28,9 +29,9 @@ export interface CatalogueOptions {
   readonly clock: HybridClock;
   /** Disk space for blobs and entries. */
   readonly budgetBytes: number;
-  /** Memory for replicas that are stored with their bodies. */
+  /** Memory for loaded replicas. */
   readonly memoryBytes: number;
-  readonly entries: Pick<Entries, 'bytes' | 'countOf' | 'random'>;
+  readonly entries: Pick<Entries, 'bytes' | 'capacity' | 'countOf' | 'random'>;
   /** Whether purges are reconciled with the peers. */
   readonly reconciled: () => boolean;
   /** Returns a site's `cutOff` rule, which applies while purges are not reconciled. */
@@ -43,6 +44,14 @@ export interface CatalogueOptions {
   readonly maxVersions?: number;
 }
 
+/** Number of known versions below which every response is announced to the peers. */
+const ANNOUNCED_VERSIONS = 16_384;
+/**
+ * Shares of all entries and of the disk space that the records of large replicas may take. The entry store cannot evict
+ * these records, and a client can create any number of them for one blob.
+ */
+const LARGE_ENTRIES_SHARE = 0.9;
+const LARGE_METADATA_SHARE = 0.25;
 const NO_FENCE: PurgeFence = new Map();
 
 const versionOf = ({ content, size, headers, version: stamp }: Replica): Version => ({
@@ -59,15 +68,15 @@ export class Catalogue {
   readonly versions: Versions;
   readonly #options: CatalogueOptions;
   readonly #purges: PurgeSet;
-  readonly inventory: Inventory;
+  readonly inventory = new Inventory();
+  readonly references = new BlobReferences();
   /** Decides which replicas are evicted first and which resources are copied to this PoP. */
   readonly worth: ReplicaWorth;
 
   constructor(options: CatalogueOptions) {
     this.#options = options;
     this.#purges = options.purges;
-    const { self, budgetBytes, entries, random, trackedResources } = options;
-    this.inventory = new Inventory(random);
+    const { self, budgetBytes, entries, trackedResources } = options;
     const stored = { budgetBytes, has: (key16: Key16) => this.has(key16), random: () => entries.random() };
     this.worth = new ReplicaWorth(self, stored, this.peers, trackedResources);
     this.versions = new Versions((id) => this.inventory.find(id) !== undefined, options.maxVersions);
@@ -172,11 +181,12 @@ export class Catalogue {
   }
 
   /**
-   * Whether a replica is stored without announcing it. Most small responses are requested only once, so announcing all
-   * of them would cost more than it saves. Peers find them at the home PoP of the key.
+   * Whether a replica is stored without announcing it. This applies to small responses once many versions are known:
+   * most are requested only once, and peers find them at the home PoP of the key.
    */
   #isUnannounced({ body, source }: Pick<Replica, 'body' | 'source'>, id: VariantId): boolean {
-    return body !== undefined && source === 'client' && !this.versions.get(id);
+    if (body === undefined || source !== 'client' || this.versions.get(id)) return false;
+    return this.versions.size >= ANNOUNCED_VERSIONS;
   }
 
   /** Freshens a replica after a 304. Returns undefined if it was deleted, replaced or purged during the request. */
@@ -193,6 +203,7 @@ export class Catalogue {
     const existing = this.inventory.find(id) ?? (replica instanceof HeldReplica ? replica : undefined);
     if (!existing || existing.content !== replica.content || this.validity(existing) === 'gone')
       return undefined;
+    if (!existing.body && this.references.get(id)?.content !== existing.content) return undefined;
     const { handle } = existing;
     const fence = mergeFences(existing.fence, this.#purges.fenceAt(ticket.ordinal, handle));
     if (this.#purges.check(fence, handle) !== 'valid') return undefined;
@@ -214,9 +225,7 @@ export class Catalogue {
 
   drop(id: VariantId): CatalogueChange {
     const draft = new Draft();
-    const held = this.inventory.find(id);
-    if (held) this.#remove(held, draft);
-    else if (this.has(key16OfVariant(id))) this.#delete(id, draft);
+    if (this.has(key16OfVariant(id))) this.#delete(id, draft);
     return draft;
   }
 
@@ -243,7 +252,7 @@ export class Catalogue {
     const draft = new Draft();
     for (const purge of purges) {
       const key16 = key16OfPurge(purge.body);
-      if (key16) for (const held of [...this.get(key16)]) this.#applyPurges(held, draft);
+      if (key16) for (const held of this.get(key16)) this.#applyPurges(held, draft);
     }
     return draft;
   }
@@ -260,9 +269,9 @@ export class Catalogue {
   }
 
   #applyPurges(held: HeldReplica, draft: Draft): void {
-    if (held.dropped) return;
+    if (this.inventory.find(held.id) !== held) return;
     const validity = this.#purged(held);
-    if (validity === 'gone') this.#remove(held, draft);
+    if (validity === 'gone') this.#delete(held.id, draft);
     // Peers do not know the surrogate keys, so they cannot work out that this replica needs revalidation.
     else if (validity === 'stale' && !held.withdrawn) {
       held.withdrawn = true;
@@ -328,9 +337,8 @@ export class Catalogue {
     const isUnannounced = held.body !== undefined && !this.versions.get(held.id);
     const isNewer = !isUnannounced && this.versions.merge(held.id, versionOf(replica));
     held.outdated = isOutdated(held, this.versions.get(held.id));
-    if (held.body) this.#freeMemory(demandNow);
     const announced = this.#row(held.id).held;
-    this.inventory.add(held);
+    this.#load(held, demandNow);
     if (isUnannounced) return held;
     this.log.include(held.id);
     // Announce the replica again only if `#holding` guessed wrong, or if a crash lost its version.
@@ -345,12 +353,17 @@ export class Catalogue {
   }
 
   /** Returns the least valuable replica in a random sample of those that have a blob. */
-  leastBlob(demandNow: number): { readonly replica: HeldReplica; readonly worth: number } | undefined {
-    const replica = this.inventory.leastWorth('blob', (held) => this.worth.of(held, demandNow));
+  leastBlob(demandNow: number): { readonly replica: BlobReference; readonly worth: number } | undefined {
+    const replica = this.references.leastWorth(this.#options.random, (one) => this.worth.of(one, demandNow));
     return replica && { replica, worth: this.worth.of(replica, demandNow) };
   }
 
-  evict(replica: HeldReplica, demandNow: number): CatalogueChange {
+  worthOfBlob(content: BlobHash, demandNow: number): number {
+    const key16 = this.references.resourceOf(content);
+    return key16 ? this.worth.of({ key16 }, demandNow) : 0;
+  }
+
+  evict(replica: BlobReference, demandNow: number): CatalogueChange {
     const draft = new Draft();
     this.#evict(replica, demandNow, draft);
     return draft;
@@ -359,7 +372,7 @@ export class Catalogue {
   /** Drops all replicas of a damaged or missing blob. */
   lost(content: BlobHash): CatalogueChange {
     const draft = new Draft();
-    for (const held of this.inventory) if (held.content === content) this.#remove(held, draft);
+    for (const { id } of this.references.to(content)) this.#delete(id, draft);
     return draft;
   }
 
@@ -404,18 +417,13 @@ export class Catalogue {
   }
 
   #put(held: HeldReplica, demandNow: number, draft: Draft): void {
-    const previous = this.inventory.find(held.id);
-    if (previous) {
-      // Requests in progress may keep using the old replica object, unless its blob has changed.
-      previous.dropped = previous.content !== held.content;
-      if (this.inventory.remove(previous)) draft.unused.push(previous.content);
-    } else {
-      const surplus = this.inventory.surplusVariant(held.key16);
-      if (surplus) this.#remove(surplus, draft);
-    }
+    const previous = this.#release(held.id, draft);
+    // Requests in progress may keep using the old replica object, unless its blob has changed.
+    if (previous) previous.dropped = previous.content !== held.content;
+    const surplus = this.inventory.surplusVariant(held.key16);
+    if (surplus) this.#delete(surplus.id, draft);
     held.outdated = isOutdated(held, this.versions.get(held.id));
-    if (held.body) this.#freeMemory(demandNow);
-    this.inventory.add(held);
+    this.#load(held, demandNow);
     this.worth.stored(held.key16, demandNow);
     draft.reclaim(held.content);
     draft.replica = held;
@@ -425,13 +433,22 @@ export class Catalogue {
     draft.addAnnouncement(held.id);
   }
 
-  #remove(held: HeldReplica, draft: Draft): void {
-    held.dropped = true;
-    if (this.inventory.remove(held)) draft.unused.push(held.content);
-    this.#delete(held.id, draft);
+  #load(held: HeldReplica, demandNow: number): void {
+    this.#freeMemory(demandNow);
+    this.inventory.add(held);
+    if (!held.body) this.references.add(held);
+  }
+
+  /** Releases the memory and the blob of a variant. Returns its replica if it was loaded. */
+  #release(id: VariantId, draft: Draft): HeldReplica | undefined {
+    const unused = this.references.remove(id);
+    if (unused) draft.unused.push(unused);
+    return this.inventory.remove(id);
   }
 
   #delete(id: VariantId, draft: Draft): void {
+    const held = this.#release(id, draft);
+    if (held) held.dropped = true;
     draft.writes.push({ table: 'replicas', key: id, value: undefined });
     if (this.versions.get(id)) draft.addAnnouncement(id);
     else this.log.exclude(id);
@@ -444,30 +461,41 @@ export class Catalogue {
     now: Moment,
     draft: Draft,
   ): boolean {
-    const { budgetBytes, entries } = this.#options;
-    if (body || this.inventory.references(content) > 0) return true;
-    if (size > budgetBytes) return false;
-    for (;;) {
-      const previous = this.inventory.find(id);
-      const replaced = previous && this.inventory.references(previous.content) === 1 ? previous.size : 0;
-      if (this.inventory.blobBytes + entries.bytes - replaced + size <= budgetBytes) return true;
+    if (body) return true;
+    if (size > this.#options.budgetBytes) return false;
+    while (!this.#fits(id, content, size)) {
       const least = this.leastBlob(now.demand);
-      if (!least) return true;
+      if (!least) break;
       this.#evict(least.replica, now.demand, draft);
     }
+    return true;
   }
 
-  #evict(victim: HeldReplica, demandNow: number, draft: Draft): void {
+  /** Whether a large replica can be stored without an eviction. */
+  #fits(id: VariantId, content: BlobHash, size: number): boolean {
+    const { budgetBytes, entries } = this.#options;
+    const { references } = this;
+    if (references.size >= LARGE_ENTRIES_SHARE * entries.capacity) return false;
+    if (references.metadataBytes > LARGE_METADATA_SHARE * budgetBytes) return false;
+    if (references.count(content) > 0) return true;
+    const previous = references.get(id);
+    const replaced = previous && references.count(previous.content) === 1 ? previous.size : 0;
+    return references.blobBytes + entries.bytes - replaced + size <= budgetBytes;
+  }
+
+  #evict(victim: BlobReference, demandNow: number, draft: Draft): void {
     this.worth.evicted(tagOf(victim.key16), demandNow);
-    this.#remove(victim, draft);
+    this.#delete(victim.id, draft);
   }
 
   /** Unloads replicas until memory use is within its budget. They stay on disk. */
   #freeMemory(demandNow: number): void {
     while (this.inventory.memoryBytes > this.#options.memoryBytes) {
-      const victim = this.inventory.leastWorth('body', (held) => this.worth.of(held, demandNow));
+      const victim = this.inventory.leastWorth(this.#options.random, (held) =>
+        this.worth.of(held, demandNow),
+      );
       if (!victim) return;
-      this.inventory.remove(victim);
+      this.inventory.remove(victim.id);
       if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
       // The store had already evicted the entry, so this PoP no longer holds the replica at all.
       else if (!this.has(victim.key16)) this.log.append(victim.id);

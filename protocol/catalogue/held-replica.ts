@@ -25,6 +25,8 @@ export class HeldReplica implements Replica {
 
   readonly id: VariantId;
   readonly handle: PurgeHandle;
+  /** Total length of key, variant, header fields and surrogate keys, which clients and origins can inflate. */
+  readonly metadataBytes: number;
   /** Ordinal of the last purge that the replica was checked against. `purged` is the result. */
   checkedAt = -1;
   purged: Validity = 'valid';
@@ -34,8 +36,6 @@ export class HeldReplica implements Replica {
   outdated = false;
   /** Whether the replica was removed from the catalogue. */
   dropped = false;
-  /** Index in one of the inventory's lists. */
-  place = 0;
   /** Number of uses since the replica was loaded into memory. */
   uses = 0;
 
@@ -59,6 +59,9 @@ export class HeldReplica implements Replica {
     this.rules = replica.rules;
     this.id = variantId(replica.key16, variantHash(replica.variant));
     this.handle = handle;
+    this.metadataBytes = this.key.length + this.variant.length;
+    for (const [name, value] of this.headers) this.metadataBytes += name.length + value.length;
+    for (const tag of this.tags) this.metadataBytes += tag.length;
   }
 }
 

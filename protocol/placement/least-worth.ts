@@ -21,3 +21,51 @@ export function leastWorth<Item>(
   }
   return least;
 }
+
+/** A map from which the value with the least worth can be drawn. */
+export class EvictableMap<Key, Value> {
+  readonly #slots = new Map<Key, Slot<Value>>();
+  /** In no particular order, for random samples. */
+  readonly #list: Slot<Value>[] = [];
+
+  get size(): number {
+    return this.#list.length;
+  }
+
+  get(key: Key): Value | undefined {
+    return this.#slots.get(key)?.value;
+  }
+
+  values(): Value[] {
+    return this.#list.map(({ value }) => value);
+  }
+
+  set(key: Key, value: Value): void {
+    this.delete(key);
+    const slot = { value, index: this.#list.length };
+    this.#slots.set(key, slot);
+    this.#list.push(slot);
+  }
+
+  /** Returns the deleted value. */
+  delete(key: Key): Value | undefined {
+    const slot = this.#slots.get(key);
+    if (!slot) return undefined;
+    this.#slots.delete(key);
+    const last = this.#list.pop();
+    if (last && last !== slot) {
+      last.index = slot.index;
+      this.#list[slot.index] = last;
+    }
+    return slot.value;
+  }
+
+  leastWorth(random: Random, worthOf: (value: Value) => number): Value | undefined {
+    return leastWorth(this.#list, random, ({ value }) => worthOf(value))?.value;
+  }
+}
+
+interface Slot<Value> {
+  readonly value: Value;
+  index: number;
+}

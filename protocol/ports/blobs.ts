@@ -49,8 +49,6 @@ export interface Blobs {
   /** Encrypts a stored blob on disk. Does nothing if it is already encrypted. */
   encrypt(hash: BlobHash): Promise<void>;
   delete(hash: BlobHash): Promise<void>;
-  /** Moves to or from the memory tier. */
-  setTier(hash: BlobHash, tier: Tier): Promise<void>;
   usage(): { readonly contents: number; readonly diskBytes: number; readonly memoryBytes: number };
   list(): Iterable<{ readonly hash: BlobHash; readonly size: number; readonly tier: Tier }>;
   close(): Promise<void>;

@@ -67,6 +67,8 @@ export interface ScanOptions {
 export interface Entries {
   /** Number of entries. Grows while the table is being loaded after a start. */
   readonly count: number;
+  /** Maximum number of entries. */
+  readonly capacity: number;
   /** Bytes on disk, including indexes and dead entries. */
   readonly bytes: number;
   /** Resolves when the table is complete. */

@@ -26,7 +26,7 @@ export function nullLoad(options: {
       path,
       size: objectSize(random, 16_000, 1, 500_000),
       type: 'application/octet-stream',
-      tags: [`inventory-${i % 100}`],
+      tags: [`group-${i % 100}`],
       maxAgeS: 7 * 86_400,
     });
   }

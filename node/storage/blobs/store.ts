@@ -21,16 +21,11 @@ import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';
 import { BlobFiles, diskError, readExactly } from './files.ts';
 import { type BlobName, chunkPosition, type Frame, fileBytes, storedLength } from './format.ts';
+import { MemoryTier } from './memory-tier.ts';
 import { BlobPartials } from './partials.ts';
 import { BlobSpace, type FreeSpace } from './space.ts';
 import { StreamWriter } from './writer.ts';
 
-/** One blob may take at most an eighth of the memory tier, so that it cannot displace all others. */
-const MEMORY_SHARE = 8;
-/** Maximum size of a blob in memory, bytes. For larger ones, reading and hashing cost little compared with sending. */
-const MEMORY_OBJECT_MAX = 8 * 1024 * 1024;
-/** Estimated overhead per entry of the memory tier. */
-const MEMORY_ENTRY_BYTES = 256;
 /** Maximum number of chunk hashes cached for all blobs, 64 hex digits each. */
 const MANIFEST_CHUNKS_MAX = 65_536;
 /** Age at which an unused partial blob is deleted at startup. */
@@ -57,6 +52,8 @@ export interface BlobDependencies {
   readonly freeSpace?: FreeSpace;
   /** Bytes of the budget that are used for other things than blobs. */
   readonly usedElsewhere?: () => number;
+  /** Returns the worth by which blobs are evicted from memory. By default, all are equal. */
+  readonly worthOf?: (hash: BlobHash) => number;
   /** Called after a damaged or missing blob was removed from the index. */
   readonly lost?: (hash: BlobHash) => void;
 }
@@ -91,13 +88,12 @@ class FileBlobs implements Blobs {
   readonly #files: BlobFiles;
   readonly #space: BlobSpace;
   readonly #index = new Map<BlobHash, Entry>();
-  readonly #memory: LRUCache<BlobHash, Buffer>;
+  readonly #memory: MemoryTier;
   readonly #frames: LRUCache<BlobHash, Frame>;
   readonly #partials: BlobPartials;
   readonly #encryptionKey: Uint8Array;
   /** The last queued file operation of each blob. Operations on one blob run in order. */
   readonly #operations = new Map<BlobHash, Promise<void>>();
-  readonly #memoryObjectMax: number;
   #closed = false;
 
   constructor(
@@ -112,11 +108,7 @@ class FileBlobs implements Blobs {
     this.#files = files;
     this.#encryptionKey = options.encryptionKey ?? randomBytes(32);
     this.#space = new BlobSpace(options.budgetBytes, (bytes) => this.#freeSpace(bytes), deps.usedElsewhere);
-    this.#memoryObjectMax = Math.min(MEMORY_OBJECT_MAX, Math.floor(options.memoryBytes / MEMORY_SHARE));
-    this.#memory = new LRUCache({
-      maxSize: Math.max(1, options.memoryBytes),
-      sizeCalculation: (bytes) => bytes.length + MEMORY_ENTRY_BYTES,
-    });
+    this.#memory = new MemoryTier(options.memoryBytes, deps.random, deps.worthOf);
     this.#frames = new LRUCache({
       maxSize: MANIFEST_CHUNKS_MAX,
       sizeCalculation: (frame) => frame.chunks.length + 1,
@@ -254,35 +246,23 @@ class FileBlobs implements Blobs {
     this.#report();
   }
 
-  async setTier(hash: BlobHash, tier: Tier): Promise<void> {
-    const entry = this.#entry(hash);
-    if (tier === 'disk') {
-      this.#memory.delete(hash);
-    } else if (!this.#memory.has(hash) && entry.size <= this.#memoryObjectMax) {
-      const pieces: Uint8Array[] = [];
-      for await (const piece of this.read(hash)) pieces.push(piece);
-      if (this.#index.has(hash)) this.#cache(hash, pieces);
-    }
-  }
-
   usage() {
     return {
       contents: this.#index.size,
       diskBytes: this.#space.used,
-      memoryBytes: this.#memory.calculatedSize ?? 0,
+      memoryBytes: this.#memory.usedBytes,
     };
   }
 
   *list(): Generator<{ hash: BlobHash; size: number; tier: Tier }> {
     for (const [hash, { size }] of this.#index)
-      yield { hash, size, tier: this.#memory.has(hash) ? 'memory' : 'disk' };
+      yield { hash, size, tier: this.#memory.get(hash) ? 'memory' : 'disk' };
   }
 
   async close(): Promise<void> {
     this.#closed = true;
     await this.#partials.close();
     await Promise.all(this.#operations.values());
-    this.#memory.clear();
   }
 
   #host() {
@@ -306,7 +286,7 @@ class FileBlobs implements Blobs {
     await this.#files.commit(from, name);
     this.#index.set(hash, { ...name, reads: 0 });
     this.#frames.set(hash, frame);
-    if (whole && whole.length <= this.#memoryObjectMax) this.#memory.set(hash, whole);
+    if (whole) this.#memory.add(hash, whole);
     if (before) {
       await this.#files.remove(before);
       this.#space.release(fileBytes(before));
@@ -324,13 +304,13 @@ class FileBlobs implements Blobs {
 
   #mayKeep(entry: Entry): boolean {
     entry.reads++;
-    return entry.size <= this.#memoryObjectMax && (entry.size <= PIECE_BYTES || entry.reads > 1);
+    return this.#memory.accepts(entry.size) && (entry.size <= PIECE_BYTES || entry.reads > 1);
   }
 
   #cache(hash: BlobHash, pieces: readonly Uint8Array[]): void {
     const only = pieces.length === 1 ? pieces[0] : undefined;
     const bytes = only instanceof Buffer ? only : Buffer.concat(pieces);
-    this.#memory.set(hash, bytes);
+    this.#memory.add(hash, bytes);
   }
 
   async #frame(file: Awaited<ReturnType<typeof open>>, entry: Entry): Promise<Frame> {
@@ -402,7 +382,7 @@ class FileBlobs implements Blobs {
   #report(): void {
     this.#deps.metrics.gauge('blobs_contents', this.#index.size);
     this.#deps.metrics.gauge('blobs_disk_bytes', this.#space.used);
-    this.#deps.metrics.gauge('blobs_memory_bytes', this.#memory.calculatedSize ?? 0);
+    this.#deps.metrics.gauge('blobs_memory_bytes', this.#memory.usedBytes);
   }
 }
 

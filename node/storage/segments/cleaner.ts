@@ -1,6 +1,6 @@
 import type { EntryPolicy, EntrySummary } from '../../../protocol/ports/entries.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
-import { decodeEntry, isMarkedSize, type KeyHash } from './format.ts';
+import { decodeEntry, isMarkedSize, type KeyHash, UNIT } from './format.ts';
 import type { IndexRow } from './index-file.ts';
 import { positionOf, type SegmentLog } from './log.ts';
 import type { Segment } from './segment.ts';
@@ -69,7 +69,9 @@ export class Cleaner {
     const { oldest } = this.#log;
     const floor = this.#medianWorth();
     if (!oldest || floor >= worth) return false;
-    this.#run(() => this.#cleanSegment(oldest, floor));
+    this.#run(async () => {
+      await this.#cleanSegment(oldest, floor);
+    });
     await this.#cleaning;
     return true;
   }
@@ -96,21 +98,25 @@ export class Cleaner {
       const floor = this.#medianWorth();
       if (await this.#options.policy.evictElsewhere(floor)) continue;
       if (!oldest) return;
-      await this.#cleanSegment(oldest, floor);
+      const freed = await this.#cleanSegment(oldest, floor);
+      // A segment of marked entries frees nothing, so only their owner can make room.
+      if (!freed && !(await this.#options.policy.evictElsewhere(Number.POSITIVE_INFINITY))) return;
     }
   }
 
-  async #cleanSegment(segment: Segment, floor: number): Promise<void> {
-    let room = KEPT_SHARE * segment.bytes;
+  /** Returns whether the log has become shorter. */
+  async #cleanSegment(segment: Segment, floor: number): Promise<boolean> {
+    let keptBytes = 0;
     const isHere = (row: IndexRow) => this.#table.find(row) === positionOf(segment, row.unit);
     for await (const batch of segment.entries(isHere)) {
       // No `await` in this loop, so that the log and the table change in the same order.
       for (const { row, bytes } of batch) {
         const summary = isHere(row) ? this.#table.summary(row) : undefined;
         if (!summary) continue;
+        const room = KEPT_SHARE * segment.bytes - keptBytes;
         const isKept = isMarkedSize(row.size) || this.#isWorthKeeping(summary, floor, room);
         if (isKept && decodeEntry(bytes)) {
-          room -= bytes.length;
+          keptBytes += bytes.length;
           this.#table.set(row, this.#log.append(bytes, row, row.size), row.size, summary.uses >> 1);
         } else this.#evict(row, summary);
       }
@@ -119,6 +125,7 @@ export class Cleaner {
     // The copies must be durable before the originals are deleted.
     await this.#log.flush(true);
     await this.#log.remove(segment);
+    return keptBytes < segment.units * UNIT;
   }
 
   #isWorthKeeping(summary: EntrySummary, floor: number, room: number): boolean {

@@ -35,9 +35,10 @@ import { positionOf, SEGMENT_BYTES_MAX, SegmentLog, type SegmentLogOptions } fro
 import type { Segment, SegmentEntry } from './segment.ts';
 import { type EntryPlace, EntryTable } from './table.ts';
 
-/** A segment takes a sixteenth of the budget, but at least this, bytes. */
-const SEGMENT_BYTES_MIN = 256 * 1024;
-const SEGMENTS_PER_BUDGET = 16;
+/** Minimum size of a segment, bytes. */
+const SEGMENT_BYTES_MIN = 128 * 1024;
+/** The cleaner keeps two segments free, so fewer and larger ones would waste more of the budget. */
+const SEGMENTS_PER_BUDGET = 64;
 /** Maximum time that a look-up waits for the table to load, ms. */
 const LOAD_WAIT_MS = 1_000;
 /** Maximum attempts to read entries that keep moving. */
@@ -94,6 +95,10 @@ export class SegmentStore implements Entries {
 
   get count(): number {
     return this.#table.count;
+  }
+
+  get capacity(): number {
+    return this.#table.capacity;
   }
 
   get bytes(): number {

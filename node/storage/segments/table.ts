@@ -8,8 +8,8 @@ const LOAD = 0.8;
 /** Extra slots for entries that arrive while old ones are being evicted. */
 const SPARE_SLOTS = 8_192;
 const USES_MAX = 255;
-/** Random slots that are tried for each entry of a sample, in case the table is nearly empty. */
-const TRIES = 1_024;
+/** Maximum number of slots that are searched per entry of a sample, in case the table is nearly empty. */
+const SEARCHED_SLOTS = 8_192;
 
 /** Reads one field of a slot. Slot numbers are always in range. */
 const at = (field: Uint32Array | Uint16Array | Uint8Array, slot: number): number => field[slot]!;
@@ -141,12 +141,16 @@ export class EntryTable {
     includesMarked = false,
   ): { readonly hash: KeyHash; readonly summary: EntrySummary }[] {
     const sample: { hash: KeyHash; summary: EntrySummary }[] = [];
-    for (let tries = count * TRIES; tries > 0 && sample.length < Math.min(count, this.count); tries -= 1) {
-      const slot = Math.floor(random.float() * this.#slots);
+    const wanted = Math.min(count, this.count);
+    const randomSlot = () => Math.floor(random.float() * this.#slots);
+    let slot = randomSlot();
+    for (let left = count * SEARCHED_SLOTS; left > 0 && sample.length < wanted; left -= 1) {
+      slot = this.#next(slot);
       const size = at(this.#sizes, slot);
       if (this.#positions[slot] === 0 || size === 0 || (isMarkedSize(size) && !includesMarked)) continue;
       const hash = { tag: at(this.#tags, slot), mark: at(this.#marks, slot) };
       sample.push({ hash, summary: this.#summaryAt(slot) });
+      slot = randomSlot();
     }
     return sample;
   }

@@ -95,6 +95,39 @@ describe('ReplicaStore', () => {
   });
 });
 
+describe('ReplicaStore with large responses', () => {
+  it('bounds memory and disk if many long URLs share one blob', async () => {
+    await withDirectory(async (directory) => {
+      const pop = await open(directory);
+      const first = await pop.fetched(page, 'large'.repeat(20_000));
+      for (let n = 0; n < 1_500; n += 50)
+        await Promise.all(
+          Array.from({ length: 50 }, (_, i) =>
+            pop.replicas.store(pop.begin(resource(`a.example/p?${n + i}${'x'.repeat(7_900)}`)), first!),
+          ),
+        );
+      expect(pop.replicas.catalogue.inventory.size).toBeLessThan(100);
+      expect(pop.replicas.usage().diskBytes).toBeLessThanOrEqual(10_000_000);
+      expect(pop.replicas.usage().replicas).toBeGreaterThan(300);
+      await pop.close();
+    });
+  });
+
+  it('keeps the blob of a replica that has left memory, until the replica is dropped', async () => {
+    const files = Array.from({ length: 120 }, (_, n) => resource(`a.example/${n}${'x'.repeat(7_900)}`));
+    await restarted(
+      (pop) => Promise.all(files.map((file) => pop.fetched(file, file.key))),
+      async ({ replicas, blobs }) => {
+        const [loaded, dropped] = files.filter(({ key16 }) => replicas.get(key16).length === 0);
+        expect(await replicas.load(loaded!.key16)).toMatchObject([{ key: loaded!.key }]);
+        await replicas.drop(dropped!.key16, '');
+        await replicas.deleteUnused(Number.POSITIVE_INFINITY);
+        expect(blobs.usage().contents).toBe(119);
+      },
+    );
+  });
+});
+
 describe('Scrubber', () => {
   it('drops purged replicas', async () => {
     await restarted(

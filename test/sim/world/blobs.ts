@@ -252,12 +252,6 @@ export class OpenBlobs implements Blobs {
     this.#remove(hash);
   }
 
-  async setTier(hash: BlobHash, tier: Tier): Promise<void> {
-    if (!this.has(hash)) throw new PresageError('CONTENT_MISSING', hash);
-    if (tier === 'disk') this.#memory.delete(hash);
-    else this.#remember(hash);
-  }
-
   usage(): { contents: number; diskBytes: number; memoryBytes: number } {
     let diskBytes = this.#reserved;
     for (const { bytes } of this.#contents.values()) diskBytes += bytes.length;

@@ -33,14 +33,19 @@ class Fixture {
   /** Resources of which the store has an entry. */
   readonly stored = new Set<string>();
 
-  constructor(n = 1, budgetBytes = 1_000) {
+  constructor(n = 1, budgetBytes = 10_000) {
     this.purges = purgesOf(n);
     this.catalogue = new Catalogue({
       self: popOf(n),
       purges: this.purges,
       clock: new HybridClock(popOf(n)),
-      ...{ budgetBytes, memoryBytes: budgetBytes },
-      entries: { bytes: 0, countOf: (key16) => (this.stored.has(key16) ? 1 : 0), random: () => undefined },
+      ...{ budgetBytes, memoryBytes: 1_000_000 },
+      entries: {
+        bytes: 0,
+        capacity: 1_000,
+        countOf: (key16) => (this.stored.has(key16) ? 1 : 0),
+        random: () => undefined,
+      },
       reconciled: () => this.reconciled,
       cutOff: () => 'revalidate',
       random: seededRandom(1),
@@ -211,36 +216,42 @@ describe('Catalogue storage', () => {
   const sized = (i: number) => resource(`a/${i}`);
 
   it('evicts the least requested replica', () => {
-    const { catalogue, fetch } = bound(new Fixture(1, 400));
+    const { catalogue, fetch } = bound(new Fixture(1, 4_000));
     const request = (i: number, at: number) =>
       catalogue.worth.request([
         {
-          ...{ key16: sized(i).key16, site: sized(i).site, region: 'eu' as RegionId, bytes: 100, size: 100 },
+          ...{
+            key16: sized(i).key16,
+            site: sized(i).site,
+            region: 'eu' as RegionId,
+            bytes: 1_000,
+            size: 1_000,
+          },
           ...{ clientPrefix: i, at, shareable: true },
         },
       ]);
     for (const i of [1, 2, 3, 4]) {
-      fetch(sized(i), `body ${i}`, { size: 100 });
+      fetch(sized(i), `body ${i}`, { size: 1_000 });
       for (let n = 0; n < 10; n += 1) if (i !== 3) request(i, 1_000 + n);
     }
-    fetch(sized(5), 'body 5', { size: 100, now: 2_000, source: 'plan' });
+    fetch(sized(5), 'body 5', { size: 1_000, now: 2_000, source: 'plan' });
     expect([1, 2, 3, 4, 5].filter((i) => catalogue.get(sized(i).key16).length > 0)).toEqual([1, 2, 4, 5]);
-    expect(catalogue.inventory.blobBytes).toBe(400);
+    expect(catalogue.references.blobBytes).toBe(4_000);
   });
 
   it('counts a shared blob once and releases it with its last replica', () => {
     const { catalogue, fetch } = bound(new Fixture());
     fetch(sized(1), 'same', { size: 700 });
     fetch(sized(2), 'same', { size: 700 });
-    expect(catalogue.inventory.blobBytes).toBe(700);
+    expect(catalogue.references.blobBytes).toBe(700);
     expect(catalogue.drop(sized(1).key16).unused).toEqual([]);
     expect(catalogue.drop(sized(2).key16).unused).toEqual([hashOf('same')]);
-    expect(catalogue.inventory.blobBytes).toBe(0);
+    expect(catalogue.references.blobBytes).toBe(0);
   });
 
   it('rejects a response above the budget and limits the variants of a resource', () => {
-    const { catalogue, fetch } = bound(new Fixture(1, 10_000));
-    expect(fetch(sized(1), 'huge', { size: 10_001 })).toBeUndefined();
+    const { catalogue, fetch } = bound(new Fixture(1, 100_000));
+    expect(fetch(sized(1), 'huge', { size: 100_001 })).toBeUndefined();
     for (let i = 0; i < 100; i += 1) fetch(page, `v${i}`, { variant: `accept: ${i}` });
     expect(catalogue.get(page.key16)).toHaveLength(64);
   });

@@ -219,4 +219,17 @@ describe('SegmentStore', () => {
     expect(read).toBeLessThan(1_000);
     await store.close();
   });
+
+  it('stops cleaning and turns to the owner if only marked entries are left', async () => {
+    const requested: number[] = [];
+    const evictElsewhere = async (worth: number) => {
+      requested.push(worth);
+      return false;
+    };
+    const store = await open({ budgetBytes: 1 << 20, policy: { ...usePolicy, evictElsewhere } });
+    for (let n = 0; n < 100; n += 1)
+      await store.put(randomBytes(16).toString('hex'), randomBytes(10_000), text(''), { isMarked: true });
+    await store.close();
+    expect(requested).toContain(Number.POSITIVE_INFINITY);
+  });
 });

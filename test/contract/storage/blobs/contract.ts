@@ -134,14 +134,12 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect(Buffer.concat(parts).equals(bytes)).toBe(true);
     });
 
-    it('moves blobs to and from memory', async () => {
+    it('caches a blob in memory after repeated reads', async () => {
       const bytes = randomBytes(CHUNK_BYTES * 2);
       const hash = await blobs.put(bytes);
-      await blobs.setTier(hash, 'memory');
+      for (let reads = 0; reads < 2; reads += 1) await collect(blobs.read(hash));
       expect(Buffer.from(blobs.peek(hash) ?? []).equals(bytes)).toBe(true);
       expect([...blobs.list()]).toEqual([{ hash, size: bytes.length, tier: 'memory' }]);
-      await blobs.setTier(hash, 'disk');
-      expect(blobs.peek(hash)).toBeUndefined();
       expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
     });
 

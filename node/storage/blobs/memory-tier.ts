@@ -1,0 +1,54 @@
+import type { BlobHash } from '../../../protocol/ids.ts';
+import { EvictableMap } from '../../../protocol/placement/least-worth.ts';
+import type { Random } from '../../../protocol/ports/random.ts';
+
+/** One blob may take at most this share of the tier, so that it cannot displace all others. */
+const BLOB_SHARE = 1 / 8;
+/** Maximum size of a blob in memory, bytes. For larger ones, reading and hashing cost little compared with sending. */
+const BLOB_BYTES_MAX = 8 * 1024 * 1024;
+/** Estimated overhead per blob. */
+const ENTRY_BYTES = 256;
+
+/** Blobs that are cached in memory. When the tier is full, it evicts those with the least worth. */
+export class MemoryTier {
+  readonly #blobs = new EvictableMap<BlobHash, { readonly hash: BlobHash; readonly bytes: Buffer }>();
+  readonly #budgetBytes: number;
+  readonly #random: Random;
+  readonly #worthOf: (hash: BlobHash) => number;
+  #usedBytes = 0;
+
+  constructor(budgetBytes: number, random: Random, worthOf: (hash: BlobHash) => number = () => 0) {
+    this.#budgetBytes = budgetBytes;
+    this.#random = random;
+    this.#worthOf = worthOf;
+  }
+
+  get usedBytes(): number {
+    return this.#usedBytes;
+  }
+
+  accepts(size: number): boolean {
+    return size <= Math.min(BLOB_BYTES_MAX, BLOB_SHARE * this.#budgetBytes);
+  }
+
+  get(hash: BlobHash): Buffer | undefined {
+    return this.#blobs.get(hash)?.bytes;
+  }
+
+  /** Caches a blob, unless it is too large. */
+  add(hash: BlobHash, bytes: Buffer): void {
+    if (this.get(hash) || !this.accepts(bytes.length)) return;
+    while (this.#usedBytes + bytes.length + ENTRY_BYTES > this.#budgetBytes) {
+      const victim = this.#blobs.leastWorth(this.#random, (blob) => this.#worthOf(blob.hash));
+      if (!victim) return;
+      this.delete(victim.hash);
+    }
+    this.#blobs.set(hash, { hash, bytes });
+    this.#usedBytes += bytes.length + ENTRY_BYTES;
+  }
+
+  delete(hash: BlobHash): void {
+    const blob = this.#blobs.delete(hash);
+    if (blob) this.#usedBytes -= blob.bytes.length + ENTRY_BYTES;
+  }
+}
