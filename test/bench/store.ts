@@ -1,44 +1,78 @@
+import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { REPLICA_RECORD } from '../../actors/storage/tables.ts';
+import { loadIdentity } from '../../node/cluster/identity.ts';
+import { loadConfig } from '../../node/config/config.ts';
 import { systemClock } from '../../node/platform/clock.ts';
 import { openDirectory } from '../../node/storage/disk.ts';
 import { openLevel } from '../../node/storage/level.ts';
 import { SegmentStore } from '../../node/storage/segments/store.ts';
-import type { Key16 } from '../../protocol/ids.ts';
+import { key16Of, type ResourceKey } from '../../protocol/ids.ts';
+import { chunkHashOf } from '../../protocol/ports/blobs.ts';
 import type { TableSpec } from '../../protocol/ports/database.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
-import { collectGarbage } from '../collect-garbage.ts';
+import { startDaemon } from '../e2e/daemon.ts';
 import { usePolicy } from '../entry-policy.ts';
 import { CountingMetrics, silentLog } from '../step-clock.ts';
+import { startOrigin } from './http-servers.ts';
+import { say } from './processes.ts';
+import { groupOf, HOST, measureDaemon, pathOf, procField } from './store-daemon.ts';
+import { hitRatios } from './store-hit-ratio.ts';
 
-/** Objects in the full store. `PRESAGE_OBJECTS=10000000` needs 17 GB of disk. */
-const OBJECTS = Number(process.env.PRESAGE_OBJECTS ?? 1_000_000);
-const RECORD = randomBytes(400);
+/** Objects in the full store. `STORE_OBJECTS=10000000` needs 14 GB of disk. */
+const OBJECTS = Number(process.env.STORE_OBJECTS ?? 1_000_000);
 const BODY = randomBytes(1_000);
-const OBJECT_BYTES = RECORD.length + BODY.length;
 /** Budget for each object: its header and padding, and room for the cleaner. */
-const BUDGET_PER_OBJECT = 1_650;
+const BUDGET_PER_OBJECT = 1_400;
 /** Number of concurrent operations. */
 const CONCURRENCY = 64;
-const READS = 200_000;
-const DELETIONS = 100_000;
+const READS = 100_000;
+/** Objects that are stored after the store is full. */
+const EVICTING = Math.min(OBJECTS, 1_000_000);
 const PEER_OBJECTS = 100_000;
 
 const random = seededRandom(1);
 
-/** Returns a uniformly distributed key, as the hash table requires. */
-function keyOf(n: number): Key16 {
-  let word = n + 1;
-  let key = '';
-  for (let i = 0; i < 4; i += 1) {
-    word = Math.imul(word ^ (word >>> 16), 0x45d9f3b) + 0x9e3779b9 * (i + 1);
-    key += ((word ^ (word >>> 15)) >>> 0).toString(16).padStart(8, '0');
-  }
-  return key as Key16;
+/** Returns a function that creates entry `n` as the standalone daemon of `dataDir` would store it. */
+async function entriesOf(dataDir: string, origin: string) {
+  const now = Date.now();
+  const { self, charter } = await loadIdentity(loadConfig({ flags: { 'data-dir': dataDir, origin } }), now);
+  const { id: site, secret } = charter.sites[0]!;
+  const content = chunkHashOf(BODY);
+  const headers = Object.entries({
+    'content-type': 'application/octet-stream',
+    'cache-control': 'max-age=86400',
+    date: new Date(now).toUTCString(),
+  });
+  return (n: number) => {
+    const key = `${HOST}${pathOf(n)}` as ResourceKey;
+    const key16 = key16Of(key, secret);
+    const record = REPLICA_RECORD.encode({
+      key,
+      key16,
+      site,
+      content,
+      headers,
+      variant: '',
+      status: 200,
+      size: BODY.length,
+      tags: [groupOf(n)],
+      requestedAt: now,
+      receivedAt: now,
+      fence: new Map(),
+      version: { time: now, counter: 0, pop: self },
+      source: 'client',
+      group: 0,
+      rules: 0,
+    });
+    return { key16, record };
+  };
 }
+type EntryOf = Awaited<ReturnType<typeof entriesOf>>;
 
 const open = async (directory: string) =>
   SegmentStore.open({
@@ -68,7 +102,7 @@ interface Measurement {
 
 async function measure(count: number, work: () => Promise<unknown>): Promise<Measurement> {
   const delay = monitorEventLoopDelay({ resolution: 1 });
-  const writtenBefore = await field('/proc/self/io', 'wchar');
+  const writtenBefore = await procField('/proc/self/io', 'wchar');
   const cpuBefore = process.cpuUsage();
   const began = performance.now();
   delay.enable();
@@ -79,29 +113,26 @@ async function measure(count: number, work: () => Promise<unknown>): Promise<Mea
     cpuUs: Math.round((user + system) / count),
     perSecond: Math.round((1000 * count) / (performance.now() - began)),
     stallMs: Math.round(delay.max / 1e6),
-    writtenBytes: (await field('/proc/self/io', 'wchar')) - writtenBefore,
+    writtenBytes: (await procField('/proc/self/io', 'wchar')) - writtenBefore,
   };
 }
 
-async function field(file: string, name: string): Promise<number> {
-  const line = (await readFile(file, 'utf8')).split('\n').find((text) => text.startsWith(`${name}:`));
-  return Number(line?.split(/\s+/)[1] ?? 0);
-}
-
-async function privateBytes(): Promise<number> {
-  collectGarbage();
-  const file = '/proc/self/smaps_rollup';
-  return 1024 * ((await field(file, 'Private_Dirty')) + (await field(file, 'Private_Clean')));
+/** Removes the files of a directory from the page cache. */
+async function makeCold(directory: string): Promise<void> {
+  for (const name of await readdir(directory))
+    execFileSync('dd', [`if=${join(directory, name)}`, 'iflag=nocache', 'count=0', 'status=none']);
 }
 
 /** Measures the reference: stores per second with LevelDB. */
-async function levelStores(directory: string): Promise<number> {
+async function levelStores(directory: string, entryOf: EntryOf): Promise<number> {
   const database = await openLevel(directory, { log: silentLog, metrics: new CountingMetrics() });
   const spec: TableSpec<Uint8Array> = { name: 'learned', encode: (value) => value, decode: (bytes) => bytes };
   const table = database.table(spec);
-  const value = Buffer.concat([RECORD, BODY]);
   const { perSecond } = await measure(PEER_OBJECTS, () =>
-    each(0, PEER_OBJECTS, (n) => table.put(keyOf(n), value, { sync: n % CONCURRENCY === 0 })),
+    each(0, PEER_OBJECTS, (n) => {
+      const { key16, record } = entryOf(n);
+      return table.put(key16, Buffer.concat([record, BODY]), { sync: n % CONCURRENCY === 0 });
+    }),
   );
   await database.close();
   return perSecond;
@@ -110,49 +141,49 @@ async function levelStores(directory: string): Promise<number> {
 /** Measures the store for responses up to 64 KiB when it is full, so that each new object evicts an old one. */
 export async function run(_options: { json: boolean }) {
   const directory = await mkdtemp(join(tmpdir(), 'presage-bench-'));
+  const origin = await startOrigin();
   try {
-    const peer = await levelStores(join(directory, 'level'));
-    const data = join(directory, 'segments');
-    const filling = await open(data);
-    await each(0, OBJECTS, (n) => filling.put(keyOf(n), RECORD, BODY));
-    const more = Math.ceil(OBJECTS / 4);
-    const stores = await measure(more, () =>
-      each(OBJECTS, OBJECTS + more, (n) => filling.put(keyOf(n), RECORD, BODY)),
-    );
-    await filling.close();
+    const dataDir = join(directory, 'pop');
+    const segments = join(dataDir, 'responses');
+    const limits = ['--storage-objects', `${OBJECTS}`, '--storage-budget', `${OBJECTS * BUDGET_PER_OBJECT}B`];
+    const flags = ['--origin', origin.url, ...limits];
+    await (await startDaemon(dataDir, flags)).stop();
+    const entryOf = await entriesOf(dataDir, origin.url);
+    const peer = await levelStores(join(directory, 'level'), entryOf);
 
-    const before = await privateBytes();
-    const began = performance.now();
-    const store = await open(data);
-    const readyMs = performance.now() - began;
-    const loading = await measure(1, () => store.loaded);
-    const loadedMs = performance.now() - began;
-    const memory = ((await privateBytes()) - before) / store.count;
-    let found = 0;
-    const reads = await measure(READS, () =>
-      each(0, READS, async () => {
-        const entries = await store.get(keyOf(Math.floor(random.float() * (OBJECTS + more))));
-        found += entries.length;
-      }),
+    say(`storing ${OBJECTS} responses`);
+    const store = await open(segments);
+    const put = (n: number) => {
+      const { key16, record } = entryOf(n);
+      return store.put(key16, record, BODY);
+    };
+    await each(0, OBJECTS, put);
+    const end = OBJECTS + EVICTING;
+    const stores = await measure(EVICTING, () => each(OBJECTS, end, put));
+    const writtenPerStoredByte =
+      stores.writtenBytes / (EVICTING * (entryOf(end).record.length + BODY.length));
+    const keys = Array.from({ length: READS }, () => entryOf(Math.floor(random.float() * end)).key16);
+    const stored = keys.filter((key) => store.countOf(key) > 0);
+    await makeCold(segments);
+    const coldReads = await measure(stored.length, () =>
+      each(0, stored.length, (n) => store.get(stored[n]!)),
     );
-    const deletions = await measure(DELETIONS, () =>
-      each(OBJECTS, OBJECTS + DELETIONS, (n) => store.delete(keyOf(n))),
-    );
-    const { count } = store;
+    const objects = store.count;
     await store.close();
+    say(JSON.stringify({ objects, stores, writtenPerStoredByte, coldReads }));
+
+    await makeCold(segments);
+    const daemon = await measureDaemon(dataDir, flags, objects, end);
+    say(JSON.stringify(daemon));
+    const hitRatio = await hitRatios(directory);
+    say(JSON.stringify(hitRatio));
     return {
       ...{ name: 'store', unit: 'stores/s', ours: stores.perSecond, peer, ratio: stores.perSecond / peer },
       runs: [stores.perSecond],
-      rows: {
-        ...{ objects: count, memoryBytesPerObject: Math.round(memory), readyMs: Math.round(readyMs) },
-        ...{ loadedMs: Math.round(loadedMs), loadingStallMs: loading.stallMs },
-        ...{ storesPerSecond: stores.perSecond, storeCpuUs: stores.cpuUs, storeStallMs: stores.stallMs },
-        writtenPerStoredByte: stores.writtenBytes / (more * OBJECT_BYTES),
-        ...{ readsPerSecond: reads.perSecond, readCpuUs: reads.cpuUs, foundShare: found / READS },
-        ...{ deletionsPerSecond: deletions.perSecond, deletionStallMs: deletions.stallMs },
-      },
+      rows: { objects, stores, writtenPerStoredByte, coldReads, daemon, hitRatio },
     };
   } finally {
+    origin.process.kill();
     await rm(directory, { recursive: true, force: true });
   }
 }

@@ -24,9 +24,10 @@ const RENAMED_MS = 12 * 3_600_000;
 const renamed = (url: string, at: number): string =>
   `${url} ${Math.floor(at / RENAMED_MS + hash32(url) / 2 ** 32)}`;
 
-const unchanged = (url: string): string => url;
-
-async function readLog(file: string, nameOf: (url: string, at: number) => string): Promise<Trace> {
+export async function readLog(
+  file: string,
+  nameOf: (url: string, at: number) => string = (url) => url,
+): Promise<Trace> {
   const folder = process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data');
   const builder = new TraceBuilder();
   for await (const batch of readLogFile(resolve(folder, file), { host: 'site' })) {
@@ -48,7 +49,7 @@ function randomRequests(): Trace {
 
 /** Traces by name, one after the other, so that only one is in memory. */
 async function* traces(): AsyncGenerator<[log: string, trace: Trace]> {
-  for (const log of LOGS) yield [log, await readLog(log, unchanged)];
+  for (const log of LOGS) yield [log, await readLog(log)];
   for (const log of LOGS) yield [`${log}, URLs renamed every 12 h`, await readLog(log, renamed)];
   yield ['random independent requests', randomRequests()];
 }
