@@ -42,6 +42,8 @@ export interface BurstOptions {
   readonly busyBarMax: number;
   /** Time after the first step in which no bursts are reported, ms, so that a restart does not cause false alarms. */
   readonly warmUpMs: number;
+  /** A key without requests for this long after the first step was not busy before, so it needs no warm-up, ms. */
+  readonly newAfterMs: number;
 }
 
 /** For counts of one to ten seconds at the edge. Optimized for the NASA request rates of July 1995. */
@@ -61,6 +63,7 @@ export const FAST_BURSTS: BurstOptions = {
   busyBar: 1,
   busyBarMax: 3,
   warmUpMs: 120_000,
+  newAfterMs: 30_000,
 };
 
 /** For counts of a minute, compared with the forecast. Detects smaller and slower bursts. */
@@ -80,6 +83,7 @@ export const MINUTE_BURSTS: BurstOptions = {
   busyBar: 0,
   busyBarMax: 0,
   warmUpMs: 900_000,
+  newAfterMs: 900_000,
 };
 
 /** Maximum share of the threshold that a single count contributes, so that the requests of one page are not a burst. */
@@ -106,6 +110,7 @@ const CLUMP_HALVES = 5;
 const STALE_HALVES = 40;
 
 interface KeyState {
+  readonly firstAt: number;
   at: number;
   /** Decayed sums of requests and ms. Their ratio is the usual rate. */
   requests: number;
@@ -175,7 +180,7 @@ export class BurstDetector {
     expected?: number,
     spanMs = 1000,
   ): 'rise' | 'fall' | undefined {
-    const { ratio, threshold, currentMs, usualMs, fallRatio, warmUpMs } = this.#options;
+    const { ratio, threshold, currentMs, usualMs, fallRatio, warmUpMs, newAfterMs } = this.#options;
     const requests = count > 0 && count < Number.POSITIVE_INFINITY ? count : 0;
     this.#whole.step(atMs, requests, spanMs);
     const known = this.#states.get(key);
@@ -204,7 +209,7 @@ export class BurstDetector {
     const forget = 0.5 ** (span / (LONGER * usualMs));
     state.bar = threshold + (state.bar - threshold) * forget;
     if (evidence < needed) return undefined;
-    if (atMs - this.#since < warmUpMs) {
+    if (atMs - this.#since < warmUpMs && state.firstAt - this.#since < newAfterMs) {
       this.#settle(state);
       return undefined;
     }
@@ -302,6 +307,7 @@ export class BurstDetector {
 
   #open(at: number): KeyState {
     return {
+      firstAt: at,
       at,
       requests: 0,
       time: 0,

@@ -213,9 +213,9 @@ export class ReplicaWorth {
     return this.#order(this.#worth.announce(demand, now / 1000), now / 1000);
   }
 
-  /** Returns the copy to make because another PoP reports a burst. */
+  /** Counts a burst that another PoP reports. Returns the copy to make. */
   burst({ key16, size, reporter, requests }: ReportedDemand, now: number): CopyRequest[] {
-    const order = this.#worth.burst(this.#use(key16, size), hash32(reporter), requests);
+    const order = this.#worth.burst(this.#use(key16, size), hash32(reporter), requests, now / 1000);
     return order ? this.#order([order], now / 1000) : [];
   }
 

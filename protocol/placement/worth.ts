@@ -26,6 +26,8 @@ const UNUSED_BYTE_MS = 0.0003;
  * to the sum of those from burst reports.
  */
 const COPY_SHARE_MAX = 1 / 5;
+/** Maximum requests that one burst report adds to the counts. It only bridges the time until the next summary. */
+const BURST_REQUESTS_MAX = 100;
 /** How long before and after its start an announcement causes copies, s. */
 export const ANNOUNCED_S = 600;
 /** Maximum time that an unused copy is assumed to stay stored, s. */
@@ -207,9 +209,14 @@ export class Worth {
     return open.map((one) => this.#announcementOrder(one)).filter((order) => !this.#refusal(order));
   }
 
-  /** Returns an order if a burst justifies a copy. `reporter` expects `requests` at each PoP. */
-  burst(resource: number, reporter: number, requests: number): CopyOrder | undefined {
-    const chance = this.copies.trustIn('burst', reporter) * (1 - Math.exp(-requests));
+  /**
+   * Raises the worth of a resource for which `reporter` expects `requests` at each PoP, and returns an order if they
+   * justify a copy. Burst reports and summaries of a PoP share one volume limit, so a faulty PoP gains no extra weight.
+   */
+  burst(resource: number, reporter: number, requests: number, now: number): CopyOrder | undefined {
+    const trust = this.copies.trustIn('burst', reporter);
+    this.#options.cluster.add(reporter, [[resource, trust * Math.min(requests, BURST_REQUESTS_MAX)]], now);
+    const chance = trust * (1 - Math.exp(-requests));
     const order = { resource, kind: 'burst', reporter, chance } as const;
     return this.#refusal(order) ? undefined : order;
   }

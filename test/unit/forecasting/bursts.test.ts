@@ -29,6 +29,15 @@ function run(
 }
 
 describe('BurstDetector', () => {
+  it('reports a new key during the warm-up, but not one that was busy from the start', () => {
+    const detector = new BurstDetector();
+    for (let second = 0; second < 45; second += 1) {
+      detector.step('busy', 1_000 * second, 20);
+      if (second >= 40) detector.step('new', 1_000 * second, 20);
+    }
+    expect([detector.active('busy'), detector.active('new')]).toEqual([false, true]);
+  });
+
   it('detects 90 % of tenfold rises within 15 s, with bins of 1, 5 and 10 s', () => {
     for (const binMs of [1000, 5000, 10_000]) {
       const detector = new BurstDetector(FAST_BURSTS);

@@ -138,11 +138,26 @@ describe('Worth', () => {
   it('stops copies for burst reports when unused ones take a fifth of the storage', () => {
     const { worth } = createWorth({ sizeOf: () => MIB / 10 });
     const orders = [1, 2, 3].map((resource) => {
-      const order = worth.burst(resource, 5, 100);
+      const order = worth.burst(resource, 5, 100, 100);
       if (order) worth.copied(order, 100);
       return order !== undefined;
     });
     expect(orders).toEqual([true, true, false]);
+  });
+
+  it('raises the worth of a stored resource as soon as a burst is reported', () => {
+    const { worth } = createWorth({ isStored: () => true });
+    worth.count(1, 100, 5);
+    worth.count(2, 100);
+    worth.burst(2, 5, 100, 110);
+    expect(worth.worth(2, 110)).toBeGreaterThan(worth.worth(1, 110));
+  });
+
+  it('ranks popular content above a flood of false burst reports', () => {
+    const { cluster, worth } = createWorth();
+    for (const pop of [1, 2]) cluster.add(pop, [[0, 500]], 100);
+    for (let n = 0; n < 10_000; n += 1) worth.burst(1 + (n % 40), 3, 2 ** 31, 100);
+    expect(worth.worth(1, 100)).toBeLessThan(worth.worth(0, 100) / 3);
   });
 
   it('counts no negative requests for a resource that is forgotten before its estimate is checked', () => {
