@@ -149,6 +149,7 @@ function demoCommand(program: Command, io: CommandIo, exit: (code: number) => vo
     .option('--seed <N>', 'Seed of the generated load', integer(0, 0xffff_ffff))
     .option('--own-forecasts', 'Plan from the forecasts of each PoP, without agreement, for comparison')
     .option('--keep', "Keep the directory with the PoPs' data and logs")
+    .option('--verbose', 'Print more figures, and every promise')
     .option('--json', 'Print the report as JSON', false)
     .action(async (options: import('../demo/demo.ts').DemoOptions) => {
       const { demo } = await import('../demo/demo.ts');

@@ -9,8 +9,9 @@ import { PLACES } from './load/places.ts';
 import { replayLoad } from './load/replay.ts';
 import { zipfLoad } from './load/zipf.ts';
 import { promises } from './report/promises.ts';
-import { report } from './report/report.ts';
-import { type Screen, text, View } from './report/view.ts';
+import { type RunOptions, report } from './report/report.ts';
+import { details, summary } from './report/text.ts';
+import { View } from './report/view.ts';
 import { Run } from './run.ts';
 
 export interface DemoOptions {
@@ -18,7 +19,7 @@ export interface DemoOptions {
   readonly log?: string;
   /** Generated load, if there is no log; `zipf` by default. */
   readonly load?: 'zipf' | 'null';
-  /** Ratio of demand time to real time. By default, the load takes two to three minutes. */
+  /** Ratio of demand time to real time. By default, the load takes at most `LOAD_SECONDS`. */
   readonly speed?: number;
   /** Number of PoPs, 5 by default. */
   readonly pops?: number;
@@ -28,6 +29,7 @@ export interface DemoOptions {
   readonly seed?: number;
   /** Whether to keep the data and logs of the PoPs. They are always kept if the demo fails. */
   readonly keep?: boolean;
+  readonly verbose?: boolean;
   readonly json: boolean;
 }
 
@@ -39,16 +41,19 @@ const INTERRUPTED = 130;
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 const DEFAULT_POPS = 5;
-const MAX_POPS = 16;
-/** Duration of generated loads, in demand time. */
-const GENERATED_HOURS = 8;
-/** Default duration of the load, real seconds. Startup and the trials add about 25 s. */
-const LOAD_SECONDS = { zipf: 160, null: 110, log: 190 } as const;
+/** Duration of the null load, ms of demand time. */
+const NULL_LOAD_MS = 8 * 3_600_000;
+/** Default limit for the duration of the load, real seconds. Startup and the trials add about 15 s. */
+const LOAD_SECONDS = 110;
 /** Maximum duration of the load, real seconds. */
 const MAX_LOAD_SECONDS = 225;
-/** Monday, 8:00 UTC: the day curve rises in America and falls in Asia within the run. */
-const GENERATED_START = Date.UTC(2026, 0, 5, 8);
-const HOUR_MS = 3_600_000;
+/** Length of an epoch at real speed, and its minimum at higher speeds, real ms. */
+const EPOCH_MS = 10_000;
+const EPOCH_MIN_MS = 1_000;
+/** Storage of each PoP as a share of all requested files, and its minimum. */
+const STORAGE_SHARE = 0.25;
+const STORAGE_MIN_MIB = 8;
+const MIB = 2 ** 20;
 
 /**
  * Runs a cluster of real daemons on this machine under a generated or replayed load. Writes the report to standard
@@ -58,40 +63,25 @@ export async function demo(
   options: DemoOptions,
   io: Pick<CommandIo, 'stdout' | 'stderr'> = processIo(),
 ): Promise<number> {
-  const seed = options.seed ?? randomInt(2 ** 31);
-  const pops = options.pops ?? DEFAULT_POPS;
-  if (!Number.isInteger(pops) || pops < 2 || pops > MAX_POPS) {
-    throw new PresageError('CONFIG_INVALID', `--pops ${pops}: expected a whole number from 2 to ${MAX_POPS}`);
-  }
-  const load = await makeLoad(options, seed, pops);
-  const speed = options.speed ?? speedFor(load);
-  const limited = withinTime(load, speed);
-
+  const settings = await runOptions(options);
   const interrupted = new AbortController();
   const interrupt = () => interrupted.abort(new PresageError('CANCELLED'));
   for (const signal of SIGNALS) process.on(signal, interrupt);
-  const screen = screenOf(io.stderr);
-  const view: View = new View({ screen, progress: () => run.progress() });
-  const run = new Run(
-    { load: limited, seed, speed, pops, agree: options.ownForecasts !== true },
-    { signal: interrupted.signal, print: (line) => view.print(line) },
-  );
+  const run = new Run(settings, { signal: interrupted.signal, view: new View(io.stderr) });
   const abandon = () => run.abandon();
   process.on('exit', abandon);
-  view.start();
   let code = BROKEN;
   try {
-    const findings = await run.findings();
-    view.stop();
-    const facts = report(findings);
-    const verdicts = promises(facts, findings);
+    const facts = report(await run.findings());
+    const verdicts = promises(facts);
     const held = verdicts.every((one) => one.held);
-    io.stdout.write(
-      `${options.json ? JSON.stringify({ ...facts, promises: verdicts, held }) : text(facts, verdicts)}\n`,
-    );
+    if (options.json) io.stdout.write(`${JSON.stringify({ ...facts, promises: verdicts, held })}\n`);
+    else {
+      if (options.verbose) io.stdout.write(`\n${details(facts, verdicts)}\n`);
+      io.stdout.write(`\n${summary(facts, verdicts)}\n`);
+    }
     code = held ? HELD : BROKEN;
   } catch (error) {
-    view.stop();
     if (interrupted.signal.aborted) code = INTERRUPTED;
     else io.stderr.write(`The demo failed: ${describe(error)}\n`);
   } finally {
@@ -106,6 +96,24 @@ export async function demo(
   return code;
 }
 
+async function runOptions(options: DemoOptions): Promise<RunOptions> {
+  const { seed = randomInt(2 ** 31), pops = DEFAULT_POPS } = options;
+  const whole = await makeLoad(options, seed, pops);
+  const speed = options.speed ?? Math.ceil((whole.end - whole.start) / 1000 / LOAD_SECONDS);
+  const load = withinTime(whole, speed);
+  const paths = new Set(load.requests.map(({ path }) => path));
+  const bytes = [...paths].reduce((sum, path) => sum + (load.files.get(path)?.size ?? 0), 0);
+  return {
+    load,
+    seed,
+    speed,
+    pops,
+    storageBytes: MIB * Math.max(STORAGE_MIN_MIB, Math.round((STORAGE_SHARE * bytes) / MIB)),
+    epochMs: Math.max(EPOCH_MIN_MS, Math.round(EPOCH_MS / speed)),
+    planning: options.ownForecasts ? 'own' : 'agreed',
+  };
+}
+
 async function makeLoad(options: DemoOptions, seed: number, pops: number): Promise<Load> {
   const regions = Math.min(pops, PLACES.length);
   if (options.log !== undefined) {
@@ -118,17 +126,12 @@ async function makeLoad(options: DemoOptions, seed: number, pops: number): Promi
     );
     return malformed === 0 ? load : { ...load, skipped: { ...load.skipped, 'not readable': malformed } };
   }
-  const make = options.load === 'null' ? nullLoad : zipfLoad;
-  return make({ seed, start: GENERATED_START, durationMs: GENERATED_HOURS * HOUR_MS, regions });
+  const generated = { seed, start: Date.now(), regions };
+  return options.load === 'null' ? nullLoad({ ...generated, durationMs: NULL_LOAD_MS }) : zipfLoad(generated);
 }
 
 async function* logEntries(file: string, malformed: () => void) {
   for await (const batch of readLogFile(file, { malformed })) yield* batch;
-}
-
-/** Returns the lowest integer speed at which the load fits into `LOAD_SECONDS`. */
-function speedFor(load: Load): number {
-  return Math.max(1, Math.ceil((load.end - load.start) / 1000 / LOAD_SECONDS[load.name]));
 }
 
 /** Truncates a load to `MAX_LOAD_SECONDS`, and counts the remaining requests as skipped. */
@@ -141,16 +144,6 @@ function withinTime(load: Load, speed: number): Load {
   return late === 0
     ? load
     : { ...load, end, requests, skipped: { ...load.skipped, 'after the end of the demo': late } };
-}
-
-function screenOf(stream: NodeJS.WritableStream & { isTTY?: boolean; columns?: number }): Screen {
-  return {
-    write: (line) => {
-      stream.write(line);
-    },
-    isTTY: stream.isTTY === true,
-    ...(stream.columns !== undefined && { columns: stream.columns }),
-  };
 }
 
 function describe(error: unknown): string {

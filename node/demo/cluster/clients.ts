@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { Agent, request as httpRequest, type IncomingMessage } from 'node:http';
+import { parseList } from 'structured-headers';
 import { codeOf } from '../../../protocol/errors.ts';
 import { versionOfEtag } from '../load/content.ts';
 import { DEMO_HOST, itemAt, type LoadRequest } from '../load/load.ts';
@@ -10,16 +11,16 @@ import type { Resolver } from './resolver.ts';
 export interface ClientResult {
   /** Scheduled time of the request, Unix ms of demand time. */
   readonly at: number;
-  /** When the request was sent and when the last byte arrived, by `Clients.elapsedMs`. */
-  readonly sentMs: number;
-  readonly doneMs: number;
+  /** When the request was sent and when the last byte arrived, real Unix ms. */
+  readonly sentAt: number;
+  readonly doneAt: number;
   readonly region: number;
   readonly path: string;
   /** Address of the PoP that responded, or that failed last. */
   readonly pop: string;
   /** 0 if there was no complete response. */
   readonly status: number;
-  readonly cacheStatus: CacheStatus;
+  readonly hit: boolean;
   readonly bytes: number;
   /** SHA-256 of the body in hex, and the version in its entity tag. */
   readonly hash: string;
@@ -30,15 +31,6 @@ export interface ClientResult {
   readonly error?: string;
 }
 
-/** The responding PoP's member of `Cache-Status` (RFC 9211). */
-export interface CacheStatus {
-  readonly hit: boolean;
-  readonly fwd: string | undefined;
-  readonly collapsed: boolean;
-  /** For a hit, why the response was stored: `client`, `mirrored` or `speculative`. */
-  readonly detail: string | undefined;
-}
-
 /** A request fails after this time without data, real ms. */
 const TIMEOUT_MS = 30_000;
 /** Time after which idle connections are closed, real ms. */
@@ -46,47 +38,8 @@ const IDLE_MS = 1_500;
 /** Maximum concurrent requests per region. Further requests wait. */
 const REGION_CONCURRENCY = 64;
 
-/** Parses the last member of a `Cache-Status` list, which the responding PoP added. */
-export function readCacheStatus(value: string | undefined): CacheStatus {
-  const member = splitOutsideQuotes(value ?? '', ',').at(-1) ?? '';
-  const parameters = new Map(
-    splitOutsideQuotes(member, ';')
-      .slice(1)
-      .map((part): [string, string] => {
-        const at = part.indexOf('=');
-        return at < 0
-          ? [part.trim(), '?1']
-          : [
-              part.slice(0, at).trim(),
-              part
-                .slice(at + 1)
-                .trim()
-                .replace(/^"|"$/g, ''),
-            ];
-      }),
-  );
-  return {
-    hit: parameters.get('hit') === '?1',
-    fwd: parameters.get('fwd'),
-    collapsed: parameters.get('collapsed') === '?1',
-    detail: parameters.get('detail'),
-  };
-}
-
-function splitOutsideQuotes(text: string, separator: string): string[] {
-  const parts: string[] = [];
-  let from = 0;
-  let quoted = false;
-  for (let i = 0; i < text.length; i += 1) {
-    if (text[i] === '"' && text[i - 1] !== '\\') quoted = !quoted;
-    else if (text[i] === separator && !quoted) {
-      parts.push(text.slice(from, i));
-      from = i + 1;
-    }
-  }
-  parts.push(text.slice(from));
-  return parts;
-}
+/** Whether the last member of `Cache-Status` (RFC 9211), which the responding PoP added, reports a hit. */
+export const isHit = (cacheStatus: string): boolean => parseList(cacheStatus).at(-1)?.[1].get('hit') === true;
 
 interface Region {
   readonly resolver: Resolver;
@@ -99,17 +52,11 @@ export class Clients {
   readonly #regions: readonly Region[];
   readonly #port: number;
   readonly #agent = new Agent({ keepAlive: true, timeout: IDLE_MS, maxFreeSockets: 4 });
-  readonly #began = performance.now();
 
   /** `port` is the HTTP port of every PoP. `resolvers` has one resolver per region. */
   constructor(options: { readonly port: number }, dependencies: { readonly resolvers: readonly Resolver[] }) {
     this.#port = options.port;
     this.#regions = dependencies.resolvers.map((resolver) => ({ resolver, inFlight: 0, waiting: [] }));
-  }
-
-  /** Real ms since this object was created. */
-  elapsedMs(): number {
-    return performance.now() - this.#began;
   }
 
   /** Sends a request to the PoP that DNS returns for the client. A failure is a result with status 0. */
@@ -146,13 +93,13 @@ export class Clients {
     try {
       pop = (await resolver.resolve(DEMO_HOST, address))[0];
     } catch (error) {
-      return this.#failure(request, '', this.elapsedMs(), codeOf(error));
+      return this.#failure(request, '', Date.now(), codeOf(error));
     }
     return this.#fetch(pop ?? '', address, request);
   }
 
   #fetch(pop: string, localAddress: string, request: LoadRequest, retried = false): Promise<ClientResult> {
-    const sentMs = this.elapsedMs();
+    const sentAt = Date.now();
     return new Promise((resolve) => {
       const outgoing = httpRequest(
         {
@@ -164,14 +111,14 @@ export class Clients {
           agent: this.#agent,
           timeout: TIMEOUT_MS,
         },
-        (response) => this.#read(request, pop, sentMs, response).then(resolve),
+        (response) => this.#read(request, pop, sentAt, response).then(resolve),
       );
       outgoing.on('timeout', () => outgoing.destroy(new Error('timeout')));
       outgoing.on('error', (error: NodeJS.ErrnoException) => {
         // A healthy server may close an idle connection just as the client reuses it.
         if (outgoing.reusedSocket && error.code === 'ECONNRESET' && !retried) {
           resolve(this.#fetch(pop, localAddress, request, true));
-        } else resolve(this.#failure(request, pop, sentMs, error.code ?? error.message));
+        } else resolve(this.#failure(request, pop, sentAt, error.code ?? error.message));
       });
       outgoing.end();
     });
@@ -180,11 +127,11 @@ export class Clients {
   async #read(
     request: LoadRequest,
     pop: string,
-    sentMs: number,
+    sentAt: number,
     response: IncomingMessage,
   ): Promise<ClientResult> {
     const hash = createHash('sha256');
-    const firstByteMs = this.elapsedMs() - sentMs;
+    const firstByteMs = Date.now() - sentAt;
     let bytes = 0;
     try {
       for await (const piece of response as AsyncIterable<Buffer>) {
@@ -192,18 +139,17 @@ export class Clients {
         bytes += piece.length;
       }
     } catch (error) {
-      return this.#failure(request, pop, sentMs, error instanceof Error ? error.message : 'broken');
+      return this.#failure(request, pop, sentAt, error instanceof Error ? error.message : 'broken');
     }
-    const status = response.headers['cache-status'];
     return {
       at: request.at,
-      sentMs,
-      doneMs: this.elapsedMs(),
+      sentAt,
+      doneAt: Date.now(),
       region: request.region,
       path: request.path,
       pop,
       status: response.statusCode ?? 0,
-      cacheStatus: readCacheStatus(Array.isArray(status) ? status.join(', ') : status),
+      hit: isHit(String(response.headers['cache-status'] ?? '')),
       bytes,
       hash: hash.digest('hex'),
       version: versionOfEtag(response.headers.etag),
@@ -211,16 +157,16 @@ export class Clients {
     };
   }
 
-  #failure(request: LoadRequest, pop: string, sentMs: number, error: string): ClientResult {
+  #failure(request: LoadRequest, pop: string, sentAt: number, error: string): ClientResult {
     return {
       at: request.at,
-      sentMs,
-      doneMs: this.elapsedMs(),
+      sentAt,
+      doneAt: Date.now(),
       region: request.region,
       path: request.path,
       pop,
       status: 0,
-      cacheStatus: { hit: false, fwd: undefined, collapsed: false, detail: undefined },
+      hit: false,
       bytes: 0,
       hash: '',
       version: undefined,

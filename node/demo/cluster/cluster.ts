@@ -14,6 +14,7 @@ export interface ClusterOptions {
   readonly originPort: number;
   readonly time: DemandTime;
   readonly epochMs: number;
+  readonly storageBytes: number;
   /** Whether the PoPs run agreement. Otherwise, each plans from its own forecasts. */
   readonly agree: boolean;
 }

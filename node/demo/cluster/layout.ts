@@ -27,6 +27,7 @@ export interface LayoutOptions {
   readonly originPort: number;
   readonly time: DemandTime;
   readonly epochMs: number;
+  readonly storageBytes: number;
   /** Whether to write a founders document, which enables agreement. Default: true. */
   readonly founders?: boolean;
 }
@@ -35,7 +36,6 @@ const CLUSTER = 'demo';
 /** DNS zone that contains `DEMO_HOST`. */
 const ZONE = 'demo.test';
 const HORIZON = '2h';
-const STORAGE = '2GiB';
 const MIRROR_BANDWIDTH = '20MiB/s';
 /** Number of PoPs in `p2p.bootstrap`. */
 const BOOTSTRAP_POPS = 2;
@@ -76,7 +76,7 @@ function configOf(
   files: PopFiles,
   documents: { readonly charter: string; readonly founders?: string },
   bootstrap: readonly string[],
-  { ports, time }: LayoutOptions,
+  { ports, time, storageBytes }: LayoutOptions,
 ) {
   return {
     name: pop.name,
@@ -90,7 +90,7 @@ function configOf(
       bootstrap: bootstrap.filter((address) => !address.endsWith(files.pop)),
     },
     cluster: { certificate: files.certificatePath, key: files.keyPath, ...documents },
-    storage: { budget: STORAGE },
+    storage: { budget: `${storageBytes}B`, maxObject: `${storageBytes}B` },
     mirror: { bandwidth: MIRROR_BANDWIDTH },
     clock: { offset: `${time.offset}ms`, speed: time.speed },
     log: { level: 'info' },

@@ -1,12 +1,13 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
 import { parentPort, workerData } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import { startThread, type Thread } from '../../../forecasting/workers/thread.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
-import { bodyOf, type DemoFile, etagOf } from '../load/content.ts';
+import { bodyOf, type DemoFile, etagOf, SEGMENT_MS } from '../load/content.ts';
 
 /** Simulated latency and bandwidth of the origin, in real time. */
 export interface OriginPace {
@@ -18,10 +19,12 @@ export interface OriginPace {
 
 export const ORIGIN_PACE: OriginPace = { latencyMs: [80, 150], bandwidth: 12_500_000 };
 
-/** Totals since the origin started. */
-export interface OriginCounts {
-  readonly requests: number;
-  /** Bytes of bodies. */
+/** A request to the origin. `from` and `to` are real Unix ms. */
+export interface OriginFetch {
+  readonly path: string;
+  readonly from: number;
+  readonly to: number;
+  /** Bytes of the body. */
   readonly bytes: number;
 }
 
@@ -38,28 +41,31 @@ const HEAP_MB = 512;
 export const startOrigin = (options: OriginOptions): Thread<Origin> =>
   startThread<Origin>(import.meta.url, './origin', { heapMb: HEAP_MB, data: options });
 
-/** Bodies are throttled in pieces of this size. */
-const PIECE_BYTES = 128 * 1024;
-
 /**
  * The demo's origin: an HTTP server that is as slow as one on another continent. Bodies are generated from path and
  * version. Dates in its headers are real time, not demand time.
  */
 export class Origin {
-  readonly #files = new Map<string, { file: DemoFile; version: number; modifiedAt: number }>();
+  readonly #files = new Map<string, { file: DemoFile; version: number }>();
   readonly #server: Server;
   readonly #pace: OriginPace;
   readonly #random: Random;
-  #counts = { requests: 0, bytes: 0 };
+  readonly #fetches: OriginFetch[] = [];
+  /** Returns the demand time since the load began, ms. */
+  #elapsedMs = () => 0;
 
   constructor({ pace, files, seed }: OriginOptions) {
     this.#pace = pace;
     this.#random = seededRandom(seed);
     for (const file of files) {
-      this.#files.set(file.path, { file, version: 1, modifiedAt: Date.now() - 86_400_000 });
+      this.#files.set(file.path, { file, version: 1 });
     }
     this.#server = createServer((request, response) => {
-      this.#respond(request, response).catch(() => response.destroy());
+      const from = Date.now();
+      this.#respond(request, response).then(
+        (bytes) => this.#fetches.push({ path: request.url ?? '', from, to: Date.now(), bytes }),
+        () => response.destroy(),
+      );
     });
     this.#server.keepAliveTimeout = 60_000;
   }
@@ -78,61 +84,49 @@ export class Origin {
     const entry = this.#files.get(path);
     if (entry === undefined) throw new PresageError('RESOURCE_UNKNOWN', `the demo's origin has no ${path}`);
     entry.version += 1;
-    entry.modifiedAt = Date.now();
     return entry.version;
   }
 
-  counts(): OriginCounts {
-    return { ...this.#counts };
+  /** Starts the clock by which files are published. */
+  begin(speed: number): void {
+    const began = Date.now();
+    this.#elapsedMs = () => speed * (Date.now() - began);
   }
 
-  async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    this.#counts.requests += 1;
+  fetches(): readonly OriginFetch[] {
+    return this.#fetches;
+  }
+
+  /** Sends a response, and returns the size of its body. */
+  async #respond(request: IncomingMessage, response: ServerResponse): Promise<number> {
     const [min, max] = this.#pace.latencyMs;
     await delay(min + (max - min) * this.#random.float());
     const entry = this.#files.get(request.url ?? '');
-    if (entry === undefined || (request.method !== 'GET' && request.method !== 'HEAD')) {
-      response.writeHead(entry === undefined ? 404 : 405, { 'cache-control': 'no-store' }).end();
-      return;
+    const ageMs = this.#elapsedMs() - (entry?.file.publishedMs ?? 0);
+    if (entry === undefined || ageMs < 0) {
+      response.writeHead(404, { 'cache-control': 'no-store' }).end();
+      return 0;
     }
-    const { file, version } = entry;
+    const { file } = entry;
+    const version = file.isPlaylist ? 1 + Math.floor(ageMs / SEGMENT_MS) : entry.version;
     const etag = etagOf(file.path, version);
     const fields = {
       etag,
       'cache-control': `public, max-age=${file.maxAgeS}`,
-      'last-modified': new Date(entry.modifiedAt).toUTCString(),
       'surrogate-key': file.tags.join(' '),
     };
     if (request.headers['if-none-match']?.includes(etag)) {
       response.writeHead(304, fields).end();
-      return;
+      return 0;
     }
-    response.writeHead(200, { ...fields, 'content-type': file.type, 'content-length': file.size });
-    if (request.method === 'HEAD') {
-      response.end();
-      return;
-    }
-    await this.#send(response, bodyOf(file, version));
-  }
-
-  async #send(response: ServerResponse, body: Buffer): Promise<void> {
-    for (let at = 0; at < body.length; at += PIECE_BYTES) {
-      const piece = body.subarray(at, at + PIECE_BYTES);
-      await delay((piece.length / this.#pace.bandwidth) * 1000);
-      if (response.destroyed) return;
-      this.#counts.bytes += piece.length;
-      if (!response.write(piece)) {
-        await new Promise<void>((resolve) => {
-          response.once('drain', resolve);
-          response.once('close', resolve);
-        });
-      }
-    }
-    response.end();
+    const body = bodyOf(file, version);
+    response
+      .writeHead(200, { ...fields, 'content-type': file.type, 'content-length': body.length })
+      .flushHeaders();
+    await delay((1000 * body.length) / this.#pace.bandwidth);
+    response.end(body);
+    return body.length;
   }
 }
-
-const delay = (ms: number): Promise<void> =>
-  ms < 1 ? Promise.resolve() : new Promise((resolve) => setTimeout(resolve, ms));
 
 if (parentPort !== null) Comlink.expose(new Origin(workerData as OriginOptions), nodeEndpoint(parentPort));

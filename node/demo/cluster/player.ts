@@ -13,9 +13,6 @@ export const demandTime = (demandAt: number, realAt: number, speed: number): Dem
   speed,
 });
 
-export const demandNow = (time: DemandTime, realNow: number): number =>
-  Math.round(time.offset + time.speed * realNow);
-
 /** Real time (Unix ms) at which the demand clock shows `demandAt`. */
 const realAt = (time: DemandTime, demandAt: number): number => (demandAt - time.offset) / time.speed;
 

@@ -21,12 +21,19 @@ export interface PopState {
   /** Series in its demand history. */
   readonly series: number;
   readonly replicas: number;
+  readonly diskBytes: number;
   readonly epoch: number;
+}
+
+/** Bytes that a PoP copied for one reason, and the part that its clients requested. */
+export interface CopyTotals {
+  readonly kind: string;
+  readonly bytes: number;
+  readonly usedBytes: number;
 }
 
 /** Timeout for the acknowledgments of a purge, ms. */
 const PURGE_MS = 10_000;
-const REPLICA_PAGE = 1000;
 /** Timeout of an RPC call, ms. */
 const CALL_MS = 10_000;
 
@@ -49,7 +56,7 @@ export class Pop {
     this.#daemon = new Daemon(options, { crashed: dependencies.crashed });
     this.#rpc = rpcClient(dataDir);
     this.#feed = new EventFeed(
-      { socket: join(dataDir, 'rpc.sock'), types: ['mirror', 'decision', 'epoch'] },
+      { socket: join(dataDir, 'rpc.sock'), types: ['mirror', 'decision'] },
       { onEvent: (event) => dependencies.onEvent(this, event) },
     );
   }
@@ -60,10 +67,6 @@ export class Pop {
 
   get address(): string {
     return this.options.address;
-  }
-
-  get up(): boolean {
-    return this.#daemon.up;
   }
 
   /** Starts the daemon; resolves when it is ready. */
@@ -99,36 +102,26 @@ export class Pop {
       purgesInStep: connected.length > 0 && connected.every(({ purgesInStep }) => purgesInStep === true),
       series: status.demand.series,
       replicas: status.storage.replicas,
+      diskBytes: status.storage.diskBytes,
       epoch: status.epoch.number,
     };
   }
 
-  /** Purges and waits for acknowledgments. Returns the name and error code of each PoP that sent none. */
-  async purge(target: { readonly url: string } | { readonly tag: string }): Promise<readonly string[]> {
+  /** Purges, and returns the name and error code of each PoP that has not acknowledged it. */
+  async purge(
+    target: { readonly url: string } | { readonly tag: string },
+    wait = true,
+  ): Promise<readonly string[]> {
     const result = await this.#rpc.call(
       'purge',
-      { ...target, wait: true, timeoutMs: PURGE_MS },
+      { ...target, wait, timeoutMs: PURGE_MS },
       { timeoutMs: PURGE_MS + CALL_MS },
     );
     return result.missing.map(({ name, code }) => `${name} (${code})`);
   }
 
-  /** Lists the canonical key and size of the mirrored replicas. */
-  async mirrored(
-    source: 'plan' | 'speculative',
-  ): Promise<readonly { readonly key: string; readonly size: number }[]> {
-    const found: { key: string; size: number }[] = [];
-    let after: string | undefined;
-    do {
-      const page = await this.#rpc.call(
-        'replicas',
-        { source, limit: REPLICA_PAGE, ...(after !== undefined && { after }) },
-        { timeoutMs: CALL_MS },
-      );
-      found.push(...page.replicas.map(({ key, size }) => ({ key, size })));
-      after = page.next ?? undefined;
-    } while (after !== undefined);
-    return found;
+  async copies(): Promise<readonly CopyTotals[]> {
+    return (await this.#rpc.call('accuracy', {}, { timeoutMs: CALL_MS })).copies;
   }
 
   /** Returns the bytes that this PoP has pulled from peers. */
@@ -137,15 +130,5 @@ export class Pop {
       /^presage_pulled_bytes_total\S* (\S+)$/gm,
     );
     return [...samples].reduce((sum, [, bytes]) => sum + Number(bytes), 0);
-  }
-}
-
-/** Returns the bytes that the PoPs have pulled from each other, or `null` if one does not respond. */
-export async function peerBytes(pops: readonly Pop[]): Promise<number | null> {
-  try {
-    const bytes = await Promise.all(pops.map((pop) => pop.pulledBytes()));
-    return bytes.reduce((sum, one) => sum + one, 0);
-  } catch {
-    return null;
   }
 }

@@ -12,6 +12,22 @@ export interface DemoFile {
   readonly tags: readonly string[];
   /** Freshness lifetime, seconds of demand time. */
   readonly maxAgeS: number;
+  /** Paths of the images in an HTML page. */
+  readonly images?: readonly string[];
+  /** Demand time after the start of the load before which the file does not exist, ms. */
+  readonly publishedMs?: number;
+  /** Whether it is a live HLS playlist, whose version n ends with segment n. */
+  readonly isPlaylist?: boolean;
+}
+
+export const SEGMENT_MS = 2_000;
+export const segmentPath = (number: number): string => `/live/segment-${number}.ts`;
+
+function playlistOf(last: number): string {
+  const numbers = [last - 2, last - 1, last].filter((number) => number > 0);
+  const seconds = SEGMENT_MS / 1000;
+  const segments = numbers.map((number) => `#EXTINF:${seconds},\n${segmentPath(number)}\n`);
+  return `#EXTM3U\n#EXT-X-TARGETDURATION:${seconds}\n#EXT-X-MEDIA-SEQUENCE:${numbers[0]}\n${segments.join('')}`;
 }
 
 /** A body repeats a pattern of this length. Repetitions are numbered, so that misplaced chunks change the hash. */
@@ -20,8 +36,10 @@ const WORDS =
   'the demand of a region rises before the crowd is there and falls when it has seen enough'.split(' ');
 
 /** Generates the body of a file version deterministically: words for text types, random bytes otherwise. */
-export function bodyOf(file: Pick<DemoFile, 'path' | 'size' | 'type'>, version: number): Buffer {
-  const name = `${file.path} version ${version}\n`;
+export function bodyOf(file: DemoFile, version: number): Buffer {
+  if (file.isPlaylist) return Buffer.from(playlistOf(version));
+  const images = (file.images ?? []).map((image) => `<img src="${image}">\n`);
+  const name = `${file.path} version ${version}\n${images.join('')}`;
   const pattern = patternOf(name, file.type.startsWith('text/'), Math.min(PATTERN_BYTES, file.size));
   const body = Buffer.allocUnsafe(file.size);
   for (let at = 0; at < file.size; at += PATTERN_BYTES) {

@@ -25,6 +25,8 @@ export interface Load {
   readonly files: ReadonlyMap<string, DemoFile>;
   /** Number of skipped log lines, by reason. Empty for generated loads. */
   readonly skipped: Readonly<Record<string, number>>;
+  /** Lines that explain the load while it plays, in order of their demand time. */
+  readonly scenes: readonly { readonly at: number; readonly text: string }[];
 }
 
 /** Host name of the demo's site. */
@@ -38,7 +40,7 @@ export function itemAt<T>(items: ArrayLike<T>, index: number): T {
 }
 
 /** Standard normal deviate (Box and Muller 1958). */
-export function normal(random: Random): number {
+function normal(random: Random): number {
   return Math.sqrt(-2 * Math.log(1 - random.float())) * Math.cos(2 * Math.PI * random.float());
 }
 
@@ -47,47 +49,8 @@ export function objectSize(random: Random, median: number, sigma: number, cap: n
   return Math.round(Math.min(cap, Math.max(64, median * Math.exp(sigma * normal(random)))));
 }
 
-/** Poisson deviate: Knuth's algorithm up to a mean of 50, the normal approximation above. */
-export function poisson(random: Random, mean: number): number {
-  if (mean <= 0) return 0;
-  if (mean > 50) return Math.max(0, Math.round(mean + Math.sqrt(mean) * normal(random)));
-  const limit = Math.exp(-mean);
-  let count = 0;
-  for (let product = random.float(); product > limit; product *= random.float()) count += 1;
-  return count;
-}
-
 /** Exponential deviate with the given mean. */
 export const exponential = (random: Random, mean: number): number => -mean * Math.log(1 - random.float());
 
 /** Random integer from 0 to `limit` − 1. */
 export const below = (random: Random, limit: number): number => Math.floor(random.float() * limit);
-
-/** Draws positions in proportion to their weights, by binary search in the running sum. */
-export class WeightedChoice {
-  readonly #sums: Float64Array;
-
-  constructor(weights: readonly number[]) {
-    this.#sums = new Float64Array(weights.length);
-    let sum = 0;
-    for (const [i, weight] of weights.entries()) {
-      sum += weight;
-      this.#sums[i] = sum;
-    }
-  }
-
-  /** A position, or −1 if every weight is zero. */
-  draw(random: Random): number {
-    const total = this.#sums.at(-1) ?? 0;
-    if (total <= 0) return -1;
-    const target = random.float() * total;
-    let low = 0;
-    let high = this.#sums.length - 1;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (itemAt(this.#sums, middle) > target) high = middle;
-      else low = middle + 1;
-    }
-    return low;
-  }
-}

@@ -49,5 +49,11 @@ export function nullLoad(options: {
     requests,
     files,
     skipped: {},
+    scenes: [
+      {
+        at: options.start,
+        text: 'Clients request random files. Nothing can be foreseen, so copies would be wasted.',
+      },
+    ],
   };
 }

@@ -4,8 +4,6 @@ import { itemAt } from './load.ts';
 /** A region of the demo. */
 export interface Place {
   readonly region: RegionId;
-  /** Hours that local time is ahead of UTC; the day curve follows it. */
-  readonly utcOffsetH: number;
   /** Top-level domains by which the clients of a replayed log are assigned to this region. */
   readonly domains: readonly string[];
 }
@@ -15,11 +13,10 @@ export interface Place {
  * divided between the two US regions by a hash of their name.
  */
 export const PLACES: readonly Place[] = [
-  { region: 'us-east' as RegionId, utcOffsetH: -5, domains: ['ca', 'mx'] },
-  { region: 'us-west' as RegionId, utcOffsetH: -8, domains: [] },
+  { region: 'us-east' as RegionId, domains: ['ca', 'mx'] },
+  { region: 'us-west' as RegionId, domains: [] },
   {
     region: 'europe' as RegionId,
-    utcOffsetH: 1,
     domains:
       'uk de nl fr it ie es pt be ch at dk gr pl cz hu ru su ro si hr sk lu il tr za bg ua ee lv lt is yu'.split(
         ' ',
@@ -27,13 +24,12 @@ export const PLACES: readonly Place[] = [
   },
   {
     region: 'asia' as RegionId,
-    utcOffsetH: 9,
     domains: 'jp kr tw hk sg my th cn id ph in pk ae kw'.split(' '),
   },
-  { region: 'oceania' as RegionId, utcOffsetH: 10, domains: ['au', 'nz', 'gu', 'fj'] },
-  { region: 'nordic' as RegionId, utcOffsetH: 2, domains: ['se', 'no', 'fi'] },
-  { region: 'brazil' as RegionId, utcOffsetH: -3, domains: 'br ar cl co pe uy ve cr ec pa'.split(' ') },
-  { region: 'india' as RegionId, utcOffsetH: 5.5, domains: ['in', 'lk'] },
+  { region: 'oceania' as RegionId, domains: ['au', 'nz', 'gu', 'fj'] },
+  { region: 'nordic' as RegionId, domains: ['se', 'no', 'fi'] },
+  { region: 'brazil' as RegionId, domains: 'br ar cl co pe uy ve cr ec pa'.split(' ') },
+  { region: 'india' as RegionId, domains: ['in', 'lk'] },
 ];
 
 export const placeAt = (index: number): Place => itemAt(PLACES, index);

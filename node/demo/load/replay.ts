@@ -70,6 +70,7 @@ export async function replayLoad(
     requests,
     files,
     skipped,
+    scenes: [{ at: start, text: `Clients replay ${options.name}. The PoPs start empty, and learn from it.` }],
   };
 }
 

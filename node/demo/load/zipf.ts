@@ -1,150 +1,150 @@
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
-import { type Catalogue, catalogue, type Page } from './catalogue.ts';
-import { below, exponential, itemAt, type Load, type LoadRequest, poisson, WeightedChoice } from './load.ts';
-import { places } from './places.ts';
+import { type DemoFile, SEGMENT_MS, segmentPath } from './content.ts';
+import { below, exponential, itemAt, type Load, type LoadRequest, objectSize } from './load.ts';
 
-/** Expected total of visits, without flash crowds. */
-const VISITS = 1_900;
-const CLIENTS = 250;
-/** Probability that a visitor follows a link, after each page. */
-const FOLLOW = 0.4;
-const MINUTE_MS = 60_000;
-const HOUR_MS = 60 * MINUTE_MS;
-/** Interval at which popularity is recomputed, because pages are published and age. */
-const POPULARITY_MS = 10 * MINUTE_MS;
-/** Popularity factor of a newly published page, and its half-life. */
-const NEWS_FACTOR = 12;
-const NEWS_HALF_LIFE_MS = 1.5 * HOUR_MS;
-/** Rise time of a flash crowd, and the time constant of its decay. */
-const CROWD_RISE_MS = 6 * MINUTE_MS;
-const CROWD_DECAY_MS = 20 * MINUTE_MS;
-/** Depth of the day curve: the night has (1 − depth) / (1 + depth) of the day's visits. */
-const DAY_DEPTH = 0.6;
-const BUSIEST_HOUR = 15;
+const DURATION_MS = 90_000;
+const PAGES = 600;
+const VISITS_PER_SECOND = 12;
+/** Viewers of the live stream in each region. */
+const VIEWERS = 8;
+const PLAYLIST = '/live/stream.m3u8';
+const SEGMENT_BYTES = 150_000;
+/** Time at which the live event begins, and the time that viewers take to join, ms. */
+const LIVE_MS = 40_000;
+const JOIN_MS = 10_000;
+/** Times at which clips go viral, ms. They fall into different parts of an epoch. */
+const CLIPS_MS = { goal: 54_000, penalty: 67_000, trophy: 80_000 };
+const CLIP_BYTES = 400_000;
+/** Time after which a clip spreads from its first region to the others, ms. */
+const SPREAD_MS = 5_000;
 
-/** Generates a load with Zipf popularity, a daily cycle per region, companions, news and flash crowds. */
+/** Generates a news site with Zipf popularity, followed by a live event with a flash crowd. */
 export function zipfLoad(options: {
   readonly seed: number;
   readonly start: number;
-  readonly durationMs: number;
   readonly regions: number;
 }): Load {
-  const random = seededRandom(options.seed);
-  const end = options.start + options.durationMs;
-  const site = catalogue(random, { start: options.start, end, regions: options.regions });
-  const visitors = new Visitors(random, site, end);
-  steadyVisits(random, site, visitors, { ...options, end });
-  for (const crowd of site.crowds) {
-    crowd.beginsAt.forEach((begin, region) => {
-      for (let n = 0; n < crowd.visits; n += 1)
-        visitors.visit(region, crowd.page, crowdDelay(random) + begin);
-    });
-  }
-  const requests = visitors.requests.sort((a, b) => a.at - b.at);
+  const { seed, start, regions } = options;
+  const site = new NewsSite(seededRandom(seed), start, regions);
+  site.addReaders();
+  site.addStream();
+  for (const [name, afterMs] of Object.entries(CLIPS_MS)) site.addClip(name, afterMs);
+  const end = start + DURATION_MS;
   return {
     name: 'zipf',
-    description: `Zipf popularity over ${site.pages.length} pages with companions, a day curve, news and ${site.crowds.length} flash crowds`,
-    start: options.start,
+    description: 'a news site with a live event',
+    start,
     end,
-    requests,
+    requests: site.requests.filter(({ at }) => at < end).sort((a, b) => a.at - b.at),
     files: site.files,
     skipped: {},
+    scenes: [
+      {
+        at: start,
+        text: 'Readers browse a news site. The PoPs start empty, and must guess what comes next.',
+      },
+      {
+        at: start + LIVE_MS,
+        text: 'A live stream begins. Every segment is new, so no ordinary cache has it.',
+      },
+      {
+        at: start + CLIPS_MS.goal,
+        text: 'Clips of the event go viral, first in one region and seconds later in all.',
+      },
+    ],
   };
 }
 
-function steadyVisits(
-  random: Random,
-  site: Catalogue,
-  visitors: Visitors,
-  options: { readonly start: number; readonly end: number; readonly regions: number },
-): void {
-  const regions = places(options.regions);
-  const perMinute = (VISITS * MINUTE_MS) / (options.end - options.start) / regions.length;
-  let choices: WeightedChoice[] = [];
-  let choicesUntil = Number.NEGATIVE_INFINITY;
-  for (let minute = options.start; minute < options.end; minute += MINUTE_MS) {
-    if (minute >= choicesUntil) {
-      choices = regions.map(
-        (_, region) => new WeightedChoice(site.pages.map((page) => popularity(page, region, minute))),
-      );
-      choicesUntil = minute + POPULARITY_MS;
-    }
-    regions.forEach((place, region) => {
-      const visits = poisson(random, perMinute * dayCurve(minute, place.utcOffsetH));
-      for (let n = 0; n < visits; n += 1) {
-        const page = itemAt(choices, region).draw(random);
-        if (page >= 0) visitors.visit(region, page, minute + random.float() * MINUTE_MS);
-      }
-    });
-  }
-}
-
-/** Relative rate of visits at a time of day, 1 on average. */
-export function dayCurve(at: number, utcOffsetH: number): number {
-  const hour = (at / HOUR_MS + utcOffsetH) % 24;
-  return 1 + DAY_DEPTH * Math.cos((2 * Math.PI * (hour - BUSIEST_HOUR)) / 24);
-}
-
-function popularity(page: Page, region: number, at: number): number {
-  const age = at - page.publishedAt;
-  if (age < 0) return 0;
-  const taste = page.weight * itemAt(page.taste, region);
-  return age === Number.POSITIVE_INFINITY ? taste : taste * NEWS_FACTOR * 2 ** (-age / NEWS_HALF_LIFE_MS);
-}
-
-/** Time from the beginning of a crowd to one of its visits: a linear rise, then an exponential decay. */
-function crowdDelay(random: Random): number {
-  const rising = CROWD_RISE_MS / 2 / (CROWD_RISE_MS / 2 + CROWD_DECAY_MS);
-  return random.float() < rising
-    ? CROWD_RISE_MS * Math.sqrt(random.float())
-    : CROWD_RISE_MS + exponential(random, CROWD_DECAY_MS);
-}
-
-/** Turns visits into requests for a page, its uncached companions and, sometimes, linked pages. */
-class Visitors {
+/** Collects files and requests. Times are ms after the start. */
+class NewsSite {
+  readonly files = new Map<string, DemoFile>();
   readonly requests: LoadRequest[] = [];
   readonly #random: Random;
-  readonly #site: Catalogue;
-  readonly #end: number;
-  /** Paths in each browser cache, by region and client. */
-  readonly #browsers = new Map<number, Set<string>>();
+  readonly #start: number;
+  readonly #regions: number;
+  #clients = 0;
 
-  constructor(random: Random, site: Catalogue, end: number) {
+  constructor(random: Random, start: number, regions: number) {
     this.#random = random;
-    this.#site = site;
-    this.#end = end;
+    this.#start = start;
+    this.#regions = regions;
   }
 
-  visit(region: number, page: number, at: number): void {
-    const client = below(this.#random, CLIENTS);
-    let here: number | undefined = page;
-    let when = at;
-    while (here !== undefined && when < this.#end) {
-      const shown: Page = itemAt(this.#site.pages, here);
-      if (shown.publishedAt > when) return;
-      this.#load(region, client, shown, when);
-      if (this.#random.float() >= FOLLOW) return;
-      here = shown.links[below(this.#random, shown.links.length)];
-      when += 8_000 + exponential(this.#random, 30_000);
+  /** Each reader opens one page, and loads its images while scrolling. Some leave before the last one. */
+  addReaders(): void {
+    const random = this.#random;
+    const pages = Array.from({ length: PAGES }, () => this.#page());
+    for (let ms = 0; ms < DURATION_MS; ms += exponential(random, 1000 / VISITS_PER_SECOND)) {
+      // A log-uniform rank follows Zipf's law with exponent 1.
+      const { path, images } = itemAt(pages, Math.floor(PAGES ** random.float()) - 1);
+      const request = this.#client(below(random, this.#regions));
+      request(path, ms);
+      let shownMs = ms + 200;
+      for (const image of images) {
+        request(image, shownMs);
+        shownMs += exponential(random, 500);
+        if (random.float() < 0.1) break;
+      }
     }
   }
 
-  #load(region: number, client: number, page: Page, at: number): void {
-    const number = region * CLIENTS + client;
-    let browser = this.#browsers.get(number);
-    if (browser === undefined) {
-      browser = new Set();
-      this.#browsers.set(number, browser);
-    }
-    this.#request(region, client, page.path, at);
-    for (const path of page.companions) {
-      if (browser.has(path)) continue;
-      browser.add(path);
-      this.#request(region, client, path, at + 200 + exponential(this.#random, 900));
+  /** Viewers reload the HLS playlist once per segment, and then request the newest segment that it is sure to list. */
+  addStream(): void {
+    const publishedMs = LIVE_MS - SEGMENT_MS;
+    const playlist = { type: 'application/vnd.apple.mpegurl', maxAgeS: 1, isPlaylist: true, publishedMs };
+    this.#file({ path: PLAYLIST, size: 256, ...playlist });
+    for (let n = 1, ms = publishedMs; ms < DURATION_MS; n += 1, ms += SEGMENT_MS)
+      this.#file({ path: segmentPath(n), size: SEGMENT_BYTES, type: 'video/mp2t', publishedMs: ms });
+    for (let viewer = 0; viewer < VIEWERS * this.#regions; viewer += 1) {
+      const request = this.#client(viewer % this.#regions);
+      for (let ms = LIVE_MS + JOIN_MS * this.#random.float(); ms < DURATION_MS; ms += SEGMENT_MS) {
+        request(PLAYLIST, ms);
+        request(
+          segmentPath(1 + Math.floor((ms - 1000 * playlist.maxAgeS - publishedMs) / SEGMENT_MS)),
+          ms + 200,
+        );
+      }
     }
   }
 
-  #request(region: number, client: number, path: string, at: number): void {
-    if (at < this.#end) this.requests.push({ at: Math.round(at), region, client, path });
+  /** No page links to the clip, so only its requests show that it is popular. */
+  addClip(name: string, publishedMs: number): void {
+    const path = this.#file({ path: `/clips/${name}.mp4`, size: CLIP_BYTES, type: 'video/mp4', publishedMs });
+    const first = below(this.#random, this.#regions);
+    for (let region = 0; region < this.#regions; region += 1) {
+      const [beginMs, clients] = region === first ? [publishedMs, 80] : [publishedMs + SPREAD_MS, 20];
+      for (let n = 0; n < clients; n += 1)
+        this.#client(region)(path, beginMs + SPREAD_MS * this.#random.float());
+    }
+  }
+
+  #page(): { path: string; images: string[] } {
+    const random = this.#random;
+    const name = () => random.uint32().toString(36);
+    const tags = [`story-${name()}`];
+    const images = Array.from({ length: 1 + below(random, 5) }, () =>
+      this.#file({
+        path: `/images/${name()}.jpg`,
+        size: objectSize(random, 30_000, 1, 500_000),
+        type: 'image/jpeg',
+        tags,
+      }),
+    );
+    const size = 1_000 + objectSize(random, 12_000, 0.7, 200_000);
+    return {
+      path: this.#file({ path: `/news/${name()}.html`, size, type: 'text/html', tags, images }),
+      images,
+    };
+  }
+
+  #file(file: Pick<DemoFile, 'path' | 'size' | 'type'> & Partial<DemoFile>): string {
+    this.files.set(file.path, { tags: ['event'], maxAgeS: 86_400, ...file });
+    return file.path;
+  }
+
+  /** Returns a function that adds requests of a new client. */
+  #client(region: number): (path: string, ms: number) => void {
+    const client = this.#clients++;
+    return (path, ms) => void this.requests.push({ at: this.#start + Math.round(ms), region, client, path });
   }
 }

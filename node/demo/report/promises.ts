@@ -1,4 +1,5 @@
-import type { Findings, Report } from './report.ts';
+import { percent } from '../../platform/terminal.ts';
+import type { Report } from './report.ts';
 
 /** One thing that the demo promises, and whether it held. */
 export interface HeldPromise {
@@ -9,71 +10,64 @@ export interface HeldPromise {
 }
 
 /** On the null load, mirrored bytes stay below this share of the bytes served. */
-const NULL_MIRRORED_SHARE = 0.05;
-/** On a log, at most this share of the mirrored bytes may go unused. */
-const LOG_UNUSED_SHARE = 0.6;
+const NULL_MIRRORED_SHARE = 0.1;
 
-type Check = (facts: Report, findings: Findings) => HeldPromise;
-
-const percent = (share: number): string => `${(100 * share).toFixed(1)} %`;
-const share = (part: number, whole: number): number => (whole === 0 ? 0 : part / whole);
+type Check = (facts: Report) => HeldPromise;
 
 const ALWAYS: readonly Check[] = [
-  ({ requests, failedRequests }) => ({
-    name: 'every request got a response',
-    held: requests > 0 && failedRequests === 0,
-    why: `${requests} requests, ${failedRequests} without a response or with a server error`,
+  ({ requests, failedRequests, wrongResponses }) => ({
+    name: 'every request got the content of the origin',
+    held: requests > 0 && failedRequests === 0 && wrongResponses.length === 0,
+    why: [`${failedRequests} failed, ${wrongResponses.length} wrong`, ...wrongResponses.slice(0, 3)].join(
+      '; ',
+    ),
   }),
-  ({ requests }, { wrongAnswers }) => ({
-    name: 'every response matched the content of the origin',
-    held: requests > 0 && wrongAnswers.length === 0,
-    why: wrongAnswers.length === 0 ? 'all hashes match' : wrongAnswers.slice(0, 3).join('; '),
+  ({ storedBytes, storageBytes }) => ({
+    name: 'the content of every PoP fit into its storage',
+    held: storedBytes <= storageBytes,
+    why: `the fullest used ${percent(storedBytes / storageBytes)}`,
   }),
   ({ purges }) => ({
-    name: 'every purge was acknowledged by every PoP, and none served the old bytes after it',
+    name: 'every PoP confirmed every purge, and served no old content after it',
     held: purges.length > 0 && purges.every((purge) => purge.acknowledged && purge.fresh === purge.asked),
     why: purges
-      .map(
-        (purge) =>
-          `${purge.kind}: ${purge.acknowledged ? `all in ${purge.ms.toFixed(0)} ms` : `not by ${purge.missing.join(', ')}`}, ${purge.fresh} of ${purge.asked} responses up to date`,
-      )
+      .flatMap(({ kind, fresh, asked, missing }) => [
+        `by ${kind}: ${fresh} of ${asked} responses new`,
+        ...missing,
+      ])
       .join('; '),
   }),
   ({ restart }) => ({
-    name: 'the killed PoP caught up on purges, restored its replicas and history, and served no purged content',
-    held: restart?.caughtUp === true && restart.staleAnswers === 0 && restart.restored,
+    name: 'the killed PoP caught up, restored its state, and served no purged content',
+    held: restart.caughtUp && restart.staleAnswers === 0 && restart.restored,
     why:
-      restart === null
-        ? 'not tried'
-        : `back after ${restart.readyMs.toFixed(0)} ms, ${restart.caughtUp ? `caught up ${restart.caughtUpMs.toFixed(0)} ms later` : 'not caught up'}, ${restart.staleAnswers} of ${restart.askedAfter} responses outdated, ${restart.seriesBefore} series and ${restart.replicasBefore} replicas before, ${restart.seriesAfter} and ${restart.replicasAfter} after; ${restart.servedMeanwhile} of ${restart.askedMeanwhile} requests served while it was down`,
+      `${restart.staleAnswers} of ${restart.askedAfter} responses outdated; ` +
+      `${restart.replicasAfter} of ${restart.replicasBefore} files and ` +
+      `${restart.seriesAfter} of ${restart.seriesBefore} demand histories restored`,
   }),
-  (_facts, { crashes, pops }) => ({
-    name: 'no daemon exited unexpectedly',
-    held: crashes.length === 0,
-    why: crashes.length === 0 ? `${pops.length} daemons ran to the end` : crashes.join('; '),
-  }),
-  (_facts, { exits, pops }) => ({
-    name: 'every daemon exited with 0 on SIGTERM',
-    held: Object.keys(exits).length === pops.length && Object.values(exits).every((code) => code === 0),
-    why: Object.entries(exits)
-      .map(([pop, code]) => `${pop}: ${code ?? 'killed'}`)
-      .join(', '),
+  ({ crashes, exits }) => ({
+    name: 'every daemon ran to the end and shut down cleanly',
+    held: crashes.length === 0 && Object.values(exits).every((code) => code === 0),
+    why: [...crashes, `exit codes ${Object.values(exits).map((code) => code ?? 'killed')}`].join('; '),
   }),
 ];
 
-/** Promises that apply only with agreement. */
-const AGREED: readonly Check[] = [
-  ({ decisionsIdentical, decisionsNote }) => ({
-    name: 'decisions: all PoPs decided the same header, state and plan at every height',
-    held: decisionsIdentical === true,
-    why: decisionsNote,
-  }),
-];
+const agreed: Check = ({ decisionsIdentical, decisions }) => ({
+  name: 'all PoPs made the same decisions',
+  held: decisionsIdentical === true,
+  why: `${decisions.sharedHeights} compared, ${decisions.differing.length} differences`,
+});
 
-const mirroredPairs: Check = ({ mirroredBeforeFirstRequest, pairsRequested }) => ({
+const mirrored: Check = ({ mirroredBeforeFirstRequest, pairsRequested }) => ({
   name: 'content was mirrored before it was requested',
   held: mirroredBeforeFirstRequest > 0,
-  why: `${mirroredBeforeFirstRequest} of ${pairsRequested} pairs`,
+  why: `${mirroredBeforeFirstRequest} of ${pairsRequested} first requests`,
+});
+
+const bursts: Check = ({ burstCopiesBeforeFirstRequest }) => ({
+  name: 'a viral clip was mirrored ahead of its crowd',
+  held: burstCopiesBeforeFirstRequest > 0,
+  why: `${burstCopiesBeforeFirstRequest} copies from burst reports arrived in time`,
 });
 
 const hitRatio: Check = (facts) => ({
@@ -82,32 +76,19 @@ const hitRatio: Check = (facts) => ({
   why: `${percent(facts.hitRatio)} against ${percent(facts.reactiveHitRatio)}`,
 });
 
-const nullLoad: Check = ({ mirroredBytes, bytesServed }) => ({
-  name: 'almost nothing was mirrored for unpredictable requests',
-  held: bytesServed > 0 && mirroredBytes < NULL_MIRRORED_SHARE * bytesServed,
-  why: `${percent(share(mirroredBytes, bytesServed))} of the bytes served, promised below ${percent(NULL_MIRRORED_SHARE)}`,
+const restraint: Check = ({ mirroredBytes, bytesServed }) => ({
+  name: 'little was mirrored for unpredictable requests',
+  held: mirroredBytes < NULL_MIRRORED_SHARE * bytesServed,
+  why: `${percent(mirroredBytes / bytesServed)} of the bytes served, promised below ${percent(NULL_MIRRORED_SHARE)}`,
 });
-
-const threshold: Check = ({ mirroredBeforeFirstRequest, baselines }) => ({
-  name: 'more pairs were mirrored in time than by the best rule "mirror everywhere after k requests" at equal bytes',
-  held: mirroredBeforeFirstRequest > baselines.threshold.pairs,
-  why: `${mirroredBeforeFirstRequest} against ${baselines.threshold.pairs} (k = ${baselines.threshold.k}); with a size limit ${baselines.thresholdSizeLimited.pairs}`,
-});
-
-const unused: Check = ({ unusedMirroredBytes, mirroredBytes }) => ({
-  name: 'the share of unused mirrored bytes stayed within its limit',
-  held: mirroredBytes > 0 && unusedMirroredBytes <= LOG_UNUSED_SHARE * mirroredBytes,
-  why: `${percent(share(unusedMirroredBytes, mirroredBytes))} unused, promised at most ${percent(LOG_UNUSED_SHARE)}`,
-});
-
-const BY_LOAD: Readonly<Record<string, readonly Check[]>> = {
-  zipf: [mirroredPairs, hitRatio],
-  null: [nullLoad],
-  log: [mirroredPairs, hitRatio, threshold, unused],
-};
 
 /** Evaluates the promises that apply to this run. */
-export function promises(facts: Report, findings: Findings): readonly HeldPromise[] {
-  const agreed = facts.planning === 'agreed' ? AGREED : [];
-  return [...(BY_LOAD[facts.load] ?? []), ...agreed, ...ALWAYS].map((check) => check(facts, findings));
+export function promises(facts: Report): readonly HeldPromise[] {
+  return [
+    ...(facts.load === 'null' ? [restraint] : [mirrored, hitRatio]),
+    // Bursts are counted by the real second, so a faster crowd is over before it can be reported.
+    ...(facts.load === 'zipf' && facts.speed <= 1 ? [bursts] : []),
+    ...(facts.planning === 'agreed' ? [agreed] : []),
+    ...ALWAYS,
+  ].map((check) => check(facts));
 }

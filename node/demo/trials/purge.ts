@@ -51,7 +51,7 @@ export async function purgeTrial(
 }
 
 /** Purges by RPC and waits for the acknowledgments. Never throws. */
-export async function purge(
+async function purge(
   pop: Pop,
   kind: PurgeTrial['kind'],
   target: string,

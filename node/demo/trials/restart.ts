@@ -2,8 +2,8 @@ import type { Random } from '../../../protocol/ports/random.ts';
 import type { ClientResult } from '../cluster/clients.ts';
 import { pause } from '../cluster/player.ts';
 import type { Pop, PopState } from '../cluster/pop.ts';
-import { below, itemAt, type LoadRequest } from '../load/load.ts';
-import { purge, requestFromAll, type TrialContext } from './purge.ts';
+import { below, DEMO_HOST, itemAt, type LoadRequest } from '../load/load.ts';
+import { requestFromAll, type TrialContext } from './purge.ts';
 
 /** The outcome for a PoP that was killed, missed a purge and restarted. */
 export interface RestartTrial {
@@ -36,7 +36,7 @@ interface RestartContext extends TrialContext {
 const CATCH_UP_MS = 30_000;
 const POLL_MS = 100;
 /** Downtime after the purge, and the interval between requests while the PoP is down, real ms. */
-const AWAY_MS = 2_000;
+const AWAY_MS = 1_000;
 const TRAFFIC_GAP_MS = 25;
 /** Minimum share of series and replicas to be restored. The last window may be lost, and some replicas are purged. */
 const RESTORED_SHARE = 0.9;
@@ -54,7 +54,7 @@ export async function restartTrial(
   const away = new AbortController();
   const meanwhile = traffic(context, away.signal);
   const version = await context.change(path);
-  await purge(itemAt(others, 0), 'url', path);
+  await itemAt(others, 0).purge({ url: `http://${DEMO_HOST}${path}` }, false);
   await pause(AWAY_MS);
   away.abort();
   const served = await meanwhile;

@@ -17,6 +17,7 @@ const files: DemoFile[] = Array.from({ length: 20 }, (_, i) => ({
   tags: [`file-${i}`, 'all'],
   maxAgeS: 60,
 }));
+files.push({ ...files[0]!, path: '/later', publishedMs: 1_000 });
 const expected = new ExpectedContent(new Map(files.map((file) => [file.path, file])));
 const START = Date.UTC(1995, 7, 1, 4);
 
@@ -117,7 +118,8 @@ describe('Demo clients', () => {
     expect(lateness.meanMs).toBeLessThan(20_000);
     expect(Math.min(...seen.map(({ firstByteMs }) => firstByteMs))).toBeGreaterThanOrEqual(19);
     const bytes = seen.reduce((sum, one) => sum + one.bytes, 0);
-    expect(await origin.remote.counts()).toEqual({ requests: 100, bytes });
+    const fetches = await origin.remote.fetches();
+    expect([fetches.length, fetches.reduce((sum, one) => sum + one.bytes, 0)]).toEqual([100, bytes]);
     // A response with scope 12 covers a whole region. Until it arrives, each /24 needs its own query.
     const regions = new Set(dns.subnets.map((subnet) => network(subnet, 12)));
     expect(regions).toEqual(new Set(['127.16.0.0', '127.32.0.0']));
@@ -146,6 +148,14 @@ describe('Demo clients', () => {
     expect(after.hash).toBe(expected.hash('/file-3', 2));
     expect(before.hash).not.toBe(after.hash);
     await expect(origin.remote.change('/nothing')).rejects.toThrow('has no /nothing');
+  });
+
+  it('receive a file only after it is published', async () => {
+    const { clients } = await clientsFor([]);
+    const request = { at: 0, region: 0, client: 1, path: '/later' };
+    expect((await clients.sendTo('127.0.0.1', request)).status).toBe(404);
+    await origin.remote.begin(1_000);
+    expect((await clients.sendTo('127.0.0.1', request)).status).toBe(200);
   });
 
   it('try the next name server after a timeout, and report failures as results', async () => {

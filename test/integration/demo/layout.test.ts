@@ -22,7 +22,7 @@ describe('layOut', () => {
     }));
     const ports = { http: 8001, dns: 8002, p2p: 8003, transfer: 8004 };
     const time = { offset: -123_456_789_012_345, speed: 180 };
-    await layOut(directory, { pops, ports, originPort: 9, time, epochMs: 1000 });
+    await layOut(directory, { pops, ports, originPort: 9, time, epochMs: 1000, storageBytes: 2 ** 23 });
     const founders = new Set<string | undefined>();
     for (const pop of pops) {
       const config = loadConfig({ file: join(pop.directory, 'presage.toml'), env: {} });

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { readCacheStatus } from '../../../node/demo/cluster/clients.ts';
+import { isHit } from '../../../node/demo/cluster/clients.ts';
 import { network } from '../../../node/demo/cluster/resolver.ts';
 import { bodyOf, ExpectedContent, etagOf, sha256, versionOfEtag } from '../../../node/demo/load/content.ts';
 
@@ -53,15 +53,9 @@ describe('Demo content', () => {
   });
 });
 
-describe('readCacheStatus', () => {
-  it.each([
-    ['"us-east"; hit; ttl=30; detail=mirrored', { hit: true, detail: 'mirrored' }],
-    ['us-east;fwd=uri-miss;stored;collapsed', { hit: false, fwd: 'uri-miss', collapsed: true }],
-    ['"asia";hit, "us, \\"east; hit";fwd=miss', { hit: false, fwd: 'miss' }],
-    ['"asia";fwd=miss, "us-east";hit;detail="client"', { hit: true, detail: 'client' }],
-    [undefined, { hit: false }],
-  ])('parses %s', (value, expected) => {
-    expect(readCacheStatus(value)).toMatchObject(expected);
+describe('isHit', () => {
+  it('reads only the member of the responding PoP', () => {
+    expect(['"a";fwd=miss, "b"; hit', '"a";hit, "b";fwd=miss', ''].map(isHit)).toEqual([true, false, false]);
   });
 });
 
