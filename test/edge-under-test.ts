@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { EdgeOptions, PeerFill } from '../node/http/cache/context.ts';
+import type { EdgeDependencies, EdgeOptions, PeerFill } from '../node/http/cache/context.ts';
 import type { ServedRequest } from '../node/http/cache/observation.ts';
 import { createOrigin, type OriginOptions } from '../node/http/connections/origin.ts';
 import { Edge } from '../node/http/edge.ts';
@@ -58,6 +58,7 @@ export interface EdgeSetting {
   readonly origin: string;
   readonly site?: Partial<Site>;
   readonly options?: Partial<EdgeOptions>;
+  readonly deps?: Partial<EdgeDependencies>;
   readonly originOptions?: Partial<OriginOptions>;
   readonly blobs?: { readonly budgetBytes?: number; readonly memoryBytes?: number };
   readonly fill?: (under: { readonly index: MemoryIndex; readonly blobs: Blobs }) => PeerFill;
@@ -110,6 +111,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
       regionOf: () => 'home' as RegionId,
       log: silentLog,
       metrics,
+      ...setting.deps,
     },
   );
   const { port } = await edge.listen('127.0.0.1', 0);

@@ -18,6 +18,7 @@ import {
 } from '../../protocol/replica.ts';
 import {
   adjustTimes,
+  isTooOld,
   type OfferedReplica,
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
@@ -49,6 +50,8 @@ export interface Pull {
   readonly key16: Key16;
   readonly source: ReplicaSource;
   readonly variant?: string;
+  /** See `ReplicaRequest.maxAgeMs`. */
+  readonly maxAgeMs?: number;
   /** Set when the receiver may fetch from the origin on our behalf. */
   readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId };
   /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
@@ -120,6 +123,7 @@ export class Puller {
       key16: request.key16,
       variant: request.variant,
       fetchOnBehalf: request.fetchOnBehalf,
+      maxAgeMs: request.maxAgeMs,
       arriving,
     };
     try {
@@ -131,8 +135,9 @@ export class Puller {
     }
   }
 
-  /** Validates the site, key and size of an offer before any chunk is requested. */
-  #acceptable(request: Pull, { replica }: OfferedReplica): boolean {
+  /** Validates the site, key, age and size of an offer before any chunk is requested. */
+  #acceptable(request: Pull, { replica, sentAt }: OfferedReplica): boolean {
+    if (isTooOld(replica, request, sentAt)) return false;
     const site = this.#deps.site(replica.site);
     if (!site || !siteAllows(site, this.#deps.name)) return false;
     if (key16Of(replica.key, site.secret) !== request.key16) return false;

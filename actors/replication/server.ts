@@ -10,6 +10,7 @@ import type { Replica, ReplicaIndex } from '../../protocol/replica.ts';
 import {
   INLINE_BYTES,
   isShareable,
+  isTooOld,
   NAME_PROTOCOL,
   type OfferedReplica,
   REPLICA_OFFER,
@@ -37,8 +38,8 @@ export interface ReplicaServerDeps {
   nameOf(peer: PopId): string | undefined;
   /** The canonical key of a key16, if this PoP knows it. */
   keyOf(key16: Key16): { readonly key: ResourceKey; readonly site: SiteId } | undefined;
-  /** Fetches from the origin on a peer's behalf, because this PoP is the key's home. */
-  fetchOnBehalf(key: ResourceKey, key16: Key16, site: Site): Promise<Replica | undefined>;
+  /** Fetches from the origin on a peer's behalf, because this PoP is the key's home. `refreshed` names a variant. */
+  fetchOnBehalf(key: ResourceKey, key16: Key16, site: Site, refreshed?: string): Promise<Replica | undefined>;
   /** Returns a replica whose blob is still arriving on this PoP. */
   arriving(key16: Key16): OfferedContent | undefined;
 }
@@ -89,7 +90,8 @@ async function offerReplica(
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
   if (arriving && deps.index.validity(arriving.replica) === 'valid')
     return offerContent(deps, from, arriving);
-  const replica = held ?? (await fetchForPeer(deps, from, request));
+  const replica =
+    held && !isTooOld(held, request, deps.demand.now()) ? held : await fetchForPeer(deps, from, request);
   if (!replica) return undefined;
   allowedSite(deps, from, replica.site);
   if (!isShareable(replica.headers)) return undefined;
@@ -123,7 +125,12 @@ async function fetchForPeer(
   const site = allowedSite(deps, from, id);
   if (key16Of(key, site.secret) !== request.key16)
     throw new PresageError('WIRE_ORIGIN', 'key does not match its key16');
-  return deps.fetchOnBehalf(key, request.key16, site);
+  return deps.fetchOnBehalf(
+    key,
+    request.key16,
+    site,
+    request.maxAgeMs === undefined ? undefined : request.variant,
+  );
 }
 
 /**

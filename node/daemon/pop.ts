@@ -247,6 +247,8 @@ function createEdge(
       pop.traffic.count(served, clock.monotonic());
       pop.observations.push(demandOfEdge(served, names));
     },
+    isExpectedWithin: (key16, periodMs) =>
+      index.catalogue.worth.isExpectedWithin(key16, periodMs, demand.now()),
     regionOf: (address) => {
       const { by, region } = geography.locateText(address);
       // A client of unknown region is probably near the PoP that it has connected to.
@@ -316,8 +318,9 @@ function servePeers(
     site: (id) => sites.ofId(id),
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),
-    fetchOnBehalf: (key, key16, site) => {
+    fetchOnBehalf: (key, key16, site, variant) => {
       names.learn(key16, { key, site: site.id });
+      if (variant !== undefined) return edge.refreshOnBehalf(site, { key, key16, variant });
       return edge.fetchIntoStore(index.begin(key, key16, site.id), site, key, 'client');
     },
   });

@@ -3,21 +3,20 @@ import type { Site } from '../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { ResourceKey } from '../../protocol/ids.ts';
 import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
-import { hostName } from '../../protocol/sites/key.ts';
 import { admitPrivate } from './access.ts';
 import { Clients } from './cache/client.ts';
 import { EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { Lookup } from './cache/lookup.ts';
 import { EdgeRequest, type Exchange, type ResolvedRequest } from './cache/request.ts';
-import { Directives } from './caching/directives.ts';
-import { COMMON_ENCODINGS, type RequestLines } from './caching/vary.ts';
 import type { EdgeTls } from './connections/certificates.ts';
 import type { ResponseHost } from './connections/fast-response.ts';
 import { type ListenerDeps, type Listening, openListener } from './connections/listener.ts';
 import type { HttpRequest, HttpResponse, RequestHead } from './connections/messages.ts';
+import { backgroundRequest } from './fetching/background.ts';
 import type { Pace } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
+import { Refresher, type VariantName } from './fetching/refresher.ts';
 import { forwardUnsafe } from './fetching/unsafe.ts';
 import { MemoryHits, type OnServed } from './memory-hits.ts';
 import { Server } from './server.ts';
@@ -45,6 +44,7 @@ export class Edge {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
+  readonly #refresher: Refresher;
   readonly #server: Server;
   readonly #clients: Clients;
   readonly #used = new WeakSet<Replica>();
@@ -58,6 +58,7 @@ export class Edge {
     this.#context = context;
     this.#lookup = new Lookup(context);
     this.#fills = new Fills(context);
+    this.#refresher = new Refresher(context, this.#fills);
     this.#server = new Server(context, this.#lookup, this.#fills);
     this.#hits = new MemoryHits(context, this.#lookup, this.#observe);
     this.#clients = new Clients(context.deps.regionOf, context.deps.clientKey);
@@ -84,6 +85,7 @@ export class Edge {
   }
 
   async close(): Promise<void> {
+    this.#refresher.close();
     await Promise.all([...this.#listeners].map((listener) => listener.close()));
     this.#listeners.clear();
     await this.#fills.stored();
@@ -102,42 +104,24 @@ export class Edge {
     pace?: Pace,
   ): Promise<Replica | undefined> {
     const replicas = await this.#context.deps.index.load(ticket.key16);
-    const slash = key.indexOf('/');
-    const host = key.slice(0, slash);
-    const path = key.slice(slash);
-    const { via } = this.#context;
-    const lines: RequestLines = (name) => (name === 'accept-encoding' ? [COMMON_ENCODINGS] : []);
-    const resolved = {
-      ...{ site, host, name: hostName(host), key, key16: ticket.key16 },
-      ...{ path, hasQuery: path.includes('?'), signed: false },
-    };
-    const { fill, leader } = this.#fills.join({
-      resolved,
-      lines,
-      headers: [
-        ['accept', '*/*'],
-        ['accept-encoding', COMMON_ENCODINGS],
-        ['via', via],
-        ['x-forwarded-host', host],
-      ],
-      hasAuthorization: false,
-      directives: Directives.NONE,
+    const request = backgroundRequest(this.#context.via, site, { key, key16: ticket.key16 });
+    const replica = await this.#fills.complete({
+      ...request,
       // After a soft purge, revalidation avoids downloading the body again.
-      stored: this.#lookup.select(resolved, lines, replicas)?.stored,
-      staleIfError: false,
+      stored: this.#lookup.select(request.resolved, request.lines, replicas)?.stored,
       source,
       askPeers: pace !== undefined,
-      uncollapsed: false,
       ticket,
       ...(pace && { pace }),
     });
-    const outcome = await fill.outcome;
-    if (outcome.kind === 'failed') throw outcome.error;
-    if (outcome.kind === 'uncacheable') {
-      if (leader) outcome.response.body.destroy();
-      return undefined;
-    }
-    return fill.done;
+    if (replica)
+      this.#refresher.watch(this.#context.stored(replica, site.private), this.#context.deps.demand.now());
+    return replica;
+  }
+
+  /** See `Refresher.refreshOnBehalf`. */
+  refreshOnBehalf(site: Site, name: VariantName): Promise<Replica | undefined> {
+    return this.#refresher.refreshOnBehalf(site, name);
   }
 
   /** Serves one request from any kind of connection. */
@@ -224,6 +208,12 @@ export class Edge {
       mirrored = true;
       this.#used.add(replica);
     }
+    const shareable =
+      !request.hasAuthorization &&
+      !served.setsCookie &&
+      !resolved.signed &&
+      (request.method === 'GET' || request.method === 'HEAD');
+    if (shareable && served.used) this.#refresher.watch(served.used, at);
     this.#context.deps.observe({
       key16: resolved.key16,
       key: resolved.key,
@@ -236,11 +226,7 @@ export class Edge {
       hit: served.hit,
       mirrored,
       at,
-      shareable:
-        !request.hasAuthorization &&
-        !served.setsCookie &&
-        !resolved.signed &&
-        (request.method === 'GET' || request.method === 'HEAD'),
+      shareable,
       query: resolved.hasQuery,
     });
   };

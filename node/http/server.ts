@@ -163,6 +163,11 @@ export class Server {
     miss.selected =
       stored.selectedBy(miss.request.lines) && validity !== 'gone' ? { stored, validity } : undefined;
     if (!miss.selected || validity !== 'valid' || (how === 'peer' && !stored.fresh(now))) return undefined;
+    if (how === 'peer' && miss.why === 'request' && reuseOf(miss.selected, miss.request, now) !== 'fresh') {
+      // The client demands a revalidation, but has joined a refresh that did not reach the origin.
+      miss.uncollapsed = true;
+      return undefined;
+    }
     const detail = how === 'peer' ? 'detail=peer; stored' : 'fwd-status=304';
     const status = `fwd=${miss.why}; ${detail}${leader ? '' : '; collapsed'}`;
     return this.#sendSelected(miss, stored, now, status, how);
@@ -253,11 +258,8 @@ export class Server {
 
   /** Revalidates a stale response in the background. */
   #refresh(exchange: Exchange, selected: Selected): void {
-    const { fill, leader } = this.#fills.join(this.#fillRequest(exchange, selected, false));
-    if (!leader) return;
-    void fill.outcome.then((outcome) => {
-      if (outcome.kind === 'uncacheable') outcome.response.body.destroy();
-    });
+    // The origin client counts failures, and the next request tries again.
+    this.#fills.complete(this.#fillRequest(exchange, selected, false)).catch(() => undefined);
   }
 
   /** Like `#sendStored`, but also clears the selection of the miss if the response cannot be sent. */

@@ -215,6 +215,8 @@ export class Catalogue {
       {
         ...plainReplica(existing),
         ...{ headers: renewed, fence, requestedAt, receivedAt, version: version.stamp },
+        // Otherwise each revalidation would be followed by another first use of the copy.
+        source: existing.uses > 0 ? 'client' : existing.source,
       },
       handle,
     );

@@ -5,6 +5,7 @@ import { hash32 } from '../math/rendezvous.ts';
 import { ClusterDemand } from '../placement/cluster-demand.ts';
 import { COPY_KINDS, type CopyKind, type CopyOutcome } from '../placement/copies.ts';
 import { FetchTimes } from '../placement/fetch-times.ts';
+import { LastRequests } from '../placement/last-requests.ts';
 import { RATES, type RateSums, weightsOf } from '../placement/rate-weights.ts';
 import { ResourceNumbers } from '../placement/resource-numbers.ts';
 import { type CopyExplanation, type CopyOrder, type Source, Worth } from '../placement/worth.ts';
@@ -96,6 +97,8 @@ export class ReplicaWorth {
   readonly #storedAt: Float64Array;
   readonly #sites: (SiteId | undefined)[] = [];
   readonly #cluster: ClusterDemand;
+  /** Requests at all PoPs. */
+  readonly #lastRequests: LastRequests;
   readonly #worth: Worth;
   readonly #sums = new Map<PopId, RateSums>();
   /** Worth of the last evicted replica; undefined before the first eviction. */
@@ -110,9 +113,11 @@ export class ReplicaWorth {
     this.#sizes = new Float64Array(resources);
     this.#storedAt = new Float64Array(resources);
     this.#cluster = new ClusterDemand(resources);
+    this.#lastRequests = new LastRequests(resources);
     this.#numbers = new ResourceNumbers(resources, (resource, key16) => {
       if (this.#byTag.get(tagOf(key16)) === resource) this.#byTag.delete(tagOf(key16));
       this.#cluster.forget(resource);
+      this.#lastRequests.clear(resource);
       this.#worth.forget(resource);
       this.#sizes[resource] = 0;
       this.#storedAt[resource] = 0;
@@ -160,6 +165,7 @@ export class ReplicaWorth {
     return [...resources].flatMap(([key16, { site, size, count, clients }]) => {
       const resource = this.#use(key16, size, site);
       this.#worth.count(resource, now, count);
+      this.#lastRequests.add(resource, now, count);
       return [...clients].flatMap((client) => this.#order(this.#worth.visit(resource, client, now), now));
     });
   }
@@ -187,7 +193,10 @@ export class ReplicaWorth {
       this.#worth.weights.replace(weightsOf([...this.#sums.values()]));
       return [];
     }
-    numbers.forEach((resource, i) => void this.#cluster.companions.addVisits(resource, counts[i]));
+    numbers.forEach((resource, i) => {
+      this.#cluster.companions.addVisits(resource, counts[i]);
+      this.#lastRequests.add(resource, now, counts[i] ?? 0);
+    });
     for (const [leader, follower, visits] of companions)
       this.#cluster.companions.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
     return this.#copyForDemand(numbers, now);
@@ -217,6 +226,12 @@ export class ReplicaWorth {
   burst({ key16, size, reporter, requests }: ReportedDemand, now: number): CopyRequest[] {
     const order = this.#worth.burst(this.#use(key16, size), hash32(reporter), requests, now / 1000);
     return order ? this.#order([order], now / 1000) : [];
+  }
+
+  /** Whether a client of any PoP is expected to request the resource within `periodMs`. */
+  isExpectedWithin(key16: Key16, periodMs: number, now: number): boolean {
+    const resource = this.#numbers.find(key16);
+    return resource !== undefined && this.#lastRequests.recursWithin(resource, periodMs / 1000, now / 1000);
   }
 
   /** Whether a copy of the resource was ordered and has not arrived yet. */

@@ -70,6 +70,10 @@ export const METRICS = {
   ),
   edge_not_stored_total: counter('Storable responses that could not be stored, by error code.', 'code'),
   edge_peer_failures_total: counter('Misses that peers failed to fill, by error code.', 'code'),
+  edge_refreshes_total: counter(
+    'Refreshes before expiry, by outcome: unchanged, changed, not-stored or an error code.',
+    'outcome',
+  ),
   origin_responses_total: counter('Responses of origins, by class of the status code.', 'class'),
   origin_response_seconds: histogram('Time until an origin sent the header of its response or failed.'),
   origin_failures_total: counter('Origin requests without a response, by error code.', 'code'),

@@ -30,13 +30,14 @@ export const RECEIVERS_MAX = 8;
 /** Maximum number of replica requests per call. */
 export const REPLICA_REQUESTS_MAX = 64;
 
-/** `[key16, variant | nil, [key, site] | nil, damaged | nil, arriving]` */
+/** `[key16, variant | nil, [key, site] | nil, damaged | nil, arriving, maxAgeMs | nil]` */
 const requestSchema = v.strictTuple([
   key16,
   v.nullable(text(2_048)),
   v.nullable(v.strictTuple([text(KEY_MAX, 1), text(64, 1)])),
   v.nullable(uint(0xffff_ffff)),
   v.boolean(),
+  v.nullable(uint()),
 ]);
 
 export interface ReplicaRequest {
@@ -49,22 +50,32 @@ export interface ReplicaRequest {
   readonly damaged?: number | undefined;
   /** Whether the receiver may offer a replica that it is still fetching. */
   readonly arriving?: boolean;
+  /** Maximum time since the origin sent or confirmed the replica, demand ms. A home PoP revalidates an older one. */
+  readonly maxAgeMs?: number | undefined;
 }
+
+/** Whether a replica is older than a request allows. */
+export const isTooOld = (
+  { receivedAt }: Pick<Replica, 'receivedAt'>,
+  { maxAgeMs }: Pick<ReplicaRequest, 'maxAgeMs'>,
+  now: number,
+): boolean => maxAgeMs !== undefined && now - receivedAt > maxAgeMs;
 
 const requestsSchema = rows(requestSchema, REPLICA_REQUESTS_MAX);
 const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequest[]>(
   'replica requests',
   requestsSchema,
   (requests) =>
-    requests.map(({ key16: key, variant, fetchOnBehalf, damaged, arriving = false }) => [
+    requests.map(({ key16: key, variant, fetchOnBehalf, damaged, arriving = false, maxAgeMs }) => [
       idBytes(key),
       variant ?? null,
       fetchOnBehalf ? [fetchOnBehalf.key, fetchOnBehalf.site] : null,
       damaged ?? null,
       arriving,
+      maxAgeMs ?? null,
     ]),
   (list) =>
-    list.map(([key, variant, fetchOnBehalf, damaged, arriving]) => ({
+    list.map(([key, variant, fetchOnBehalf, damaged, arriving, maxAgeMs]) => ({
       key16: key,
       variant: variant ?? undefined,
       fetchOnBehalf: fetchOnBehalf
@@ -72,6 +83,7 @@ const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequ
         : undefined,
       damaged: damaged ?? undefined,
       arriving,
+      maxAgeMs: maxAgeMs ?? undefined,
     })),
 );
 
@@ -208,7 +220,7 @@ const replicaReplies = messageCodec<typeof repliesSchema, readonly ReplicaReply[
 
 /** Metadata of replicas, and how to fetch their blobs. */
 export const REPLICA_PROTOCOL = streamProtocol({
-  ...{ name: 'replica', id: '/presage/replica/3', concurrency: 32 },
+  ...{ name: 'replica', id: '/presage/replica/4', concurrency: 32 },
   ...{ request: replicaRequests, reply: replicaReplies },
 });
 

@@ -1,6 +1,6 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
-import type { RegionId } from '../../../protocol/ids.ts';
+import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
 import type { World } from '../../../protocol/ports/world.ts';
@@ -92,9 +92,17 @@ export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log'
   /** Records the duration of origin fetches. */
   readonly fetchTimes: FetchTimes;
   readonly observe: (observation: ServedRequest) => void;
+  /** Whether a request is expected within `periodMs` of demand time. If absent, nothing is refreshed before expiry. */
+  readonly isExpectedWithin?: (key16: Key16, periodMs: number) => boolean;
   readonly regionOf: (address: string) => RegionId;
   /** HMAC key for the network prefixes of clients, 32 bytes; random by default. */
   readonly clientKey?: Uint8Array;
+}
+
+/** Restricts a fill from peers to a variant that the origin sent or confirmed at most `maxAgeMs` ago, demand time. */
+export interface Younger {
+  readonly variant: string;
+  readonly maxAgeMs: number;
 }
 
 /**
@@ -111,7 +119,7 @@ export interface PeerFill {
       readonly pace?: (bytes: number) => Promise<void>;
       /** Resolves when a client waits. */
       readonly awaited: Promise<void>;
-    },
+    } & Partial<Younger>,
   ): Promise<ArrivingReplica | undefined>;
 }
 

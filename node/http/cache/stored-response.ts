@@ -47,6 +47,8 @@ export class StoredResponse {
   readonly upstreamStatus: string | undefined;
   /** Time of the last use on this PoP; 0 before the first. */
   usedAt = 0;
+  /** Time until which uses do not schedule a refresh. */
+  watchedUntil = 0;
   readonly #fields: string[] = [];
   readonly #short: string[] = [];
   #stamped: string[] | undefined;

@@ -1,6 +1,7 @@
 import { coded, type PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import type { ArrivingReplica, FetchTicket, Replica, ReplicaSource } from '../../../protocol/replica.ts';
+import type { Younger } from '../cache/context.ts';
 import type { Aged } from '../cache/lookup.ts';
 import type { Resolved } from '../cache/request.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
@@ -75,6 +76,12 @@ export interface FillRequest {
   readonly staleIfError: boolean;
   readonly source: ReplicaSource;
   readonly askPeers: boolean;
+  /** Set for a refresh, which needs a younger response than the stored one. */
+  readonly younger?: Younger;
+  /** Time after which the fill falls back from other PoPs to the origin, real ms. */
+  readonly peersTimeoutMs?: number;
+  /** The only status that may be stored, so that an error or a redirect cannot replace a response that is still fresh. */
+  readonly requiredStatus?: number;
   /** Set for copies, for which no client waits. */
   readonly pace?: Pace;
   /** True if no other request may share this response, for example because the client sent `Authorization`. */

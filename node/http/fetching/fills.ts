@@ -57,7 +57,11 @@ export class Fills {
   /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
   join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean } {
     const { key16 } = request.resolved;
-    const name = nameOf(key16, variantOf(this.#varyNames.get(key16) ?? [], request.lines));
+    const names = this.#varyNames.get(key16);
+    const name = nameOf(
+      key16,
+      names ? variantOf(names, request.lines) : (request.stored?.replica.variant ?? ''),
+    );
     const running = request.uncollapsed ? undefined : this.#running.get(name);
     if (running) {
       // A request that arrives after a purge must not share a response that was requested before it.
@@ -72,6 +76,15 @@ export class Fills {
     if (!request.pace) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
     return { fill, leader: true };
+  }
+
+  /** Runs or joins a fill without a client. Returns `undefined` if nothing was stored. Throws if the origin fails. */
+  async complete(request: FillRequest): Promise<Replica | undefined> {
+    const { fill, leader } = this.join(request);
+    const outcome = await fill.outcome;
+    if (outcome.kind === 'failed') throw outcome.error;
+    if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
+    return fill.done;
   }
 
   /** Stores a response that was fetched outside a fill, unless the resource is invalidated in the meantime. */
@@ -204,6 +217,7 @@ export class Fills {
       response,
       why,
     });
+    if (status !== (request.requiredStatus ?? status)) return uncacheable('status');
     const verdict = storability(request, response, options.heuristic, response.receivedAt);
     const framed = response.framed || bodiless(status);
     if (!verdict.store || !framed || length > options.maxObjectBytes) {
@@ -329,20 +343,24 @@ export class Fills {
     for (const { variant } of least) await index.drop(key16, variant);
   }
 
-  async #askPeers(fill: Fill, { resolved, source }: FillRequest): Promise<ArrivingReplica | undefined> {
+  async #askPeers(
+    fill: Fill,
+    { resolved, source, younger, peersTimeoutMs = PEERS_TIMEOUT_MS }: FillRequest,
+  ): Promise<ArrivingReplica | undefined> {
     const { fill: peers, metrics, clock } = this.#context.deps;
     const { pace, awaited } = fill;
     const controller = new AbortController();
     let isOver = false;
     let cancelTimeout: (() => void) | undefined;
     void awaited.then(() => {
-      if (!isOver) cancelTimeout = clock.after(PEERS_TIMEOUT_MS, () => controller.abort());
+      if (!isOver) cancelTimeout = clock.after(peersTimeoutMs, () => controller.abort());
     });
     try {
       return await peers.fill(resolved, {
         source,
         awaited,
         signal: controller.signal,
+        ...younger,
         ...(pace && { pace }),
       });
     } catch (error) {

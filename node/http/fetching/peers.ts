@@ -41,7 +41,9 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
       if (connected.length === 0 || !siteAllows(site, name)) return undefined;
       // Until purges are reconciled after a restart or partition, a peer could offer a purged response.
       if (site.cutOff === 'revalidate' && !deps.reconciled()) return undefined;
-      const holders = replicas.holders(key16, connected);
+      // The replicas of other holders expire together with the one that is being refreshed.
+      const isRefresh = options.maxAgeMs !== undefined;
+      const holders = isRefresh ? [] : replicas.holders(key16, connected);
       if (holders.length > 0) {
         const found = await puller.pull({ key16, ...options }, holders);
         if (found) return found;
@@ -53,7 +55,7 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
       const obtained = await puller.pull({ key16, ...options, fetchOnBehalf: { key, site: site.id } }, [
         home,
       ]);
-      if (!obtained) passed.set(key16, deps.clock.monotonic() + PASS_MS);
+      if (!obtained && !isRefresh) passed.set(key16, deps.clock.monotonic() + PASS_MS);
       return obtained;
     },
   };

@@ -118,7 +118,7 @@ describe('Replica message codec', () => {
         fc.option(fc.string({ maxLength: 20 }), { nil: undefined }),
         (key, damaged, variant) => {
           const fetchOnBehalf = { key: 'a/b' as ResourceKey, site: 's' as SiteId };
-          const request = { key16: key, variant, fetchOnBehalf, damaged, arriving: true };
+          const request = { key16: key, variant, fetchOnBehalf, damaged, arriving: true, maxAgeMs: 8_000 };
           expect(REPLICA_PROTOCOL.request.decode(REPLICA_PROTOCOL.request.encode([request]))).toEqual([
             request,
           ]);

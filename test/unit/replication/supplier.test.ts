@@ -175,6 +175,14 @@ describe('serveReplicas', () => {
     expect(await request(FRIEND, newest)).toEqual([undefined]);
   });
 
+  it('revalidates only a replica that is older than the peer allows', async () => {
+    const refresh = { key16, variant: '', fetchOnBehalf: { key: KEY, site: site.id } };
+    expect(await request(FRIEND, { ...refresh, maxAgeMs: 1 })).toMatchObject([{ replica: { key: KEY } }]);
+    expect(obtained).toEqual([]);
+    await request(FRIEND, { ...refresh, maxAgeMs: 0 });
+    expect(obtained).toEqual([KEY]);
+  });
+
   it('does not fetch from the origin for a PoP that the site does not allow', async () => {
     const other = 'films.example/b' as ResourceKey;
     const fetchOnBehalf = { key: other, site: site.id };

@@ -1,0 +1,56 @@
+import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import { hostName } from '../../../protocol/sites/key.ts';
+import { Directives } from '../caching/directives.ts';
+import { type Fields, linesOf } from '../caching/fields.ts';
+import { COMMON_ENCODINGS } from '../caching/vary.ts';
+import type { FillRequest } from './fill.ts';
+
+/** Fields for content negotiation that select the variant for current browsers. */
+const COMMON_FIELDS: Fields = [
+  ['accept', '*/*'],
+  ['accept-encoding', COMMON_ENCODINGS],
+];
+/** One field of a variant key that may be sent without a client, because it identifies none. */
+const NEGOTIATED = /(accept|accept-encoding|accept-language|origin)\n(?:-|=([ -~]*))\n/gy;
+
+/** Returns request fields that select a variant, or `undefined` if it depends on a field such as Cookie. */
+export function fieldsSelecting(variant: string): Fields | undefined {
+  if (variant.replace(NEGOTIATED, '') !== '') return undefined;
+  const fields = new Map(COMMON_FIELDS);
+  for (const [, name = '', value] of variant.matchAll(NEGOTIATED)) {
+    if (value === undefined) fields.delete(name);
+    else fields.set(name, name === 'accept-encoding' ? value || 'identity' : value);
+  }
+  return [...fields];
+}
+
+/** Returns the parameters that all fills without a client have in common. */
+export function backgroundRequest(
+  via: string,
+  site: Site,
+  { key, key16 }: Pick<Replica, 'key' | 'key16'>,
+  fields = COMMON_FIELDS,
+): Omit<FillRequest, 'stored' | 'source' | 'askPeers'> {
+  const slash = key.indexOf('/');
+  const host = key.slice(0, slash);
+  const path = key.slice(slash);
+  return {
+    resolved: {
+      site,
+      host,
+      name: hostName(host),
+      key,
+      key16,
+      path,
+      hasQuery: path.includes('?'),
+      signed: false,
+    },
+    lines: (name) => linesOf(fields, name),
+    headers: [...fields, ['via', via], ['x-forwarded-host', host]],
+    hasAuthorization: false,
+    directives: Directives.NONE,
+    staleIfError: false,
+    uncollapsed: false,
+  };
+}

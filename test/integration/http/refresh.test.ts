@@ -1,0 +1,104 @@
+import { describe, expect, it, onTestFinished } from 'vitest';
+import type { EdgeDependencies } from '../../../node/http/cache/context.ts';
+import { demandClock } from '../../../node/platform/clock.ts';
+import { http, until } from '../../e2e/daemon.ts';
+import { startEdge } from '../../edge-under-test.ts';
+import { StepClock } from '../../step-clock.ts';
+import { startOrigin } from './origin.ts';
+
+const LIFETIME_MS = 1_000_000;
+/** A time at which the refresh has started, and the response has not expired. */
+const DUE_MS = LIFETIME_MS - 29_000;
+
+/** Starts an edge whose clock the test advances, and uses one stored response. */
+async function start(deps: Partial<EdgeDependencies> = {}, fields = {}, headers = {}) {
+  const state = { status: 200, body: 'one', fills: 0 };
+  const origin = await startOrigin((request, response) => {
+    const etag = `"${state.body}"`;
+    const status = request.headers['if-none-match'] === etag ? 304 : state.status;
+    response.writeHead(status, { etag, 'cache-control': 'public, max-age=1000', ...fields }).end(state.body);
+  });
+  const clock = new StepClock();
+  const under = await startEdge({
+    origin: origin.url,
+    deps: {
+      ...{ clock, demand: demandClock(clock), isExpectedWithin: () => true },
+      fill: { fill: async () => void state.fills++ },
+      ...deps,
+    },
+  });
+  onTestFinished(async () => {
+    await under.close();
+    await origin.close();
+  });
+  const get = async () => {
+    const response = await http({ url: `${under.url}/a`, headers });
+    return `${/; hit; ttl/.test(response.headers['cache-status'] ?? '') ? 'hit' : 'waited'} ${response.text}`;
+  };
+  const counted = (outcome: string, count = 1) =>
+    until(outcome, () => under.metrics.counts.get(`edge_refreshes_total ${outcome}`) === count);
+  await until('the response is stored', async () => (await get()) === 'hit one');
+  state.fills = 0;
+  return { state, origin, clock, under, get, counted };
+}
+
+describe('Refresh before expiry', () => {
+  it('revalidates once per lifetime, and fetches changed content', async () => {
+    const { state, origin, clock, get, counted } = await start();
+    await clock.advance(DUE_MS);
+    await counted('unchanged');
+    state.body = 'two';
+    await clock.advance(DUE_MS);
+    await counted('changed');
+    await clock.advance(LIFETIME_MS / 2);
+    expect(await get()).toBe('hit two');
+    expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, '"one"', '"one"']);
+  });
+
+  it('requests the stored variant, without the cookies of a client', async () => {
+    const negotiated = { 'accept-language': 'de', 'accept-encoding': 'identity' };
+    const vary = 'accept-language, accept-encoding, accept';
+    const { origin, clock, counted } = await start({}, { vary }, { ...negotiated, cookie: 'a=b' });
+    await clock.advance(DUE_MS);
+    await counted('unchanged');
+    const { cookie, accept, ...sent } = origin.seen[1]?.headers ?? {};
+    expect(sent).toMatchObject(negotiated);
+    expect([cookie, accept]).toEqual([undefined, undefined]);
+  });
+
+  it.each([
+    ['is not expected again', { isExpectedWithin: () => false }, {}, {}],
+    ['varies by cookie', {}, { vary: 'accept, cookie' }, { cookie: 'a=b' }],
+    ['sets a cookie', {}, { 'set-cookie': 'a=b' }, {}],
+    ['was requested with credentials', {}, {}, { authorization: 'Basic YTpi' }],
+  ])('skips a response that %s', async (_, deps, fields, headers) => {
+    const { state, clock, get } = await start(deps, fields, headers);
+    await clock.advance(LIFETIME_MS);
+    expect(state.fills).toBe(0);
+    expect(await get()).toBe('waited one');
+  });
+
+  it('keeps the fresh response if the origin sends an error, and does not try again', async () => {
+    const { state, clock, get, counted } = await start();
+    Object.assign(state, { status: 403, body: 'forbidden' });
+    await clock.advance(DUE_MS);
+    await counted('not-stored');
+    expect(await get()).toBe('hit one');
+    await clock.advance(5_000);
+    expect(state.fills).toBe(1);
+  });
+
+  it('turns to the origin before expiry if the home PoP does not respond', async () => {
+    const { clock, counted } = await start({
+      fill: {
+        fill: (_, { maxAgeMs, signal }) =>
+          new Promise((resolve) => {
+            if (maxAgeMs === undefined) resolve(undefined);
+            signal.addEventListener('abort', () => resolve(undefined));
+          }),
+      },
+    });
+    await clock.advance(LIFETIME_MS - 10_000);
+    await counted('unchanged');
+  });
+});
