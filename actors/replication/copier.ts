@@ -4,6 +4,7 @@ import type {
   ReplicaWorth,
   ReportedDemand,
 } from '../../protocol/catalogue/replica-worth.ts';
+import type { Tariff } from '../../protocol/charter/hours.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import type { Key16, SiteId } from '../../protocol/ids.ts';
@@ -38,6 +39,7 @@ type Message =
   | CopierMessage
   | { readonly type: 'save' }
   | { readonly type: 'report' }
+  | { readonly type: 'tariff' }
   | { readonly type: 'finished'; readonly request: CopyRequest; readonly replica: Replica | undefined };
 
 export interface CopierStatus {
@@ -54,12 +56,18 @@ export interface CopierDeps extends Omit<CopyQueueDeps, 'clock' | 'metrics' | 'f
   copied(request: CopyRequest, replica: Replica): void;
   /** Whether this PoP takes demand for a site: allowed by the site, not drained, and not overloaded. */
   isTarget(site: SiteId): boolean;
+  /** See `Site.originPrice`. */
+  originPriceOf(site: SiteId): number;
+  /** Returns the current tariff of this PoP's region. */
+  tariff(): Tariff;
 }
 
 /** Interval between two snapshots of the demand, real ms. A crash loses the requests since the last one. */
 const SAVE_MS = 5 * 60_000;
 /** Interval at which the metrics of copies are updated, real ms. */
 const REPORT_MS = 10_000;
+/** Maximum delay until an off-peak window or a new budget takes effect, real ms. */
+const TARIFF_MS = 10_000;
 
 /** Decides which resources this PoP copies before its clients request them, and copies them. */
 export const createCopier =
@@ -76,6 +84,7 @@ class Copier implements Behavior<Message> {
     this.#deps = deps;
     this.#metrics = metrics;
     deps.worth.isTarget = (site) => deps.isTarget(site);
+    deps.worth.originPriceOf = (site) => deps.originPriceOf(site);
     // The queue does not survive a restart, so earlier orders would stay open forever.
     deps.worth.cancelOrders();
     this.#queue = new CopyQueue({
@@ -84,6 +93,8 @@ class Copier implements Behavior<Message> {
     });
     every(SAVE_MS, { type: 'save' });
     every(REPORT_MS, { type: 'report' });
+    every(TARIFF_MS, { type: 'tariff' });
+    this.#applyTariff();
   }
 
   receive(message: Message): void | Promise<void> {
@@ -115,6 +126,9 @@ class Copier implements Behavior<Message> {
       case 'report':
         this.#report();
         return;
+      case 'tariff':
+        this.#applyTariff();
+        return;
       case 'status': {
         const { active } = this.#queue;
         message.reply.ok({ active, result: message.key16 && this.#queue.resultOf(message.key16) });
@@ -130,6 +144,13 @@ class Copier implements Behavior<Message> {
 
   release(): void {
     this.#queue.clear();
+  }
+
+  #applyTariff(): void {
+    const { isOffPeak, budget } = this.#deps.tariff();
+    this.#deps.worth.setOffPeak(isOffPeak);
+    this.#queue.limitTo(budget);
+    this.#metrics.gauge('off_peak', Number(isOffPeak));
   }
 
   #report(): void {

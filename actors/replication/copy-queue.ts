@@ -92,6 +92,11 @@ export class CopyQueue {
     this.#bandwidth.yieldTo(clientShare, this.#deps.clock.monotonic());
   }
 
+  /** Applies the charter's budget for the current hour, bytes per second. */
+  limitTo(budget: number): void {
+    this.#bandwidth.limitTo(budget, this.#deps.clock.monotonic());
+  }
+
   /** Drops the queued requests. Copies in progress continue. */
   clear(): void {
     const waiting = [...this.#waiting.values()];

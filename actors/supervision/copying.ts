@@ -1,4 +1,5 @@
 import { siteAllows } from '../../protocol/charter/charter.ts';
+import { tariffAt } from '../../protocol/charter/hours.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { World } from '../../protocol/ports/world.ts';
@@ -27,6 +28,8 @@ export function copierDeps(
       const own = { id: self.pop, name: self.name, region: self.region, capacities: parts.capacities() };
       return exclusionOf(own, { site, region: self.region }, charter.current()) === undefined;
     },
+    originPriceOf: (site) => sites.ofId(site)?.originPrice ?? 0,
+    tariff: () => tariffAt(charter.current().hours ?? [], self.region, demand.now()),
     nameOf: (key16) =>
       findName(key16, {
         ...{ streams, peers, holders: (wanted) => replicas.holders(wanted, peers.connected()) },

@@ -277,6 +277,7 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
     .option('--pops <N|FILE>', 'Number of PoPs, or a file that describes them', '5')
     .option('--storage <LIST>', 'Storage of each PoP: sizes, shares of all unique data, or all (2%,10%,all)')
     .option('--bandwidth <RATE>', 'Bandwidth of each PoP for copies in advance')
+    .option('--origin-price <DURATION>', 'Client latency that you would accept to save the origin one MiB')
     .addOption(
       new Option('--region-by <RULE>', 'Rule that assigns clients to regions')
         .choices(['geoip', 'tld', 'hash'])

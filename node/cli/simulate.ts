@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises';
 import { PresageError } from '../../protocol/errors.ts';
-import { parseRate, parseSize } from '../config/units.ts';
+import { parseDuration, parseRate, parseSize } from '../config/units.ts';
 import { type LogFormat, readLogFile } from '../ingest/log-reader.ts';
 import { addressBytes } from '../platform/address.ts';
 import { openGeoip } from '../platform/geoip.ts';
@@ -19,6 +19,8 @@ export interface SimulateOptions {
   readonly storage?: string;
   /** Rate such as `50MiB/s`. */
   readonly bandwidth?: string;
+  /** Duration such as `1s`; see `Site.originPrice`. */
+  readonly originPrice?: string;
   readonly regionBy: 'geoip' | 'tld' | 'hash';
   readonly json?: boolean;
   /** File for the report as a web page. */
@@ -41,6 +43,7 @@ const REQUESTS_MAX = 100_000_000;
 export async function simulate(options: SimulateOptions, io: CommandIo): Promise<number> {
   const layout = await readLayout(options.pops);
   const bandwidth = setting('--bandwidth', options.bandwidth ?? BANDWIDTH, parseRate);
+  const originPrice = setting('--origin-price', options.originPrice ?? '0ms', parseDuration);
   const labelOf = await labels(options.regionBy, io);
   const progress = progressLine(io);
   const { trace, malformed } = await readLogs(options, progress, (builder) =>
@@ -53,7 +56,7 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   const policies = await comparePolicies(
     trace,
     storages,
-    { ...layout, bandwidth, fetchRate: FETCH_RATE },
+    { ...layout, bandwidth, originPrice, fetchRate: FETCH_RATE },
     (done) => progress(`${Math.floor(100 * done)} % replayed`),
   );
   progress('');

@@ -2,24 +2,40 @@ import { hkdfSync, type KeyObject } from 'node:crypto';
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
 import type { AccessKey, Charter, Site } from '../../protocol/charter/charter.ts';
+import { minuteOf } from '../../protocol/charter/hours.ts';
 import { COMMITTEE_MAX, COMMITTEE_SIZE } from '../../protocol/charter/terms.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { RegionId, SiteId } from '../../protocol/ids.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
-import { parseDuration } from '../config/units.ts';
+import { parseDuration, parseRate } from '../config/units.ts';
 
 const texts = v.array(v.string());
-const duration = v.pipe(
-  v.union([v.string(), v.number()]),
-  v.rawTransform(({ dataset, addIssue, NEVER }) => {
-    try {
-      return parseDuration(dataset.value);
-    } catch (error) {
-      addIssue({ message: (error as Error).message });
-      return NEVER;
-    }
-  }),
+/** A number with a unit. */
+const quantity = (read: (raw: unknown) => number) =>
+  v.pipe(
+    v.union([v.string(), v.number()]),
+    v.rawTransform(({ dataset, addIssue, NEVER }) => {
+      try {
+        return read(dataset.value);
+      } catch (error) {
+        addIssue({ message: (error as Error).message });
+        return NEVER;
+      }
+    }),
+  );
+const duration = quantity(parseDuration);
+const budget = v.optional(v.pipe(quantity(parseRate), v.minValue(1024, 'at least 1KiB/s')));
+const dailyWindow = v.pipe(
+  v.string(),
+  v.regex(/^([01]\d|2[0-3]):[0-5]\d-(([01]\d|2[0-3]):[0-5]\d|24:00)$/, 'a window such as "23:00-06:00"'),
+  v.transform((text) => [minuteOf(text.slice(0, 5)), minuteOf(text.slice(6))] as const),
 );
+const regionHours = v.strictObject({
+  timeZone: v.optional(v.string(), 'UTC'),
+  offPeak: v.optional(v.array(dailyWindow), []),
+  peakBudget: budget,
+  offPeakBudget: budget,
+});
 const normalise = v.strictObject({
   dropParameters: v.optional(texts, []),
   sortParameters: v.optional(v.boolean(), false),
@@ -30,6 +46,7 @@ const site = v.strictObject({
   hosts: texts,
   origin: v.string(),
   originHost: v.optional(v.string()),
+  originPrice: v.optional(duration),
   secret: v.optional(v.pipe(v.string(), v.regex(/^[0-9a-fA-F]{64}$/, '64 hex digits'))),
   normalise: v.optional(normalise, {}),
   allow: v.optional(texts, ['*']),
@@ -63,6 +80,7 @@ const schema = v.strictObject({
   distances: v.optional(v.record(v.string(), v.record(v.string(), v.number())), {}),
   countries: v.optional(v.record(v.string(), v.string()), {}),
   networks: v.optional(v.array(v.strictObject({ cidr: v.string(), region: v.string() })), []),
+  hours: v.optional(v.record(v.string(), regionHours), {}),
   sites: v.optional(v.array(site), []),
 });
 
@@ -90,7 +108,8 @@ export function charterFromToml(
     const [issue] = result.issues;
     throw new PresageError('CHARTER_INVALID', `${v.getDotPath(issue) ?? 'charter'}: ${issue.message}`);
   }
-  const { epoch, horizon, regions, defaultRegion, countries, networks, sites, ...unchanged } = result.output;
+  const { epoch, horizon, regions, defaultRegion, countries, networks, hours, sites, ...unchanged } =
+    result.output;
   return {
     ...unchanged,
     cluster,
@@ -100,14 +119,21 @@ export function charterFromToml(
     networks: networks.map(({ cidr, region }) => ({ cidr, region: region as RegionId })),
     countries: countries as Record<string, RegionId>,
     defaultRegion: (defaultRegion ?? regions[0]) as RegionId,
+    hours: Object.entries(hours).map(([region, { peakBudget = null, offPeakBudget = null, ...times }]) => ({
+      region: region as RegionId,
+      ...times,
+      peakBudget,
+      offPeakBudget,
+    })),
     sites: sites.map(
-      ({ id, secret, originHost, zone, accessKeys, ...rest }): Site => ({
+      ({ id, secret, originHost, originPrice, zone, accessKeys, ...rest }): Site => ({
         ...rest,
         id: id as SiteId,
         ...(rest.private && {
           accessKeys: (accessKeys ?? [FIRST_ACCESS_KEY]).map((key) => accessKey(operator, genesis, id, key)),
         }),
         ...(originHost !== undefined && { originHost }),
+        ...(originPrice !== undefined && { originPrice }),
         ...(zone !== undefined && { zone }),
         secret: secret ? new Uint8Array(Buffer.from(secret, 'hex')) : siteSecret(operator, genesis, id),
       }),

@@ -23,7 +23,11 @@ export class PresagePolicy implements Policy {
     const { trace, options } = replay;
     const capacity = trace.sizes.length;
     const random = seededRandom(pop + 1);
-    const origin = { firstByteMs: options.originMs, byteMs: 1000 / options.fetchRate };
+    const origin = {
+      firstByteMs: options.originMs,
+      byteMs: 1000 / options.fetchRate,
+      price: options.originPrice ?? 0,
+    };
     this.#cluster ??= new ClusterDemand(capacity);
     this.#cluster.pops = trace.pops;
     const worth = new Worth({

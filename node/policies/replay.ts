@@ -13,6 +13,8 @@ export interface ReplayOptions {
   readonly clientMs: number;
   /** Time to the first byte of the origin, ms. */
   readonly originMs: number;
+  /** See `Site.originPrice`. */
+  readonly originPrice?: number;
   /** Bytes per second of one transfer from another PoP or from the origin. */
   readonly fetchRate: number;
 }

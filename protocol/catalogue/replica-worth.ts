@@ -86,6 +86,8 @@ export class ReplicaWorth {
   readonly fetchTimes = new FetchTimes();
   /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
   isTarget: (site: SiteId) => boolean = () => true;
+  /** See `Site.originPrice`. */
+  originPriceOf: (site: SiteId) => number = () => 0;
   readonly #self: PopId;
   readonly #stored: StoredReplicas;
   readonly #peers: PeerHoldings;
@@ -131,7 +133,7 @@ export class ReplicaWorth {
         isStored: (resource) => this.#isStored(resource),
         sizeOf: (resource) => this.#sizes[resource] ?? 0,
         nearestPeer: (resource) => this.#nearestPeer(resource),
-        originOf: (resource) => this.#sourceTimes(this.#sites[resource], ORIGIN_MS),
+        originOf: (resource) => this.#originOf(this.#sites[resource]),
         storage: stored.budgetBytes,
         randomStored: () => this.#randomStored(),
       },
@@ -147,6 +149,11 @@ export class ReplicaWorth {
   /** Outcome of the copies, by kind. */
   get copies(): readonly (CopyOutcome & { readonly kind: CopyKind })[] {
     return COPY_KINDS.map((kind) => ({ kind, ...this.#worth.copies.outcomeOf(kind) }));
+  }
+
+  /** In off-peak hours, copies need a lower chance of use. */
+  setOffPeak(isOffPeak: boolean): void {
+    this.#worth.isOffPeak = isOffPeak;
   }
 
   /** Counts requests of clients at this PoP. Returns the companions to copy. */
@@ -362,6 +369,11 @@ export class ReplicaWorth {
       if (!nearest || peer.firstByteMs < nearest.firstByteMs) nearest = peer;
     }
     return nearest;
+  }
+
+  #originOf(site: SiteId | undefined): Source {
+    const { firstByteMs, byteMs } = this.#sourceTimes(site, ORIGIN_MS);
+    return { firstByteMs, byteMs, price: site === undefined ? 0 : this.originPriceOf(site) };
   }
 
   #sourceTimes(source: PopId | SiteId | undefined, firstByteMs: number): Source {

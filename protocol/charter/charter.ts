@@ -1,4 +1,5 @@
 import type { RegionId, SiteId } from '../ids.ts';
+import type { RegionHours } from './hours.ts';
 
 /**
  * The configuration that all PoPs of a cluster share, signed by the operator. Settings of a single PoP, such as
@@ -27,6 +28,7 @@ export interface Charter {
   readonly countries: Readonly<Record<string, RegionId>>;
   /** Region of all other clients. */
   readonly defaultRegion: RegionId;
+  readonly hours?: readonly RegionHours[];
   readonly sites: readonly Site[];
 }
 
@@ -42,6 +44,8 @@ export interface Site {
   readonly origin: string;
   /** Value of the Host header sent to the origin; by default the client's. */
   readonly originHost?: string;
+  /** Price of a MiB from the origin, as the ms of client latency that the operator would accept to avoid it. */
+  readonly originPrice?: number;
   /** Secret with which the key16s of this site are computed, 32 bytes. */
   readonly secret: Uint8Array;
   readonly normalise: Normalization;

@@ -6,6 +6,7 @@ import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, regionId, rows, text, uint } from '../wire/schemas.ts';
 import type { Charter, Normalization, Site } from './charter.ts';
+import { DAY_MINUTES, isTimeZone } from './hours.ts';
 import {
   type CharterTerms,
   COMMITTEE_MAX,
@@ -39,6 +40,7 @@ const REGIONS = 256;
 const NETWORKS = 8192;
 const HOSTS = 256;
 const NAMES = 1024;
+const WINDOWS = 24;
 /** Maximum number of access keys of a site: the current one, the previous one, and a few for partners. */
 const ACCESS_KEYS = 16;
 
@@ -61,9 +63,26 @@ const site = v.strictTuple([
     v.strictTuple([v.pipe(text(32, 1), v.regex(/^[\w.-]+$/, 'id of an access key')), bytes(64, 32)]),
     ACCESS_KEYS,
   ),
+  v.nullable(uint()),
 ]);
+const regionHours = v.pipe(
+  v.strictTuple([
+    regionId,
+    text(64, 1),
+    rows(v.strictTuple([uint(DAY_MINUTES), uint(DAY_MINUTES)]), WINDOWS),
+    v.nullable(uint()),
+    v.nullable(uint()),
+  ]),
+  v.transform(([region, timeZone, offPeak, peakBudget, offPeakBudget]) => ({
+    region,
+    timeZone,
+    offPeak,
+    peakBudget,
+    offPeakBudget,
+  })),
+);
 const schema = v.strictTuple([
-  v.literal(1),
+  v.literal(2),
   genesisSchema,
   uint(),
   text(64, 1),
@@ -76,6 +95,7 @@ const schema = v.strictTuple([
   rows(v.strictTuple([v.pipe(v.string(), v.regex(/^[A-Z]{2}$/, 'ISO 3166 code')), regionId]), 300),
   regionId,
   rows(site, SITES),
+  rows(regionHours, REGIONS),
 ]);
 
 const envelope = v.strictTuple([bytes(TERMS_BYTES, 1), bytes(CHARTER_BYTES, 1)]);
@@ -86,7 +106,7 @@ const CUT_OFFS = ['serve-stale', 'revalidate'] as const;
 /** Signs a charter with the operator's private key. Throws `CHARTER_INVALID` if it is inconsistent. */
 export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyObject): Uint8Array {
   const body = encode([
-    1,
+    2,
     genesisBytes(genesis),
     charter.version,
     charter.cluster,
@@ -99,6 +119,7 @@ export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyO
     Object.entries(charter.countries),
     charter.defaultRegion,
     charter.sites.map(siteRow),
+    (charter.hours ?? []).map((h) => [h.region, h.timeZone, h.offPeak, h.peakBudget, h.offPeakBudget]),
   ]);
   parse(body);
   const { version, epochMs, committee } = charter;
@@ -155,6 +176,7 @@ function siteRow(s: Site): unknown[] {
     CUT_OFFS.indexOf(s.cutOff),
     s.zone ?? null,
     (s.accessKeys ?? []).map(({ id, secret }) => [id, secret]),
+    s.originPrice ?? null,
   ];
 }
 
@@ -172,6 +194,7 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     cutOff,
     zone,
     accessKeys,
+    originPrice,
   ] = row;
   const normalise: Normalization = {
     dropParameters: drop,
@@ -183,6 +206,7 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     hosts,
     origin,
     ...(originHost !== null && { originHost }),
+    ...(originPrice !== null && { originPrice }),
     secret,
     normalise,
     allow,
@@ -214,6 +238,7 @@ function parse(body: Uint8Array): { genesis: Genesis; charter: Charter } {
     countries: record(fields[10]),
     defaultRegion: fields[11],
     sites: fields[12].map(siteOf),
+    hours: fields[13],
   };
   consistent(charter);
   return { genesis, charter };
@@ -235,6 +260,10 @@ function consistent(charter: Charter): void {
   for (const { cidr, region } of charter.networks) known(region, `the network ${cidr}`);
   for (const [country, region] of Object.entries(charter.countries)) known(region, `the country ${country}`);
   for (const region of Object.keys(charter.distances)) known(region, 'distances');
+  for (const { region, timeZone } of charter.hours ?? []) {
+    known(region, 'hours');
+    if (!isTimeZone(timeZone)) fail(`the time zone ${timeZone} is unknown`);
+  }
   const ids = new Set<string>();
   const hosts = new Set<string>();
   for (const { id, hosts: own, accessKeys = [] } of charter.sites) {

@@ -21,6 +21,8 @@ const PEER_CHANCE_MIN = 0.1;
 const ORIGIN_CHANCE_MIN = 0.25;
 /** Price of a copied byte that stays unused, ms: three times its transfer time. */
 const UNUSED_BYTE_MS = 0.0003;
+/** The same price in off-peak hours, when copies hardly compete with clients. */
+const OFF_PEAK_UNUSED_BYTE_MS = UNUSED_BYTE_MS / 10;
 /**
  * Maximum share of the storage for one copy. The same limit applies to the sum of unused copies from announcements, and
  * to the sum of those from burst reports.
@@ -43,7 +45,12 @@ export interface Source {
   readonly firstByteMs: number;
   /** Time that each byte takes. */
   readonly byteMs: number;
+  /** Price of a MiB, for traffic that costs money; see `Site.originPrice`. */
+  readonly price?: number;
 }
+
+/** Returns the price of `size` bytes from a source, ms. */
+const priceOf = ({ price = 0 }: Source, size: number): number => (price * size) / 2 ** 20;
 
 /** The policy's view of the storage of this PoP and its peers. */
 export interface Surroundings {
@@ -131,6 +138,8 @@ export class Worth {
   #checkedAt = 0;
   /** Mean time for which replicas stayed unused before they were evicted, s; 0 before the first eviction. */
   stay = 0;
+  /** Whether the region of this PoP is in an off-peak window. */
+  isOffPeak = false;
   readonly #rates = new Float64Array(RATES);
   readonly #ownCounts = new Float64Array(SPEEDS);
   readonly #clusterCounts = new Float64Array(SPEEDS);
@@ -281,7 +290,12 @@ export class Worth {
     const peer = surroundings.nearestPeer(resource);
     if (peer) return peer.firstByteMs + size * peer.byteMs;
     const origin = surroundings.originOf(resource);
-    return origin.firstByteMs + LAST_COPY_MS + (1 + LAST_COPY_TRANSFERS) * size * origin.byteMs;
+    return (
+      origin.firstByteMs +
+      LAST_COPY_MS +
+      (1 + LAST_COPY_TRANSFERS) * size * origin.byteMs +
+      priceOf(origin, size)
+    );
   }
 
   /** Records an eviction. `storedAt`: when the replica was stored, s. */
@@ -311,9 +325,11 @@ export class Worth {
     if (chance < (peer ? PEER_CHANCE_MIN : ORIGIN_CHANCE_MIN)) return 'unlikely';
     const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind);
     if (unused + size > surroundings.storage * COPY_SHARE_MAX) return 'too-large';
-    const { firstByteMs, byteMs } = peer ?? surroundings.originOf(resource);
-    const savedMs = firstByteMs + size * byteMs;
-    const pays = chance * savedMs >= UNUSED_BYTE_MS * size * (1 - 2 * chance);
+    const source = peer ?? surroundings.originOf(resource);
+    const savedMs = source.firstByteMs + size * source.byteMs;
+    const unusedMs = size * (this.isOffPeak ? OFF_PEAK_UNUSED_BYTE_MS : UNUSED_BYTE_MS);
+    // If the copy is used, the price of its traffic would have been paid anyway.
+    const pays = chance * savedMs >= unusedMs * (1 - 2 * chance) + priceOf(source, size) * (1 - chance);
     return pays ? undefined : 'not-worth-its-bytes';
   }
 

@@ -112,6 +112,7 @@ export const METRICS = {
     'kind',
     'state',
   ),
+  off_peak: gauge('1 while the region of this PoP is in an off-peak window, otherwise 0.'),
   copy_trust: gauge(
     'Trust in the predicted probability that a copy is used, from 0 to 1, by reason.',
     'kind',

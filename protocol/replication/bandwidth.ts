@@ -1,5 +1,8 @@
 import { type Rate, TokenBucket } from '../token-bucket.ts';
 
+/** Minimum size of the bucket, bytes, so that it holds a chunk. */
+const BURST_MIN_BYTES = 1 << 20;
+
 /**
  * Limits the bandwidth of mirroring to the share of the link that clients leave unused. At least a tenth always
  * remains, so that mirroring cannot starve. Times are real ms.
@@ -10,11 +13,12 @@ export class Bandwidth {
   readonly #bucket: TokenBucket;
   /** Share of the link that clients use, 0 … 1. */
   #clientShare = 0;
+  #budget = Number.POSITIVE_INFINITY;
 
   constructor(options: { bytesPerSecond: number; burstBytes?: number }, nowMs: number) {
     this.#bytesPerSecond = Math.max(1, options.bytesPerSecond);
-    // The bucket holds one second of traffic, but at least one chunk.
-    this.#burstBytes = options.burstBytes ?? Math.max(this.#bytesPerSecond, 1 << 20);
+    // The bucket holds one second of traffic.
+    this.#burstBytes = options.burstBytes ?? Math.max(this.#bytesPerSecond, BURST_MIN_BYTES);
     this.#bucket = new TokenBucket(this.#rate(), nowMs);
   }
 
@@ -24,10 +28,16 @@ export class Bandwidth {
     this.#bucket.setRate(this.#rate(), nowMs);
   }
 
+  /** Sets a further limit, bytes per second, which applies however idle the link is. */
+  limitTo(budget: number, nowMs: number): void {
+    this.#budget = Math.max(1, budget);
+    this.#bucket.setRate(this.#rate(), nowMs);
+  }
+
   /** Takes `bytes` and returns 0, or returns the ms to wait before trying again. */
   take(bytes: number, nowMs: number): number {
     // A request above the burst size is granted when the bucket is full, and leaves it in debt.
-    const needed = Math.min(bytes, this.#burstBytes);
+    const needed = Math.min(bytes, this.#rate().burst);
     const missing = needed - this.#bucket.available(nowMs);
     if (missing > 0) return Math.max(1, Math.ceil((missing * 1000) / this.#rate().perSecond));
     this.#bucket.spend(nowMs, bytes);
@@ -36,6 +46,9 @@ export class Bandwidth {
 
   #rate(): Rate {
     const perSecond = this.#bytesPerSecond * Math.max(0.1, 1 - this.#clientShare);
-    return { perSecond, burst: this.#burstBytes };
+    return {
+      perSecond: Math.min(perSecond, this.#budget),
+      burst: Math.min(this.#burstBytes, Math.max(this.#budget, BURST_MIN_BYTES)),
+    };
   }
 }

@@ -44,6 +44,7 @@ id = "shop"
 hosts = ["shop.example.net", "www.example.net"]
 origin = "https://origin.example.net/base"
 originHost = "shop.internal"
+originPrice = "1s"
 secret = "${'ab'.repeat(32)}"
 allow = ["fra1"]
 private = true
@@ -70,6 +71,7 @@ describe('Charter document', () => {
       distances: { eu: { us: 90, fra1: 3 } },
     });
     expect(charter.sites[0]).toMatchObject({
+      originPrice: 1_000,
       private: true,
       shield: 'off',
       cutOff: 'revalidate',

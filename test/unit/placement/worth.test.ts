@@ -51,6 +51,27 @@ describe('DecayingCounts', () => {
 });
 
 describe('Worth', () => {
+  it('copies large content with a low chance of use only in off-peak hours', () => {
+    const { worth } = createWorth({ sizeOf: () => MIB, storage: 100 * MIB });
+    expect(announce(worth, { requests: 0.25 }, 900)).toHaveLength(0);
+    worth.isOffPeak = true;
+    expect(announce(worth, { requests: 0.25 }, 900)).toHaveLength(1);
+  });
+
+  it('values the last copy more, and risks fewer copies, if origin traffic has a price', () => {
+    const priced = (price: number) =>
+      createWorth({
+        sizeOf: () => MIB,
+        storage: 100 * MIB,
+        nearestPeer: () => undefined,
+        originOf: () => ({ ...PEER, price }),
+      }).worth;
+    expect(priced(1_000).savedMs(7) - priced(0).savedMs(7)).toBeCloseTo(1_000);
+    expect(announce(priced(0), { requests: 1 }, 900)).toHaveLength(1);
+    expect(announce(priced(1_000), { requests: 1 }, 900)).toHaveLength(0);
+    expect(announce(priced(1_000), { requests: 10 }, 900)).toHaveLength(1);
+  });
+
   it('ranks frequent, small and rare content above the rest', () => {
     const { worth } = createWorth({
       sizeOf: (resource) => (resource === 2 ? MIB : 1_024),

@@ -52,16 +52,20 @@ describe('CopyQueue', () => {
     expect([await atOnce(10 ** 6), await atOnce(10 ** 3)]).toEqual([8, 256]);
   });
 
-  it('stays within its bandwidth limit', async () => {
+  it.each([
+    [Number.POSITIVE_INFINITY, 3],
+    [BYTES_PER_SECOND / 2, 2],
+  ])('stays within its bandwidth limit and a budget of %d', async (budget, copies) => {
     const { clock, queue, copied } = createQueue({
       fetch: async (_key16, _name, source, pace) => {
         await pace(BYTES_PER_SECOND);
         return { source } as Replica;
       },
     });
+    queue.limitTo(budget);
     queue.add([1, 2, 3, 4].map((n) => request(n)));
     await clock.advance(2_100);
-    expect(copied).toHaveLength(3);
+    expect(copied).toHaveLength(copies);
   });
 
   it('does not count a copy if a client has fetched the resource meanwhile', async () => {
