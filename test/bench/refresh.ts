@@ -12,8 +12,8 @@ import { bodyOf } from '../e2e/origin.ts';
 
 const POPS = 5;
 const MEASURED_MS = 1000 * Number(process.env.REFRESH_SECONDS ?? 300);
-/** Load before the measurement: the first requests, and one epoch in which the PoPs report them. */
-const WARM_UP_MS = 60_000;
+/** Load before the measurement: two requests for each resource, and one epoch in which the PoPs report them. */
+const WARM_UP_MS = 90_000;
 /** Signal that one PoP receives halfway, such as SIGKILL or SIGSTOP. Its clients move to another PoP. */
 const FAULT = process.env.REFRESH_FAULT as NodeJS.Signals | undefined;
 const ORIGIN_MS = 100;

@@ -15,7 +15,10 @@ const LEAD_MIN_MS = 500;
 const LEAD_MAX_MS = 30_000;
 /** Minimum freshness on arrival, real ms. It also ends the refreshes of a response whose expiry does not move. */
 const FRESH_MIN_MS = 2_000;
-/** Maximum number of scheduled refreshes. The one whose response was used least recently is cancelled. */
+/** Other PoPs report their requests late, so missing demand is checked again, at this share of the lifetime. */
+const RECHECK_SHARE = 1 / 4;
+const RECHECKS = 16;
+/** Maximum number of scheduled refreshes. The one that was scheduled least recently is cancelled. */
 const SCHEDULED_MAX = 32_768;
 /** Maximum concurrent refreshes: fewer than the calls that a peer accepts, so that misses still reach it. */
 const ACTIVE_MAX = 24;
@@ -24,6 +27,8 @@ const RESCHEDULE_MS = 1_000;
 
 /** Names a stored response without keeping its body in memory. */
 export type VariantName = Pick<Replica, 'key' | 'key16' | 'variant'>;
+
+const freshOnArrivalMs = (stored: StoredResponse): number => -stored.stalenessMs(stored.replica.receivedAt);
 
 /**
  * Renews popular responses shortly before they expire, so that no client waits for a revalidation.
@@ -64,17 +69,25 @@ export class Refresher {
   }
 
   #schedule(stored: StoredResponse): void {
-    const { clock, demand, isExpectedWithin } = this.#context.deps;
     const leadMs = this.#leadMs(stored);
-    const leftMs = -stored.stalenessMs(demand.now());
-    if (this.#isClosed || !isExpectedWithin || leadMs === undefined || leftMs <= 0) return;
+    if (this.#isClosed || leadMs === undefined) return;
     const { key, key16, variant } = stored.replica;
-    const id = key16 + variant;
+    const leftMs = -stored.stalenessMs(this.#context.deps.demand.now());
+    this.#awaitDemand({ key, key16, variant }, stored.lifetimeMs, Math.max(0, leftMs - leadMs), RECHECKS);
+  }
+
+  /** Queues the refresh after `delayMs` if a request is expected then. Times are demand ms. */
+  #awaitDemand(name: VariantName, lifetimeMs: number, delayMs: number, rechecks: number): void {
+    const { clock, demand, isExpectedWithin } = this.#context.deps;
+    if (!isExpectedWithin) return;
+    const id = name.key16 + name.variant;
     this.#scheduled.get(id)?.();
-    const cancel = clock.after(Math.max(0, Math.ceil((leftMs - leadMs) / demand.speed)), () => {
+    const cancel = clock.after(Math.ceil(delayMs / demand.speed), () => {
       this.#scheduled.delete(id);
-      this.#due.set(id, { key, key16, variant });
-      if (this.#active < ACTIVE_MAX) void this.#work();
+      if (isExpectedWithin(name.key16, lifetimeMs)) {
+        this.#due.set(id, name);
+        if (this.#active < ACTIVE_MAX) void this.#work();
+      } else if (rechecks > 0) this.#awaitDemand(name, lifetimeMs, RECHECK_SHARE * lifetimeMs, rechecks - 1);
     });
     for (const [, cancelEvicted] of this.#scheduled.set(id, cancel)) cancelEvicted();
   }
@@ -82,9 +95,9 @@ export class Refresher {
   /** Returns how long before expiry the refresh starts, demand ms, or `undefined` if there must be none. */
   #leadMs(stored: StoredResponse): number | undefined {
     const { speed } = this.#context.deps.demand;
-    const { receivedAt, variant } = stored.replica;
-    const freshMs = -stored.stalenessMs(receivedAt) / speed;
-    if (freshMs < FRESH_MIN_MS || stored.setsCookie || !fieldsSelecting(variant)) return undefined;
+    const freshMs = freshOnArrivalMs(stored) / speed;
+    if (freshMs < FRESH_MIN_MS || stored.setsCookie || !fieldsSelecting(stored.replica.variant))
+      return undefined;
     return speed * Math.min(LEAD_MAX_MS, Math.max(LEAD_MIN_MS, LEAD_SHARE * freshMs));
   }
 
@@ -113,15 +126,15 @@ export class Refresher {
       this.#schedule(stored);
       return undefined;
     }
-    if (!deps.isExpectedWithin?.(name.key16, stored.lifetimeMs)) return undefined;
     // Further hits must not repeat a refresh that fails.
     stored.watchedUntil = Number.POSITIVE_INFINITY;
-    const { source, receivedAt, content } = stored.replica;
+    const { source, content } = stored.replica;
     const renewed = await this.#fill(site, name, {
       stored,
       source: stored.usedAt > 0 ? 'client' : source,
       askPeers: true,
-      younger: { variant: name.variant, maxAgeMs: Math.max(0, Math.floor(now - receivedAt - leadMs)) },
+      // A response of this age is not yet due for its own refresh.
+      younger: { variant: name.variant, maxAgeMs: Math.floor(freshOnArrivalMs(stored) - 2 * leadMs) },
       // If the home PoP does not respond, time must remain for the origin.
       peersTimeoutMs: leadMs / deps.demand.speed / 2 + (deps.fetchTimes.of(site.id).firstByteMs ?? 0),
     });

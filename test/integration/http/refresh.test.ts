@@ -78,6 +78,16 @@ describe('Refresh before expiry', () => {
     expect(await get()).toBe('waited one');
   });
 
+  it('renews an expired response when demand is reported late', async () => {
+    let isExpected = false;
+    const { clock, get, counted } = await start({ isExpectedWithin: () => isExpected });
+    await clock.advance(2 * LIFETIME_MS);
+    isExpected = true;
+    await clock.advance(LIFETIME_MS / 4);
+    await counted('unchanged');
+    expect(await get()).toBe('hit one');
+  });
+
   it('keeps the fresh response if the origin sends an error, and does not try again', async () => {
     const { state, clock, get, counted } = await start();
     Object.assign(state, { status: 403, body: 'forbidden' });
