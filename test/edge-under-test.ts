@@ -90,6 +90,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
     allow: ['*'],
     private: false,
     shield: 'off',
+    prefetch: true,
     cutOff: 'serve-stale',
     ...setting.site,
   };
@@ -108,6 +109,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
       observe: (observation) => {
         if (observations.length < 10_000) observations.push(observation);
       },
+      prefetch: () => undefined,
       regionOf: () => 'home' as RegionId,
       log: silentLog,
       metrics,

@@ -1,6 +1,7 @@
 import type {
   CopyRequest,
   Forecast,
+  Part,
   ReplicaWorth,
   ReportedDemand,
 } from '../../protocol/catalogue/replica-worth.ts';
@@ -8,10 +9,11 @@ import type { Tariff } from '../../protocol/charter/hours.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import type { Key16, SiteId } from '../../protocol/ids.ts';
-import type { DemandClock } from '../../protocol/ports/clock.ts';
+import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Replica } from '../../protocol/replica.ts';
+import { type Rate, TokenBucket } from '../../protocol/token-bucket.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { CopyQueue, type CopyQueueDeps, type CopyResult } from './copy-queue.ts';
 
@@ -29,6 +31,8 @@ export type CopierMessage =
     }
   /** Another PoP reports a burst. */
   | { readonly type: 'burst'; readonly burst: ReportedDemand }
+  /** A client received content that refers to these resources. */
+  | { readonly type: 'parts'; readonly parts: readonly Part[] }
   /** Share of the link that clients use, 0 … 1. */
   | { readonly type: 'client-load'; readonly share: number }
   /** The copies in progress, and how the last copy of `key16` ended. */
@@ -68,6 +72,8 @@ const SAVE_MS = 5 * 60_000;
 const REPORT_MS = 10_000;
 /** Maximum delay until an off-peak window or a new budget takes effect, real ms. */
 const TARIFF_MS = 10_000;
+/** Limit for the copies of parts, and for those of segments, per site. It protects the origin from crawlers. */
+const PARTS_RATE: Rate = { perSecond: 50, burst: 200 };
 
 /** Decides which resources this PoP copies before its clients request them, and copies them. */
 export const createCopier =
@@ -79,10 +85,13 @@ class Copier implements Behavior<Message> {
   readonly #deps: CopierDeps;
   readonly #queue: CopyQueue;
   readonly #metrics: Metrics;
+  readonly #clock: Clock;
+  readonly #partBudgets = new Map<string, TokenBucket>();
 
   constructor(deps: CopierDeps, { clock, metrics, every, send }: ActorContext<Message>) {
     this.#deps = deps;
     this.#metrics = metrics;
+    this.#clock = clock;
     deps.worth.isTarget = (site) => deps.isTarget(site);
     deps.worth.originPriceOf = (site) => deps.originPriceOf(site);
     // The queue does not survive a restart, so earlier orders would stay open forever.
@@ -114,6 +123,9 @@ class Copier implements Behavior<Message> {
         return;
       case 'burst':
         this.#queue.add(worth.burst(message.burst, demand.now()));
+        return;
+      case 'parts':
+        this.#queue.add(message.parts.flatMap((part) => this.#orderPart(part)));
         return;
       case 'client-load':
         this.#queue.yieldTo(message.share);
@@ -151,6 +163,19 @@ class Copier implements Behavior<Message> {
     this.#deps.worth.setOffPeak(isOffPeak);
     this.#queue.limitTo(budget);
     this.#metrics.gauge('off_peak', Number(isOffPeak));
+  }
+
+  #orderPart(part: Part): CopyRequest[] {
+    const { worth, demand, isStored } = this.#deps;
+    if (isStored(part.key16) || worth.isOrdered(part.key16) || this.#queue.isBackingOff(part.key16))
+      return [];
+    const now = this.#clock.monotonic();
+    const id = `${part.kind} ${part.site}`;
+    const budget = this.#partBudgets.get(id) ?? new TokenBucket(PARTS_RATE, now);
+    this.#partBudgets.set(id, budget);
+    if (budget.take(now)) return worth.part(part, demand.now());
+    this.#metrics.count('prefetches_limited_total');
+    return [];
   }
 
   #report(): void {

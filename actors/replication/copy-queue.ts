@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { CopyRequest } from '../../protocol/catalogue/replica-worth.ts';
+import type { CopyRequest, Part } from '../../protocol/catalogue/replica-worth.ts';
 import { codeOf } from '../../protocol/errors.ts';
 import type { Key16 } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
@@ -31,7 +31,7 @@ export interface CopyQueueDeps {
   /** Fetches a resource into the store, as for a client. Awaits `pace` before it receives more. */
   fetch(
     key16: Key16,
-    name: Name,
+    name: Name & Partial<Pick<Part, 'isLocal'>>,
     source: ReplicaSource,
     pace: (bytes: number) => Promise<void>,
   ): Promise<Replica | undefined>;
@@ -77,10 +77,14 @@ export class CopyQueue {
     return this.#results.get(key16);
   }
 
+  /** Whether a copy of the resource failed too recently to try again. */
+  isBackingOff(key16: Key16): boolean {
+    return (this.#retryAt.get(key16) ?? 0) > this.#deps.clock.monotonic();
+  }
+
   add(requests: readonly CopyRequest[]): void {
-    const now = this.#deps.clock.monotonic();
     for (const request of requests) {
-      const isTooEarly = (this.#retryAt.get(request.key16) ?? 0) > now;
+      const isTooEarly = this.isBackingOff(request.key16);
       if (isTooEarly || this.#waiting.size >= WAITING_MAX) this.#deps.finished(request, undefined);
       else this.#waiting.set(request.key16, request);
     }
@@ -147,7 +151,7 @@ export class CopyQueue {
     const { isStored, nameOf, fetch } = this.#deps;
     const { key16 } = request;
     if (isStored(key16)) return 'left-to-client';
-    const name = await nameOf(key16);
+    const name = request.part ?? (await nameOf(key16));
     if (!name) return 'name-unknown';
     const source = sourceOf(request);
     const replica = await fetch(key16, name, source, (bytes) => this.#pace(bytes));

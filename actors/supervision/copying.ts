@@ -36,9 +36,10 @@ export function copierDeps(
         nameOf: (known) => names.get(known),
         learn: (wanted, key) => learnName(parts, wanted, key),
       }),
-    fetch: async (key16, { key, site: id }, source, pace) => {
+    fetch: async (key16, { key, site: id, isLocal }, source, pace) => {
       const site = sites.ofId(id);
-      return site && siteAllows(site, self.name) ? copying.copy(key, key16, site, source, pace) : undefined;
+      if (!site || !siteAllows(site, self.name)) return undefined;
+      return copying.copy(key, key16, isLocal ? { ...site, shield: 'off' } : site, source, pace);
     },
     copied: (request, { key16, key, size }) => {
       const source = sourceOf(request);

@@ -63,6 +63,7 @@ const site = v.strictObject({
     ),
   ),
   shield: v.optional(v.picklist(['home', 'off']), 'home'),
+  prefetch: v.optional(v.boolean(), true),
   cutOff: v.optional(v.picklist(['serve-stale', 'revalidate']), 'serve-stale'),
   zone: v.optional(v.string()),
 });

@@ -104,6 +104,7 @@ async function standaloneIdentity(config: Config, now: number): Promise<Identity
   const charter = standaloneCharter({
     region: config.region,
     origin: config.origin,
+    prefetch: config.http.prefetch === 'on',
     epochMs: config.epoch.length,
     key: raw,
   });

@@ -18,6 +18,8 @@ const HORIZON_MS = 7_200_000;
 export function standaloneCharter(options: {
   readonly region: string;
   readonly origin: string | undefined;
+  /** Default: true. */
+  readonly prefetch?: boolean;
   readonly epochMs: number;
   readonly key: Uint8Array;
 }): Charter {
@@ -47,6 +49,7 @@ export function standaloneCharter(options: {
               allow: ['*'],
               private: false,
               shield: 'off',
+              prefetch: options.prefetch ?? true,
               cutOff: 'serve-stale',
             },
           ],

@@ -75,6 +75,11 @@ export const KEYS = {
     '1h',
     'How long a stale response may be served while the origin fails, unless the response sets its own limit or forbids it.',
   ),
+  'http.prefetch': key(
+    KINDS.toggle,
+    'on',
+    'Whether to prefetch the parts of pages and streams. Only without a charter.',
+  ),
   'http.originTimeout': key(KINDS.duration, '15s', 'Maximum time until the origin starts its response.'),
   'dns.listen': key(
     KINDS.endpoints,

@@ -165,5 +165,6 @@ export const KINDS = {
     (value) => Number.isInteger(value) && value >= 1 && value <= 64,
   ),
   level: oneOf('debug', 'info', 'warn', 'error'),
+  toggle: oneOf('on', 'off'),
   check: oneOf('off', 'tcp', 'http', 'https'),
 } as const;

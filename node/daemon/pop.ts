@@ -145,7 +145,7 @@ export async function startPop(
   const traffic = new Traffic();
   const base = { operator, sites, geography, names, store, capacity, observations, traffic, ...connections };
   const puller = createPuller(config, identity, base, world);
-  const edge = createEdge(config, identity, { ...base, puller, origin }, world);
+  const edge = createEdge(config, identity, { ...base, puller, origin, actors: () => actors }, world);
   onClose('origin', () => origin.close());
   const zones = await ZoneList.read(config, () => operator.charters.current());
 
@@ -165,7 +165,7 @@ export async function startPop(
       table = next;
     },
   };
-  const actors = await startActors({ ...world, yieldTurn }, parts, failed);
+  const actors: Actors = await startActors({ ...world, yieldTurn }, parts, failed);
   onClose('actors', () => actors.stop(), 10_000);
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
 
@@ -227,7 +227,7 @@ function createEdge(
   pop: Pick<
     Pop,
     'store' | 'sites' | 'names' | 'operator' | 'geography' | 'peers' | 'nameOf' | 'traffic' | 'observations'
-  > & { readonly puller: Puller; readonly origin: OriginClient },
+  > & { readonly puller: Puller; readonly origin: OriginClient; actors(): Actors },
   world: World,
 ): Edge {
   const { clock, demand, random, log, metrics } = world;
@@ -249,6 +249,7 @@ function createEdge(
     },
     isExpectedWithin: (key16, periodMs) =>
       index.catalogue.worth.isExpectedWithin(key16, periodMs, demand.now()),
+    prefetch: (parts) => void pop.actors().copier.tell({ type: 'parts', parts }),
     regionOf: (address) => {
       const { by, region } = geography.locateText(address);
       // A client of unknown region is probably near the PoP that it has connected to.

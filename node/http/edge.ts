@@ -19,6 +19,7 @@ import { Fills } from './fetching/fills.ts';
 import { Refresher, type VariantName } from './fetching/refresher.ts';
 import { forwardUnsafe } from './fetching/unsafe.ts';
 import { MemoryHits, type OnServed } from './memory-hits.ts';
+import { Prefetcher } from './prefetch/prefetcher.ts';
 import { Server } from './server.ts';
 
 /** Methods that clients must not use, because they echo requests, open tunnels or purge. */
@@ -47,6 +48,7 @@ export class Edge {
   readonly #refresher: Refresher;
   readonly #server: Server;
   readonly #clients: Clients;
+  readonly #prefetcher: Prefetcher;
   readonly #used = new WeakSet<Replica>();
   readonly #hits: MemoryHits;
   readonly #requests = new BoundedMap<string, ResolvedRequest>(REQUESTS_MAX);
@@ -61,6 +63,9 @@ export class Edge {
     this.#refresher = new Refresher(context, this.#fills);
     this.#server = new Server(context, this.#lookup, this.#fills);
     this.#hits = new MemoryHits(context, this.#lookup, this.#observe);
+    this.#prefetcher = new Prefetcher(context, this.#lookup, ({ key, key16, site }) =>
+      this.fetchIntoStore(deps.index.begin(key, key16, site.id), site, key, 'client'),
+    );
     this.#clients = new Clients(context.deps.regionOf, context.deps.clientKey);
     const name = context.via.slice(4).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
     this.#ownVia = new RegExp(`(?:^|,)\\s*[\\w./]+ ${name}\\s*(?:,|$)`);
@@ -86,6 +91,7 @@ export class Edge {
 
   async close(): Promise<void> {
     this.#refresher.close();
+    this.#prefetcher.close();
     await Promise.all([...this.#listeners].map((listener) => listener.close()));
     this.#listeners.clear();
     await this.#fills.stored();
@@ -112,10 +118,12 @@ export class Edge {
       source,
       askPeers: pace !== undefined,
       ticket,
-      ...(pace && { pace }),
+      // A copy may be too early, or lack a header that clients send. Its error or redirect must not reach them.
+      ...(pace && { pace, requiredStatus: 200 }),
     });
-    if (replica)
-      this.#refresher.watch(this.#context.stored(replica, site.private), this.#context.deps.demand.now());
+    if (!replica) return undefined;
+    this.#prefetcher.fetched(request.resolved, replica);
+    this.#refresher.watch(this.#context.stored(replica, site.private), this.#context.deps.demand.now());
     return replica;
   }
 
@@ -201,7 +209,9 @@ export class Edge {
     this.#observe(this.#clients.of(exchange.message), exchange, at, served);
   }
 
-  readonly #observe: OnServed = (client, { request, resolved }, at, served) => {
+  readonly #observe: OnServed = (client, requested, at, served) => {
+    this.#prefetcher.served(client, requested, at, served);
+    const { request, resolved } = requested;
     const replica = served.used?.replica;
     let mirrored = false;
     if (replica && replica.source !== 'client' && !this.#used.has(replica)) {

@@ -18,11 +18,15 @@ import type { Fills } from './fetching/fills.ts';
 import { forwardRange } from './fetching/forward.ts';
 import { forwarded, pass, passInterim, proxiedHead } from './fetching/pass.ts';
 import { WINDOW_BYTES } from './fetching/streaming-body.ts';
+import { formatOf } from './scanning/formats.ts';
+import { TEXT_BYTES_MAX } from './scanning/text.ts';
 
 /** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
 const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
 /** Maximum number of fills that a request tries before it is proxied. */
 const ATTEMPTS_MAX = 3;
+/** Maximum number of uncacheable responses that are held in memory for scanning. */
+const RECORDINGS_MAX = 32;
 
 /** A request that needs a fetch or a revalidation. */
 interface Miss extends Exchange {
@@ -53,6 +57,7 @@ export class Server {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
+  #recordings = 0;
 
   constructor(context: EdgeContext, lookup: Lookup, fills: Fills) {
     this.#context = context;
@@ -214,7 +219,27 @@ export class Server {
       return undefined;
     }
     const status = `${this.#context.pop}; fwd=${miss.why}; fwd-status=${response.status}; detail=${why}`;
-    return notFromStore(await pass(this.#context, miss, response, status), 'pass', response.headers);
+    const { headers } = response;
+    const { site, path } = miss.resolved;
+    if (!site.prefetch || !formatOf(path, headers) || this.#recordings >= RECORDINGS_MAX)
+      return notFromStore(await pass(this.#context, miss, response, status), 'pass', headers);
+    return this.#passRecorded(miss, response, status);
+  }
+
+  /** Proxies a response and keeps the start of its body, because an uncacheable page may have cacheable parts. */
+  async #passRecorded(miss: Miss, response: OriginResponse, status: string): Promise<Served> {
+    const { headers } = response;
+    const pieces: Buffer[] = [];
+    let length = 0;
+    this.#recordings += 1;
+    const sent = await pass(this.#context, miss, response, status, (piece) => {
+      if (length < TEXT_BYTES_MAX) pieces.push(piece);
+      length += piece.length;
+    }).finally(() => {
+      this.#recordings -= 1;
+    });
+    const served = notFromStore(sent, 'pass', headers);
+    return sent.whole ? { ...served, content: { headers, read: () => pieces } } : served;
   }
 
   async #useFailure(miss: Miss, { staleIfError }: Filled, error: PresageError): Promise<Served | undefined> {
@@ -359,7 +384,11 @@ export class Server {
     try {
       const sent = await send(request, response, draft, deps.clock.now());
       const size = streaming.length ?? streaming.body.length;
-      return { ...notFromStore(sent, hit, streaming.headers), size };
+      const { headers, body } = streaming;
+      // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
+      const isScanned = sent.bytes === size && (leader || !formatOf(resolved.path, headers));
+      const served = { ...notFromStore(sent, hit, headers), size };
+      return isScanned ? { ...served, content: { headers, read: () => body.read() } } : served;
     } catch (error) {
       const failure = coded(error);
       if (failure.code.startsWith('CONTENT_')) return undefined;

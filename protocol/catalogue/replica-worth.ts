@@ -1,9 +1,9 @@
 import type { Summary } from '../demand/summary.ts';
 import type { Observation } from '../demand/window.ts';
-import type { Key16, PopId, SiteId } from '../ids.ts';
+import type { Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
 import { hash32 } from '../math/rendezvous.ts';
 import { ClusterDemand } from '../placement/cluster-demand.ts';
-import { COPY_KINDS, type CopyKind, type CopyOutcome } from '../placement/copies.ts';
+import { COPY_KINDS, type CopyKind, type CopyOutcome, type PartKind } from '../placement/copies.ts';
 import { FetchTimes } from '../placement/fetch-times.ts';
 import { LastRequests } from '../placement/last-requests.ts';
 import { RATES, type RateSums, weightsOf } from '../placement/rate-weights.ts';
@@ -27,6 +27,18 @@ export interface CopyRequest {
   readonly size: number;
   /** Expected uses per MiB, in thousandths. The greatest value is copied first. */
   readonly value: number;
+  /** Set if content named the resource. */
+  readonly part?: Part;
+}
+
+/** A resource that a page or a stream refers to. */
+export interface Part {
+  readonly kind: PartKind;
+  readonly key: ResourceKey;
+  readonly key16: Key16;
+  readonly site: SiteId;
+  /** Whether the copy must bypass the home PoP, because its URL may be personal or a guess. */
+  readonly isLocal: boolean;
 }
 
 /** The parts of a resource's worth: expected requests × latency saved ÷ bytes. */
@@ -239,6 +251,13 @@ export class ReplicaWorth {
   isExpectedWithin(key16: Key16, periodMs: number, now: number): boolean {
     const resource = this.#numbers.find(key16);
     return resource !== undefined && this.#lastRequests.recursWithin(resource, periodMs / 1000, now / 1000);
+  }
+
+  /** Returns the copy to make because a client received content that refers to `part`. */
+  part(part: Part, now: number): CopyRequest[] {
+    const { key16, kind, site } = part;
+    const order = this.#worth.part(this.#use(key16, 0, site), kind, hash32(site));
+    return this.#order(order ? [order] : [], now / 1000).map((request) => ({ ...request, part }));
   }
 
   /** Whether a copy of the resource was ordered and has not arrived yet. */

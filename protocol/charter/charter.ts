@@ -57,6 +57,8 @@ export interface Site {
   readonly accessKeys?: readonly AccessKey[];
   /** Where to fetch a resource that no known PoP has: from the key's home PoP, or directly from the origin. */
   readonly shield: 'home' | 'off';
+  /** Whether PoPs read pages and playlists, and fetch what they refer to before clients request it. */
+  readonly prefetch: boolean;
   /** How a PoP uses stored content after a restart or a partition, until it has received all purges. */
   readonly cutOff: 'serve-stale' | 'revalidate';
   /** DNS zone of this site, whose responses depend on the client. */

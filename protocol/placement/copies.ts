@@ -7,12 +7,20 @@ const TRUST_MIN = 0.01;
 const SIZE_STEP = 0.01;
 /** Maximum weight of one copy in a trust update, as a multiple of the mean size. */
 const SIZE_FACTOR_MAX = 3;
+/**
+ * Weight of a part or segment in a trust update. It is fixed because their size is unknown when they are ordered, and
+ * low because a page orders dozens before the first one is used.
+ */
+const PART_FACTOR = 0.25;
 
 /**
- * Why a PoP copies: companions of a request, demand at other PoPs, an announcement, or another PoP's report of a burst.
+ * Why a PoP copies: companions of a request, demand at other PoPs, an announcement, another PoP's report of a burst,
+ * the parts of a page, or the next segments of a stream.
  */
-export const COPY_KINDS = ['companions', 'demand', 'announcement', 'burst'] as const;
+export const COPY_KINDS = ['companions', 'demand', 'announcement', 'burst', 'parts', 'segments'] as const;
 export type CopyKind = (typeof COPY_KINDS)[number];
+/** Kinds of copies that are predicted from content. Each site has its own account for them. */
+export type PartKind = Extract<CopyKind, 'parts' | 'segments'>;
 
 /** Trust before the first outcome. */
 const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
@@ -20,6 +28,8 @@ const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
   demand: 0.5,
   announcement: 1,
   burst: 1,
+  parts: 1,
+  segments: 1,
 };
 
 /** Totals over a set of copies. Bytes that are neither used nor evicted still wait for their first use. */
@@ -35,7 +45,7 @@ export interface CopyOutcome {
 /** The copies of one kind. Each PoP that announces demand or reports bursts has an account of its own. */
 export interface CopyAccount extends CopyOutcome {
   readonly kind: CopyKind;
-  /** Number of the PoP that sent the announcement or burst report; 0 for the other kinds. */
+  /** Number of the PoP that sent the announcement or burst report, or of the site of a part; 0 for the other kinds. */
   readonly reporter: number;
 }
 
@@ -198,7 +208,8 @@ export class Copies {
   #adjustTrust(account: OpenAccount, size: number, step: number): void {
     if (size > 0) this.#meanSize += (size - this.#meanSize) * (this.#meanSize === 0 ? 1 : SIZE_STEP);
     // The size of an announced resource is unknown until it is copied, so assume the mean.
-    const factor = size > 0 ? Math.min(SIZE_FACTOR_MAX, size / this.#meanSize) : 1;
+    const bySize = size > 0 ? Math.min(SIZE_FACTOR_MAX, size / this.#meanSize) : 1;
+    const factor = account.kind === 'parts' || account.kind === 'segments' ? PART_FACTOR : bySize;
     account.trust = Math.min(1, Math.max(TRUST_MIN, account.trust * Math.exp(step * factor)));
   }
 }

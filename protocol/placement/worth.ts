@@ -1,6 +1,7 @@
+import { BoundedMap } from '../bounded-map.ts';
 import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
-import { Copies, type CopyKind } from './copies.ts';
+import { Copies, type CopyKind, type PartKind } from './copies.ts';
 import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
 
@@ -24,8 +25,8 @@ const UNUSED_BYTE_MS = 0.0003;
 /** The same price in off-peak hours, when copies hardly compete with clients. */
 const OFF_PEAK_UNUSED_BYTE_MS = UNUSED_BYTE_MS / 10;
 /**
- * Maximum share of the storage for one copy. The same limit applies to the sum of unused copies from announcements, and
- * to the sum of those from burst reports.
+ * Maximum share of the storage for one copy. The same limit applies to the sum of unused copies of each kind that has a
+ * reporter.
  */
 const COPY_SHARE_MAX = 1 / 5;
 /** Maximum requests that one burst report adds to the counts. It only bridges the time until the next summary. */
@@ -36,6 +37,8 @@ export const ANNOUNCED_S = 600;
 const STAY_MAX_S = 72 * 3_600;
 /** Weight of the newest eviction in the moving average `stay`. */
 const STAY_STEP = 0.02;
+/** Maximum number of parts that are remembered after they were refused for lack of trust. */
+const DOUBTED_MAX = 4_096;
 
 /** Time until which an unused copy is not evicted, s. */
 const protectionOf = (kind: CopyKind, now: number): number => (kind === 'demand' ? 0 : now + VISIT_S);
@@ -70,7 +73,7 @@ export interface Surroundings {
 export interface CopyOrder {
   readonly resource: number;
   readonly kind: CopyKind;
-  /** Number of the PoP that sent the announcement or burst report; 0 for the other kinds. */
+  /** Number of the PoP that sent the announcement or burst report, or of the site of a part; 0 for the other kinds. */
   readonly reporter: number;
   /** Estimated chance that a client uses the copy before it is evicted. */
   readonly chance: number;
@@ -134,6 +137,8 @@ export class Worth {
   readonly #visits = new Visits<number>();
   /** Announcements whose first request is awaited. */
   #announced = new Map<number, AnnouncedDemand[]>();
+  /** Parts that were not copied for lack of trust. Requests for them restore it, for example after a crawl. */
+  readonly #doubted = new BoundedMap<number, CopyOrder>(DOUBTED_MAX);
   readonly #checks: Check[] = [];
   #checkedAt = 0;
   /** Mean time for which replicas stayed unused before they were evicted, s; 0 before the first eviction. */
@@ -162,6 +167,7 @@ export class Worth {
     this.counts.clear(resource);
     this.#requests[resource] = 0;
     this.#forecasts[resource] = 0;
+    this.#doubted.delete(resource);
     this.#announced.delete(resource);
     this.copies.evicted(resource);
   }
@@ -176,6 +182,11 @@ export class Worth {
       this.#announced.delete(resource);
       for (const { reporter } of announced)
         if (copy?.account.reporter !== reporter) this.copies.missed('announcement', reporter, size);
+    }
+    const doubted = this.#doubted.get(resource);
+    if (doubted) {
+      this.#doubted.delete(resource);
+      this.copies.missed(doubted.kind, doubted.reporter, size);
     }
     this.counts.add(resource, now, requests);
     this.#requests[resource] = (this.#requests[resource] ?? 0) + requests;
@@ -228,6 +239,14 @@ export class Worth {
     const chance = trust * (1 - Math.exp(-requests));
     const order = { resource, kind: 'burst', reporter, chance } as const;
     return this.#refusal(order) ? undefined : order;
+  }
+
+  /** Returns an order if a resource that a page or playlist of `site` names should be copied. */
+  part(resource: number, kind: PartKind, site: number): CopyOrder | undefined {
+    const order = { resource, kind, reporter: site, chance: this.copies.trustIn(kind, site) };
+    const refusal = this.#refusal(order);
+    if (refusal === 'unlikely' || refusal === 'not-worth-its-bytes') this.#doubted.set(resource, order);
+    return refusal ? undefined : order;
   }
 
   /** Records that a copy was ordered. */

@@ -117,6 +117,14 @@ export const METRICS = {
     'Trust in the predicted probability that a copy is used, from 0 to 1, by reason.',
     'kind',
   ),
+  scans_total: counter(
+    'Responses that were searched for parts to prefetch, by format and outcome (scanned, limited or unreadable).',
+    'format',
+    'outcome',
+  ),
+  prefetches_limited_total: counter(
+    'Parts and segments that were not prefetched because of the rate limit of their site.',
+  ),
   mirror_outcomes_total: counter(
     'Attempts to mirror a resource, by outcome and source (plan or speculative).',
     'outcome',

@@ -24,7 +24,7 @@ const site: Site = {
   secret: new Uint8Array(32),
   allow: ['*'],
   normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
-  ...{ private: false, shield: 'off', cutOff: 'serve-stale' },
+  ...{ private: false, shield: 'off', prefetch: true, cutOff: 'serve-stale' },
 };
 const index = new MemoryIndex();
 const metrics = new CountingMetrics();
@@ -42,6 +42,7 @@ const edge = new Edge(
     },
     fetchTimes: new FetchTimes(),
     demand: { speed: 1, now: () => START, at: (ms) => ms },
+    prefetch: () => undefined,
     regionOf: () => 'eu' as RegionId,
   },
 );

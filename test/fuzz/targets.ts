@@ -2,6 +2,7 @@ import type { Target } from './target.ts';
 import { agreedTargets } from './targets/agreed.ts';
 import { inputTargets } from './targets/input.ts';
 import { listenerTargets } from './targets/listeners.ts';
+import { scannerTargets } from './targets/scanners.ts';
 import { signalTargets } from './targets/signals.ts';
 import { signedTargets } from './targets/signed.ts';
 import { storedTargets } from './targets/stored.ts';
@@ -16,4 +17,5 @@ export const TARGETS: readonly Target[] = [
   ...inputTargets,
   ...storedTargets,
   ...signalTargets,
+  ...scannerTargets,
 ];

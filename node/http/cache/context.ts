@@ -1,3 +1,4 @@
+import type { Part } from '../../../protocol/catalogue/replica-worth.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
@@ -94,6 +95,8 @@ export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log'
   readonly observe: (observation: ServedRequest) => void;
   /** Whether a request is expected within `periodMs` of demand time. If absent, nothing is refreshed before expiry. */
   readonly isExpectedWithin?: (key16: Key16, periodMs: number) => boolean;
+  /** Receives resources that clients will probably request next. */
+  readonly prefetch: (parts: readonly Part[]) => void;
   readonly regionOf: (address: string) => RegionId;
   /** HMAC key for the network prefixes of clients, 32 bytes; random by default. */
   readonly clientKey?: Uint8Array;

@@ -1,6 +1,7 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
-import type { Key16, RegionId, ResourceKey } from '../../../protocol/ids.ts';
+import type { BlobHash, Key16, RegionId, ResourceKey } from '../../../protocol/ids.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
+import type { Body } from '../scanning/text.ts';
 import type { Sent } from './response.ts';
 import type { StoredResponse } from './stored-response.ts';
 
@@ -44,12 +45,22 @@ export interface ServedRequest {
   readonly query: boolean;
 }
 
+/** A response that can be scanned for parts. */
+export interface Content {
+  readonly headers: Fields;
+  /** Hash of the body, if it is stored. */
+  readonly hash?: BlobHash;
+  read(): Body;
+}
+
 /** The result of serving a request. */
 export interface Served extends Sent {
   readonly hit: HitKind;
   readonly size: number;
   readonly used: StoredResponse | undefined;
   readonly setsCookie: boolean;
+  /** The response, if it came from the origin. */
+  readonly content?: Content;
 }
 
 /** Describes a response that did not come from the store. */

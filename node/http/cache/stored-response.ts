@@ -49,6 +49,8 @@ export class StoredResponse {
   usedAt = 0;
   /** Time until which uses do not schedule a refresh. */
   watchedUntil = 0;
+  /** Time before which hits cause no prefetches. */
+  prefetchAt = 0;
   readonly #fields: string[] = [];
   readonly #short: string[] = [];
   #stamped: string[] | undefined;

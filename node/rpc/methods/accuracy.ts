@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../forecasting/training/trainer.ts';
+import { COPY_KINDS } from '../../../protocol/placement/copies.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
@@ -49,8 +50,8 @@ const forecast = v.object({
 
 const copies = v.object({
   kind: choice(
-    ['companions', 'demand', 'announcement', 'burst'],
-    'Reason of the copies: requests for related resources, demand at other PoPs, an announcement, or a burst at another PoP',
+    COPY_KINDS,
+    'Reason of the copies: requests for related resources, demand at other PoPs, an announcement, a burst at another PoP, parts of pages, or segments of streams',
   ),
   copies: count('Responses copied before a client requested them here'),
   bytes: count('Size of these copies, bytes'),

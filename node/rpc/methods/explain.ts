@@ -221,6 +221,8 @@ const targetSteps = (
 
 const REASONS: Readonly<Record<CopyKind, string>> = {
   companions: 'requests for related resources',
+  parts: 'a page that refers to it',
+  segments: 'a stream that clients play',
   demand: 'demand at other PoPs',
   announcement: 'an announcement',
   burst: 'a burst at another PoP',

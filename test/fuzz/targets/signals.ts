@@ -16,7 +16,14 @@ const validator = new SignalValidator({
     sites: [
       {
         ...{ id: site, hosts: ['www.example.net'], origin: 'http://origin.invalid' },
-        ...{ secret: new Uint8Array(32), allow: ['*'], private: false, shield: 'home', cutOff: 'revalidate' },
+        ...{
+          secret: new Uint8Array(32),
+          allow: ['*'],
+          private: false,
+          shield: 'home',
+          prefetch: true,
+          cutOff: 'revalidate',
+        },
         normalise: { dropParameters: ['utm_*'], sortParameters: true, ignoreQuery: false },
       },
     ],

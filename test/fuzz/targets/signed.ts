@@ -48,6 +48,7 @@ const charter: Charter = {
       allow: ['*'],
       private: true,
       shield: 'home',
+      prefetch: true,
       cutOff: 'revalidate',
       normalise: { dropParameters: ['utm_*'], sortParameters: true, ignoreQuery: false },
       accessKeys: [{ id: 'k1', secret: new Uint8Array(32).fill(4) }],

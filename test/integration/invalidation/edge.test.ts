@@ -28,7 +28,7 @@ async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>):
     const site: Site = {
       ...{ id: SITE, hosts: ['*'], origin: scripted.url, secret: secretOf(SITE)!, allow: ['*'] },
       normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
-      ...{ private: false, shield: 'off', cutOff: 'serve-stale' },
+      ...{ private: false, shield: 'off', prefetch: true, cutOff: 'serve-stale' },
     };
     const edge = new Edge(
       { name: 'pop-1', maxObjectBytes: 1_000_000, staleIfErrorSeconds: 3600 },
@@ -38,6 +38,7 @@ async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>):
         fill: { fill: async () => undefined },
         fetchTimes: new FetchTimes(),
         observe: () => undefined,
+        prefetch: () => undefined,
         regionOf: () => 'home' as RegionId,
       },
     );

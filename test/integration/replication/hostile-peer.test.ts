@@ -73,7 +73,7 @@ beforeAll(async () => {
     const site: Site = {
       ...{ id: SITE, hosts: ['*'], origin: scripted.url, secret: secretOf(SITE)!, allow: ['*'] },
       normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
-      ...{ private: false, shield: 'off', cutOff: 'serve-stale' },
+      ...{ private: false, shield: 'off', prefetch: true, cutOff: 'serve-stale' },
     };
     const shared = {
       fetchTimes: new FetchTimes(),
@@ -95,6 +95,7 @@ beforeAll(async () => {
           ...{ puller, peers, replicas: pop.replicas, name: 'victim', clock: realClock },
           ...{ reconciled: () => true, nameOf: () => 'hostile' },
         }),
+        prefetch: () => undefined,
         regionOf: () => 'home' as RegionId,
       },
     );

@@ -43,6 +43,7 @@ const sites: Charter['sites'] = [
     allow: ['*'],
     private: false,
     shield: 'home',
+    prefetch: true,
     cutOff: 'revalidate',
   },
 ];

@@ -26,6 +26,7 @@ export const charterOf = (): Charter => ({
     allow: ['*'],
     private: false,
     shield: 'home',
+    prefetch: true,
     cutOff: 'revalidate',
   })),
 });

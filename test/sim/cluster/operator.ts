@@ -64,7 +64,7 @@ export function charterOf(epochMs: number, speed: number): Charter {
     ...{ id: id as SiteId, hosts: [host], origin: `http://${host}` },
     secret: new Uint8Array(createHash('sha256').update(id).digest()),
     normalise: { dropParameters: [], sortParameters: true, ignoreQuery: false },
-    ...{ allow: ['*'], private: false, shield: 'home' as const, cutOff },
+    ...{ allow: ['*'], private: false, shield: 'home' as const, prefetch: true, cutOff },
   });
   return {
     ...{ version: 1, cluster: 'simulated', epochMs, horizonMs: 4 * epochMs * speed, committee: 13 },

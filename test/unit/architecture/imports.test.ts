@@ -42,9 +42,11 @@ const FOLDERS = [
   'node/storage',
   'node/network',
   'node/http/caching',
+  'node/http/scanning',
   'node/http/connections',
   'node/http/cache',
   'node/http/fetching',
+  'node/http/prefetch',
   'node/http',
   'node/transfer',
   'node/dns/records',
@@ -72,7 +74,7 @@ const FOLDERS = [
 const FIRST_IMPURE = 'actors/kernel';
 
 /** Impure folders that take the time from `Clock`, so that the simulator can run them. */
-const TIMED_BY_CLOCK = ['actors/', 'node/http/fetching/', 'node/http/caching/'];
+const TIMED_BY_CLOCK = ['actors/', 'node/http/fetching/', 'node/http/caching/', 'node/http/prefetch/'];
 
 /** Files in pure folders that run threads. */
 const THREADS = new Set([

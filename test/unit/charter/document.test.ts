@@ -74,12 +74,14 @@ describe('Charter document', () => {
       originPrice: 1_000,
       private: true,
       shield: 'off',
+      prefetch: true,
       cutOff: 'revalidate',
       allow: ['fra1'],
     });
     expect(charter.sites[1]).toMatchObject({
       private: false,
       shield: 'home',
+      prefetch: true,
       cutOff: 'serve-stale',
       allow: ['*'],
     });

@@ -46,6 +46,7 @@ const site: Site = {
   allow: ['pop-friend'],
   private: true,
   shield: 'home',
+  prefetch: true,
   cutOff: 'serve-stale',
 };
 const key16 = key16Of(KEY, site.secret);

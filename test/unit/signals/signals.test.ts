@@ -20,6 +20,7 @@ const site = (id: string, hosts: string[]): Site => ({
   allow: ['*'],
   private: false,
   shield: 'home',
+  prefetch: true,
   cutOff: 'revalidate',
 });
 const www = site('www', ['www.example.net']);

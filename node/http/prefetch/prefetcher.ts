@@ -1,0 +1,162 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { siteAllows } from '../../../protocol/charter/charter.ts';
+import { codeOf } from '../../../protocol/errors.ts';
+import { type Key16, key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import type { PartKind } from '../../../protocol/placement/copies.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import type { Client } from '../cache/client.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Lookup } from '../cache/lookup.ts';
+import type { Content, Served } from '../cache/observation.ts';
+import type { Resolved, ResolvedRequest } from '../cache/request.ts';
+import { parseDate } from '../caching/date.ts';
+import { type Fields, firstOf } from '../caching/fields.ts';
+import { formatOf, isMedia } from '../scanning/formats.ts';
+import { LivePlaylists } from './live.ts';
+import { Playback } from './playback.ts';
+import { Reader, type References } from './reader.ts';
+
+/** Time before another hit on a response causes prefetches, demand ms. Its parts may have been evicted meanwhile. */
+const REPEAT_MS = 30_000;
+/** The same for live playlists, whose hits show that clients still watch. */
+const REPEAT_LIVE_MS = 500;
+/** Maximum length of a chain of prefetches, such as style sheet, imported style sheet, font. */
+const DEPTH_MAX = 3;
+const ORDERED_MAX = 4_096;
+/** Segments that are younger than this may be live, real ms. A guess could then fetch a half-written file. */
+const SETTLED_MS = 60_000;
+
+/** How a response was reached. */
+interface Trail {
+  /** Number of prefetches between a client's request and the response. */
+  readonly depth: number;
+  /** Whether the URLs that the response names may be personal. */
+  readonly isLocal: boolean;
+}
+
+/**
+ * Predicts requests from the content that the edge serves: the parts of pages, and the next segments of streams. The
+ * copier decides which of them are fetched.
+ */
+export class Prefetcher {
+  readonly #context: EdgeContext;
+  readonly #lookup: Lookup;
+  readonly #reload: (resolved: Resolved) => Promise<Replica | undefined>;
+  readonly #reader: Reader;
+  readonly #live: LivePlaylists;
+  readonly #playback = new Playback();
+  /** Parts whose own parts are prefetched when they arrive. */
+  readonly #ordered = new BoundedMap<Key16, Trail>(ORDERED_MAX);
+
+  /** `reload` fetches or revalidates a resource. */
+  constructor(
+    context: EdgeContext,
+    lookup: Lookup,
+    reload: (resolved: Resolved) => Promise<Replica | undefined>,
+  ) {
+    this.#context = context;
+    this.#lookup = lookup;
+    this.#reload = reload;
+    this.#reader = new Reader(context.deps);
+    this.#live = new LivePlaylists(context.deps.clock, (resolved) =>
+      this.#checkLive(resolved).catch(this.#failed),
+    );
+  }
+
+  /** Handles a response that a client received. Most hits return after one comparison. */
+  served(client: Client, { request, resolved }: ResolvedRequest, at: number, served: Served): void {
+    const { used, status } = served;
+    if (used && at < used.prefetchAt) return;
+    const { site, key, path } = resolved;
+    if (!site.prefetch || request.method !== 'GET' || request.hasAuthorization) return;
+    if (used) used.prefetchAt = at + REPEAT_MS;
+    const content = used ? this.#contentOf(used.replica) : served.content;
+    if (!content || (used?.replica.status ?? status) >= 300) return;
+    const { headers } = content;
+    const format = formatOf(path, headers);
+    if (!format && (this.#playback.isListed(key) || isMedia(path, headers)))
+      this.#play(client, resolved, headers);
+    if (!format && firstOf(headers, 'link') === undefined) return;
+    const isLocal = served.hit === 'pass' || served.setsCookie || resolved.signed;
+    this.#scan(resolved, content, { depth: 0, isLocal })
+      .then((references) => {
+        if (references?.updateMs === undefined || isLocal) return;
+        if (used) used.prefetchAt = at + REPEAT_LIVE_MS;
+        this.#live.watch(resolved, references.updateMs);
+      })
+      .catch(this.#failed);
+  }
+
+  /** Handles a response that was stored without a client's request. */
+  fetched(resolved: Resolved, replica: Replica): void {
+    const trail = this.#ordered.get(resolved.key16);
+    this.#ordered.delete(resolved.key16);
+    // Browsers load the parts of a style sheet immediately, but not those of a prefetched page or a playlist.
+    if (trail && replica.status === 200 && formatOf(resolved.path, replica.headers) === 'css')
+      this.#scan(resolved, this.#contentOf(replica), trail).catch(this.#failed);
+  }
+
+  close(): void {
+    this.#live.close();
+  }
+
+  async #scan(resolved: Resolved, content: Content, trail: Trail): Promise<References | undefined> {
+    const references = await this.#reader.read(resolved, content);
+    if (!references) return undefined;
+    const { depth, isLocal } = trail;
+    const parts = this.#order('parts', resolved, references.parts, isLocal);
+    if (depth + 1 < DEPTH_MAX)
+      for (const key16 of parts) this.#ordered.set(key16, { depth: depth + 1, isLocal });
+    this.#order('segments', resolved, this.#playback.list(references, isLocal), isLocal);
+    return references;
+  }
+
+  #play(client: Client, resolved: Resolved, headers: Fields): void {
+    const listed = this.#playback.play(resolved.key);
+    if (listed) {
+      this.#order('segments', resolved, listed.next, listed.isPersonal);
+      return;
+    }
+    const now = this.#context.deps.clock.now();
+    const modifiedAt = parseDate(firstOf(headers, 'last-modified') ?? '', now) ?? 0;
+    if (resolved.signed || now - modifiedAt < SETTLED_MS) return;
+    // Guesses bypass the home PoP, which would store a 404 for a segment that does not exist yet.
+    this.#order('segments', resolved, this.#playback.guess(resolved.key, client.prefixHash), true);
+  }
+
+  /** Scans the current version of a playlist, and reloads it only if it has expired. Returns whether it is live. */
+  async #checkLive(resolved: Resolved): Promise<boolean> {
+    const { index, demand } = this.#context.deps;
+    if (!this.#lookup.isCurrent(resolved)) return false;
+    const fresh = (await index.load(resolved.key16)).find(
+      (replica) => index.validity(replica) === 'valid' && this.#context.stored(replica).fresh(demand.now()),
+    );
+    const replica = fresh ?? (await this.#reload(resolved));
+    if (replica?.status !== 200) return false;
+    const references = await this.#scan(resolved, this.#contentOf(replica), { depth: 0, isLocal: false });
+    return references?.updateMs !== undefined;
+  }
+
+  /** Passes the resources that are not in memory to the copier, and returns their key16s. */
+  #order(kind: PartKind, { site }: Resolved, keys: readonly ResourceKey[], isLocal: boolean): Key16[] {
+    const { deps, options } = this.#context;
+    if (!siteAllows(site, options.name)) return [];
+    const parts = keys.map((key) => ({
+      ...{ kind, key, key16: key16Of(key, site.secret), site: site.id },
+      // A query may identify the client.
+      isLocal: isLocal || key.includes('?'),
+    }));
+    const missing = parts.filter(({ key16 }) => deps.index.get(key16).length === 0);
+    if (missing.length > 0) deps.prefetch(missing);
+    return missing.map(({ key16 }) => key16);
+  }
+
+  #contentOf(replica: Replica): Content {
+    return { headers: replica.headers, hash: replica.content, read: () => this.#context.read(replica) };
+  }
+
+  readonly #failed = (error: unknown): false => {
+    this.#context.deps.metrics.count('errors_total', { code: codeOf(error) });
+    return false;
+  };
+}

@@ -1,0 +1,55 @@
+/** Maximum number of parts per response. */
+export const PARTS_MAX = 64;
+/** Maximum number of segments per playlist, over all tracks. */
+export const SEGMENTS_MAX = 8_192;
+/** Number of segments that are kept from the end of a live track. */
+export const LIVE_SEGMENTS = 64;
+/** Maximum length of a URL, characters. */
+export const URL_MAX = 1_024;
+
+/** One rendition of a video or audio stream. */
+export interface Track {
+  /** URL against which `segments` are resolved. */
+  readonly base: string;
+  /** References in playing order. */
+  readonly segments: readonly string[];
+  /** Whether players probably start with this track. */
+  readonly isDefault: boolean;
+}
+
+/** Adds what `text` refers to to `outline`. Yields after each short step, so that the caller can pause or stop. */
+export type Scanner = (text: string, outline: Outline) => Generator<void, void>;
+
+/** The resources that a response refers to. */
+export class Outline {
+  /** URL against which references are resolved. */
+  base: string;
+  /** Absolute URLs that clients request right after the response, in document order. */
+  readonly parts = new Set<string>();
+  readonly tracks: Track[] = [];
+  /** Interval at which a live playlist grows, ms; undefined for all other responses. */
+  updateMs: number | undefined;
+
+  constructor(url: string) {
+    this.base = url;
+  }
+
+  get isFull(): boolean {
+    return this.parts.size >= PARTS_MAX;
+  }
+
+  /** Adds a part, unless the reference is invalid or the outline is full. */
+  add(reference: string | undefined, base = this.base): void {
+    const url = this.isFull ? undefined : absolute(reference, base);
+    if (url) this.parts.add(url.href);
+  }
+}
+
+/** Resolves a reference to an HTTP URL. Returns undefined for other schemes, credentials and mere fragments. */
+export function absolute(reference: string | undefined, base: string): URL | undefined {
+  if (!reference || reference.length > URL_MAX || reference.startsWith('#')) return undefined;
+  const url = URL.parse(reference, base);
+  if (!url || !/^https?:$/.test(url.protocol) || url.username || url.password) return undefined;
+  url.hash = '';
+  return url.href.length <= URL_MAX ? url : undefined;
+}

@@ -1,0 +1,41 @@
+import { pipeline, type Transform } from 'node:stream';
+import { constants, createBrotliDecompress, createUnzip, createZstdDecompress } from 'node:zlib';
+import { PresageError } from '../../../protocol/errors.ts';
+
+/** Maximum number of bytes that are read from a body, both before and after decompression. */
+export const TEXT_BYTES_MAX = 1024 * 1024;
+
+export type Body = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
+const DECODERS = new Map<string, () => Transform>([
+  ['gzip', createUnzip],
+  ['deflate', createUnzip],
+  ['br', createBrotliDecompress],
+  // RFC 9659 limits the window to 8 MiB.
+  ['zstd', () => createZstdDecompress({ params: { [constants.ZSTD_d_windowLogMax]: 23 } })],
+]);
+
+/** Decompresses the start of a body and decodes it as UTF-8. Throws if the coding is unknown or the data is corrupt. */
+export async function readText(body: Body, coding = 'identity'): Promise<{ text: string; isWhole: boolean }> {
+  const pieces: Uint8Array[] = [];
+  for await (const piece of limited(decompressed(body, coding.toLowerCase()))) pieces.push(piece);
+  const bytes = Buffer.concat(pieces);
+  return { text: new TextDecoder().decode(bytes), isWhole: bytes.length < TEXT_BYTES_MAX };
+}
+
+function decompressed(body: Body, coding: string): Body {
+  if (coding === 'identity') return body;
+  const decoder = DECODERS.get(coding);
+  if (!decoder) throw new PresageError('INPUT_MALFORMED', 'unknown content coding');
+  // The reader of the returned stream receives all errors.
+  return pipeline(limited(body), decoder(), () => undefined);
+}
+
+async function* limited(body: Body): AsyncGenerator<Uint8Array> {
+  let left = TEXT_BYTES_MAX;
+  for await (const piece of body) {
+    yield piece.subarray(0, left);
+    left -= piece.length;
+    if (left <= 0) return;
+  }
+}

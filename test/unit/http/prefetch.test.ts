@@ -1,0 +1,78 @@
+import { describe, expect, it } from 'vitest';
+import type { Resolved } from '../../../node/http/cache/request.ts';
+import { LivePlaylists } from '../../../node/http/prefetch/live.ts';
+import { Playback } from '../../../node/http/prefetch/playback.ts';
+import type { ResourceKey } from '../../../protocol/ids.ts';
+import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
+import { Worth } from '../../../protocol/placement/worth.ts';
+import { StepClock } from '../../step-clock.ts';
+
+const key = (text: string) => text as ResourceKey;
+/** A playlist with one letter per segment. */
+const playlist = (updateMs: number | undefined, ...tracks: string[]) => ({
+  ...{ parts: [], updateMs },
+  tracks: tracks.map((letters, i) => ({ segments: [...letters].map(key), isDefault: i === 0 })),
+});
+
+describe('Playback', () => {
+  it('stays three segments ahead of a player, up to the end', () => {
+    const playback = new Playback();
+    expect(playback.list(playlist(undefined, 'abcde', 'ABCDE'), false)).toEqual([...'abc']);
+    expect(playback.play(key('A'))?.next).toEqual([...'BCD']);
+    expect(playback.play(key('D'))?.next).toEqual(['E']);
+  });
+
+  it('follows only the live tracks that clients watch', () => {
+    const playback = new Playback();
+    expect(playback.list(playlist(2000, 'abcd', 'ABCD'), false)).toEqual([...'bcd']);
+    playback.play(key('D'));
+    expect(playback.list(playlist(2000, 'bcde', 'BCDE'), false)).toEqual([...'CDE']);
+  });
+
+  it('guesses only after one client has requested three consecutive segments', () => {
+    const playback = new Playback();
+    const name = (number: string) => key(`h/720/v2-${number}.m4s?v=1`);
+    for (const number of ['001', '007', '008']) expect(playback.guess(name(number), 'one')).toEqual([]);
+    expect(playback.guess(name('009'), 'other')).toEqual([]);
+    expect(playback.guess(name('009'), 'one')).toEqual(['010', '011', '012'].map(name));
+  });
+});
+
+describe('LivePlaylists', () => {
+  it.each([
+    [false, 12],
+    [true, 0],
+  ])('stops checking when clients leave (query: %s)', async (hasQuery, expected) => {
+    const clock = new StepClock();
+    let checks = 0;
+    const live = new LivePlaylists(clock, async () => ++checks > 0);
+    live.watch({ key16: 'k', site: { id: 's' }, hasQuery } as Resolved, 2000);
+    for (let step = 0; step < 100; step += 1) await clock.advance(500);
+    expect(checks).toBe(expected);
+  });
+});
+
+describe('Trust in parts', () => {
+  it('stops the prefetches of a crawled site, until clients request its parts again', () => {
+    const surroundings = {
+      ...{
+        isStored: () => false,
+        sizeOf: () => 0,
+        nearestPeer: () => undefined,
+        randomStored: () => undefined,
+      },
+      ...{ originOf: () => ({ firstByteMs: 100, byteMs: 0 }), storage: 1e9 },
+    };
+    const worth = new Worth({ pop: 1, capacity: 1001, cluster: new ClusterDemand(1001), surroundings });
+    for (let resource = 0; resource < 1000; resource += 1) {
+      const order = worth.part(resource, 'parts', 7);
+      if (order) worth.copied(order, 0);
+    }
+    expect(worth.copies.outcomeOf('parts').copies).toBeLessThan(300);
+    expect(worth.part(1000, 'parts', 7)).toBeUndefined();
+    expect(worth.part(1000, 'parts', 8)).toBeDefined();
+    expect(worth.part(1000, 'segments', 7)).toBeDefined();
+    worth.count(999, 1);
+    expect(worth.part(1000, 'parts', 7)).toBeDefined();
+  });
+});

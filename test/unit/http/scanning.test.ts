@@ -1,0 +1,75 @@
+import { brotliCompressSync, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib';
+import { describe, expect, it } from 'vitest';
+import { type Format, SCANNERS } from '../../../node/http/scanning/formats.ts';
+import { scanLinks } from '../../../node/http/scanning/links.ts';
+import { Outline, PARTS_MAX } from '../../../node/http/scanning/outline.ts';
+import { readText, TEXT_BYTES_MAX } from '../../../node/http/scanning/text.ts';
+import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../scanner-samples.ts';
+
+const BASE = 'http://site.test/';
+const partsOf = ({ parts }: Outline) => [...parts].map((url) => url.replace(BASE, ''));
+
+async function scan(format: Format, text: string): Promise<Outline> {
+  const outline = new Outline(BASE);
+  Array.from((await SCANNERS[format]())(text, outline));
+  return outline;
+}
+
+describe('Scanners', () => {
+  it.each([
+    ['html', HTML, 'b/s.css b/j.js?a=1&b=2 b/p.png b/a.png i.png b/v.jpg b/v.m3u8'],
+    ['css', CSS, 'i.css q.png b.png f.woff2'],
+    ['hls', HLS_MASTER, 'en.m3u8 low.m3u8'],
+    ['dash', DASH, 'd/lo.mp4 d/a.mp4'],
+  ] as const)('find only what clients load with %s', async (format, text, parts) => {
+    expect(partsOf(await scan(format, text))).toEqual(parts.split(' '));
+  });
+
+  it('find preloads in Link fields', () => {
+    const outline = new Outline(BASE);
+    scanLinks([LINK], outline);
+    expect(partsOf(outline)).toEqual(['l.css', 'n.html']);
+  });
+
+  it('list HLS segments, and treat a playlist as live until it ends', async () => {
+    expect(await scan('hls', HLS)).toMatchObject({
+      updateMs: 2000,
+      tracks: [{ segments: ['x.m4s', 'y.m4s'] }],
+    });
+    expect((await scan('hls', `${HLS}#EXT-X-ENDLIST`)).updateMs).toBeUndefined();
+  });
+
+  it('expand inherited DASH templates and lists', async () => {
+    expect((await scan('dash', DASH)).tracks).toMatchObject([
+      { segments: ['lo-01', 'lo-02'], isDefault: true },
+      { segments: ['hi-09', 'hi-10'], isDefault: false },
+      { segments: ['a1'], isDefault: true },
+    ]);
+  });
+
+  it('expand only the end of a live timeline', async () => {
+    const { tracks } = await scan('dash', DASH_LIVE);
+    expect(tracks[0]?.segments.slice(-2)).toEqual(['1000000000-9999999995', '1000000001-10000000005']);
+  });
+
+  it('limit parts and nesting, and skip embedded files', async () => {
+    const images = Array.from({ length: 500 }, (_, i) => `<img src=${i}>`).join('');
+    expect((await scan('html', images)).parts.size).toBe(PARTS_MAX);
+    expect((await scan('html', '<b>'.repeat(300_000) + images)).parts.size).toBe(0);
+    expect(partsOf(await scan('css', `a{b:url(data:,${'A'.repeat(900_000)}),url(c)}`))).toEqual(['c']);
+  });
+});
+
+describe('readText', () => {
+  it.each([
+    ['gzip', gzipSync],
+    ['deflate', deflateSync],
+    ['br', brotliCompressSync],
+    ['zstd', zstdCompressSync],
+  ])('decodes %s up to the limit, and rejects corrupt data', async (coding, compress) => {
+    expect(await readText([compress('é')], coding)).toEqual({ text: 'é', isWhole: true });
+    const { text, isWhole } = await readText([compress(Buffer.alloc(2 * TEXT_BYTES_MAX))], coding);
+    expect([text.length, isWhole]).toEqual([TEXT_BYTES_MAX, false]);
+    await expect(readText([Buffer.from('not compressed')], coding)).rejects.toThrow();
+  });
+});
