@@ -173,10 +173,12 @@ export class Segment {
 
   async #readBatch(rows: readonly IndexRow[], end: number): Promise<SegmentEntry[]> {
     const start = rows[0]?.unit ?? 0;
+    // Entries that are not in the file yet would seem damaged, and be dropped.
+    const unwritten = rows.map(({ unit }) => this.#unwritten.get(unit));
     const bytes = await this.read(start, end - start);
-    return rows.map((row) => {
+    return rows.map((row, index) => {
       const at = (row.unit - start) * UNIT;
-      return { row, bytes: bytes.subarray(at, at + unitsOfSize(row.size) * UNIT) };
+      return { row, bytes: unwritten[index] ?? bytes.subarray(at, at + unitsOfSize(row.size) * UNIT) };
     });
   }
 

@@ -75,6 +75,16 @@ async function bytesOnDisk(): Promise<Buffer> {
 }
 
 describe('SegmentStore', () => {
+  it('scans entries that are not written yet, and keeps them', async () => {
+    const store = await open();
+    const writes = [PAGE, IMAGE].map((key16) => store.put(key16, text('record'), text(key16)));
+    let scanned = 0;
+    for await (const { entries } of store.scan()) scanned += entries.length;
+    await Promise.all(writes);
+    expect(scanned).toBe(2);
+    expect(store.count).toBe(2);
+  });
+
   it('returns all variants of a resource, and nothing of other resources', async () => {
     const store = await open();
     await store.put(PAGE, text('plain'), text('1'));
