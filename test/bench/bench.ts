@@ -28,6 +28,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   scale: () => import('./scale.ts'),
   worth: () => import('./worth.ts'),
   predict: () => import('./predict.ts'),
+  prefetch: () => import('./prefetch.ts'),
   refresh: () => import('./refresh.ts'),
   store: () => import('./store.ts'),
 };
