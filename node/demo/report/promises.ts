@@ -11,6 +11,8 @@ export interface HeldPromise {
 
 /** On the null load, mirrored bytes stay below this share of the bytes served. */
 const NULL_MIRRORED_SHARE = 0.1;
+/** Maximum unused share of the mirrored bytes. It is high, because a short run ends before many copies are used. */
+const UNUSED_SHARE = 0.75;
 
 type Check = (facts: Report) => HeldPromise;
 
@@ -76,6 +78,12 @@ const hitRatio: Check = (facts) => ({
   why: `${percent(facts.hitRatio)} against ${percent(facts.reactiveHitRatio)}`,
 });
 
+const unused: Check = ({ unusedMirroredBytes, mirroredBytes }) => ({
+  name: 'unused mirrored bytes stayed within their limit',
+  held: unusedMirroredBytes <= UNUSED_SHARE * mirroredBytes,
+  why: `${percent(unusedMirroredBytes / mirroredBytes)}, promised at most ${percent(UNUSED_SHARE)}`,
+});
+
 const restraint: Check = ({ mirroredBytes, bytesServed }) => ({
   name: 'little was mirrored for unpredictable requests',
   held: mirroredBytes < NULL_MIRRORED_SHARE * bytesServed,
@@ -85,7 +93,7 @@ const restraint: Check = ({ mirroredBytes, bytesServed }) => ({
 /** Evaluates the promises that apply to this run. */
 export function promises(facts: Report): readonly HeldPromise[] {
   return [
-    ...(facts.load === 'null' ? [restraint] : [mirrored, hitRatio]),
+    ...(facts.load === 'null' ? [restraint] : [mirrored, hitRatio, unused]),
     // Bursts are counted by the real second, so a faster crowd is over before it can be reported.
     ...(facts.load === 'zipf' && facts.speed <= 1 ? [bursts] : []),
     ...(facts.planning === 'agreed' ? [agreed] : []),

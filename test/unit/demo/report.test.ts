@@ -105,8 +105,8 @@ describe('summary', () => {
 
   it('fits into twelve lines, and leaves the list of promises to the details', () => {
     expect(shown({}).split('\n').length).toBeLessThanOrEqual(12);
-    expect(shown({})).toContain('9 of 9 kept');
-    expect(details(reportOf(), promises(reportOf())).match(/^kept: /gm)).toHaveLength(9);
+    expect(shown({})).toContain('10 of 10 kept');
+    expect(details(reportOf(), promises(reportOf())).match(/^kept: /gm)).toHaveLength(10);
   });
 
   it('says where Presage was worse', () => {
@@ -126,6 +126,7 @@ describe('summary', () => {
     ['a bad exit', { exits: { a: 0, b: null } }, 'every daemon'],
     ['no shared height', { decisions: { ...decisions, sharedHeights: 0 } }, 'all PoPs made'],
     ['a difference', { decisions: { ...decisions, differing: [difference] } }, 'all PoPs made'],
+    ['unused copies', { copies: [{ kind: 'demand', bytes: 9, usedBytes: 2 }] }, 'unused mirrored'],
     ['no copy', { mirrors: [] }, 'content was mirrored'],
     ['no copy for a burst', { mirrors: [{ ...mirror, source: 'plan' }] }, 'a viral clip'],
     ['many copies on the null load', { load: { ...load, name: 'null' } }, 'little was mirrored'],
