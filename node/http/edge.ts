@@ -63,9 +63,7 @@ export class Edge {
     this.#refresher = new Refresher(context, this.#fills);
     this.#server = new Server(context, this.#lookup, this.#fills);
     this.#hits = new MemoryHits(context, this.#lookup, this.#observe);
-    this.#prefetcher = new Prefetcher(context, this.#lookup, ({ key, key16, site }) =>
-      this.fetchIntoStore(deps.index.begin(key, key16, site.id), site, key, 'client'),
-    );
+    this.#prefetcher = new Prefetcher(context, this.#lookup, this.#refresher);
     this.#clients = new Clients(context.deps.regionOf, context.deps.clientKey);
     const name = context.via.slice(4).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
     this.#ownVia = new RegExp(`(?:^|,)\\s*[\\w./]+ ${name}\\s*(?:,|$)`);

@@ -57,7 +57,7 @@ export class Refresher {
     this.#schedule(stored);
   }
 
-  /** Revalidates a response for another PoP, or fetches it if it is not stored. Throws if the origin fails. */
+  /** Revalidates a response for another PoP or the prefetcher, or fetches it. Throws if the origin fails. */
   async refreshOnBehalf(site: Site, name: VariantName): Promise<Replica | undefined> {
     return this.#fill(site, name, { stored: await this.#load(name), source: 'client', askPeers: false });
   }

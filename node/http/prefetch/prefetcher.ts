@@ -11,6 +11,7 @@ import type { Content, Served } from '../cache/observation.ts';
 import type { Resolved, ResolvedRequest } from '../cache/request.ts';
 import { parseDate } from '../caching/date.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
+import type { Refresher } from '../fetching/refresher.ts';
 import { formatOf, isMedia } from '../scanning/formats.ts';
 import { LivePlaylists } from './live.ts';
 import { Playback } from './playback.ts';
@@ -41,22 +42,17 @@ interface Trail {
 export class Prefetcher {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
-  readonly #reload: (resolved: Resolved) => Promise<Replica | undefined>;
+  readonly #refresher: Refresher;
   readonly #reader: Reader;
   readonly #live: LivePlaylists;
   readonly #playback = new Playback();
   /** Parts whose own parts are prefetched when they arrive. */
   readonly #ordered = new BoundedMap<Key16, Trail>(ORDERED_MAX);
 
-  /** `reload` fetches or revalidates a resource. */
-  constructor(
-    context: EdgeContext,
-    lookup: Lookup,
-    reload: (resolved: Resolved) => Promise<Replica | undefined>,
-  ) {
+  constructor(context: EdgeContext, lookup: Lookup, refresher: Refresher) {
     this.#context = context;
     this.#lookup = lookup;
-    this.#reload = reload;
+    this.#refresher = refresher;
     this.#reader = new Reader(context.deps);
     this.#live = new LivePlaylists(context.deps.clock, (resolved) =>
       this.#checkLive(resolved).catch(this.#failed),
@@ -128,10 +124,11 @@ export class Prefetcher {
   async #checkLive(resolved: Resolved): Promise<boolean> {
     const { index, demand } = this.#context.deps;
     if (!this.#lookup.isCurrent(resolved)) return false;
-    const fresh = (await index.load(resolved.key16)).find(
+    const held = await index.load(resolved.key16);
+    const fresh = held.find(
       (replica) => index.validity(replica) === 'valid' && this.#context.stored(replica).fresh(demand.now()),
     );
-    const replica = fresh ?? (await this.#reload(resolved));
+    const replica = fresh ?? (held[0] && (await this.#refresher.refreshOnBehalf(resolved.site, held[0])));
     if (replica?.status !== 200) return false;
     const references = await this.#scan(resolved, this.#contentOf(replica), { depth: 0, isLocal: false });
     return references?.updateMs !== undefined;

@@ -1,20 +1,27 @@
 import { TokenType, tokenizer } from '@csstools/css-tokenizer';
-import { type Outline, URL_MAX } from './outline.ts';
+import type { Outline } from './outline.ts';
 
-/** Tokens that are read in one step. */
-const STEP = 512;
+/** Characters that are read in one step. Longer rules, such as embedded fonts, are skipped. */
+const STEP = 16_384;
 /** Font formats that style sheets list only for old browsers. */
 const FALLBACK_FONT = /\.(?:eot|ttf|otf|woff)(?:$|[?#])/i;
-/** Runs of characters that may form one token. */
-const RUN = /[^\s"'(){};]+/g;
 
 /** Finds the imports, images and fonts of a style sheet. */
 export function* scanCss(text: string, outline: Outline): Generator<void, void> {
-  // The tokenizer overflows the stack on huge tokens, such as embedded fonts. Shortened, they are still no valid URL.
-  const tokens = tokenizer({ css: text.replace(RUN, (run) => run.slice(0, URL_MAX + 1)) });
+  // The tokenizer cannot pause within a token, so it receives pieces that end with a rule.
+  for (let at = 0; at < text.length && !outline.isFull; ) {
+    const piece = text.slice(at, at + STEP);
+    const length = piece.length < STEP ? piece.length : piece.lastIndexOf('}') + 1;
+    scanRules(piece.slice(0, length), outline);
+    at = length > 0 ? at + length : text.indexOf('}', at) + 1 || text.length;
+    yield;
+  }
+}
+
+function scanRules(css: string, outline: Outline): void {
+  const tokens = tokenizer({ css });
   let expectsUrl = false;
-  for (let count = 1; !tokens.endOfFile() && !outline.isFull; count += 1) {
-    if (count % STEP === 0) yield;
+  while (!tokens.endOfFile()) {
     const [type, source, , , data] = tokens.nextToken();
     if (type === TokenType.Whitespace || type === TokenType.Comment) continue;
     if (type === TokenType.URL || (type === TokenType.String && expectsUrl)) {

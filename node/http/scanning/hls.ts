@@ -3,6 +3,8 @@ import { LIVE_SEGMENTS, type Outline, SEGMENTS_MAX } from './outline.ts';
 
 /** Lines that are read in one step. */
 const STEP = 256;
+/** Longer lines are skipped, characters. */
+const LINE_MAX = 4_096;
 
 /** Finds the segments of an HLS media playlist, or the default renditions of a master playlist (RFC 8216). */
 export function* scanHls(text: string, outline: Outline): Generator<void, void> {
@@ -13,6 +15,7 @@ export function* scanHls(text: string, outline: Outline): Generator<void, void> 
   let count = 0;
   for (const [line] of text.matchAll(/\S.*/g)) {
     if (++count % STEP === 0) yield;
+    if (line.length > LINE_MAX) continue;
     const [, tag, value = ''] = /^#EXT-X-([A-Z-]+):?(.*)/.exec(line.trimEnd()) ?? [];
     if (tag) tags.set(tag, value);
     else if (!line.startsWith('#') && !tags.delete('GAP')) uris.push(line.trimEnd());

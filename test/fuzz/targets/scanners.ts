@@ -3,7 +3,7 @@ import { scanDash } from '../../../node/http/scanning/dash.ts';
 import { scanHls } from '../../../node/http/scanning/hls.ts';
 import { scanHtml } from '../../../node/http/scanning/html.ts';
 import { scanLinks } from '../../../node/http/scanning/links.ts';
-import { Outline, PARTS_MAX, SEGMENTS_MAX, URL_MAX } from '../../../node/http/scanning/outline.ts';
+import { Outline, PARTS_MAX, type Scanner, URL_MAX } from '../../../node/http/scanning/outline.ts';
 import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../scanner-samples.ts';
 import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
 
@@ -24,17 +24,24 @@ const target = (
     mustHold(parts.size <= PARTS_MAX, 'too many parts');
     for (const part of parts)
       mustHold(/^https?:\/\/[!-~]+$/.test(part) && part.length <= URL_MAX, 'invalid URL');
-    mustHold(tracks.flatMap(({ segments }) => segments).length <= SEGMENTS_MAX, 'too many segments');
     mustHold(!Number.isNaN(updateMs), 'invalid update interval');
     return `${parts.size} parts, ${tracks.length} tracks`;
   },
 });
 
+/** A short template may expand to thousands of segments. The edge pauses between steps, but the fuzzer times their sum. */
+const STEPS_MAX = 200;
+
+const stepwise = (scan: Scanner) => (text: string, outline: Outline) => {
+  const steps = scan(text, outline);
+  for (let count = 0; count < STEPS_MAX; count += 1) if (steps.next().done) return;
+};
+
 /** The scanners that find the parts of pages and playlists. */
 export const scannerTargets: readonly Target[] = [
-  target('html', (text, outline) => [...scanHtml(text, outline)], [HTML]),
-  target('css', (text, outline) => [...scanCss(text, outline)], [CSS]),
-  target('hls', (text, outline) => [...scanHls(text, outline)], [HLS, HLS_MASTER]),
-  target('dash', (text, outline) => [...scanDash(text, outline)], [DASH, DASH_LIVE]),
+  target('html', stepwise(scanHtml), [HTML]),
+  target('css', stepwise(scanCss), [CSS]),
+  target('hls', stepwise(scanHls), [HLS, HLS_MASTER]),
+  target('dash', stepwise(scanDash), [DASH, DASH_LIVE]),
   target('link', (text, outline) => scanLinks([text], outline), [LINK]),
 ];

@@ -2,7 +2,7 @@ import { brotliCompressSync, deflateSync, gzipSync, zstdCompressSync } from 'nod
 import { describe, expect, it } from 'vitest';
 import { type Format, SCANNERS } from '../../../node/http/scanning/formats.ts';
 import { scanLinks } from '../../../node/http/scanning/links.ts';
-import { Outline, PARTS_MAX } from '../../../node/http/scanning/outline.ts';
+import { Outline, PARTS_MAX, SEGMENTS_MAX } from '../../../node/http/scanning/outline.ts';
 import { readText, TEXT_BYTES_MAX } from '../../../node/http/scanning/text.ts';
 import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../scanner-samples.ts';
 
@@ -52,11 +52,16 @@ describe('Scanners', () => {
     expect(tracks[0]?.segments.slice(-2)).toEqual(['1000000000-9999999995', '1000000001-10000000005']);
   });
 
+  it('limit the segments of a film', async () => {
+    const { tracks } = await scan('dash', DASH_LIVE.replace('dynamic', 'static'));
+    expect(tracks[0]?.segments).toHaveLength(SEGMENTS_MAX);
+  });
+
   it('limit parts and nesting, and skip embedded files', async () => {
     const images = Array.from({ length: 500 }, (_, i) => `<img src=${i}>`).join('');
     expect((await scan('html', images)).parts.size).toBe(PARTS_MAX);
     expect((await scan('html', '<b>'.repeat(300_000) + images)).parts.size).toBe(0);
-    expect(partsOf(await scan('css', `a{b:url(data:,${'A'.repeat(900_000)}),url(c)}`))).toEqual(['c']);
+    expect(partsOf(await scan('css', `a{b:url(data:,${'A'.repeat(900_000)})} a{b:url(c)}`))).toEqual(['c']);
   });
 });
 
