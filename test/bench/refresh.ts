@@ -7,14 +7,14 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { seededRandom } from '../../protocol/ports/random.ts';
 import { startCluster } from '../e2e/cluster.ts';
-import { type Daemon, http } from '../e2e/daemon.ts';
+import { type Daemon, type HttpResponse, http } from '../e2e/daemon.ts';
 import { bodyOf } from '../e2e/origin.ts';
 
 const POPS = 5;
 const MEASURED_MS = 1000 * Number(process.env.REFRESH_SECONDS ?? 300);
 /** Load before the measurement: two requests for each resource, and one epoch in which the PoPs report them. */
 const WARM_UP_MS = 90_000;
-/** Signal that one PoP receives halfway, such as SIGKILL or SIGSTOP. Its clients move to another PoP. */
+/** Signal that one PoP receives halfway, such as SIGKILL. Its clients move to another PoP. */
 const FAULT = process.env.REFRESH_FAULT as NodeJS.Signals | undefined;
 const ORIGIN_MS = 100;
 /** Resources per group. Half of them are too large to be sent with an offer. */
@@ -71,15 +71,22 @@ async function startOrigin(groups: readonly Group[]) {
   return server;
 }
 
+/** Requests a path from the PoP whose turn it is, or from another one if that PoP is killed meanwhile. */
+function get(pops: readonly Daemon[], turn: number, path: string): Promise<HttpResponse> {
+  const pop = pops[turn % pops.length];
+  return http({ url: `${pop?.ready.http}${path}`, headers: { host: 'files.example' } }).catch((error) =>
+    pop?.process.killed && !pops.includes(pop) ? get(pops, turn, path) : Promise.reject(error),
+  );
+}
+
 async function requestUntil(end: number, pops: readonly Daemon[], group: Group, path: string, seed: number) {
   const random = seededRandom(seed);
   const gapMs = (1000 * group.lifetimeS) / group.rate;
   let at = performance.now() + gapMs * random.float();
   for (let turn = seed; at < end; turn += 1) {
     await sleep(Math.max(0, at - performance.now()));
-    const url = `${pops[turn % pops.length]?.ready.http}${path}`;
-    const { status, headers } = await http({ url, headers: { host: 'files.example' } });
-    if (status !== 200) throw new Error(`${url}: status ${status}`);
+    const { status, headers } = await get(pops, turn, path);
+    if (status !== 200) throw new Error(`${path}: status ${status}`);
     const [, why] = /fwd=([\w-]+)/.exec(headers['cache-status'] ?? '') ?? [];
     group.requests += 1;
     if (why) group[why.endsWith('miss') ? 'missed' : 'waited'] += 1;
@@ -100,10 +107,7 @@ async function measure(groups: readonly Group[], pops: Daemon[]): Promise<void> 
       Object.assign(group, { requests: 0, waited: 0, missed: 0, originRequests: 0 });
     if (!FAULT) return;
     await sleep(MEASURED_MS / 2);
-    const victim = pops.pop();
-    // Let its requests in progress finish.
-    await sleep(2_000);
-    victim?.process.kill(FAULT);
+    pops.pop()?.process.kill(FAULT);
   };
   await Promise.all([...clients, direct()]);
 }

@@ -17,7 +17,10 @@ const request = (n: number, at: number, client = 1): Observation => ({
 });
 const replicaOf = (n: number) =>
   new HeldReplica(
-    { key16: key(n), variant: '', content: String(n) as BlobHash, size: 1_000, site: SITE } as Replica,
+    {
+      ...{ key: '', key16: key(n), variant: '', headers: [], tags: [] },
+      ...{ content: String(n) as BlobHash, size: 1_000, site: SITE },
+    } as unknown as Replica,
     { key: '' as ResourceKey, site: undefined, scopes: [] },
   );
 
