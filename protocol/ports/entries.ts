@@ -87,7 +87,7 @@ export interface Entries {
   delete(key: EntryKey): Promise<void>;
   /** Counts a use of an entry. */
   use(key: EntryKey): void;
-  /** Frees space if half of the stored bytes are worth less than `worth`. Returns false if they are not. */
+  /** Frees space if enough of the stored bytes are worth less than `worth`. Returns false if they are not. */
   evictBelow(worth: number): Promise<boolean>;
   /** Yields all entries in batches, oldest first. Entries that change meanwhile may be repeated or skipped. */
   scan(options?: ScanOptions): AsyncIterable<ScannedBatch>;

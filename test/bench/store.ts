@@ -146,7 +146,7 @@ export async function run(_options: { json: boolean }) {
     const dataDir = join(directory, 'pop');
     const segments = join(dataDir, 'responses');
     const limits = ['--storage-objects', `${OBJECTS}`, '--storage-budget', `${OBJECTS * BUDGET_PER_OBJECT}B`];
-    const flags = ['--origin', origin.url, ...limits];
+    const flags = ['--origin', origin.url, '--storage-max-object', '1MiB', ...limits];
     await (await startDaemon(dataDir, flags)).stop();
     const entryOf = await entriesOf(dataDir, origin.url);
     const peer = await levelStores(join(directory, 'level'), entryOf);

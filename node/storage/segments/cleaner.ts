@@ -12,6 +12,11 @@ const SAMPLE = 64;
 const EVICTED_AT_ONCE = 8;
 /** Maximum share of a segment that is kept, so that cleaning always frees space. */
 const KEPT_SHARE = 0.75;
+/**
+ * Quantile of the entries' worth that competes with the least valuable blob. With the median, small duplicates of other
+ * PoPs' responses would displace the last copies of large ones.
+ */
+const LOW_QUANTILE = 0.125;
 /** Minimum budget, in segments, even if blobs take all of the space. */
 const SEGMENTS_MIN = 3;
 
@@ -63,14 +68,14 @@ export class Cleaner {
     this.#options.policy.removed(summary, 'evicted');
   }
 
-  /** Frees a segment if half of the stored bytes are worth less than `worth`. */
+  /** Frees a segment if enough of the stored bytes are worth less than `worth`. */
   async evictBelow(worth: number): Promise<boolean> {
     while (this.#cleaning) await this.#cleaning;
     const { oldest } = this.#log;
-    const floor = this.#medianWorth();
-    if (!oldest || floor >= worth) return false;
+    const { low, median } = this.#estimateWorth();
+    if (!oldest || low >= worth) return false;
     this.#run(async () => {
-      await this.#cleanSegment(oldest, floor);
+      await this.#cleanSegment(oldest, Math.min(median, worth));
     });
     await this.#cleaning;
     return true;
@@ -95,10 +100,10 @@ export class Cleaner {
   async #clean(): Promise<void> {
     while (this.#excess >= 0 || this.#log.isCrowded) {
       const { oldest } = this.#log;
-      const floor = this.#medianWorth();
-      if (await this.#options.policy.evictElsewhere(floor)) continue;
+      const { low, median } = this.#estimateWorth();
+      if (await this.#options.policy.evictElsewhere(low)) continue;
       if (!oldest) return;
-      const freed = await this.#cleanSegment(oldest, floor);
+      const freed = await this.#cleanSegment(oldest, median);
       // A segment of marked entries frees nothing, so only their owner can make room.
       if (!freed && !(await this.#options.policy.evictElsewhere(Number.POSITIVE_INFINITY))) return;
     }
@@ -132,8 +137,8 @@ export class Cleaner {
     return summary.bytes <= room && this.#options.policy.worthOf(summary) > floor;
   }
 
-  /** Estimates the median worth of the stored bytes from a random sample. */
-  #medianWorth(): number {
+  /** Estimates two quantiles of the worth of the stored bytes from a random sample. */
+  #estimateWorth(): { readonly low: number; readonly median: number } {
     const { policy } = this.#options;
     const sample = this.#sample().map(({ summary }) => ({
       worth: policy.worthOf(summary),
@@ -141,12 +146,16 @@ export class Cleaner {
     }));
     // Worth may be infinite, so a difference would not always be a number.
     sample.sort((a, b) => (a.worth < b.worth ? -1 : 1));
-    let left = sample.reduce((sum, { bytes }) => sum + bytes, 0) / 2;
-    for (const { worth, bytes } of sample) {
-      left -= bytes;
-      if (left <= 0) return worth;
-    }
-    return 0;
+    const total = sample.reduce((sum, { bytes }) => sum + bytes, 0);
+    const quantile = (share: number): number => {
+      let left = share * total;
+      for (const { worth, bytes } of sample) {
+        left -= bytes;
+        if (left <= 0) return worth;
+      }
+      return 0;
+    };
+    return { low: quantile(LOW_QUANTILE), median: quantile(0.5) };
   }
 
   #sample() {
