@@ -1,9 +1,6 @@
 import { defineConfig } from 'vitest/config';
 
-/**
- * One project per kind of test; the kinds differ in how long a case may take. The deadlines are for a small machine
- * under load: they end what hangs, and what works is never near them.
- */
+/** One project per kind of test. The timeouts allow for a small, busy machine: only a hanging test reaches them. */
 const project = (name: string, testTimeout: number) => ({
   test: {
     name,

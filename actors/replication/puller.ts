@@ -3,12 +3,10 @@ import { codeOf, PresageError } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
 import type { FetchTimes } from '../../protocol/placement/fetch-times.ts';
 import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
-import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
+import type { World } from '../../protocol/ports/world.ts';
 import {
   type ArrivingReplica,
   arrived,
@@ -27,16 +25,12 @@ import { ContentTransfer, type OfferedContent } from './content-transfer.ts';
 import { ReplicaRequests } from './replica-requests.ts';
 import { TransferTokens } from './tokens.ts';
 
-export interface PullerDeps {
+export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
   readonly streams: Streams;
   readonly peers: Peers;
   readonly transfers: Transfers;
-  readonly clock: Clock;
-  readonly demand: DemandClock;
-  readonly log: Log;
-  readonly metrics: Metrics;
   site(id: SiteId): Site | undefined;
   /** This PoP's own name. */
   readonly name: string;

@@ -204,7 +204,7 @@ export class Agreement {
     }
   }
 
-  /** Sends what was decided since `height`, or the proof that the active height is almost decided. */
+  /** Sends the decisions since `height`, or the proof that the active height is almost decided. */
   #sendDecision(to: PopId, height: number): void {
     const heights = this.#heights;
     const held = [height, heights.heldSeq(to, height)] as const;

@@ -80,7 +80,7 @@ export class Committees implements Electorate {
   }
 }
 
-/** A cryptographic hash, so that nobody can choose a key pair that gets into certain committees. */
+/** A cryptographic hash, so that no PoP can choose a key pair that gets into certain committees. */
 function memberHash(seed: string, pop: PopId): number {
   return createHash('sha256').update(seed).update(pop).digest().readUInt32BE();
 }

@@ -142,7 +142,7 @@ const result = v.object({
 });
 type Status = v.InferOutput<typeof result>;
 
-/** What the daemon reports about itself. */
+/** The parts of the daemon that `status` reads. */
 export interface Health {
   readonly ready: boolean;
   /** Problems, each with its remedy. */
