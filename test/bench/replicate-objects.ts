@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { createPrivateKey, randomBytes } from 'node:crypto';
-import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { connect, createServer } from 'node:tls';
@@ -148,14 +148,12 @@ export class ObjectPeer {
   }
 
   async receiveTar(port: number): Promise<void> {
-    const target = join(this.#directory, 'extracted');
-    await mkdir(target);
+    const target = await mkdtemp(join(this.#directory, 'extracted-'));
     const tar = spawn('tar', ['-xf', '-', '-C', target], { stdio: ['pipe', 'inherit', 'inherit'] });
     const socket = connect({ host: '127.0.0.1', port, minVersion: 'TLSv1.3', rejectUnauthorized: false });
     socket.pipe(tar.stdin);
     const code = await new Promise((resolve) => tar.on('close', resolve));
     if (code !== 0) throw new Error(`tar ended with ${code}`);
-    await rm(target, { recursive: true });
   }
 
   async #open(): Promise<SegmentStore> {
