@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type OutgoingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -32,7 +33,7 @@ describe('Prefetching', () => {
   beforeAll(async () => {
     await once(origin.listen(0, '127.0.0.1'), 'listening');
     const url = `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;
-    const site = `[[sites]]\nid = "off"\nhosts = ["off.test"]\norigin = "${url}"\nprefetch = false`;
+    const site = `[[sites]]\nid = "off"\nhosts = ["off.test"]\norigin = "${url}"\nprefetch = false\n[[sites]]\nid = "private"\nhosts = ["private.test"]\norigin = "${url}"\nprivate = true\naccessKeys = ["k"]`;
     const cluster = await startCluster(directory, 2, { origin: url, site, epoch: '30s', founders: false });
     [first, second] = cluster.pops as [Daemon, Daemon];
     await cluster.meshed();
@@ -67,6 +68,16 @@ describe('Prefetching', () => {
     await get(first, `/${control}`);
     await stored(first, prefix.slice(0, 6), 12);
     expect(await countStored(second, prefix.slice(0, 6))).toBe(0);
+  });
+
+  it('does not serve a prefetched part of a private site without a signature', async () => {
+    files.set('/members', [HTML, '<img src=/secret.png>']);
+    const sign = ['sign', 'http://private.test/members', '--dir', directory, '--expires', '1h', '--json'];
+    const signed = new URL(JSON.parse(`${execFileSync(process.execPath, ['node/presage.ts', ...sign])}`).url);
+    const host = 'private.test';
+    expect((await get(first, signed.pathname + signed.search, { host })).status).toBe(200);
+    await until('the part is prefetched', () => requested.includes('/secret.png'));
+    for (const pop of [first, second]) expect((await get(pop, '/secret.png', { host })).status).toBe(403);
   });
 
   it('continues a numbered sequence, and does not store the 404 at its end', async () => {
