@@ -426,7 +426,7 @@ export class Catalogue {
     if (surplus) this.#delete(surplus.id, draft);
     held.outdated = isOutdated(held, this.versions.get(held.id));
     this.#load(held, demandNow);
-    this.worth.stored(held.key16, demandNow);
+    this.worth.stored(held, demandNow);
     draft.reclaim(held.content);
     draft.replica = held;
     draft.writes.push({ table: 'replicas', key: held.id, value: held });

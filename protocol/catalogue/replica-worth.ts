@@ -10,6 +10,7 @@ import { RATES, type RateSums, weightsOf } from '../placement/rate-weights.ts';
 import { ResourceNumbers } from '../placement/resource-numbers.ts';
 import { type CopyExplanation, type CopyOrder, type Source, Worth } from '../placement/worth.ts';
 import { type EntrySummary, tagOf } from '../ports/entries.ts';
+import type { Replica } from '../replica.ts';
 import type { PeerHoldings } from './holdings.ts';
 import { restoreSnapshot, takeSnapshot, type WorthSnapshot, type WorthState } from './worth-snapshot.ts';
 
@@ -119,6 +120,8 @@ export class ReplicaWorth {
   #lastEvicted: number | undefined;
   /** Copies that were ordered and have not arrived. */
   readonly #ordered = new Set<Key16>();
+  /** Responses stored for clients since the last batch of requests. Without their requests, they would seem worthless. */
+  readonly #uncounted = new Set<Key16>();
 
   constructor(self: PopId, stored: StoredReplicas, peers: PeerHoldings, resources: number) {
     this.#self = self;
@@ -171,6 +174,7 @@ export class ReplicaWorth {
   /** Counts requests of clients at this PoP. Returns the companions to copy. */
   request(requests: readonly Observation[]): CopyRequest[] {
     const now = (requests.at(-1)?.at ?? 0) / 1000;
+    this.#uncounted.clear();
     // Busy PoPs receive many requests for few resources, so each resource and client is handled once.
     const resources = new Map<Key16, Requests>();
     for (const { key16, site, size, clientPrefix, shareable } of requests) {
@@ -210,6 +214,8 @@ export class ReplicaWorth {
       // Update the weights only once per epoch, because medians over many PoPs are expensive. `request` has already
       // counted this PoP's visits.
       this.#worth.weights.replace(weightsOf([...this.#sums.values()]));
+      // A PoP without clients still stores responses for the clients of its peers.
+      this.#uncounted.clear();
       return [];
     }
     numbers.forEach((resource, i) => {
@@ -322,13 +328,14 @@ export class ReplicaWorth {
 
   /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
   of({ key16 }: { readonly key16: Key16 }, now: number): number {
+    if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
     const resource = this.#numbers.find(key16);
     return resource === undefined ? 0 : this.#worth.worth(resource, now / 1000);
   }
 
-  stored(key16: Key16, now: number): void {
-    const resource = this.#numbers.find(key16);
-    if (resource !== undefined) this.#storedAt[resource] = now;
+  stored({ key16, size, site, source }: Replica, now: number): void {
+    this.#storedAt[this.#use(key16, size, site)] = now;
+    if (source === 'client') this.#uncounted.add(key16);
   }
 
   evicted(tag: number, now: number): void {

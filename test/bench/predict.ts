@@ -10,14 +10,16 @@ import { startOrigin } from '../e2e/origin.ts';
 const HOST = 'files.example';
 const POPS = 5;
 const CLIENTS = 20;
-const RESOURCES = 1_000;
+const RESOURCES = 3_000;
 const REQUESTS_PER_POP = 600;
 /** Shortest time between two requests at a PoP, ms. */
-const PAUSE_MS = 25;
+const PAUSE_MS = 50;
 /** Ratio of demand time to real time. An epoch then covers 30 s, as in `presage simulate`. */
 const SPEED = 30;
-/** Storage of each PoP, bytes: about an eighth of all content. */
-const STORAGE = 2 << 20;
+/** Storage of each PoP, bytes: about a tenth of the requested content. */
+const STORAGE = 8 << 20;
+/** A daemon reserves 5 % of its budget for transfers in progress. */
+const BUDGET = Math.round(STORAGE / 0.95);
 
 interface SentRequest {
   readonly pop: number;
@@ -89,7 +91,7 @@ async function sendLoad({ pops }: TestCluster, agent: Agent, random: Random): Pr
  */
 export async function run(_options: { json: boolean }) {
   const random = seededRandom(7);
-  const sizes = Float64Array.from({ length: RESOURCES }, () => Math.round(2_000 * 30 ** random.float()));
+  const sizes = Float64Array.from({ length: RESOURCES }, () => Math.round(4_000 * 70 ** random.float()));
   const cleanups: (() => void)[] = [];
   const agent = new Agent({ keepAlive: true });
   const origin = await startOrigin();
@@ -101,7 +103,7 @@ export async function run(_options: { json: boolean }) {
       origin: origin.url,
       flags: () => [
         ...['--clock-speed', `${SPEED}`, '--clock-offset', `${(1 - SPEED) * Date.now()}ms`],
-        ...['--storage-budget', `${STORAGE}B`, '--storage-max-object', '1MiB'],
+        ...['--storage-budget', `${BUDGET}B`, '--storage-max-object', '1MiB'],
         // Keep memory smaller than the disk budget, because the prediction models only one tier.
         ...['--storage-memory', '512KiB'],
       ],

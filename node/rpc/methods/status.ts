@@ -142,7 +142,7 @@ const result = v.object({
 });
 type Status = v.InferOutput<typeof result>;
 
-/** The parts of the daemon that `status` reads. */
+/** Health of the daemon process. */
 export interface Health {
   readonly ready: boolean;
   /** Problems, each with its remedy. */

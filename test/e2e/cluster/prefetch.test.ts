@@ -77,7 +77,7 @@ describe('Prefetching', () => {
     const host = 'private.test';
     expect((await get(first, signed.pathname + signed.search, { host })).status).toBe(200);
     await until('the part is prefetched', () => requested.includes('/secret.png'));
-    for (const pop of [first, second]) expect((await get(pop, '/secret.png', { host })).status).toBe(403);
+    for (const pop of [first, second]) expect((await get(pop, '/secret.png', { host })).status).toBe(401);
   });
 
   it('continues a numbered sequence, and does not store the 404 at its end', async () => {

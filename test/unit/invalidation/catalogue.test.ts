@@ -239,6 +239,14 @@ describe('Catalogue storage', () => {
     expect(catalogue.references.blobBytes).toBe(4_000);
   });
 
+  it('keeps a new response until its request has been counted', () => {
+    const { catalogue, fetch } = bound(new Fixture());
+    const replica = fetch(page, 'new')!;
+    expect(catalogue.worth.of(replica, 1_000)).toBe(Number.MAX_VALUE);
+    catalogue.worth.request([]);
+    expect(catalogue.worth.of(replica, 1_000)).toBeCloseTo(0);
+  });
+
   it('counts a shared blob once and releases it with its last replica', () => {
     const { catalogue, fetch } = bound(new Fixture());
     fetch(sized(1), 'same', { size: 700 });
