@@ -7,7 +7,7 @@ import { type BlobName, chunkCount, decodeFrame, type Frame, HEADER_BYTES, table
 
 /** Maximum number of damaged files kept for inspection. */
 const QUARANTINE_MAX = 16;
-const SHARDS = 256;
+const SHARD = /^[0-9a-f]{2}$/;
 
 /** Converts a file system error to `STORE_FULL` if space ran out, or else to `STORE_IO`. */
 export function diskError(error: unknown, what: string): PresageError {
@@ -35,8 +35,6 @@ export class BlobFiles {
   static async open(root: string): Promise<BlobFiles> {
     const files = new BlobFiles(root);
     for (const area of ['temp', 'partial', 'quarantine']) await mkdir(join(root, area), { recursive: true });
-    for (let shard = 0; shard < SHARDS; shard++)
-      await mkdir(join(root, shard.toString(16).padStart(2, '0')), { recursive: true });
     await files.syncDirectory(root);
     return files;
   }
@@ -53,14 +51,17 @@ export class BlobFiles {
 
   /** The file of a complete blob, if there is one. */
   async find(hash: BlobHash): Promise<BlobName | undefined> {
-    const names = await readdir(join(this.#root, hash.slice(0, 2)));
+    const names = await readdir(join(this.#root, hash.slice(0, 2))).catch((error: NodeJS.ErrnoException) => {
+      if (error.code === 'ENOENT') return [];
+      throw error;
+    });
     return names.flatMap((name) => (name.startsWith(hash) ? (parseName(name) ?? []) : [])).at(-1);
   }
 
   /** Lists all complete blobs. Ignores files with other names. */
   async list(): Promise<BlobName[]> {
     const found: BlobName[] = [];
-    const shards = Array.from({ length: SHARDS }, (_, shard) => shard.toString(16).padStart(2, '0'));
+    const shards = (await readdir(this.#root)).filter((name) => SHARD.test(name));
     await Promise.all(
       shards.map(async (shard) => {
         for (const name of await readdir(join(this.#root, shard))) {
@@ -107,8 +108,10 @@ export class BlobFiles {
 
   /** Durably renames a synced file to its final path. */
   async commit(from: string, name: BlobName): Promise<void> {
+    const shard = join(this.#root, name.hash.slice(0, 2));
+    if (await mkdir(shard, { recursive: true })) await this.syncDirectory(this.#root);
     await rename(from, this.path(name));
-    await this.syncDirectory(join(this.#root, name.hash.slice(0, 2)));
+    await this.syncDirectory(shard);
   }
 
   async remove(name: BlobName): Promise<void> {

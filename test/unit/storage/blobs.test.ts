@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, open, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { diskError } from '../../../node/storage/blobs/files.ts';
 import { fileBytes, HEADER_BYTES } from '../../../node/storage/blobs/format.ts';
@@ -188,6 +188,7 @@ describe('Blob store', () => {
   it('empties temp/ at startup but keeps unknown files elsewhere', async () => {
     await start();
     await writeFile(join(directory, 'temp', 'left'), 'x');
+    await mkdir(join(directory, 'ab'));
     await writeFile(join(directory, 'ab', 'README'), 'x');
     await mkdir(join(directory, 'zz'));
     const blobs = await start();
@@ -203,6 +204,7 @@ describe('Blob store', () => {
       const hash = `${n.toString(16).padStart(8, '0')}${'0'.repeat(56)}`.split('').reverse().join('');
       names.push(join(directory, hash.slice(0, 2), `${hash}.a`));
     }
+    for (const shard of new Set(names.map(dirname))) await mkdir(shard);
     for (let at = 0; at < names.length; at += 2000)
       await Promise.all(names.slice(at, at + 2000).map((name) => writeFile(name, '')));
     const blobs = await start();
