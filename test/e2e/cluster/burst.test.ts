@@ -11,7 +11,7 @@ describe('Burst reports', () => {
     onTestFinished(() => origin.close());
     const cluster = await startCluster(scratch(onTestFinished), 3, {
       origin: origin.url,
-      epoch: '3s',
+      epoch: '10s',
       // The detector needs two minutes of demand time to learn a baseline: six seconds at this speed.
       flags: () => ['--clock-speed', '20', '--clock-offset', `${-19 * Date.now()}ms`],
     });

@@ -169,6 +169,8 @@ async function faultInTransfer(
     const served = servedWhole(1, path);
     const sender = await Promise.race([sending.promise, served.then(() => undefined)]);
     if (sender !== undefined) return { sender, served };
+    // Otherwise the fault could strike while the next attempt is being prepared.
+    links.passing = () => undefined;
   }
 }
 
