@@ -1,11 +1,12 @@
 import { defineConfig } from 'vitest/config';
 
 /** One project per kind of test. The timeouts allow for a small, busy machine: only a hanging test reaches them. */
-const project = (name: string, testTimeout: number) => ({
+const project = (name: string, testTimeout: number, isolate = true) => ({
   test: {
     name,
     include: [`test/${name}/**/*.test.ts`],
     testTimeout,
+    isolate,
     hookTimeout: testTimeout,
     expect: { poll: { timeout: 20_000 } },
     pool: 'forks' as const,
@@ -17,8 +18,9 @@ export default defineConfig({
     // Two more than the cores of a small machine: end-to-end tests wait more than they compute.
     maxWorkers: 4,
     projects: [
-      project('unit', 30_000),
-      project('property', 120_000),
+      // These files share processes, which saves importing the product again for each.
+      project('unit', 30_000, false),
+      project('property', 120_000, false),
       project('contract', 90_000),
       project('sim', 240_000),
       project('integration', 180_000),

@@ -55,6 +55,7 @@ async function run(script: string): Promise<{ code: number | null; output: strin
     detached: true,
     env: {
       ...{ HOME, PATH: `${directory}/bin:${directory}/global/bin:${PATH}` },
+      NODE_COMPILE_CACHE: join(directory, 'cache'),
       ...{ npm_config_prefix: join(directory, 'global'), npm_config_offline: 'true' },
     },
   });

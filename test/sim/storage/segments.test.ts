@@ -5,10 +5,10 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import type { Entry, EntryKey } from '../../../protocol/ports/entries.ts';
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
 import { usePolicy } from '../../entry-policy.ts';
-import { lifeClock, ProcessLife, VirtualClock } from '../../sim/world/clock.ts';
-import { VirtualDisk } from '../../sim/world/disk.ts';
-import { SeededDraws } from '../../sim/world/random.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { lifeClock, ProcessLife, VirtualClock } from '../world/clock.ts';
+import { VirtualDisk } from '../world/disk.ts';
+import { SeededDraws } from '../world/random.ts';
 
 const SECRET = new Uint8Array(32).fill(7);
 const RESOURCES = 60;
