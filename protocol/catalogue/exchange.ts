@@ -16,7 +16,7 @@ const LAST_REMINDER_MS = 64_000;
 /** Number of peers that are queried per tick, in case their reminders were lost too. */
 const PEERS_PER_TICK = 2;
 /** Number of replicas that one step checks after a purge by surrogate key or prefix. */
-const SWEEP_REPLICAS = 2_000;
+const SWEEP_REPLICAS = 200;
 /** Maximum calls in one synchronization with a peer. The 4,096 shards never need more pages. */
 const MAX_CALLS = 5_000;
 

@@ -8,6 +8,8 @@ import type { VariantId } from './versions.ts';
 const MAX_VARIANTS = 64;
 /** Estimated memory use of a replica without its body and texts, bytes. */
 const RECORD_BYTES = 4_096;
+/** Replicas compared per eviction. Every miss pays for this, and a poor choice costs only one read from disk. */
+const SAMPLE = 16;
 
 const NONE: readonly HeldReplica[] = [];
 
@@ -66,6 +68,6 @@ export class Inventory {
   }
 
   leastWorth(random: Random, worthOf: (replica: HeldReplica) => number): HeldReplica | undefined {
-    return this.#replicas.leastWorth(random, worthOf);
+    return this.#replicas.leastWorth(random, worthOf, SAMPLE);
   }
 }

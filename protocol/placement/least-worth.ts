@@ -11,10 +11,11 @@ export function leastWorth<Item>(
   items: readonly Item[],
   random: Random,
   worthOf: (item: Item) => number,
+  sample = SAMPLE,
 ): Item | undefined {
   let least: Item | undefined;
   let worth = Number.POSITIVE_INFINITY;
-  for (let n = Math.min(SAMPLE, items.length); n > 0; n -= 1) {
+  for (let n = Math.min(sample, items.length); n > 0; n -= 1) {
     const item = items[Math.floor(random.float() * items.length)];
     const its = item === undefined ? worth : worthOf(item);
     if (its < worth || least === undefined) [least, worth] = [item, its];
@@ -60,8 +61,8 @@ export class EvictableMap<Key, Value> {
     return slot.value;
   }
 
-  leastWorth(random: Random, worthOf: (value: Value) => number): Value | undefined {
-    return leastWorth(this.#list, random, ({ value }) => worthOf(value))?.value;
+  leastWorth(random: Random, worthOf: (value: Value) => number, sample?: number): Value | undefined {
+    return leastWorth(this.#list, random, ({ value }) => worthOf(value), sample)?.value;
   }
 }
 
