@@ -10,7 +10,7 @@ import type { EntryTable } from './table.ts';
 const SAMPLE = 64;
 /** Number of entries evicted per sample, because drawing a sample costs more than storing an entry. */
 const EVICTED_AT_ONCE = 8;
-/** Maximum share of a segment that is kept, so that cleaning always frees space. */
+/** Maximum share of a segment that is kept while new entries wait for space. */
 const KEPT_SHARE = 0.75;
 /**
  * Quantile of the entries' worth that competes with the least valuable blob. With the median, small duplicates of other
@@ -47,7 +47,7 @@ export class Cleaner {
 
   /** Resolves when a new entry fits into the budget. */
   async room(): Promise<void> {
-    while (this.#cleaning && this.#excess > this.#log.segmentBytes) await this.#cleaning;
+    while (this.#cleaning && this.#isFull) await this.#cleaning;
   }
 
   async stop(): Promise<void> {
@@ -81,6 +81,11 @@ export class Cleaner {
     return true;
   }
 
+  /** Whether new entries have to wait for the cleaner. */
+  get #isFull(): boolean {
+    return this.#excess > this.#log.segmentBytes;
+  }
+
   get #excess(): number {
     const { budgetBytes, policy } = this.#options;
     const { bytes, segmentBytes } = this.#log;
@@ -103,14 +108,14 @@ export class Cleaner {
       const { low, median } = this.#estimateWorth();
       if (await this.#options.policy.evictElsewhere(low)) continue;
       if (!oldest) return;
-      const freed = await this.#cleanSegment(oldest, median);
-      // A segment of marked entries frees nothing, so only their owner can make room.
+      const freed = await this.#cleanSegment(oldest, median, this.#isFull ? KEPT_SHARE : 1);
+      // Stop if nothing is freed, or a log of marked entries would be copied forever.
       if (!freed && !(await this.#options.policy.evictElsewhere(Number.POSITIVE_INFINITY))) return;
     }
   }
 
   /** Returns whether the log has become shorter. */
-  async #cleanSegment(segment: Segment, floor: number): Promise<boolean> {
+  async #cleanSegment(segment: Segment, floor: number, keptShare = 1): Promise<boolean> {
     let keptBytes = 0;
     const isHere = (row: IndexRow) => this.#table.find(row) === positionOf(segment, row.unit);
     for await (const batch of segment.entries(isHere)) {
@@ -118,7 +123,7 @@ export class Cleaner {
       for (const { row, bytes } of batch) {
         const summary = isHere(row) ? this.#table.summary(row) : undefined;
         if (!summary) continue;
-        const room = KEPT_SHARE * segment.bytes - keptBytes;
+        const room = keptShare * segment.bytes - keptBytes;
         const isKept = isMarkedSize(row.size) || this.#isWorthKeeping(summary, floor, room);
         if (isKept && decodeEntry(bytes)) {
           keptBytes += bytes.length;
