@@ -1,6 +1,7 @@
 import { connect, type TLSSocket } from 'node:tls';
 import { ERRORS, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { BlobHash } from '../../protocol/ids.ts';
+import { decompress } from '../platform/compression.ts';
 import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 
@@ -72,6 +73,7 @@ export class PeerConnection {
   #begunAt = 0;
   /** Whether the current response is an error response. */
   #refused = false;
+  #isCompressed = false;
   #writing = 0;
   #chunkTimer: NodeJS.Timeout | undefined;
   #failure: PresageError | undefined;
@@ -141,7 +143,7 @@ export class PeerConnection {
       const { content, token, start, length } = request;
       this.#socket.write(
         `GET /${content} HTTP/1.1\r\nHost: pop\r\nAuthorization: Bearer ${token}\r\n` +
-          `Range: bytes=${start}-${start + length - 1}\r\n\r\n`,
+          `Accept-Chunk-Encoding: zstd\r\nRange: bytes=${start}-${start + length - 1}\r\n\r\n`,
       );
     });
   }
@@ -207,7 +209,9 @@ export class PeerConnection {
     const head = this.#head.toString('latin1', 0, end);
     const length = Number(/^content-length: *(\d{1,15})$/im.exec(head)?.[1] ?? Number.NaN);
     this.#refused = !head.startsWith('206', STATUS_LINE.length);
-    if (this.#refused ? !(length <= ERROR_MAX) : length !== request.length)
+    this.#isCompressed = /^chunk-encoding: *zstd$/im.test(head);
+    const isExpected = this.#isCompressed ? length < request.length : length === request.length;
+    if (this.#refused ? !(length <= ERROR_MAX) : !isExpected)
       throw new PresageError('CONTENT_MISMATCH', `expected ${request.length} bytes, got ${length}`);
     const body = this.#buffers.take();
     const first = Math.min(length, this.#headBytes - end - 4);
@@ -223,18 +227,18 @@ export class PeerConnection {
 
   #finish(body: Buffer): void {
     const request = this.#pending.shift();
+    if (!request) return;
     const bytes = body.subarray(0, this.#bodyLength);
     const ms = performance.now() - this.#begunAt;
     this.#body = undefined;
     this.#expect();
     if (this.#refused) {
-      request?.fail(refusalOf(bytes.toString('latin1')));
+      request.fail(refusalOf(bytes.toString('latin1')));
       this.#buffers.release(body);
       return;
     }
     this.#writing += 1;
-    request
-      ?.accept(bytes)
+    deliver(request, bytes, this.#isCompressed)
       .then(() => request.done(ms), request.fail)
       .finally(() => {
         this.#buffers.release(body);
@@ -251,6 +255,14 @@ export class PeerConnection {
     // Do not return an incomplete body's buffer to the pool, because the TLS layer may still write to it.
     for (const { fail } of this.#pending.splice(0)) fail(error);
   }
+}
+
+async function deliver(
+  { accept, length }: RangeRequest,
+  bytes: Buffer,
+  isCompressed: boolean,
+): Promise<void> {
+  await accept(isCompressed ? decompress(bytes, length) : bytes);
 }
 
 interface OnRead {

@@ -6,6 +6,7 @@ import { type BlobHash, isBlobHash, type PopId } from '../../protocol/ids.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Head } from '../http/connections/request-head.ts';
 import { prefixOf } from '../platform/address.ts';
+import { compress } from '../platform/compression.ts';
 import { type BlobPlace, ChunkFile } from '../storage/blobs/chunk-file.ts';
 import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
@@ -156,12 +157,19 @@ export class TransferServer {
       throw new PresageError('CONTENT_MISSING', 'the chunk has not arrived here yet');
     const status = range === undefined ? '200 OK' : '206 Partial Content';
     const place = range === undefined ? '' : `Content-Range: bytes ${start}-${end - 1}/${file.size}\r\n`;
-    socket.write(`HTTP/1.1 ${status}\r\nContent-Length: ${end - start}\r\n${place}\r\n`);
+    const writeHead = (length: number, fields = '') =>
+      socket.write(`HTTP/1.1 ${status}\r\nContent-Length: ${length}\r\n${place}${fields}\r\n`);
+    // Not Content-Encoding, under which a range would refer to the compressed bytes.
+    const acceptsZstd = fieldOf(head, 'accept-chunk-encoding') === 'zstd';
+    if (start === end) writeHead(0);
     for (let at = start; at < end && !socket.destroyed; ) {
       const buffer = this.#deps.buffers.take();
       const part = await file.read(buffer, at, end);
+      const compressed = acceptsZstd && part.length === end - start ? compress(part) : undefined;
+      if (compressed) writeHead(compressed.length, 'Chunk-Encoding: zstd\r\n');
+      else if (at === start) writeHead(end - start);
       at += part.length;
-      await write(part);
+      await write(compressed ?? part);
       this.#deps.buffers.release(buffer);
     }
   }

@@ -1,6 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import type { AddressInfo } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
+import { zstdCompressSync } from 'node:zlib';
 import { afterEach, describe, expect, it } from 'vitest';
 import { ChunkBuffers } from '../../../node/transfer/buffers.ts';
 import { createCertificate, fingerprintOf } from '../../../node/transfer/certificate.ts';
@@ -121,5 +122,14 @@ describe('PeerConnection', () => {
       if (turn === 0) socket.write(head(LENGTH) + 'a'.repeat(500), () => next(socket));
     });
     expect(await fetchTwo(connection)).toEqual([code, code]);
+  });
+
+  it('rejects a compressed chunk that expands beyond the requested length', async () => {
+    const connection = await connectTo((socket, turn) => {
+      const body = zstdCompressSync(fill('a', turn === 0 ? 10 * LENGTH : LENGTH));
+      socket.write(head(body.length, '206 Partial Content\r\nChunk-Encoding: zstd'));
+      socket.write(body);
+    });
+    expect(await fetchTwo(connection)).toEqual(['CONTENT_MISMATCH', `${LENGTH} a`]);
   });
 });

@@ -54,6 +54,19 @@ describe('HttpsTransfers', () => {
     await client.blobs.delete(manifest.hash);
   });
 
+  it('compresses chunks that shrink, and verifies their plain bytes', async () => {
+    const text = Buffer.alloc(2_500_000, 'a line of text\n');
+    const hash = await server.blobs.put(text);
+    await fetchAll(client, server, await manifestAt(server, hash));
+    expect((await collect(client.blobs.read(hash))).equals(text)).toBe(true);
+    const request = get(`/${hash}`, {
+      authorization: `Bearer ${server.transfers.permit(client.pop, hash)}`,
+      range: 'bytes=0-1048575',
+      'accept-chunk-encoding': 'zstd',
+    });
+    expect(await send(request, client.certificate, /\r\n\r\n/)).toMatch(/Content-Length: \d{1,4}\r/);
+  });
+
   it('fetches a blob again right after it was deleted', async () => {
     for (let round = 0; round < 3; round += 1) {
       await fetchAll(client, server, manifest);
