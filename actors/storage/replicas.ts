@@ -63,7 +63,7 @@ export interface ReplicaStoreOptions {
  */
 export class ReplicaStore implements ReplicaIndex {
   readonly catalogue: Catalogue;
-  /** Resolves when all replicas whose content is a blob are in memory. */
+  /** Resolves when the references to all blobs are restored. */
   readonly loaded: Promise<void>;
   readonly scrubber: Scrubber;
   readonly #options: ReplicaStoreOptions;

@@ -6,7 +6,7 @@ import type { ClientResult } from '../cluster/clients.ts';
 import { ORIGIN_PACE, type OriginFetch } from '../cluster/origin.ts';
 import { itemAt } from '../load/load.ts';
 
-/** What the requests of a run cost with one kind of cache. */
+/** Cost of the requests of a run with one kind of cache. */
 export interface Cost {
   /** Requests that waited for another PoP or the origin, and those of them that waited for the origin. */
   readonly waited: number;

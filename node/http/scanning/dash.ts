@@ -18,7 +18,7 @@ interface Run {
   readonly count: number;
 }
 
-/** An element of `LEVELS`, with what it inherits from those around it. */
+/** An element of `LEVELS`, with the values inherited from its ancestors. */
 interface Level {
   attributes: Attributes;
   base: string;
