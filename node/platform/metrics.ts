@@ -1,4 +1,5 @@
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
+import { LIMITS, type LimitGauge, type LimitName } from '../../protocol/ports/limits.ts';
 import {
   type CounterName,
   type GaugeName,
@@ -29,6 +30,7 @@ export class MetricsRegistry implements Metrics {
   readonly #metrics = new Map<MetricName, Counter | Gauge | Histogram>();
   /** Combinations of label values seen so far, by metric. */
   readonly #series = new Map<MetricName, Set<string>>();
+  readonly #limits = new Map<LimitName, LimitGauge>();
 
   /** With `process`, also reports the memory, CPU and event loop of the process. */
   constructor({ process = true }: { readonly process?: boolean } = {}) {
@@ -65,8 +67,26 @@ export class MetricsRegistry implements Metrics {
     (this.#metrics.get(name) as Histogram).observe(this.#bounded(name, labels), seconds);
   }
 
+  track(limit: LimitName, gauge: LimitGauge): void {
+    this.#limits.set(limit, gauge);
+    this.gauge('limit_max', gauge.max, { limit });
+    this.count('limit_rejected_total', { limit }, 0);
+  }
+
+  /** The state of all declared limits, sorted by name. */
+  limits() {
+    const sorted = [...this.#limits].sort(([a], [b]) => (a < b ? -1 : 1));
+    return Promise.all(
+      sorted.map(async ([name, { max, used }]) => {
+        const rejected = await this.value('limit_rejected_total', { limit: name });
+        return { name, unit: LIMITS[name].unit, max, used: used?.() ?? null, rejected };
+      }),
+    );
+  }
+
   /** All metrics in the text format of Prometheus. */
   text(): Promise<string> {
+    for (const [limit, { used }] of this.#limits) if (used) this.gauge('limit_used', used(), { limit });
     return this.#registry.metrics();
   }
 

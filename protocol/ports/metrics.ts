@@ -1,3 +1,5 @@
+import type { LimitGauge, LimitName } from './limits.ts';
+
 interface Metric {
   readonly kind: 'counter' | 'gauge' | 'histogram';
   /** Description on `GET /metrics`. */
@@ -16,6 +18,13 @@ const histogram = <const L extends readonly string[]>(help: string, ...labels: L
 /** All metrics. `GET /metrics` puts `presage_` before each name. */
 export const METRICS = {
   errors_total: counter('Errors that no other metric counts, by error code.', 'code'),
+
+  limit_max: gauge('Maximum of a limit, in the unit that `status` shows.', 'limit'),
+  limit_used: gauge('Current use of a limit; for a limit per client or peer, the highest.', 'limit'),
+  limit_rejected_total: counter(
+    'Requests, connections or messages that a limit rejected or delayed.',
+    'limit',
+  ),
 
   actor_failures_total: counter('Failures of actors, by actor and error code.', 'actor', 'code'),
   actor_restarts_total: counter('Restarts of failed actors, by supervisor.', 'supervisor'),
@@ -200,10 +209,27 @@ export type Labels = Readonly<Record<string, string>>;
 export type LabelsOf<N extends MetricName> = Readonly<Record<(typeof METRICS)[N]['labels'][number], string>>;
 
 export interface Metrics {
+  /** See `declareLimit`. Absent where no operator reads gauges, as in worker threads. */
+  track?(name: LimitName, gauge: LimitGauge): void;
   count(name: CounterName & Unlabelled, labels?: Readonly<Record<string, never>>, by?: number): void;
   count<N extends Exclude<CounterName, Unlabelled>>(name: N, labels: LabelsOf<N>, by?: number): void;
   gauge(name: GaugeName & Unlabelled, value: number): void;
   gauge<N extends Exclude<GaugeName, Unlabelled>>(name: N, value: number, labels: LabelsOf<N>): void;
   observe(name: HistogramName & Unlabelled, seconds: number): void;
   observe<N extends Exclude<HistogramName, Unlabelled>>(name: N, seconds: number, labels: LabelsOf<N>): void;
+}
+
+export interface Limit {
+  readonly max: number;
+  /** Counts that the limit was enforced. */
+  reject(times?: number): void;
+}
+
+/** Shows a limit in `status` and in the metrics. The caller enforces it. A later declaration replaces this one. */
+export function declareLimit(metrics: Metrics, name: LimitName, gauge: LimitGauge): Limit {
+  metrics.track?.(name, gauge);
+  return {
+    max: gauge.max,
+    reject: (times = 1) => metrics.count('limit_rejected_total', { limit: name }, times),
+  };
 }

@@ -4,6 +4,7 @@ import { type ConfigPath, flagOf, PATHS, specOf } from '../../node/config/keys.t
 import { METHODS } from '../../node/rpc/methods/methods.ts';
 import { type JsonSchema, jsonSchema } from '../../node/rpc/openrpc.ts';
 import { ERRORS } from '../../protocol/errors.ts';
+import { LIMITS } from '../../protocol/ports/limits.ts';
 import { METRICS } from '../../protocol/ports/metrics.ts';
 
 /** The reference pages in `docs/`, generated from the tables in the code. `npm run docs` writes them. */
@@ -73,6 +74,13 @@ scrape_configs:
     static_configs: [{ targets: ["127.0.0.1:9090"] }]
     authorization: { credentials_file: /var/lib/presage/rpc.token }
 \`\`\`
+`;
+
+const LIMITS_INTRO = `# Limits
+
+Limits keep one client or peer from stopping a PoP, or from slowing down the others. \`presage status\` shows each
+active limit with its use. The [metrics](metrics.md) \`presage_limit_max\`, \`presage_limit_used\` and
+\`presage_limit_rejected_total\` have its name in the label \`limit\`.
 `;
 
 const ERRORS_INTRO = `# Errors
@@ -180,6 +188,11 @@ function metricsPage(): string {
   return page(METRICS_INTRO, table(['metric', 'type', 'labels', 'meaning'], rows));
 }
 
+function limitsPage(): string {
+  const rows = Object.entries(LIMITS).map(([name, { value, help }]) => [code(name), value, help]);
+  return page(LIMITS_INTRO, table(['limit', 'maximum', 'meaning'], rows));
+}
+
 const errorsPage = (): string =>
   page(
     ERRORS_INTRO,
@@ -193,6 +206,7 @@ export const referencePages = (): Readonly<Record<string, string>> => ({
   'docs/configuration.md': configurationPage(),
   'docs/rpc.md': rpcPage(),
   'docs/metrics.md': metricsPage(),
+  'docs/limits.md': limitsPage(),
   'docs/errors.md': errorsPage(),
 });
 

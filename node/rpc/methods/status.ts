@@ -25,6 +25,7 @@ import { VERSION } from '../../platform/version.ts';
 import type { SignalSources } from '../../signals/sources.ts';
 import type { Store } from '../../storage/storage.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
+import { limitRow, limitsTable } from './limits.ts';
 import { ASK_MS, method } from './method.ts';
 
 const agreement = v.object({
@@ -138,6 +139,7 @@ const result = v.object({
     unacknowledged: count('Purges from this PoP that some PoPs have not acknowledged'),
   }),
   residentBytes: count('Resident memory of the process, bytes'),
+  limits: list(limitRow, 'Limits and their use'),
   errors: list(v.object({ code: v.string(), count: v.number() }), 'Errors since the start by code'),
 });
 type Status = v.InferOutput<typeof result>;
@@ -162,7 +164,7 @@ interface Needs {
   readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
   readonly demand: DemandClock;
   readonly identity: Identity;
-  readonly metrics: Pick<MetricsRegistry, 'errors'>;
+  readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits'>;
   readonly network: Network | undefined;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly signals: Pick<SignalSources, 'rows'>;
@@ -218,6 +220,7 @@ export const status = method({
       signals: signalsOf(daemon),
       purges: { applied: store.purges.size, unacknowledged: notices.unacknowledged },
       residentBytes: process.memoryUsage.rss(),
+      limits: await metrics.limits(),
       errors: [...errors],
     };
   },
@@ -227,6 +230,8 @@ export const status = method({
     const errors = found.errors.map(({ code, count: times }) => [code, times]);
     return [
       fields([...identityRows(found), ...activityRows(found)]),
+      '',
+      limitsTable(found.limits),
       ...(problems.length === 0 ? [] : ['', ...problems]),
       ...(errors.length === 0 ? [] : ['', table(['error', '>count'], errors)]),
     ].join('\n');

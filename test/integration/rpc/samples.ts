@@ -79,6 +79,7 @@ const status: Result<'status'> = {
   },
   purges: { applied: 3, unacknowledged: 1 },
   residentBytes: 120 << 20,
+  limits: [{ name: 'origin.queue', unit: 'count', max: 4096, used: 12, rejected: 3 }],
   errors: [{ code: 'ORIGIN_TIMEOUT', count: 4 }],
 };
 

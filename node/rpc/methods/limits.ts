@@ -1,0 +1,25 @@
+import * as v from 'valibot';
+import { bytes, span, table } from '../../platform/terminal.ts';
+import { choice, count, nullable, number, text } from './fields.ts';
+
+export const limitRow = v.object({
+  name: text('Name in [limits.md](limits.md)'),
+  unit: choice(['count', 'bytes', 'ms', 'per second'], 'Unit of `max` and `used`'),
+  max: number('Maximum'),
+  used: nullable(
+    number('Current use; the highest for a limit per client or peer; null if nothing accumulates'),
+  ),
+  rejected: count('How often the limit was enforced since the start'),
+});
+type LimitRow = v.InferOutput<typeof limitRow>;
+
+const FORMATS = { count: String, bytes, ms: span, 'per second': (value: number) => `${value}/s` };
+
+export const limitsTable = (rows: readonly LimitRow[]): string =>
+  table(
+    ['limit', '>used', '>maximum', '>rejected'],
+    rows.map(({ name, unit, max, used, rejected }) => {
+      const format = FORMATS[unit];
+      return [name, used === null ? null : format(used), format(max), rejected];
+    }),
+  );

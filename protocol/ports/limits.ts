@@ -1,0 +1,27 @@
+interface LimitSpec {
+  readonly unit: 'count' | 'bytes' | 'ms' | 'per second';
+  /** The maximum, or the setting that determines it, as Markdown. */
+  readonly value: string;
+  /** The limited quantity, and the effect of reaching the maximum. */
+  readonly help: string;
+}
+
+const limit = (unit: LimitSpec['unit'], value: string, help: string): LimitSpec => ({ unit, value, help });
+
+/** All limits. `status`, the metrics `limit_*` and `docs/limits.md` show them under these names. */
+export const LIMITS = {
+  'origin.queue': limit('count', '4,096', 'Requests that wait for a connection to one origin.'),
+
+  // Other PoPs
+
+  // Operator interfaces
+} as const satisfies Readonly<Record<string, LimitSpec>>;
+
+export type LimitName = keyof typeof LIMITS;
+
+/** The state of a limit, which is read only when an operator requests it. */
+export interface LimitGauge {
+  readonly max: number;
+  /** Current use; for a limit per client or peer, the highest. Absent if nothing accumulates, as with a timeout. */
+  readonly used?: () => number;
+}
