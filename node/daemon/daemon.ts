@@ -16,6 +16,7 @@ import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { createOrigin } from '../http/connections/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
+import { httpMetrics } from '../monitoring/http-metrics.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
@@ -119,6 +120,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   );
   onClose('rpc', () => rpc.close());
   addresses.rpc.push(rpc.socket, ...(rpc.url === undefined ? [] : [rpc.url]));
+  pop.edge.onFinished = httpMetrics(metrics);
   await openSyslog(config, parts, world, onClose);
   const http = await openHttp(config, pop.edge, world, onClose);
   if (http) addresses.http = http;

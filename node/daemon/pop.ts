@@ -142,7 +142,7 @@ export async function startPop(
     () => platform.utilization(),
   );
   const observations = new ObservationBuffer(metrics);
-  const traffic = new Traffic();
+  const traffic = new Traffic(store.replicas.catalogue.worth);
   const base = { operator, sites, geography, names, store, capacity, observations, traffic, ...connections };
   const puller = createPuller(config, identity, base, world);
   const edge = createEdge(config, identity, { ...base, puller, origin, actors: () => actors }, world);
@@ -249,6 +249,7 @@ function createEdge(
     },
     isExpectedWithin: (key16, periodMs) =>
       index.catalogue.worth.isExpectedWithin(key16, periodMs, demand.now()),
+    isUnusedCopy: (key16) => index.catalogue.worth.isUnusedCopy(key16),
     prefetch: (parts) => void pop.actors().copier.tell({ type: 'parts', parts }),
     regionOf: (address) => {
       const { by, region } = geography.locateText(address);

@@ -1,3 +1,4 @@
+import type { ReplicaWorth } from '../../protocol/catalogue/replica-worth.ts';
 import type { ServedRequest } from '../http/cache/observation.ts';
 
 /** Seconds over which the rate is averaged. */
@@ -6,6 +7,7 @@ const RATE_SECONDS = 60;
 /** Client requests since the start, by how they were answered. */
 export class Traffic {
   readonly #perSecond = new Float64Array(RATE_SECONDS);
+  readonly #worth: Pick<ReplicaWorth, 'missMs'>;
   #second = 0;
   total = 0;
   hits = 0;
@@ -13,18 +15,34 @@ export class Traffic {
   originFills = 0;
   mirroredHits = 0;
   bytes = 0;
+  /** Sum of the times to the first byte, real ms. */
+  waitMs = 0;
+  /** Estimate of the waiting time that first hits on copies saved, real ms. */
+  savedMs = 0;
+  /** Estimate of the bytes that a cache without copies and peers would have fetched from origins. */
+  plainOriginBytes = 0;
+
+  constructor(worth: Pick<ReplicaWorth, 'missMs'>) {
+    this.#worth = worth;
+  }
 
   /** @param nowMs monotonic */
-  count({ hit, mirrored, bytes }: Pick<ServedRequest, 'hit' | 'mirrored' | 'bytes'>, nowMs: number): void {
+  count({ hit, mirrored, bytes, waitMs, key16, site }: ServedRequest, nowMs: number): void {
     this.#advance(nowMs);
     const slot = this.#second % RATE_SECONDS;
     this.#perSecond[slot] = (this.#perSecond[slot] ?? 0) + 1;
     this.total += 1;
     this.bytes += bytes;
-    if (hit === 'hit' || hit === 'stale' || hit === 'revalidated') this.hits += 1;
+    this.waitMs += waitMs;
+    const isHit = hit === 'hit' || hit === 'stale' || hit === 'revalidated';
+    if (isHit) this.hits += 1;
     else if (hit === 'peer') this.peerFills += 1;
     else this.originFills += 1;
-    if (mirrored) this.mirroredHits += 1;
+    if (mirrored || !isHit) this.plainOriginBytes += bytes;
+    if (mirrored && hit === 'hit') {
+      this.mirroredHits += 1;
+      this.savedMs += Math.max(0, this.#worth.missMs(key16, site.id) - waitMs);
+    }
   }
 
   /** Returns the requests per second over the last minute. */

@@ -3,16 +3,24 @@ import type { Site } from '../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { ResourceKey } from '../../protocol/ids.ts';
 import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
+import { hostName } from '../../protocol/sites/key.ts';
 import { admitPrivate } from './access.ts';
 import { Clients } from './cache/client.ts';
 import { EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { Lookup } from './cache/lookup.ts';
+import type { FinishedRequest } from './cache/observation.ts';
 import { EdgeRequest, type Exchange, type ResolvedRequest } from './cache/request.ts';
 import type { EdgeTls } from './connections/certificates.ts';
 import type { ResponseHost } from './connections/fast-response.ts';
 import { type ListenerDeps, type Listening, openListener } from './connections/listener.ts';
-import type { HttpRequest, HttpResponse, RequestHead } from './connections/messages.ts';
+import {
+  type HttpRequest,
+  type HttpResponse,
+  hostOf,
+  onHead,
+  type RequestHead,
+} from './connections/messages.ts';
 import { backgroundRequest } from './fetching/background.ts';
 import type { Pace } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
@@ -42,6 +50,8 @@ const SECURE = { encrypted: true };
  * const { address, close } = await edge.listen('::', 8080);
  */
 export class Edge {
+  /** Called after each response, including error responses. */
+  onFinished: ((request: FinishedRequest) => void) | undefined;
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
@@ -143,7 +153,10 @@ export class Edge {
       if (message.text !== undefined) this.#remember(message.text, requested);
       return;
     }
-    this.#serve({ ...requested, message, response }).catch((error) => this.#refuse(message, response, error));
+    const startedAt = this.#context.deps.clock.monotonic();
+    this.#serve({ ...requested, message, response }, startedAt).catch((error) =>
+      this.#refuse(message, response, error, startedAt),
+    );
   };
 
   /** Memoizes a parsed request by its exact text, unless it has credentials, which must be checked every time. */
@@ -197,23 +210,29 @@ export class Edge {
     return requested;
   }
 
-  async #serve(exchange: Exchange): Promise<void> {
+  async #serve(exchange: Exchange, startedAt: number): Promise<void> {
     const at = this.#context.deps.demand.now();
     const { method } = exchange.request;
+    let waitMs: number | undefined;
+    onHead(exchange.response, () => {
+      waitMs = this.#context.deps.clock.monotonic() - startedAt;
+    });
     const served =
       method === 'GET' || method === 'HEAD'
         ? await this.#server.respond(exchange)
         : await forwardUnsafe(this.#context, this.#lookup, this.#fills, exchange);
-    this.#observe(this.#clients.of(exchange.message), exchange, at, served);
+    this.#observe(this.#clients.of(exchange.message), exchange, at, startedAt, { ...served, waitMs });
   }
 
-  readonly #observe: OnServed = (client, requested, at, served) => {
+  readonly #observe: OnServed = (client, requested, at, startedAt, served) => {
+    const durationMs = this.#context.deps.clock.monotonic() - startedAt;
     this.#prefetcher.served(client, requested, at, served);
     const { request, resolved } = requested;
     const replica = served.used?.replica;
     let mirrored = false;
     if (replica && replica.source !== 'client' && !this.#used.has(replica)) {
-      mirrored = true;
+      // A replica becomes a new object each time that it is read from disk or revalidated.
+      mirrored = this.#context.deps.isUnusedCopy?.(replica.key16) ?? true;
       this.#used.add(replica);
     }
     const shareable =
@@ -234,12 +253,16 @@ export class Edge {
       hit: served.hit,
       mirrored,
       at,
+      waitMs: served.waitMs ?? durationMs,
       shareable,
       query: resolved.hasQuery,
     });
+    const { status, bytes, hit: cache } = served;
+    const site = resolved.site.id;
+    this.onFinished?.({ head: request.head, client, site, status, bytes, cache, durationMs, mirrored });
   };
 
-  #refuse(message: HttpRequest, response: HttpResponse, error: unknown): void {
+  #refuse(message: HttpRequest, response: HttpResponse, error: unknown, startedAt?: number): void {
     const failure = coded(error);
     const { deps, pop } = this.#context;
     deps.metrics.count('edge_refused_total', { code: failure.code });
@@ -250,7 +273,17 @@ export class Edge {
     if (!message.complete && !message.readableEnded && message.httpVersionMajor === 1)
       response.shouldKeepAlive = false;
     try {
-      sendError(response, failure, pop, undefined, typeof status === 'number' ? status : undefined);
+      const client = this.#clients.of(message);
+      const sent = sendError(
+        response,
+        failure,
+        pop,
+        undefined,
+        typeof status === 'number' ? status : undefined,
+      );
+      const site = deps.site(hostName(hostOf(message).toLowerCase()))?.id;
+      const durationMs = startedAt === undefined ? 0 : deps.clock.monotonic() - startedAt;
+      this.onFinished?.({ ...sent, head: message, client, site, cache: 'none', durationMs, mirrored: false });
     } catch {
       // The failed attempt left the response in a state in which no head can be written.
       response.destroy();

@@ -13,8 +13,14 @@ import { FastResponse, type ResponseHost } from './connections/fast-response.ts'
 import type { HttpResponse } from './connections/messages.ts';
 import { PreparedResponses } from './prepared-responses.ts';
 
-/** Called after the last write of a response. `at` is the arrival time of the request, demand ms. */
-export type OnServed = (client: Client, requested: ResolvedRequest, at: number, served: Served) => void;
+/** Called after the last write of a response. The request arrived `at` demand ms and `startedAt` monotonic ms. */
+export type OnServed = (
+  client: Client,
+  requested: ResolvedRequest,
+  at: number,
+  startedAt: number,
+  served: Served,
+) => void;
 
 /** Writes a response; a 304 has no body. */
 type Write = (status: number, head: string[], body: Uint8Array | undefined) => void;
@@ -61,6 +67,7 @@ export class MemoryHits {
   #send(client: Client, requested: ResolvedRequest, host: ResponseHost | undefined, write?: Write): boolean {
     const { deps, pop } = this.#context;
     const now = deps.demand.now();
+    const startedAt = deps.clock.monotonic();
     const stored = this.#select(requested, now);
     const verdict =
       stored && requested.request.conditional ? this.#verdict(requested.request, stored) : 'proceed';
@@ -83,7 +90,7 @@ export class MemoryHits {
     deps.index.touch(replica);
     const { setsCookie } = stored;
     const bytes = body?.length ?? 0;
-    this.#onServed(client, requested, now, {
+    this.#onServed(client, requested, now, startedAt, {
       status,
       bytes,
       hit: 'hit',

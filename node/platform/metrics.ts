@@ -1,4 +1,4 @@
-import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
+import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { LIMITS, type LimitGauge, type LimitName } from '../../protocol/ports/limits.ts';
 import {
   type CounterName,
@@ -10,24 +10,28 @@ import {
   type MetricName,
   type Metrics,
 } from '../../protocol/ports/metrics.ts';
+import { Histogram } from './histogram.ts';
 
 /** Maximum label combinations per metric. Further ones count as `other`, so external input cannot exhaust memory. */
 const SERIES_MAX = 256;
+/** The same for metrics by site. Beyond it, only the site becomes `other`, so that ratios stay correct. */
+const SITE_SERIES_MAX = 2_048;
 /** Maximum length of a label value. Longer values are truncated. */
 const LABEL_LENGTH_MAX = 80;
 
 const PREFIX = 'presage_';
 const OTHER = 'other';
 
-/** Histogram buckets, which cover everything from a memory hit to a slow origin. */
-const BUCKETS_SECONDS = [
-  0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60,
-];
+/** Gauges of prom-client that are named like counters. Each is only the sum of another metric. */
+const MISNAMED = ['handles', 'requests', 'resources'].map((kind) => `${PREFIX}nodejs_active_${kind}_total`);
 
 /** Implements `METRICS` with prom-client. Ignores values that are not finite, on which prom-client would throw. */
 export class MetricsRegistry implements Metrics {
   readonly #registry = new Registry();
-  readonly #metrics = new Map<MetricName, Counter | Gauge | Histogram>();
+  readonly #metrics = new Map<MetricName, Counter | Gauge>();
+  /** Series of each histogram, by the text of their labels. */
+  readonly #histograms = new Map<MetricName, Map<string, Histogram>>();
+  readonly #updates: (() => void)[] = [];
   /** Combinations of label values seen so far, by metric. */
   readonly #series = new Map<MetricName, Set<string>>();
   readonly #limits = new Map<LimitName, LimitGauge>();
@@ -35,17 +39,13 @@ export class MetricsRegistry implements Metrics {
   /** With `process`, also reports the memory, CPU and event loop of the process. */
   constructor({ process = true }: { readonly process?: boolean } = {}) {
     if (process) collectDefaultMetrics({ register: this.#registry, prefix: PREFIX });
+    for (const name of MISNAMED) this.#registry.removeSingleMetric(name);
     for (const name of Object.keys(METRICS) as MetricName[]) {
       const { kind, help, labels } = METRICS[name];
       const options = { name: PREFIX + name, help, labelNames: [...labels], registers: [this.#registry] };
-      this.#metrics.set(
-        name,
-        kind === 'counter'
-          ? new Counter(options)
-          : kind === 'gauge'
-            ? new Gauge(options)
-            : new Histogram({ ...options, buckets: BUCKETS_SECONDS }),
-      );
+      if (kind === 'histogram')
+        this.#histograms.set(name, new Map(labels.length > 0 ? [] : [['', new Histogram()]]));
+      else this.#metrics.set(name, kind === 'counter' ? new Counter(options) : new Gauge(options));
     }
   }
 
@@ -62,9 +62,23 @@ export class MetricsRegistry implements Metrics {
     if (Number.isFinite(value)) (this.#metrics.get(name) as Gauge).set(this.#bounded(name, labels), value);
   }
 
-  observe(name: HistogramName, seconds: number, labels: Labels = {}): void {
-    if (!Number.isFinite(seconds)) return;
-    (this.#metrics.get(name) as Histogram).observe(this.#bounded(name, labels), seconds);
+  observe(name: HistogramName, seconds: number, labels: Labels = {}, times = 1): void {
+    const series = this.#histograms.get(name);
+    if (!series || !Number.isFinite(seconds)) return;
+    const key = labelText(this.#bounded(name, labels));
+    if (!series.has(key)) series.set(key, new Histogram());
+    series.get(key)?.add(seconds, times);
+  }
+
+  /** Removes all series of a gauge, so that those that no longer apply disappear. */
+  clear(name: GaugeName): void {
+    this.#metrics.get(name)?.reset();
+    this.#series.delete(name);
+  }
+
+  /** Calls `update` before each read of the metrics. */
+  onRead(update: () => void): void {
+    this.#updates.push(update);
   }
 
   track(limit: LimitName, gauge: LimitGauge): void {
@@ -85,9 +99,15 @@ export class MetricsRegistry implements Metrics {
   }
 
   /** All metrics in the text format of Prometheus. */
-  text(): Promise<string> {
+  async text(): Promise<string> {
+    for (const update of this.#updates) update();
     for (const [limit, { used }] of this.#limits) if (used) this.gauge('limit_used', used(), { limit });
-    return this.#registry.metrics();
+    let text = await this.#registry.metrics();
+    for (const [name, series] of this.#histograms) {
+      text += `\n# HELP ${PREFIX}${name} ${METRICS[name].help}\n# TYPE ${PREFIX}${name} histogram\n`;
+      for (const [labels, histogram] of series) text += histogram.text(PREFIX + name, labels);
+    }
+    return text;
   }
 
   /** Sum of a counter over all series that have these label values. */
@@ -107,6 +127,7 @@ export class MetricsRegistry implements Metrics {
   }
 
   async #valuesOf(name: CounterName) {
+    for (const update of this.#updates) update();
     return (await (this.#metrics.get(name) as Counter).get()).values;
   }
 
@@ -117,7 +138,15 @@ export class MetricsRegistry implements Metrics {
     const seen = this.#series.get(name) ?? new Set<string>();
     if (seen.size === 0) this.#series.set(name, seen);
     const series = cut.map(([, value]) => value).join('\u0000');
-    if (seen.size < SERIES_MAX) seen.add(series);
-    return Object.fromEntries(seen.has(series) ? cut : cut.map(([key]) => [key, OTHER]));
+    const isBySite = 'site' in labels;
+    if (seen.size < (isBySite ? SITE_SERIES_MAX : SERIES_MAX)) seen.add(series);
+    if (seen.has(series)) return Object.fromEntries(cut);
+    return Object.fromEntries(isBySite ? [...cut, ['site', OTHER]] : cut.map(([key]) => [key, OTHER]));
   }
 }
+
+const labelText = (labels: Labels): string =>
+  Object.entries(labels)
+    .map(([key, value]) => `${key}="${value.replace(/["\\]/g, '\\$&').replaceAll('\n', '\\n')}"`)
+    .sort()
+    .join(',');

@@ -1,24 +1,27 @@
 import type { Fields, Log } from '../../protocol/ports/log.ts';
-import type { CounterName, Labels, Metrics } from '../../protocol/ports/metrics.ts';
+import type { CounterName, HistogramName, Labels, Metrics } from '../../protocol/ports/metrics.ts';
 
 /** Maximum number of log lines per report. Further lines are dropped. */
 const LINES_MAX = 256;
 
 type Count = Parameters<Metrics['count']>;
+type Observation = Parameters<Metrics['observe']>;
 type Line = readonly [level: 'debug' | 'info' | 'warn' | 'error', message: string, fields: Fields];
 
-/** Counter increments and log lines of a thread since its last report. */
+/** Counter increments, durations and log lines of a thread since its last report. */
 export interface ThreadReport {
   readonly counts: readonly Count[];
+  readonly observations: readonly Observation[];
   readonly lines: readonly Line[];
 }
 
 /** Metrics and log of a worker thread, which the main thread collects. */
 export class ThreadRecords {
   readonly #counts = new Map<string, Count>();
+  readonly #observations: Observation[] = [];
   #lines: Line[] = [];
 
-  /** Counters only. */
+  /** Ignores gauges. Durations are kept one by one, so hot paths should use `RequestCounts`. */
   readonly metrics: Metrics = {
     count: (name: CounterName, labels: Labels = {}, by = 1) => {
       const key = `${name} ${Object.values(labels).join(' ')}`;
@@ -26,7 +29,9 @@ export class ThreadRecords {
       this.#counts.set(key, [name, labels, by + (entry?.[2] ?? 0)] as Count);
     },
     gauge: () => undefined,
-    observe: () => undefined,
+    observe: (name: HistogramName, seconds: number, labels: Labels = {}, times = 1) => {
+      this.#observations.push([name, seconds, labels, times] as Observation);
+    },
   };
 
   readonly log: Log = {
@@ -39,7 +44,11 @@ export class ThreadRecords {
 
   /** Returns and clears the recorded counts and lines. */
   take(): ThreadReport {
-    const report = { counts: [...this.#counts.values()], lines: this.#lines };
+    const report = {
+      counts: [...this.#counts.values()],
+      observations: this.#observations.splice(0),
+      lines: this.#lines,
+    };
     this.#counts.clear();
     this.#lines = [];
     return report;
@@ -56,7 +65,12 @@ export class ThreadRecords {
 }
 
 /** Adds a thread's report to the metrics and the log of the process. */
-export function publishReport({ counts, lines }: ThreadReport, metrics: Metrics, log: Log): void {
+export function publishReport(
+  { counts, observations, lines }: ThreadReport,
+  metrics: Metrics,
+  log: Log,
+): void {
   for (const [name, labels, by] of counts) metrics.count(name, labels, by);
+  for (const observation of observations) metrics.observe(...observation);
   for (const [level, message, fields] of lines) log[level](message, fields);
 }

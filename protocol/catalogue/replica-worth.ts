@@ -271,6 +271,19 @@ export class ReplicaWorth {
     return this.#ordered.has(key16);
   }
 
+  /** Whether the resource was copied, and no request for it has been counted yet. */
+  isUnusedCopy(key16: Key16): boolean {
+    const resource = this.#numbers.find(key16);
+    return resource !== undefined && this.#worth.copies.get(resource) !== undefined;
+  }
+
+  /** Expected time to the first byte if the resource were not stored here, ms. */
+  missMs(key16: Key16, site: SiteId): number {
+    const resource = this.#numbers.find(key16);
+    const peer = resource === undefined ? undefined : this.#nearestPeer(resource);
+    return (peer ?? this.#originOf(site)).firstByteMs;
+  }
+
   /** Records that an ordered copy was stored. */
   copied(key16: Key16, size: number, now: number): void {
     this.#ordered.delete(key16);

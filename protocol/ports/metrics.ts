@@ -15,6 +15,8 @@ const gauge = <const L extends readonly string[]>(help: string, ...labels: L) =>
 const histogram = <const L extends readonly string[]>(help: string, ...labels: L) =>
   ({ kind: 'histogram', help, labels }) as const satisfies Metric;
 
+const HTTP_LABELS = ['site', 'status', 'cache'] as const;
+
 /** All metrics. `GET /metrics` puts `presage_` before each name. */
 export const METRICS = {
   errors_total: counter('Errors that no other metric counts, by error code.', 'code'),
@@ -68,6 +70,20 @@ export const METRICS = {
     'code',
   ),
 
+  http_requests_total: counter(
+    'Client requests, by site, class of the status code and cache result: hit, stale, revalidated, peer, miss, pass, or none if refused.',
+    ...HTTP_LABELS,
+  ),
+  http_response_bytes_total: counter('Body bytes sent to clients.', ...HTTP_LABELS),
+  http_request_duration_seconds: histogram(
+    'Time from the header of a client request until the last byte of its response was written.',
+    ...HTTP_LABELS,
+  ),
+  http_mirrored_hits_total: counter(
+    'First hits on copies: requests that would have missed without mirroring.',
+    'site',
+  ),
+  http_mirrored_bytes_total: counter('Body bytes sent in first hits on copies.', 'site'),
   edge_refused_total: counter('Client requests answered with an error of the PoP, by error code.', 'code'),
   edge_cut_total: counter(
     'Proxied responses that broke off before the end of the body, by error code.',
@@ -84,6 +100,7 @@ export const METRICS = {
     'outcome',
   ),
   origin_responses_total: counter('Responses of origins, by class of the status code.', 'class'),
+  origin_bytes_total: counter('Body bytes read from origins for clients, peers and copies.', 'site'),
   origin_response_seconds: histogram('Time until an origin sent the header of its response or failed.'),
   origin_failures_total: counter('Origin requests without a response, by error code.', 'code'),
 
@@ -177,7 +194,13 @@ export const METRICS = {
   syslog_dropped_total: counter('Syslog messages dropped because the queue was full.'),
 
   dns_queries_total: counter('DNS queries, by transport (udp or tcp).', 'transport'),
-  dns_answers_total: counter('DNS responses, by response code.', 'rcode'),
+  dns_answers_total: counter(
+    'DNS responses, by site (empty for other names) and response code.',
+    'site',
+    'rcode',
+  ),
+  dns_response_bytes_total: counter('Bytes of DNS responses.', 'site', 'rcode'),
+  dns_request_duration_seconds: histogram('Time to compute a DNS response.', 'site', 'rcode'),
   dns_truncated_total: counter('DNS responses sent truncated, so that the client retries over TCP.'),
   dns_limited_total: counter('DNS responses dropped or truncated by the rate limit.'),
   dns_send_failures_total: counter('DNS responses that could not be sent over UDP.'),
@@ -216,7 +239,13 @@ export interface Metrics {
   gauge(name: GaugeName & Unlabelled, value: number): void;
   gauge<N extends Exclude<GaugeName, Unlabelled>>(name: N, value: number, labels: LabelsOf<N>): void;
   observe(name: HistogramName & Unlabelled, seconds: number): void;
-  observe<N extends Exclude<HistogramName, Unlabelled>>(name: N, seconds: number, labels: LabelsOf<N>): void;
+  /** Records a duration `times` times, once by default. */
+  observe<N extends Exclude<HistogramName, Unlabelled>>(
+    name: N,
+    seconds: number,
+    labels: LabelsOf<N>,
+    times?: number,
+  ): void;
 }
 
 export interface Limit {

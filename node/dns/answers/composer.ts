@@ -47,6 +47,8 @@ export class Composer {
   signable = false;
   /** Number of signatures computed for the last response. */
   signatures = 0;
+  /** Site of the name in the last response. */
+  site: SiteId | undefined;
   readonly #deps: ComposerDeps;
   readonly #response: ResponseWriter;
   #table: RoutingTable | undefined;
@@ -72,6 +74,7 @@ export class Composer {
   reset(): void {
     this.scope = this.signatures = 0;
     this.signable = false;
+    this.site = undefined;
   }
 
   /** Writes all records except OPT. Call `ResponseWriter.begin` first. */
@@ -102,6 +105,7 @@ export class Composer {
         if (link === 0) this.#response.rcode = RCODE.REFUSED;
         return;
       }
+      this.site = found.site ?? zone.site;
       if (zone.signer) this.signable = true;
       if (type === TYPE.DS && key === zone.key && this.#delegated(key, owner)) return;
       if (cut && !(cut.key === key && type === TYPE.DS)) {

@@ -27,13 +27,13 @@ export interface ResponderDeps extends ComposerDeps {
   readonly now: () => number;
 }
 
-/** Indices into `Responder.tally`. Indices up to 23 are response codes. */
+/** Indices into `Responder.tally`. */
 export const TALLY = {
-  malformed: 24,
-  limited: 25,
-  truncated: 26,
+  malformed: 0,
+  limited: 1,
+  truncated: 2,
 } as const;
-const TALLY_SIZE = 27;
+const TALLY_SIZE = 3;
 
 /**
  * Limit on new signatures for clients whose address may be spoofed. A signature takes about 70 µs, so a flood of new
@@ -46,7 +46,7 @@ const SIGNATURES_PER_SECOND = 2_000;
  * question is echoed byte for byte, because resolvers randomize its case to detect spoofing.
  */
 export class Responder {
-  /** Counts of responses by response code, and of the events in `TALLY`. The server reads and resets them. */
+  /** Counts of the events in `TALLY`. The server reads and resets them. */
   readonly tally = new Float64Array(TALLY_SIZE);
   readonly #options: ResponderOptions;
   readonly #deps: ResponderDeps;
@@ -62,6 +62,16 @@ export class Responder {
     this.#deps = deps;
     this.#composer = new Composer(this.#response, deps);
     this.#nsid = options.nsid ? Buffer.from(options.nsid, 'utf8').subarray(0, 128) : undefined;
+  }
+
+  /** Response code of the last response. */
+  get rcode(): number {
+    return this.#response.rcode;
+  }
+
+  /** Site of the last response; empty if its name belongs to none. */
+  get site(): string {
+    return this.#composer.site ?? '';
   }
 
   /** Returns the response to a packet from `client` (4 or 16 bytes), or undefined to drop it. Accepts any input. */
@@ -115,7 +125,6 @@ export class Responder {
       response.empty();
     }
     if (query.edns) this.#writeOpt(client, nowMs, parsed === RCODE.NOERROR, transport);
-    this.#count(response.rcode);
     return response.finish(query);
   }
 

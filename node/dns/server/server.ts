@@ -6,6 +6,7 @@ import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
+import { RequestCounts } from '../../platform/request-counts.ts';
 import { RCODE } from '../answers/query.ts';
 import { Resolution } from '../answers/resolution.ts';
 import { TextRecords } from '../zones/text-records.ts';
@@ -21,6 +22,7 @@ const FLUSH_MS = 1000;
 /** Maximum attempts to find a port that is free for both UDP and TCP. */
 const PORT_TRIES = 16;
 const RATE_LIMIT_DEFAULTS: RateLimitOptions = { answersPerSecond: 20_000, errorsPerSecond: 200, slip: 2 };
+const RCODE_NAMES = new Map<number, string>(Object.entries(RCODE).map(([name, code]) => [code, name]));
 const TCP_DEFAULTS: TcpOptions = { connections: 1024, connectionsPerClient: 64, idleMs: 10_000 };
 
 export interface DnsServerOptions {
@@ -87,10 +89,15 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
     );
   let responder = responderOf();
   const counts = { udp: 0, tcp: 0 };
+  const responses = new RequestCounts();
   const respond: Respond = (bytes, client, transport) => {
     counts[transport] += 1;
     try {
-      return responder.respond(bytes, client, transport);
+      const startedAt = deps.clock.monotonic();
+      const response = responder.respond(bytes, client, transport);
+      const durationMs = deps.clock.monotonic() - startedAt;
+      if (response) responses.add(responder.site, responder.rcode, response.length, durationMs);
+      return response;
     } catch (error) {
       // This is a bug in the server. Drop the packet and keep serving.
       deps.metrics.count('errors_total', { code: 'INTERNAL' });
@@ -99,7 +106,7 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
     }
   };
 
-  const flush = () => flushMetrics(deps.metrics, responder.tally, counts);
+  const flush = () => flushMetrics(deps.metrics, responder.tally, counts, responses);
   let cancelFlush: (() => void) | undefined;
   const scheduleFlush = () => {
     cancelFlush = deps.clock.after(FLUSH_MS, () => {
@@ -161,9 +168,18 @@ async function listenBoth(
 }
 
 /** Adds the counts to the metrics and resets them. */
-function flushMetrics(metrics: Metrics, tally: Float64Array, queries: Record<Transport, number>): void {
-  for (const [name, rcode] of Object.entries(RCODE)) {
-    if (tally[rcode]) metrics.count('dns_answers_total', { rcode: name }, tally[rcode]);
+function flushMetrics(
+  metrics: Metrics,
+  tally: Float64Array,
+  queries: Record<Transport, number>,
+  responses: RequestCounts,
+): void {
+  for (const { site, outcome, requests, bytes, durations } of responses.take()) {
+    const labels = { site, rcode: RCODE_NAMES.get(outcome) ?? String(outcome) };
+    metrics.count('dns_answers_total', labels, requests);
+    metrics.count('dns_response_bytes_total', labels, bytes);
+    for (const [seconds, times] of durations.means())
+      metrics.observe('dns_request_duration_seconds', seconds, labels, times);
   }
   for (const transport of ['udp', 'tcp'] as const) {
     if (queries[transport]) metrics.count('dns_queries_total', { transport }, queries[transport]);

@@ -95,6 +95,8 @@ export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log'
   readonly observe: (observation: ServedRequest) => void;
   /** Whether a request is expected within `periodMs` of demand time. If absent, nothing is refreshed before expiry. */
   readonly isExpectedWithin?: (key16: Key16, periodMs: number) => boolean;
+  /** Whether a resource was copied, and no request for it has been counted yet. */
+  readonly isUnusedCopy?: (key16: Key16) => boolean;
   /** Receives resources that clients will probably request next. */
   readonly prefetch: (parts: readonly Part[]) => void;
   readonly regionOf: (address: string) => RegionId;

@@ -1,7 +1,9 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
-import type { BlobHash, Key16, RegionId, ResourceKey } from '../../../protocol/ids.ts';
+import type { BlobHash, Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
+import type { RequestHead } from '../connections/messages.ts';
 import type { Body } from '../scanning/text.ts';
+import type { Client } from './client.ts';
 import type { Sent } from './response.ts';
 import type { StoredResponse } from './stored-response.ts';
 
@@ -13,8 +15,21 @@ import type { StoredResponse } from './stored-response.ts';
  * - `peer`: from another PoP
  * - `miss`: from the origin
  * - `pass`: proxied from the origin, without storing a replica
+ * - `none`: the PoP refused the request, or failed
  */
-export type HitKind = 'hit' | 'miss' | 'stale' | 'revalidated' | 'peer' | 'pass';
+export const CACHE_RESULTS = ['hit', 'miss', 'stale', 'revalidated', 'peer', 'pass', 'none'] as const;
+type CacheResult = (typeof CACHE_RESULTS)[number];
+export type HitKind = Exclude<CacheResult, 'none'>;
+
+/** A request that was served or refused, for metrics and the access log. */
+export interface FinishedRequest extends Pick<ServedRequest, 'status' | 'bytes' | 'mirrored'> {
+  readonly head: Omit<RequestHead, 'socket'>;
+  readonly client: Client;
+  readonly site: SiteId | undefined;
+  readonly cache: CacheResult;
+  /** Time until the last byte was written, real ms. */
+  readonly durationMs: number;
+}
 
 /** Report of a finished request. It does not contain the client's address. */
 export interface ServedRequest {
@@ -37,6 +52,8 @@ export interface ServedRequest {
   readonly mirrored: boolean;
   /** Arrival time of the request, demand ms. */
   readonly at: number;
+  /** Time until the response head was written, real ms. */
+  readonly waitMs: number;
   /**
    * Whether the request may be reported to other PoPs: a GET or HEAD without Authorization, without a token for the
    * origin in the query, and without Set-Cookie in the response.
@@ -61,6 +78,8 @@ export interface Served extends Sent {
   readonly setsCookie: boolean;
   /** The response, if it came from the origin. */
   readonly content?: Content;
+  /** See `ServedRequest.waitMs`. Absent if head and body were written together. */
+  readonly waitMs?: number | undefined;
 }
 
 /** Describes a response that did not come from the store. */

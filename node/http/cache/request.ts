@@ -41,6 +41,8 @@ export interface Resolved {
 
 /** The parsed head of a request. Throws `HTTP_TOO_LARGE`, or `HTTP_MALFORMED` if the host is ambiguous. */
 export class EdgeRequest {
+  /** The head as it arrived. It has no socket, because requests are memoized beyond their connection. */
+  readonly head: Omit<RequestHead, 'socket'>;
   readonly method: string;
   readonly target: string;
   readonly host: string;
@@ -62,6 +64,8 @@ export class EdgeRequest {
     if (raw.length > 2 * LINES_MAX) throw new PresageError('HTTP_TOO_LARGE', 'too many header lines');
     if (message.httpVersionMajor === 2 && lengthOf(raw) > HEADER_LENGTH_MAX)
       throw new PresageError('HTTP_TOO_LARGE', 'the header section is too long');
+    const { method, url, httpVersionMajor } = message;
+    this.head = { method, url, httpVersionMajor, rawHeaders: raw };
     this.raw = raw;
     this.method = message.method ?? '';
     this.secure = (message.socket as TLSSocket).encrypted === true;

@@ -223,6 +223,7 @@ function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
     writableNeedDrain: { get: () => stream.writableNeedDrain },
     writeProcessing: { value: () => undefined },
     writeHead: {
+      writable: true,
       value: (status: number, fields?: string[]) => {
         try {
           return writeHead(status, fields);

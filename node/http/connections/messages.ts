@@ -44,5 +44,25 @@ export interface HttpResponse {
   off(event: 'drain' | 'close', listener: () => void): void;
 }
 
+/** Returns the first value of a request header, without validating it. `name` must be in lower case. */
+export function headerOf({ rawHeaders }: Pick<RequestHead, 'rawHeaders'>, name: string): string | undefined {
+  for (let at = 0; at < rawHeaders.length; at += 2)
+    if (rawHeaders[at]?.toLowerCase() === name) return rawHeaders[at + 1];
+  return undefined;
+}
+
+/** Returns the host that a request names, without validating it. */
+export const hostOf = (head: Pick<RequestHead, 'rawHeaders'>): string =>
+  headerOf(head, 'host') ?? headerOf(head, ':authority') ?? '';
+
+/** Calls `listener` when the head of a response is written. Node has no event for this. */
+export function onHead(response: HttpResponse, listener: () => void): void {
+  const { writeHead } = response;
+  response.writeHead = (status, fields) => {
+    listener();
+    return writeHead.call(response, status, fields);
+  };
+}
+
 /** Whether responses with this status never have a body. */
 export const bodiless = (status: number): boolean => status === 204 || status === 304 || status < 200;

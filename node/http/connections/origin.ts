@@ -167,6 +167,10 @@ class PooledOrigin implements OriginClient {
       const raw = response.headers as unknown as string[];
       const { length, chunked } = framing(raw);
       response.body.on('error', ignore);
+      // Without `pause`, the listener would start the flow before the caller reads.
+      response.body.pause().on('data', ({ length: bytes }: Buffer) => {
+        metrics.count('origin_bytes_total', { site: request.site.id }, bytes);
+      });
       metrics.count('origin_responses_total', {
         class: `${Math.floor(response.statusCode / 100)}xx`,
       });

@@ -56,6 +56,7 @@ const FOLDERS = [
   'node/ingest/formats',
   'node/ingest',
   'node/signals',
+  'node/monitoring',
   'node/rpc/methods',
   'node/dashboard',
   'node/rpc',
