@@ -13,7 +13,7 @@ import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Replica } from '../../protocol/replica.ts';
-import { type Rate, TokenBucket } from '../../protocol/token-bucket.ts';
+import { PartBudgets } from '../../protocol/replication/part-budgets.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { CopyQueue, type CopyQueueDeps, type CopyResult } from './copy-queue.ts';
 
@@ -72,8 +72,6 @@ const SAVE_MS = 5 * 60_000;
 const REPORT_MS = 10_000;
 /** Maximum delay until an off-peak window or a new budget takes effect, real ms. */
 const TARIFF_MS = 10_000;
-/** Limit for the copies of parts, and for those of segments, per site. It protects the origin from crawlers. */
-const PARTS_RATE: Rate = { perSecond: 50, burst: 200 };
 
 /** Decides which resources this PoP copies before its clients request them, and copies them. */
 export const createCopier =
@@ -86,7 +84,7 @@ class Copier implements Behavior<Message> {
   readonly #queue: CopyQueue;
   readonly #metrics: Metrics;
   readonly #clock: Clock;
-  readonly #partBudgets = new Map<string, TokenBucket>();
+  readonly #partBudgets = new PartBudgets();
 
   constructor(deps: CopierDeps, { clock, metrics, every, send }: ActorContext<Message>) {
     this.#deps = deps;
@@ -169,11 +167,7 @@ class Copier implements Behavior<Message> {
     const { worth, demand, isStored } = this.#deps;
     if (isStored(part.key16) || worth.isOrdered(part.key16) || this.#queue.isBackingOff(part.key16))
       return [];
-    const now = this.#clock.monotonic();
-    const id = `${part.kind} ${part.site}`;
-    const budget = this.#partBudgets.get(id) ?? new TokenBucket(PARTS_RATE, now);
-    this.#partBudgets.set(id, budget);
-    if (budget.take(now)) return worth.part(part, demand.now());
+    if (this.#partBudgets.take(part, this.#clock.monotonic())) return worth.part(part, demand.now());
     this.#metrics.count('prefetches_limited_total');
     return [];
   }
@@ -192,6 +186,7 @@ class Copier implements Behavior<Message> {
     const { worth, demand, copied } = this.#deps;
     if (replica) {
       worth.copied(request.key16, replica.size, demand.now());
+      if (request.part) this.#partBudgets.charge(request.part, replica.size, this.#clock.monotonic());
       copied(request, replica);
     } else worth.notCopied(request.key16);
   }

@@ -18,7 +18,16 @@ const POPS = 5;
 /** Round trip between a client and its PoP, ms. */
 const CLIENT_MS = 30;
 const LIVE_VIEWERS = 2;
-const KINDS = ['entry', 'page part', 'CSS part', 'HLS', 'DASH', 'live HLS', 'live DASH'] as const;
+const KINDS = [
+  'entry',
+  'page part',
+  'CSS part',
+  'HLS',
+  'DASH',
+  'live HLS',
+  'live DASH',
+  'live, tuning in',
+] as const;
 type Kind = (typeof KINDS)[number];
 
 /** The first request for a path at a PoP. */
@@ -103,7 +112,7 @@ async function watchLive(get: Get, kind: 'live HLS' | 'live DASH', viewer: numbe
     const pause = sleep(SEGMENT_MS);
     for (const segment of segments.filter((one) => !played.has(one))) {
       played.add(segment);
-      await get(kind, `/live/${segment}`);
+      await get(reload === 0 ? 'live, tuning in' : kind, `/live/${segment}`);
     }
     await pause;
   }
@@ -121,8 +130,9 @@ async function runClients(get: Get, pop: number): Promise<void> {
 function printRow(name: string, firsts: readonly First[]): number {
   const count = (pattern: RegExp) => firsts.filter(({ status }) => pattern.test(status)).length;
   const meanMs = Math.round(sum(firsts.map(({ ms }) => ms)) / firsts.length);
+  const medianMs = Math.round(firsts.map(({ ms }) => ms).sort((a, b) => a - b)[firsts.length >> 1] ?? 0);
   process.stderr.write(
-    `  ${name}: ${firsts.length} first requests, ${count(/; hit/)} stored, ${count(/collapsed/)} arriving, mean wait ${meanMs} ms\n`,
+    `  ${name}: ${firsts.length} first requests, ${count(/; hit/)} stored, ${count(/collapsed/)} arriving, wait ${medianMs} ms (median), ${meanMs} ms (mean)\n`,
   );
   return Math.round((100 * count(/; hit/)) / firsts.length);
 }

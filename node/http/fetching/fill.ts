@@ -3,6 +3,7 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import type { ArrivingReplica, FetchTicket, Replica, ReplicaSource } from '../../../protocol/replica.ts';
 import type { Younger } from '../cache/context.ts';
 import type { Aged } from '../cache/lookup.ts';
+import type { Content } from '../cache/observation.ts';
 import type { Resolved } from '../cache/request.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { Directives } from '../caching/directives.ts';
@@ -86,6 +87,8 @@ export interface FillRequest {
   readonly pace?: Pace;
   /** True if no other request may share this response, for example because the client sent `Authorization`. */
   readonly uncollapsed: boolean;
+  /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */
+  readonly beforeStore?: (content: Content) => Promise<unknown>;
   readonly ticket?: FetchTicket;
   readonly interim?: NonNullable<OriginRequest['interim']>;
 }

@@ -277,7 +277,7 @@ export class Fills {
   /** Streams the body from the origin to both the clients and the store. */
   async #pump(
     fill: Fill,
-    { resolved, source }: FillRequest,
+    { resolved, source, beforeStore }: FillRequest,
     { response, ticket, requestedAt, receivedAt }: Fetched,
     { headers, variant }: Pick<Streaming, 'headers' | 'variant'>,
     body: StreamingBody,
@@ -307,13 +307,14 @@ export class Fills {
     }
     body.end(response.trailers());
     if (!writer) return undefined;
+    if (!fill.pace) fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
+    if (beforeStore && body.inMemory) await beforeStore({ headers, read: () => body.read() });
     if (fill.invalidated && body.inMemory) {
       await stopStoring(new PresageError('CONTENT_FENCED'));
       return undefined;
     }
     fill.ending = true;
     try {
-      if (!fill.pace) fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
       const content = await writer.finish();
       body.stored(content.content);
       const { status } = response;

@@ -58,8 +58,17 @@ export class Refresher {
   }
 
   /** Revalidates a response for another PoP or the prefetcher, or fetches it. Throws if the origin fails. */
-  async refreshOnBehalf(site: Site, name: VariantName): Promise<Replica | undefined> {
-    return this.#fill(site, name, { stored: await this.#load(name), source: 'client', askPeers: false });
+  async refreshOnBehalf(
+    site: Site,
+    name: VariantName,
+    how: Pick<FillRequest, 'beforeStore'> = {},
+  ): Promise<Replica | undefined> {
+    return this.#fill(site, name, {
+      ...how,
+      stored: await this.#load(name),
+      source: 'client',
+      askPeers: false,
+    });
   }
 
   close(): void {
@@ -151,7 +160,7 @@ export class Refresher {
   async #fill(
     site: Site,
     name: VariantName,
-    how: Pick<FillRequest, 'stored' | 'source' | 'askPeers' | 'younger' | 'peersTimeoutMs'>,
+    how: Pick<FillRequest, 'stored' | 'source' | 'askPeers' | 'younger' | 'peersTimeoutMs' | 'beforeStore'>,
   ): Promise<Replica | undefined> {
     const { via, deps } = this.#context;
     const fields = fieldsSelecting(name.variant);

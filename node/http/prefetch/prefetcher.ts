@@ -24,6 +24,12 @@ const REPEAT_LIVE_MS = 500;
 /** Maximum length of a chain of prefetches, such as style sheet, imported style sheet, font. */
 const DEPTH_MAX = 3;
 const ORDERED_MAX = 4_096;
+/** How often a live playlist without a lifetime is checked. */
+const CHECKS_PER_UPDATE = 4;
+/** Longest time for which the new version of a live playlist waits for its segments, real ms. */
+const HOLD_MAX_MS = 2_000;
+/** Timers can fire slightly early, real ms. */
+const TIMER_SLACK_MS = 10;
 /** Segments that are younger than this may be live, real ms. A guess could then fetch a half-written file. */
 const SETTLED_MS = 60_000;
 
@@ -48,6 +54,8 @@ export class Prefetcher {
   readonly #playback = new Playback();
   /** Parts whose own parts are prefetched when they arrive. */
   readonly #ordered = new BoundedMap<Key16, Trail>(ORDERED_MAX);
+  /** Callbacks for the segments on which a live playlist waits. */
+  readonly #awaited = new Map<Key16, () => void>();
 
   constructor(context: EdgeContext, lookup: Lookup, refresher: Refresher) {
     this.#context = context;
@@ -85,6 +93,7 @@ export class Prefetcher {
 
   /** Handles a response that was stored without a client's request. */
   fetched(resolved: Resolved, replica: Replica): void {
+    this.#awaited.get(resolved.key16)?.();
     const trail = this.#ordered.get(resolved.key16);
     this.#ordered.delete(resolved.key16);
     // Browsers load the parts of a style sheet immediately, but not those of a prefetched page or a playlist.
@@ -120,18 +129,49 @@ export class Prefetcher {
     this.#order('segments', resolved, this.#playback.guess(resolved.key, client.prefixHash), true);
   }
 
-  /** Scans the current version of a playlist, and reloads it only if it has expired. Returns whether it is live. */
-  async #checkLive(resolved: Resolved): Promise<boolean> {
+  /**
+   * Reloads a live playlist after half of its lifetime, which leaves the other half for fetching its new segments.
+   * Returns the real ms until the next check, or undefined if the playlist is no longer live.
+   */
+  async #checkLive(resolved: Resolved): Promise<number | undefined> {
     const { index, demand } = this.#context.deps;
-    if (!this.#lookup.isCurrent(resolved)) return false;
-    const held = await index.load(resolved.key16);
-    const fresh = held.find(
-      (replica) => index.validity(replica) === 'valid' && this.#context.stored(replica).fresh(demand.now()),
-    );
-    const replica = fresh ?? (held[0] && (await this.#refresher.refreshOnBehalf(resolved.site, held[0])));
-    if (replica?.status !== 200) return false;
+    if (!this.#lookup.isCurrent(resolved)) return undefined;
+    const [held] = [...(await index.load(resolved.key16))].sort((a, b) => b.receivedAt - a.receivedAt);
+    if (!held) return undefined;
+    const halfLifeMs = this.#context.stored(held).lifetimeMs / demand.speed / 2;
+    const beforeStore = (content: Content) =>
+      this.#awaitSegments(resolved, content, this.#freshForMs(held)).catch(this.#failed);
+    const replica =
+      this.#freshForMs(held) > halfLifeMs + TIMER_SLACK_MS
+        ? held
+        : await this.#refresher.refreshOnBehalf(resolved.site, held, { beforeStore });
+    if (replica?.status !== 200) return undefined;
     const references = await this.#scan(resolved, this.#contentOf(replica), { depth: 0, isLocal: false });
-    return references?.updateMs !== undefined;
+    if (references?.updateMs === undefined) return undefined;
+    const freshMs = this.#freshForMs(replica);
+    return freshMs > 0 ? freshMs - halfLifeMs : references.updateMs / CHECKS_PER_UPDATE;
+  }
+
+  /** Orders the new segments of a playlist, and waits up to `timeoutMs` until they are stored. */
+  async #awaitSegments(resolved: Resolved, playlist: Content, timeoutMs: number): Promise<void> {
+    const references = await this.#reader.read(resolved, playlist);
+    if (!references) return;
+    const ordered = this.#order('segments', resolved, this.#playback.list(references, false), false);
+    const arrivals = ordered.map(
+      (key16) => new Promise<void>((arrived) => this.#awaited.set(key16, arrived)),
+    );
+    const timeout = Promise.withResolvers<void>();
+    const cancel = this.#context.deps.clock.after(Math.min(timeoutMs, HOLD_MAX_MS), timeout.resolve);
+    await Promise.race([Promise.all(arrivals), timeout.promise]);
+    cancel();
+    for (const key16 of ordered) this.#awaited.delete(key16);
+  }
+
+  /** Returns how long a response can still be served without revalidation, real ms. */
+  #freshForMs(replica: Replica): number {
+    const { index, demand } = this.#context.deps;
+    if (index.validity(replica) !== 'valid') return 0;
+    return Math.max(0, -this.#context.stored(replica).stalenessMs(demand.now()) / demand.speed);
   }
 
   /** Passes the resources that are not in memory to the copier, and returns their key16s. */
@@ -152,8 +192,7 @@ export class Prefetcher {
     return { headers: replica.headers, hash: replica.content, read: () => this.#context.read(replica) };
   }
 
-  readonly #failed = (error: unknown): false => {
+  readonly #failed = (error: unknown): undefined => {
     this.#context.deps.metrics.count('errors_total', { code: codeOf(error) });
-    return false;
   };
 }

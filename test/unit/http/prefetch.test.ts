@@ -2,9 +2,10 @@ import { describe, expect, it } from 'vitest';
 import type { Resolved } from '../../../node/http/cache/request.ts';
 import { LivePlaylists } from '../../../node/http/prefetch/live.ts';
 import { Playback } from '../../../node/http/prefetch/playback.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
+import type { ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
 import { Worth } from '../../../protocol/placement/worth.ts';
+import { PartBudgets } from '../../../protocol/replication/part-budgets.ts';
 import { StepClock } from '../../step-clock.ts';
 
 const key = (text: string) => text as ResourceKey;
@@ -45,10 +46,32 @@ describe('LivePlaylists', () => {
   ])('stops checking when clients leave (query: %s)', async (hasQuery, expected) => {
     const clock = new StepClock();
     let checks = 0;
-    const live = new LivePlaylists(clock, async () => ++checks > 0);
+    const live = new LivePlaylists(clock, async () => {
+      checks += 1;
+      return 500;
+    });
     live.watch({ key16: 'k', site: { id: 's' }, hasQuery } as Resolved, 2000);
     for (let step = 0; step < 100; step += 1) await clock.advance(500);
     expect(checks).toBe(expected);
+  });
+});
+
+describe('PartBudgets', () => {
+  const crawled = { site: 'crawled' as SiteId, kind: 'parts' } as const;
+  const granted = (budgets: PartBudgets, now: number) =>
+    Array.from({ length: 1000 }).filter(() => budgets.take(crawled, now)).length;
+
+  it('limits the parts of a crawled site, but neither its streams nor other sites', () => {
+    const budgets = new PartBudgets();
+    expect([granted(budgets, 0), granted(budgets, 1000)]).toEqual([200, 50]);
+    expect(budgets.take({ ...crawled, kind: 'segments' }, 1000)).toBe(true);
+    expect(budgets.take({ ...crawled, site: 'other' as SiteId }, 1000)).toBe(true);
+  });
+
+  it('pauses after large files', () => {
+    const budgets = new PartBudgets();
+    budgets.charge(crawled, 100 * 2 ** 20, 0);
+    expect([granted(budgets, 4000), granted(budgets, 5000)]).toEqual([0, 50]);
   });
 });
 

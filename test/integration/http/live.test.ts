@@ -1,0 +1,37 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { expect, it, onTestFinished } from 'vitest';
+import type { Part } from '../../../protocol/catalogue/replica-worth.ts';
+import { startEdge } from '../../edge-under-test.ts';
+import { StepClock } from '../../step-clock.ts';
+
+it('serves the new version of a live playlist once its new segment is stored', async () => {
+  const header = '#EXTM3U\n#EXT-X-TARGETDURATION:20\n';
+  let segment = 'old.ts';
+  const origin = createServer(({ url }, response) => {
+    response.setHeader('cache-control', 'max-age=600').end(url === '/live.m3u8' ? header + segment : 'video');
+  });
+  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  const clock = new StepClock();
+  const ordered: Part[] = [];
+  const { edge, url, index, site, demand, close } = await startEdge({
+    origin: `http://127.0.0.1:${(origin.address() as AddressInfo).port}`,
+    deps: { clock, prefetch: (parts) => void ordered.push(...parts) },
+  });
+  onTestFinished(() => close().then(() => void origin.close()));
+  const playlist = async () => (await fetch(`${url}/live.m3u8`)).text();
+
+  await playlist();
+  await expect.poll(() => ordered).toHaveLength(1);
+  expect(await playlist()).toContain('old.ts');
+  segment = 'new.ts';
+  demand.push(301_000);
+  await clock.advance(250);
+  await expect.poll(() => ordered.at(-1)?.key).toContain('new.ts');
+  const { key, key16 } = ordered.at(-1) as Part;
+  expect(await playlist()).toContain('old.ts');
+
+  await edge.fetchIntoStore(index.begin(key, key16, site.id), site, key, 'plan');
+  await expect.poll(playlist).toContain('new.ts');
+});
