@@ -17,6 +17,8 @@ export type RouterMessage =
   | { readonly type: 'checked'; readonly answered: ReadonlyMap<PopId, boolean> }
   /** For each site and region the PoP that holds the larger share of the predicted demand. */
   | { readonly type: 'preferred'; readonly preferred: ReadonlyMap<string, PopId> }
+  /** A drain has begun or ended. */
+  | { readonly type: 'drains' }
   | { readonly type: 'rebuild' };
 
 /** Public messages, and the private ones that only the actor itself can send. */
@@ -31,6 +33,8 @@ export interface RouterDeps {
   readonly self: PopAddresses;
   readonly peers: Peers;
   certificateOf(pop: PopId): PopAddresses | undefined;
+  /** Whether a PoP is drained or stopping. */
+  isAvoided(pop: PopId): boolean;
   /** Must not allocate: it is called for every DNS answer about a single resource. */
   holders(key16: Key16): readonly PopId[] | undefined;
   /** Receives each new table. */
@@ -106,6 +110,9 @@ class Router implements Behavior<Message> {
       case 'checked':
         this.#checked = true;
         for (const [pop, ok] of message.answered) this.#record(this.#services, pop, ok);
+        this.#rebuildSoon();
+        return;
+      case 'drains':
         this.#rebuildSoon();
         return;
       case 'check-connections':
@@ -191,14 +198,16 @@ class Router implements Behavior<Message> {
   #pop(addresses: PopAddresses, reachable: boolean): RoutingPop {
     const report = this.#reports.get(addresses.pop);
     const fresh = report !== undefined && this.#context.clock.monotonic() - report.at < REPORT_VALID_MS;
-    const sick = this.#checked && this.#services.get(addresses.pop)?.health !== 'up';
+    const failsChecks = this.#checked && this.#services.get(addresses.pop)?.health !== 'up';
+    const sick = failsChecks || (fresh && report.capacities.state === 'sick');
     return {
       id: addresses.pop,
       name: addresses.name,
       region: addresses.region,
       addresses: { v4: addresses.addressesV4, v6: addresses.addressesV6 },
       load: fresh ? report.capacities.load : MIDDLE_LOAD,
-      state: sick ? 'sick' : fresh ? report.capacities.state : 'up',
+      // Reports also show drains, but up to an epoch late.
+      state: sick ? 'sick' : this.#deps.isAvoided(addresses.pop) ? 'drain' : 'up',
       reachable,
     };
   }

@@ -77,6 +77,8 @@ export class NoticeStore {
   damaged = false;
   /** Whether this PoP has all notices of at least one peer. Maintained by the actor. */
   reconciled = false;
+  /** Whether this PoP started without peers, or has reconciled with one since. */
+  caughtUp = false;
   readonly #deps: NoticeStoreDeps;
   readonly #table: Table<Row>;
   readonly #meta: Table<number>;
@@ -103,6 +105,7 @@ export class NoticeStore {
     const store = new NoticeStore(options, deps);
     await store.#load();
     store.reconciled = alone && !store.damaged;
+    store.caughtUp = alone;
     return store;
   }
 

@@ -160,6 +160,7 @@ class NoticesActor implements Behavior<Message> {
       applied: ({ notices }) => this.#applied(notices),
       reconciled: ({ reconciled }) => {
         store.reconciled = reconciled;
+        store.caughtUp ||= reconciled;
         metrics.gauge('purges_reconciled', reconciled ? 1 : 0);
         log.info(reconciled ? 'purges are reconciled' : 'partitioned from all peers');
       },

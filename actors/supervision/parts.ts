@@ -60,6 +60,8 @@ export interface PopNetwork {
   certificateOf(pop: PopId): PopAddresses | undefined;
   /** The other PoPs with a valid certificate, connected or not. */
   known(): readonly PopId[];
+  /** Whether a PoP is drained or stopping. */
+  isAvoided(pop: PopId): boolean;
 }
 
 export interface PopStorage {

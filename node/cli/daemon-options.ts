@@ -1,5 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { loadConfig } from '../config/config.ts';
+import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import type { Call, MethodName, Result } from '../rpc/methods/methods.ts';
 
@@ -55,6 +56,15 @@ export function number(text: string): number {
   const value = Number(text);
   if (text.trim() === '' || !Number.isFinite(value)) throw new InvalidArgumentError('expected a number');
   return value;
+}
+
+/** Parses a duration such as `2h` into ms. */
+export function duration(text: string): number {
+  try {
+    return parseDuration(text);
+  } catch {
+    throw new InvalidArgumentError('expected a duration with its unit, such as 30s or 2h');
+  }
 }
 
 /** Parses ISO 8601 or Unix ms. */

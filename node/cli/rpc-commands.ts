@@ -3,7 +3,7 @@ import type { CommandIo } from '../platform/terminal.ts';
 import type { MethodView } from '../rpc/methods/method.ts';
 import { type Call, isMethodName, METHODS, type MethodName, type Result } from '../rpc/methods/methods.ts';
 import { type JsonSchema, jsonSchema } from '../rpc/openrpc.ts';
-import { ask, DAEMON_COMMANDS, integer, number, time, withDaemon } from './daemon-options.ts';
+import { ask, DAEMON_COMMANDS, duration, integer, number, time, withDaemon } from './daemon-options.ts';
 
 const VIEWS: { readonly [M in MethodName]: MethodView<Call<M>, Result<M>> } = METHODS;
 
@@ -52,6 +52,8 @@ function addCommand<M extends MethodName>(
   withDaemon(command).action(async (...given) => {
     const { config, dataDir, json, ...options } = given.at(-2);
     const call = { ...options, ...Object.fromEntries(parameters.map((key, at) => [key, given[at]])) };
+    const progress = json ? undefined : spec.progress?.(call);
+    if (progress) io.stderr.write(`${progress}\n`);
     const result = await ask(io, { config, dataDir, json }, method, call, print);
     exit(spec.exit?.(result, call) ?? 0);
   });
@@ -69,6 +71,7 @@ function optionOf(parameter: string, flags: string, schema: JsonSchema = {}): Op
   const option = new Option(flags, isTime ? `${description}, or ISO 8601` : description);
   option.attributeName = () => parameter;
   if (schema.enum) option.choices(schema.enum);
+  else if (flags.endsWith('<DURATION>')) option.argParser(duration);
   else if (isTime) option.argParser(time);
   else if (type === 'integer') option.argParser(integer(minimum ?? 0, maximum));
   else if (type === 'number') option.argParser(number);

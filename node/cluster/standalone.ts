@@ -69,7 +69,12 @@ export function standaloneNetwork(self: PopId): {
   return {
     gossip: { publish: async () => undefined, subscribe: () => undefined },
     streams: { call: async () => refuse(), handle: () => undefined },
-    transfers: { permit: refuse, fetch: async () => refuse(), problem: () => undefined },
+    transfers: {
+      permit: refuse,
+      fetch: async () => refuse(),
+      problem: () => undefined,
+      receivers: async () => 0,
+    },
     peers: { self, connected: () => [], roundTripMs: () => undefined, watch: () => () => undefined },
   };
 }

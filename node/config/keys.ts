@@ -81,6 +81,11 @@ export const KEYS = {
     'Whether to prefetch the parts of pages and streams. Only without a charter.',
   ),
   'http.originTimeout': key(KINDS.duration, '15s', 'Maximum time until the origin starts its response.'),
+  'http.grace': key(
+    KINDS.duration,
+    '30s',
+    'Maximum time that responses in progress get to finish after SIGTERM.',
+  ),
   'dns.listen': key(
     KINDS.endpoints,
     '127.0.0.1:5353',

@@ -1,5 +1,5 @@
 import { performance } from 'node:perf_hooks';
-import type { Capacities, PopState } from '../../protocol/demand/summary.ts';
+import type { Capacities } from '../../protocol/demand/summary.ts';
 
 /** Share of time that the event loop may be busy before mirroring begins to yield to clients. */
 const BUSY = 0.5;
@@ -26,18 +26,19 @@ export class Capacity {
   readonly #fillKiBps: number;
   readonly #storage: Storage;
   readonly #utilization: () => number;
+  readonly #isDrained: () => boolean;
   #busy = 0;
-  /** Set to `drain` during shutdown. */
-  state: PopState = 'up';
 
   constructor(
     options: { budgetBytes: number; bytesPerSecond: number },
     storage: Storage,
     utilization: () => number,
+    isDrained: () => boolean,
   ) {
     this.#budgetBytes = options.budgetBytes;
     this.#fillKiBps = Math.floor(options.bytesPerSecond / 1024);
     this.#storage = storage;
+    this.#isDrained = isDrained;
     this.#utilization = utilization;
   }
 
@@ -58,7 +59,7 @@ export class Capacity {
       storageFreeMiB: Math.max(0, Math.floor((this.#budgetBytes - diskBytes) / MIB)),
       fillKiBps: this.#fillKiBps,
       load: Math.min(15, Math.floor(this.#busy * 16)),
-      state: this.state,
+      state: this.#isDrained() ? 'drain' : 'up',
     };
   }
 }

@@ -32,9 +32,11 @@ import { blobPlace, NEURAL_NETWORK, openBlobFiles, openDatabase } from '../stora
 import { writeCertificate } from '../transfer/certificate.ts';
 import { eventLoopUtilization } from './capacity.ts';
 import { openDns } from './dns.ts';
+import { announceService, followDrains } from './draining.ts';
 import { openHttp, openSyslog } from './listeners.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
-import { findProblems } from './readiness.ts';
+import { openPurgeLog } from './purging.ts';
+import { findProblems, type Phase, whyNotReady } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 
 /** The addresses on which the daemon listens, with the ports that were actually bound. */
@@ -101,15 +103,30 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
+  followDrains(pop, world, onClose);
+  metrics.onRead(() => metrics.gauge('draining', pop.drains.of(identity.self) ? 1 : 0));
+  const purgeLog = await openPurgeLog(pop, world, onClose);
   startTraining(trainer, pop, world, onClose);
   const signals = await openSignals(config, pop, world);
   onClose('signals', () => signals.close());
 
   // Each listener and each RPC method declares which of these parts it needs.
-  const parts = { ...pop, config, explained, identity, trainer, signals, logDemand: new LogDemand(pop) };
+  const parts = {
+    ...pop,
+    config,
+    explained,
+    identity,
+    trainer,
+    signals,
+    purgeLog,
+    logDemand: new LogDemand(pop),
+  };
   const addresses: { http?: string; dns?: string; rpc: string[] } = { rpc: [] };
+  let phase: Phase = 'starting';
+  const unready = () => whyNotReady(parts, phase);
   const health = () => ({
-    ready: addresses.http !== undefined || config.http.listen === undefined,
+    ready: unready() === undefined,
+    reason: unready(),
     lacks: findProblems(parts),
     startedAt,
     addresses,
@@ -122,11 +139,16 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   addresses.rpc.push(rpc.socket, ...(rpc.url === undefined ? [] : [rpc.url]));
   pop.edge.onFinished = httpMetrics(metrics);
   await openSyslog(config, parts, world, onClose);
-  const http = await openHttp(config, pop.edge, world, onClose);
+  const http = await openHttp(config, pop.edge, unready, world, onClose);
   if (http) addresses.http = http;
   // DNS comes last, because it directs clients to the HTTP listener.
   const dns = await openDns({ ...parts, world }, onClose);
   if (dns) addresses.dns = dns;
+  phase = 'running';
+  announceService(pop, config.http.grace, world, onClose);
+  onClose('readiness', () => {
+    phase = 'stopping';
+  });
   if (pop.operator.charters.current().sites.length === 0)
     log.warn('no site is configured: start with --origin URL, or give a charter');
   return { pop, identity, listeners: { http, dns, rpc } };

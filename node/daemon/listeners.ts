@@ -7,6 +7,9 @@ import type { LogDemand } from '../ingest/demand.ts';
 import { listenSyslog } from '../ingest/syslog.ts';
 import type { OnClose, Pop } from './pop.ts';
 
+/** Time after `http.grace` for storing the last responses, real ms. */
+const STORE_MS = 5_000;
+
 /** Receives access logs by syslog, if configured. */
 export async function openSyslog(
   config: Pick<Config, 'ingest'>,
@@ -35,13 +38,16 @@ export async function openSyslog(
 export async function openHttp(
   config: Config,
   edge: Edge,
+  whyNotReady: () => string | undefined,
   world: World,
   onClose: OnClose,
 ): Promise<string | undefined> {
   if (!config.http.listen) return undefined;
   const tls = await readTls(config);
+  edge.whyNotReady = whyNotReady;
   const listener = await edge.listen(config.http.listen.host, config.http.listen.port, tls);
-  onClose('http', () => edge.close());
+  const { grace } = config.http;
+  onClose('http', () => edge.close(grace), grace + STORE_MS);
   if (tls) {
     const renew = () => void renewTls(config, listener, world);
     process.on('SIGHUP', renew);

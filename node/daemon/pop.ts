@@ -19,6 +19,7 @@ import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { Drains } from '../../protocol/routing/drains.ts';
 import { RoutingTable } from '../../protocol/routing/table.ts';
 import { Names, resourceHosts } from '../../protocol/sites/resources.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
@@ -87,6 +88,7 @@ export interface Pop {
   readonly transfers: Transfers;
   readonly actors: Actors;
   readonly zones: ZoneList;
+  readonly drains: Drains;
   readonly capacity: Capacity;
   readonly observations: ObservationBuffer;
   readonly traffic: Traffic;
@@ -134,12 +136,13 @@ export async function startPop(
 
   const network = await platform.connect(known, operator);
   if (network) onClose('network', () => network.close());
-  const connections = connect(identity, operator, network, world, onClose);
+  const connections = connect(identity, { operator, store }, network, world, onClose);
 
   const capacity = new Capacity(
     { budgetBytes: config.storage.budget, bytesPerSecond: config.mirror.bandwidth },
     store.replicas,
     () => platform.utilization(),
+    () => connections.drains.isAvoided(identity.self),
   );
   const observations = new ObservationBuffer(metrics);
   const traffic = new Traffic(store.replicas.catalogue.worth);
@@ -181,11 +184,11 @@ export async function startPop(
 }
 
 /** Connections to other PoPs. A standalone PoP has stubs. */
-type Connections = Pick<Pop, 'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf'>;
+type Connections = Pick<Pop, 'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf' | 'drains'>;
 
 function connect(
   { self, name }: Identity,
-  operator: ClusterDocuments,
+  { operator, store }: Pick<Pop, 'operator' | 'store'>,
   network: PopConnection | undefined,
   world: World,
   onClose: OnClose,
@@ -196,7 +199,11 @@ function connect(
   onClose('operator documents', () => documents.close());
   operator.connect(documents, (list) => network?.revoke(list));
   const nameOf = (pop: PopId) => (pop === self ? name : network?.certificateOf(pop)?.name);
-  return { gossip, streams, peers, transfers, network, nameOf };
+  const drains = new Drains(store.drains, {
+    now: () => clock.now(),
+    members: () => [self, ...(network?.known() ?? [])],
+  });
+  return { gossip, streams, peers, transfers, network, nameOf, drains };
 }
 
 /** Creates the puller, which also replaces damaged replicas with copies from other PoPs. */
@@ -226,7 +233,16 @@ function createEdge(
   { name, region: home }: Identity,
   pop: Pick<
     Pop,
-    'store' | 'sites' | 'names' | 'operator' | 'geography' | 'peers' | 'nameOf' | 'traffic' | 'observations'
+    | 'store'
+    | 'sites'
+    | 'names'
+    | 'operator'
+    | 'geography'
+    | 'peers'
+    | 'nameOf'
+    | 'traffic'
+    | 'observations'
+    | 'drains'
   > & { readonly puller: Puller; readonly origin: OriginClient; actors(): Actors },
   world: World,
 ): Edge {
@@ -242,6 +258,7 @@ function createEdge(
     fill: peerFill({
       ...{ puller, peers, replicas: index, nameOf, name, clock },
       reconciled: () => store.notices.reconciled,
+      isAvoided: (peer) => pop.drains.isAvoided(peer),
     }),
     observe: (served) => {
       pop.traffic.count(served, clock.monotonic());
@@ -267,12 +284,13 @@ const addressesOf = (config: PopConfig, identity: Identity): PopAddresses =>
 
 const networkOf = (
   self: PopAddresses,
-  { gossip, streams, peers, network }: Connections,
+  { gossip, streams, peers, network, drains }: Connections,
   alone: boolean,
 ): PopNetwork => ({
   ...{ gossip, streams, peers, alone, verify: noticeVerifier() },
   certificateOf: (pop) => (pop === self.pop ? self : network?.certificateOf(pop)),
   known: () => network?.known() ?? [],
+  isAvoided: (pop) => drains.isAvoided(pop),
 });
 
 const storageOf = ({ database, notices, purges, texts, replicas }: Store): PopStorage => ({

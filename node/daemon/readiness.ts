@@ -7,6 +7,23 @@ interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'capacity'>
   readonly config: Config;
 }
 
+export type Phase = 'starting' | 'running' | 'stopping';
+
+/**
+ * Returns why this PoP should get no new clients, in words that anyone may read. Problems with which it still serves
+ * correctly do not count: a lost quorum affects all PoPs, and a load balancer would remove them all.
+ */
+export function whyNotReady(
+  { drains, peers, operator, store }: Pick<Pop, 'drains' | 'peers' | 'operator' | 'store'>,
+  phase: Phase,
+): string | undefined {
+  if (phase !== 'running') return phase;
+  if (drains.of(peers.self)) return 'drained';
+  if (operator.charters.current().sites.length === 0) return 'no site';
+  if (!store.notices.caughtUp) return 'purges are not reconciled';
+  return undefined;
+}
+
 /** Returns the current readiness problems, with remedies where the operator can act. */
 export function findProblems({ identity, operator, peers, store, capacity, config }: Checked): string[] {
   const problems: string[] = [];

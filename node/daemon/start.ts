@@ -9,7 +9,7 @@ import { MetricsRegistry } from '../platform/metrics.ts';
 import { EventHub } from '../rpc/events.ts';
 import { openDaemon } from './daemon.ts';
 
-/** Time after which the process exits even if the shutdown hangs, real ms. */
+/** Time after `http.grace` at which the process exits even if the shutdown hangs, real ms. */
 const SHUTDOWN_MS = 25_000;
 
 /**
@@ -61,8 +61,7 @@ export async function start(config: Config, explained: Explained): Promise<void>
   log.info('ready', { tookMs, peers: pop.peers.connected().length });
 
   const code = await ended.promise;
-  pop.capacity.state = 'drain';
-  setTimeout(() => process.exit(code === 0 ? 1 : code), SHUTDOWN_MS).unref();
+  setTimeout(() => process.exit(code === 0 ? 1 : code), config.http.grace + SHUTDOWN_MS).unref();
   const clean = await close();
   log.info('closed', { clean });
   process.exit(clean ? code : code || 1);

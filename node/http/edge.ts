@@ -28,6 +28,7 @@ import { Refresher, type VariantName } from './fetching/refresher.ts';
 import { forwardUnsafe } from './fetching/unsafe.ts';
 import { MemoryHits, type OnServed } from './memory-hits.ts';
 import { Prefetcher } from './prefetch/prefetcher.ts';
+import { answerProbe, HEALTH_PATH } from './probes.ts';
 import { Server } from './server.ts';
 
 /** Methods that clients must not use, because they echo requests, open tunnels or purge. */
@@ -38,6 +39,9 @@ const REQUESTS_MAX = 2_048;
 
 /** Limits without a configuration key. */
 const CLIENT_LIMITS = { clientTimeoutMs: 60_000, maxConnections: 16_384 };
+
+/** Maximum number of aborted responses that are named in the log. */
+const CUT_LOGGED_MAX = 20;
 
 /** Minimal substitute for the TLS socket of an HTTP/2 stream. */
 const SECURE = { encrypted: true };
@@ -50,6 +54,8 @@ const SECURE = { encrypted: true };
  * const { address, close } = await edge.listen('::', 8080);
  */
 export class Edge {
+  /** Tells probes why this PoP should get no new clients. */
+  whyNotReady: () => string | undefined = () => undefined;
   /** Called after each response, including error responses. */
   onFinished: ((request: FinishedRequest) => void) | undefined;
   readonly #context: EdgeContext;
@@ -63,6 +69,8 @@ export class Edge {
   readonly #hits: MemoryHits;
   readonly #requests = new BoundedMap<string, ResolvedRequest>(REQUESTS_MAX);
   readonly #listeners = new Set<Listening>();
+  /** Requests that were not served from memory, until their response has ended. */
+  readonly #inProgress = new Set<Exchange>();
   readonly #ownVia: RegExp;
 
   constructor(options: EdgeSettings, deps: EdgeDependencies) {
@@ -97,10 +105,34 @@ export class Edge {
     return listener;
   }
 
-  async close(): Promise<void> {
+  /** Asks the connected clients to reconnect, so that they query DNS again. Responses in progress continue. */
+  retireConnections(): void {
+    for (const listener of this.#listeners) listener.retire();
+  }
+
+  /** Returns the number of retired connections with a response in progress. */
+  unfinished(): number {
+    return [...this.#listeners].reduce((sum, listener) => sum + listener.unfinished(), 0);
+  }
+
+  /** Stops listening. Aborts and logs the responses that do not finish within `graceMs`. */
+  async close(graceMs = 0): Promise<void> {
+    const { log } = this.#context.deps;
+    const onCut = (connections: number) => {
+      // Queries may contain personal data.
+      const resources = [...this.#inProgress]
+        .slice(0, CUT_LOGGED_MAX)
+        .map(({ resolved }) => resolved.key.split('?', 1)[0]);
+      log.warn('responses were cut at shutdown: raise http.grace, or drain first', {
+        connections,
+        resources,
+      });
+    };
+    if (this.#inProgress.size > 0)
+      log.info('waiting for responses to finish', { responses: this.#inProgress.size, graceMs });
     this.#refresher.close();
     this.#prefetcher.close();
-    await Promise.all([...this.#listeners].map((listener) => listener.close()));
+    await Promise.all([...this.#listeners].map((listener) => listener.close(graceMs, onCut)));
     this.#listeners.clear();
     await this.#fills.stored();
   }
@@ -142,6 +174,7 @@ export class Edge {
 
   /** Serves one request from any kind of connection. */
   readonly handle = (message: HttpRequest, response: HttpResponse): void => {
+    if (message.url?.startsWith(HEALTH_PATH) && answerProbe(message, response, this.whyNotReady)) return;
     let requested: ResolvedRequest;
     try {
       requested = this.#admit(message);
@@ -154,9 +187,11 @@ export class Edge {
       return;
     }
     const startedAt = this.#context.deps.clock.monotonic();
-    this.#serve({ ...requested, message, response }, startedAt).catch((error) =>
-      this.#refuse(message, response, error, startedAt),
-    );
+    const exchange = { ...requested, message, response };
+    this.#inProgress.add(exchange);
+    this.#serve(exchange, startedAt)
+      .catch((error) => this.#refuse(message, response, error, startedAt))
+      .finally(() => this.#inProgress.delete(exchange));
   };
 
   /** Memoizes a parsed request by its exact text, unless it has credentials, which must be checked every time. */

@@ -41,7 +41,7 @@ export class MemoryHits {
 
   /** Tries to serve a request from memory. Returns false if nothing was sent. */
   respond(client: Client, requested: ResolvedRequest, response: HttpResponse): boolean {
-    const host = response instanceof FastResponse ? response.host : undefined;
+    const host = response instanceof FastResponse && response.shouldKeepAlive ? response.host : undefined;
     return this.#send(client, requested, host, (status, head, body) =>
       response.writeHead(status, head).end(body),
     );

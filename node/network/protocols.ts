@@ -4,6 +4,7 @@ import { DOCUMENT_PROTOCOL } from '../../protocol/charter/messages.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
 import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
+import { PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../protocol/notices/messages.ts';
 import type { GossipTopic } from '../../protocol/ports/gossip.ts';
 import type { StreamProtocol } from '../../protocol/ports/streams.ts';
@@ -17,6 +18,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   DOCUMENT_PROTOCOL,
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,
+  PURGE_LOG_PROTOCOL,
   REPLICA_PROTOCOL,
 ];
 export const TOPICS: readonly GossipTopic[] = [

@@ -6,6 +6,7 @@ import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
 import { dashboardPage, type Page } from '../dashboard/page.ts';
+import { answerProbe } from '../http/probes.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { authorised, openToken, refuseForeign } from './auth.ts';
 import { createDispatcher, type Dispatcher } from './dispatch.ts';
@@ -26,6 +27,8 @@ const CLOSE_MS = 500;
 
 export interface Health {
   readonly ready: boolean;
+  /** Why the PoP is not ready, without details. */
+  readonly reason?: string | undefined;
   /** Problems, each with its remedy. */
   readonly lacks: readonly string[];
 }
@@ -68,7 +71,7 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
 
 /**
  * Starts the local RPC. File permissions protect its Unix socket. On the loopback port, every request needs the bearer
- * token, except that for the page. Throws `STORE_LOCKED` if another daemon uses the data directory.
+ * token, except probes and the page. Throws `STORE_LOCKED` if another daemon uses the data directory.
  */
 export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<RpcServer> {
   const { log, metrics } = parts;
@@ -103,6 +106,8 @@ export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<R
       const token = await openToken(options.dataDir);
       const page = options.page ?? dashboardPage();
       const server = serve((request, response) => {
+        const hasToken = authorised(request, token);
+        if (!hasToken && answerProbe(request, response, () => parts.health().reason)) return;
         refuseForeign(request, portOf(server));
         if (request.method === 'GET' && pathOf(request) === '/') {
           return reply(response, 200, page.html, 'text/html; charset=utf-8', {
@@ -110,7 +115,7 @@ export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<R
             'referrer-policy': 'no-referrer',
           });
         }
-        if (!authorised(request, token)) throw new PresageError('RPC_UNAUTHORISED');
+        if (!hasToken) throw new PresageError('RPC_UNAUTHORISED');
         return routes.handle(request, response);
       }, routes);
       await listenOn(server, listen);
@@ -191,8 +196,8 @@ class Routes {
       case 'GET /healthz':
         return reply(response, 200, 'alive\n', 'text/plain; charset=utf-8');
       case 'GET /readyz': {
-        const { ready, lacks } = this.#parts.health();
-        return reply(response, ready ? 200 : 503, JSON.stringify({ ready, lacks }), JSON_TYPE);
+        const { ready, reason, lacks } = this.#parts.health();
+        return reply(response, ready ? 200 : 503, JSON.stringify({ ready, reason, lacks }), JSON_TYPE);
       }
       default:
         throw new PresageError('RPC_METHOD', `unknown path: ${request.method} ${path.slice(0, 100)}`);

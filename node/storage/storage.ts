@@ -22,6 +22,7 @@ import type { Disk } from '../../protocol/ports/disk.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Random } from '../../protocol/ports/random.ts';
+import { DrainNotices } from '../../protocol/routing/drains.ts';
 import { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import { regionId } from '../../protocol/wire/schemas.ts';
@@ -75,6 +76,7 @@ export interface Store {
   readonly notices: NoticeStore;
   /** Short-lived TXT records. */
   readonly texts: TextRecords;
+  readonly drains: DrainNotices;
   readonly purges: PurgeSet;
   readonly replicas: ReplicaStore;
   /** Deletes replicas that the charter no longer allows here, and encrypts those whose site has become private. */
@@ -170,8 +172,9 @@ export async function openStore(
   const hybrid = new HybridClock(self);
   const purges = new PurgeSet({ self, secretOf: (site) => sites.ofId(site)?.secret });
   const texts = new TextRecords();
+  const drains = new DrainNotices();
   const notices = await NoticeStore.open(
-    { self, sign: noticeSigner(privateKey), kinds: [purges, texts], alone },
+    { self, sign: noticeSigner(privateKey), kinds: [purges, texts, drains], alone },
     { database, log, metrics },
   );
   const index = await ReplicaStore.open(
@@ -191,7 +194,7 @@ export async function openStore(
   );
   replicas = index;
   const obey = () => obeyCharter(index, sites, identity.name, database).catch(failed);
-  return { database, blobs, hybrid, notices, purges, texts, replicas, obey };
+  return { database, blobs, hybrid, notices, purges, texts, drains, replicas, obey };
 }
 
 const replicaOptions = (

@@ -20,6 +20,8 @@ const PEER_CONNECTIONS = 16;
 const UNKNOWN_OF_NETWORK = 32;
 const UNKNOWN_CONNECTIONS = 512;
 const HANDSHAKE_MS = 5_000;
+/** Longest pause between two chunks of one transfer, ms. */
+const PAUSE_MS = 2_000;
 
 export interface ServerOptions extends BlobPlace {
   readonly certificate: TransferCertificate;
@@ -50,6 +52,8 @@ export class TransferServer {
   /** Unauthenticated connections, by address and port. */
   readonly #unknown = new Map<string, { readonly socket: Socket; readonly network: string }>();
   readonly #own: string;
+  /** When each connection last sent a chunk, monotonic ms. Infinite while it sends one. */
+  readonly #sentAt = new WeakMap<TLSSocket, number>();
 
   constructor(options: ServerOptions, deps: ServerDeps) {
     this.#options = options;
@@ -94,6 +98,13 @@ export class TransferServer {
     this.#peers.delete(pop);
     for (const socket of this.#connections.get(fingerprint) ?? []) socket.destroy();
     this.#connections.delete(fingerprint);
+  }
+
+  /** Returns the number of peers that are fetching blobs. */
+  receivers(): number {
+    const since = performance.now() - PAUSE_MS;
+    const isActive = (socket: TLSSocket) => (this.#sentAt.get(socket) ?? since) > since;
+    return [...this.#connections.values()].filter((sockets) => [...sockets].some(isActive)).length;
   }
 
   close(): void {
@@ -169,7 +180,9 @@ export class TransferServer {
       if (compressed) writeHead(compressed.length, 'Chunk-Encoding: zstd\r\n');
       else if (at === start) writeHead(end - start);
       at += part.length;
+      this.#sentAt.set(socket, Number.POSITIVE_INFINITY);
       await write(compressed ?? part);
+      this.#sentAt.set(socket, performance.now());
       this.#deps.buffers.release(buffer);
     }
   }

@@ -93,6 +93,10 @@ export class TransferThread {
     }
   }
 
+  receivers(): number {
+    return this.#server?.receivers() ?? 0;
+  }
+
   report(): ThreadReport {
     return this.#records.take();
   }

@@ -111,6 +111,10 @@ export class HttpsTransfers implements Transfers {
     throw new PresageError(outcome.code, outcome.message);
   }
 
+  async receivers(): Promise<number> {
+    return (await this.#thread?.remote.receivers()) ?? 0;
+  }
+
   problem(pop: PopId): ErrorCode | undefined {
     return this.#problems.get(pop);
   }

@@ -9,6 +9,7 @@ import {
   signNotice,
   type UnverifiedNotice,
 } from './notice.ts';
+import { Receipts } from './receipts.ts';
 
 /** Maximum number of issuers, far above the few hundred PoPs of a cluster. */
 const MAX_ISSUERS = 4_096;
@@ -38,6 +39,7 @@ export interface LedgerOptions {
  */
 export class Ledger {
   readonly self: PopId;
+  readonly receipts = new Receipts();
   readonly #sign: Sign;
   readonly #kinds: NoticeKinds;
   readonly #issuers = new Map<PopId, Issuer>();
@@ -103,6 +105,7 @@ export class Ledger {
       throw new PresageError('MAILBOX_FULL', 'too many issuers of notices');
     const replaced = this.kind(notice.kind).apply(notice);
     if (!replaced) return undefined;
+    if (notice.issuer === this.self) this.receipts.issued(notice);
     this.#issuers.set(notice.issuer, issuer);
     issuer.notices.set(notice.id, notice);
     issuer.sum ^= numberOf(notice.id);

@@ -54,7 +54,7 @@ const packMap = (map: ReadonlyMap<PopId, readonly string[]>) =>
 const unpackMap = (list: readonly (readonly [PopId, Uint8Array])[]) =>
   new Map(list.map(([issuer, data]) => [issuer, unpackIds(data)]));
 
-/** Purges and short-lived TXT records. */
+/** Purges, drains and short-lived TXT records. */
 export const NOTICES_TOPIC = gossipTopic({
   ...{ name: 'notices', id: 'notices/1', flood: true },
   message: messageCodec(

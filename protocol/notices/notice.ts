@@ -8,7 +8,7 @@ import { decode, encode, type MessageSpec } from '../wire/codec.ts';
 import { bytes, popId, text, uint } from '../wire/schemas.ts';
 
 /**
- * A signed message that a PoP sends to all others, and that each of them stores: a purge or a short-lived DNS record.
+ * A signed message that a PoP sends to all others, and that each of them stores: a purge, a drain or a TXT record.
  */
 export interface Notice<Body = unknown> {
   readonly issuer: PopId;

@@ -272,6 +272,7 @@ export class Notices {
 
   #acknowledged({ peer, ids }: { peer: PopId; ids: readonly string[] }, accepted: readonly string[]): void {
     this.#acknowledgments.acknowledge(peer, accepted, this.#now);
+    this.#ledger.receipts.acknowledge(peer, accepted, this.#now);
     const refused = ids.filter((id) => !accepted.includes(id));
     if (refused.length === 0) {
       this.#unconfirmed.confirmed(peer, ids);
@@ -291,6 +292,8 @@ export class Notices {
       this.#call({ type: 'reconcile', peer, reconciliation }, next);
       return;
     }
+    const { deliveredSeq } = reconciliation;
+    if (deliveredSeq !== undefined) this.#ledger.receipts.reconciled.set(peer, deliveredSeq);
     if (!this.#peers.ended(peer, reconciliation, this.#now) || !reconciliation.complete) return;
     this.#writes.whenDurable(
       () => this.#peers.has(peer) && this.#setReconciled(true),

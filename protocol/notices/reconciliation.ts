@@ -23,9 +23,18 @@ export class Reconciliation {
   #pending: NoticesCall | undefined;
   #rounds = 0;
   #compareAgain = true;
+  readonly #ownSeq: number;
+  /** Ids of this PoP's notices that the peer lacks. */
+  readonly #undelivered = new Set<string>();
 
   constructor(ledger: Ledger) {
     this.#ledger = ledger;
+    this.#ownSeq = ledger.receipts.lastSeq;
+  }
+
+  /** Number up to which the peer has all notices of this PoP, if the reconciliation has proven that. */
+  get deliveredSeq(): number | undefined {
+    return this.complete && this.#undelivered.size === 0 ? this.#ownSeq : undefined;
   }
 
   get complete(): boolean {
@@ -59,8 +68,11 @@ export class Reconciliation {
       }
       case 'fetch':
         return { fetched: expectReply(received, 'fetch').notices, acknowledged: [] };
-      case 'push':
-        return { fetched: [], acknowledged: expectReply(received, 'push').acknowledged };
+      case 'push': {
+        const { acknowledged } = expectReply(received, 'push');
+        for (const id of acknowledged) this.#undelivered.delete(id);
+        return { fetched: [], acknowledged };
+      }
       case undefined:
         return { fetched: [], acknowledged: [] };
     }
@@ -90,6 +102,7 @@ export class Reconciliation {
       }
       push.push(...this.#ledger.missing(issuer, new Set(ids)));
     }
+    for (const { issuer, id } of push) if (issuer === this.#ledger.self) this.#undelivered.add(id);
     if (count > 0) this.#queue.push({ type: 'fetch', wanted });
     for (let at = 0; at < push.length; at += MAX_NOTICES_PER_FRAME) {
       const notices = push.slice(at, at + MAX_NOTICES_PER_FRAME).map(unverifiedOf);

@@ -2,6 +2,7 @@
 export const TABLES = {
   versions: 2,
   notices: 3,
+  purgeLog: 4,
   meta: 5,
   history: 10,
   learned: 11,

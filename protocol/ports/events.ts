@@ -17,6 +17,8 @@ export interface EventData {
   };
   /** Agreement lost its quorum, or has it again. */
   readonly degraded: { readonly degraded: boolean };
+  /** A PoP was drained, is stopping, or serves clients again. */
+  readonly drain: { readonly pop: PopId; readonly state: 'serving' | 'drained' | 'stopping' };
   /** The plan of an epoch was made. `tookMs` is real time since the end of its window. */
   readonly epoch: {
     readonly epoch: number;

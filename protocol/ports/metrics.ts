@@ -120,6 +120,7 @@ export const METRICS = {
     'code',
   ),
 
+  draining: gauge('1 while this PoP is drained.'),
   purges: gauge('Purges that are remembered.'),
   purges_applied_total: counter('Purges applied, whichever PoP issued them.'),
   purges_reconciled: gauge('1 if the purges of this PoP agree with those of its peers.'),

@@ -12,6 +12,8 @@ export interface Transfers {
    * `STORE_*`, `WORKER_FAILED` or `CANCELLED`.
    */
   fetch(peer: PopId, token: string, chunk: ChunkRequest, signal?: AbortSignal): Promise<number>;
+  /** Returns the number of peers that are fetching blobs from this PoP. */
+  receivers(): Promise<number>;
   /** Returns the error of the last connection to a peer's transfer port, or undefined if it succeeded. */
   problem(peer: PopId): ErrorCode | undefined;
 }

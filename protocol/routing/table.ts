@@ -165,8 +165,8 @@ export class RoutingTable {
 
   /**
    * Returns the index in `pops` of the best PoP that has an address of the family, or −1. Does not allocate memory. An
-   * IPv6 address that is much farther than the IPv4 one is not used: clients without IPv4 then use the translator of
-   * their network (RFC 6147).
+   * IPv6 address that is much farther than the IPv4 one, or drained, is not used: clients without IPv4 then use the
+   * translator of their network (RFC 6147).
    */
   pick(
     region: RegionId,
@@ -188,6 +188,7 @@ export class RoutingTable {
       break;
     }
     if (nearest < 0 || family === 'v4' || addresses.v4.length === 0) return nearest;
+    if (tierOf(this.#pop(nearest)) > tierOf(this.#pop(first))) return -1;
     return distanceTo(row, nearest) - distanceTo(row, first) <= FAMILY_DETOUR_MS ? nearest : -1;
   }
 

@@ -56,8 +56,8 @@ on a loopback port. Send the content of \`rpc.token\` in the data directory as a
 | \`POST /rpc\` | Result of one of the methods below |
 | \`GET /events\` | Stream of events (server-sent events); \`?types=a,b\` selects types |
 | \`GET /metrics\` | [Metrics](metrics.md) for Prometheus |
-| \`GET /healthz\` | Status 200 while the daemon runs |
-| \`GET /readyz\` | Status 200 if the PoP can serve clients, otherwise 503 and what is missing |
+| \`GET /healthz\` | Status 200 while the daemon runs. Needs no token. |
+| \`GET /readyz\` | Status 200 if the PoP should get new clients, otherwise 503 and the reason. Needs no token. |
 
 Errors have a [code](errors.md) in \`data.code\`. The method \`rpc.discover\` returns this page as an OpenRPC document.
 Times are in Unix ms. In the tables, \`[]\` marks the fields of each row of a list.

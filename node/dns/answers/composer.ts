@@ -1,6 +1,7 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Located } from '../../../protocol/charter/geography.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
+import { ANSWER_TTL_SECONDS } from '../../../protocol/routing/drains.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { addressBytes } from '../../platform/address.ts';
 import { type NameKey, nameKey, parentAt } from '../records/name.ts';
@@ -13,8 +14,6 @@ import { FLAG_AA, type ResponseWriter } from './response-writer.ts';
 
 /** Maximum number of CNAME records to follow within our zones. */
 const MAX_CHAIN = 8;
-/** TTL of a PoP's address records, seconds. It determines how soon clients follow a routing change. */
-const ANSWER_TTL_SECONDS = 30;
 /** Maximum number of a PoP's addresses in one response. */
 const MAX_ADDRESSES = 8;
 /** Maximum number of address record sets that are cached across routing tables. */

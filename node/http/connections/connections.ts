@@ -4,7 +4,7 @@ import { senderAddress } from '../../platform/address.ts';
 /** One client gets at most an eighth of all connections. */
 const CLIENT_SHARE = 1 / 8;
 
-interface Connection {
+export interface Connection {
   readonly socket: Socket;
   readonly idle: () => boolean;
 }
@@ -49,8 +49,8 @@ export class Connections {
     return true;
   }
 
-  destroyAll(): void {
-    for (const own of this.#clients.values()) for (const { socket } of own) socket.destroy();
+  all(): Connection[] {
+    return [...this.#clients.values()].flatMap((own) => [...own]);
   }
 
   /** Closes the oldest idle connection of the client that has the most connections, if any is idle. */

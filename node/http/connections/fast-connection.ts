@@ -33,7 +33,7 @@ export class FastConnection implements ResponseHost {
   #rest: Buffer | undefined;
   #reading = false;
   #halfClosed = false;
-  #closing = false;
+  #retired = false;
   #begun = false;
 
   constructor(accepted: Socket, server: Server, deps: FastConnectionDeps) {
@@ -56,10 +56,9 @@ export class FastConnection implements ResponseHost {
     return !this.#response;
   }
 
-  /** Closes the connection after the response in progress. */
-  close(): void {
-    this.#closing = true;
-    if (!this.#response) this.socket.destroy();
+  /** Makes the next response the last one, with `Connection: close`. */
+  retire(): void {
+    this.#retired = true;
   }
 
   sendWhole(bytes: Buffer): void {
@@ -71,7 +70,7 @@ export class FastConnection implements ResponseHost {
     const { socket } = this;
     const last = this.#response?.shouldKeepAlive === false;
     this.#response = undefined;
-    if (last || this.#closing) socket.destroySoon();
+    if (last) socket.destroySoon();
     else if (this.#halfClosed && !this.#rest) socket.end();
     // Backpressure: read no further requests while the client is not reading its responses.
     else if (!this.#reading && !socket.writableNeedDrain) this.#resume();
@@ -80,7 +79,7 @@ export class FastConnection implements ResponseHost {
   readonly #received = (inbox: Buffer, length: number): void => {
     if (!this.#rest && !this.#response && !this.socket.writableNeedDrain) {
       const known = this.#begun && length <= KNOWN_BYTES_MAX && !this.socket.writableEnded;
-      if (known && this.#serveRepeated(inbox.toString('latin1', 0, length))) return;
+      if (known && !this.#retired && this.#serveRepeated(inbox.toString('latin1', 0, length))) return;
       this.#rest = Buffer.from(inbox.subarray(0, length));
       this.#read();
       return;
@@ -120,6 +119,7 @@ export class FastConnection implements ResponseHost {
         this.socket.setTimeout(this.#deps.clientTimeoutMs);
       }
       const response = new FastResponse(this, head.method === 'HEAD');
+      response.shouldKeepAlive = !this.#retired;
       this.#response = response;
       const message: HttpRequest = {
         method: head.method,

@@ -9,13 +9,14 @@ import {
   type ServerHttp2Session,
   type ServerHttp2Stream,
 } from 'node:http2';
-import type { AddressInfo, Socket } from 'node:net';
+import { type AddressInfo, Server as NetServer, type Socket } from 'node:net';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { Certificates, contextOptions, type EdgeTls } from './certificates.ts';
 import { Connections } from './connections.ts';
 import { FastConnection, type FastConnectionDeps } from './fast-connection.ts';
 import type { HttpRequest, HttpResponse } from './messages.ts';
 import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, REQUEST_TIMEOUT_MS } from './request-head.ts';
+import { Retirement } from './retirement.ts';
 
 /** Interval at which Node checks the header and request timeouts, real ms. */
 const CHECKING_INTERVAL_MS = 2_000;
@@ -23,8 +24,6 @@ const CHECKING_INTERVAL_MS = 2_000;
 const STREAMS_MAX = 128;
 /** Maximum memory for headers and buffered frames per HTTP/2 connection, MB. */
 const SESSION_MEMORY_MB = 4;
-/** Grace period for responses in progress when the listener closes, real ms. */
-const CLOSING_MS = 1_000;
 
 export interface ListenerOptions {
   readonly host: string;
@@ -52,7 +51,12 @@ export interface Listening {
   readonly port: number;
   /** Replaces the certificates for new connections. Does nothing on a listener without TLS. */
   renew(tls: EdgeTls): void;
-  close(): Promise<void>;
+  /** Asks the connected clients to reconnect: by GOAWAY, or by `Connection: close` in their next response. */
+  retire(): void;
+  /** Returns the number of retired connections with a response in progress. */
+  unfinished(): number;
+  /** Stops listening, and gives responses `graceMs` to finish. Calls `onCut` before it aborts the remaining ones. */
+  close(graceMs?: number, onCut?: (connections: number) => void): Promise<void>;
 }
 
 /** Listens for HTTP/1.1, or over TLS 1.2 and 1.3 for HTTP/2 and HTTP/1.1 as ALPN chooses. */
@@ -92,15 +96,35 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
     address: `${host}:${bound.port}`,
     port: bound.port,
     renew: (tls) => secure?.renew(tls),
-    close: async () => {
-      const cancelTimeout = deps.clock.after(CLOSING_MS, () => connections.destroyAll());
-      await new Promise<void>((resolve) => {
-        server.close(() => resolve());
-        if ('closeIdleConnections' in server) server.closeIdleConnections();
-        for (const connection of fastConnections) connection.close();
-        for (const session of sessions) session.close();
-      });
-      cancelTimeout();
+    ...ending(server, new Retirement(connections, deps.clock), fastConnections, sessions),
+  };
+}
+
+/** Returns the methods of a listener that end its connections. */
+function ending(
+  server: NetServer,
+  retirement: Retirement,
+  fastConnections: ReadonlySet<FastConnection>,
+  sessions: ReadonlySet<ServerHttp2Session>,
+): Pick<Listening, 'retire' | 'unfinished' | 'close'> {
+  server.prependListener('request', ({ httpVersionMajor, socket }: HttpRequest, response: HttpResponse) => {
+    if (httpVersionMajor === 1 && retirement.includes('encrypted' in socket ? underlying(socket) : socket))
+      response.shouldKeepAlive = false;
+  });
+  const retire = () => {
+    retirement.begin();
+    for (const connection of fastConnections) connection.retire();
+    for (const session of sessions) session.close();
+  };
+  return {
+    retire,
+    unfinished: () => retirement.unfinished(),
+    async close(graceMs = 0, onCut = ignore) {
+      // The `close` of Node's HTTP servers would also destroy connections whose last response is still buffered.
+      const closed = new Promise<void>((resolve) => NetServer.prototype.close.call(server, () => resolve()));
+      retire();
+      await retirement.closeWithin(graceMs, closed, onCut);
+      server.close();
     },
   };
 }
@@ -180,11 +204,16 @@ function secureServer(
   });
   server.on('session', (session) => {
     let streams = 0;
+    // After its last stream, the client must close first. Otherwise its next frame would reset the unread data.
+    let flushing = false;
     session.on('stream', (stream) => {
       streams++;
-      stream.once('close', () => streams--);
+      stream.once('close', () => {
+        streams--;
+        flushing = session.closed;
+      });
     });
-    busy.set(underlying(session.socket), () => streams > 0);
+    busy.set(underlying(session.socket), () => streams > 0 || flushing);
     sessions.add(session);
     session.once('close', () => sessions.delete(session));
   });

@@ -17,6 +17,8 @@ export interface PeerFillDeps {
   readonly clock: Clock;
   /** Whether purges are reconciled with the peers. */
   reconciled(): boolean;
+  /** Whether a PoP is drained or stopping. It gets no new requests, so that its transfers can finish. */
+  isAvoided(pop: PopId): boolean;
   nameOf(pop: PopId): string | undefined;
 }
 
@@ -37,7 +39,7 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
   const passed = new BoundedMap<Key16, number>(PASSED_MAX);
   return {
     async fill({ key, key16, site }, options) {
-      const connected = peers.connected();
+      const connected = peers.connected().filter((pop) => !deps.isAvoided(pop));
       if (connected.length === 0 || !siteAllows(site, name)) return undefined;
       // Until purges are reconciled after a restart or partition, a peer could offer a purged response.
       if (site.cutOff === 'revalidate' && !deps.reconciled()) return undefined;

@@ -7,8 +7,9 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import { decimal, table } from '../../platform/terminal.ts';
+import type { DrainNeeds } from './drain-state.ts';
 import { boolean, integer, list, number, text } from './fields.ts';
-import { type Naming, popName } from './names.ts';
+import { popName } from './names.ts';
 
 /** Time for writing the notice to disk, in addition to the wait for acknowledgments, real ms. */
 const WRITE_MS = 5_000;
@@ -23,25 +24,26 @@ export const waiting = {
 };
 export const WAITING_OPTIONS = { wait: '--wait', timeoutMs: '--timeout <MS>' };
 
-const pop = { pop: text('Peer id'), name: text('Name of the PoP') };
+export const popFields = { pop: text('Peer id'), name: text('Name of the PoP') };
 
 /** Fields of results that show which PoPs have applied a notice. */
 export const delivery = {
   acknowledged: list(
-    v.object({ ...pop, afterMs: number('Time from the call to the acknowledgment, real ms') }),
+    v.object({ ...popFields, afterMs: number('Time from the call to the acknowledgment, real ms') }),
     'PoPs that have applied it, this one first',
   ),
   missing: list(
-    v.object({ ...pop, code: text('Error code, or `not-awaited`') }),
+    v.object({ ...popFields, code: text('Error code, or `not-awaited`') }),
     'PoPs that have not acknowledged; they apply it once they are connected',
   ),
+  drained: list(v.object(popFields), 'Drained PoPs that have not acknowledged; they do not count as missing'),
   complete: boolean('Whether the call waited and all reachable PoPs have acknowledged'),
   tookMs: number('Duration of the call, real ms'),
 };
 const deliveryObject = v.object(delivery);
 type Delivery = v.InferOutput<typeof deliveryObject>;
 
-export interface DeliveryNeeds extends Pick<Naming, 'nameOf'> {
+export interface DeliveryNeeds extends DrainNeeds {
   readonly actors: Pick<Actors, 'notices'>;
   readonly clock: Clock;
   readonly identity: Identity;
@@ -50,12 +52,12 @@ export interface DeliveryNeeds extends Pick<Naming, 'nameOf'> {
 
 type Request = Pick<NoticeRequest, 'kind' | 'bodies'>;
 
-/** Sends notices to all PoPs. Returns the number of the last notice. There must be at least one request. */
+/** Sends notices to all PoPs. Returns the numbers of the notices. There must be at least one request. */
 export async function deliver(
   daemon: DeliveryNeeds,
   requests: readonly Request[],
   { wait, timeoutMs }: { readonly wait: boolean; readonly timeoutMs: number },
-): Promise<{ seq: number; delivery: Delivery }> {
+): Promise<{ seqs: number[]; delivery: Delivery }> {
   const { actors, clock } = daemon;
   const startedAt = clock.monotonic();
   const issue = (request: Request) =>
@@ -65,7 +67,7 @@ export async function deliver(
     );
   const results = await Promise.all(requests.map(issue));
   return {
-    seq: Math.max(...results.map(({ seq }) => seq)),
+    seqs: results.map(({ seq }) => seq),
     delivery: { ...summarize(daemon, results, wait), tookMs: clock.monotonic() - startedAt },
   };
 }
@@ -78,7 +80,8 @@ function summarize(
 ): Omit<Delivery, 'tookMs'> {
   const connected = new Set(daemon.peers.connected());
   const row = (id: PopId) => ({ pop: id, name: popName(daemon, id) });
-  const missing = [...new Set(results.flatMap((one) => one.missing))];
+  const silent = [...new Set(results.flatMap((one) => one.missing))];
+  const missing = silent.filter((id) => !daemon.drains.of(id));
   const everywhere = [...new Set(results.flatMap((one) => [...one.acknowledged.keys()]))].filter((id) =>
     results.every((one) => one.acknowledged.has(id)),
   );
@@ -96,6 +99,7 @@ function summarize(
       })),
     ],
     missing: missing.map((id) => ({ ...row(id), code: codeOf(id) })),
+    drained: silent.filter((id) => daemon.drains.of(id)).map(row),
     complete: wait && missing.every((id) => !connected.has(id)),
   };
 }
@@ -105,14 +109,15 @@ export const exitCode = (
   { wait }: { readonly wait?: boolean | undefined },
 ): number => (wait && !complete ? 1 : 0);
 
-export function deliveryTable({ acknowledged, missing, complete }: Delivery): string {
+export function deliveryTable({ acknowledged, missing, drained, complete }: Delivery): string {
   const rows = [
     ...acknowledged.map((one) => [one.name, 'acknowledged', `${decimal(one.afterMs)} ms`, one.pop]),
     ...missing.map((one) => [one.name, 'missing', one.code, one.pop]),
+    ...drained.map((one) => [one.name, 'drained', '', one.pop]),
   ];
   const end =
     missing.length === 0
-      ? 'all PoPs have acknowledged'
+      ? `all PoPs have acknowledged${drained.length > 0 ? ', except drained ones' : ''}`
       : complete
         ? 'all reachable PoPs have acknowledged'
         : 'some PoPs have not acknowledged yet';

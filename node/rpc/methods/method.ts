@@ -7,6 +7,8 @@ export const ASK_MS = 5_000;
 export interface CallContext {
   /** Aborted when the caller disconnects or the server closes. */
   readonly signal: AbortSignal;
+  /** The caller, for the list of purges. Default: `operator`. */
+  readonly caller?: string;
 }
 
 /** The command line of a method. Help texts, ranges and defaults come from the schema of its parameters. */
@@ -15,6 +17,8 @@ export interface MethodCommand<Call, Result> {
   readonly usage?: string;
   /** Option of each parameter, such as `--limit <N>`. Values called `TIME` may also be ISO 8601. */
   readonly options?: { readonly [Name in keyof Call]?: string };
+  /** Line for standard error before a call that takes long. */
+  readonly progress?: (params: Call) => string | undefined;
   /** Exit code; 0 by default. */
   readonly exit?: (result: Result, params: Call) => number;
 }

@@ -3,6 +3,7 @@ import { accuracy } from './accuracy.ts';
 import { announce } from './announce.ts';
 import { config } from './config.ts';
 import { dnsSet } from './dns-set.ts';
+import { drain, undrain } from './drain.ts';
 import { epochs } from './epochs.ts';
 import { explain } from './explain.ts';
 import { forecast } from './forecast.ts';
@@ -11,6 +12,7 @@ import { link } from './link.ts';
 import { peers } from './peers.ts';
 import { plan } from './plan.ts';
 import { purge } from './purge.ts';
+import { purges } from './purges.ts';
 import { replicas } from './replicas.ts';
 import { signal } from './signal.ts';
 import { status } from './status.ts';
@@ -25,7 +27,8 @@ import { trending } from './trending.ts';
 export const METHODS = {
   ...{ status, peers, epochs },
   ...{ trending, forecast, plan, accuracy },
-  ...{ replicas, tag, explain, purge, link },
+  ...{ replicas, tag, explain, purge, purges, link },
+  ...{ drain, undrain },
   ...{ announce, signal, ingest },
   'store.check': storeCheck,
   'dns.set': dnsSet,

@@ -77,6 +77,15 @@ export const popName = ({ nameOf }: Pick<Naming, 'nameOf'>, pop: PopId): string 
 
 export const stampText = ({ time, counter, pop }: Stamp): string => `${time}.${counter}@${pop}`;
 
+/** Returns the site with this id. Throws `RPC_PARAMS` if the charter does not have it. */
+export function siteOf({ sites }: Pick<Naming, 'sites'>, name: string): SiteId {
+  const ids = sites.all.map(({ id }) => id);
+  const site = ids.find((id) => id === name);
+  if (site === undefined)
+    throw new PresageError('RPC_PARAMS', `site ${name}: the charter has ${ids.join(', ') || 'no sites'}`);
+  return site;
+}
+
 /** Returns the region of that name; undefined without a name. Throws `RPC_PARAMS` if the charter does not have it. */
 export function regionOf(
   { operator }: { readonly operator: Pick<ClusterDocuments, 'charters'> },

@@ -7,9 +7,10 @@ import type { Transfers } from '../../../protocol/ports/transfers.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Network } from '../../network/network.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
+import { type DrainNeeds, drainLines, drainState, drainStateOf } from './drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
 import { ASK_MS, method } from './method.ts';
-import { type Naming, popName } from './names.ts';
+import { popName } from './names.ts';
 
 const peer = v.object({
   pop: text('Peer id'),
@@ -26,12 +27,13 @@ const peer = v.object({
   lastSummaryAt: nullable(instant('End of the last window that it reported, demand time')),
   purgesInStep: nullable(boolean('Whether it has the same purges as this PoP')),
   transferProblem: nullable(text('Error code of the last transfer, if its transfer port could not be used')),
+  drain: drainState,
   member: boolean('Whether it is in the decided roster'),
   weight: nullable(number('Weight of its forecasts, 0 … 1, from their accuracy')),
   missed: nullable(count('Latest consecutive heights that were decided without its vote')),
 });
 
-interface Needs extends Pick<Naming, 'nameOf'> {
+interface Needs extends DrainNeeds {
   readonly actors: Pick<Actors, 'forecaster' | 'notices'>;
   readonly identity: Identity;
   readonly network: Network | undefined;
@@ -54,6 +56,7 @@ export const peers = method({
       ...(pop === identity.self ? ownRow(daemon) : peerRow(daemon, pop, notices)),
       ...summaryRow(forecaster, pop),
       ...memberRow(forecaster, pop),
+      drain: drainStateOf(daemon, pop),
     });
     const others = (network?.known() ?? []).map(row).sort((a, b) => (a.name < b.name ? -1 : 1));
     return { peers: [row(identity.self), ...others] };
@@ -63,16 +66,17 @@ export const peers = method({
     const titles = ['name', 'region', 'state', '>weight', '>missed', '>rtt ms', '>load', '>free'];
     const format = (value: number | null, as: (value: number) => string) =>
       value === null ? null : as(value);
-    return table(
+    const listed = table(
       [...titles, 'certificate until', 'peer id'],
       rows.map((one) => [
         ...[one.name, one.region],
-        one.transferProblem === null ? one.state : `${one.state}, ${one.transferProblem}`,
+        [one.state, one.drain && 'drained', one.transferProblem].filter(Boolean).join(', '),
         ...[format(one.weight, decimal), one.missed, format(one.roundTripMs, decimal)],
         ...[format(one.load, percent), format(one.storageFreeBytes, bytes)],
         ...[formatInstant(one.certificateExpires), one.pop],
       ]),
     );
+    return [listed, ...drainLines(rows)].join('\n');
   },
 });
 

@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import type { PurgeLog } from '../../../actors/storage/purge-log.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';
@@ -17,7 +18,7 @@ import {
 } from './delivery.ts';
 import { boolean, count, nullable, text } from './fields.ts';
 import { method } from './method.ts';
-import { type Naming, namedResource, splitUrl } from './names.ts';
+import { type Naming, namedResource, siteOf, splitUrl } from './names.ts';
 
 const target = {
   url: v.optional(text('URL or canonical key to purge')),
@@ -26,7 +27,8 @@ const target = {
 };
 const targetObject = v.object(target);
 
-interface Needs extends Naming, DeliveryNeeds {
+export interface PurgeNeeds extends Naming, DeliveryNeeds {
+  readonly purgeLog: PurgeLog;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly store: Pick<Store, 'replicas' | 'purges'>;
 }
@@ -38,11 +40,21 @@ export const purge = method({
       ...target,
       soft: v.optional(boolean('Mark content as stale instead of deleting it'), false),
       ...waiting,
+      wait: v.optional(
+        boolean(
+          'Wait for all reachable PoPs; the command exits with 1 while a PoP is missing, unless it is drained',
+        ),
+        false,
+      ),
+      site: v.optional(text('Purge only in this site')),
+      all: v.optional(boolean('Purge all content of the site')),
     }),
     v.check(
-      ({ url, tag, prefix }) => [url, tag, prefix].filter((each) => each !== undefined).length === 1,
-      'expected exactly one of url, tag and prefix',
+      ({ url, tag, prefix, all }) =>
+        [url, tag, prefix, all || undefined].filter((each) => each !== undefined).length === 1,
+      'expected exactly one of url, tag, prefix and all',
     ),
+    v.check(({ all, site }) => !all || site !== undefined, 'all needs a site'),
   ),
   result: v.object({
     issuer: text('Peer id of this PoP'),
@@ -53,26 +65,51 @@ export const purge = method({
       count('Responses deleted on this PoP; null for a surrogate key or prefix, which need no search'),
     ),
     ...delivery,
+    complete: boolean('Whether the call waited and no PoP is missing'),
   }),
   command: {
     usage: '[URL]',
-    options: { tag: '--tag <TAG>', prefix: '--prefix <PREFIX>', soft: '--soft', ...WAITING_OPTIONS },
+    options: {
+      tag: '--tag <TAG>',
+      prefix: '--prefix <PREFIX>',
+      all: '--all',
+      site: '--site <ID>',
+      soft: '--soft',
+      ...WAITING_OPTIONS,
+    },
     exit: exitCode,
   },
 
-  async run(params, daemon: Needs) {
+  async run(params, daemon: PurgeNeeds, { caller = 'operator' }) {
     const { identity, store } = daemon;
     const { soft } = params;
-    const { sites, scope, name, key16 } = scopeOf(params, daemon);
+    const { sites, scope, name, key16 } =
+      params.site === undefined
+        ? scopeOf(params, daemon)
+        : scopeIn(siteOf(daemon, params.site), params, daemon);
     if (sites.length === 0) throw new PresageError('RPC_PARAMS', 'the charter has no sites');
     const before = key16 === undefined ? 0 : (await store.replicas.load(key16)).length;
     const requests = sites.map((site) => ({
       kind: store.purges.name,
       bodies: store.purges.purgesFor(site, scope, soft),
     }));
-    const { seq, delivery: delivered } = await deliver(daemon, requests, params);
+    const at = Math.floor(daemon.clock.now());
+    const { seqs, delivery: delivered } = await deliver(daemon, requests, params);
     const removed = key16 === undefined ? null : Math.max(0, before - store.replicas.get(key16).length);
-    return { issuer: identity.self, seq, target: name, soft, removed, ...delivered };
+    const kind = params.all ? 'site' : scope.kind;
+    const site = sites.length === 1 ? (sites[0] ?? null) : null;
+    await daemon.purgeLog.add({ at, kind, target: name, site, soft, by: caller }, seqs);
+    // A PoP that is unreachable from here may still serve the old content to its clients.
+    const complete = params.wait && delivered.missing.length === 0;
+    return {
+      issuer: identity.self,
+      seq: Math.max(...seqs),
+      target: name,
+      soft,
+      removed,
+      ...delivered,
+      complete,
+    };
   },
 
   print(result) {
@@ -91,8 +128,21 @@ interface Scope {
   readonly key16?: Key16;
 }
 
+/** Limits a purge to one site. Throws `PURGE_SCOPE` if its URL belongs to another one. */
+function scopeIn(
+  site: SiteId,
+  params: v.InferOutput<typeof targetObject> & { readonly all?: boolean | undefined },
+  daemon: PurgeNeeds,
+): Scope {
+  if (params.all) return { sites: [site], scope: { kind: 'prefix', prefix: '' }, name: site };
+  const found = scopeOf(params, daemon);
+  if (!found.sites.includes(site))
+    throw new PresageError('PURGE_SCOPE', `the target is not in the site ${site}`);
+  return { ...found, sites: [site] };
+}
+
 /** A surrogate key names no host, so its purge applies to all sites. */
-function scopeOf({ url, tag, prefix }: v.InferOutput<typeof targetObject>, daemon: Needs): Scope {
+function scopeOf({ url, tag, prefix }: v.InferOutput<typeof targetObject>, daemon: PurgeNeeds): Scope {
   if (url !== undefined) {
     const { key16, key, site } = namedResource(daemon, url);
     return { sites: [site], scope: { kind: 'url', key }, name: key, key16 };

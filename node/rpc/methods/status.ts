@@ -24,6 +24,7 @@ import {
 import { VERSION } from '../../platform/version.ts';
 import type { SignalSources } from '../../signals/sources.ts';
 import type { Store } from '../../storage/storage.ts';
+import { type DrainNeeds, drainLines, drainState, drainStateOf } from './drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
 import { limitRow, limitsTable } from './limits.ts';
 import { ASK_MS, method } from './method.ts';
@@ -86,7 +87,8 @@ const result = v.object({
     ['alone', 'agreed', 'degraded'],
     'alone: standalone PoP; agreed: plans from decisions of the cluster; degraded: plans from its own forecasts',
   ),
-  ready: boolean('Whether this PoP accepts client requests'),
+  ready: boolean('Whether this PoP should get new clients'),
+  drain: drainState,
   lacks: list(v.string(), 'Problems, each with its remedy'),
   startedAt: instant('When the daemon started'),
   now: instant('Real time'),
@@ -158,7 +160,7 @@ export interface Health {
   };
 }
 
-interface Needs {
+interface Needs extends DrainNeeds {
   readonly actors: Pick<Actors, 'forecaster' | 'copier' | 'notices'>;
   readonly clock: Clock;
   readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
@@ -193,6 +195,7 @@ export const status = method({
       ...identityOf(daemon),
       mode: modeOf(network, forecaster),
       ready,
+      drain: drainStateOf(daemon, daemon.identity.self),
       lacks: [...lacks, ...agreementProblems(forecaster)],
       ...{ startedAt, now: Math.floor(clock.now()), demandNow: Math.floor(demand.now()) },
       addresses: {
@@ -351,6 +354,7 @@ function identityRows(found: Status): Row[] {
     ['cluster', found.cluster ?? 'none: standalone PoP'],
     ['mode', found.mode],
     ['ready', found.ready],
+    ...drainLines([found]).map(row('drain')),
     ['version', found.version],
     ['up', span(found.now - found.startedAt)],
     ...(Math.abs(found.demandNow - found.now) > 1_000 ? [formatInstant(found.demandNow)] : []).map(

@@ -118,7 +118,7 @@ describe('A cluster of three PoPs', () => {
       wait: true,
       timeoutMs: 60_000,
     });
-    expect(result.complete).toBe(true);
+    expect(result.complete).toBe(false);
     expect(result.missing.map(({ name }) => name)).toEqual(['pop2']);
     const back = await cluster.restart(2);
     await cluster.meshed();

@@ -79,6 +79,7 @@ describe('A standalone daemon', () => {
       ...{ tag: { resource: url }, explain: { resource: url }, forecast: { resource: url } },
       ...{ link: { url }, signal: { url }, announce: { url, at: Date.now() + 3_600_000 }, purge: { url } },
       ingest: { observations: [] },
+      ...{ purges: {}, drain: { wait: false }, undrain: {} },
     };
     for (const name of Object.keys(params).filter(isMethodName)) {
       const result = v.safeParse(METHODS[name].result, await daemon.rpc(name, params[name]));

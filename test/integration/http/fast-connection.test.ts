@@ -174,7 +174,7 @@ describe('FastConnection', () => {
     };
     busy.send(get('/late'));
     await expect.poll(() => origin.seen.length).toBe(2);
-    const closed = under.edge.close();
+    const closed = under.edge.close(120_000);
     await expect.poll(() => idle.socket.destroyed || idle.ended).toBe(true);
     answer();
     await busy.until('late');

@@ -92,6 +92,7 @@ beforeAll(async () => {
       {
         ...{ ...shared, index: pop.replicas, origin, site: () => site, observe: () => undefined },
         fill: peerFill({
+          isAvoided: () => false,
           ...{ puller, peers, replicas: pop.replicas, name: 'victim', clock: realClock },
           ...{ reconciled: () => true, nameOf: () => 'hostile' },
         }),

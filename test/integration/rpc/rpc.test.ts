@@ -228,7 +228,7 @@ describe('RPC listener', () => {
       const response = await send({ tcp: true, headers }, body);
       expect([response.status, JSON.parse(response.body).code]).toEqual([401, 'RPC_UNAUTHORISED']);
     }
-    for (const path of ['/metrics', '/events', '/healthz', '/readyz', '/rpc']) {
+    for (const path of ['/metrics', '/events', '/rpc']) {
       expect((await send({ tcp: true, method: 'GET', path })).status).toBe(401);
     }
     expect((await send({ tcp: true, headers: withToken(token()) }, body)).status).toBe(200);

@@ -8,6 +8,8 @@ const HASH = 'ab'.repeat(32);
 /** A client-controlled key with an escape sequence, which must not reach the terminal. */
 export const HOSTILE = 'h/\u001b[2Jevil';
 
+const DRAIN = { since: T, until: T + 7_200_000, reason: HOSTILE, by: 'fra1' };
+
 const status: Result<'status'> = {
   name: 'fra1',
   pop: '12D3KooWx',
@@ -16,6 +18,7 @@ const status: Result<'status'> = {
   version: '0.1.0',
   mode: 'degraded',
   ready: false,
+  drain: DRAIN,
   lacks: ['no origin: set `origin`'],
   startedAt: T - 90_061_000,
   now: T,
@@ -84,6 +87,7 @@ const status: Result<'status'> = {
 };
 
 const pop = { pop: '12D3KooWx', name: 'fra1' };
+const delivered = { acknowledged: [{ ...pop, afterMs: 0 }], missing: [], drained: [] };
 const named = { key: HOSTILE, key16: KEY16 };
 
 /** A realistic result for every method. */
@@ -95,6 +99,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
         ...pop,
         region: 'eu',
         state: 'self',
+        drain: DRAIN,
         addresses: [],
         roundTripMs: null,
         since: null,
@@ -114,6 +119,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
         name: 'nyc1',
         region: 'us',
         state: 'connected',
+        drain: null,
         addresses: ['/ip4/192.0.2.1/tcp/1'],
         roundTripMs: 81.25,
         since: T,
@@ -295,9 +301,25 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     removed: 4,
     acknowledged: [{ ...pop, afterMs: 1.5 }],
     missing: [{ pop: '12D3KooWy', name: 'nyc1', code: 'PEER_TIMEOUT' }],
+    drained: [],
     complete: false,
     tookMs: 1000,
   },
+  purges: {
+    purges: [
+      {
+        ...{ at: T, issuer: pop.pop, issuerName: pop.name, seq: 3, by: 'token cms' },
+        kind: 'url',
+        ...{ target: HOSTILE, site: 'www', soft: true, ...delivered },
+      },
+    ],
+    unreachable: ['nyc1'],
+  },
+  drain: {
+    ...{ name: 'fra1', drain: DRAIN, finished: true, responses: 0, transfers: 0, lastResortFor: ['www'] },
+    ...{ ...delivered, complete: true, tookMs: 4 },
+  },
+  undrain: { name: 'fra1', wasDrained: true, ...delivered, complete: true, tookMs: 4 },
   'store.check': {
     ...{ replicas: 5, bytes: 5_000, purged: 1, forbidden: 0, damaged: 2 },
     ...{ diskBytes: 4_000, diskBudget: 10_000, tookMs: 3.5 },
@@ -307,6 +329,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     expiresAt: T,
     acknowledged: [{ ...pop, afterMs: 1.5 }],
     missing: [{ pop: '12D3KooWy', name: 'nyc1', code: 'PEER_UNKNOWN' }],
+    drained: [],
     complete: true,
     tookMs: 4,
   },

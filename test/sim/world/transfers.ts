@@ -57,5 +57,6 @@ export function virtualTransfers(
       return ms;
     },
     problem: () => undefined,
+    receivers: async () => 0,
   };
 }

@@ -82,6 +82,7 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
     transfers: {
       permit: () => '',
       problem: () => undefined,
+      receivers: async () => 0,
       async fetch(pop, token, chunk) {
         expect(token).toBe(`token-of-${pop.slice(-8)}`);
         fetched.push([pop, chunk.index]);

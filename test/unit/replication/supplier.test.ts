@@ -79,6 +79,7 @@ beforeEach(async () => {
         permit: (peer, content) => `${peer.slice(-8)} may fetch ${content.slice(0, 8)}`,
         fetch: async () => 0,
         problem: () => undefined,
+        receivers: async () => 0,
       },
       metrics,
       clock: new StepClock(),

@@ -41,6 +41,7 @@ async function router() {
           return () => undefined;
         },
       },
+      isAvoided: () => false,
       certificateOf: (pop) => (certified.has(pop) ? addressesOf(pop) : undefined),
       publish: (next) => {
         table = next;

@@ -1,0 +1,129 @@
+import * as v from 'valibot';
+import type { PurgeLog } from '../../../actors/storage/purge-log.ts';
+import type { PopId } from '../../../protocol/ids.ts';
+import {
+  LOGGED_KINDS,
+  type LoggedPurge,
+  MAX_LISTED,
+  PURGE_LOG_PROTOCOL,
+} from '../../../protocol/invalidation/purge-log.ts';
+import type { Streams } from '../../../protocol/ports/streams.ts';
+import type { Identity } from '../../cluster/identity.ts';
+import type { Network } from '../../network/network.ts';
+import { instant as formatInstant, printable, table } from '../../platform/terminal.ts';
+import { popFields } from './delivery.ts';
+import type { DrainNeeds } from './drain-state.ts';
+import { boolean, choice, count, instant, integer, list, nullable, number, text } from './fields.ts';
+import { method } from './method.ts';
+import { type Naming, popName, siteOf } from './names.ts';
+
+/** Longest wait for the list of a peer, real ms. */
+const PEER_MS = 5_000;
+/** Maximum number of names in a cell of the table. */
+const NAMES_MAX = 6;
+
+const row = v.object({
+  at: instant('When it was issued'),
+  issuer: text('Peer id of the PoP that issued it'),
+  issuerName: text('Name of that PoP'),
+  seq: count('Number of the purge'),
+  kind: choice(LOGGED_KINDS, 'Kind of the target'),
+  target: text('Canonical key, surrogate key, prefix or site; empty if the site does not allow this PoP'),
+  site: nullable(text('Site; null for a surrogate key of several sites')),
+  soft: boolean('Whether content became stale instead of being deleted'),
+  by: text('`operator`, or `token` and its name'),
+  acknowledged: list(
+    v.object({
+      ...popFields,
+      afterMs: nullable(number('Time until it acknowledged, real ms; null if it caught up later')),
+    }),
+    'PoPs that have applied it, the issuer first',
+  ),
+  missing: list(v.object(popFields), 'PoPs that have not acknowledged and are not drained'),
+  drained: list(v.object(popFields), 'Drained PoPs that have not acknowledged'),
+});
+
+interface Needs extends DrainNeeds, Pick<Naming, 'sites'> {
+  readonly identity: Identity;
+  readonly network: Network | undefined;
+  readonly purgeLog: PurgeLog;
+  readonly streams: Streams;
+}
+
+export const purges = method({
+  summary: 'List the purges of the last seven days',
+  params: v.strictObject({
+    limit: v.optional(integer(1, MAX_LISTED, 'Maximum number of rows'), 20),
+    site: v.optional(text('Only purges of this site')),
+    before: v.optional(v.pipe(instant('Only purges before this time'), v.minValue(0))),
+  }),
+  result: v.object({
+    purges: list(row, 'Purges of all PoPs, newest first'),
+    unreachable: list(
+      v.string(),
+      'Names of the PoPs whose purges are not listed, because they did not respond',
+    ),
+  }),
+  command: { options: { limit: '--limit <N>', site: '--site <ID>', before: '--before <TIME>' } },
+
+  async run({ limit, site, before }, daemon: Needs, { signal }) {
+    const { identity, network, purgeLog, streams } = daemon;
+    const query = { limit, site: site === undefined ? null : siteOf(daemon, site), before: before ?? null };
+    const unreachable: string[] = [];
+    let newest: { issuer: PopId; purge: LoggedPurge }[] = [];
+    const merge = (issuer: PopId, logged: readonly LoggedPurge[]) => {
+      newest = [...newest, ...logged.map((purge) => ({ issuer, purge }))]
+        .sort((a, b) => b.purge.at - a.purge.at)
+        .slice(0, limit);
+    };
+    const request = (peer: PopId) =>
+      streams.call(peer, PURGE_LOG_PROTOCOL, query, { deadlineMs: PEER_MS, signal }).then(
+        (logged) => merge(peer, logged),
+        () => unreachable.push(popName(daemon, peer)),
+      );
+    merge(identity.self, await purgeLog.list(query));
+    await Promise.all((network?.known() ?? []).map(request));
+    return {
+      purges: newest.map(({ issuer, purge }) => rowOf(daemon, issuer, purge)),
+      unreachable: unreachable.sort(),
+    };
+  },
+
+  print({ purges: rows, unreachable }) {
+    const cells = rows.map((one) => [
+      ...[formatInstant(one.at), one.issuerName, one.by, one.soft ? `${one.kind}, soft` : one.kind],
+      ...[one.acknowledged, one.missing, one.drained].map(namesOf),
+      one.target || '(hidden)',
+    ]);
+    const titles = ['time', 'PoP', 'by', 'kind', 'acknowledged', 'missing', 'drained', 'target'];
+    return [
+      rows.length === 0 ? 'no purges' : table(titles, cells),
+      ...unreachable.map((name) => `${printable(name)} did not respond, so its purges are not listed`),
+    ].join('\n');
+  },
+});
+
+function rowOf(daemon: Needs, issuer: PopId, { receipts, ...purge }: LoggedPurge): v.InferOutput<typeof row> {
+  const named = (pop: PopId) => ({ pop, name: popName(daemon, pop) });
+  const applied = [{ pop: issuer, afterMs: 0 }, ...receipts.filter(({ acknowledged }) => acknowledged)];
+  // A PoP that has left the cluster serves no clients, so it is not missing.
+  const others = receipts
+    .filter(({ pop, acknowledged }) => !acknowledged && daemon.nameOf(pop))
+    .map(({ pop }) => named(pop));
+  return {
+    ...{ ...purge, issuer, issuerName: popName(daemon, issuer) },
+    acknowledged: applied.map(({ pop, afterMs }) => ({ ...named(pop), afterMs })),
+    missing: others.filter(({ pop }) => !daemon.drains.of(pop)),
+    drained: others.filter(({ pop }) => daemon.drains.of(pop)),
+  };
+}
+
+function namesOf(pops: readonly { readonly name: string }[]): string | null {
+  if (pops.length > NAMES_MAX) return `${pops.length} PoPs`;
+  return (
+    pops
+      .map(({ name }) => name)
+      .sort()
+      .join(', ') || null
+  );
+}
