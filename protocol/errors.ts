@@ -110,6 +110,10 @@ export const ERRORS = {
     'The content was requested before a purge that covers it.',
     'No action needed; the content is fetched again.',
   ],
+  CONTENT_PROVENANCE: [
+    'A peer offered a response without a valid signature of a member, or with an unknown purge or version.',
+    'No action needed shortly after a purge or a revocation; the response comes from elsewhere. If this persists, find the peer with `log.level = "debug"`.',
+  ],
   CONTENT_FORBIDDEN: [
     'The site does not allow this PoP to store its content.',
     'To store the site on this PoP, add the PoP to `allow` of the site in the charter, and sign a new version with `presage keys charter`.',

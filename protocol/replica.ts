@@ -13,6 +13,43 @@ export interface Stamp {
   readonly pop: PopId;
 }
 
+/** A PoP with the name in its certificate. */
+export interface NamedPop {
+  readonly pop: PopId;
+  readonly name: string;
+}
+
+/** Proof that a PoP has stated to have a replica from the origin. */
+export interface ReplicaSignature {
+  readonly signer: PopId;
+  /** PoPs from which the signer had the body and fields, if it only revalidated them. */
+  readonly reliesOn: readonly PopId[];
+  /** Arrival of the origin's response, ms of the signer's demand clock. */
+  readonly receivedAt: number;
+  /** Concatenated hashes that lead from the replica to the root of its batch. */
+  readonly path: Uint8Array;
+  /** Ed25519 signature of the root. */
+  readonly bytes: Uint8Array;
+}
+
+/** The PoPs that vouch for a replica from a peer. */
+export interface Provenance {
+  /** The PoP that fetched the body, then those that revalidated it. Each of them could have forged the replica. */
+  readonly sources: readonly NamedPop[];
+  /** The sources of a second, independent fetch with the same result, if the site demands one. */
+  readonly witnesses: readonly NamedPop[];
+  /** When this PoP verified the signature, real Unix ms. */
+  readonly acceptedAt: number;
+  /** Signature of the last source. Undefined once this PoP has revalidated the replica, which it then signs itself. */
+  readonly signature: ReplicaSignature | undefined;
+}
+
+/** Returns the PoPs that fetched or revalidated a replica that is stored on `self`. */
+export function fetchersOf({ provenance }: Pick<Replica, 'provenance'>, self: PopId): PopId[] {
+  const pops = provenance?.sources.map(({ pop }) => pop) ?? [];
+  return provenance?.signature || pops.includes(self) ? pops : [...pops, self];
+}
+
 /** A stored response: one variant of one resource, held by this PoP. */
 export interface Replica {
   readonly key: ResourceKey;
@@ -34,6 +71,8 @@ export interface Replica {
   /** Surrogate keys. */
   readonly tags: readonly string[];
   readonly version: Stamp;
+  /** Undefined if this PoP has the body and all fields from the origin. */
+  readonly provenance?: Provenance | undefined;
   readonly source: ReplicaSource;
   /** Reserved: the group of companions that are replicated together. */
   readonly group: number;
@@ -83,7 +122,8 @@ export interface FetchTicket {
 /**
  * Whether a replica may be served.
  * - `valid`: while it is fresh.
- * - `stale`: only after revalidation, because of a soft purge, a newer version or the site's `cutOff` rule.
+ * - `stale`: only after revalidation, because of a soft purge, a newer version, the site's `cutOff` rule, or because
+ *   the replica is not trusted.
  * - `gone`: never again.
  */
 export type Validity = 'valid' | 'stale' | 'gone';
@@ -95,6 +135,8 @@ export interface ReplicaIndex {
   /** Loads all stored variants of a resource. Never rejects; unreadable variants count as missing. */
   load(key16: Key16): Promise<readonly Replica[]>;
   validity(replica: Replica): Validity;
+  /** Whether enough credible PoPs vouch for a replica. If not, it is stale, and a 304 cannot confirm it. */
+  isTrusted(replica: Replica): boolean;
   /** Returns the ticket for an origin request. Call this before sending the request. */
   begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket;
   /**

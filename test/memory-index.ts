@@ -29,6 +29,10 @@ export class MemoryIndex implements ReplicaIndex {
     return this.#purges.slice(since).some(({ key16 }) => key16 === replica.key16) ? 'gone' : 'valid';
   }
 
+  isTrusted(): boolean {
+    return true;
+  }
+
   begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket {
     return { key, key16, site, ordinal: this.#purges.length };
   }

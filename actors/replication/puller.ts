@@ -20,8 +20,8 @@ import {
   type OfferedReplica,
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
-
 import { ContentTransfer, type OfferedContent } from './content-transfer.ts';
+import type { OfferValidator } from './offer-validator.ts';
 import { ReplicaRequests } from './replica-requests.ts';
 import { TransferTokens } from './tokens.ts';
 
@@ -31,6 +31,7 @@ export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'me
   readonly streams: Streams;
   readonly peers: Peers;
   readonly transfers: Transfers;
+  readonly offers: Pick<OfferValidator, 'begin'>;
   site(id: SiteId): Site | undefined;
   /** This PoP's own name. */
   readonly name: string;
@@ -81,8 +82,10 @@ export class Puller {
   /** Returns a replica that may be served, or `undefined` if no holder had one that may be stored here. */
   async pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
     const near = this.#byDistance(holders).slice(0, OFFERS_MAX);
+    const accept = this.#deps.offers.begin(request.key16);
     for (const holder of near) {
-      const offered = await this.#offer(request, holder);
+      const received = await this.#offer(request, holder);
+      const offered = received && accept(holder, received);
       if (!offered) continue;
       try {
         return await this.#take(request, offered, holder, near);
@@ -132,6 +135,7 @@ export class Puller {
   /** Validates the site, key, age and size of an offer before any chunk is requested. */
   #acceptable(request: Pull, { replica, sentAt }: OfferedReplica): boolean {
     if (isTooOld(replica, request, sentAt)) return false;
+    if (replica.variant !== (request.variant ?? replica.variant)) return false;
     const site = this.#deps.site(replica.site);
     if (!site || !siteAllows(site, this.#deps.name)) return false;
     if (key16Of(replica.key, site.secret) !== request.key16) return false;

@@ -1,9 +1,9 @@
 import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
+import { rendezvous } from '../../protocol/math/rendezvous.ts';
 import { type Blobs, CHUNK_BYTES } from '../../protocol/ports/blobs.ts';
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
 import type { Replica, ReplicaIndex } from '../../protocol/replica.ts';
@@ -19,8 +19,11 @@ import {
   type ReplicaReply,
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
+import { isCanonicalKey } from '../../protocol/sites/key.ts';
+import type { Sites } from '../../protocol/sites/sites.ts';
 import type { OfferedContent } from './content-transfer.ts';
 import { Receivers } from './receivers.ts';
+import type { ReplicaSigner } from './signer.ts';
 
 /** Number of replicas that are read concurrently at the start of a reply, before their sizes are known. */
 const FIRST_READS = 8;
@@ -32,9 +35,10 @@ export interface ReplicaServerDeps {
   readonly transfers: Transfers;
   readonly clock: Clock;
   readonly demand: DemandClock;
-  readonly metrics: Metrics;
-  site(id: SiteId): Site | undefined;
-  /** Name of an admitted peer, from its certificate. */
+  readonly self: PopId;
+  readonly signer: ReplicaSigner;
+  readonly sites: Sites;
+  /** Name of this PoP or an admitted peer, from its certificate. */
   nameOf(peer: PopId): string | undefined;
   /** The canonical key of a key16, if this PoP knows it. */
   keyOf(key16: Key16): { readonly key: ResourceKey; readonly site: SiteId } | undefined;
@@ -43,6 +47,8 @@ export interface ReplicaServerDeps {
   /** Returns a replica whose blob is still arriving on this PoP. */
   arriving(key16: Key16): OfferedContent | undefined;
 }
+
+type UnsignedOffer = Omit<OfferedReplica, 'signature'> & { readonly replica: Replica };
 
 interface Context extends ReplicaServerDeps {
   readonly receivers: Receivers;
@@ -69,8 +75,10 @@ async function offerReplicas(
   for (let count = FIRST_READS; replies.length < requests.length && bytes < REPLICA_REPLY_BYTES; ) {
     const next = requests
       .slice(replies.length, replies.length + count)
-      .map((request) => offerReplica(deps, from, request).then(REPLICA_OFFER.encode, codeOf));
-    for (const reply of await Promise.all(next)) {
+      .map((request) => offerReplica(deps, from, request).catch(codeOf));
+    // Signing starts when all replicas are read, so that they form one batch.
+    const offers = await Promise.all(next);
+    for (const reply of await Promise.all(offers.map((offer) => signedReply(deps, offer)))) {
       replies.push(reply);
       bytes += reply.length;
     }
@@ -80,12 +88,20 @@ async function offerReplicas(
   return replies;
 }
 
+async function signedReply(
+  { signer }: Context,
+  offer: UnsignedOffer | ErrorCode | undefined,
+): Promise<ReplicaReply> {
+  if (typeof offer === 'string') return offer;
+  return REPLICA_OFFER.encode(offer && { ...offer, signature: await signer.signatureOf(offer.replica) });
+}
+
 async function offerReplica(
   deps: Context,
   from: PopId,
   request: ReplicaRequest,
-): Promise<OfferedReplica | undefined> {
-  if (request.damaged !== undefined) await checkChunk(deps, request, request.damaged);
+): Promise<UnsignedOffer | undefined> {
+  if (request.damaged !== undefined) await checkChunk(deps, from, request, request.damaged);
   const held = newestReplica(deps.index, await deps.index.load(request.key16), request.variant);
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
   if (arriving && deps.index.validity(arriving.replica) === 'valid')
@@ -102,7 +118,7 @@ async function offerReplica(
 }
 
 /** Permits a peer to fetch a blob in chunks. */
-function offerContent(deps: Context, from: PopId, { replica, chunks }: OfferedContent): OfferedReplica {
+function offerContent(deps: Context, from: PopId, { replica, chunks }: OfferedContent): UnsignedOffer {
   allowedSite(deps, from, replica.site);
   const { content } = replica;
   const receivers = deps.receivers.add(content, from, deps.clock.monotonic());
@@ -125,6 +141,12 @@ async function fetchForPeer(
   const site = allowedSite(deps, from, id);
   if (key16Of(key, site.secret) !== request.key16)
     throw new PresageError('WIRE_ORIGIN', 'key does not match its key16');
+  if (deps.sites.ofKey(key) !== site || !isCanonicalKey(key, site.normalise))
+    throw new PresageError('WIRE_ORIGIN', `no client of site ${id} can request this key`);
+  allowedSite(deps, deps.self, id);
+  // The peer skips PoPs that it cannot reach, so any PoP that ranks above it can be the home PoP.
+  if (site.shield === 'off' || rendezvous(request.key16, [deps.self, from])[0] !== deps.self)
+    throw new PresageError('CONTENT_FORBIDDEN', 'this PoP is not the home of the key');
   return deps.fetchOnBehalf(
     key,
     request.key16,
@@ -137,13 +159,16 @@ async function fetchForPeer(
  * Reads a chunk that a peer reported as damaged. The blob store verifies it, and drops the blob if the peer is right.
  */
 async function checkChunk(
-  { index, blobs }: ReplicaServerDeps,
+  deps: ReplicaServerDeps,
+  from: PopId,
   { key16, variant }: ReplicaRequest,
   chunk: number,
 ): Promise<void> {
+  const { index, blobs } = deps;
   const replica = newestReplica(index, await index.load(key16), variant);
   const start = chunk * CHUNK_BYTES;
   if (!replica || start >= replica.size) return;
+  allowedSite(deps, from, replica.site);
   await collect(blobs.read(replica.content, start, start + CHUNK_BYTES)).catch(() => undefined);
 }
 
@@ -155,13 +180,13 @@ async function offerNames(
   const name = deps.nameOf(from);
   return keys.flatMap((key16) => {
     const entry = deps.keyOf(key16);
-    const site = entry && deps.site(entry.site);
+    const site = entry && deps.sites.ofId(entry.site);
     return entry && site && name !== undefined && siteAllows(site, name) ? [[key16, entry.key] as const] : [];
   });
 }
 
 function allowedSite(deps: ReplicaServerDeps, peer: PopId, id: SiteId): Site {
-  const site = deps.site(id);
+  const site = deps.sites.ofId(id);
   const name = deps.nameOf(peer);
   if (!site || name === undefined || !siteAllows(site, name)) {
     throw new PresageError('CONTENT_FORBIDDEN', `site ${id} is not allowed on ${name ?? peer}`);

@@ -3,6 +3,7 @@ import {
   CatalogueExchange,
   type ExchangeEffect,
   type ExchangeInput,
+  type IsAllowed,
 } from '../../protocol/catalogue/exchange.ts';
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../protocol/catalogue/messages.ts';
 import { codeOf } from '../../protocol/errors.ts';
@@ -20,13 +21,14 @@ const ANNOUNCE_MS = 200;
 const TICK_MS = 5_000;
 const CALL_DEADLINE_MS = 15_000;
 
-export type CatalogueMessage = Extract<ExchangeInput, { type: 'purged' }>;
+export type CatalogueMessage = Extract<ExchangeInput, { type: 'purged' | 'trust-changed' }>;
 
 export interface CatalogueDeps {
   readonly index: ReplicaStore;
   readonly gossip: Gossip;
   readonly streams: Streams;
   readonly peers: Peers;
+  readonly isAllowed: IsAllowed;
   readonly demand: { now(): number };
 }
 
@@ -47,7 +49,7 @@ class CatalogueActor implements Behavior<ExchangeInput> {
     this.#deps = deps;
     this.#context = context;
     const { index, gossip, streams, peers, demand } = deps;
-    const machine = new CatalogueExchange(index.catalogue, () => peers.connected());
+    const machine = new CatalogueExchange(index.catalogue, () => peers.connected(), deps.isAllowed);
     this.#shell = new MachineShell(context, {
       step: (input) => machine.step(input, { real: context.clock.now(), demand: demand.now() }),
       perform: this.#performers(),
@@ -116,6 +118,7 @@ class CatalogueActor implements Behavior<ExchangeInput> {
           (error: unknown): ExchangeInput => ({ type: 'failed', peer, code: codeOf(error) }),
         ),
       fault: ({ code }) => context.metrics.count('catalogue_call_failures_total', { code }),
+      ignored: ({ rows }) => context.metrics.count('versions_ignored_total', {}, rows),
       postponed: ({ rows }) => context.metrics.count('errors_total', { code: 'CLOCK_SKEW' }, rows),
     };
   }

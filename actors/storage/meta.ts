@@ -19,7 +19,7 @@ export async function nextIncarnation(database: Database, now: number): Promise<
 }
 
 /** Format version of the data directory. Increase it with each incompatible change. */
-const FORMAT = 2;
+const FORMAT = 3;
 
 /** Throws `STORE_FORMAT` if the data directory was written in another format. */
 export async function checkFormat(database: Database): Promise<void> {

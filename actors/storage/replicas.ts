@@ -11,6 +11,7 @@ import type { Blobs } from '../../protocol/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Entries, Entry, EntryPolicy } from '../../protocol/ports/entries.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import type { Trust } from '../../protocol/provenance/trust.ts';
 import type {
   FetchedResponse,
   FetchTicket,
@@ -36,6 +37,7 @@ export interface ReplicaStoreDeps {
   /** Opens the store of records and small bodies, which asks the policy what to evict. */
   openEntries(policy: EntryPolicy): Promise<Entries>;
   readonly purges: PurgeSet;
+  readonly trust: Trust;
   /** Whether this PoP has all purges of at least one peer. */
   readonly reconciled: () => boolean;
   readonly hybrid: HybridClock;
@@ -88,7 +90,7 @@ export class ReplicaStore implements ReplicaIndex {
     incarnation: number,
   ) {
     const { budgetBytes, memoryBytes, trackedResources, cutOff, ruleOf, scrubRate: bytesPerSecond } = options;
-    const { self, blobs, purges, hybrid, reconciled, learned, yieldTurn } = deps;
+    const { self, blobs, purges, trust, hybrid, reconciled, learned, yieldTurn } = deps;
     const { clock, random, log, metrics } = world;
     this.#options = options;
     this.#blobs = blobs;
@@ -98,7 +100,7 @@ export class ReplicaStore implements ReplicaIndex {
     this.#worth = new WorthArchive({ learned, yieldTurn, log, metrics });
     this.catalogue = new Catalogue({
       ...{ self, purges, clock: hybrid, entries, budgetBytes, memoryBytes, reconciled, cutOff },
-      ...{ incarnation, random, trackedResources },
+      ...{ trust, incarnation, random, trackedResources },
     });
     this.scrubber = new Scrubber({
       ...{ entries, blobs, clock, log, bytesPerSecond, ruleOf },
@@ -218,6 +220,10 @@ export class ReplicaStore implements ReplicaIndex {
 
   validity(replica: Replica): Validity {
     return this.catalogue.validity(replica);
+  }
+
+  isTrusted(replica: Replica): boolean {
+    return this.catalogue.isTrusted(replica);
   }
 
   begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket {

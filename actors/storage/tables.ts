@@ -5,7 +5,8 @@ import { idBytes, type PopId, type ResourceKey, type SiteId } from '../../protoc
 import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
 import type { Database, Table, TableSpec, TableWrite } from '../../protocol/ports/database.ts';
 import { type Entry, MAX_RECORD_BYTES } from '../../protocol/ports/entries.ts';
-import type { Replica } from '../../protocol/replica.ts';
+import { packSignature, SOURCES_MAX, signatureSchema } from '../../protocol/provenance/signature.ts';
+import type { Provenance, Replica } from '../../protocol/replica.ts';
 import { decode, encode } from '../../protocol/wire/codec.ts';
 import { replicaFields, replicaStatus } from '../../protocol/wire/http-metadata.ts';
 import { blobHash, bytes, key16, popId, rows, text, uint } from '../../protocol/wire/schemas.ts';
@@ -21,6 +22,24 @@ const short = v.pipe(
   v.transform((b) => Buffer.from(b).toString('hex')),
 );
 const fence = rows(v.strictTuple([popId, uint()]), MAX_FENCE);
+const namedPops = rows(
+  v.pipe(
+    v.strictTuple([popId, text(64)]),
+    v.transform(([pop, name]) => ({ pop, name })),
+  ),
+  SOURCES_MAX,
+);
+const PROVENANCE = v.pipe(
+  v.strictTuple([namedPops, namedPops, uint(), v.nullable(signatureSchema)]),
+  v.transform(
+    ([sources, witnesses, acceptedAt, signature]): Provenance => ({
+      sources,
+      witnesses,
+      acceptedAt,
+      signature: signature ?? undefined,
+    }),
+  ),
+);
 const REPLICA = v.strictTuple([
   v.literal(1),
   text(65_536),
@@ -39,6 +58,7 @@ const REPLICA = v.strictTuple([
   v.picklist([0, 1, 2]),
   uint(),
   uint(),
+  v.nullable(PROVENANCE),
 ]);
 const VERSION = v.strictTuple([v.literal(1), blobHash, uint(), short, stamp]);
 
@@ -52,6 +72,11 @@ const spec = <S extends v.GenericSchema>(name: string, schema: S) => ({
 
 const packStamp = ({ time, counter, pop }: Replica['version']) => [time, counter, pop];
 const unpackStamp = ([time, counter, pop]: readonly [number, number, PopId]) => ({ time, counter, pop });
+const packProvenance = ({ sources, witnesses, acceptedAt, signature }: Provenance) => [
+  ...[sources, witnesses].map((pops) => pops.map(({ pop, name }) => [pop, name])),
+  acceptedAt,
+  signature ? packSignature(signature) : null,
+];
 
 /** The record of a replica, without its body. */
 export const REPLICA_RECORD = {
@@ -74,12 +99,13 @@ export const REPLICA_RECORD = {
       SOURCES.indexOf(r.source),
       r.group,
       r.rules,
+      r.provenance ? packProvenance(r.provenance) : null,
     ]),
   /** Throws `WIRE_*` if the record is damaged. */
   decode: (data: Uint8Array): Replica => {
     const [, key, id, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] =
       decode(data, spec('replica record', REPLICA));
-    const [covered, tags, version, source, group, rules] = rest;
+    const [covered, tags, version, source, group, rules, provenance] = rest;
     return {
       key: key as ResourceKey,
       key16: id,
@@ -88,6 +114,7 @@ export const REPLICA_RECORD = {
       fence: new Map(covered),
       version: unpackStamp(version),
       source: SOURCES[source],
+      provenance: provenance ?? undefined,
     };
   },
 };

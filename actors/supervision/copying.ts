@@ -3,6 +3,7 @@ import { tariffAt } from '../../protocol/charter/hours.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
 import type { CopierDeps } from '../replication/copier.ts';
 import { sourceOf } from '../replication/copy-queue.ts';
@@ -53,6 +54,7 @@ export function copierDeps(
 function learnName({ self, resources }: PopParts, key16: Key16, key: ResourceKey): Name | undefined {
   const site = resources.sites.ofKey(key);
   if (!site || !siteAllows(site, self.name) || key16Of(key, site.secret) !== key16) return undefined;
+  if (!isCanonicalKey(key, site.normalise)) return undefined;
   const name = { key, site: site.id };
   resources.names.learn(key16, name);
   return name;

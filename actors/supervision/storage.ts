@@ -1,3 +1,5 @@
+import type { IsAllowed } from '../../protocol/catalogue/exchange.ts';
+import { siteAllows } from '../../protocol/charter/charter.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
@@ -11,12 +13,16 @@ import type { References } from './references.ts';
 export function superviseStorage(
   system: ActorSystem,
   { catalogue, notices }: References,
-  { self, network, storage }: PopParts,
+  { self, network, storage, resources }: PopParts,
   { demand, events }: World,
 ): Supervisor {
   const { gossip, streams, peers, verify, alone } = network;
   const { replicas: index, notices: store, purges, texts } = storage;
-  system.run(catalogue, createCatalogue({ index, gossip, streams, peers, demand }));
+  const isAllowed: IsAllowed = (pop, id) => {
+    const site = resources.sites.ofId(id);
+    return site !== undefined && siteAllows(site, network.certificateOf(pop)?.name ?? '');
+  };
+  system.run(catalogue, createCatalogue({ index, gossip, streams, peers, demand, isAllowed }));
   system.run(
     notices,
     createNotices({

@@ -1,7 +1,7 @@
 import { hkdfSync, type KeyObject } from 'node:crypto';
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
-import type { AccessKey, Charter, Site } from '../../protocol/charter/charter.ts';
+import { type AccessKey, type Charter, type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
 import { minuteOf } from '../../protocol/charter/hours.ts';
 import { COMMITTEE_MAX, COMMITTEE_SIZE } from '../../protocol/charter/terms.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
@@ -50,6 +50,7 @@ const site = v.strictObject({
   secret: v.optional(v.pipe(v.string(), v.regex(/^[0-9a-fA-F]{64}$/, '64 hex digits'))),
   normalise: v.optional(normalise, {}),
   allow: v.optional(texts, ['*']),
+  verify: v.exactOptional(v.picklist(VERIFY_RULES)),
   private: v.optional(v.boolean(), false),
   accessKeys: v.optional(
     v.array(

@@ -2,7 +2,7 @@ import { operationBytesMax } from '../../protocol/decision/proposal.ts';
 import { encodeOperation } from '../../protocol/decision/roster.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
-import { verifyRevocations } from '../../protocol/membership/revocation.ts';
+import { type Revocation, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { fromPem, readText } from './files.ts';
@@ -27,18 +27,32 @@ export class Revocations {
   /** Highest decided version that this PoP has requested from peers. */
   #wanted = 0;
   #warned = 0;
+  #revoked: readonly Revocation[] = [];
+  readonly #watchers: (() => void)[] = [];
 
   constructor(options: RevocationsOptions, { log }: { log: Log }) {
     this.#options = options;
     this.#log = log;
   }
 
+  get revoked(): readonly Revocation[] {
+    return this.#revoked;
+  }
+
+  /** Calls `changed` after each newer list. */
+  watch(changed: () => void): void {
+    this.#watchers.push(changed);
+  }
+
   /** Records a list that the network has applied. */
   learned(signed: Uint8Array): void {
     const { trust } = this.#options;
     if (!trust) return;
-    const { version } = verifyRevocations(signed, trust.operatorKey, trust.genesis);
-    if (version > (this.#newest?.version ?? 0)) this.#newest = { version, signed };
+    const { version, revoked } = verifyRevocations(signed, trust.operatorKey, trust.genesis);
+    if (version <= (this.#newest?.version ?? 0)) return;
+    this.#newest = { version, signed };
+    this.#revoked = revoked;
+    for (const changed of this.#watchers) changed();
   }
 
   /** Starts serving the list to peers. `revoke` must apply a list to the network. */

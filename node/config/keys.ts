@@ -152,6 +152,11 @@ export const KEYS = {
     KINDS.path,
     'Signed revocations from `presage keys revoke`. SIGHUP reloads them.',
   ),
+  'cluster.audit': key(
+    KINDS.share,
+    0.01,
+    'Share of the responses from other PoPs that are compared with the origin. 0 disables it.',
+  ),
   'storage.budget': key(KINDS.size, '10GiB', 'Maximum disk space for stored responses.'),
   'storage.memory': key(
     KINDS.size,

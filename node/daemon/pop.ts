@@ -1,7 +1,9 @@
 import { isIP } from 'node:net';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
+import { OfferValidator } from '../../actors/replication/offer-validator.ts';
 import { Puller } from '../../actors/replication/puller.ts';
 import { serveReplicas } from '../../actors/replication/server.ts';
+import { ReplicaSigner } from '../../actors/replication/signer.ts';
 import type { PopAddresses } from '../../actors/routing/router.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
 import type { Copying, Planning, PopNetwork, PopParts, PopStorage } from '../../actors/supervision/parts.ts';
@@ -81,6 +83,7 @@ export interface Pop {
   readonly geography: Geography;
   readonly names: Names;
   readonly store: Store;
+  readonly known: KnownPeers;
   readonly gossip: Gossip;
   readonly streams: Streams;
   readonly peers: Peers;
@@ -172,8 +175,8 @@ export async function startPop(
   onClose('actors', () => actors.stop(), 10_000);
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
 
-  const pop = { ...base, edge, zones, actors, table: () => table };
-  servePeers(pop, puller, world);
+  const pop = { ...base, known, edge, zones, actors, table: () => table };
+  servePeers(pop, puller, identity, { ...world, yieldTurn });
   followOperator(pop, world);
   const sample = () => {
     capacity.sample();
@@ -210,12 +213,18 @@ function connect(
 function createPuller(
   config: PopConfig,
   { name }: Identity,
-  { store, sites, peers, streams, transfers }: Pick<Pop, 'store' | 'sites'> & Connections,
+  { store, sites, peers, streams, transfers, nameOf }: Pick<Pop, 'store' | 'sites'> & Connections,
   { clock, demand, log, metrics }: World,
 ): Puller {
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
+  const { purges, signatures } = store;
+  const offers = new OfferValidator({
+    ...{ sites, purges, blobs, signatures, name, nameOf, clock, demand, log, metrics },
+    versions: index.catalogue.versions,
+  });
   const puller = new Puller({
+    offers,
     ...{ index, blobs, streams, peers, transfers, clock, demand, log, metrics, name, fetchTimes },
     site: (id) => sites.ofId(id),
     maxObjectBytes: config.storage.maxObject,
@@ -253,6 +262,7 @@ function createEdge(
   return new Edge(edgeOptions(config, name), {
     ...{ index, blobs, origin, demand, clock, log, metrics, fetchTimes },
     site: (host) => sites.ofHost(host),
+    audits: store.audits,
     hostOf: resourceHosts(() => operator.charters.current(), names),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
     fill: peerFill({
@@ -329,13 +339,14 @@ const copyingOf = (config: PopConfig, { replicas }: Store, edge: Edge): Copying 
 function servePeers(
   pop: Pick<Pop, 'store' | 'streams' | 'transfers' | 'sites' | 'names' | 'edge' | 'nameOf'>,
   puller: Puller,
-  { clock, demand, metrics }: World,
+  { self, privateKey }: Identity,
+  { clock, demand, metrics, yieldTurn }: World & Pick<Platform, 'yieldTurn'>,
 ): void {
   const { store, streams, transfers, sites, names, edge, nameOf } = pop;
   const { replicas: index, blobs } = store;
   serveReplicas({
-    ...{ index, blobs, streams, transfers, clock, demand, metrics, nameOf },
-    site: (id) => sites.ofId(id),
+    ...{ index, blobs, streams, transfers, clock, demand, self, sites, nameOf },
+    signer: new ReplicaSigner({ self, privateKey, clock, metrics, yieldTurn }),
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),
     fetchOnBehalf: (key, key16, site, variant) => {
@@ -346,7 +357,7 @@ function servePeers(
   });
 }
 
-/** Applies new charters and founders, and proposes the documents that the operator has signed. */
+/** Applies new charters, founders and revocations, and proposes the documents that the operator has signed. */
 function followOperator(
   pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store'>,
   { events }: World,
@@ -355,15 +366,21 @@ function followOperator(
   const { charters, founders } = operator;
   operator.proposeTo((operation) => void actors.agreement.tell({ type: 'operation', ...operation }));
   const enter = () => void actors.agreement.tell({ type: 'enter' });
+  const updateTrust = () => {
+    store.trust.update(operator.revocations.revoked);
+    actors.catalogue.tell({ type: 'trust-changed' });
+  };
   const apply = () => {
     const charter = charters.current();
     sites.replace(charter);
     geography.replace(charter);
+    updateTrust();
     void store.obey();
     actors.router.tell({ type: 'rebuild' });
     actors.forecaster.tell({ type: 'charter', charter, hash: charters.terms().hash });
   };
   founders.watch(enter);
+  operator.revocations.watch(updateTrust);
   charters.watch((_, { version, hash }) => {
     apply();
     events.emit('charter', { version, hash });

@@ -173,9 +173,11 @@ export class Server {
       miss.uncollapsed = true;
       return undefined;
     }
-    const detail = how === 'peer' ? 'detail=peer; stored' : 'fwd-status=304';
+    const detail = { peer: 'detail=peer; stored', revalidated: 'fwd-status=304', verified: 'detail=digest' }[
+      how
+    ];
     const status = `fwd=${miss.why}; ${detail}${leader ? '' : '; collapsed'}`;
-    return this.#sendSelected(miss, stored, now, status, how);
+    return this.#sendSelected(miss, stored, now, status, how === 'peer' ? how : 'revalidated');
   }
 
   async #useStreaming(

@@ -1,7 +1,10 @@
 import * as v from 'valibot';
 import type { PopId } from '../../protocol/ids.ts';
+import { inspectCertificate } from '../../protocol/membership/certificate.ts';
+import { certificateIn } from '../../protocol/membership/peer-record.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
+import type { Membership } from '../cluster/files.ts';
 import { recordTable } from './record-table.ts';
 
 const PEER_RECORDS = recordTable('pops', v.instance(Uint8Array));
@@ -35,6 +38,24 @@ export class KnownPeers {
       else cards.push(value);
     }
     return new KnownPeers(table, log, cards, revocations);
+  }
+
+  /** Returns all peers that ever had this name, including revoked and expired ones. */
+  async named(
+    name: string,
+    { operatorKey, genesis }: Pick<Membership, 'operatorKey' | 'genesis'>,
+  ): Promise<PopId[]> {
+    const pops: PopId[] = [];
+    for await (const [key, card] of this.#table.entries()) {
+      if (key === REVOCATIONS || !Buffer.from(card).includes(name)) continue;
+      try {
+        const certificate = inspectCertificate(certificateIn(card), operatorKey, genesis);
+        if (certificate.name === name) pops.push(certificate.pop);
+      } catch (error) {
+        this.#log.warn('stored peer record is invalid', { pop: key, reason: String(error) });
+      }
+    }
+    return pops;
   }
 
   put(pop: PopId, card: Uint8Array): void {

@@ -22,6 +22,9 @@ import type { Disk } from '../../protocol/ports/disk.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Random } from '../../protocol/ports/random.ts';
+import { Audits } from '../../protocol/provenance/audits.ts';
+import { SignatureVerifier } from '../../protocol/provenance/signature.ts';
+import { Trust } from '../../protocol/provenance/trust.ts';
 import { DrainNotices } from '../../protocol/routing/drains.ts';
 import { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
@@ -79,6 +82,9 @@ export interface Store {
   readonly drains: DrainNotices;
   readonly purges: PurgeSet;
   readonly replicas: ReplicaStore;
+  readonly trust: Trust;
+  readonly signatures: SignatureVerifier;
+  readonly audits: Audits;
   /** Deletes replicas that the charter no longer allows here, and encrypts those whose site has become private. */
   obey(): Promise<void>;
 }
@@ -140,7 +146,7 @@ export const openBlobFiles =
 
 /** Opens the stores of blobs, notices and replicas, and restores their state. */
 export async function openStore(
-  { storage, memory }: Pick<Config, 'storage' | 'memory'>,
+  { storage, memory, cluster }: Pick<Config, 'storage' | 'memory' | 'cluster'>,
   identity: Identity,
   sites: Sites,
   /** Whether this PoP is standalone, and so has no peer to reconcile purges with. */
@@ -177,10 +183,11 @@ export async function openStore(
     { self, sign: noticeSigner(privateKey), kinds: [purges, texts, drains], alone },
     { database, log, metrics },
   );
+  const trust = new Trust((site) => sites.ofId(site));
   const index = await ReplicaStore.open(
     replicaOptions({ storage, memory }, sites, identity.name),
     {
-      ...{ self, database, blobs, purges, hybrid },
+      ...{ self, database, blobs, purges, trust, hybrid },
       reconciled: () => notices.reconciled,
       openEntries: async (policy) =>
         SegmentStore.open({
@@ -194,7 +201,21 @@ export async function openStore(
   );
   replicas = index;
   const obey = () => obeyCharter(index, sites, identity.name, database).catch(failed);
-  return { database, blobs, hybrid, notices, purges, texts, drains, replicas, obey };
+  const [signatures, audits] = [new SignatureVerifier(), new Audits(cluster.audit, random)];
+  return {
+    database,
+    blobs,
+    hybrid,
+    notices,
+    purges,
+    texts,
+    drains,
+    replicas,
+    trust,
+    signatures,
+    audits,
+    obey,
+  };
 }
 
 const replicaOptions = (

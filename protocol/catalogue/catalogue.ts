@@ -4,6 +4,8 @@ import { key16OfPurge, type PurgeNotice } from '../invalidation/purge.ts';
 import type { PurgeSet } from '../invalidation/purge-set.ts';
 import { type Entries, tagOf } from '../ports/entries.ts';
 import type { Random } from '../ports/random.ts';
+import { SOURCES_MAX } from '../provenance/signature.ts';
+import type { Trust } from '../provenance/trust.ts';
 import type { FetchedResponse, FetchTicket, PurgeFence, Replica, Validity } from '../replica.ts';
 import { type BlobReference, BlobReferences } from './blob-references.ts';
 import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFences } from './change.ts';
@@ -26,6 +28,7 @@ import {
 export interface CatalogueOptions {
   readonly self: PopId;
   readonly purges: PurgeSet;
+  readonly trust: Trust;
   readonly clock: HybridClock;
   /** Disk space for blobs and entries. */
   readonly budgetBytes: number;
@@ -99,8 +102,20 @@ export class Catalogue {
     const purged = held ? this.#purged(held) : this.#purges.covers(replica.fence, replica);
     if (purged === 'gone') return 'gone';
     if (purged === 'stale' || (held ? held.outdated : this.#outdated(replica))) return 'stale';
+    if (!this.isTrusted(replica)) return 'stale';
     if (!this.#options.reconciled() && this.#options.cutOff(replica.site) === 'revalidate') return 'stale';
     return 'valid';
+  }
+
+  /** See `ReplicaIndex.isTrusted`. */
+  isTrusted(replica: Replica): boolean {
+    const { trust } = this.#options;
+    if (!(replica instanceof HeldReplica)) return trust.accepts(replica);
+    if (replica.trustGeneration !== trust.generation) {
+      replica.isTrusted = trust.accepts(replica);
+      replica.trustGeneration = trust.generation;
+    }
+    return replica.isTrusted;
   }
 
   /** Returns the validity according to purges alone. Checks only the purges applied since the last call. */
@@ -175,7 +190,8 @@ export class Catalogue {
       }
     }
     if (!this.#freeSpace(replica, id, now, draft)) return draft;
-    if (!this.#isUnannounced(replica, id)) this.#merge(id, versionOf(replica), draft);
+    if (this.isTrusted(replica) && !this.#isUnannounced(replica, id))
+      this.#merge(id, versionOf(replica), draft);
     this.#put(new HeldReplica(replica, handle), now.demand, draft);
     return draft;
   }
@@ -204,7 +220,12 @@ export class Catalogue {
     if (!existing || existing.content !== replica.content || this.validity(existing) === 'gone')
       return undefined;
     if (!existing.body && this.references.get(id)?.content !== existing.content) return undefined;
-    const { handle } = existing;
+    if (!this.#isRenewable(existing, replica)) return undefined;
+    // A 304 proves neither the body nor the old fields, so the replica still depends on its sources.
+    const provenance = existing.provenance && { ...existing.provenance, signature: undefined };
+    const handle = provenance
+      ? this.#purges.handle({ ...plainReplica(existing), provenance })
+      : existing.handle;
     const fence = mergeFences(existing.fence, this.#purges.fenceAt(ticket.ordinal, handle));
     if (this.#purges.check(fence, handle) !== 'valid') return undefined;
     const draft = new Draft();
@@ -214,7 +235,7 @@ export class Catalogue {
     const next = new HeldReplica(
       {
         ...plainReplica(existing),
-        ...{ headers: renewed, fence, requestedAt, receivedAt, version: version.stamp },
+        ...{ headers: renewed, fence, requestedAt, receivedAt, version: version.stamp, provenance },
         // Otherwise each revalidation would be followed by another first use of the copy.
         source: existing.uses > 0 ? 'client' : existing.source,
       },
@@ -223,6 +244,13 @@ export class Catalogue {
     next.uses = existing.uses;
     this.#put(next, now.demand, draft);
     return draft;
+  }
+
+  /** Whether this PoP may sign `existing` with the fields of `revalidated`, which it may have replaced meanwhile. */
+  #isRenewable(existing: HeldReplica, revalidated: Replica): boolean {
+    const sources = existing.provenance?.sources.map(({ pop }) => pop) ?? [];
+    const hasAllSources = revalidated.provenance?.sources.every(({ pop }) => sources.includes(pop)) ?? true;
+    return hasAllSources && sources.length < SOURCES_MAX && this.isTrusted(existing);
   }
 
   drop(id: VariantId): CatalogueChange {
@@ -259,7 +287,7 @@ export class Catalogue {
     return draft;
   }
 
-  /** Applies all purges to the next `count` replicas. `done` is true when the iterator is exhausted. */
+  /** Applies purges and revocations to the next `count` replicas. `done` is true when the iterator is exhausted. */
   sweep(replicas: Iterator<HeldReplica>, count: number): { change: CatalogueChange; done: boolean } {
     const draft = new Draft();
     for (let i = 0; i < count; i += 1) {
@@ -275,7 +303,7 @@ export class Catalogue {
     const validity = this.#purged(held);
     if (validity === 'gone') this.#delete(held.id, draft);
     // Peers do not know the surrogate keys, so they cannot work out that this replica needs revalidation.
-    else if (validity === 'stale' && !held.withdrawn) {
+    else if ((validity === 'stale' || !this.isTrusted(held)) && !held.withdrawn) {
       held.withdrawn = true;
       draft.addAnnouncement(held.id);
     }
@@ -344,7 +372,8 @@ export class Catalogue {
     if (isUnannounced) return held;
     this.log.include(held.id);
     // Announce the replica again only if `#holding` guessed wrong, or if a crash lost its version.
-    if (isNewer || announced?.content !== held.content || held.fence.size > 0) this.log.append(held.id);
+    const isMisstated = announced?.content !== held.content || held.fence.size > 0 || !this.isTrusted(held);
+    if (isNewer || isMisstated) this.log.append(held.id);
     return held;
   }
 
@@ -392,7 +421,7 @@ export class Catalogue {
   ): Pick<CatalogueRow, 'held'> {
     if (held) {
       const { content, size, fence } = held;
-      return this.#purged(held) === 'valid' ? { held: { content, size, fence } } : {};
+      return this.#purged(held) === 'valid' && this.isTrusted(held) ? { held: { content, size, fence } } : {};
     }
     if (!version || this.#options.entries.countOf(key16OfVariant(id)) === 0) return {};
     return { held: { content: version.content, size: version.size, fence: NO_FENCE } };

@@ -1,11 +1,13 @@
 import { codeOf, type ErrorCode } from '../errors.ts';
-import type { PopId } from '../ids.ts';
+import type { PopId, SiteId } from '../ids.ts';
 import type { PurgeNotice } from '../invalidation/purge.ts';
+import { type Rate, TokenBucket } from '../token-bucket.ts';
 import type { Catalogue } from './catalogue.ts';
 import type { CatalogueChange, Moment } from './change.ts';
 import type { HeldReplica } from './held-replica.ts';
 import { type NextCall, PostponedRows } from './holdings.ts';
 import type { CatalogueCall, CatalogueDelta, CatalogueReply, CatalogueRow } from './messages.ts';
+import { key16OfVariant, newer } from './versions.ts';
 
 /**
  * Peers cannot notice that the last gossip message was lost, so the log position is repeated. The interval doubles
@@ -19,10 +21,17 @@ const PEERS_PER_TICK = 2;
 const SWEEP_REPLICAS = 200;
 /** Maximum calls in one synchronization with a peer. The 4,096 shards never need more pages. */
 const MAX_CALLS = 5_000;
+/** Rate at which one peer may make stored replicas outdated. Each costs a request to the origin. */
+const OUTDATING: Rate = { perSecond: 10, burst: 1_000 };
+
+/** Whether a site allows a PoP. */
+export type IsAllowed = (pop: PopId, site: SiteId) => boolean;
 
 export type ExchangeInput =
   /** These purges have taken effect. */
   | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
+  /** The revocations or the charter have changed. */
+  | { readonly type: 'trust-changed' }
   | { readonly type: 'sweep' }
   /** Publishes the latest changes of this PoP. */
   | { readonly type: 'announce' }
@@ -48,6 +57,8 @@ export type ExchangeEffect =
   /** Call a peer, then pass in `replied` or `failed`. */
   | { readonly type: 'call'; readonly peer: PopId; readonly call: CatalogueCall }
   | { readonly type: 'fault'; readonly code: ErrorCode }
+  /** This many rows were not credible. */
+  | { readonly type: 'ignored'; readonly rows: number }
   /** This many rows are ahead of the local clock, and are applied later. */
   | { readonly type: 'postponed'; readonly rows: number };
 
@@ -57,6 +68,8 @@ export class CatalogueExchange {
   readonly #connected: () => readonly PopId[];
   /** Number of calls so far, for each peer with which a synchronization is in progress. */
   readonly #calls = new Map<PopId, number>();
+  readonly #isAllowed: IsAllowed;
+  readonly #budgets = new Map<PopId, TokenBucket>();
   readonly #postponed = new PostponedRows();
   readonly #effects: ExchangeEffect[] = [];
   #sweep: Iterator<HeldReplica> | undefined;
@@ -65,7 +78,8 @@ export class CatalogueExchange {
   #isSweeping = false;
   #nextPeer = 0;
 
-  constructor(catalogue: Catalogue, connected: () => readonly PopId[]) {
+  constructor(catalogue: Catalogue, connected: () => readonly PopId[], isAllowed: IsAllowed) {
+    this.#isAllowed = isAllowed;
     this.#catalogue = catalogue;
     this.#connected = connected;
   }
@@ -78,6 +92,10 @@ export class CatalogueExchange {
         this.#needsSweep ||= input.purges.some(({ body }) => body.target.kind !== 'url');
         if (!this.#isSweeping) this.#continueSweep();
         break;
+      case 'trust-changed':
+        this.#needsSweep = true;
+        if (!this.#isSweeping) this.#continueSweep();
+        break;
       case 'sweep':
         this.#continueSweep();
         break;
@@ -88,7 +106,7 @@ export class CatalogueExchange {
         this.#publish(log.reminder(), Math.min(2 * input.quietMs, LAST_REMINDER_MS));
         break;
       case 'gossip':
-        this.#received(input.delta.rows, now);
+        this.#received(input.author, input.delta.rows, now);
         this.#synchronize(input.author, peers.heard(input.author, input.delta));
         break;
       case 'connected':
@@ -122,9 +140,25 @@ export class CatalogueExchange {
     if (delta) this.#effects.push({ type: 'timer', quietMs }, { type: 'publish', delta });
   }
 
-  #received(rows: readonly CatalogueRow[], now: Moment): void {
-    const postponed = this.#learn(rows, now);
+  #received(author: PopId, rows: readonly CatalogueRow[], now: Moment): void {
+    const credible = rows.filter((row) => this.#isCredible(author, row, now));
+    if (credible.length < rows.length)
+      this.#effects.push({ type: 'ignored', rows: rows.length - credible.length });
+    const postponed = this.#learn(credible, now);
     if (postponed > 0) this.#effects.push({ type: 'postponed', rows: postponed });
+  }
+
+  /** Limits the rows that may outdate a stored replica. If a true one is ignored, the replica still expires in time. */
+  #isCredible(author: PopId, { id, version }: CatalogueRow, now: Moment): boolean {
+    const { inventory, versions } = this.#catalogue;
+    if (!version || !this.#catalogue.has(key16OfVariant(id))) return true;
+    const [held, known] = [inventory.find(id), versions.get(id)];
+    if (known && newer(known, version) === known) return true;
+    if (version.content === (held ?? known)?.content) return true;
+    if (held && !this.#isAllowed(author, held.site)) return false;
+    const budget = this.#budgets.get(author) ?? new TokenBucket(OUTDATING, now.real);
+    this.#budgets.set(author, budget);
+    return budget.take(now.real);
   }
 
   /** Returns the number of rows that are postponed until the local clock catches up. */
@@ -149,7 +183,7 @@ export class CatalogueExchange {
 
   #replied(peer: PopId, call: CatalogueCall, reply: CatalogueReply, now: Moment): void {
     try {
-      if (reply.kind !== 'lost') this.#received(reply.rows, now);
+      if (reply.kind !== 'lost') this.#received(peer, reply.rows, now);
       this.#call(peer, this.#catalogue.peers.answered(peer, call, reply));
     } catch (error) {
       this.#failed(peer, codeOf(error));

@@ -1,6 +1,6 @@
 import type { BlobHash, Key16, ResourceKey, SiteId } from '../ids.ts';
 import type { PurgeHandle } from '../invalidation/scopes.ts';
-import type { PurgeFence, Replica, ReplicaSource, Stamp, Validity } from '../replica.ts';
+import type { Provenance, PurgeFence, Replica, ReplicaSource, Stamp, Validity } from '../replica.ts';
 import { type VariantId, variantHash, variantId } from './versions.ts';
 
 /** A replica in memory. It caches its validity, so that a look-up usually costs one comparison. */
@@ -19,6 +19,7 @@ export class HeldReplica implements Replica {
   readonly fence: PurgeFence;
   readonly tags: readonly string[];
   readonly version: Stamp;
+  readonly provenance: Provenance | undefined;
   readonly source: ReplicaSource;
   readonly group: number;
   readonly rules: number;
@@ -30,6 +31,9 @@ export class HeldReplica implements Replica {
   /** Ordinal of the last purge that the replica was checked against. `purged` is the result. */
   checkedAt = -1;
   purged: Validity = 'valid';
+  /** Generation of `Trust` that the replica was checked against. `isTrusted` is the result. */
+  trustGeneration = -1;
+  isTrusted = false;
   /** Whether this PoP has announced that it does not offer the replica until it is revalidated. */
   withdrawn = false;
   /** Whether a newer version with other content is known. */
@@ -54,6 +58,7 @@ export class HeldReplica implements Replica {
     this.fence = replica.fence;
     this.tags = replica.tags;
     this.version = replica.version;
+    this.provenance = replica.provenance;
     this.source = replica.source;
     this.group = replica.group;
     this.rules = replica.rules;
@@ -69,7 +74,7 @@ export class HeldReplica implements Replica {
 export function plainReplica(replica: Replica): Replica {
   const { key, key16, site, variant, status, headers, content, size, body, requestedAt, receivedAt } =
     replica;
-  const { fence, tags, version, source, group, rules } = replica;
+  const { fence, tags, version, provenance, source, group, rules } = replica;
   return {
     key,
     key16,
@@ -85,6 +90,7 @@ export function plainReplica(replica: Replica): Replica {
     fence,
     tags,
     version,
+    provenance,
     source,
     group,
     rules,

@@ -35,6 +35,8 @@ export interface Charter {
 const UNKNOWN_DISTANCE_MS = 300;
 export const LOCAL_DISTANCE_MS = 5;
 
+export const VERIFY_RULES = ['none', 'origin', 'two'] as const;
+
 /** A group of host names with one origin and one policy. */
 export interface Site {
   readonly id: SiteId;
@@ -51,6 +53,8 @@ export interface Site {
   readonly normalise: Normalization;
   /** Names of the PoPs that may store this site's content and know its URLs; `*` for all. */
   readonly allow: readonly string[];
+  /** Evidence that a replica from a peer needs besides its signature: none (default), the origin, or a second PoP. */
+  readonly verify?: (typeof VERIFY_RULES)[number];
   /** Whether clients must present a signed URL or a bearer token. */
   readonly private: boolean;
   /** Keys for URLs and bearer tokens of a private site. The first one signs; all are accepted. */

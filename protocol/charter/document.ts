@@ -5,7 +5,7 @@ import type { RegionId, SiteId } from '../ids.ts';
 import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis.ts';
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, regionId, rows, text, uint } from '../wire/schemas.ts';
-import type { Charter, Normalization, Site } from './charter.ts';
+import { type Charter, type Normalization, type Site, VERIFY_RULES } from './charter.ts';
 import { DAY_MINUTES, isTimeZone } from './hours.ts';
 import {
   type CharterTerms,
@@ -55,6 +55,7 @@ const site = v.strictTuple([
   bytes(32, 32),
   normalisation,
   rows(name, NAMES),
+  v.nullable(v.picklist(VERIFY_RULES)),
   flag,
   flag,
   v.picklist([0, 1]),
@@ -83,7 +84,7 @@ const regionHours = v.pipe(
   })),
 );
 const schema = v.strictTuple([
-  v.literal(2),
+  v.literal(3),
   genesisSchema,
   uint(),
   text(64, 1),
@@ -107,7 +108,7 @@ const CUT_OFFS = ['serve-stale', 'revalidate'] as const;
 /** Signs a charter with the operator's private key. Throws `CHARTER_INVALID` if it is inconsistent. */
 export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyObject): Uint8Array {
   const body = encode([
-    2,
+    3,
     genesisBytes(genesis),
     charter.version,
     charter.cluster,
@@ -172,6 +173,7 @@ function siteRow(s: Site): unknown[] {
     s.secret,
     [dropParameters, Number(sortParameters), Number(ignoreQuery)],
     s.allow,
+    s.verify ?? null,
     Number(s.private),
     Number(s.prefetch),
     SHIELDS.indexOf(s.shield),
@@ -191,6 +193,7 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     secret,
     [drop, sort, ignore],
     allow,
+    verify,
     isPrivate,
     prefetch,
     shield,
@@ -213,6 +216,7 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     secret,
     normalise,
     allow,
+    ...(verify !== null && { verify }),
     private: isPrivate === 1,
     ...(accessKeys.length > 0 && { accessKeys: accessKeys.map(([id, secret]) => ({ id, secret })) }),
     prefetch: prefetch === 1,

@@ -1,7 +1,7 @@
 import { PresageError } from '../errors.ts';
 import type { PopId, SiteId } from '../ids.ts';
 import type { NoticeKind } from '../notices/notice.ts';
-import type { PurgeFence, Validity } from '../replica.ts';
+import { fetchersOf, type PurgeFence, type Validity } from '../replica.ts';
 import {
   decodePurge,
   encodePurge,
@@ -73,6 +73,8 @@ export class PurgeSet implements NoticeKind<Purge> {
   readonly #scopes = new Map<string, Map<PopId, ScopePurges>>();
   readonly #sites = new Map<string, SitePurges>();
   readonly #hashes = new Map<SiteId, SiteScopes>();
+  /** Highest number among the purges of each issuer. */
+  readonly #lastSeqs = new Map<PopId, number>();
   #ordinal = 0;
 
   constructor(options: PurgeSetOptions) {
@@ -161,6 +163,7 @@ export class PurgeSet implements NoticeKind<Purge> {
     const ordinal = ++this.#ordinal;
     const entry: Entry = { purge, ordinal };
     issuer.entries.add(entry);
+    this.#lastSeqs.set(purge.issuer, Math.max(purge.seq, this.#lastSeqs.get(purge.issuer) ?? 0));
     const byIssuer = getOrCreate(this.#scopes, target.scope, () => new Map<PopId, ScopePurges>());
     const slot = getOrCreate(byIssuer, purge.issuer, (): ScopePurges => ({}));
     slot[soft ? 'soft' : 'hard'] = entry;
@@ -212,7 +215,8 @@ export class PurgeSet implements NoticeKind<Purge> {
   handle(resource: Purgeable): PurgeHandle {
     const site = this.#hashesOf(resource.site);
     const tags = site ? resource.tags.map((tag) => site.tag(tag)) : [];
-    return { key: resource.key, site, scopes: [resource.key16, ...tags] };
+    const fetchers = site ? fetchersOf(resource, this.#options.self).map((pop) => site.fetcher(pop)) : [];
+    return { key: resource.key, site, scopes: [resource.key16, ...tags, ...fetchers] };
   }
 
   /**
@@ -228,6 +232,12 @@ export class PurgeSet implements NoticeKind<Purge> {
       if (soft && soft.ordinal > since && soft.purge.seq > covered) validity = 'stale';
     }
     return validity;
+  }
+
+  /** Whether signed purges prove every number in a fence. A higher number would exempt content from future purges. */
+  wasIssued(fence: PurgeFence): boolean {
+    for (const [issuer, seq] of fence) if (seq > (this.#lastSeqs.get(issuer) ?? -1)) return false;
+    return true;
   }
 
   /** `check` for a resource that has no handle yet. */

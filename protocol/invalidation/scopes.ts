@@ -1,6 +1,7 @@
 import { createHmac } from 'node:crypto';
 import { PresageError } from '../errors.ts';
-import { type Key16, key16Of, type ResourceKey, type SiteId, secretKeyOf } from '../ids.ts';
+import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId, secretKeyOf } from '../ids.ts';
+import type { Replica } from '../replica.ts';
 import { MAX_PREFIX_LENGTH, type PurgeKind, type PurgeTarget } from './purge.ts';
 
 /** Maximum length of a surrogate key, characters, as in common caches. */
@@ -13,7 +14,7 @@ export type PurgeScope =
   | { readonly kind: 'prefix'; readonly prefix: string };
 
 /** The properties of a resource that purges can match. */
-export interface Purgeable {
+export interface Purgeable extends Pick<Replica, 'provenance'> {
   readonly key: ResourceKey;
   readonly key16: Key16;
   readonly site: SiteId;
@@ -25,14 +26,18 @@ export interface PurgeHandle {
   readonly key: ResourceKey;
   /** Undefined if the site is not in the charter. Only purges of the URL can then be matched. */
   readonly site: SiteScopes | undefined;
-  /** The key16 and the hash of each tag. */
+  /** The key16, and the hash of each tag and of each PoP that fetched the response. */
   readonly scopes: readonly string[];
 }
+
+/** The implicit surrogate key of all responses that a PoP fetched. No header can contain it, because of the NUL. */
+export const fetcherTag = (pop: PopId): string => `\0fetched by ${pop}`;
 
 /** Hashes the scopes of one site with its secret. */
 export class SiteScopes {
   readonly secret: Uint8Array;
   readonly site: string;
+  readonly #fetchers = new Map<PopId, string>();
 
   constructor(secret: Uint8Array) {
     this.secret = secret;
@@ -42,6 +47,12 @@ export class SiteScopes {
   /** Tags are compared byte for byte, because surrogate keys have no rule for upper and lower case. */
   tag(tag: string): string {
     return this.#hash('tag', tag);
+  }
+
+  fetcher(pop: PopId): string {
+    const hash = this.#fetchers.get(pop) ?? this.tag(fetcherTag(pop));
+    this.#fetchers.set(pop, hash);
+    return hash;
   }
 
   prefix(prefix: string): string {

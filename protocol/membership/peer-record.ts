@@ -86,3 +86,7 @@ export function verifyPeerRecord(
   const transfer = { fingerprint: Buffer.from(fingerprint).toString('hex'), addresses: served };
   return { certificate, certificateBytes, sequence, addresses, transfer };
 }
+
+/** Returns the signed certificate in a peer record, without verifying either. Throws `ADMIT_CERTIFICATE`. */
+export const certificateIn = (signed: Uint8Array): Uint8Array =>
+  readBody(KIND, openEnvelope(KIND, signed).body)[1];

@@ -47,13 +47,13 @@ export function publicKeyOf(pop: PopId): Uint8Array {
 }
 
 /** The bytes to sign: domain, zero byte, body. The zero byte prevents that one domain is a prefix of another. */
-function message(domain: string, body: Uint8Array): Uint8Array {
+export function signedMessage(domain: string, body: Uint8Array): Uint8Array {
   return Buffer.concat([Buffer.from(domain), Uint8Array.of(0), body]);
 }
 
 /** Ed25519 signature of `body` under a domain, 64 bytes. */
 export function signBody(domain: string, body: Uint8Array, key: KeyObject): Uint8Array {
-  return new Uint8Array(sign(null, message(domain, body), key));
+  return new Uint8Array(sign(null, signedMessage(domain, body), key));
 }
 
 /** Whether `publicKey` (32 raw bytes) signed `body`. Never throws. */
@@ -65,7 +65,7 @@ export function verifyBody(
 ): boolean {
   if (signature.length !== 64) return false;
   try {
-    return verify(null, message(domain, body), publicKeyFromRaw(publicKey), signature);
+    return verify(null, signedMessage(domain, body), publicKeyFromRaw(publicKey), signature);
   } catch {
     return false;
   }

@@ -17,6 +17,8 @@ export interface Revocation {
   /** Unix ms. */
   readonly at: number;
   readonly reason: string;
+  /** Time from which the PoP may have been compromised, Unix ms. By default, none of its replicas is trusted. */
+  readonly since?: number;
 }
 
 /** Maximum number of revoked PoPs. */
@@ -28,18 +30,18 @@ const KIND = {
   maxBytes: REVOCATION_BYTES,
   code: 'ADMIT_CERTIFICATE',
   depth: 3,
-  elements: 4 * REVOCATION_ROWS + 8,
+  elements: 5 * REVOCATION_ROWS + 8,
   schema: v.strictTuple([
     v.literal(1),
     genesisSchema,
     uint(),
-    rows(v.strictTuple([popId, uint(), text(100)]), REVOCATION_ROWS),
+    rows(v.strictTuple([popId, uint(), text(100), v.nullable(uint())]), REVOCATION_ROWS),
   ]),
 } as const;
 
 /** Signs a list with the operator's private key. */
 export function issueRevocations(list: RevocationList, operator: KeyObject): Uint8Array {
-  const revoked = list.revoked.map(({ pop, at, reason }) => [pop, at, reason]);
+  const revoked = list.revoked.map(({ pop, at, reason, since }) => [pop, at, reason, since ?? null]);
   return signDocument(KIND, [1, genesisBytes(list.genesis), list.version, revoked], operator);
 }
 
@@ -53,5 +55,14 @@ export function verifyRevocations(
   if (own !== genesis) {
     throw new PresageError('ADMIT_CERTIFICATE', 'the revocation list belongs to another cluster');
   }
-  return { genesis, version, revoked: revoked.map(([pop, at, reason]) => ({ pop, at, reason })) };
+  return {
+    genesis,
+    version,
+    revoked: revoked.map(([pop, at, reason, since]) => ({
+      pop,
+      at,
+      reason,
+      ...(since !== null && { since }),
+    })),
+  };
 }

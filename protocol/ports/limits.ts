@@ -13,6 +13,11 @@ export const LIMITS = {
   'origin.queue': limit('count', '4,096', 'Requests that wait for a connection to one origin.'),
 
   // Other PoPs
+  'origin.audits': limit(
+    'count',
+    '64',
+    'Replicas from peers that are being compared with the origin. Further audits are skipped.',
+  ),
 
   // Operator interfaces
 } as const satisfies Readonly<Record<string, LimitSpec>>;

@@ -159,6 +159,15 @@ export const METRICS = {
   ),
   pulled_bytes_total: counter('Bytes of blobs pulled from peers, by source of the replica.', 'source'),
   pull_failures_total: counter('Failed attempts to pull a replica from a peer, by error code.', 'code'),
+  provenance_seconds_total: counter('Time spent on signatures of replicas: `sign` or `check`.', 'operation'),
+  audits_total: counter(
+    'Replicas from peers that were compared with the origin: `same`, `different` or `forged`.',
+    'signer',
+    'verdict',
+  ),
+  versions_ignored_total: counter(
+    'New versions that a peer reported beyond its budget, or for a site that excludes it.',
+  ),
   chunk_failures_total: counter('Failed requests for a chunk of a blob, by error code.', 'code'),
   transfers_refused_total: counter(
     'Requests and connections of peers that the transfer port refused or aborted, by error code.',

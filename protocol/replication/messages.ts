@@ -11,7 +11,8 @@ import {
 } from '../ids.ts';
 import { CHUNK_BYTES } from '../ports/blobs.ts';
 import { streamProtocol } from '../ports/streams.ts';
-import type { Replica, Stamp } from '../replica.ts';
+import { packSignature, signatureSchema } from '../provenance/signature.ts';
+import type { Replica, ReplicaSignature, Stamp } from '../replica.ts';
 import { messageCodec } from '../wire/codec.ts';
 import { replicaFields, replicaStatus } from '../wire/http-metadata.ts';
 import { within } from '../wire/limits.ts';
@@ -96,7 +97,7 @@ const fenceSchema = rows(v.strictTuple([popId, uint()]), ISSUERS_MAX);
 
 /**
  * `[sentAt, key, site, variant, status, headers, content, size, requestedAt, receivedAt, fence, tags, stamp, chunks,
- * body, receivers]`, or nil if there is no such replica. `chunks` are the concatenated chunk hashes.
+ * body, receivers, signature]`, or nil if there is no such replica. `chunks` are the concatenated chunk hashes.
  */
 const offerSchema = v.nullable(
   v.strictTuple([
@@ -119,6 +120,7 @@ const offerSchema = v.nullable(
     bytes(1 << 20),
     v.union([bytes(INLINE_BYTES), text(64, 1)]),
     rows(popId, RECEIVERS_MAX),
+    signatureSchema,
   ]),
 );
 
@@ -132,6 +134,7 @@ export interface OfferedReplica {
   readonly body: Uint8Array | string;
   /** PoPs that are fetching the same blob from the sender, and can serve the chunks that they already have. */
   readonly receivers: readonly PopId[];
+  readonly signature: ReplicaSignature;
 }
 
 /** An offer, or `undefined` if the sender holds no such replica. */
@@ -158,6 +161,7 @@ export const REPLICA_OFFER = messageCodec<typeof offerSchema, OfferedReplica | u
       Buffer.concat(chunks.map((chunk) => idBytes(chunk))),
       body,
       receivers,
+      packSignature(offer.signature),
     ];
   },
   (row) => (row ? offerOf(row) : undefined),
@@ -165,7 +169,7 @@ export const REPLICA_OFFER = messageCodec<typeof offerSchema, OfferedReplica | u
 
 function offerOf(row: NonNullable<v.InferOutput<typeof offerSchema>>): OfferedReplica {
   const [sentAt, key, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] = row;
-  const [fence, tags, stamp, names, body, receivers] = rest;
+  const [fence, tags, stamp, names, body, receivers, signature] = rest;
   const count = Math.ceil(size / CHUNK_BYTES);
   // Check this before allocating, because the peer controls `size` and with it the length of the list.
   if (names.length !== count * 32)
@@ -183,6 +187,7 @@ function offerOf(row: NonNullable<v.InferOutput<typeof offerSchema>>): OfferedRe
     chunks,
     body,
     receivers,
+    signature,
   };
 }
 
@@ -220,7 +225,7 @@ const replicaReplies = messageCodec<typeof repliesSchema, readonly ReplicaReply[
 
 /** Metadata of replicas, and how to fetch their blobs. */
 export const REPLICA_PROTOCOL = streamProtocol({
-  ...{ name: 'replica', id: '/presage/replica/4', concurrency: 32 },
+  ...{ name: 'replica', id: '/presage/replica/5', concurrency: 32 },
   ...{ request: replicaRequests, reply: replicaReplies },
 });
 

@@ -76,6 +76,18 @@ export function canonicalTarget(host: string, target: string, rule: Normalizatio
     signed: query?.split('&').some((text) => FOREIGN_SIGNATURE.test(nameOf(text))) ?? false,
   };
 }
+
+/** Whether the request of a client can have this key. A key from a peer must pass before it reaches an origin. */
+export function isCanonicalKey(key: string, rule: Normalization): boolean {
+  const slash = key.indexOf('/');
+  try {
+    // Any port can remain in a key, because the default depends on the listener.
+    return canonicalTarget(canonicalHost(key.slice(0, slash), 0), key.slice(slash), rule).key === key;
+  } catch {
+    return false;
+  }
+}
+
 /** Visible ASCII without fragment, quotes, angle brackets, backslash, caret, grave and braces left to encoding. */
 const TARGET = /^[!$-;=?-[\]_a-z~|{}"<>^`]*$/;
 

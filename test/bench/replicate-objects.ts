@@ -1,11 +1,13 @@
 import { spawn } from 'node:child_process';
-import { createPrivateKey, randomBytes } from 'node:crypto';
+import { createPrivateKey, generateKeyPairSync, randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { connect, createServer } from 'node:tls';
 import { ReplicaRequests } from '../../actors/replication/replica-requests.ts';
 import { serveReplicas } from '../../actors/replication/server.ts';
+import { ReplicaSigner } from '../../actors/replication/signer.ts';
 import { REPLICA_RECORD, replicaOf } from '../../actors/storage/tables.ts';
 import { standaloneNetwork } from '../../node/cluster/standalone.ts';
 import { openDirectory } from '../../node/storage/disk.ts';
@@ -16,7 +18,9 @@ import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '
 import { genesisOf } from '../../protocol/membership/genesis.ts';
 import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
+import { SignatureVerifier } from '../../protocol/provenance/signature.ts';
 import type { Replica, ReplicaIndex } from '../../protocol/replica.ts';
+import { Sites } from '../../protocol/sites/sites.ts';
 import { usePolicy } from '../entry-policy.ts';
 import { realClock, startPop, systemRandom, type TestPop, until } from '../integration/network/cluster.ts';
 import { CountingMetrics, silentLog } from '../step-clock.ts';
@@ -24,7 +28,13 @@ import { CountingMetrics, silentLog } from '../step-clock.ts';
 /** Number of concurrent replica requests, as in the daemon. */
 const AT_ONCE = 256;
 const SITE = {
-  ...{ id: 'files' as SiteId, secret: new Uint8Array(32).fill(3), allow: ['*'], private: false },
+  ...{
+    id: 'files' as SiteId,
+    hosts: ['*'],
+    secret: new Uint8Array(32).fill(3),
+    allow: ['*'],
+    private: false,
+  },
 } as unknown as Site;
 const keyOf = (number: number) => `files.example/objects/${number}.html` as ResourceKey;
 const key16At = (number: number) => key16Of(keyOf(number), SITE.secret);
@@ -37,6 +47,7 @@ const demand = { speed: 1, now: () => Date.now(), at: (real: number) => real };
 export class ObjectPeer {
   readonly #directory: string;
   readonly #certificate: TransferCertificate;
+  readonly #key = generateKeyPairSync('ed25519').privateKey;
   #network: TestPop | undefined;
   #store: SegmentStore | undefined;
   #allKeys: readonly Key16[] | undefined;
@@ -60,7 +71,10 @@ export class ObjectPeer {
   async join(operatorKey: string, bootstrap: readonly string[]): Promise<readonly string[]> {
     const key = createPrivateKey(operatorKey);
     const cluster = { operatorKey: rawPublicKey(key), name: 'bench', generation: 1 };
-    const network = await startPop({ key, cluster, genesis: genesisOf(cluster) }, { bootstrap });
+    const network = await startPop(
+      { key, cluster, genesis: genesisOf(cluster) },
+      { bootstrap, privateKey: this.#key },
+    );
     this.#network = network;
     if (bootstrap.length > 0) await until('connected', () => network.peers.connected().length > 0);
     return network.addresses();
@@ -80,14 +94,21 @@ export class ObjectPeer {
     const network = this.#network!;
     serveReplicas({
       ...{ streams: network.streams, transfers: standaloneNetwork(network.self).transfers, demand },
-      ...{ metrics: new CountingMetrics(), clock: realClock, arriving: () => undefined },
+      ...{ self: network.self, clock: realClock, arriving: () => undefined },
       index: {
         load: async (key16: Key16) =>
           (await store.get(key16)).map((entry) => replicaOf(entry, { has: () => true })),
         validity: () => 'valid',
       } as unknown as ReplicaIndex,
       blobs: {} as Blobs,
-      site: () => SITE,
+      sites: new Sites({ sites: [SITE] }),
+      signer: new ReplicaSigner({
+        self: network.self,
+        privateKey: this.#key,
+        clock: realClock,
+        metrics: new CountingMetrics(),
+        yieldTurn: () => setImmediate(),
+      }),
       nameOf: () => 'peer',
       keyOf: () => undefined,
       fetchOnBehalf: async () => undefined,
@@ -121,14 +142,26 @@ export class ObjectPeer {
     const { streams, peers } = this.#network!;
     const requests = new ReplicaRequests(streams, realClock, () => undefined);
     const [holder] = peers.connected() as [PopId];
+    const signatures = new SignatureVerifier();
     let next = 0;
     const copy = async () => {
       while (next < count) {
         const key16 = this.#keys[next++]!;
-        const { replica, body } = (await requests.send(holder, { key16, variant: undefined }))!;
+        const { replica, body, signature } = (await requests.send(holder, { key16, variant: undefined }))!;
         if (typeof body === 'string' || chunkHashOf(body) !== replica.content) throw new Error('wrong body');
         if (key16Of(replica.key, SITE.secret) !== key16) throw new Error('wrong resource');
-        await store.put(key16, REPLICA_RECORD.encode({ ...replica, key16, source: 'plan' }), body);
+        if (!signatures.isValid({ ...replica, key16 }, signature)) throw new Error('wrong signature');
+        const provenance = {
+          sources: [{ pop: holder, name: 'peer' }],
+          witnesses: [],
+          acceptedAt: 1,
+          signature,
+        };
+        await store.put(
+          key16,
+          REPLICA_RECORD.encode({ ...replica, key16, provenance, source: 'plan' }),
+          body,
+        );
       }
     };
     await Promise.all(Array.from({ length: AT_ONCE }, copy));

@@ -53,7 +53,8 @@ export async function startDaemon(
       ...(given('--dns') ? [] : ['--dns', '127.0.0.1:0']),
       ...flags,
     ],
-    { cwd: root, stdio: ['ignore', 'pipe', 'pipe'] },
+    // Random audits would change the numbers of origin requests that tests expect.
+    { cwd: root, stdio: ['ignore', 'pipe', 'pipe'], env: { PRESAGE_CLUSTER_AUDIT: '0', ...process.env } },
   );
   let logged = '';
   child.stderr.on('data', (chunk: Buffer) => {

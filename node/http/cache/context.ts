@@ -5,6 +5,7 @@ import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
 import type { World } from '../../../protocol/ports/world.ts';
+import type { Audits } from '../../../protocol/provenance/audits.ts';
 import type { ArrivingReplica, Replica, ReplicaIndex, ReplicaSource } from '../../../protocol/replica.ts';
 import type { Config } from '../../config/config.ts';
 import type { Heuristic } from '../caching/freshness.ts';
@@ -89,6 +90,8 @@ export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log'
   /** Returns the site's host name if `host` is the DNS name of a resource (`<label>.r.<zone>`). */
   readonly hostOf?: (host: string) => string | undefined;
   readonly fill: PeerFill;
+  /** If absent, no replica from a peer is audited. */
+  readonly audits?: Audits;
   readonly origin: OriginClient;
   /** Records the duration of origin fetches. */
   readonly fetchTimes: FetchTimes;

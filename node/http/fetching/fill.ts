@@ -77,6 +77,8 @@ export interface FillRequest {
   readonly staleIfError: boolean;
   readonly source: ReplicaSource;
   readonly askPeers: boolean;
+  /** Whether `stored` is compared with the origin even if it is trusted. */
+  readonly isAudit?: boolean;
   /** Set for a refresh, which needs a younger response than the stored one. */
   readonly younger?: Younger;
   /** Time after which the fill falls back from other PoPs to the origin, real ms. */
@@ -95,8 +97,8 @@ export interface FillRequest {
 
 /** The result of a fill. */
 export type Outcome =
-  /** The response comes from a peer, or the stored response was revalidated. */
-  | (ArrivingReplica & { readonly kind: 'stored'; readonly how: 'peer' | 'revalidated' })
+  /** The response comes from a peer, or the origin has confirmed the stored one, by a 304 or by its digest. */
+  | (ArrivingReplica & { readonly kind: 'stored'; readonly how: 'peer' | 'revalidated' | 'verified' })
   /** The response is arriving from the origin and can be read while it is stored. */
   | Streaming
   /** The response cannot be stored. The leader may proxy it; collapsed requests must fetch their own. */

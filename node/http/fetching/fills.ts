@@ -12,6 +12,7 @@ import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { freshenedFields, revalidationFields } from '../caching/validators.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
 import { bodiless } from '../connections/messages.ts';
+import { Auditor } from './auditor.ts';
 import { ContentWriter } from './content-writer.ts';
 import { Fill, type FillRequest, type Outcome, type Pace, type Streaming } from './fill.ts';
 import { StreamingBody } from './streaming-body.ts';
@@ -34,6 +35,7 @@ const FAILURES = new Set([500, 502, 503, 504]);
 /** The fills in progress. Collapses requests for the same resource and variant. */
 export class Fills {
   readonly #context: EdgeContext;
+  readonly #auditor: Auditor;
   readonly #running = new Map<string, Fill>();
   readonly #all = new Set<Fill>();
   /** Resources whose last response could not be stored, until this monotonic time, ms. */
@@ -42,6 +44,7 @@ export class Fills {
 
   constructor(context: EdgeContext) {
     this.#context = context;
+    this.#auditor = new Auditor(context, (request) => this.complete(request));
   }
 
   /** Whether the last storable response for this resource had a Vary header. */
@@ -143,16 +146,31 @@ export class Fills {
 
   async #run(fill: Fill, request: FillRequest): Promise<Outcome> {
     const { index } = this.#context.deps;
-    if (request.askPeers) {
-      const found = await this.#askPeers(fill, request);
+    const found = request.askPeers ? await this.#askPeers(fill, request) : undefined;
+    if (found && index.isTrusted(found.replica)) {
+      void found.stored.then((replica) => this.#auditor.sample(request, replica));
+      if (this.#context.stored(found.replica).fresh(this.#context.deps.demand.now()))
+        return { ...found, kind: 'stored', how: 'peer' };
       // A stale replica must be stored before it can be revalidated.
-      const isFresh = found && this.#context.stored(found.replica).fresh(this.#context.deps.demand.now());
-      const stored = isFresh ? undefined : await found?.stored;
-      if (found && isFresh) return { ...found, kind: 'stored', how: 'peer' };
+      const stored = await found.stored;
       if (stored) return { ...arrived(stored), kind: 'stored', how: 'peer' };
-      fill.ticket = this.#ticket(request.resolved);
     }
-    let { stored } = request;
+    if (request.askPeers) fill.ticket = this.#ticket(request.resolved);
+    const suspect = [request.stored, found].find(
+      (one) => one && (request.isAudit || !index.isTrusted(one.replica)),
+    );
+    if (!suspect) return this.#askOrigin(fill, request, request.stored);
+    const head = () => this.#fetch(request, undefined, fill.ticket, 'HEAD');
+    const proven = await this.#auditor.verify(fill, request, suspect.replica, head);
+    return proven
+      ? { ...arrived(proven), kind: 'stored', how: 'verified' }
+      : this.#askOrigin(fill, request, undefined);
+  }
+
+  /** Fetches a resource, or revalidates `held`. */
+  async #askOrigin(fill: Fill, request: FillRequest, held: StoredResponse | undefined): Promise<Outcome> {
+    const { index } = this.#context.deps;
+    let stored = held;
     for (let repeated = 0; ; ) {
       const fetched = await this.#fetch(request, stored, fill.ticket);
       const { response, ticket, requestedAt, receivedAt } = fetched;
@@ -179,6 +197,7 @@ export class Fills {
     { resolved, headers, interim }: FillRequest,
     stored: StoredResponse | undefined,
     ticket: FetchTicket,
+    method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
     const { site, path, host } = resolved;
@@ -186,7 +205,7 @@ export class Fills {
     const startedAt = clock.monotonic();
     const response = await origin.fetch({
       site,
-      method: 'GET',
+      method,
       path,
       host,
       headers: stored ? [...headers, ...revalidationFields(stored.headers)] : headers,
@@ -235,6 +254,7 @@ export class Fills {
     if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
     const variant = variantOf(names, request.lines);
     if (variant.length > VARIANT_LENGTH_MAX) return uncacheable('vary');
+    this.#context.deps.audits?.observeLifetime(request.resolved.site.id, verdict.lifetime * 1000);
     if (verdict.lifetime === 0) {
       // Each request needs its own revalidation, so collapsing would only delay it.
       this.#skipCollapsing(key16);

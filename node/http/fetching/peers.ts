@@ -43,20 +43,20 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
       if (connected.length === 0 || !siteAllows(site, name)) return undefined;
       // Until purges are reconciled after a restart or partition, a peer could offer a purged response.
       if (site.cutOff === 'revalidate' && !deps.reconciled()) return undefined;
+      const allowed = connected.filter((pop) => siteAllows(site, nameOf(pop) ?? ''));
       // The replicas of other holders expire together with the one that is being refreshed.
       const isRefresh = options.maxAgeMs !== undefined;
-      const holders = isRefresh ? [] : replicas.holders(key16, connected);
+      // A replica from a peer would replace the trusted one, and need the origin anyway.
+      if (isRefresh && site.verify === 'origin') return undefined;
+      const holders = isRefresh ? [] : replicas.holders(key16, allowed);
       if (holders.length > 0) {
         const found = await puller.pull({ key16, ...options }, holders);
         if (found) return found;
       }
       if (site.shield === 'off' || (passed.get(key16) ?? 0) > deps.clock.monotonic()) return undefined;
-      const allowed = connected.filter((pop) => siteAllows(site, nameOf(pop) ?? ''));
-      const [home] = rendezvous(key16, [peers.self, ...allowed]);
-      if (home === undefined || home === peers.self) return undefined;
-      const obtained = await puller.pull({ key16, ...options, fetchOnBehalf: { key, site: site.id } }, [
-        home,
-      ]);
+      const homes = rendezvous(key16, [peers.self, ...allowed]).slice(0, site.verify === 'two' ? 2 : 1);
+      if (homes.includes(peers.self)) return undefined;
+      const obtained = await puller.pull({ key16, ...options, fetchOnBehalf: { key, site: site.id } }, homes);
       if (!obtained && !isRefresh) passed.set(key16, deps.clock.monotonic() + PASS_MS);
       return obtained;
     },

@@ -1,4 +1,5 @@
 import { PassThrough } from 'node:stream';
+import { siteAllows } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup } from '../cache/lookup.ts';
@@ -40,7 +41,7 @@ export async function forwardUnsafe(
     async (response) => {
       if (!SAFE.has(request.method) && response.status < 400)
         await invalidate(context, lookup, fills, resolved, response.headers);
-      if (request.method !== 'POST') return;
+      if (request.method !== 'POST' || !siteAllows(resolved.site, context.options.name)) return;
       const target = relatedKey(lookup, resolved, firstOf(response.headers, 'content-location') || undefined);
       if (target === resolved.key16)
         copy = storePostResponse(fills, exchange, {

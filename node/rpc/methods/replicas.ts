@@ -1,9 +1,11 @@
 import * as v from 'valibot';
 import type { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
 import { PresageError } from '../../../protocol/errors.ts';
+import { fetchersOf } from '../../../protocol/replica.ts';
 import type { StoredResponse } from '../../http/cache/stored-response.ts';
 import { bytes, instant as formatInstant, printable, table } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
+import { type FetchedByNeeds, popsCalled } from './fetched-by.ts';
 import { choice, count, instant, limit, list, named, nullable, text } from './fields.ts';
 import { method } from './method.ts';
 import { stampText } from './names.ts';
@@ -26,6 +28,10 @@ const replica = v.object({
     'valid: served while fresh; stale: served after revalidation only; gone: purged',
   ),
   version: text('Version, as time.counter@PoP'),
+  fetchedBy: list(
+    v.string(),
+    'Names of the PoP that fetched the body from the origin, and of those that revalidated it',
+  ),
   receivedAt: instant('When the origin sent it, demand time'),
   freshUntil: nullable(instant('When it becomes stale, demand time')),
   tags: list(v.string(), 'Surrogate keys'),
@@ -34,7 +40,7 @@ const replica = v.object({
 
 type Replica = v.InferOutput<typeof replica>;
 
-interface Needs {
+interface Needs extends FetchedByNeeds {
   readonly store: Pick<Store, 'replicas' | 'blobs'>;
 }
 
@@ -45,6 +51,7 @@ export const replicas = method({
     after: v.optional(text('Value of `next` in the previous page')),
     prefix: v.optional(text('Only canonical keys that start with this text')),
     source: v.optional(source),
+    fetchedBy: v.optional(text('Only responses that this PoP fetched or revalidated: a name or peer id')),
   }),
   result: v.object({
     replicas: list(replica, 'Stored responses, oldest first'),
@@ -57,10 +64,13 @@ export const replicas = method({
       after: '--after <CURSOR>',
       prefix: '--prefix <PREFIX>',
       source: '--source <SOURCE>',
+      fetchedBy: '--fetched-by <POP>',
     },
   },
 
-  async run({ limit: rows, after, prefix = '', source: wanted }, { store }: Needs) {
+  async run({ limit: rows, after, prefix = '', source: wanted, fetchedBy }, daemon: Needs) {
+    const { store, identity } = daemon;
+    const pops = fetchedBy === undefined ? undefined : await popsCalled(daemon, fetchedBy);
     // Not above, because the command line reads this file and does not need that module.
     const { StoredResponse } = await import('../../http/cache/stored-response.ts');
     const place = after === undefined ? undefined : Number(after);
@@ -71,7 +81,8 @@ export const replicas = method({
     for await (const found of store.replicas.scan(place)) {
       const { replica: each } = found;
       if ((wanted !== undefined && each.source !== wanted) || !each.key.startsWith(prefix)) continue;
-      page.push(rowOf(store, each, new StoredResponse(each, undefined, '', false)));
+      if (pops && !fetchersOf(each, identity.self).some((pop) => pops.includes(pop))) continue;
+      page.push(rowOf(daemon, each, new StoredResponse(each, undefined, '', false)));
       next = found.place;
       if (page.length === rows) break;
     }
@@ -93,11 +104,12 @@ export const replicas = method({
       'fresh until',
       '>hits',
       'content',
+      'fetched by',
     ];
     const lines = rows.map((each) => [
       each.variant === '' ? each.key : `${each.key} [${each.variant}]`,
       ...[each.status, bytes(each.size), each.tier, each.source, each.standing],
-      ...[formatInstant(each.freshUntil), each.hits, each.content.slice(0, 12)],
+      ...[formatInstant(each.freshUntil), each.hits, each.content.slice(0, 12), each.fetchedBy.join(', ')],
     ]);
     const more = next === null ? '' : `; more with --after ${printable(next)}`;
     return `${table(titles, lines)}\n${rows.length} of ${total}${more}`;
@@ -105,7 +117,7 @@ export const replicas = method({
 });
 
 function rowOf(
-  { replicas: index, blobs }: Needs['store'],
+  { store: { replicas: index, blobs }, identity }: Needs,
   held: HeldReplica,
   { bornAt, lifetimeMs }: Pick<StoredResponse, 'bornAt' | 'lifetimeMs'>,
 ): Replica {
@@ -115,6 +127,9 @@ function rowOf(
     tier: (held.body ? index.get(key16).includes(held) : blobs.peek(content)) ? 'memory' : 'disk',
     standing: index.validity(held),
     version: stampText(version),
+    fetchedBy: fetchersOf(held, identity.self).map(
+      (id) => held.provenance?.sources.find(({ pop }) => pop === id)?.name ?? identity.name,
+    ),
     receivedAt: Math.floor(receivedAt),
     freshUntil: lifetimeMs > 0 ? Math.floor(bornAt + lifetimeMs) : null,
     tags: [...tags],

@@ -24,6 +24,7 @@ import {
 import { VERSION } from '../../platform/version.ts';
 import type { SignalSources } from '../../signals/sources.ts';
 import type { Store } from '../../storage/storage.ts';
+import { auditProblems, auditRows, audits, auditsOf } from './audits.ts';
 import { type DrainNeeds, drainLines, drainState, drainStateOf } from './drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
 import { limitRow, limitsTable } from './limits.ts';
@@ -140,6 +141,7 @@ const result = v.object({
     applied: count('Purges applied on this PoP'),
     unacknowledged: count('Purges from this PoP that some PoPs have not acknowledged'),
   }),
+  audits,
   residentBytes: count('Resident memory of the process, bytes'),
   limits: list(limitRow, 'Limits and their use'),
   errors: list(v.object({ code: v.string(), count: v.number() }), 'Errors since the start by code'),
@@ -196,7 +198,7 @@ export const status = method({
       mode: modeOf(network, forecaster),
       ready,
       drain: drainStateOf(daemon, daemon.identity.self),
-      lacks: [...lacks, ...agreementProblems(forecaster)],
+      lacks: [...lacks, ...agreementProblems(forecaster), ...auditProblems(auditsOf(store))],
       ...{ startedAt, now: Math.floor(clock.now()), demandNow: Math.floor(demand.now()) },
       addresses: {
         ...{ http: opened.http ?? null, dns: opened.dns ?? null, rpc: [...opened.rpc] },
@@ -222,6 +224,7 @@ export const status = method({
       },
       signals: signalsOf(daemon),
       purges: { applied: store.purges.size, unacknowledged: notices.unacknowledged },
+      audits: auditsOf(store),
       residentBytes: process.memoryUsage.rss(),
       limits: await metrics.limits(),
       errors: [...errors],
@@ -415,6 +418,7 @@ function activityRows(found: Status): Row[] {
       ];
     }),
     ['purges', `${purges.applied} applied, ${purges.unacknowledged} not acknowledged by all PoPs`],
+    ...auditRows(found.audits),
     ['resident', bytes(found.residentBytes)],
   ];
 }

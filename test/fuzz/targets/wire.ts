@@ -24,6 +24,7 @@ import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 import { NAME_PROTOCOL, REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { encode } from '../../../protocol/wire/codec.ts';
 import { founder, genesis, key16, operator, START } from '../../property/decision/cluster.ts';
+import { SIGNATURE } from '../../signatures.ts';
 import { serve } from '../serve.ts';
 import { roundTrip, type Shape, type Target } from '../target.ts';
 
@@ -95,7 +96,14 @@ export const replica: Replica = {
   ...{ content, size: 9, requestedAt: START, receivedAt: START + 5, fence, tags: ['news'] },
   ...{ version: version.stamp, source: 'plan', group: 0, rules: 0 },
 };
-const inlined = { receivers: [], sentAt: START, replica, chunks: [content], body: Uint8Array.of(1) };
+const inlined = {
+  signature: SIGNATURE,
+  receivers: [],
+  sentAt: START,
+  replica,
+  chunks: [content],
+  body: Uint8Array.of(1),
+};
 
 const summary = SUMMARY_TOPIC.message.encode({
   ...{ pop: one.pop, sequence: 5, from: START, to: START + 30_000, requests: 90, bytes: 9_000 },

@@ -14,6 +14,7 @@ import { openDirectory } from '../../../node/storage/disk.ts';
 import { openLevel } from '../../../node/storage/level.ts';
 import { SegmentStore } from '../../../node/storage/segments/store.ts';
 import { LEARNED } from '../../../node/storage/storage.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import { HybridClock } from '../../../protocol/hybrid-clock.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import type { PurgeNotice } from '../../../protocol/invalidation/purge.ts';
@@ -29,6 +30,7 @@ import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import type { Streams } from '../../../protocol/ports/streams.ts';
+import { Trust } from '../../../protocol/provenance/trust.ts';
 import type { FetchedResponse, FetchTicket, Replica, Validity } from '../../../protocol/replica.ts';
 import { TextRecords } from '../../../protocol/routing/text-record.ts';
 import { MAILBOX } from '../../mailbox.ts';
@@ -47,6 +49,8 @@ export interface PopOptions {
   readonly network: (self: PopId) => NetworkPorts;
   readonly alone?: boolean;
   readonly roster?: () => readonly PopId[];
+  /** The site of replicas from peers. */
+  readonly site?: Site;
   readonly cutOff?: 'serve-stale' | 'revalidate';
   readonly budgetBytes?: number;
   /** Called with purges that have just taken effect. */
@@ -113,6 +117,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
     {
       ...{ self, database, blobs, purges, hybrid },
       reconciled: () => notices.reconciled,
+      trust: new Trust(() => options.site),
       openEntries: async (policy) =>
         SegmentStore.open({
           ...{
@@ -135,7 +140,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const system = new ActorSystem({ clock, log, metrics, yieldTurn: () => setImmediate() });
   const catalogue: ActorRef<CatalogueMessage> = system.run(
     system.reference<CatalogueMessage>('catalogue', MAILBOX),
-    createCatalogue({ ...network, index, demand }),
+    createCatalogue({ isAllowed: () => true, ...network, index, demand }),
   );
   const actor: ActorRef<NoticesMessage> = system.run(
     system.reference<NoticesMessage>('notices', MAILBOX),

@@ -3,6 +3,7 @@ import { type ClientHttp2Session, connect } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { Client } from 'undici';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { OfferValidator } from '../../../actors/replication/offer-validator.ts';
 import { Puller } from '../../../actors/replication/puller.ts';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { createOrigin } from '../../../node/http/connections/origin.ts';
@@ -12,9 +13,12 @@ import { CATALOGUE_PROTOCOL, type CatalogueRow, SHARDS } from '../../../protocol
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { BlobHash, RegionId } from '../../../protocol/ids.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import { SignatureVerifier } from '../../../protocol/provenance/signature.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { Sites } from '../../../protocol/sites/sites.ts';
 import { HOSTILE_METADATA, type Metadata } from '../../hostile-metadata.ts';
+import { signedWith } from '../../signatures.ts';
 import { keyOf, resource, SITE, secretOf } from '../../unit/invalidation/pops.ts';
 import { ONE } from '../http/certificates.ts';
 import { startOrigin } from '../http/origin.ts';
@@ -58,13 +62,19 @@ beforeAll(async () => {
       requests.map(({ key16 }) => {
         const replica = offers.replicas.get(key16);
         return REPLICA_OFFER.encode(
-          replica && { sentAt: Date.now(), replica, chunks: [CONTENT], body: BODY, receivers: [] },
+          replica && {
+            sentAt: Date.now(),
+            replica,
+            chunks: [CONTENT],
+            body: BODY,
+            receivers: [],
+            signature: signedWith(keyOf(2), replica),
+          },
         );
       }),
     );
     const { metrics, peers, streams } = network;
     const { transfers } = standaloneNetwork(network.self);
-    const pop = await openPop(1, { directory, metrics, network: () => network });
     const demand = { speed: 1, now: () => Date.now(), at: (real: number) => real };
     const scripted = await startOrigin((_request, response) => {
       response.writeHead(200, { 'cache-control': 'no-store', 'x-source': 'origin' }).end('from the origin');
@@ -75,6 +85,7 @@ beforeAll(async () => {
       normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
       ...{ private: false, shield: 'off', prefetch: true, cutOff: 'serve-stale' },
     };
+    const pop = await openPop(1, { directory, metrics, site, network: () => network });
     const shared = {
       fetchTimes: new FetchTimes(),
       blobs: pop.blobs,
@@ -86,6 +97,14 @@ beforeAll(async () => {
     const puller = new Puller({
       ...{ ...shared, index: pop.replicas, streams, peers, transfers, site: () => site },
       ...{ name: 'victim', maxObjectBytes: 1_000_000 },
+      offers: new OfferValidator({
+        ...{ ...shared, sites: new Sites({ sites: [site] }), name: 'victim', nameOf: () => 'hostile' },
+        ...{
+          purges: pop.purges,
+          versions: pop.replicas.catalogue.versions,
+          signatures: new SignatureVerifier(),
+        },
+      }),
     });
     const edge = new Edge(
       { name: 'victim', maxObjectBytes: 1_000_000, staleIfErrorSeconds: 3600 },

@@ -10,6 +10,7 @@ import {
   REPLICA_OFFER,
   REPLICA_PROTOCOL,
 } from '../../../protocol/replication/messages.ts';
+import { SIGNATURE } from '../../signatures.ts';
 
 const hex = (length: number) =>
   fc.uint8Array({ minLength: length, maxLength: length }).map((b) => Buffer.from(b).toString('hex'));
@@ -65,6 +66,7 @@ describe('Replica message codec', () => {
       replica: offer,
       chunks: [],
       body: 'token',
+      signature: SIGNATURE,
       receivers: [],
     });
     expect(() => REPLICA_OFFER.decode(wire)).toThrow(mismatch);
@@ -79,7 +81,14 @@ describe('Replica message codec', () => {
         (value, names, skew) => {
           const chunks = names.slice(0, Math.ceil(value.size / CHUNK_BYTES));
           const sentAt = 1_700_000_000_000;
-          const wire = REPLICA_OFFER.encode({ sentAt, replica: value, chunks, body: 'token', receivers: [] });
+          const wire = REPLICA_OFFER.encode({
+            sentAt,
+            replica: value,
+            chunks,
+            body: 'token',
+            signature: SIGNATURE,
+            receivers: [],
+          });
           const offered = REPLICA_OFFER.decode(wire);
           const { key16: _key16, source: _source, ...rest } = value;
           expect(offered && adjustTimes(offered, sentAt + skew)).toEqual({
@@ -87,6 +96,7 @@ describe('Replica message codec', () => {
             replica: { ...rest, requestedAt: value.requestedAt + skew, receivedAt: value.receivedAt + skew },
             chunks,
             body: 'token',
+            signature: SIGNATURE,
             receivers: [],
           });
         },
@@ -103,6 +113,7 @@ describe('Replica message codec', () => {
           replica: value,
           chunks,
           body: 'token',
+          signature: SIGNATURE,
           receivers: [],
         });
         expect(() => REPLICA_OFFER.decode(wire)).toThrow(mismatch);

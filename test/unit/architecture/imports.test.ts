@@ -17,6 +17,7 @@ const FOLDERS = [
   'protocol/decision',
   'protocol/notices',
   'protocol/invalidation',
+  'protocol/provenance',
   'protocol/catalogue',
   'protocol/replication',
   'protocol/routing',

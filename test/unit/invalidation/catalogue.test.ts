@@ -9,6 +9,7 @@ import type { BlobHash, RegionId } from '../../../protocol/ids.ts';
 import type { Purgeable } from '../../../protocol/invalidation/scopes.ts';
 import { tagOf } from '../../../protocol/ports/entries.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
+import { Trust } from '../../../protocol/provenance/trust.ts';
 import type { FetchedResponse, Replica, ReplicaSource } from '../../../protocol/replica.ts';
 import { keyIn, popOf, purgeAt, purgesOf, resource, type TestPurges, tag, url } from './pops.ts';
 
@@ -38,6 +39,7 @@ class Fixture {
     this.catalogue = new Catalogue({
       self: popOf(n),
       purges: this.purges,
+      trust: new Trust(() => undefined),
       clock: new HybridClock(popOf(n)),
       ...{ budgetBytes, memoryBytes: 1_000_000 },
       entries: {

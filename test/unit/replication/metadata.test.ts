@@ -6,10 +6,18 @@ import { REPLICA_OFFER } from '../../../protocol/replication/messages.ts';
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import { replica } from '../../fuzz/targets/wire.ts';
 import { HOSTILE_METADATA } from '../../hostile-metadata.ts';
+import { SIGNATURE } from '../../signatures.ts';
 
 const throughPeer = (sent: Replica) =>
   REPLICA_OFFER.decode(
-    REPLICA_OFFER.encode({ sentAt: 1, replica: sent, chunks: [sent.content], body: 'token', receivers: [] }),
+    REPLICA_OFFER.encode({
+      sentAt: 1,
+      replica: sent,
+      chunks: [sent.content],
+      body: 'token',
+      signature: SIGNATURE,
+      receivers: [],
+    }),
   );
 const throughDisk = (stored: Replica) => REPLICA_RECORD.decode(REPLICA_RECORD.encode(stored));
 const refused = expect.objectContaining({ code: 'WIRE_SCHEMA' });

@@ -15,6 +15,7 @@ import type { Replica } from '../../../protocol/replica.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { chunkOf, collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
 import { MemoryIndex } from '../../memory-index.ts';
+import { SIGNATURE } from '../../signatures.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
 import { writeChunk } from '../../write-chunk.ts';
 import { popOf } from '../invalidation/pops.ts';
@@ -74,7 +75,14 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
         if (pop === RECEIVER) expect(request?.arriving).toBe(true);
         const offered = { ...replica, size, content: manifest.hash };
         const body = `token-of-${pop.slice(-8)}`;
-        const offer = { sentAt: 2, replica: offered, chunks: manifest.chunks, body, receivers };
+        const offer = {
+          sentAt: 2,
+          replica: offered,
+          chunks: manifest.chunks,
+          body,
+          receivers,
+          signature: SIGNATURE,
+        };
         return REPLICA_PROTOCOL.reply.encode([REPLICA_OFFER.encode(offer)]);
       },
       handle: () => undefined,
@@ -101,6 +109,7 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
       watch: () => () => undefined,
     },
     site: () => site,
+    offers: { begin: () => (_holder, offered) => offered },
     maxObjectBytes: 2 ** 27,
   });
   const known = [...holders.keys()].filter((pop) => pop !== RECEIVER);

@@ -10,6 +10,7 @@ import {
   type ReplicaReply,
 } from '../../../protocol/replication/messages.ts';
 import { replica } from '../../fuzz/targets/wire.ts';
+import { SIGNATURE } from '../../signatures.ts';
 import { StepClock, settled } from '../../step-clock.ts';
 import { popOf } from '../invalidation/pops.ts';
 
@@ -38,6 +39,7 @@ const offerOf = (key: Key16): Uint8Array =>
     replica: { ...replica, tags: [key] },
     chunks: [replica.content],
     body: 'x',
+    signature: SIGNATURE,
     receivers: [],
   });
 const tagOf = (offered: OfferedReplica | undefined) => offered?.replica.tags[0];

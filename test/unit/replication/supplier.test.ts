@@ -5,9 +5,11 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { OfferedContent } from '../../../actors/replication/content-transfer.ts';
 import { serveReplicas } from '../../../actors/replication/server.ts';
+import { ReplicaSigner } from '../../../actors/replication/signer.ts';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../../protocol/ids.ts';
+import { rendezvous } from '../../../protocol/math/rendezvous.ts';
 import { popIdOf } from '../../../protocol/membership/pop-key.ts';
 import { type Blobs, CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
@@ -19,13 +21,13 @@ import {
   REPLICA_PROTOCOL,
   type ReplicaRequest,
 } from '../../../protocol/replication/messages.ts';
+import { Sites } from '../../../protocol/sites/sites.ts';
 import { MemoryIndex } from '../../memory-index.ts';
-import { CountingMetrics, StepClock, silentLog } from '../../step-clock.ts';
-import { popOf } from '../invalidation/pops.ts';
+import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
+import { keyOf, popOf } from '../invalidation/pops.ts';
 
-const [FRIEND, OTHER_FRIEND] = [popOf(1), popOf(2)];
+const [FRIEND, OTHER_FRIEND, SELF] = [popOf(1), popOf(2), popOf(3)];
 const STRANGER = 'stranger' as PopId;
-const KEY = 'films.example/a' as ResourceKey;
 const ARRIVING = 'films.example/arriving' as ResourceKey;
 const BODY = Buffer.alloc(2 * CHUNK_BYTES, 'private film ');
 
@@ -49,6 +51,17 @@ const site: Site = {
   prefetch: true,
   cutOff: 'serve-stale',
 };
+const OPEN: Site = { ...site, id: 'www' as SiteId, hosts: ['www.example'], allow: ['*'], private: false };
+const ELSEWHERE: Site = { ...OPEN, id: 'other' as SiteId, hosts: ['other.example'], allow: ['pop-stranger'] };
+
+/** Returns a key that starts with `prefix`, for which `home` ranks first. */
+function homedAt(home: PopId, prefix: string): ResourceKey {
+  for (let n = 0; ; n += 1) {
+    const key = `${prefix}${n}` as ResourceKey;
+    if (rendezvous(key16Of(key, site.secret), [SELF, FRIEND, STRANGER])[0] === home) return key;
+  }
+}
+const KEY = homedAt(SELF, 'films.example/a');
 const key16 = key16Of(KEY, site.secret);
 
 beforeEach(async () => {
@@ -81,7 +94,6 @@ beforeEach(async () => {
         problem: () => undefined,
         receivers: async () => 0,
       },
-      metrics,
       clock: new StepClock(),
       demand: { speed: 1, now: () => 2, at: (ms: number) => ms },
     },
@@ -89,9 +101,21 @@ beforeEach(async () => {
       call: async () => new Uint8Array(),
       handle: ({ name }, handler) => void handlers.set(name, handler),
     }),
-    site: (id) => (id === site.id ? site : undefined),
+    self: SELF,
+    sites: new Sites({ sites: [site, OPEN, ELSEWHERE] }),
+    signer: new ReplicaSigner({
+      self: SELF,
+      privateKey: keyOf(3),
+      clock: new StepClock(),
+      metrics,
+      yieldTurn: settled,
+    }),
     nameOf: (peer) =>
-      [FRIEND, OTHER_FRIEND].includes(peer) ? 'pop-friend' : peer === STRANGER ? 'pop-stranger' : undefined,
+      [FRIEND, OTHER_FRIEND, SELF].includes(peer)
+        ? 'pop-friend'
+        : peer === STRANGER
+          ? 'pop-stranger'
+          : undefined,
     keyOf: (key) => (key === key16 ? { key: KEY, site: site.id } : undefined),
     arriving: (key) => (key === key16Of(ARRIVING, site.secret) ? arriving : undefined),
     fetchOnBehalf: async (key) => {
@@ -185,8 +209,21 @@ describe('serveReplicas', () => {
     expect(obtained).toEqual([KEY]);
   });
 
+  it.each([
+    ['belongs to a private site', homedAt(SELF, 'films.example/c'), OPEN, 'WIRE_ORIGIN'],
+    ['belongs to no site', homedAt(SELF, 'metadata.internal/c'), OPEN, 'WIRE_ORIGIN'],
+    ['is not canonical', homedAt(SELF, 'www.example/a/../../etc/x?y'), OPEN, 'WIRE_ORIGIN'],
+    ['has an invalid host', homedAt(SELF, 'www.example:@films.example/c'), OPEN, 'WIRE_ORIGIN'],
+    ['has another home PoP', homedAt(STRANGER, 'www.example/c'), OPEN, 'CONTENT_FORBIDDEN'],
+    ['may not be stored here', homedAt(SELF, 'other.example/c'), ELSEWHERE, 'CONTENT_FORBIDDEN'],
+  ])('does not fetch for a peer if the key %s', async (_what, key, { id, secret }, code) => {
+    const wanted = { key16: key16Of(key, secret), variant: undefined, fetchOnBehalf: { key, site: id } };
+    expect(await request(STRANGER, wanted)).toEqual([code]);
+    expect(obtained).toEqual([]);
+  });
+
   it('does not fetch from the origin for a PoP that the site does not allow', async () => {
-    const other = 'films.example/b' as ResourceKey;
+    const other = homedAt(SELF, 'films.example/b');
     const fetchOnBehalf = { key: other, site: site.id };
     const wanted = { key16: key16Of(other, site.secret), variant: undefined, fetchOnBehalf };
     expect(await request(STRANGER, wanted)).toEqual(['CONTENT_FORBIDDEN']);

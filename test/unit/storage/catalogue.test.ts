@@ -11,6 +11,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import { type GossipReceiver, typedGossip } from '../../../protocol/ports/gossip.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { type ByteStreams, typedStreams } from '../../../protocol/ports/streams.ts';
+import { Trust } from '../../../protocol/provenance/trust.ts';
 import { MAILBOX } from '../../mailbox.ts';
 import { VirtualBlobs } from '../../sim/world/blobs.ts';
 import { VirtualDatabase } from '../../sim/world/database.ts';
@@ -58,6 +59,7 @@ async function pair(aheadMs = 0) {
         blobs,
         hybrid,
         purges: purgesOf(n),
+        trust: new Trust(() => undefined),
         reconciled: () => true,
         openEntries: (policy) =>
           SegmentStore.open({
@@ -79,6 +81,7 @@ async function pair(aheadMs = 0) {
     const actor = system.run(
       system.reference<CatalogueMessage>('catalogue', MAILBOX),
       createCatalogue({
+        isAllowed: () => true,
         ...{ index, demand },
         gossip: typedGossip({
           publish: async (_topic, bytes) => {

@@ -1,0 +1,146 @@
+import { type Versions, variantHash, variantId } from '../../protocol/catalogue/versions.ts';
+import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
+import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { compareStamps, MAX_DRIFT_MS } from '../../protocol/hybrid-clock.ts';
+import type { Key16, PopId } from '../../protocol/ids.ts';
+import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
+import { type Blobs, blobHashOf } from '../../protocol/ports/blobs.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import { isSameResponse, statedDigest } from '../../protocol/provenance/comparison.ts';
+import type { SignatureVerifier } from '../../protocol/provenance/signature.ts';
+import type { NamedPop, Provenance, Replica } from '../../protocol/replica.ts';
+import type { OfferedReplica } from '../../protocol/replication/messages.ts';
+import type { Sites } from '../../protocol/sites/sites.ts';
+
+export interface OfferValidatorDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
+  readonly sites: Sites;
+  readonly purges: Pick<PurgeSet, 'covers' | 'wasIssued'>;
+  readonly versions: Pick<Versions, 'get'>;
+  readonly blobs: Pick<Blobs, 'has'>;
+  readonly signatures: SignatureVerifier;
+  /** This PoP's name. */
+  readonly name: string;
+  /** Name of a PoP whose certificate is valid and not revoked. */
+  nameOf(pop: PopId): string | undefined;
+}
+
+/** Returns the offer with its provenance, or `undefined` if the caller should continue with the next holder. */
+export type AcceptOffer = (holder: PopId, offered: OfferedReplica) => OfferedReplica | undefined;
+
+type Vouched = Omit<Replica, 'source'> & { readonly provenance: Provenance };
+
+/** Checks who vouches for an offered replica. No byte or field from a peer is used before its offer has passed. */
+export class OfferValidator {
+  readonly #deps: OfferValidatorDeps;
+
+  constructor(deps: OfferValidatorDeps) {
+    this.#deps = deps;
+  }
+
+  /** Starts to evaluate the offers for one resource. Their times must be those of this PoP's clock. */
+  begin(key16: Key16): AcceptOffer {
+    const { clock, metrics, log } = this.#deps;
+    const earlier: Vouched[] = [];
+    return (holder, offered) => {
+      const startedAt = clock.monotonic();
+      try {
+        const site = this.#siteOf(offered);
+        this.#allowed(site, holder);
+        const replica = this.#vouched(key16, site, offered);
+        this.#checkClaims(replica);
+        this.#checkPossession(replica, offered);
+        // Without a digest, the body must come from the origin anyway.
+        if (site.verify === 'origin' && typeof offered.body === 'string' && !statedDigest(replica))
+          return undefined;
+        const accepted = site.verify === 'two' ? withWitness(replica, earlier) : replica;
+        earlier.push(replica);
+        return accepted && { ...offered, replica: accepted };
+      } catch (error) {
+        metrics.count('pull_failures_total', { code: codeOf(error) });
+        log.debug('offer rejected', { key16, holder, reason: String(error) });
+        return undefined;
+      } finally {
+        metrics.count(
+          'provenance_seconds_total',
+          { operation: 'check' },
+          (clock.monotonic() - startedAt) / 1_000,
+        );
+      }
+    };
+  }
+
+  #siteOf({ replica }: OfferedReplica): Site {
+    const site = this.#deps.sites.ofKey(replica.key);
+    if (site?.id !== replica.site)
+      throw new PresageError('CONTENT_FORBIDDEN', 'the key belongs to another site');
+    return site;
+  }
+
+  #allowed(site: Site, pop: PopId): NamedPop {
+    const name = this.#deps.nameOf(pop);
+    if (name === undefined) throw new PresageError('CONTENT_PROVENANCE', `${pop} is unknown or revoked`);
+    if (!siteAllows(site, name))
+      throw new PresageError('CONTENT_FORBIDDEN', `site ${site.id} is not allowed on ${name}`);
+    return { pop, name };
+  }
+
+  /** Verifies the signature, and limits the freshness to that which the signer has stated. */
+  #vouched(key16: Key16, site: Site, { replica: offered, signature }: OfferedReplica): Vouched {
+    const { signatures, demand, clock } = this.#deps;
+    const sources = [...signature.reliesOn, signature.signer].map((pop) => this.#allowed(site, pop));
+    const [now, toleranceMs] = [demand.now(), MAX_DRIFT_MS * demand.speed];
+    if (signature.receivedAt > now + toleranceMs)
+      throw new PresageError('CLOCK_SKEW', 'the signature is from the future');
+    // The age that the holder states does not depend on clocks, but it is not signed.
+    const receivedAt = Math.max(0, Math.min(offered.receivedAt, signature.receivedAt + toleranceMs, now));
+    const requestedAt = Math.max(0, Math.min(offered.requestedAt, receivedAt));
+    const provenance = { sources, witnesses: [], acceptedAt: Math.floor(clock.now()), signature };
+    const replica = { ...offered, key16, requestedAt, receivedAt, provenance };
+    if (!signatures.isValid(replica, signature))
+      throw new PresageError('CONTENT_PROVENANCE', 'the signature is invalid');
+    return replica;
+  }
+
+  /** Checks the signer's claims about other PoPs: their purges, and the author of the version. */
+  #checkClaims(replica: Vouched): void {
+    const { purges, versions } = this.#deps;
+    const { key16, variant, fence, version, content, provenance } = replica;
+    if (!purges.wasIssued(fence))
+      throw new PresageError('CONTENT_PROVENANCE', 'the fence names an unknown purge');
+    if (purges.covers(fence, replica) !== 'valid') throw new PresageError('CONTENT_FENCED');
+    if (provenance.sources.some(({ pop }) => pop === version.pop)) return;
+    // A PoP that fetches a known version keeps its stamp.
+    const known = versions.get(variantId(key16, variantHash(variant)));
+    const order = known ? compareStamps(version, known.stamp) : 1;
+    if (order > 0 || (order < 0 && known?.content !== content))
+      throw new PresageError('CONTENT_PROVENANCE', 'the version has an unknown stamp of another PoP');
+  }
+
+  /**
+   * A blob that is already stored is not transferred again, and all PoPs learn its hash by gossip. A PoP could thus read
+   * a site that excludes it, by offering one of its blobs under a public URL. Chunk hashes prove that it knows the
+   * blob, unless there is only one chunk.
+   */
+  #checkPossession({ content, size, provenance }: Vouched, { body, chunks }: OfferedReplica): void {
+    const { blobs, sites, name: own } = this.#deps;
+    if (typeof body !== 'string' || !blobs.has(content)) return;
+    if (blobHashOf(size, chunks) !== content) throw new PresageError('CONTENT_MISMATCH');
+    const isClosed = (site: Site) =>
+      siteAllows(site, own) && !provenance.sources.every(({ name }) => siteAllows(site, name));
+    if (chunks.length === 1 && sites.all.some(isClosed))
+      throw new PresageError('CONTENT_FORBIDDEN', 'the blob may belong to a site that excludes the signer');
+  }
+}
+
+/** Adds the PoPs that signed the same response independently. Returns `undefined` if there are none. */
+function withWitness(replica: Vouched, others: readonly Vouched[]): Vouched | undefined {
+  const sources = new Set(replica.provenance.sources.map(({ pop }) => pop));
+  const witness = others.find(
+    (other) =>
+      other.provenance.sources.every(({ pop }) => !sources.has(pop)) && isSameResponse(replica, other),
+  );
+  if (!witness) return undefined;
+  const { requestedAt, receivedAt } = witness.receivedAt < replica.receivedAt ? witness : replica;
+  const provenance = { ...replica.provenance, witnesses: witness.provenance.sources };
+  return { ...replica, requestedAt, receivedAt, provenance };
+}

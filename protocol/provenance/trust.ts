@@ -1,0 +1,43 @@
+import { type Site, siteAllows } from '../charter/charter.ts';
+import type { PopId, SiteId } from '../ids.ts';
+import type { Revocation } from '../membership/revocation.ts';
+import type { NamedPop, Replica } from '../replica.ts';
+
+/** Decides whether the PoPs that vouch for a replica suffice, under the current charter and revocations. */
+export class Trust {
+  readonly #siteOf: (id: SiteId) => Site | undefined;
+  #revokedSince: ReadonlyMap<PopId, number> = new Map();
+  #generation = 0;
+
+  constructor(siteOf: (id: SiteId) => Site | undefined) {
+    this.#siteOf = siteOf;
+  }
+
+  /** Increases whenever the results of `accepts` may change. */
+  get generation(): number {
+    return this.#generation;
+  }
+
+  /** Call this after each change of the revocations or the charter. */
+  update(revoked: readonly Revocation[]): void {
+    this.#revokedSince = new Map(revoked.map(({ pop, since = 0 }) => [pop, since]));
+    this.#generation += 1;
+  }
+
+  isRevoked(pop: PopId): boolean {
+    return this.#revokedSince.has(pop);
+  }
+
+  /** Whether a replica may be used without comparing it with the origin. */
+  accepts({ site: id, provenance }: Pick<Replica, 'site' | 'provenance'>): boolean {
+    if (!provenance) return true;
+    const site = this.#siteOf(id);
+    if (!site || site.verify === 'origin') return false;
+    const { sources, witnesses, acceptedAt } = provenance;
+    // The time of acceptance counts, because a compromised PoP can backdate its signatures.
+    const isCredible = ({ pop, name }: NamedPop) =>
+      siteAllows(site, name) && acceptedAt < (this.#revokedSince.get(pop) ?? Number.POSITIVE_INFINITY);
+    const credible = [sources, witnesses].filter((pops) => pops.length > 0 && pops.every(isCredible));
+    return credible.length >= (site.verify === 'two' ? 2 : 1);
+  }
+}

@@ -1,0 +1,15 @@
+import type { KeyObject } from 'node:crypto';
+import type { PopId } from '../protocol/ids.ts';
+import { popIdOf } from '../protocol/membership/pop-key.ts';
+import { signBatch } from '../protocol/provenance/signature.ts';
+import type { Replica, ReplicaSignature } from '../protocol/replica.ts';
+
+/** A signature that is well-formed but invalid, for tests of codecs and transfers. */
+export const SIGNATURE: ReplicaSignature = {
+  ...{ signer: `12D3KooW${'a'.repeat(44)}` as PopId, reliesOn: [], receivedAt: 1 },
+  ...{ path: new Uint8Array(32), bytes: new Uint8Array(64) },
+};
+
+/** Signs a replica as if the owner of `key` had fetched it. */
+export const signedWith = (key: KeyObject, replica: Omit<Replica, 'source'>): ReplicaSignature =>
+  signBatch([{ signer: popIdOf(key), reliesOn: [], receivedAt: replica.receivedAt, replica }], key)[0]!;
