@@ -10,7 +10,7 @@ import type {
 import type { PlannerHandle, PlannerThread } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
 import type { Signal } from '../../forecasting/signals/signals.ts';
-import type { Trend } from '../../forecasting/signals/trends.ts';
+import type { Trending } from '../../forecasting/signals/trends.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import type { Decision } from '../../protocol/decision/decision.ts';
@@ -49,7 +49,7 @@ export type ForecasterMessage =
       readonly type: 'trending';
       readonly limit: number;
       readonly region: RegionId | undefined;
-      readonly reply: Reply<readonly Trend[]>;
+      readonly reply: Reply<Trending>;
     };
 
 /** Public messages, and the private ones that only the actor itself can send. */
@@ -235,7 +235,11 @@ class Forecaster implements Behavior<Message> {
         }));
         return;
       case 'trending':
-        this.#answer(message.reply, planner.trending(message.limit, message.region), (trends) => trends);
+        this.#answer(
+          message.reply,
+          planner.trending(this.#deps.demand.now(), message.limit, message.region),
+          (trends) => trends,
+        );
     }
   }
 

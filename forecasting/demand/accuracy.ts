@@ -9,13 +9,13 @@ export interface StepAccuracy {
   /** Number of forecasts that were compared with actual demand. */
   readonly samples: number;
   /** MASE (Hyndman and Koehler 2006): mean absolute error relative to that of the naive forecast. */
-  readonly error: number;
+  readonly error: number | null;
   /**
-   * Weighted absolute percentage error: sum of absolute errors relative to the sum of actual requests, 0 if that is 0.
+   * Weighted absolute percentage error: sum of absolute errors relative to the sum of actual requests, if any.
    */
-  readonly wape: number;
+  readonly wape: number | null;
   /** Sum of forecast − actual, relative to the sum of actual requests. */
-  readonly bias: number;
+  readonly bias: number | null;
   /** Share of actual values within the upper quantile; `null` for `next`, which has no quantile. */
   readonly coverage: number | null;
   /** Twice the pinball loss of the quantile, relative to the sum of actual requests (weighted quantile loss). */
@@ -30,12 +30,12 @@ export interface AccuracyRow {
   readonly region: RegionId;
   /** `samples`, `error`, `wape` and `bias` are those of the next window. */
   readonly samples: number;
-  readonly error: number;
-  readonly wape: number;
-  readonly bias: number;
-  /** `coverage` and `pinball` are those of the horizon: 1 and 0 until one has passed. */
-  readonly coverage: number;
-  readonly pinball: number;
+  readonly error: number | null;
+  readonly wape: number | null;
+  readonly bias: number | null;
+  /** `coverage` and `pinball` are those of the horizon: `null` until one has passed. */
+  readonly coverage: number | null;
+  readonly pinball: number | null;
   readonly steps: readonly StepAccuracy[];
 }
 
@@ -163,8 +163,8 @@ export class Accuracy {
           error: next.error,
           wape: next.wape,
           bias: next.bias,
-          coverage: horizon.coverage ?? 1,
-          pinball: horizon.pinball ?? 0,
+          coverage: horizon.coverage,
+          pinball: horizon.pinball,
           steps: [next, horizon],
         };
       })
@@ -266,12 +266,12 @@ function addSample(sums: AccuracySums, expected: number, actual: number, before:
 }
 
 function stepOf(step: StepAccuracy['step'], sums: AccuracySums): StepAccuracy {
-  const over = (part: number) => (sums.actual > 0 ? part / sums.actual : 0);
+  const over = (part: number) => (sums.actual > 0 ? part / sums.actual : null);
   return {
     step,
     samples: Math.floor(sums.samples),
     // Without errors of the naive forecast, MASE is undefined.
-    error: sums.naive > 0 ? sums.scaled / sums.naive : 0,
+    error: sums.naive > 0 ? sums.scaled / sums.naive : null,
     wape: over(sums.absolute),
     bias: over(sums.signed),
     coverage: step === 'horizon' && sums.samples > 0 ? sums.covered / sums.samples : null,

@@ -27,7 +27,7 @@ import { SeasonalMemo } from '../demand/seasonal.ts';
 import type { Series } from '../series/series.ts';
 import { BurstDetector, MINUTE_BURSTS } from '../signals/bursts.ts';
 import { type Expectation, type Signal, Signals } from '../signals/signals.ts';
-import { type Trend, Trends } from '../signals/trends.ts';
+import { type Trend, type Trending, Trends } from '../signals/trends.ts';
 import { trainingSeries } from '../training/trainer.ts';
 import { ClusterReports } from './cluster-reports.ts';
 import type {
@@ -327,8 +327,8 @@ export class Planner {
     };
   }
 
-  trending(limit: number, region: RegionId | undefined): readonly Trend[] {
-    return this.#trends.list(limit, region);
+  trending(now: number, limit: number, region: RegionId | undefined): Trending {
+    return this.#trends.list(now, limit, region);
   }
 
   #agreement(): Participant {

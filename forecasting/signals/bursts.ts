@@ -164,6 +164,11 @@ export class BurstDetector {
     return this.#states.size;
   }
 
+  /** Returns how much of the warm-up is left at `atMs`, ms. It begins with the first request. */
+  warmUpLeftMs(atMs: number): number {
+    return Math.max(0, this.#options.warmUpMs - Math.max(0, atMs - (this.#since ?? atMs)));
+  }
+
   /** Whether `key` is bursting. */
   active(key: string): boolean {
     return this.#states.get(key)?.active ?? false;

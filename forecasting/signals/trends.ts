@@ -17,6 +17,15 @@ export interface Trend {
   readonly expectedPerMinute: number;
 }
 
+export interface Trending {
+  /** Trends with the greatest increase first. */
+  readonly trends: readonly Trend[];
+  /** Demand time until the usual rates are known well enough to detect a rise, ms. */
+  readonly learningMs: number;
+}
+
+/** Number of windows without a request after which a trend ends. Summaries do not list such a resource. */
+const SILENT_WINDOWS = 3;
 /** Maximum number of trends; the oldest are dropped. */
 const TRENDS_MAX = 1_000;
 
@@ -30,7 +39,9 @@ export interface TrendBase {
 export class Trends {
   readonly #bursts: BurstDetector;
   readonly #base: TrendBase;
-  readonly #rising = new BoundedMap<string, Trend>(TRENDS_MAX);
+  readonly #rising = new BoundedMap<string, { readonly trend: Trend; readonly expiresAt: number }>(
+    TRENDS_MAX,
+  );
 
   constructor(bursts: BurstDetector, base: TrendBase) {
     this.#bursts = bursts;
@@ -46,7 +57,7 @@ export class Trends {
         const id = key16 + region;
         const expected = this.#base.expected(key16, region);
         const change = this.#bursts.step(id, to, count, expected, span);
-        const known = this.#rising.get(id);
+        const known = this.#rising.get(id)?.trend;
         if (change === 'fall') this.#rising.delete(id);
         else if (change === 'rise' || known) {
           const trend: Trend = {
@@ -57,7 +68,7 @@ export class Trends {
             usualPerMinute: known?.usualPerMinute ?? this.#base.usualPerMinute(key16, region),
             expectedPerMinute: (expected * 60_000) / span,
           };
-          this.#rising.set(id, trend);
+          this.#rising.set(id, { trend, expiresAt: to + SILENT_WINDOWS * span });
           if (change === 'rise') risen.push(trend);
         }
       }
@@ -65,13 +76,16 @@ export class Trends {
     return risen;
   }
 
-  /** Trends with the greatest increase first. */
-  list(limit: number, region?: RegionId): readonly Trend[] {
+  /** Returns the trends at the demand time `now`. */
+  list(now: number, limit: number, region?: RegionId): Trending {
     const rise = (trend: Trend) => trend.perMinute - trend.usualPerMinute;
-    return [...this.#rising.values()]
+    const trends = [...this.#rising.values()]
+      .filter(({ expiresAt }) => now <= expiresAt)
+      .map(({ trend }) => trend)
       .filter((trend) => region === undefined || trend.region === region)
       .filter((trend) => this.#bursts.active(trend.key16 + trend.region))
       .sort((a, b) => rise(b) - rise(a) || (a.key16 < b.key16 ? -1 : 1))
       .slice(0, limit);
+    return { trends, learningMs: Math.ceil(this.#bursts.warmUpLeftMs(now)) };
   }
 }

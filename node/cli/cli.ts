@@ -1,5 +1,5 @@
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
-import { coded, PresageError } from '../../protocol/errors.ts';
+import { coded } from '../../protocol/errors.ts';
 import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
 import { type CommandIo, printable } from '../platform/terminal.ts';
@@ -44,7 +44,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
 
 /** Prints the code, message and remedy of an error, as text or as one JSON object. */
 export function printError(thrown: unknown, io: Pick<CommandIo, 'stderr'>, json: boolean): void {
-  const { code, message, remedy } = addressError(thrown) ?? coded(thrown);
+  const { code, message, remedy } = coded(thrown);
   if (json) {
     io.stderr.write(`${JSON.stringify({ error: { code, message, remedy } })}\n`);
     return;
@@ -52,23 +52,6 @@ export function printError(thrown: unknown, io: Pick<CommandIo, 'stderr'>, json:
   const lines = message.split('\n').map(printable).join('\n');
   io.stderr.write(`error: ${lines}\n${code}: ${remedy}\n`);
   if (code === 'INTERNAL' && thrown instanceof Error) io.stderr.write(`${thrown.stack ?? ''}\n`);
-}
-
-/** Converts errors of listeners: the configuration names an address that cannot be used. */
-function addressError(thrown: unknown): PresageError | undefined {
-  const { syscall, code, message } = (thrown ?? {}) as NodeJS.ErrnoException;
-  if ((syscall !== 'listen' && syscall !== 'bind') || code === undefined) return undefined;
-  const remedies: Readonly<Record<string, string>> = {
-    EADDRINUSE: 'stop the process that uses it, or choose another address',
-    EACCES: 'ports below 1024 need a privilege; choose a higher port',
-    EADDRNOTAVAIL: 'choose an address of this machine',
-  };
-  return new PresageError(
-    'CONFIG_INVALID',
-    `${message}: ${remedies[code] ?? 'choose another address'}`,
-    {},
-    thrown,
-  );
 }
 
 function createProgram(io: CommandIo): Command {

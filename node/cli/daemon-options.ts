@@ -67,9 +67,21 @@ export function duration(text: string): number {
   }
 }
 
-/** Parses ISO 8601 or Unix ms. */
+/** Returns a parser of durations whose result, like a plain number in its input, counts in units of `unitMs`. */
+export const durationIn =
+  (unitMs: number) =>
+  (text: string): number =>
+    /^\d+$/.test(text) ? Number(text) : Math.ceil(duration(text) / unitMs);
+
+/** Parses ISO 8601, Unix time in s or ms, `now`, or a duration from now such as `+2h`. Returns Unix ms. */
 export function time(text: string): number {
-  const value = /^\d{10,15}$/.test(text) ? Number(text) : Date.parse(text);
-  if (!Number.isFinite(value)) throw new InvalidArgumentError('expected a time such as 2026-12-01T20:00:00Z');
+  if (text === 'now') return Date.now();
+  if (/^[+-].*[a-z]$/.test(text)) return Date.now() + (text[0] === '-' ? -1 : 1) * duration(text.slice(1));
+  if (/^\d{10,15}$/.test(text)) return Number(text) * (text.length === 10 ? 1_000 : 1);
+  // `Date.parse` alone would read "2" as a day in 2001, and February 30 as a day in March.
+  const day = text.slice(0, 10);
+  const value = new Date(day).toJSON()?.slice(0, 10) === day ? Date.parse(text) : Number.NaN;
+  if (Number.isNaN(value))
+    throw new InvalidArgumentError('expected a time such as +2h or 2026-12-01T20:00:00Z');
   return value;
 }

@@ -3,7 +3,16 @@ import type { CommandIo } from '../platform/terminal.ts';
 import type { MethodView } from '../rpc/methods/method.ts';
 import { type Call, isMethodName, METHODS, type MethodName, type Result } from '../rpc/methods/methods.ts';
 import { type JsonSchema, jsonSchema } from '../rpc/openrpc.ts';
-import { ask, DAEMON_COMMANDS, duration, integer, number, time, withDaemon } from './daemon-options.ts';
+import {
+  ask,
+  DAEMON_COMMANDS,
+  duration,
+  durationIn,
+  integer,
+  number,
+  time,
+  withDaemon,
+} from './daemon-options.ts';
 
 const VIEWS: { readonly [M in MethodName]: MethodView<Call<M>, Result<M>> } = METHODS;
 
@@ -11,6 +20,14 @@ const VIEWS: { readonly [M in MethodName]: MethodView<Call<M>, Result<M>> } = ME
 const GROUPS: Readonly<Record<string, string>> = {
   store: 'Check the stored responses',
   dns: 'Manage short-lived DNS records',
+};
+
+/** Values with units, by their placeholder. */
+const SYNTAXES: Readonly<Record<string, { readonly help: string; parse(text: string): number }>> = {
+  '<TIME>': { help: ', ISO 8601, or from now: +2h', parse: time },
+  '<DURATION>': { help: '', parse: duration },
+  '<MS>': { help: ', or with a unit: 5s', parse: durationIn(1) },
+  '<SECONDS>': { help: ', or with a unit: 10m', parse: durationIn(1_000) },
 };
 
 /** Adds a command for each RPC method that has one. It sends one call and prints the result. */
@@ -67,12 +84,11 @@ function argumentOf(command: Command, usage: string, schema: JsonSchema = {}): A
 /** Creates an option with the help text, range and default from the parameter's schema. */
 function optionOf(parameter: string, flags: string, schema: JsonSchema = {}): Option {
   const { type, description = '', minimum, maximum, default: preset } = schema;
-  const isTime = flags.endsWith('<TIME>');
-  const option = new Option(flags, isTime ? `${description}, or ISO 8601` : description);
+  const syntax = SYNTAXES[flags.split(' ').at(-1) ?? ''];
+  const option = new Option(flags, description + (syntax?.help ?? ''));
   option.attributeName = () => parameter;
   if (schema.enum) option.choices(schema.enum);
-  else if (flags.endsWith('<DURATION>')) option.argParser(duration);
-  else if (isTime) option.argParser(time);
+  else if (syntax) option.argParser(syntax.parse);
   else if (type === 'integer') option.argParser(integer(minimum ?? 0, maximum));
   else if (type === 'number') option.argParser(number);
   return typeof preset === 'number' ? option.default(preset) : option;

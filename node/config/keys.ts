@@ -89,7 +89,7 @@ export const KEYS = {
   'dns.listen': key(
     KINDS.endpoints,
     '127.0.0.1:5353',
-    'Addresses of the DNS server, UDP and TCP; "off" for none.',
+    'Addresses of the DNS server, UDP and TCP; "off" for none. If the default port is taken, a free one is used.',
     'dns',
   ),
   'dns.zones': key(KINDS.zones, [], 'Authoritative DNS zones, in addition to those of the charter.'),

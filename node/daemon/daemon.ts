@@ -33,6 +33,7 @@ import { writeCertificate } from '../transfer/certificate.ts';
 import { eventLoopUtilization } from './capacity.ts';
 import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
+import { explainListenError } from './listen-error.ts';
 import { openHttp, openSyslog } from './listeners.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { openPurgeLog } from './purging.ts';
@@ -82,7 +83,7 @@ export async function openDaemon(config: Config, deps: DaemonDeps): Promise<Daem
     return { ...(await build(config, deps, clock, onClose)), close };
   } catch (error) {
     await close();
-    throw error;
+    throw explainListenError(error, deps.explained.entries);
   }
 }
 

@@ -1,11 +1,12 @@
 import type { PopId } from '../../protocol/ids.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { Identity } from '../cluster/identity.ts';
-import type { Config } from '../config/config.ts';
+import type { Config, Explained } from '../config/config.ts';
 import { printEndpoint } from '../config/units.ts';
 import { type CheckTarget, ServiceChecks } from '../dns/server/health-checks.ts';
 import { createDnsServer, type DnsServer } from '../dns/server/server.ts';
 import { DnsThreads, type DnsThreadsOptions } from '../dns/server/threads.ts';
+import { isPortTaken } from './listen-error.ts';
 import type { OnClose, Pop } from './pop.ts';
 
 /** Longest wait for the first round of health checks, real ms. Many PoPs may be unreachable. */
@@ -23,6 +24,7 @@ export interface DnsDeps
     'operator' | 'geography' | 'sites' | 'zones' | 'store' | 'table' | 'network' | 'peers' | 'actors'
   > {
   readonly config: Config;
+  readonly explained: Explained;
   readonly identity: Identity;
   readonly world: World;
 }
@@ -34,8 +36,20 @@ export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<string
   const server = await createServer(daemon, onClose);
   onClose('dns', () => server.close());
   const addresses: string[] = [];
-  for (const { host, port } of listen)
-    addresses.push(printEndpoint((await server.listen(host, port)).address));
+  const isDefault = daemon.explained.entries.some(
+    ({ key, source }) => key === 'dns.listen' && source === 'default',
+  );
+  for (const { host, port } of listen) {
+    const { address } = await server.listen(host, port).catch((error: unknown) => {
+      // Multicast DNS takes the default port on most desktop computers.
+      if (!isDefault || !isPortTaken(error)) throw error;
+      daemon.world.log.warn(
+        `dns: port ${port} is taken, using a free one; set dns.listen (--dns) to choose it`,
+      );
+      return server.listen(host, 0);
+    });
+    addresses.push(printEndpoint(address));
+  }
   return addresses.join(',');
 }
 

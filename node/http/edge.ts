@@ -1,7 +1,7 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
-import type { ResourceKey } from '../../protocol/ids.ts';
+import type { Key16, ResourceKey } from '../../protocol/ids.ts';
 import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
 import { admitPrivate } from './access.ts';
@@ -22,7 +22,7 @@ import {
   type RequestHead,
 } from './connections/messages.ts';
 import { backgroundRequest } from './fetching/background.ts';
-import type { Pace } from './fetching/fill.ts';
+import type { Pace, Uncacheable } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
 import { Refresher, type VariantName } from './fetching/refresher.ts';
 import { forwardUnsafe } from './fetching/unsafe.ts';
@@ -170,6 +170,11 @@ export class Edge {
   /** See `Refresher.refreshOnBehalf`. */
   refreshOnBehalf(site: Site, name: VariantName): Promise<Replica | undefined> {
     return this.#refresher.refreshOnBehalf(site, name);
+  }
+
+  /** See `Fills.whyUncacheable`. */
+  whyUncacheable(key16: Key16): Uncacheable | undefined {
+    return this.#fills.whyUncacheable(key16);
   }
 
   /** Serves one request from any kind of connection. */

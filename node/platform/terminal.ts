@@ -68,13 +68,14 @@ export function bytes(amount: number): string {
 }
 
 /** Formats a number with two decimals below 10, one below 100, and none from 100 on or for integers. */
-export const decimal = (value: number): string =>
-  Math.abs(value) >= 100 || Number.isInteger(value)
-    ? String(Math.round(value))
-    : value.toFixed(Math.abs(value) < 10 ? 2 : 1);
+export function decimal(value: number | null): string {
+  if (value === null) return '-';
+  const isWhole = Math.abs(value) >= 100 || Number.isInteger(value);
+  return isWhole ? String(Math.round(value)) : value.toFixed(Math.abs(value) < 10 ? 2 : 1);
+}
 
-export const percent = (share: number): string =>
-  Number.isFinite(share) ? `${(share * 100).toFixed(1)} %` : '-';
+export const percent = (share: number | null): string =>
+  share !== null && Number.isFinite(share) ? `${(share * 100).toFixed(1)} %` : '-';
 
 /** Formats Unix ms, such as `2026-11-23 05:30:00Z`. Returns `null` for a missing or invalid time. */
 export const instant = (ms: number | null): string | null =>

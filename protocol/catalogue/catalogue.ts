@@ -340,7 +340,7 @@ export class Catalogue {
   }
 
   metadataOf(key16: Key16): ResourceMetadata {
-    const held = this.get(key16).find((replica) => !replica.dropped);
+    const held = this.get(key16).find((replica) => !replica.dropped && this.validity(replica) !== 'gone');
     const newest = this.versions.get(held?.id ?? key16);
     return {
       ...{ key: held?.key, site: held?.site, status: held ? statusOf(held) : 'none' },

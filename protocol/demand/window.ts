@@ -7,7 +7,7 @@ import { Visits } from './visits.ts';
 /** Number of (resource, region) pairs that one window counts: twice as many as fit into a summary of 64 KiB. */
 const PAIRS_MAX = 4096;
 /** Number of client prefixes that must request a URL with a query before a summary lists it. It could be personal. */
-const QUERY_PREFIXES_MIN = 3;
+export const QUERY_PREFIXES_MIN = 3;
 /** Maximum number of resources with a query whose client prefixes are counted. */
 const QUERIES_MAX = 16_384;
 /** Maximum number of pairs of companions that one window counts, and that its summary lists. */

@@ -50,11 +50,14 @@ export async function startDaemon(
       '--data-dir',
       dataDir,
       ...(given('--http') ? [] : ['--http', '127.0.0.1:0']),
-      ...(given('--dns') ? [] : ['--dns', '127.0.0.1:0']),
       ...flags,
     ],
     // Random audits would change the numbers of origin requests that tests expect.
-    { cwd: root, stdio: ['ignore', 'pipe', 'pipe'], env: { PRESAGE_CLUSTER_AUDIT: '0', ...process.env } },
+    {
+      cwd: root,
+      stdio: ['ignore', 'pipe', 'pipe'],
+      env: { PRESAGE_CLUSTER_AUDIT: '0', PRESAGE_DNS_LISTEN: '127.0.0.1:0', ...process.env },
+    },
   );
   let logged = '';
   child.stderr.on('data', (chunk: Buffer) => {

@@ -50,10 +50,7 @@ export function listenTcp(
   server.on('drop', () => deps.metrics.count('dns_connections_refused_total'));
   return new Promise((resolve, reject) => {
     server.once('error', (error) => {
-      const { host, port } = options;
-      reject(
-        new PresageError('CONFIG_INVALID', `dns.listen: cannot listen on ${host}:${port} (TCP)`, {}, error),
-      );
+      reject(new PresageError('CONFIG_INVALID', `dns.listen: ${error.message}`, {}, error));
     });
     const { host, port, reusePort } = options;
     server.listen({ host, port, reusePort, exclusive: true }, () => {

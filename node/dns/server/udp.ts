@@ -42,10 +42,7 @@ export function listenUdp(
   return new Promise((resolve, reject) => {
     const refused = (error: Error) => {
       socket.close();
-      const { host, port } = options;
-      reject(
-        new PresageError('CONFIG_INVALID', `dns.listen: cannot listen on ${host}:${port} (UDP)`, {}, error),
-      );
+      reject(new PresageError('CONFIG_INVALID', `dns.listen: ${error.message}`, {}, error));
     };
     socket.once('error', refused);
     socket.bind({ address: options.host, port: options.port, exclusive: true }, () => {

@@ -95,6 +95,9 @@ export interface FillRequest {
   readonly interim?: NonNullable<OriginRequest['interim']>;
 }
 
+/** The reason why a response cannot be stored. */
+export type Uncacheable = NotStored | 'size' | 'framing';
+
 /** The result of a fill. */
 export type Outcome =
   /** The response comes from a peer, or the origin has confirmed the stored one, by a 304 or by its digest. */
@@ -105,7 +108,7 @@ export type Outcome =
   | {
       readonly kind: 'uncacheable';
       readonly response: OriginResponse;
-      readonly why: NotStored | 'size' | 'framing';
+      readonly why: Uncacheable;
     }
   | { readonly kind: 'failed'; readonly error: PresageError };
 

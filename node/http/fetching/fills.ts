@@ -7,14 +7,14 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { Resolved } from '../cache/request.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import { ageValue } from '../caching/freshness.ts';
-import { type NotStored, storability } from '../caching/storability.ts';
+import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { freshenedFields, revalidationFields } from '../caching/validators.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
 import { bodiless } from '../connections/messages.ts';
 import { Auditor } from './auditor.ts';
 import { ContentWriter } from './content-writer.ts';
-import { Fill, type FillRequest, type Outcome, type Pace, type Streaming } from './fill.ts';
+import { Fill, type FillRequest, type Outcome, type Pace, type Streaming, type Uncacheable } from './fill.ts';
 import { StreamingBody } from './streaming-body.ts';
 
 /** Maximum number of resources whose Vary names or hit-for-miss state are remembered. */
@@ -40,6 +40,7 @@ export class Fills {
   readonly #all = new Set<Fill>();
   /** Resources whose last response could not be stored, until this monotonic time, ms. */
   readonly #hitForMiss = new BoundedMap<Key16, number>(REMEMBERED_MAX);
+  readonly #uncacheable = new BoundedMap<Key16, Uncacheable>(REMEMBERED_MAX);
   readonly #varyNames = new BoundedMap<Key16, readonly string[]>(REMEMBERED_MAX);
 
   constructor(context: EdgeContext) {
@@ -50,6 +51,11 @@ export class Fills {
   /** Whether the last storable response for this resource had a Vary header. */
   varies(key16: Key16): boolean {
     return (this.#varyNames.get(key16)?.length ?? 0) > 0;
+  }
+
+  /** Returns why the last response for this resource could not be stored, if so. */
+  whyUncacheable(key16: Key16): Uncacheable | undefined {
+    return this.#uncacheable.get(key16);
   }
 
   /** Whether requests for this resource skip collapsing, because a recent response could not be shared. */
@@ -231,11 +237,11 @@ export class Fills {
       });
       return { kind: 'failed', error };
     }
-    const uncacheable = (why: NotStored | 'size' | 'framing'): Outcome => ({
-      kind: 'uncacheable',
-      response,
-      why,
-    });
+    const uncacheable = (why: Uncacheable): Outcome => {
+      this.#uncacheable.set(key16, why);
+      return { kind: 'uncacheable', response, why };
+    };
+    this.#uncacheable.delete(key16);
     if (status !== (request.requiredStatus ?? status)) return uncacheable('status');
     const verdict = storability(request, response, options.heuristic, response.receivedAt);
     const framed = response.framed || bodiless(status);

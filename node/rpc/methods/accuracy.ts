@@ -26,19 +26,19 @@ const forecast = v.object({
   class: text('Class of the series: seasonal, counts, short, burst, quiet or new'),
   region: text('Region of the clients'),
   samples: count('Forecasts compared with actual demand'),
-  error: number('Mean absolute scaled error; below 1 is better than repeating the last value'),
-  wape: number('Sum of absolute errors ÷ sum of actual requests, next window'),
-  bias: number('Mean of forecast − actual ÷ mean of actual requests'),
-  coverage: number('Share of actual requests within the interval'),
-  pinball: number('Weighted quantile loss of the upper quantile, horizon'),
+  error: nullable(number('Mean absolute scaled error; below 1 is better than repeating the last value')),
+  wape: nullable(number('Sum of absolute errors ÷ sum of actual requests, next window')),
+  bias: nullable(number('Mean of forecast − actual ÷ mean of actual requests')),
+  coverage: nullable(number('Share of actual requests within the interval')),
+  pinball: nullable(number('Weighted quantile loss of the upper quantile, horizon')),
   weight: number('Weight of its forecasts, 0 … 1'),
   steps: list(
     v.object({
       step: choice(['next', 'horizon'], 'next: the window after the forecast; horizon: the planning horizon'),
       samples: count('Forecasts compared with actual demand'),
-      error: number('Mean absolute scaled error'),
-      wape: number('Sum of absolute errors ÷ sum of actual requests'),
-      bias: number('Sum of forecast − actual ÷ sum of actual requests'),
+      error: nullable(number('Mean absolute scaled error')),
+      wape: nullable(number('Sum of absolute errors ÷ sum of actual requests')),
+      bias: nullable(number('Sum of forecast − actual ÷ sum of actual requests')),
       coverage: nullable(
         number('Share of actual requests below the upper quantile; null without a quantile'),
       ),
@@ -83,7 +83,10 @@ const network = v.object({
 
 const result = v.object({
   proposers: list(proposer, 'Members of the cluster; empty without agreement'),
-  forecasts: list(forecast, 'Accuracy by model, class and region, most samples first'),
+  forecasts: list(
+    forecast,
+    'Accuracy by model, class and region, most samples first; figures without a sample are null',
+  ),
   copies: list(copies, 'Use of copies by reason; survives restarts'),
   signals: list(signalSource, 'Value of signals by source'),
   network: v.pipe(network, v.description('Neural network that is trained across series')),
@@ -157,7 +160,7 @@ const copiesTable = (found: Accuracy): string =>
     ['copies for', '>copies', '>bytes', '>used', '>evicted unused', '>waiting', '>trust'],
     found.copies.map((one) => [
       ...[one.kind, one.copies, bytes(one.bytes), bytes(one.usedBytes), bytes(one.evictedBytes)],
-      ...[bytes(one.waitingBytes), decimal(one.trust)],
+      ...[bytes(one.waitingBytes), one.copies === 0 ? null : decimal(one.trust)],
     ]),
   );
 
@@ -178,7 +181,8 @@ function networkLine({ network: { trainedAt, triedOn, errorWithout, errorWith } 
 function signalsTable({ signals }: Accuracy): string[] {
   if (signals.length === 0) return [];
   const rows = signals.map(({ source, judged, open, uplift, gain, trust }) => [
-    ...[source, judged, open, decimal(uplift), decimal(gain), percent(trust)],
+    ...[source, judged, open],
+    ...(judged === 0 ? [null, null, null] : [decimal(uplift), decimal(gain), percent(trust)]),
   ]);
   return [table(['signals', '>judged', '>open', '>uplift', '>gain', '>trust'], rows)];
 }
@@ -190,8 +194,8 @@ function forecastsTable({ forecasts }: Accuracy): string {
     one.steps.map((step) => [
       ...[one.proposer, one.model, one.class, one.region, step.step, step.samples],
       ...[decimal(step.error), percent(step.wape), percent(step.bias)],
-      step.coverage === null ? null : percent(step.coverage),
-      step.pinball === null ? null : decimal(step.pinball),
+      percent(step.coverage),
+      decimal(step.pinball),
       decimal(one.weight),
     ]),
   );

@@ -7,13 +7,14 @@ import type { WorthExplanation } from '../../../protocol/catalogue/replica-worth
 import type { DecidedResource } from '../../../protocol/decision/participant.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import type { CopyKind } from '../../../protocol/placement/copies.ts';
-import type { Exclusion } from '../../../protocol/placement/targets.ts';
 import type { CopyRefusal } from '../../../protocol/placement/worth.ts';
 import type { Identity } from '../../cluster/identity.ts';
+import type { Edge } from '../../http/edge.ts';
 import { fields, instant as formatInstant, printable } from '../../platform/terminal.ts';
 import { boolean, choice, instant, list, named, nullable, resource, text } from './fields.ts';
 import { ASK_MS, method } from './method.ts';
 import { keysOf, type Naming, popName, resourceOf, stampText } from './names.ts';
+import { EXCLUSIONS, reasonOf } from './reasons.ts';
 
 /** Forecasts and weights are integers, thousandths. */
 const MILLI = 1_000;
@@ -35,6 +36,7 @@ type Step = v.InferOutput<typeof step>;
 
 interface Needs extends Naming {
   readonly actors: Pick<Actors, 'forecaster' | 'copier'>;
+  readonly edge: Pick<Edge, 'whyUncacheable'>;
   readonly identity: Identity;
 }
 
@@ -63,7 +65,13 @@ export const explain = method({
     return {
       ...keysOf(daemon, key16),
       here: standing !== 'gone',
-      answer: answerOf(explanation, held?.source, result),
+      answer: reasonOf({
+        ...explanation,
+        source: standing === 'gone' ? undefined : held?.source,
+        result,
+        uncacheable: daemon.edge.whyUncacheable(key16),
+        hasQuery: keysOf(daemon, key16).key.includes('?'),
+      }),
       steps: [
         demandStep(explanation.demand, nameOf),
         ...forecastSteps(explanation.forecasts),
@@ -78,10 +86,10 @@ export const explain = method({
 
   print({ key, key16, here, answer, steps }) {
     const head = fields([
+      ['reason', answer],
       ['resource', key],
       ['key16', key16],
       ['here', here],
-      ['reason', answer],
     ]);
     return [head, ...steps.map(formatStep)].join('\n\n');
   },
@@ -94,38 +102,9 @@ function formatStep({ step: stage, verdict, code, at, facts }: Step): string {
   return [head, ...figures].map(printable).join('\n');
 }
 
-/** Reasons why a PoP does not receive clients for a region. */
-const EXCLUSIONS: Readonly<Record<Exclusion, string>> = {
-  'not-allowed': 'the site does not allow it',
-  drain: 'it is being drained',
-  sick: 'it is unhealthy or does not respond',
-  overloaded: 'it is overloaded',
-  'too-far': 'it is too far from these clients',
-};
-
-function answerOf(
-  { demand, targets }: ForecastExplanation,
-  source: HeldReplica['source'] | undefined,
-  result: CopierStatus['result'],
-): string {
-  if (source === 'client') return 'It is here because a client of this PoP requested it.';
-  if (source === 'plan')
-    return 'It is here because Presage copied it before a client of this PoP requested it.';
-  if (source === 'speculative') return 'It is here because another PoP reported a burst.';
-  if (result === 'mirrored') return 'It is not here: a copy was made and has been evicted or purged.';
-  if (result) return `It is not here: the last copy ended with ${result}.`;
-  const [exclusion] = targets.flatMap((one) => one.exclusion ?? []);
-  if (exclusion !== undefined && targets.every((one) => one.exclusion !== undefined))
-    return `It is not here: this PoP receives no clients for it, because ${EXCLUSIONS[exclusion]}.`;
-  return demand
-    ? 'It is not here: a copy has not been worth its space yet.'
-    : 'It is not here: no PoP has reported a request for it. If you have just requested it, the Cache-Status header of ' +
-        'the response says why it was not stored.';
-}
-
 function demandStep(demand: ForecastExplanation['demand'], nameOf: (pop: PopId) => string): Step {
   if (!demand) {
-    const verdict = 'no PoP has reported a request for it';
+    const verdict = 'no PoP has reported a request for it; PoPs report once per epoch';
     return { step: 'demand', verdict, code: 'RESOURCE_UNKNOWN', at: null, facts: {} };
   }
   const { requests, clients, size, regions, pops } = demand;

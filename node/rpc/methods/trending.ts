@@ -1,9 +1,9 @@
 import * as v from 'valibot';
 import type { Actors } from '../../../actors/supervision/actors.ts';
-import type { Trend } from '../../../forecasting/signals/trends.ts';
+import type { Trending } from '../../../forecasting/signals/trends.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { decimal, instant as formatInstant, table } from '../../platform/terminal.ts';
-import { boolean, choice, instant, limit, list, named, number, text } from './fields.ts';
+import { boolean, choice, count, instant, limit, list, named, number, text } from './fields.ts';
 import { ASK_MS, method } from './method.ts';
 import { keysOf, type Naming, regionOf } from './names.ts';
 
@@ -29,16 +29,20 @@ interface Needs extends Pick<Naming, 'names' | 'store'> {
 export const trending = method({
   summary: 'List resources with rising demand',
   params: v.strictObject({ limit: limit(20), region: v.optional(text('Only demand from this region')) }),
-  result: v.object({ resources: list(trend, 'Resources, steepest rise first') }),
+  result: v.object({
+    resources: list(trend, 'Resources, steepest rise first'),
+    learningMs: count('Time until usual demand is known well enough to detect a rise, ms of demand time'),
+  }),
   command: { options: { limit: '--limit <N>', region: '--region <REGION>' } },
 
   async run({ limit: rows, region: name }, daemon: Needs) {
     const region = regionOf(daemon, name);
-    const trends = await daemon.actors.forecaster.ask<readonly Trend[]>(
+    const { trends, learningMs } = await daemon.actors.forecaster.ask<Trending>(
       (reply) => ({ type: 'trending', limit: rows, region, reply }),
       ASK_MS,
     );
     return {
+      learningMs,
       resources: trends.map(({ key16, ...rates }) => ({
         ...keysOf(daemon, key16),
         ...rates,
@@ -48,7 +52,10 @@ export const trending = method({
     };
   },
 
-  print({ resources }) {
+  print({ resources, learningMs }) {
+    const minutes = Math.ceil(learningMs / 60_000);
+    if (resources.length === 0 && minutes > 0)
+      return `learning, ${minutes} ${minutes === 1 ? 'minute' : 'minutes'} left`;
     if (resources.length === 0) return 'no resource has rising demand';
     const titles = ['resource', 'region', '>per min', '>usual', '>expected', 'since', 'noticed by', 'held'];
     return table(

@@ -268,7 +268,7 @@ describe('presage process', () => {
     const failure = await promisify(execFile)(process.execPath, args).catch((error: unknown) => error);
     expect(failure).toMatchObject({
       code: 1,
-      stderr: expect.stringContaining(`address already in use ${http}`),
+      stderr: expect.stringContaining(`cannot listen on port ${http.split(':')[1]} of 127.0.0.1`),
     });
     expect(failure).toMatchObject({ stderr: expect.stringContaining('CONFIG_INVALID') });
     taken.close();

@@ -162,6 +162,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     ],
   },
   trending: {
+    learningMs: 0,
     resources: [
       {
         ...named,

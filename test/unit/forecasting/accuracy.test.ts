@@ -71,10 +71,17 @@ describe('Accuracy', () => {
     accuracy.next([row(0, 0, 0)], 0, HORIZON);
     accuracy.next([], 30_000, HORIZON);
     const [shown] = accuracy.rows();
-    expect(shown).toMatchObject({ samples: 1, error: 0, wape: 0, bias: 0, coverage: 1, pinball: 0 });
+    expect(shown).toMatchObject({
+      samples: 1,
+      error: null,
+      wape: null,
+      bias: null,
+      coverage: null,
+      pinball: null,
+    });
     expect(shown?.steps.map(({ coverage, pinball }) => [coverage, pinball])).toEqual([
       [null, null],
-      [null, 0],
+      [null, null],
     ]);
   });
 

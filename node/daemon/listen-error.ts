@@ -1,0 +1,34 @@
+import { PresageError } from '../../protocol/errors.ts';
+import type { ConfigEntry } from '../config/config.ts';
+import { flagOf, specOf } from '../config/keys.ts';
+
+const CAUSES: Readonly<Record<string, string>> = {
+  EADDRINUSE: 'another program uses it. Stop that program, or choose another port',
+  EACCES: 'ports below 1024 need a privilege. Grant CAP_NET_BIND_SERVICE, or choose a higher port',
+  EADDRNOTAVAIL: 'this machine does not have that address. Choose one that it has',
+};
+
+/** Node's message. It is the only part of an error that survives both libp2p and worker threads. */
+const MESSAGE = /(?:listen|bind) (E[A-Z]+)\b.*?(\S+):(\d+)$/m;
+
+const parse = (error: unknown) => MESSAGE.exec(error instanceof Error ? error.message : '') ?? [];
+
+export const isPortTaken = (error: unknown): boolean => parse(error)[1] === 'EADDRINUSE';
+
+/** Adds the configuration key, the flag and a remedy to the error of a listener. Returns other errors unchanged. */
+export function explainListenError(error: unknown, entries: readonly ConfigEntry[]): unknown {
+  const [, code, host, port] = parse(error);
+  if (code === undefined) return error;
+  const settings = entries
+    .filter(({ key }) => key === 'p2p.listen' || specOf(key).kind.placeholder === 'HOST:PORT')
+    .filter(({ value }) => new RegExp(`(?::|/tcp/)${port}(?:$|[,/ ])`).test(value ?? ''))
+    .map(({ key }) => `${key} (--${flagOf(key)})`);
+  const cause = CAUSES[code] ?? `${code}. Choose another address`;
+  const where = settings.length > 0 ? ` in ${settings.join(' or ')}` : '';
+  return new PresageError(
+    'CONFIG_INVALID',
+    `cannot listen on port ${port} of ${host}: ${cause}${where}`,
+    {},
+    error,
+  );
+}
