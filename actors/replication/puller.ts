@@ -5,6 +5,7 @@ import type { FetchTimes } from '../../protocol/placement/fetch-times.ts';
 import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
+import { NO_TRACER } from '../../protocol/ports/tracer.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import {
@@ -25,7 +26,7 @@ import type { OfferValidator } from './offer-validator.ts';
 import { ReplicaRequests } from './replica-requests.ts';
 import { TransferTokens } from './tokens.ts';
 
-export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
+export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics' | 'tracer'> {
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
   readonly streams: Streams;
@@ -74,8 +75,11 @@ export class Puller {
 
   constructor(deps: PullerDeps) {
     this.#deps = deps;
-    this.#requests = new ReplicaRequests(deps.streams, deps.clock, (holder, ms) =>
-      deps.fetchTimes.firstByte(holder, ms),
+    this.#requests = new ReplicaRequests(
+      deps.streams,
+      deps.clock,
+      (holder, ms) => deps.fetchTimes.firstByte(holder, ms),
+      deps.tracer,
     );
   }
 
@@ -171,7 +175,7 @@ export class Puller {
     offered: OfferedReplica,
     holders: Holders,
   ): Promise<ArrivingReplica | undefined> {
-    const { index, metrics, log } = this.#deps;
+    const { index, metrics, log, tracer = NO_TRACER } = this.#deps;
     const { key16, source, signal, awaited } = request;
     const controller = new AbortController();
     const cancel = () => controller.abort();
@@ -179,8 +183,8 @@ export class Puller {
     const content = { replica, chunks: offered.chunks };
     const transfer = this.#transfer(request, content, offered, holders, controller.signal);
     this.#arriving.set(key16, content);
-    const whole = transfer
-      .run()
+    const whole = tracer
+      .call({ name: 'peer transfer', attributes: { 'presage.bytes': replica.size } }, () => transfer.run())
       .finally(() => {
         if (this.#arriving.get(key16) === content) this.#arriving.delete(key16);
       })

@@ -2,6 +2,7 @@ import { ERRORS, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
+import { NO_TRACER, type Tracer } from '../../protocol/ports/tracer.ts';
 import {
   type OfferedReplica,
   REPLICA_OFFER,
@@ -37,10 +38,17 @@ export class ReplicaRequests {
   readonly #streams: Streams;
   readonly #clock: Clock;
   readonly #replied: (holder: PopId, ms: number) => void;
+  readonly #tracer: Tracer;
   readonly #holders = new Map<PopId, Holder>();
 
   /** `replied` receives how long a PoP took to reply from its own store, ms. */
-  constructor(streams: Streams, clock: Clock, replied: (holder: PopId, ms: number) => void) {
+  constructor(
+    streams: Streams,
+    clock: Clock,
+    replied: (holder: PopId, ms: number) => void,
+    tracer = NO_TRACER,
+  ) {
+    this.#tracer = tracer;
     this.#streams = streams;
     this.#clock = clock;
     this.#replied = replied;
@@ -52,9 +60,13 @@ export class ReplicaRequests {
     request: ReplicaRequest,
     signal?: AbortSignal,
   ): Promise<OfferedReplica | undefined> {
-    const reply = await (request.fetchOnBehalf
-      ? this.#obtain(holder, request, signal)
-      : this.#join(holder, request, signal));
+    const reply = await this.#tracer.call(
+      { name: 'peer request', attributes: { 'presage.peer': holder } },
+      (traceparent) =>
+        request.fetchOnBehalf
+          ? this.#obtain(holder, { ...request, traceparent }, signal)
+          : this.#join(holder, { ...request, traceparent }, signal),
+    );
     if (signal?.aborted) throw new PresageError('CANCELLED');
     if (typeof reply !== 'string') return REPLICA_OFFER.decode(reply);
     const code = reply in ERRORS ? (reply as ErrorCode) : 'INTERNAL';

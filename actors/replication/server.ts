@@ -5,6 +5,7 @@ import { rendezvous } from '../../protocol/math/rendezvous.ts';
 import { type Blobs, CHUNK_BYTES } from '../../protocol/ports/blobs.ts';
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
+import { NO_TRACER, type SpanOptions, type Tracer } from '../../protocol/ports/tracer.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
 import type { Replica, ReplicaIndex } from '../../protocol/replica.ts';
 import {
@@ -35,6 +36,7 @@ export interface ReplicaServerDeps {
   readonly transfers: Transfers;
   readonly clock: Clock;
   readonly demand: DemandClock;
+  readonly tracer?: Tracer | undefined;
   readonly self: PopId;
   readonly signer: ReplicaSigner;
   readonly sites: Sites;
@@ -70,12 +72,20 @@ async function offerReplicas(
   from: PopId,
   requests: readonly ReplicaRequest[],
 ): Promise<readonly ReplicaReply[]> {
+  const { tracer = NO_TRACER } = deps;
+  const span: SpanOptions<unknown> = {
+    name: 'serve peer',
+    attributes: { 'presage.peer': from },
+    describe: (offered) => ({ 'presage.found': offered !== undefined }),
+  };
   const replies: ReplicaReply[] = [];
   let bytes = 0;
   for (let count = FIRST_READS; replies.length < requests.length && bytes < REPLICA_REPLY_BYTES; ) {
     const next = requests
       .slice(replies.length, replies.length + count)
-      .map((request) => offerReplica(deps, from, request).catch(codeOf));
+      .map((request) =>
+        tracer.serve(request.traceparent, span, () => offerReplica(deps, from, request)).catch(codeOf),
+      );
     // Signing starts when all replicas are read, so that they form one batch.
     const offers = await Promise.all(next);
     for (const reply of await Promise.all(offers.map((offer) => signedReply(deps, offer)))) {

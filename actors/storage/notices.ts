@@ -176,6 +176,10 @@ class NoticesActor implements Behavior<Message> {
     if (set.length > 0) metrics.count('text_records_set_total', {}, set.length);
     if (applied.length === 0) return;
     metrics.count('purges_applied_total', {}, applied.length);
+    const now = this.#context.clock.now();
+    // The number of a notice is the time of its issuer.
+    for (const { seq: issuedAt } of applied)
+      metrics.observe('purge_latency_seconds', Math.max(0, now - issuedAt) / 1000);
     purged(applied);
   }
 

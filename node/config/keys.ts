@@ -220,6 +220,31 @@ export const KEYS = {
   ),
   'ingest.host': optional(KINDS.name, 'Host name of logged requests without one.'),
   'log.level': key(KINDS.level, 'info', 'Minimum severity of log lines.'),
+  'accessLog.format': key(KINDS.logFormat, 'off', 'Format of the access log.', 'access-log'),
+  'accessLog.file': optional(
+    KINDS.path,
+    'File of the access log, or /dev/stdout; access.log in dataDir if not set. SIGHUP reopens it.',
+  ),
+  'accessLog.sample': key(KINDS.share, 1, 'Share of the requests that are logged, chosen at random.'),
+  'accessLog.client': key(
+    KINDS.logClient,
+    'address',
+    'Whether to log the address of a client, or only its network (/24 or /48).',
+  ),
+  'metrics.listen': optional(
+    KINDS.endpoint,
+    'Address that serves only GET /metrics, without a token. Do not open it to the Internet.',
+    'metrics',
+  ),
+  'traces.endpoint': optional(
+    KINDS.url,
+    'OpenTelemetry collector (OTLP over HTTP), such as http://127.0.0.1:4318. Without it, nothing is traced.',
+  ),
+  'traces.sample': key(
+    KINDS.share,
+    1,
+    'Share of the requests without a traceparent header that are traced. A PoP traces at most 100 requests per second.',
+  ),
 } as const;
 
 export type ConfigPath = keyof typeof KEYS;

@@ -164,6 +164,8 @@ export const KINDS = {
     'a whole number from 1 to 64',
     (value) => Number.isInteger(value) && value >= 1 && value <= 64,
   ),
+  logFormat: oneOf('off', 'combined', 'json'),
+  logClient: oneOf('address', 'network'),
   level: oneOf('debug', 'info', 'warn', 'error'),
   toggle: oneOf('on', 'off'),
   check: oneOf('off', 'tcp', 'http', 'https'),

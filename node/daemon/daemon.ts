@@ -16,7 +16,6 @@ import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { createOrigin } from '../http/connections/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
-import { httpMetrics } from '../monitoring/http-metrics.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
@@ -33,12 +32,14 @@ import { writeCertificate } from '../transfer/certificate.ts';
 import { eventLoopUtilization } from './capacity.ts';
 import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
+import { sampleCertificates, sampleGauges } from './gauges.ts';
 import { explainListenError } from './listen-error.ts';
 import { openHttp, openSyslog } from './listeners.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { openPurgeLog } from './purging.ts';
 import { findProblems, type Phase, whyNotReady } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
+import { openTelemetry, type Telemetry } from './telemetry.ts';
 
 /** The addresses on which the daemon listens, with the ports that were actually bound. */
 interface Listeners {
@@ -99,8 +100,12 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const identity = await loadIdentity(config, clock.now());
   for (const warning of identity.membership?.warnings ?? []) log.warn(warning);
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
-  const platform = await openPlatform(config, identity, database, trainer, world);
-  const pop = await startPop(config, identity, world, platform, { onClose, failed });
+  const telemetry = await openTelemetry(config, identity, world, onClose);
+  const platform = await openPlatform(config, identity, database, trainer, telemetry, world);
+  const pop = await startPop(config, identity, { ...world, tracer: telemetry.tracer }, platform, {
+    onClose,
+    failed,
+  });
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
@@ -138,9 +143,12 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   );
   onClose('rpc', () => rpc.close());
   addresses.rpc.push(rpc.socket, ...(rpc.url === undefined ? [] : [rpc.url]));
-  pop.edge.onFinished = httpMetrics(metrics);
+  pop.edge.recorder = telemetry.recorder;
+  sampleGauges(metrics, parts, telemetry);
   await openSyslog(config, parts, world, onClose);
-  const http = await openHttp(config, pop.edge, unready, world, onClose);
+  const http = await openHttp(config, pop.edge, unready, world, onClose, (tls) =>
+    sampleCertificates(metrics, identity, tls),
+  );
   if (http) addresses.http = http;
   // DNS comes last, because it directs clients to the HTTP listener.
   const dns = await openDns({ ...parts, world }, onClose);
@@ -160,11 +168,14 @@ async function openPlatform(
   identity: Identity,
   database: Database,
   trainer: NetworkTrainer,
+  { origins }: Telemetry,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
 ): Promise<Platform> {
   return {
     database,
-    origin: createOrigin({ responseTimeoutMs: config.http.originTimeout }, { clock, log, metrics }),
+    origin: origins.watch(
+      createOrigin({ responseTimeoutMs: config.http.originTimeout }, { clock, log, metrics }),
+    ),
     countries: await countries(config),
     openBlobs: openBlobFiles(config, identity, { log, metrics, random }),
     openDisk: () => openDirectory(join(config.dataDir, 'responses')),

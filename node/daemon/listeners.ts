@@ -1,7 +1,6 @@
 import type { World } from '../../protocol/ports/world.ts';
 import type { Config } from '../config/config.ts';
-import { readTls } from '../http/connections/certificates.ts';
-import type { Listening } from '../http/connections/listener.ts';
+import { type EdgeTls, readTls } from '../http/connections/certificates.ts';
 import type { Edge } from '../http/edge.ts';
 import type { LogDemand } from '../ingest/demand.ts';
 import { listenSyslog } from '../ingest/syslog.ts';
@@ -41,6 +40,7 @@ export async function openHttp(
   whyNotReady: () => string | undefined,
   world: World,
   onClose: OnClose,
+  onCertificates: (tls: EdgeTls) => void,
 ): Promise<string | undefined> {
   if (!config.http.listen) return undefined;
   const tls = await readTls(config);
@@ -49,7 +49,12 @@ export async function openHttp(
   const { grace } = config.http;
   onClose('http', () => edge.close(grace), grace + STORE_MS);
   if (tls) {
-    const renew = () => void renewTls(config, listener, world);
+    onCertificates(tls);
+    const apply = (next: EdgeTls) => {
+      listener.renew(next);
+      onCertificates(next);
+    };
+    const renew = () => void renewTls(config, apply, world);
     process.on('SIGHUP', renew);
     onClose('certificate renewal', () => void process.off('SIGHUP', renew));
   }
@@ -57,10 +62,10 @@ export async function openHttp(
 }
 
 /** Reloads the TLS certificates for new connections. Keeps the previous ones if a file is invalid. */
-async function renewTls(config: Config, listener: Listening, { log }: World): Promise<void> {
+async function renewTls(config: Config, apply: (tls: EdgeTls) => void, { log }: World): Promise<void> {
   try {
     const tls = await readTls(config);
-    if (tls) listener.renew(tls);
+    if (tls) apply(tls);
     log.info('TLS certificates reloaded');
   } catch (error) {
     log.error('TLS certificates could not be reloaded; keeping the previous ones', { error });

@@ -214,7 +214,7 @@ function createPuller(
   config: PopConfig,
   { name }: Identity,
   { store, sites, peers, streams, transfers, nameOf }: Pick<Pop, 'store' | 'sites'> & Connections,
-  { clock, demand, log, metrics }: World,
+  { clock, demand, log, metrics, tracer }: World,
 ): Puller {
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
@@ -225,7 +225,7 @@ function createPuller(
   });
   const puller = new Puller({
     offers,
-    ...{ index, blobs, streams, peers, transfers, clock, demand, log, metrics, name, fetchTimes },
+    ...{ index, blobs, streams, peers, transfers, clock, demand, log, metrics, tracer, name, fetchTimes },
     site: (id) => sites.ofId(id),
     maxObjectBytes: config.storage.maxObject,
   });
@@ -340,12 +340,12 @@ function servePeers(
   pop: Pick<Pop, 'store' | 'streams' | 'transfers' | 'sites' | 'names' | 'edge' | 'nameOf'>,
   puller: Puller,
   { self, privateKey }: Identity,
-  { clock, demand, metrics, yieldTurn }: World & Pick<Platform, 'yieldTurn'>,
+  { clock, demand, metrics, tracer, yieldTurn }: World & Pick<Platform, 'yieldTurn'>,
 ): void {
   const { store, streams, transfers, sites, names, edge, nameOf } = pop;
   const { replicas: index, blobs } = store;
   serveReplicas({
-    ...{ index, blobs, streams, transfers, clock, demand, self, sites, nameOf },
+    ...{ index, blobs, streams, transfers, clock, demand, tracer, self, sites, nameOf },
     signer: new ReplicaSigner({ self, privateKey, clock, metrics, yieldTurn }),
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),

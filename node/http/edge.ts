@@ -9,7 +9,7 @@ import { Clients } from './cache/client.ts';
 import { EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { Lookup } from './cache/lookup.ts';
-import type { FinishedRequest } from './cache/observation.ts';
+import type { RequestRecorder } from './cache/observation.ts';
 import { EdgeRequest, type Exchange, type ResolvedRequest } from './cache/request.ts';
 import type { EdgeTls } from './connections/certificates.ts';
 import type { ResponseHost } from './connections/fast-response.ts';
@@ -56,8 +56,7 @@ const SECURE = { encrypted: true };
 export class Edge {
   /** Tells probes why this PoP should get no new clients. */
   whyNotReady: () => string | undefined = () => undefined;
-  /** Called after each response, including error responses. */
-  onFinished: ((request: FinishedRequest) => void) | undefined;
+  recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
@@ -194,7 +193,8 @@ export class Edge {
     const startedAt = this.#context.deps.clock.monotonic();
     const exchange = { ...requested, message, response };
     this.#inProgress.add(exchange);
-    this.#serve(exchange, startedAt)
+    this.recorder
+      .around(message, () => this.#serve(exchange, startedAt))
       .catch((error) => this.#refuse(message, response, error, startedAt))
       .finally(() => this.#inProgress.delete(exchange));
   };
@@ -299,7 +299,7 @@ export class Edge {
     });
     const { status, bytes, hit: cache } = served;
     const site = resolved.site.id;
-    this.onFinished?.({ head: request.head, client, site, status, bytes, cache, durationMs, mirrored });
+    this.recorder.finished({ head: request.head, client, site, status, bytes, cache, durationMs, mirrored });
   };
 
   #refuse(message: HttpRequest, response: HttpResponse, error: unknown, startedAt?: number): void {
@@ -323,7 +323,15 @@ export class Edge {
       );
       const site = deps.site(hostName(hostOf(message).toLowerCase()))?.id;
       const durationMs = startedAt === undefined ? 0 : deps.clock.monotonic() - startedAt;
-      this.onFinished?.({ ...sent, head: message, client, site, cache: 'none', durationMs, mirrored: false });
+      this.recorder.finished({
+        ...sent,
+        head: message,
+        client,
+        site,
+        cache: 'none',
+        durationMs,
+        mirrored: false,
+      });
     } catch {
       // The failed attempt left the response in a state in which no head can be written.
       response.destroy();

@@ -25,12 +25,21 @@ const OTHER = 'other';
 /** Gauges of prom-client that are named like counters. Each is only the sum of another metric. */
 const MISNAMED = ['handles', 'requests', 'resources'].map((kind) => `${PREFIX}nodejs_active_${kind}_total`);
 
+interface Series<L> {
+  readonly labels: L;
+  readonly value: number;
+}
+/** All series of a gauge, or the value of one without labels. */
+type Sample<L> = number | readonly Series<L>[];
+type Sampler<L> = () => Sample<L> | Promise<Sample<L>>;
+
 /** Implements `METRICS` with prom-client. Ignores values that are not finite, on which prom-client would throw. */
 export class MetricsRegistry implements Metrics {
   readonly #registry = new Registry();
   readonly #metrics = new Map<MetricName, Counter | Gauge>();
   /** Series of each histogram, by the text of their labels. */
   readonly #histograms = new Map<MetricName, Map<string, Histogram>>();
+  readonly #samplers = new Map<GaugeName, Sampler<Labels>>();
   readonly #updates: (() => void)[] = [];
   /** Combinations of label values seen so far, by metric. */
   readonly #series = new Map<MetricName, Set<string>>();
@@ -70,10 +79,15 @@ export class MetricsRegistry implements Metrics {
     series.get(key)?.add(seconds, times);
   }
 
-  /** Removes all series of a gauge, so that those that no longer apply disappear. */
-  clear(name: GaugeName): void {
-    this.#metrics.get(name)?.reset();
-    this.#series.delete(name);
+  /** Sets the function that provides a gauge when it is read. If it fails, the gauge keeps its values. */
+  sample<N extends GaugeName>(name: N, read: Sampler<LabelsOf<N>>): void {
+    this.#samplers.set(name, read);
+  }
+
+  /** The current series of a gauge. */
+  async series<N extends GaugeName>(name: N): Promise<readonly Series<LabelsOf<N>>[]> {
+    await this.#resample(name);
+    return (await (this.#metrics.get(name) as Gauge).get()).values as Series<LabelsOf<N>>[];
   }
 
   /** Calls `update` before each read of the metrics. */
@@ -100,6 +114,7 @@ export class MetricsRegistry implements Metrics {
 
   /** All metrics in the text format of Prometheus. */
   async text(): Promise<string> {
+    await Promise.all([...this.#samplers.keys()].map((name) => this.#resample(name)));
     for (const update of this.#updates) update();
     for (const [limit, { used }] of this.#limits) if (used) this.gauge('limit_used', used(), { limit });
     let text = await this.#registry.metrics();
@@ -124,6 +139,17 @@ export class MetricsRegistry implements Metrics {
     return values
       .map(({ labels, value }) => ({ code: String(labels.code), count: value }))
       .sort((a, b) => b.count - a.count);
+  }
+
+  async #resample(name: GaugeName): Promise<void> {
+    const sample = await Promise.resolve()
+      .then(() => this.#samplers.get(name)?.())
+      .catch(() => undefined);
+    if (sample === undefined) return;
+    this.#metrics.get(name)?.reset();
+    this.#series.delete(name);
+    if (typeof sample === 'number') this.gauge(name, sample);
+    else for (const { labels, value } of sample) this.gauge(name, value, labels);
   }
 
   async #valuesOf(name: CounterName) {

@@ -19,6 +19,15 @@ const HTTP_LABELS = ['site', 'status', 'cache'] as const;
 
 /** All metrics. `GET /metrics` puts `presage_` before each name. */
 export const METRICS = {
+  build_info: gauge('Always 1. The labels are the versions of Presage and Node.js.', 'version', 'node'),
+  pop_info: gauge('Always 1. The labels identify this PoP.', 'name', 'region'),
+  certificate_expiry_timestamp_seconds: gauge(
+    'Unix time at which a certificate in use expires, by kind (pop or tls).',
+    'kind',
+    'name',
+  ),
+  access_log_dropped_total: counter('Lines missing from the access log because the disk was slow or failed.'),
+  spans_dropped_total: counter('Spans that could not be sent to the collector of traces.'),
   errors_total: counter('Errors that no other metric counts, by error code.', 'code'),
 
   limit_max: gauge('Maximum of a limit, in the unit that `status` shows.', 'limit'),
@@ -31,6 +40,7 @@ export const METRICS = {
   actor_failures_total: counter('Failures of actors, by actor and error code.', 'actor', 'code'),
   actor_restarts_total: counter('Restarts of failed actors, by supervisor.', 'supervisor'),
   dead_letters_total: counter('Messages to actors that had stopped, by actor.', 'actor'),
+  mailbox_messages: gauge('Messages that wait in the mailbox of an actor.', 'actor'),
   mailbox_overflow_total: counter('Messages dropped because a mailbox was full, by actor.', 'actor'),
 
   admissions_total: counter(
@@ -38,6 +48,7 @@ export const METRICS = {
     'direction',
     'result',
   ),
+  peers_known: gauge('Other PoPs with a known certificate, connected or not.'),
   peers_connected: gauge('Admitted peers with a connection.'),
   streams_refused_total: counter('Streams refused because the peer was not admitted.'),
   peer_calls_total: counter(
@@ -101,9 +112,17 @@ export const METRICS = {
   ),
   origin_responses_total: counter('Responses of origins, by class of the status code.', 'class'),
   origin_bytes_total: counter('Body bytes read from origins for clients, peers and copies.', 'site'),
+  origin_down_since_timestamp_seconds: gauge(
+    'Unix time since which the origin of a site is unreachable; otherwise 0.',
+    'site',
+  ),
   origin_response_seconds: histogram('Time until an origin sent the header of its response or failed.'),
   origin_failures_total: counter('Origin requests without a response, by error code.', 'code'),
 
+  storage_used_bytes: gauge('Disk space that counts toward storage.budget.'),
+  storage_budget_bytes: gauge('Value of storage.budget.'),
+  filesystem_avail_bytes: gauge('Free space on the file system of the data directory.'),
+  filesystem_size_bytes: gauge('Size of the file system of the data directory.'),
   blobs_contents: gauge('Stored blobs.'),
   blobs_disk_bytes: gauge('Disk space of stored and unfinished blobs.'),
   blobs_memory_bytes: gauge('Bytes of blobs kept in memory.'),
@@ -123,6 +142,9 @@ export const METRICS = {
   draining: gauge('1 while this PoP is drained.'),
   purges: gauge('Purges that are remembered.'),
   purges_applied_total: counter('Purges applied, whichever PoP issued them.'),
+  purge_latency_seconds: histogram(
+    'Time from the issue of a purge until this PoP applied it. Includes the difference between the clocks of the two PoPs.',
+  ),
   purges_reconciled: gauge('1 if the purges of this PoP agree with those of its peers.'),
   purge_call_failures_total: counter(
     'Failed deliveries and comparisons of purges and short-lived DNS records, by error code.',
@@ -134,6 +156,7 @@ export const METRICS = {
   text_records_refused_total: counter('Short-lived DNS records refused from peers, by error code.', 'code'),
 
   copies: gauge('Copies made before a client requested them, by reason. Restarts do not reset it.', 'kind'),
+  copies_in_flight: gauge('Copies in progress.'),
   copied_bytes: gauge(
     'Bytes copied before a client requested them, by reason and state: used by a client, evicted without use, or waiting.',
     'kind',
@@ -177,6 +200,11 @@ export const METRICS = {
   observations_dropped_total: counter('Requests missing from the demand data because the queue was full.'),
   epoch_seconds: histogram('Time from the end of a window to its plan.'),
   plan_placements: gauge('Resources that are expected to be requested at this PoP.'),
+  forecast_error_ratio: gauge(
+    'Absolute error of recent forecasts by class of series, relative to actual demand (wape) or to the error of repeating the last value (mase).',
+    'class',
+    'measure',
+  ),
   forecast_call_seconds: histogram('Duration of the forecasts for all series of an epoch.'),
   network_trainings_total: counter(
     'Trainings of the neural network, by outcome (adopted, refused or failed).',

@@ -3,6 +3,7 @@ import type { Events } from './events.ts';
 import type { Log } from './log.ts';
 import type { Metrics } from './metrics.ts';
 import type { Random } from './random.ts';
+import type { Tracer } from './tracer.ts';
 
 /** The ports that every part of a PoP may use. */
 export interface World {
@@ -12,4 +13,5 @@ export interface World {
   readonly log: Log;
   readonly metrics: Metrics;
   readonly events: Events;
+  readonly tracer?: Tracer | undefined;
 }

@@ -11,6 +11,7 @@ import {
 } from '../ids.ts';
 import { CHUNK_BYTES } from '../ports/blobs.ts';
 import { streamProtocol } from '../ports/streams.ts';
+import { TRACEPARENT_LENGTH } from '../ports/tracer.ts';
 import { packSignature, signatureSchema } from '../provenance/signature.ts';
 import type { Replica, ReplicaSignature, Stamp } from '../replica.ts';
 import { messageCodec } from '../wire/codec.ts';
@@ -31,7 +32,7 @@ export const RECEIVERS_MAX = 8;
 /** Maximum number of replica requests per call. */
 export const REPLICA_REQUESTS_MAX = 64;
 
-/** `[key16, variant | nil, [key, site] | nil, damaged | nil, arriving, maxAgeMs | nil]` */
+/** `[key16, variant | nil, [key, site] | nil, damaged | nil, arriving, maxAgeMs | nil, traceparent | nil]` */
 const requestSchema = v.strictTuple([
   key16,
   v.nullable(text(2_048)),
@@ -39,6 +40,7 @@ const requestSchema = v.strictTuple([
   v.nullable(uint(0xffff_ffff)),
   v.boolean(),
   v.nullable(uint()),
+  v.nullable(text(TRACEPARENT_LENGTH)),
 ]);
 
 export interface ReplicaRequest {
@@ -53,6 +55,8 @@ export interface ReplicaRequest {
   readonly arriving?: boolean;
   /** Maximum time since the origin sent or confirmed the replica, demand ms. A home PoP revalidates an older one. */
   readonly maxAgeMs?: number | undefined;
+  /** Set if the request is part of a trace. */
+  readonly traceparent?: string | undefined;
 }
 
 /** Whether a replica is older than a request allows. */
@@ -67,16 +71,19 @@ const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequ
   'replica requests',
   requestsSchema,
   (requests) =>
-    requests.map(({ key16: key, variant, fetchOnBehalf, damaged, arriving = false, maxAgeMs }) => [
-      idBytes(key),
-      variant ?? null,
-      fetchOnBehalf ? [fetchOnBehalf.key, fetchOnBehalf.site] : null,
-      damaged ?? null,
-      arriving,
-      maxAgeMs ?? null,
-    ]),
+    requests.map(
+      ({ key16: key, variant, fetchOnBehalf, damaged, arriving = false, maxAgeMs, traceparent }) => [
+        idBytes(key),
+        variant ?? null,
+        fetchOnBehalf ? [fetchOnBehalf.key, fetchOnBehalf.site] : null,
+        damaged ?? null,
+        arriving,
+        maxAgeMs ?? null,
+        traceparent ?? null,
+      ],
+    ),
   (list) =>
-    list.map(([key, variant, fetchOnBehalf, damaged, arriving, maxAgeMs]) => ({
+    list.map(([key, variant, fetchOnBehalf, damaged, arriving, maxAgeMs, traceparent]) => ({
       key16: key,
       variant: variant ?? undefined,
       fetchOnBehalf: fetchOnBehalf
@@ -85,6 +92,7 @@ const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequ
       damaged: damaged ?? undefined,
       arriving,
       maxAgeMs: maxAgeMs ?? undefined,
+      traceparent: traceparent ?? undefined,
     })),
 );
 

@@ -1,7 +1,7 @@
 import type { Normalization } from '../charter/charter.ts';
 import { PresageError } from '../errors.ts';
 import type { ResourceKey } from '../ids.ts';
-import { OWN_PARAMETERS } from './signed-url.ts';
+import { OWN_PARAMETERS, SIGNATURE } from './signed-url.ts';
 
 /** Maximum length of a request target, characters. */
 export const TARGET_MAX = 8192;
@@ -14,6 +14,9 @@ const PARAMETERS_MAX = 256;
  */
 const FOREIGN_SIGNATURE =
   /^(?:x-(?:amz|goog)-(?:signature|credential|security-token)|signature|sig|token|access_token|hmac|policy|key-pair-id|__token__|hdnts|hdnea)$/;
+
+/** Whether the value of a query parameter grants access. `name` must be in lower case. */
+export const isCredential = (name: string): boolean => name === SIGNATURE || FOREIGN_SIGNATURE.test(name);
 
 const refuse = (why: string): never => {
   throw new PresageError('HTTP_MALFORMED', why);

@@ -5,8 +5,9 @@ import type { RegionId } from '../../../protocol/ids.ts';
 import { prefixOf } from '../../platform/address.ts';
 import type { HttpRequest } from '../connections/messages.ts';
 
-/** The client of a connection: its region and a hash of its network prefix. The address itself is never kept. */
+/** The client of a connection: its region and a hash of its network prefix. The address never leaves the PoP. */
 export interface Client {
+  readonly address: string;
   readonly region: RegionId;
   readonly prefixHash: string;
 }
@@ -33,7 +34,7 @@ export class Clients {
     if (known) return known;
     const socket = 'socket' in connection ? connection.socket : connection;
     const address = socket.remoteAddress ?? '';
-    const client = { region: this.#regionOf(address), prefixHash: this.#hash(prefixOf(address)) };
+    const client = { address, region: this.#regionOf(address), prefixHash: this.#hash(prefixOf(address)) };
     this.#known.set(connection, client);
     return client;
   }

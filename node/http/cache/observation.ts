@@ -31,6 +31,14 @@ export interface FinishedRequest extends Pick<ServedRequest, 'status' | 'bytes' 
   readonly durationMs: number;
 }
 
+/** Receives all requests of an edge. */
+export interface RequestRecorder {
+  /** Runs `serve` for a request that may have to wait for the disk, a peer or the origin. */
+  around<T>(head: FinishedRequest['head'], serve: () => T): T;
+  /** Called after each response, including error responses. */
+  finished(request: FinishedRequest): void;
+}
+
 /** Report of a finished request. It does not contain the client's address. */
 export interface ServedRequest {
   readonly key16: Key16;

@@ -64,8 +64,8 @@ export class EdgeRequest {
     if (raw.length > 2 * LINES_MAX) throw new PresageError('HTTP_TOO_LARGE', 'too many header lines');
     if (message.httpVersionMajor === 2 && lengthOf(raw) > HEADER_LENGTH_MAX)
       throw new PresageError('HTTP_TOO_LARGE', 'the header section is too long');
-    const { method, url, httpVersionMajor } = message;
-    this.head = { method, url, httpVersionMajor, rawHeaders: raw };
+    const { method, url, httpVersion, httpVersionMajor } = message;
+    this.head = { method, url, httpVersion, httpVersionMajor, rawHeaders: raw };
     this.raw = raw;
     this.method = message.method ?? '';
     this.secure = (message.socket as TLSSocket).encrypted === true;

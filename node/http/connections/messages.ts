@@ -8,6 +8,8 @@ export interface RequestHead {
   readonly url?: string | undefined;
   readonly rawHeaders: readonly string[];
   readonly httpVersionMajor: number;
+  /** Absent on the fast paths, which serve only 1.1 and 2.0. */
+  readonly httpVersion?: string | undefined;
   readonly socket: Socket | { readonly encrypted: boolean };
 }
 

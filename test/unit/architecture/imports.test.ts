@@ -57,7 +57,7 @@ const FOLDERS = [
   'node/ingest/formats',
   'node/ingest',
   'node/signals',
-  'node/monitoring',
+  'node/telemetry',
   'node/rpc/methods',
   'node/dashboard',
   'node/rpc',

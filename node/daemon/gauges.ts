@@ -1,0 +1,94 @@
+import { X509Certificate } from 'node:crypto';
+import { statfs } from 'node:fs/promises';
+import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
+import type { CopierStatus } from '../../actors/replication/copier.ts';
+import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
+import type { Identity } from '../cluster/identity.ts';
+import type { Config } from '../config/config.ts';
+import type { EdgeTls } from '../http/connections/certificates.ts';
+import type { MetricsRegistry } from '../platform/metrics.ts';
+import { VERSION } from '../platform/version.ts';
+import type { Pop } from './pop.ts';
+import type { Telemetry } from './telemetry.ts';
+
+/** Longest wait of a scrape for an actor, real ms. */
+const ASK_MS = 1_000;
+/** Maximum number of reported TLS certificates. Those that expire first are reported. */
+const CERTIFICATES_MAX = 200;
+
+interface Parts extends Pick<Pop, 'actors' | 'store' | 'operator' | 'network'> {
+  readonly config: Config;
+  readonly identity: Identity;
+}
+
+/** Defines the gauges that are read from the parts of a PoP at each scrape. */
+export function sampleGauges(metrics: MetricsRegistry, parts: Parts, { origins }: Telemetry): void {
+  const { config, identity, actors, store, operator, network } = parts;
+  metrics.gauge('build_info', 1, { version: VERSION, node: process.versions.node });
+  metrics.gauge('pop_info', 1, { name: identity.name, region: identity.region });
+  metrics.gauge('storage_budget_bytes', config.storage.budget);
+  metrics.sample('storage_used_bytes', () => store.replicas.usage().diskBytes);
+  metrics.sample('filesystem_avail_bytes', () =>
+    statfs(config.dataDir).then(({ bavail, bsize }) => bavail * bsize),
+  );
+  metrics.sample('filesystem_size_bytes', () =>
+    statfs(config.dataDir).then(({ blocks, bsize }) => blocks * bsize),
+  );
+  metrics.sample('peers_known', () => network?.known().length ?? 0);
+  metrics.sample('mailbox_messages', () =>
+    [...actors.system.backlogs()].map(([actor, value]) => ({ labels: { actor }, value })),
+  );
+  metrics.sample('copies_in_flight', async () => {
+    const status = await actors.copier.ask<CopierStatus>(
+      (reply) => ({ type: 'status', key16: undefined, reply }),
+      ASK_MS,
+    );
+    return status.active;
+  });
+  metrics.sample('origin_down_since_timestamp_seconds', () =>
+    operator.charters.current().sites.map(({ id, origin }) => ({
+      labels: { site: id },
+      value: (origins.downSince(origin) ?? 0) / 1000,
+    })),
+  );
+  metrics.sample('forecast_error_ratio', async () => {
+    const status = await actors.forecaster.ask<ForecasterStatus>(
+      (reply) => ({ type: 'status', reply }),
+      ASK_MS,
+    );
+    return forecastErrors(status.forecastAccuracy);
+  });
+  sampleCertificates(metrics, identity);
+}
+
+/** Reports the expiry of the PoP's certificate and of the TLS certificates in use. */
+export function sampleCertificates(
+  metrics: MetricsRegistry,
+  { name, membership }: Identity,
+  tls?: EdgeTls,
+): void {
+  const own = membership ? [{ labels: { kind: 'pop', name }, value: membership.own.expiry / 1000 }] : [];
+  const served = (tls ? [tls, ...(tls.others ?? [])] : [])
+    .map(({ certificate }) => new X509Certificate(certificate))
+    .map(({ subjectAltName, subject = '', validToDate }) => ({
+      labels: { kind: 'tls', name: /DNS:([^,]+)/.exec(subjectAltName ?? '')?.[1] ?? subject },
+      value: validToDate.getTime() / 1000,
+    }))
+    // If certificates share a name, the last value counts, which is then the earliest.
+    .sort((a, b) => b.value - a.value)
+    .slice(-CERTIFICATES_MAX);
+  metrics.sample('certificate_expiry_timestamp_seconds', () => [...own, ...served]);
+}
+
+/** Averages the errors of all models and regions, weighted by their number of forecasts. */
+function forecastErrors(all: readonly AccuracyRow[]) {
+  return [...Map.groupBy(all, (row) => row.class)].flatMap(([kind, rows]) => {
+    const mean = (field: 'wape' | 'error') =>
+      rows.reduce((sum, row) => sum + (row[field] ?? 0) * row.samples, 0) /
+      rows.reduce((sum, row) => sum + (row[field] === null ? 0 : row.samples), 0);
+    return [
+      { labels: { class: kind, measure: 'wape' }, value: mean('wape') },
+      { labels: { class: kind, measure: 'mase' }, value: mean('error') },
+    ];
+  });
+}
