@@ -1,4 +1,3 @@
-import type { OutgoingHttpHeaders } from 'node:http';
 import type { ServerHttp2Stream } from 'node:http2';
 import { PIECE_BYTES } from '../../protocol/ports/blobs.ts';
 import type { Client } from './cache/client.ts';
@@ -7,9 +6,9 @@ import type { Lookup } from './cache/lookup.ts';
 import type { Served } from './cache/observation.ts';
 import type { EdgeRequest, ResolvedRequest } from './cache/request.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
-import { forEachLine } from './caching/fields.ts';
 import { evaluate, type Precondition } from './caching/validators.ts';
 import { FastResponse, type ResponseHost } from './connections/fast-response.ts';
+import { http2Headers } from './connections/http2-headers.ts';
 import type { HttpResponse } from './connections/messages.ts';
 import { PreparedResponses } from './prepared-responses.ts';
 
@@ -55,7 +54,7 @@ export class MemoryHits {
   /** Like `respond`, but directly on an HTTP/2 stream. Node's request and response objects would double the cost. */
   onStream(stream: ServerHttp2Stream, client: Client, requested: ResolvedRequest): boolean {
     return this.#send(client, requested, undefined, (status, head, body) => {
-      stream.respond(headersOf(status, head), { endStream: !body });
+      stream.respond(Object.assign(http2Headers(head), { ':status': status }), { endStream: !body });
       if (body) stream.end(body);
     });
   }
@@ -124,13 +123,4 @@ export class MemoryHits {
       request.evaluated = { stored, verdict };
     return verdict;
   }
-}
-
-/** Converts `[name, value, …]` to a header object for an HTTP/2 stream. Repeated fields become arrays. */
-function headersOf(status: number, fields: readonly string[]): OutgoingHttpHeaders {
-  const headers: OutgoingHttpHeaders = { ':status': status };
-  forEachLine(fields, (name, value) => {
-    headers[name] = Object.hasOwn(headers, name) ? [headers[name], value].flat().map(String) : value;
-  });
-  return headers;
 }

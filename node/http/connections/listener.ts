@@ -14,6 +14,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import { Certificates, contextOptions, type EdgeTls } from './certificates.ts';
 import { Connections } from './connections.ts';
 import { FastConnection, type FastConnectionDeps } from './fast-connection.ts';
+import { http2Headers, http2Trailers } from './http2-headers.ts';
 import type { HttpRequest, HttpResponse } from './messages.ts';
 import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, REQUEST_TIMEOUT_MS } from './request-head.ts';
 import { Retirement } from './retirement.ts';
@@ -174,8 +175,6 @@ function secureServer(
       SNICallback: (name, chosen) => chosen(null, certificates.of(name)),
       allowHTTP1: true,
       maxSessionMemory: SESSION_MEMORY_MB,
-      // Origins may repeat single-value headers. Forward them unchanged, as over HTTP/1.1.
-      strictSingleValueFields: false,
       settings: { maxConcurrentStreams: STREAMS_MAX, maxHeaderListSize: HEADER_BYTES_MAX, enablePush: false },
     },
     (message, response) => {
@@ -241,21 +240,22 @@ const responseOn = (socket: Socket): HttpResponse | undefined =>
 /** Adds the parts of `HttpResponse` that Node's HTTP/2 responses lack. */
 function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
   const { stream } = response;
-  const writeHead = response.writeHead.bind(response) as (
-    status: number,
-    fields?: string[],
-  ) => typeof response;
+  const writeHead = response.writeHead.bind(response);
+  const addTrailers = response.addTrailers.bind(response);
   stream.on('error', () => undefined);
   Object.defineProperties(response, {
     destroyed: { get: () => stream.destroyed },
     // Node 22 lacks this member. Without it, a stalled client would make the edge buffer the complete body.
     writableNeedDrain: { get: () => stream.writableNeedDrain },
     writeProcessing: { value: () => undefined },
+    addTrailers: {
+      value: (trailers: Record<string, string | string[]>) => addTrailers(http2Trailers(trailers)),
+    },
     writeHead: {
       writable: true,
-      value: (status: number, fields?: string[]) => {
+      value: (status: number, fields: string[] = []) => {
         try {
-          return writeHead(status, fields);
+          return writeHead(status, http2Headers(fields));
         } catch (error) {
           // Otherwise, the invalid headers would also break the next response head.
           for (const name of response.getHeaderNames()) response.removeHeader(name);

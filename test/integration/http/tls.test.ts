@@ -220,6 +220,24 @@ describe('HTTP/2', () => {
     }
   });
 
+  it('sends repeated headers and trailers in a form that all versions of Node accept', async () => {
+    origin.handler = (_message, response) => {
+      response
+        .setHeader('content-language', ['de', 'en'])
+        .setHeader('set-cookie', ['a=1', 'b=2'])
+        .writeHead(200);
+      response.addTrailers([
+        ['content-md5', 'a'],
+        ['content-md5', 'b'],
+      ]);
+      response.end('ok');
+    };
+    expect((await get2('/a')).fields).toMatchObject({
+      'content-language': 'de, en',
+      'set-cookie': ['a=1', 'b=2'],
+    });
+  });
+
   it('sends a header named like a member of Object.prototype unchanged on a memory hit', async () => {
     origin.handler = (_message, response) =>
       void response.writeHead(200, ['cache-control', 'max-age=60', 'constructor', 'c']).end('ok');
