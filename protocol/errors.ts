@@ -34,7 +34,7 @@ export const ERRORS = {
   ],
   ADMIT_EXPIRED: [
     'A certificate has expired.',
-    'Renew the certificate with `presage keys pop --key NAME.key`, install it, and restart the PoP.',
+    'Renew the certificate with `presage keys renew NAME`, install it, and restart the PoP.',
   ],
   ADMIT_IDENTITY: [
     'A certificate belongs to another key than that of the PoP.',
@@ -51,6 +51,22 @@ export const ERRORS = {
   ADMIT_CROWDED: [
     'Too many connections are waiting for admission.',
     'Use a firewall to let only your PoPs reach the `p2p.listen` port.',
+  ],
+  JOIN_TOKEN: [
+    'A token is damaged, expired, cancelled or used, or belongs to another cluster.',
+    'Create a new token with `presage keys invite`. Each machine needs its own.',
+  ],
+  JOIN_REQUEST: [
+    'A request to join, or its response, is malformed or forged.',
+    'Check the options of `presage join`, and that the bootstrap addresses belong to your PoPs.',
+  ],
+  JOIN_CONFLICT: [
+    'Several machines request the same name, or use the same token.',
+    'Approve the peer id that `presage join` printed on your machine, instead of the name. If you do not know another machine, its token was stolen.',
+  ],
+  JOIN_MISSING: [
+    'The other side of a join did not respond.',
+    'Run `presage keys approve` while `presage join` waits. Both must reach the same bootstrap address.',
   ],
   CHARTER_INVALID: [
     'A charter is malformed, inconsistent or was not signed by the operator of this cluster.',

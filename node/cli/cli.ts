@@ -21,7 +21,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   const program = createProgram(io);
   startCommand(program, io);
   demoCommand(program, io, exit);
-  await keysCommandOf(program, io, args);
+  await membershipCommands(program, io, args);
   signCommand(program, io);
   configCommand(program, io);
   predictCommand(program, io, exit);
@@ -140,12 +140,13 @@ function demoCommand(program: Command, io: CommandIo, exit: (code: number) => vo
     });
 }
 
-/** Loads the subcommands of `keys` only if one of them or their help is requested. */
-async function keysCommandOf(program: Command, io: CommandIo, args: readonly string[]): Promise<void> {
+/** Adds `keys` and `join`, but loads their definitions only if they or their help are requested. */
+async function membershipCommands(program: Command, io: CommandIo, args: readonly string[]): Promise<void> {
   const keys = program.command('keys').summary('Manage the keys and signed documents of a cluster');
-  if (args[0] !== 'keys' && !(args[0] === 'help' && args[1] === 'keys')) return;
-  const { keysCommand } = await import('./keys.ts');
-  keysCommand(keys, io);
+  const join = program.command('join').summary('Join a cluster with a token from `keys invite`');
+  const requested = args[0] === 'help' ? args[1] : args[0];
+  if (requested === 'keys') (await import('./keys.ts')).keysCommand(keys, io);
+  if (requested === 'join') (await import('./join.ts')).joinCommand(join, io);
 }
 
 function signCommand(program: Command, io: CommandIo): void {

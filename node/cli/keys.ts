@@ -1,4 +1,3 @@
-import { isIPv4, isIPv6 } from 'node:net';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { openCharter } from '../../protocol/charter/document.ts';
@@ -8,22 +7,40 @@ import { verifyFounders } from '../../protocol/membership/founders.ts';
 import { decodeCluster, genesisOf } from '../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { verifyRevocations } from '../../protocol/membership/revocation.ts';
-import { decodeCertificateFile, fromPem, readPrivateKey, readText } from '../cluster/files.ts';
+import {
+  decodeCertificateFile,
+  fromPem,
+  readCertificate,
+  readPrivateKey,
+  readText,
+} from '../cluster/files.ts';
 import {
   CLUSTER_FILE,
   createCharter,
   createFounders,
   createOperator,
   createPop,
+  draftCertificate,
   type OperatorFiles,
   openOperator,
   popIdFrom,
   revoke,
+  saveCertificate,
 } from '../cluster/issue.ts';
 import { printKey } from '../dns/records/key.ts';
 import { keyOfText } from '../dns/records/name.ts';
 import { obtainZoneKey } from '../dns/zones/keys.ts';
+import type { CommandIo } from '../platform/terminal.ts';
+import { approveCommand } from './approve.ts';
+import {
+  type CertificateOptions,
+  changesOf,
+  fieldsOf,
+  printCertificate,
+  withCertificate,
+} from './certificate-options.ts';
 import { integer } from './daemon-options.ts';
+import { inviteCommand } from './invite.ts';
 
 interface Common {
   readonly dir: string;
@@ -34,17 +51,12 @@ interface Common {
 /** Prints a result as JSON, or `text`. */
 type Print = (options: Common, result: object, text: string) => void;
 
-/** Adds the subcommands of `keys`. None of them calls a daemon, because the operator's key belongs on no PoP. */
-export function keysCommand(
-  keys: Command,
-  io: {
-    readonly stdout: { write(text: string): unknown };
-    readonly stderr?: { write(text: string): unknown };
-  } = process,
-): void {
+/** Adds the subcommands of `keys`. They run on the operator's machine, because the operator's key belongs on no PoP. */
+export function keysCommand(keys: Command, io: CommandIo): void {
   keys.description(
-    'Manage the keys and signed documents of a cluster. Run `cluster` once, `pop` for each PoP, `charter` after each ' +
-      'change of the charter, and `founders` once with the certificates of the first members. Keep the directory with operator.key off all PoPs.',
+    'Manage the keys and signed documents of a cluster. Run `cluster` once, `charter` after each change of the ' +
+      'charter, and `invite` and `approve` for each PoP. To copy files by hand instead, use `pop` and `founders`. ' +
+      'Keep the directory with operator.key off all PoPs.',
   );
   const print: Print = ({ json }, result, text) =>
     void io.stdout.write(json ? `${JSON.stringify(result)}\n` : `${text}\n`);
@@ -56,10 +68,13 @@ export function keysCommand(
       .option('--dir <DIR>', "Operator's directory", '.')
       .option('--json', 'Print the result as JSON');
   clusterCommand(add('cluster', "Create a cluster and its operator's key"), print);
-  popCommand(add('pop', "Create a PoP's key and certificate, or renew a certificate"), print);
+  inviteCommand(add('invite', 'Create a token with which one machine can request to join'), io);
+  approveCommand(add('approve', 'Answer or list requests to join'), io);
+  renewCommand(add('renew', "Renew a PoP's certificate"), print);
+  popCommand(add('pop', "Create a PoP's key and certificate, to copy by hand"), print);
   charterCommand(add('charter', 'Sign a charter written in TOML'), print);
   foundersCommand(add('founders', 'Sign the list of the first members'), print, (warning) =>
-    io.stderr?.write(`${warning}\n`),
+    io.stderr.write(`${warning}\n`),
   );
   zoneCommand(add('zone', 'Create or print the DNSSEC key of a zone'), print);
   revokeCommand(add('revoke', 'Revoke the identities of PoPs permanently'), print);
@@ -132,78 +147,45 @@ function revokeCommand(command: Command, print: Print): void {
 }
 
 function popCommand(command: Command, print: Print): void {
-  const port = integer(0, 65_535);
-  const several = (value: string, before: readonly string[] | undefined) => [...(before ?? []), value];
-  command
-    .requiredOption('--name <NAME>', 'Name of the PoP, unique in the cluster')
-    .requiredOption('--region <REGION>', 'Region in the charter')
-    .option('--address <IP>', 'Address for clients, IPv4 or IPv6. May be repeated', several)
-    .option('--http <PORT>', 'Port for HTTP; 0 for none', port, 80)
-    .option('--https <PORT>', 'Port for HTTPS; 0 for none', port, 0)
-    .option('--dns <PORT>', 'Port for DNS; 0 for none', port, 53)
-    .option(
-      '--storage-ceiling <MIB>',
-      'Maximum storage that the PoP may report, MiB; 0 for no limit',
-      integer(0),
-      0,
-    )
-    .option(
-      '--fill-ceiling <KIBPS>',
-      'Maximum bandwidth that the PoP may report, KiB/s; 0 for no limit',
-      integer(0),
-      0,
-    )
-    .option('--days <N>', 'Validity of the certificate, days', integer(1, 36_500), 365)
-    .option('--key <FILE>', 'Existing key, to renew its certificate')
+  withCertificate(command.requiredOption('--name <NAME>', 'Name of the PoP, unique in the cluster'))
+    .option('--key <FILE>', 'Existing key, instead of a new one')
     .option('--out <DIR>', "Directory for the files [the operator's directory]")
     .option('--force', 'Overwrite existing files')
-    .action(async (options: Common & PopOptions) => {
-      const addresses = options.address ?? [];
-      const strange = addresses.find((address) => !isIPv4(address) && !isIPv6(address));
-      if (strange !== undefined) {
-        throw new PresageError('CONFIG_INVALID', `--address ${strange}: not an IP address`);
-      }
+    .action(async (options: Common & CertificateOptions & { name: string; key?: string; out?: string }) => {
       const made = await createPop(
         await openOperator(options.dir),
-        {
-          name: options.name,
-          region: options.region,
-          addressesV4: addresses.filter((address) => isIPv4(address)),
-          addressesV6: addresses.filter((address) => isIPv6(address)),
-          http: options.http,
-          https: options.https,
-          dns: options.dns,
-          storageCeilingMiB: options.storageCeiling,
-          fillCeilingKiBps: options.fillCeiling,
-          days: options.days,
-        },
-        {
-          now: Date.now(),
-          force: options.force ?? false,
-          ...(options.key !== undefined && { keyPath: options.key }),
-          ...(options.out !== undefined && { directory: options.out }),
-        },
+        { name: options.name, ...fieldsOf(options) },
+        { now: Date.now(), force: options.force ?? false, keyPath: options.key, directory: options.out },
       );
       print(
         options,
-        { pop: made.pop, key: made.keyPath, certificate: made.certificatePath },
-        `${made.pop}\nkey          ${made.keyPath}\ncertificate  ${made.certificatePath}`,
+        { pop: made.pop, key: made.keyPath, certificate: made.certificatePath, changes: changesOf(made) },
+        `${printCertificate(made)}\nkey          ${made.keyPath}\ncertificate  ${made.certificatePath}`,
       );
     });
 }
 
-interface PopOptions {
-  readonly name: string;
-  readonly region: string;
-  readonly address?: readonly string[];
-  readonly http: number;
-  readonly https: number;
-  readonly dns: number;
-  readonly storageCeiling: number;
-  readonly fillCeiling: number;
-  readonly days: number;
-  readonly key?: string;
-  readonly out?: string;
+function renewCommand(command: Command, print: Print): void {
+  withCertificate(command)
+    .description("Renew a certificate without the PoP's key. All fields that no option sets stay the same.")
+    .argument('<NAME>', 'Name of the PoP')
+    .option('--out <DIR>', "Directory for the certificate [the operator's directory]")
+    .action(async (name: string, options: Common & CertificateOptions & { out?: string }) => {
+      const operator = await openOperator(options.dir);
+      const { pop } = await readCertificate(join(options.dir, `${name}.pem`));
+      const draft = await draftCertificate(
+        operator,
+        pop,
+        { name, ...fieldsOf(options) },
+        { now: Date.now() },
+      );
+      const certificate = await saveCertificate(operator, draft, options.out);
+      print(
+        options,
+        { pop, certificate, changes: changesOf(draft) },
+        `${printCertificate(draft)}\ncertificate  ${certificate}`,
+      );
+    });
 }
 
 /** Prints the key of a zone and its records for the parent zone. Creates the key if it does not exist. */

@@ -56,7 +56,7 @@ export class ClusterDocuments {
       own,
       charters,
       founders,
-      new Revocations({ trust, file: config.cluster.revocations }, deps),
+      new Revocations({ trust, paths: config.cluster }, deps),
     );
   }
 

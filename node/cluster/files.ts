@@ -1,5 +1,6 @@
 import { createPrivateKey, type KeyObject } from 'node:crypto';
-import { readFile, stat } from 'node:fs/promises';
+import { mkdir, open, readFile, rename, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import * as v from 'valibot';
 import { CHARTER_BYTES, openCharter, type SignedCharter } from '../../protocol/charter/document.ts';
 import { PresageError } from '../../protocol/errors.ts';
@@ -28,7 +29,8 @@ import { bytes } from '../../protocol/wire/schemas.ts';
  * other file to verify the operator's signatures.
  */
 
-export type DocumentLabel = 'CLUSTER' | 'CERTIFICATE' | 'CHARTER' | 'FOUNDERS' | 'REVOCATIONS';
+export type DocumentLabel = 'CLUSTER' | 'CERTIFICATE' | 'CHARTER' | 'FOUNDERS' | 'REVOCATIONS' | 'INVITATION';
+export const REVOCATIONS_FILE = 'revocations.pem';
 const CLUSTER_BYTES = 512;
 /** Maximum file size, bytes. The factor allows for base64 and line breaks. */
 const FILE_BYTES = 2 * Math.max(CHARTER_BYTES, REVOCATION_BYTES);
@@ -102,6 +104,55 @@ export async function readPrivateKey(path: string, what: string): Promise<KeyObj
   }
 }
 
+/** Reads a signed document without verifying it. Throws `CONFIG_INVALID`. */
+export const readDocument = async (label: DocumentLabel, path: string): Promise<Uint8Array> =>
+  fromPem(label, await readText(path, `the ${label.toLowerCase()}`), path);
+
+/** Reads a certificate, and verifies it with the cluster that its file names. */
+export async function readCertificate(path: string, what = 'the certificate'): Promise<Certificate> {
+  const { cluster, certificate } = decodeCertificateFile(await readText(path, what), path);
+  return inspectCertificate(certificate, cluster.operatorKey, genesisOf(cluster));
+}
+
+export type RevocationPaths = Pick<MembershipPaths, 'charter' | 'revocations'>;
+
+/** Reads the configured revocation list, which must exist, or else the one beside the charter, if there is one. */
+export async function readRevocations({
+  charter,
+  revocations,
+}: RevocationPaths): Promise<Uint8Array | undefined> {
+  if (revocations !== undefined) return readDocument('REVOCATIONS', revocations);
+  const path = charter && join(dirname(charter), REVOCATIONS_FILE);
+  return path && (await exists(path)) ? readDocument('REVOCATIONS', path) : undefined;
+}
+
+export const exists = (path: string): Promise<boolean> =>
+  stat(path).then(
+    () => true,
+    () => false,
+  );
+
+/** Writes a file atomically, with access for the owner only. Throws `STORE_IO`. */
+export async function writePrivate(path: string, text: string): Promise<void> {
+  const draft = `${path}.new`;
+  try {
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+    const file = await open(draft, 'w', 0o600);
+    try {
+      await file.writeFile(text);
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+    await rename(draft, path);
+  } catch (error) {
+    throw new PresageError('STORE_IO', `cannot write ${path}: ${(error as Error).message}`, {}, error);
+  }
+}
+
+export const writePrivateKey = (path: string, key: KeyObject): Promise<void> =>
+  writePrivate(path, key.export({ format: 'pem', type: 'pkcs8' }).toString());
+
 /** Whether users other than the owner have access to a file. */
 async function isExposed(path: string): Promise<boolean> {
   return process.platform !== 'win32' && ((await stat(path)).mode & 0o077) !== 0;
@@ -172,10 +223,7 @@ export async function loadMembership(paths: MembershipPaths, now: number): Promi
     warnings.push(`the charter does not list the region ${own.region} of this PoP`);
   }
   const founders = await loadFounders(paths.founders, operatorKey, genesis);
-  const revocations =
-    paths.revocations === undefined
-      ? undefined
-      : fromPem('REVOCATIONS', await readText(paths.revocations, 'cluster.revocations'), paths.revocations);
+  const revocations = await readRevocations(paths);
   if (
     revocations &&
     verifyRevocations(revocations, operatorKey, genesis).revoked.some(({ pop }) => pop === self)

@@ -14,7 +14,7 @@ import { type Genesis, genesisOf } from '../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { Config } from '../config/config.ts';
-import { decodeCertificateFile, loadMembership, type Membership, readText } from './files.ts';
+import { loadMembership, type Membership, readCertificate } from './files.ts';
 import { standaloneCharter } from './standalone.ts';
 
 /** Identity of this PoP and of its cluster. */
@@ -45,9 +45,7 @@ export interface ClusterGenesis {
 
 /** Returns the name in the certificate of a PoP, or `config.name` of a standalone PoP. Throws like `loadIdentity`. */
 export async function readName({ name, cluster: { certificate: path } }: Config): Promise<string> {
-  if (path === undefined) return name;
-  const { cluster, certificate } = decodeCertificateFile(await readText(path, 'cluster.certificate'), path);
-  return inspectCertificate(certificate, cluster.operatorKey, genesisOf(cluster)).name;
+  return path === undefined ? name : (await readCertificate(path, 'cluster.certificate')).name;
 }
 
 const STANDALONE_KEY = 'pop.key';

@@ -1,14 +1,11 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
-import { mkdir, open, readdir, rename, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { readdir } from 'node:fs/promises';
+import { isIP, isIPv4, isIPv6 } from 'node:net';
+import { join } from 'node:path';
 import { encodeCharter } from '../../protocol/charter/document.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
-import {
-  type Certificate,
-  inspectCertificate,
-  issueCertificate,
-} from '../../protocol/membership/certificate.ts';
+import { type Certificate, issueCertificate } from '../../protocol/membership/certificate.ts';
 import { issueFounders, verifyFounders } from '../../protocol/membership/founders.ts';
 import {
   type Cluster,
@@ -18,24 +15,33 @@ import {
   genesisOf,
 } from '../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
-import { issueRevocations, verifyRevocations } from '../../protocol/membership/revocation.ts';
+import {
+  issueRevocations,
+  type RevocationList,
+  verifyRevocations,
+} from '../../protocol/membership/revocation.ts';
 import { charterFromToml } from './charter-toml.ts';
 import {
   decodeCertificateFile,
   encodeCertificateFile,
+  exists,
   fromPem,
   loadCharter,
+  REVOCATIONS_FILE,
+  readCertificate,
   readPrivateKey,
+  readRevocations,
   readText,
   toPem,
+  writePrivate,
+  writePrivateKey,
 } from './files.ts';
 
 /** Names of the files in an operator's directory. */
 const OPERATOR_KEY = 'operator.key';
 export const CLUSTER_FILE = 'cluster.pem';
 export const CHARTER_FILE = 'charter.pem';
-const FOUNDERS_FILE = 'founders.pem';
-const REVOCATIONS_FILE = 'revocations.pem';
+export const FOUNDERS_FILE = 'founders.pem';
 /** Names that a PoP cannot have, because its files would overwrite the operator's. */
 const RESERVED = [OPERATOR_KEY, CLUSTER_FILE, CHARTER_FILE, FOUNDERS_FILE, REVOCATIONS_FILE].map((file) =>
   file.slice(0, file.lastIndexOf('.')),
@@ -46,6 +52,8 @@ const DAY_MS = 86_400_000;
 export interface OperatorFiles {
   readonly directory: string;
   readonly key: KeyObject;
+  /** The public key, 32 raw bytes. */
+  readonly operatorKey: Uint8Array;
   readonly cluster: Cluster;
   readonly genesis: Genesis;
 }
@@ -63,9 +71,15 @@ export async function createOperator(options: {
   const document = encodeCluster(cluster);
   decodeCluster(document);
   await absent([join(directory, OPERATOR_KEY), join(directory, CLUSTER_FILE)], force);
-  await write(join(directory, OPERATOR_KEY), pem(privateKey));
-  await write(join(directory, CLUSTER_FILE), toPem('CLUSTER', document));
-  return { directory, key: privateKey, cluster, genesis: genesisOf(cluster) };
+  await writePrivateKey(join(directory, OPERATOR_KEY), privateKey);
+  await writePrivate(join(directory, CLUSTER_FILE), toPem('CLUSTER', document));
+  return {
+    directory,
+    key: privateKey,
+    operatorKey: cluster.operatorKey,
+    cluster,
+    genesis: genesisOf(cluster),
+  };
 }
 
 /** Reads an operator's directory. Throws `CONFIG_INVALID` if the key or cluster is missing, or they do not match. */
@@ -76,79 +90,130 @@ export async function openOperator(directory: string): Promise<OperatorFiles> {
   if (!Buffer.from(cluster.operatorKey).equals(rawPublicKey(key))) {
     throw new PresageError('CONFIG_INVALID', `${OPERATOR_KEY} and ${CLUSTER_FILE} do not belong together`);
   }
-  return { directory, key, cluster, genesis: genesisOf(cluster) };
+  return { directory, key, operatorKey: cluster.operatorKey, cluster, genesis: genesisOf(cluster) };
 }
 
+/** Fields of a certificate. A renewal keeps those that are not set, except `days`. */
 export interface PopFields {
   readonly name: string;
-  readonly region: string;
+  readonly region?: string | undefined;
   readonly addressesV4?: readonly string[];
   readonly addressesV6?: readonly string[];
-  readonly http?: number;
-  readonly https?: number;
-  readonly dns?: number;
+  readonly http?: number | undefined;
+  readonly https?: number | undefined;
+  readonly dns?: number | undefined;
   readonly storageCeilingMiB?: number;
   readonly fillCeilingKiBps?: number;
   readonly days?: number;
 }
-export interface PopFiles {
+
+/** A signed certificate that is not saved yet. */
+export interface CertificateDraft {
+  readonly certificate: Certificate;
+  readonly signed: Uint8Array;
+  /** The certificate that it renews. */
+  readonly previous: Certificate | undefined;
+}
+
+export interface PopFiles extends CertificateDraft {
   readonly pop: PopId;
   readonly keyPath: string;
   readonly certificatePath: string;
-  readonly certificate: Certificate;
+}
+
+/** Sorts addresses by family. Throws `CONFIG_INVALID`. */
+export function splitAddresses(
+  addresses: readonly string[] | undefined,
+): Pick<PopFields, 'addressesV4' | 'addressesV6'> {
+  const invalid = addresses?.find((address) => isIP(address) === 0);
+  if (invalid !== undefined)
+    throw new PresageError('CONFIG_INVALID', `--address ${invalid}: not an IP address`);
+  return addresses ? { addressesV4: addresses.filter(isIPv4), addressesV6: addresses.filter(isIPv6) } : {};
+}
+
+/** Signs a certificate. Throws `ADMIT_REVOKED`, `ADMIT_CERTIFICATE`, or `CONFIG_INVALID` if the name is taken. */
+export async function draftCertificate(
+  operator: OperatorFiles,
+  pop: PopId,
+  fields: PopFields,
+  options: { readonly now: number; readonly force?: boolean; readonly defaultRegion?: string },
+): Promise<CertificateDraft> {
+  const { name } = fields;
+  if (RESERVED.includes(name)) {
+    throw new PresageError('CONFIG_INVALID', `--name ${name} is reserved for a file of the operator`);
+  }
+  if ((await revocationsOf(operator)).revoked.some((entry) => entry.pop === pop)) {
+    throw new PresageError('ADMIT_REVOKED', `the key of ${name} has been revoked`);
+  }
+  const path = join(operator.directory, `${name}.pem`);
+  const existing = (await exists(path)) ? await readCertificate(path) : undefined;
+  const previous = existing?.pop === pop ? existing : undefined;
+  if (existing && !previous && !options.force) {
+    throw new PresageError(
+      'CONFIG_INVALID',
+      `${path} belongs to another PoP with that name; --force replaces it`,
+    );
+  }
+  const region = fields.region ?? previous?.region ?? options.defaultRegion;
+  if (region === undefined) throw new PresageError('CONFIG_INVALID', 'a new PoP needs --region');
+  const ports = previous?.ports ?? { http: 80, https: 0, dns: 53 };
+  const certificate: Certificate = {
+    ...{ genesis: operator.genesis, pop, name, region: region as RegionId },
+    addressesV4: fields.addressesV4 ?? previous?.addressesV4 ?? [],
+    addressesV6: fields.addressesV6 ?? previous?.addressesV6 ?? [],
+    ports: {
+      http: fields.http ?? ports.http,
+      https: fields.https ?? ports.https,
+      dns: fields.dns ?? ports.dns,
+    },
+    storageCeilingMiB: fields.storageCeilingMiB ?? previous?.storageCeilingMiB ?? 0,
+    fillCeilingKiBps: fields.fillCeilingKiBps ?? previous?.fillCeilingKiBps ?? 0,
+    notBefore: options.now,
+    expiry: options.now + (fields.days ?? 365) * DAY_MS,
+  };
+  return { certificate, signed: issueCertificate(certificate, operator.key), previous };
 }
 
 /**
- * Writes a PoP's certificate `NAME.pem` and a new key `NAME.key`. With `keyPath`, renews the certificate of that key
- * instead. The operator's directory always gets a copy of the certificate, for `founders` and `revoke`.
+ * Writes `NAME.pem` to `directory`, and returns its path. The operator's directory always gets a copy, for `founders`,
+ * `renew` and `revoke`.
  */
+export async function saveCertificate(
+  operator: OperatorFiles,
+  { certificate, signed }: CertificateDraft,
+  directory = operator.directory,
+): Promise<string> {
+  const file = `${certificate.name}.pem`;
+  for (const target of new Set([operator.directory, directory])) {
+    await writePrivate(join(target, file), encodeCertificateFile(operator.cluster, signed));
+  }
+  return join(directory, file);
+}
+
+/** Writes a PoP's certificate and a new key `NAME.key`. With `keyPath`, certifies that key instead. */
 export async function createPop(
   operator: OperatorFiles,
   fields: PopFields,
   options: {
-    readonly directory?: string;
-    readonly keyPath?: string;
+    readonly directory?: string | undefined;
+    readonly keyPath?: string | undefined;
     readonly force?: boolean;
     readonly now: number;
   },
 ): Promise<PopFiles> {
-  const { now, force = false, directory = operator.directory } = options;
+  const { force = false, directory = operator.directory } = options;
   const key = options.keyPath
     ? await readPrivateKey(options.keyPath, 'the key of the PoP')
     : generateKeyPairSync('ed25519').privateKey;
-  const certificate: Certificate = {
-    genesis: operator.genesis,
-    pop: popIdOf(key),
-    name: fields.name,
-    region: fields.region as RegionId,
-    addressesV4: fields.addressesV4 ?? [],
-    addressesV6: fields.addressesV6 ?? [],
-    ports: { http: fields.http ?? 80, https: fields.https ?? 0, dns: fields.dns ?? 53 },
-    storageCeilingMiB: fields.storageCeilingMiB ?? 0,
-    fillCeilingKiBps: fields.fillCeilingKiBps ?? 0,
-    notBefore: now,
-    expiry: now + (fields.days ?? 365) * DAY_MS,
-  };
-  // Issue before writing, so that invalid fields leave no files behind.
-  const document = issueCertificate(certificate, operator.key);
-  if (RESERVED.includes(fields.name)) {
-    throw new PresageError('CONFIG_INVALID', `--name ${fields.name} is reserved for a file of the operator`);
-  }
-  const copyPath = join(operator.directory, `${fields.name}.pem`);
-  if (!force && (await exists(copyPath)) && (await popIdFrom(copyPath)) !== certificate.pop) {
-    throw new PresageError(
-      'CONFIG_INVALID',
-      `${copyPath} belongs to another PoP with that name; --force replaces it`,
-    );
-  }
+  const pop = popIdOf(key);
+  const draft = await draftCertificate(operator, pop, fields, options);
   const keyPath = options.keyPath ?? join(directory, `${fields.name}.key`);
-  const certificatePath = join(directory, `${fields.name}.pem`);
-  await absent(options.keyPath ? [certificatePath] : [keyPath, certificatePath], force);
-  if (!options.keyPath) await write(keyPath, pem(key));
-  const file = encodeCertificateFile(operator.cluster, document);
-  await write(certificatePath, file);
-  if (copyPath !== certificatePath) await write(copyPath, file);
-  return { pop: certificate.pop, keyPath, certificatePath, certificate };
+  if (!draft.previous) await absent([join(directory, `${fields.name}.pem`)], force);
+  if (!options.keyPath) {
+    await absent([keyPath], force);
+    await writePrivateKey(keyPath, key);
+  }
+  return { ...draft, pop, keyPath, certificatePath: await saveCertificate(operator, draft, directory) };
 }
 
 /**
@@ -164,10 +229,7 @@ export async function createCharter(
   const charter = charterFromToml(toml, operator.cluster.name, operator.genesis, operator.key);
   const document = encodeCharter(charter, operator.genesis, operator.key);
   if (!options.force && (await exists(path))) {
-    const there = await loadCharter(path, {
-      operatorKey: operator.cluster.operatorKey,
-      genesis: operator.genesis,
-    });
+    const there = await loadCharter(path, operator);
     if (there.terms.version >= charter.version) {
       throw new PresageError(
         'CONFIG_INVALID',
@@ -175,7 +237,7 @@ export async function createCharter(
       );
     }
   }
-  await write(path, toPem('CHARTER', document));
+  await writePrivate(path, toPem('CHARTER', document));
   return { path, version: charter.version };
 }
 
@@ -199,13 +261,19 @@ export async function createFounders(
   const { directory, genesis, key } = operator;
   const path = options.path ?? join(directory, FOUNDERS_FILE);
   const files = certificates.length > 0 ? certificates : await certificatesIn(directory);
+  if (files.length === 0) {
+    throw new PresageError(
+      'CONFIG_INVALID',
+      `${directory} contains no certificates: create them with \`presage keys pop\`, or name their files`,
+    );
+  }
   const signed = await Promise.all(
     files.map(async (file) => decodeCertificateFile(await readText(file, 'a certificate'), file).certificate),
   );
   const document = issueFounders(signed, genesis, key);
   await absent([path], options.force ?? false);
   const replaces = await exists(path);
-  await write(path, toPem('FOUNDERS', document));
+  await writePrivate(path, toPem('FOUNDERS', document));
   const founders = verifyFounders(document, operator.cluster.operatorKey, genesis);
   return {
     path,
@@ -224,13 +292,21 @@ async function certificatesIn(directory: string): Promise<string[]> {
     const path = join(directory, name);
     if ((await readText(path, 'the file')).includes('-----BEGIN PRESAGE CERTIFICATE-----')) found.push(path);
   }
-  if (found.length === 0) {
-    throw new PresageError(
-      'CONFIG_INVALID',
-      `${directory} contains no certificates: create them with \`presage keys pop\`, or name their files`,
-    );
-  }
   return found;
+}
+
+/** Returns the certificates in the operator's directory. */
+export const issuedCertificates = async ({ directory }: OperatorFiles): Promise<Certificate[]> =>
+  Promise.all((await certificatesIn(directory)).map((path) => readCertificate(path)));
+
+/** Returns the operator's revocation list. Before the first revocation, it is empty and has version 0. */
+export async function revocationsOf({
+  directory,
+  operatorKey,
+  genesis,
+}: OperatorFiles): Promise<RevocationList> {
+  const signed = await readRevocations({ charter: join(directory, CHARTER_FILE) });
+  return signed ? verifyRevocations(signed, operatorKey, genesis) : { genesis, version: 0, revoked: [] };
 }
 
 /** Signs a new version of the revocation list, with these PoPs added. */
@@ -240,13 +316,7 @@ export async function revoke(
   options: { readonly reason?: string; readonly now: number },
 ): Promise<{ path: string; version: number; revoked: number }> {
   const path = join(operator.directory, REVOCATIONS_FILE);
-  const before = (await exists(path))
-    ? verifyRevocations(
-        fromPem('REVOCATIONS', await readText(path, 'the revocation list'), path),
-        rawPublicKey(operator.key),
-        operator.genesis,
-      )
-    : { version: 0, revoked: [] };
+  const before = await revocationsOf(operator);
   const known = new Set(before.revoked.map(({ pop }) => pop));
   const added = [...new Set(pops)]
     .filter((pop) => !known.has(pop as PopId))
@@ -256,47 +326,20 @@ export async function revoke(
     version: before.version + 1,
     revoked: [...before.revoked, ...added],
   };
-  await write(path, toPem('REVOCATIONS', issueRevocations(list, operator.key)));
+  await writePrivate(path, toPem('REVOCATIONS', issueRevocations(list, operator.key)));
   return { path, version: list.version, revoked: list.revoked.length };
 }
 
 /** Returns `text` if it is a peer id, or else the peer id in the certificate file at that path. */
 export async function popIdFrom(text: string): Promise<string> {
   if (/^12D3KooW[1-9A-HJ-NP-Za-km-z]{44}$/.test(text)) return text;
-  const { cluster, certificate } = decodeCertificateFile(await readText(text, 'the certificate'), text);
-  return inspectCertificate(certificate, cluster.operatorKey, genesisOf(cluster)).pop;
+  return (await readCertificate(text)).pop;
 }
-
-const pem = (key: KeyObject): string => key.export({ format: 'pem', type: 'pkcs8' }).toString();
-
-const exists = (path: string): Promise<boolean> =>
-  stat(path).then(
-    () => true,
-    () => false,
-  );
 
 async function absent(paths: readonly string[], force: boolean): Promise<void> {
   for (const path of paths) {
     if (!force && (await exists(path))) {
       throw new PresageError('CONFIG_INVALID', `${path} exists; --force overwrites it`);
     }
-  }
-}
-
-/** Writes a file atomically, with access for the owner only. Throws `STORE_IO`. */
-async function write(path: string, text: string): Promise<void> {
-  const draft = `${path}.new`;
-  try {
-    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-    const file = await open(draft, 'w', 0o600);
-    try {
-      await file.writeFile(text);
-      await file.sync();
-    } finally {
-      await file.close();
-    }
-    await rename(draft, path);
-  } catch (error) {
-    throw new PresageError('STORE_IO', `cannot write ${path}: ${(error as Error).message}`, {}, error);
   }
 }

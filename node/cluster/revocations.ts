@@ -5,13 +5,12 @@ import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { type Revocation, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { DocumentExchange } from './document-exchange.ts';
-import { fromPem, readText } from './files.ts';
+import { type RevocationPaths, readRevocations } from './files.ts';
 
 export interface RevocationsOptions {
   /** Undefined for a standalone PoP. */
   readonly trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis } | undefined;
-  /** Path of `cluster.revocations`, which `reread` reloads. */
-  readonly file: string | undefined;
+  readonly paths: RevocationPaths;
 }
 
 /**
@@ -98,10 +97,9 @@ export class Revocations {
 
   /** Reloads `cluster.revocations` on SIGHUP. An older list has no effect. */
   async reread(): Promise<void> {
-    const { file } = this.#options;
-    if (file === undefined) return;
     try {
-      this.#revoke(fromPem('REVOCATIONS', await readText(file, 'cluster.revocations'), file));
+      const signed = await readRevocations(this.#options.paths);
+      if (signed) this.#revoke(signed);
     } catch (error) {
       this.#log.error('cluster.revocations cannot be read; keeping the active list', {
         code: codeOf(error),

@@ -150,7 +150,7 @@ export const KEYS = {
   ),
   'cluster.revocations': optional(
     KINDS.path,
-    'Signed revocations from `presage keys revoke`. SIGHUP reloads them.',
+    'Signed revocations from `presage keys revoke`; by default revocations.pem beside the charter, if it exists. SIGHUP reloads them.',
   ),
   'cluster.audit': key(
     KINDS.share,

@@ -40,7 +40,7 @@ export interface AdmissionDeps {
   readonly lost: (connection: Connection) => void;
 }
 
-/** Runs the admission handshake. A connection carries only `ADMIT_PROTOCOL` until its peer is accepted. */
+/** Runs the admission handshake. A connection carries only public protocols until its peer is accepted. */
 export class AdmissionGate {
   readonly #own: { readonly certificate: Uint8Array; readonly self: PopId };
   readonly #deps: AdmissionDeps;

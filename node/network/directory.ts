@@ -56,10 +56,15 @@ export const PEERS_PROTOCOL = streamProtocol({
 
 interface Entry {
   certificate: Certificate;
-  record?: { readonly bytes: Uint8Array; readonly sequence: number; readonly digest: string };
+  record?: {
+    readonly bytes: Uint8Array;
+    readonly sequence: number;
+    readonly digest: string;
+    readonly version: string;
+  };
 }
 
-type OwnFields = Pick<PeerRecord, 'addresses' | 'transfer'>;
+type OwnFields = Pick<PeerRecord, 'addresses' | 'transfer' | 'version'>;
 
 export interface DirectoryOptions {
   readonly self: PopId;
@@ -105,6 +110,10 @@ export class Directory {
     return certificate;
   }
 
+  versionOf(pop: PopId): string | undefined {
+    return this.#entries.get(pop)?.record?.version;
+  }
+
   /** Returns all other PoPs with a valid certificate. */
   known(): readonly PopId[] {
     return [...this.#entries.keys()].filter((pop) => pop !== this.own.pop && this.certificateOf(pop));
@@ -141,7 +150,7 @@ export class Directory {
     if (this.#seen.has(digest)) return;
     const { operatorKey, genesis } = this.#options;
     const record = verifyPeerRecord(signed, operatorKey, genesis, this.#deps.now());
-    const { certificate, sequence } = record;
+    const { certificate, sequence, version } = record;
     if (certificate.pop === this.own.pop) {
       this.#seen.add(digest);
       // If the clock was ahead in an earlier run, peers would prefer that run's record to the current one.
@@ -153,7 +162,7 @@ export class Directory {
     if (entry.record && entry.record.sequence >= sequence) return;
     if (entry.record) this.#seen.delete(entry.record.digest);
     this.#seen.add(digest);
-    entry.record = { bytes: signed, sequence, digest };
+    entry.record = { bytes: signed, sequence, digest, version };
     this.#deps.learned(record, signed);
   }
 

@@ -263,7 +263,7 @@ export class Mesh {
     const { expiry } = this.directory.own;
     if (expiry - clock.now() < RENEW_MS && clock.now() - this.#warnedAt > DAY_MS) {
       this.#warnedAt = clock.now();
-      log.warn('the certificate of this PoP expires soon; renew it with `presage keys pop --key`', {
+      log.warn('the certificate of this PoP expires soon; renew it with `presage keys renew`', {
         expiry: new Date(expiry).toISOString(),
       });
     }

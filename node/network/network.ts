@@ -2,6 +2,7 @@ import type { KeyObject } from 'node:crypto';
 import { isIP } from 'node:net';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
+import { JoinRelay } from '../../protocol/joining/relay.ts';
 import type { Certificate } from '../../protocol/membership/certificate.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { isPeerAddress } from '../../protocol/membership/peer-record.ts';
@@ -10,7 +11,9 @@ import { type Gossip, typedGossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Endpoint } from '../config/units.ts';
+import { VERSION } from '../platform/version.ts';
 import { createGossip } from './gossip.ts';
+import { serveJoinCalls } from './join-calls.ts';
 import { Mesh, type MeshDeps } from './mesh.ts';
 import { createNode } from './node.ts';
 
@@ -45,6 +48,8 @@ export interface Network {
   readonly certificate: Certificate;
   /** Returns the certificate of this PoP, or the valid certificate of a known peer, connected or not. */
   certificateOf(peer: PopId): Certificate | undefined;
+  /** Returns the version of Presage that a peer has announced last. */
+  versionOf(peer: PopId): string | undefined;
   /** Returns all other known PoPs with a valid certificate. */
   known(): readonly PopId[];
   /** Multiaddrs for a bootstrap list, with the peer id. */
@@ -74,6 +79,10 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
   );
   const mesh: Mesh = await Mesh.attach(node, { ...options, self }, { ...deps, log });
   const { directory } = mesh;
+  await serveJoinCalls(node, new JoinRelay(options), {
+    clock,
+    refused: (code) => metrics.count('errors_total', { code }),
+  });
   const gossip = createGossip(node.services.pubsub, genesis, {
     log,
     metrics,
@@ -95,7 +104,7 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
   );
   const { fingerprint, address } = options.transfer;
   const addresses = reachable(address ? transferAddresses(address, own, options.announce ?? []) : []);
-  directory.setOwn({ addresses: reachable(own), transfer: { fingerprint, addresses } });
+  directory.setOwn({ addresses: reachable(own), transfer: { fingerprint, addresses }, version: VERSION });
   mesh.connect(options.known ?? [], options.bootstrap ?? []);
 
   return {
@@ -105,6 +114,7 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
     peers: mesh.peers,
     certificate: directory.own,
     certificateOf: (peer) => (peer === self ? directory.own : directory.certificateOf(peer)),
+    versionOf: (peer) => directory.versionOf(peer),
     known: () => directory.known(),
     addresses: () => own.map((address) => `${address}/p2p/${self}`),
     revoke: (list) => directory.revoke(list),

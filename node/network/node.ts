@@ -8,6 +8,7 @@ import { tls } from '@libp2p/tls';
 import { createLibp2p } from 'libp2p';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
+import { JOIN_PROTOCOL } from '../../protocol/joining/relay.ts';
 import { ADMIT_PROTOCOL } from '../../protocol/membership/admission.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { gossipOptions } from './gossip.ts';
@@ -26,6 +27,8 @@ const WINDOW_BYTES = 4 << 20;
 const READ_BUFFER_BYTES = 8 << 20;
 const WRITE_BUFFER_BYTES = 16 << 20;
 
+const PUBLIC_PROTOCOLS = [ADMIT_PROTOCOL, JOIN_PROTOCOL];
+
 export type Node = Libp2p<{ identify: Identify; pubsub: GossipSub }>;
 
 export interface NodeOptions {
@@ -35,7 +38,7 @@ export interface NodeOptions {
   readonly genesis: Genesis;
 }
 
-/** Creates a libp2p node without starting it. Peers can use only the admission protocol until `gate` accepts them. */
+/** Creates a libp2p node without starting it. Peers can use only `PUBLIC_PROTOCOLS` until `gate` accepts them. */
 export async function createNode(
   options: NodeOptions,
   gate: {
@@ -83,7 +86,11 @@ export async function createNode(
   });
   openConcurrently(node.services.pubsub);
   node.use((stream, connection, next) => {
-    if (stream.direction === 'outbound' || stream.protocol === ADMIT_PROTOCOL || gate.accepts(connection)) {
+    if (
+      stream.direction === 'outbound' ||
+      PUBLIC_PROTOCOLS.includes(stream.protocol) ||
+      gate.accepts(connection)
+    ) {
       next(stream, connection);
       return;
     }
@@ -95,7 +102,7 @@ export async function createNode(
 }
 
 /** Converts a key to the format of libp2p: the seed, followed by the public key. */
-function libp2pKey(key: KeyObject) {
+export function libp2pKey(key: KeyObject) {
   const { d, x } = key.export({ format: 'jwk' });
   return privateKeyFromRaw(
     Buffer.concat([Buffer.from(d ?? '', 'base64url'), Buffer.from(x ?? '', 'base64url')]),

@@ -5,7 +5,7 @@ import { bytes, text } from '../wire/schemas.ts';
 import { CERTIFICATE_BYTES, type Certificate } from './certificate.ts';
 
 /**
- * `/presage/admit/1`, the only protocol for unauthenticated peers. The dialer sends CERT, the listener CERT, then each
+ * `/presage/admit/1`, by which two PoPs authenticate each other. The dialer sends CERT, the listener CERT, then each
  * sends OK. A PoP accepts streams from a peer as soon as it has verified the peer's certificate. It opens streams only
  * after the peer's OK, because the peer would refuse them earlier. If a certificate is not valid, the PoP sends the
  * error code and disconnects.

@@ -34,6 +34,7 @@ const ADDRESSES = 8;
 
 const port = uint(65_535);
 const NAME = /^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$/;
+export const popName = v.pipe(text(63, 1), v.regex(NAME, 'name of a PoP'));
 const KIND = {
   domain: 'presage/certificate/1',
   maxBytes: CERTIFICATE_BYTES,
@@ -44,7 +45,7 @@ const KIND = {
     v.literal(1),
     genesisSchema,
     popId,
-    v.pipe(text(63, 1), v.regex(NAME, 'name of a PoP')),
+    popName,
     regionId,
     rows(v.pipe(v.string(), v.ipv4()), ADDRESSES),
     rows(v.pipe(v.string(), v.ipv6()), ADDRESSES),

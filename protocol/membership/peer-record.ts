@@ -20,6 +20,8 @@ export interface PeerRecord {
   /** libp2p multiaddrs without the `/p2p/…` part. */
   readonly addresses: readonly string[];
   readonly transfer: TransferRecord;
+  /** Version of Presage that the PoP runs. */
+  readonly version: string;
 }
 
 /** How peers fetch blobs from the PoP over HTTPS. */
@@ -32,24 +34,25 @@ export interface TransferRecord {
 
 const MAX_ADDRESSES = 8;
 const ADDRESS_CHARACTERS = 128;
-export const PEER_RECORD_BYTES = CERTIFICATE_BYTES + 2 * MAX_ADDRESSES * (ADDRESS_CHARACTERS + 2) + 192;
+export const PEER_RECORD_BYTES = CERTIFICATE_BYTES + 2 * MAX_ADDRESSES * (ADDRESS_CHARACTERS + 2) + 256;
 /** Host and TCP port, without relays or paths. */
 const ADDRESS = /^\/(ip4|ip6|dns|dns4|dns6)\/[0-9A-Za-z.:-]{1,100}\/tcp\/[0-9]{1,5}$/;
 
 const address = v.pipe(text(ADDRESS_CHARACTERS), v.regex(ADDRESS, 'address of a PoP'));
 const KIND = {
-  domain: 'presage/card/2',
+  domain: 'presage/card/3',
   maxBytes: PEER_RECORD_BYTES,
   code: 'ADMIT_CERTIFICATE',
   depth: 2,
   elements: 32,
   schema: v.strictTuple([
-    v.literal(2),
+    v.literal(3),
     bytes(CERTIFICATE_BYTES),
     uint(),
     rows(address, MAX_ADDRESSES),
     bytes(32, 32),
     rows(address, MAX_ADDRESSES),
+    v.pipe(text(48), v.regex(/^\d+\.\d+\.\d+[\w.+-]*$/, 'version')),
   ]),
 } as const;
 
@@ -60,12 +63,13 @@ export const isPeerAddress = (text: string): boolean =>
 export function signPeerRecord(
   certificate: Uint8Array,
   sequence: number,
-  { addresses, transfer }: Pick<PeerRecord, 'addresses' | 'transfer'>,
+  { addresses, transfer, version }: Pick<PeerRecord, 'addresses' | 'transfer' | 'version'>,
   key: KeyObject,
 ): Uint8Array {
   const fields = [
-    ...[2, certificate, sequence, addresses.slice(0, MAX_ADDRESSES)],
+    ...[3, certificate, sequence, addresses.slice(0, MAX_ADDRESSES)],
     ...[Buffer.from(transfer.fingerprint, 'hex'), transfer.addresses.slice(0, MAX_ADDRESSES)],
+    version,
   ];
   return signEnvelope(KIND, encode(fields), key);
 }
@@ -78,13 +82,13 @@ export function verifyPeerRecord(
   now: number,
 ): PeerRecord {
   const { body, signature } = openEnvelope(KIND, signed);
-  const [, certificateBytes, sequence, addresses, fingerprint, served] = readBody(KIND, body);
+  const [, certificateBytes, sequence, addresses, fingerprint, served, version] = readBody(KIND, body);
   const certificate = verifyCertificate(certificateBytes, operatorKey, genesis, now);
   if (!verifyBody(KIND.domain, body, signature, publicKeyOf(certificate.pop))) {
     throw new PresageError('ADMIT_CERTIFICATE', 'peer record: not signed by its PoP');
   }
   const transfer = { fingerprint: Buffer.from(fingerprint).toString('hex'), addresses: served };
-  return { certificate, certificateBytes, sequence, addresses, transfer };
+  return { certificate, certificateBytes, sequence, addresses, transfer, version };
 }
 
 /** Returns the signed certificate in a peer record, without verifying either. Throws `ADMIT_CERTIFICATE`. */

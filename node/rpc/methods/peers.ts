@@ -7,6 +7,7 @@ import type { Transfers } from '../../../protocol/ports/transfers.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Network } from '../../network/network.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
+import { VERSION } from '../../platform/version.ts';
 import { type DrainNeeds, drainLines, drainState, drainStateOf } from './drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
 import { ASK_MS, method } from './method.ts';
@@ -17,6 +18,7 @@ const peer = v.object({
   name: text('Name in its certificate'),
   region: text('Region in its certificate'),
   state: choice(['self', 'connected', 'lost', 'revoked'], 'Connection to it'),
+  version: nullable(text('Version of Presage that it runs')),
   addresses: list(v.string(), 'Known addresses'),
   roundTripMs: nullable(number('Round-trip time, ms')),
   since: nullable(instant('When it connected or was lost')),
@@ -67,13 +69,13 @@ export const peers = method({
     const format = (value: number | null, as: (value: number) => string) =>
       value === null ? null : as(value);
     const listed = table(
-      [...titles, 'certificate until', 'peer id'],
+      [...titles, 'version', 'certificate until', 'peer id'],
       rows.map((one) => [
         ...[one.name, one.region],
         [one.state, one.drain && 'drained', one.transferProblem].filter(Boolean).join(', '),
         ...[format(one.weight, decimal), one.missed, format(one.roundTripMs, decimal)],
         ...[format(one.load, percent), format(one.storageFreeBytes, bytes)],
-        ...[formatInstant(one.certificateExpires), one.pop],
+        ...[one.version, formatInstant(one.certificateExpires), one.pop],
       ]),
     );
     return [listed, ...drainLines(rows)].join('\n');
@@ -82,6 +84,7 @@ export const peers = method({
 
 const ownRow = ({ identity, network }: Needs) => ({
   ...{ pop: identity.self, name: identity.name, region: identity.region, state: 'self' as const },
+  version: VERSION,
   addresses: [...(network?.addresses() ?? [])],
   certificateExpires: identity.membership?.own.expiry ?? null,
   ...{ roundTripMs: null, since: null, purgesInStep: null, transferProblem: null },
@@ -93,6 +96,7 @@ function peerRow(daemon: Needs, pop: PopId, { inSync }: NoticesStatus) {
   return {
     ...{ pop, name: popName(daemon, pop), region: certificate?.region ?? identity.region },
     state: network?.peers.connected().includes(pop) ? ('connected' as const) : ('lost' as const),
+    version: network?.versionOf(pop) ?? null,
     addresses: [...(certificate?.addressesV4 ?? []), ...(certificate?.addressesV6 ?? [])],
     certificateExpires: certificate?.expiry ?? null,
     ...{ roundTripMs: network?.peers.roundTripMs(pop) ?? null, since: null },

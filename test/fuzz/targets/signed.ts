@@ -76,6 +76,7 @@ const card = signPeerRecord(
   START,
   {
     addresses: ['/ip4/192.0.2.1/tcp/4001'],
+    version: '1.2.3',
     transfer: { fingerprint: 'ab'.repeat(32), addresses: ['/ip4/192.0.2.1/tcp/4002'] },
   },
   pop.key,

@@ -1,4 +1,4 @@
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { copyFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
@@ -200,6 +200,17 @@ describe('Founders', () => {
 });
 
 describe('Revocations', () => {
+  it('finds revocations.pem beside the charter on reload and at the next start', async () => {
+    const [a, b] = await Promise.all(['a', 'b'].map((name) => cluster.start(name)));
+    await a!.documents.reread();
+    expect(a!.revoked).toEqual([]);
+    const { path } = await revoke(cluster.operator, [b!.identity.self], { now: 1 });
+    for (const name of ['a', 'c']) await copyFile(path, join(directory, name, 'revocations.pem'));
+    await a!.documents.reread();
+    expect(a!.revoked).toHaveLength(1);
+    expect((await cluster.start('c')).identity.membership?.revocations).toEqual(a!.revoked[0]);
+  });
+
   it('proposes a loaded list, which other PoPs fetch once after the decision', async () => {
     const path = join(directory, 'revocations.pem');
     const [a, b] = await Promise.all(['a', 'b'].map((name) => cluster.start(name)));

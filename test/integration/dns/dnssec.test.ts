@@ -11,6 +11,7 @@ import { readZoneKeys } from '../../../node/dns/zones/keys.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
+import { commandIo } from '../../command.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
 import { zones } from '../../unit/dns/world.ts';
 
@@ -36,11 +37,11 @@ describe('Zone keys', () => {
   afterAll(() => rm(directory, { recursive: true }));
 
   async function keysZone(...args: string[]): Promise<Shown> {
-    let out = '';
+    const printed = { out: '', err: '' };
     const command = new Command('keys').exitOverride();
-    keysCommand(command, { stdout: { write: (text) => (out += text) } });
+    keysCommand(command, commandIo(printed));
     await command.parseAsync(['zone', ...args, '--dir', directory, '--json'], { from: 'user' });
-    return JSON.parse(out) as Shown;
+    return JSON.parse(printed.out) as Shown;
   }
 
   it('creates a key only once, in a file that only its owner can read', async () => {

@@ -16,7 +16,11 @@ function start(now: number, fingerprint: string) {
     { self: popIdOf(privateKey), privateKey, certificate, operatorKey, genesis: operator.genesis },
     { now: () => now, learned: () => undefined, revoked: () => undefined },
   );
-  directory.setOwn({ addresses: [], transfer: { fingerprint: fingerprint.repeat(32), addresses: [] } });
+  directory.setOwn({
+    addresses: [],
+    version: '1.2.3',
+    transfer: { fingerprint: fingerprint.repeat(32), addresses: [] },
+  });
   const own = () =>
     verifyPeerRecord(directory.exchange(false).records[0]!, operatorKey, operator.genesis, now);
   return { directory, own };

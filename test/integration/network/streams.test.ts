@@ -156,7 +156,11 @@ describe('Network with a malicious client', () => {
     const foreign = createOperator();
     const foreignKey = newKey();
     const honestCertificate = certify(operator, honest.key);
-    const at = (address: string) => ({ addresses: [address], transfer: NO_TRANSFER.transfer });
+    const at = (address: string) => ({
+      addresses: [address],
+      transfer: NO_TRANSFER.transfer,
+      version: '1.2.3',
+    });
     const records = [
       // The honest PoP's certificate with addresses of the attacker's choice, signed by the attacker.
       signPeerRecord(honestCertificate, Date.now() + 1e6, at('/ip4/127.0.0.1/tcp/1'), key),

@@ -65,6 +65,7 @@ const documents: [string, Uint8Array, (bytes: Uint8Array) => unknown][] = [
       1,
       {
         addresses: ['/ip4/192.0.2.1/tcp/1'],
+        version: '1.2.3',
         transfer: { fingerprint: 'ab'.repeat(32), addresses: ['/ip4/192.0.2.1/tcp/2'] },
       },
       popKey,

@@ -236,6 +236,7 @@ export class ClusterNetwork {
       self: node.pop,
       certificate: node.certificate,
       certificateOf,
+      versionOf: () => undefined,
       known: () =>
         [...this.#certificates.keys()].filter(
           (pop) => pop !== node.pop && !node.revocations.revoked.has(pop),

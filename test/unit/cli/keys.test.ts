@@ -6,6 +6,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { keysCommand } from '../../../node/cli/keys.ts';
 import { loadMembership } from '../../../node/cluster/files.ts';
 import { verifyRevocations } from '../../../protocol/membership/revocation.ts';
+import { commandIo } from '../../command.ts';
 
 const CHARTER =
   'version = 3\nregions = ["eu"]\n[[sites]]\nid = "a"\nhosts = ["*"]\norigin = "http://origin.example"\n';
@@ -17,11 +18,11 @@ afterEach(() => rm(dir, { recursive: true }));
 
 /** Runs `presage keys …` and returns its output. */
 async function keys(...args: string[]): Promise<string> {
-  let out = '';
+  const printed = { out: '', err: '' };
   const command = new Command('keys').exitOverride();
-  keysCommand(command, { stdout: { write: (text) => (out += text) } });
+  keysCommand(command, commandIo(printed));
   await command.parseAsync([...args, '--dir', dir], { from: 'user' });
-  return out;
+  return printed.out;
 }
 const at = (name: string) => join(dir, name);
 const paths = (name: string) => ({ certificate: at(`${name}.pem`), key: at(`${name}.key`) });
@@ -104,6 +105,25 @@ describe('presage keys', () => {
     expect(membership.own.pop).toBe(first.pop);
     expect(membership.own.expiry).toBeGreaterThan(Date.now() + 499 * 86_400_000);
   });
+
+  it.each(['renew', 'pop'])(
+    'keeps all other fields and prints the changes when `%s` renews',
+    async (command) => {
+      await keys('cluster', '--name', 'demo');
+      await keys(
+        ...'pop --name a --region eu --address 2001:db8::1 --http 81 --fill-ceiling 9 --days 1'.split(' '),
+      );
+      const renew = command === 'renew' ? ['renew', 'a'] : ['pop', '--name', 'a', '--key', at('a.key')];
+      expect((await keys(...renew, '--dns', '0')).match(/.*→.*/g)).toEqual([
+        'ports        http 81, dns 53 → http 81',
+        expect.stringMatching(/^valid until/),
+      ]);
+      const { own } = await loadMembership(paths('a'), Date.now());
+      expect(own).toMatchObject({ region: 'eu', addressesV6: ['2001:db8::1'], fillCeilingKiBps: 9 });
+      await keys('revoke', own.pop);
+      await expect(keys(...renew)).rejects.toMatchObject({ code: 'ADMIT_REVOKED' });
+    },
+  );
 
   it('revokes by file or peer id, raising the version each time', async () => {
     await keys('cluster', '--name', 'demo');

@@ -130,6 +130,7 @@ describe('Signed peer record', () => {
   const certificate = issueCertificate(fields, operator);
   const places = {
     addresses: ['/ip4/192.0.2.1/tcp/4101'],
+    version: '1.2.3',
     transfer: { fingerprint: 'ab'.repeat(32), addresses: ['/ip4/192.0.2.1/tcp/4102'] },
   };
   it('carries certificate, addresses and the transfer port, signed by the PoP itself', () => {

@@ -14,6 +14,7 @@ import { issueCertificate } from '../../../protocol/membership/certificate.ts';
 import { FOUNDERS_MAX, issueFounders, verifyFounders } from '../../../protocol/membership/founders.ts';
 import { genesisOf } from '../../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../../protocol/membership/pop-key.ts';
+import { commandIo } from '../../command.ts';
 
 /** Derives an Ed25519 key from a name: the PKCS #8 header, then the seed. */
 function keyOf(name: string): KeyObject {
@@ -140,10 +141,7 @@ describe('Founders file', () => {
     printed.out = '';
     printed.err = '';
     const command = new Command('keys').exitOverride();
-    keysCommand(command, {
-      stdout: { write: (text) => (printed.out += text) },
-      stderr: { write: (text) => (printed.err += text) },
-    });
+    keysCommand(command, commandIo(printed));
     await command.parseAsync([...args, '--dir', dir], { from: 'user' });
     return printed.out;
   };

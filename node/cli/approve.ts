@@ -1,0 +1,93 @@
+import type { Command } from 'commander';
+import { PresageError } from '../../protocol/errors.ts';
+import { openOperator } from '../cluster/issue.ts';
+import { parseDuration } from '../config/units.ts';
+import type { Approval } from '../joining/approval.ts';
+import { peerAddress } from '../joining/invitations.ts';
+import { type CommandIo, printable, table } from '../platform/terminal.ts';
+import {
+  type CertificateOptions,
+  changesOf,
+  fieldsOf,
+  parsed,
+  printCertificate,
+  several,
+  withCertificate,
+} from './certificate-options.ts';
+
+const TIMEOUT_MS = 30_000;
+
+interface ApproveOptions extends CertificateOptions {
+  readonly dir: string;
+  readonly via?: readonly string[];
+  readonly timeout?: number;
+  readonly force?: boolean;
+  readonly json?: boolean;
+}
+
+/** Defines `presage keys approve`. */
+export function approveCommand(command: Command, io: CommandIo): void {
+  withCertificate(command)
+    .description(
+      'Answer requests from `presage join`, or list them. Options override what a machine has requested. In a terminal, ' +
+        'a name needs confirmation; a peer id does not. The first PoPs that you approve together found the cluster.',
+    )
+    .argument('[NAME...]', 'Names or peer ids of the machines; none to list the requests')
+    .option(
+      '--via <HOST[:PORT]>',
+      'Address of a bootstrap PoP, such as a tunnel [as in the tokens]',
+      several(peerAddress),
+    )
+    .option('--timeout <DURATION>', 'Maximum wait for the requests [30s]', parsed(parseDuration))
+    .option('--force', 'Approve even if another PoP has the name')
+    .action(async (wanted: string[], options: ApproveOptions) => {
+      // Imported on demand, because libp2p loads slowly.
+      const { Approval } = await import('../joining/approval.ts');
+      const approval = await Approval.open(await openOperator(options.dir), options.via);
+      try {
+        await (wanted.length === 0 ? list(approval, options, io) : approve(approval, wanted, options, io));
+      } finally {
+        await approval.close();
+      }
+    });
+}
+
+async function list(approval: Approval, { json }: ApproveOptions, io: CommandIo): Promise<void> {
+  const { requests: found, failures } = await approval.list();
+  const requests = found.map(({ pop, fields }) => ({ pop, ...fields }));
+  const rows = requests.map(({ name, region, addresses, pop }) => [name, region, addresses?.join(', '), pop]);
+  const text =
+    rows.length === 0 ? 'No requests found.' : table(['name', 'region', 'addresses', 'peer id'], rows);
+  for (const failure of failures) io.stderr.write(`${printable(failure)}\n`);
+  io.stdout.write(`${json ? JSON.stringify({ requests, failures }) : text}\n`);
+}
+
+async function approve(
+  approval: Approval,
+  wanted: readonly string[],
+  options: ApproveOptions,
+  io: CommandIo,
+): Promise<void> {
+  const { timeout = TIMEOUT_MS, force = false, json = false } = options;
+  const requests = await approval.waitFor(wanted, timeout, (text) => json || io.stderr.write(`${text}\n`));
+  const candidates = await Promise.all(requests.map((one) => approval.draft(one, fieldsOf(options), force)));
+  const asks =
+    'isTTY' in io.stdin && io.stdin.isTTY === true && requests.some(({ pop }) => !wanted.includes(pop));
+  const shown = `${candidates.map(printCertificate).join('\n\n')}\n\n`;
+  if (asks) await confirm(`${shown}Did \`presage join\` print the same peer id on each machine? [y/N] `, io);
+  const { founded } = await approval.grant(candidates);
+  const approved = candidates.map((one) => ({ ...one.certificate, changes: changesOf(one) }));
+  const names = approved.map(({ name }) => name).join(', ');
+  const text = `${asks ? '' : shown}Approved ${names}${founded ? ', and signed the list of founders' : ''}.`;
+  io.stdout.write(`${json ? JSON.stringify({ approved, founded }) : text}\n`);
+}
+
+/** Throws `CANCELLED` unless the answer is yes. */
+async function confirm(question: string, io: CommandIo): Promise<void> {
+  io.stderr.write(question);
+  for await (const line of io.stdin) {
+    if (/^y(es)?$/i.test(Buffer.from(line).toString().trim())) return;
+    break;
+  }
+  throw new PresageError('CANCELLED', 'nothing was approved');
+}
