@@ -212,7 +212,7 @@ function contradictions(config: Config): readonly Problem[] {
   const found: Problem[] = [];
   const report = (key: ConfigPath, value: unknown, remedy: string) =>
     found.push({ key, value, remedy, from: 'the combined configuration' });
-  const { cluster, rpc, http, storage } = config;
+  const { cluster, rpc, http, purge, storage } = config;
   if ((cluster.certificate === undefined) !== (cluster.key === undefined)) {
     const key = cluster.certificate === undefined ? 'cluster.certificate' : 'cluster.key';
     report(key, undefined, 'set cluster.certificate and cluster.key together, both from `presage keys`');
@@ -227,9 +227,23 @@ function contradictions(config: Config): readonly Problem[] {
   if (config.origin !== undefined && cluster.charter !== undefined) {
     report('origin', config.origin, 'remove it: the charter sets the origin of each site');
   }
-  if ((http.tls.certificate === undefined) !== (http.tls.key === undefined)) {
-    const key = http.tls.certificate === undefined ? 'http.tls.certificate' : 'http.tls.key';
-    report(key, undefined, 'set http.tls.certificate and http.tls.key together');
+  for (const section of ['http', 'purge'] as const) {
+    const { certificate, key } = config[section].tls;
+    if ((certificate === undefined) === (key === undefined)) continue;
+    const unset = certificate === undefined ? 'certificate' : 'key';
+    report(
+      `${section}.tls.${unset}`,
+      undefined,
+      `set ${section}.tls.certificate and ${section}.tls.key together`,
+    );
+  }
+  const isEncrypted = (purge.tls.certificate ?? http.tls.certificate ?? http.tls.directory) !== undefined;
+  if (purge.listen !== undefined && !isLoopback(purge.listen) && !isEncrypted) {
+    report(
+      'purge.listen',
+      purge.listen.host,
+      'tokens need HTTPS: set purge.tls.certificate and purge.tls.key, or use a loopback address',
+    );
   }
   if (rpc.listen !== undefined && !isLoopback(rpc.listen)) {
     report(

@@ -192,6 +192,15 @@ export const KEYS = {
     'Loopback address of dashboard, metrics and RPC, in addition to the socket in dataDir. Needs the token in rpc.token.',
     'rpc',
   ),
+  'purge.listen': optional(
+    KINDS.endpoint,
+    'HTTPS address for purges with a token from `presage token create`. Without a certificate, only a loopback address with HTTP.',
+  ),
+  'purge.tls.certificate': optional(
+    KINDS.path,
+    'Certificate file (PEM) of purge.listen. Without it, those of http.tls are used.',
+  ),
+  'purge.tls.key': optional(KINDS.path, 'Private key of purge.tls.certificate (PEM).'),
   'geo.database': optional(
     KINDS.path,
     'GeoIP country database (mmdb). Without it, only the networks of the charter determine the region of a client.',

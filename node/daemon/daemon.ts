@@ -13,6 +13,7 @@ import type { Random } from '../../protocol/ports/random.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
+import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { createOrigin } from '../http/connections/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
@@ -36,7 +37,7 @@ import { sampleCertificates, sampleGauges } from './gauges.ts';
 import { explainListenError } from './listen-error.ts';
 import { openHttp, openSyslog } from './listeners.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
-import { openPurgeLog } from './purging.ts';
+import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { findProblems, type Phase, whyNotReady } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 import { openTelemetry, type Telemetry } from './telemetry.ts';
@@ -48,6 +49,8 @@ interface Listeners {
   /** `HOST:PORT`, if DNS is served. */
   readonly dns: string | undefined;
   readonly rpc: RpcServer;
+  /** URL, if remote purges are accepted. */
+  readonly purge: string | undefined;
 }
 
 export interface DaemonDeps {
@@ -125,6 +128,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     trainer,
     signals,
     purgeLog,
+    tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
   };
   const addresses: { http?: string; dns?: string; rpc: string[] } = { rpc: [] };
@@ -146,6 +150,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   pop.edge.recorder = telemetry.recorder;
   sampleGauges(metrics, parts, telemetry);
   await openSyslog(config, parts, world, onClose);
+  const purge = await openPurgeApi({ ...parts, ...world }, onClose);
   const http = await openHttp(config, pop.edge, unready, world, onClose, (tls) =>
     sampleCertificates(metrics, identity, tls),
   );
@@ -160,7 +165,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   });
   if (pop.operator.charters.current().sites.length === 0)
     log.warn('no site is configured: start with --origin URL, or give a charter');
-  return { pop, identity, listeners: { http, dns, rpc } };
+  return { pop, identity, listeners: { http, dns, rpc, purge } };
 }
 
 async function openPlatform(

@@ -2,6 +2,11 @@ import { PurgeLog } from '../../actors/storage/purge-log.ts';
 import { siteAllows } from '../../protocol/charter/charter.ts';
 import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import type { PurgeTokens } from '../cluster/purge-tokens.ts';
+import type { Config } from '../config/config.ts';
+import { readTls } from '../http/connections/certificates.ts';
+import { type PurgeNeeds, purge } from '../rpc/methods/purge.ts';
+import { type PurgesNeeds, purges } from '../rpc/methods/purges.ts';
 import type { OnClose, Pop } from './pop.ts';
 
 /** Interval at which acknowledgments are written to the purge log, real ms. */
@@ -31,4 +36,42 @@ export async function openPurgeLog(
     return purgeLog.save();
   });
   return purgeLog;
+}
+
+/** Accepts remote purges, if configured. Returns the URL of the listener. SIGHUP reloads tokens and certificates. */
+export async function openPurgeApi(
+  daemon: PurgeNeeds & PurgesNeeds & World & { readonly config: Config; readonly tokens: PurgeTokens },
+  onClose: OnClose,
+): Promise<string | undefined> {
+  const { config, tokens, clock, log, metrics } = daemon;
+  const { listen, tls: own } = config.purge;
+  if (!listen) return undefined;
+  const { PurgeApi } = await import('../remote/api.ts');
+  const { listenForPurges } = await import('../remote/listener.ts');
+  const readCertificates = () =>
+    own.certificate === undefined
+      ? readTls(config)
+      : readTls({ http: { tls: { ...own, directory: undefined } } }, 'purge.tls');
+  // A purge continues when its client disconnects, because many plugins do not wait for the response.
+  const { signal } = new AbortController();
+  const { handle } = new PurgeApi({
+    ...{ tokens, clock, log, metrics },
+    purge: (params, caller) => purge.call(params, daemon, { signal, caller }),
+    purges: (params) => purges.call(params, daemon, { signal }),
+  });
+  await tokens.load();
+  const listener = await listenForPurges(listen, await readCertificates(), { handle, metrics });
+  const reload = () =>
+    Promise.all([tokens.load(), readCertificates().then((tls) => tls && listener.renew(tls))]).catch(
+      (error: unknown) =>
+        log.error('tokens or certificates of purge.listen could not be reloaded; keeping the previous ones', {
+          error,
+        }),
+    );
+  process.on('SIGHUP', reload);
+  onClose('remote purges', () => {
+    process.off('SIGHUP', reload);
+    return listener.close();
+  });
+  return listener.url;
 }

@@ -51,6 +51,7 @@ export async function start(config: Config, explained: Explained): Promise<void>
     ['http', listeners.http],
     ['dns', listeners.dns],
     ['rpc', listeners.rpc.url ?? listeners.rpc.socket],
+    ['purge', listeners.purge],
     ['p2p', pop.network?.addresses().join(',')],
   ];
   releaseStartupMemory();

@@ -9,6 +9,7 @@ import { dashboardPage, type Page } from '../dashboard/page.ts';
 import { answerProbe } from '../http/probes.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { authorised, openToken, refuseForeign } from './auth.ts';
+import { readBody } from './body.ts';
 import { createDispatcher, type Dispatcher } from './dispatch.ts';
 import { type EventHub, STREAMS_MAX, streamEvents } from './events.ts';
 import type { RpcMethod } from './methods/method.ts';
@@ -208,7 +209,7 @@ class Routes {
     const gone = new AbortController();
     response.once('close', () => gone.abort());
     const signal = AbortSignal.any([gone.signal, this.#closing.signal]);
-    const body = await read(request);
+    const body = await readBody(request, BODY_BYTES_MAX);
     const started = performance.now();
     const answer = await this.#dispatcher.answer(body, { signal });
     this.#parts.metrics.observe('rpc_seconds', (performance.now() - started) / 1000);
@@ -237,19 +238,6 @@ function reply(
     ...headers,
   });
   response.end(body);
-}
-
-async function read(request: IncomingMessage): Promise<string> {
-  const refuse = () => new PresageError('RPC_TOO_LARGE', `the request body exceeds ${BODY_BYTES_MAX} bytes`);
-  if (Number(request.headers['content-length'] ?? 0) > BODY_BYTES_MAX) throw refuse();
-  const parts: Buffer[] = [];
-  let length = 0;
-  for await (const part of request) {
-    length += part.length;
-    if (length > BODY_BYTES_MAX) throw refuse();
-    parts.push(part);
-  }
-  return Buffer.concat(parts).toString('utf8');
 }
 
 function serve(

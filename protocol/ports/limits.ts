@@ -20,6 +20,12 @@ export const LIMITS = {
   ),
 
   // Operator interfaces
+  'purge.rate': limit(
+    'per second',
+    '50, in bursts of 2,048',
+    'Purges by one token. Further requests get 429.',
+  ),
+  'purge.connections': limit('count', '512', 'Connections to `purge.listen`. A new one replaces the oldest.'),
 } as const satisfies Readonly<Record<string, LimitSpec>>;
 
 export type LimitName = keyof typeof LIMITS;

@@ -29,6 +29,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   worth: () => import('./worth.ts'),
   predict: () => import('./predict.ts'),
   prefetch: () => import('./prefetch.ts'),
+  restart: () => import('./restart.ts'),
   refresh: () => import('./refresh.ts'),
   store: () => import('./store.ts'),
 };

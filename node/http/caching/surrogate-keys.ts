@@ -4,6 +4,8 @@ import { type Fields, linesOf } from './fields.ts';
 const TAGS_MAX = 64;
 /** Maximum length of a surrogate key, characters. */
 const TAG_LENGTH_MAX = 128;
+/** Headers in which plugins for Varnish send surrogate keys, separated by spaces or commas. */
+const PLUGIN_HEADERS = ['xkey', 'cache-tags', 'purge-cache-tags', 'x-cache-tags', 'x-magento-tags'];
 
 /**
  * Returns the keys by which a response can be purged, from Surrogate-Key (space-separated) and Cache-Tag
@@ -16,5 +18,7 @@ export function surrogateKeysOf(headers: Fields): string[] {
   };
   for (const line of linesOf(headers, 'surrogate-key')) for (const tag of line.split(/\s+/)) take(tag);
   for (const line of linesOf(headers, 'cache-tag')) for (const tag of line.split(',')) take(tag.trim());
+  for (const name of PLUGIN_HEADERS)
+    for (const line of linesOf(headers, name)) for (const tag of line.split(/[ \t,]/)) take(tag);
   return [...tags];
 }

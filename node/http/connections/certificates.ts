@@ -46,7 +46,10 @@ export class Certificates {
  * `NAME.crt`. Without a default pair, uses the first in alphabetical order. Returns `undefined` if TLS is not
  * configured. Throws `CONFIG_INVALID`.
  */
-export async function readTls({ http: { tls } }: Pick<Config, 'http'>): Promise<EdgeTls | undefined> {
+export async function readTls(
+  { http: { tls } }: { readonly http: Pick<Config['http'], 'tls'> },
+  section = 'http.tls',
+): Promise<EdgeTls | undefined> {
   try {
     const own =
       tls.certificate === undefined || tls.key === undefined
@@ -63,7 +66,7 @@ export async function readTls({ http: { tls } }: Pick<Config, 'http'>): Promise<
     new Certificates(read);
     return read;
   } catch (error) {
-    throw new PresageError('CONFIG_INVALID', `http.tls: ${(error as Error).message}`, {}, error);
+    throw new PresageError('CONFIG_INVALID', `${section}: ${(error as Error).message}`, {}, error);
   }
 }
 

@@ -18,6 +18,7 @@ import { signal } from './signal.ts';
 import { status } from './status.ts';
 import { storeCheck } from './store-check.ts';
 import { tag } from './tag.ts';
+import { tokenCreate, tokenList, tokenRevoke } from './token.ts';
 import { trending } from './trending.ts';
 
 /**
@@ -32,6 +33,7 @@ export const METHODS = {
   ...{ announce, signal, ingest },
   'store.check': storeCheck,
   'dns.set': dnsSet,
+  ...{ 'token.create': tokenCreate, 'token.list': tokenList, 'token.revoke': tokenRevoke },
   config,
 };
 

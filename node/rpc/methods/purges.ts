@@ -43,7 +43,7 @@ const row = v.object({
   drained: list(v.object(popFields), 'Drained PoPs that have not acknowledged'),
 });
 
-interface Needs extends DrainNeeds, Pick<Naming, 'sites'> {
+export interface PurgesNeeds extends DrainNeeds, Pick<Naming, 'sites'> {
   readonly identity: Identity;
   readonly network: Network | undefined;
   readonly purgeLog: PurgeLog;
@@ -66,7 +66,7 @@ export const purges = method({
   }),
   command: { options: { limit: '--limit <N>', site: '--site <ID>', before: '--before <TIME>' } },
 
-  async run({ limit, site, before }, daemon: Needs, { signal }) {
+  async run({ limit, site, before }, daemon: PurgesNeeds) {
     const { identity, network, purgeLog, streams } = daemon;
     const query = { limit, site: site === undefined ? null : siteOf(daemon, site), before: before ?? null };
     const unreachable: string[] = [];
@@ -77,7 +77,7 @@ export const purges = method({
         .slice(0, limit);
     };
     const request = (peer: PopId) =>
-      streams.call(peer, PURGE_LOG_PROTOCOL, query, { deadlineMs: PEER_MS, signal }).then(
+      streams.call(peer, PURGE_LOG_PROTOCOL, query, { deadlineMs: PEER_MS }).then(
         (logged) => merge(peer, logged),
         () => unreachable.push(popName(daemon, peer)),
       );
@@ -103,7 +103,11 @@ export const purges = method({
   },
 });
 
-function rowOf(daemon: Needs, issuer: PopId, { receipts, ...purge }: LoggedPurge): v.InferOutput<typeof row> {
+function rowOf(
+  daemon: PurgesNeeds,
+  issuer: PopId,
+  { receipts, ...purge }: LoggedPurge,
+): v.InferOutput<typeof row> {
   const named = (pop: PopId) => ({ pop, name: popName(daemon, pop) });
   const applied = [{ pop: issuer, afterMs: 0 }, ...receipts.filter(({ acknowledged }) => acknowledged)];
   // A PoP that has left the cluster serves no clients, so it is not missing.

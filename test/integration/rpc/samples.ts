@@ -89,6 +89,7 @@ const status: Result<'status'> = {
 
 const pop = { pop: '12D3KooWx', name: 'fra1' };
 const delivered = { acknowledged: [{ ...pop, afterMs: 0 }], missing: [], drained: [] };
+const token = { name: 'cms', site: 'www', createdAt: T, expiresAt: null };
 const named = { key: HOSTILE, key16: KEY16 };
 
 /** A realistic result for every method. */
@@ -325,6 +326,9 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     ...{ ...delivered, complete: true, tookMs: 4 },
   },
   undrain: { name: 'fra1', wasDrained: true, ...delivered, complete: true, tookMs: 4 },
+  'token.create': { ...token, token: 'presage_x' },
+  'token.list': { tokens: [token] },
+  'token.revoke': { name: 'cms' },
   'store.check': {
     ...{ replicas: 5, bytes: 5_000, purged: 1, forbidden: 0, damaged: 2 },
     ...{ diskBytes: 4_000, diskBudget: 10_000, tookMs: 3.5 },

@@ -63,6 +63,7 @@ const FOLDERS = [
   'node/rpc/methods',
   'node/dashboard',
   'node/rpc',
+  'node/remote',
   'node/daemon',
   'node/policies',
   'node/demo/load',

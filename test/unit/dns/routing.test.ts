@@ -162,6 +162,11 @@ describe('RoutingTable: address families', () => {
     expect(nameAt(table, 'v6')).toBe('paris');
   });
 
+  it('does not fall back to a drained PoP for IPv6', () => {
+    const table = RoutingTable.build(input([pop('paris', eu, only4), pop('berlin', eu, { state: 'drain' })]));
+    expect(nameAt(table, 'v6')).toBeUndefined();
+  });
+
   it('falls back to another PoP for IPv6 only if it is about as near', () => {
     expect(nameAt(RoutingTable.build(input(four({ paris: only4 }))), 'v6')).toBe('berlin');
     expect(nameAt(RoutingTable.build(input(four({ paris: only4, berlin: only4 }))), 'v6')).toBeUndefined();

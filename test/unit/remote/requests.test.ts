@@ -1,0 +1,69 @@
+import { describe, expect, it } from 'vitest';
+import { readFastlyPurge } from '../../../node/remote/fastly.ts';
+import { readVarnishPurge } from '../../../node/remote/varnish.ts';
+import type { SiteId } from '../../../protocol/ids.ts';
+
+type Headers = Record<string, string>;
+
+function read(line: string, given: Headers, body = '') {
+  const [method = '', target = ''] = line.split(' ');
+  const request = {
+    method,
+    target,
+    body,
+    port: 7480,
+    headers: new Map(Object.entries({ host: 'h', ...given })),
+  };
+  return readVarnishPurge(request) ?? readFastlyPurge(request, 'www' as SiteId);
+}
+
+const REGEX = { 'x-purge-method': 'regex' };
+const KEYS = [{ tag: 'a' }, { tag: 'b:1' }];
+
+describe('Remote purge requests', () => {
+  it.each<[string, Headers, object[]]>([
+    ['PURGE /a?b=1', { 'x-purge-method': 'default' }, [{ url: 'http://h/a?b=1' }]],
+    ['PURGE /a', { host: 'h:7480' }, [{ url: 'http://h/a' }]],
+    ['PURGE /a', { host: 'h:8080' }, [{ url: 'http://h:8080/a' }]],
+    ['PURGE https://other/a', {}, [{ url: 'https://other/a' }]],
+    ['PURGE /.*', REGEX, [{ prefix: 'http://h/' }]],
+    ['PURGE /v1.2/(.*)', REGEX, [{ prefix: 'http://h/v1.2/' }]],
+    ['PURGE /news/*', {}, [{ prefix: 'http://h/news/' }]],
+    ['PURGE /news/*', REGEX, [{ prefix: 'http://h/news/' }]],
+    ['PURGE /', { 'x-purge-regex': '^/a\\.css$' }, [{ url: 'http://h/a.css' }]],
+    ['PURGE /', { 'surrogate-key': 'a  b:1 a' }, KEYS],
+    ['PURGE /', { 'xkey-purge': 'a, b:1' }, KEYS],
+    ['PURGE /', { 'cache-tags': 'a|b:1' }, KEYS],
+    ['PURGE /', { 'x-cache-tags': '(^|,)(a|b\\:1)(,|$)' }, KEYS],
+    ['PURGE /', { 'x-magento-tags-pattern': '((^|,)a(,|$))|((^|,)b:1(,|$))' }, KEYS],
+    ['PURGE /', { 'x-magento-tags-pattern': '.*' }, [{ all: true }]],
+    ['POST /purge/h/a%20b?c', {}, [{ url: 'h/a%20b?c' }]],
+    ['POST /purge/h%2Fa', {}, [{ url: 'h/a' }]],
+    ['POST /service/www/purge/b%3A1', {}, [{ tag: 'b:1' }]],
+    ['POST /service/www/purge', { 'surrogate-key': 'a b:1' }, KEYS],
+    ['POST /service/www/purge_all', {}, [{ all: true }]],
+  ])('reads %s with %j', (line, headers, selectors) => {
+    expect(read(line, headers)).toMatchObject({ selectors, soft: false });
+  });
+
+  it('reads soft purges, and keys in the body', () => {
+    const expected = { selectors: KEYS, soft: true };
+    expect(read('PURGE /', { 'xkey-softpurge': 'a b:1' })).toMatchObject(expected);
+    expect(
+      read('POST /service/www/purge', { 'fastly-soft-purge': '1' }, '{"surrogate_keys":["a","b:1"]}'),
+    ).toMatchObject(expected);
+  });
+
+  it.each<[string, Headers, RegExp]>([
+    ['PURGE /.*\\.css$', REGEX, /regular expression/],
+    ['PURGE /(a|b)/.*', REGEX, /regular expression/],
+    ['PURGE /(a|b)/.*', {}, /regular expression/],
+    ['PURGE /', { 'x-cache-tags': 'post-\\d+' }, /regular expression/],
+    ['PURGE /', { 'x-cache-tags': 'post-(1|2)' }, /regular expression/],
+    ['PURGE /a', { host: '127.0.0.1:7480' }, /Host header/],
+    ['POST /service/shop/purge_all', {}, /service id www/],
+    ['POST /service/www/purge/%ff', {}, /percent-encoding/],
+  ])('refuses %s with %j instead of purging something else', (line, headers, reason) => {
+    expect(() => read(line, headers)).toThrow(reason);
+  });
+});
