@@ -163,6 +163,10 @@ export const ERRORS = {
     'The origin did not respond in time.',
     'Check the load of the origin, or raise `http.originTimeout`.',
   ],
+  ORIGIN_BUSY: [
+    'Too many requests wait for a connection to the origin.',
+    'Check the load of the origin. If it can take more, raise `http.originConnections`.',
+  ],
   ORIGIN_PROTOCOL: [
     'The response of the origin is not valid HTTP.',
     'Request the URL from the origin with `curl -v`, and correct the response.',
@@ -179,6 +183,14 @@ export const ERRORS = {
   HTTP_TOO_LARGE: [
     'A request is larger than its limit.',
     'Correct the client. The response names the limit.',
+  ],
+  HTTP_LIMITED: [
+    'A client network has exceeded its quota.',
+    'If the address is your own proxy, add it to `http.trusted`. Otherwise, `presage status` shows which limit under `http.client` to raise.',
+  ],
+  HTTP_OVERLOADED: [
+    'The PoP has too little memory for this request.',
+    'Raise `memory.total`, or lower `storage.memory` or `memory.history`.',
   ],
   HTTP_FORBIDDEN: [
     'The client has no valid access to a private site.',

@@ -5,6 +5,7 @@ import { PresageError } from '../../protocol/errors.ts';
 import { type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
 import { nearest } from './spelling.ts';
 import type { Endpoint } from './units.ts';
+import { printSize } from './units.ts';
 
 export type { Config, ConfigPath } from './keys.ts';
 export type { Endpoint } from './units.ts';
@@ -203,6 +204,9 @@ function nest(values: ReadonlyMap<ConfigPath, unknown>): Config {
   return root as Config;
 }
 
+/** Memory that a PoP needs without any content. */
+const BASE_MEMORY_BYTES = 192 * 1024 * 1024;
+
 /** Whether the host is a loopback address or `localhost`. */
 export const isLoopback = ({ host }: Endpoint): boolean =>
   host === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host);
@@ -245,6 +249,14 @@ function contradictions(config: Config): readonly Problem[] {
       'tokens need HTTPS: set purge.tls.certificate and purge.tls.key, or use a loopback address',
     );
   }
+  const leastMemory = storage.memory + BASE_MEMORY_BYTES;
+  if (config.memory.total !== undefined && config.memory.total < leastMemory)
+    report(
+      'memory.total',
+      printSize(config.memory.total),
+      `raise it to at least ${printSize(leastMemory)}, or lower storage.memory`,
+    );
+  if (http.client.bandwidth === 0) report('http.client.bandwidth', 0, 'expected a rate above 0');
   if (rpc.listen !== undefined && !isLoopback(rpc.listen)) {
     report(
       'rpc.listen',

@@ -86,6 +86,29 @@ export const KEYS = {
     '30s',
     'Maximum time that responses in progress get to finish after SIGTERM.',
   ),
+  'http.originConnections': key(
+    KINDS.positive,
+    256,
+    'Maximum connections to one origin. One client network gets at most half.',
+  ),
+  'http.connections': key(
+    KINDS.positive,
+    16_384,
+    'Maximum connections of clients. One client network (/24 or /48) gets at most an eighth.',
+  ),
+  'http.client.requests': key(KINDS.positive, 1_024, 'Maximum requests in flight of one client network.'),
+  'http.client.misses': key(KINDS.positive, 200, 'Maximum fetches per second for one client network.'),
+  'http.client.bandwidth': key(KINDS.rate, '100MiB/s', 'Maximum rate from origins for one client network.'),
+  'http.trusted': key(
+    KINDS.networks,
+    [],
+    'Addresses or networks of your own proxies and load balancers. Their X-Forwarded-For and X-Forwarded-Proto count.',
+  ),
+  'http.harmlessHeaders': key(
+    KINDS.headers,
+    [],
+    'Nonstandard request headers that change no cacheable response. A final * matches a prefix.',
+  ),
   'dns.listen': key(
     KINDS.endpoints,
     '127.0.0.1:5353',
@@ -105,6 +128,11 @@ export const KEYS = {
     KINDS.workers,
     1,
     'Number of threads that answer DNS queries. With 1, the main thread does.',
+  ),
+  'dns.rateLimit': key(
+    KINDS.positive,
+    200,
+    'Maximum UDP responses per second to one network, whose address may be forged. TCP and DNS cookies are not limited.',
   ),
   'dns.check': key(
     KINDS.check,
@@ -174,6 +202,10 @@ export const KEYS = {
     KINDS.rate,
     '50MiB/s',
     'Maximum rate for copies from other PoPs. Client traffic has priority.',
+  ),
+  'memory.total': optional(
+    KINDS.size,
+    'Maximum resident memory. Near it, the PoP sheds load. By default, the memory of the container or machine.',
   ),
   'memory.history': key(KINDS.size, '128MiB', 'Memory for the demand history.'),
   'epoch.length': key(

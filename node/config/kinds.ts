@@ -1,3 +1,4 @@
+import { isIP } from 'node:net';
 import { resolve } from 'node:path';
 import { isRegionId, type RegionId } from '../../protocol/ids.ts';
 import {
@@ -71,6 +72,13 @@ const parseWebSocket = (raw: unknown): string => {
     );
   }
   if (url.username !== '' || url.password !== '') throw new Error('expected a URL without user and password');
+  return value;
+};
+
+const parseCidr = (raw: unknown): string => {
+  const [value = '', address = '', length = 0] = /^([\da-f.:]+)(?:\/(\d{1,3}))?$/i.exec(text(raw)) ?? [];
+  if (isIP(address) === 0 || Number(length) > (isIP(address) === 4 ? 32 : 128))
+    throw new Error('expected an address, or a network such as "10.0.0.0/8"');
   return value;
 };
 
@@ -154,6 +162,14 @@ export const KINDS = {
       'expected a domain name such as "cdn.example.net"',
     )(String(raw).toLowerCase()).replace(/\.$/, ''),
   ),
+  networks: listOf('CIDR', parseCidr),
+  headers: listOf('HEADER', (raw) =>
+    matching(
+      /^([a-z\d-]+\*?|\*)$/i,
+      'expected a header name such as "x-api-key", or a prefix such as "x-app-*"',
+    )(raw).toLowerCase(),
+  ),
+  positive: number('a whole number above 0', (value) => Number.isSafeInteger(value) && value > 0),
   share: number('a number from 0 to 1', (value) => value >= 0 && value <= 1),
   speed: number('a number above 0 and at most 100000', (value) => value > 0 && value <= 100_000),
   objects: number(

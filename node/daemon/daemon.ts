@@ -18,6 +18,7 @@ import type { Config, Explained } from '../config/config.ts';
 import { createOrigin } from '../http/connections/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
+import { MemoryMonitor } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
 import type { EventHub } from '../rpc/events.ts';
@@ -105,6 +106,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
   const telemetry = await openTelemetry(config, identity, world, onClose);
   const platform = await openPlatform(config, identity, database, trainer, telemetry, world);
+  onClose('memory monitor', () => platform.memory.close());
   const pop = await startPop(config, identity, { ...world, tracer: telemetry.tracer }, platform, {
     onClose,
     failed,
@@ -121,13 +123,8 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
 
   // Each listener and each RPC method declares which of these parts it needs.
   const parts = {
-    ...pop,
-    config,
-    explained,
-    identity,
-    trainer,
-    signals,
-    purgeLog,
+    ...{ ...pop, config, explained, identity, trainer, signals, purgeLog },
+    memory: platform.memory,
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
   };
@@ -175,13 +172,17 @@ async function openPlatform(
   trainer: NetworkTrainer,
   { origins }: Telemetry,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
-): Promise<Platform> {
+): Promise<Platform & { readonly memory: MemoryMonitor }> {
   return {
     database,
     origin: origins.watch(
-      createOrigin({ responseTimeoutMs: config.http.originTimeout }, { clock, log, metrics }),
+      createOrigin(
+        { responseTimeoutMs: config.http.originTimeout, connections: config.http.originConnections },
+        { clock, log, metrics },
+      ),
     ),
     countries: await countries(config),
+    memory: new MemoryMonitor(config.memory.total, { clock, metrics }),
     openBlobs: openBlobFiles(config, identity, { log, metrics, random }),
     openDisk: () => openDirectory(join(config.dataDir, 'responses')),
     connect: (known, operator) => connect(config, identity, known, operator, { log, metrics, clock, random }),

@@ -1,10 +1,11 @@
 import type { PopId } from '../../protocol/ids.ts';
+import { declareLimit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { printEndpoint } from '../config/units.ts';
 import { type CheckTarget, ServiceChecks } from '../dns/server/health-checks.ts';
-import { createDnsServer, type DnsServer } from '../dns/server/server.ts';
+import { createDnsServer, type DnsServer, TCP_DEFAULTS } from '../dns/server/server.ts';
 import { DnsThreads, type DnsThreadsOptions } from '../dns/server/threads.ts';
 import { isPortTaken } from './listen-error.ts';
 import type { OnClose, Pop } from './pop.ts';
@@ -58,7 +59,7 @@ async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServe
   const { config, identity, operator, geography, sites, zones, store } = daemon;
   const { clock, random, log, metrics } = daemon.world;
   const { threads } = config.dns;
-  const options = { zones: zones.zones, nsid: identity.name };
+  const options = { zones: zones.zones, nsid: identity.name, rateLimit: declareLimits(daemon) };
   const server =
     threads > 1
       ? await openThreads(daemon, { ...options, threads }, onClose)
@@ -93,6 +94,15 @@ async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServe
   await waitForPeer(daemon);
   await startChecks(daemon, onClose);
   return server;
+}
+
+/** Shows the limits in `status`, which worker threads cannot do. Returns the rate limit of one thread. */
+function declareLimits({ config: { dns }, world: { metrics } }: DnsDeps) {
+  declareLimit(metrics, 'dns.responses', { max: dns.rateLimit });
+  declareLimit(metrics, 'dns.connections', { max: TCP_DEFAULTS.connections });
+  // By varying the source port, an attacker reaches all threads.
+  const perThread = Math.ceil(dns.rateLimit / dns.threads);
+  return { answersPerSecond: perThread, errorsPerSecond: perThread };
 }
 
 /** Waits up to `FIRST_PEER_MS` for a peer. Without peers, this PoP would route all regions to itself. */

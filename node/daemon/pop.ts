@@ -37,6 +37,7 @@ import { Edge } from '../http/edge.ts';
 import { peerFill } from '../http/fetching/peers.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
 import type { Network } from '../network/network.ts';
+import type { Memory } from '../platform/memory.ts';
 import { KnownPeers } from '../storage/known-peers.ts';
 import {
   ACCURACY,
@@ -60,6 +61,8 @@ export interface Platform {
   /** Where small responses are stored. */
   openDisk(): Promise<Disk>;
   readonly origin: OriginClient;
+  /** If absent, no load is shed. */
+  readonly memory?: Memory;
   readonly countries: CountryLookup | undefined;
   /** Joins the network. Returns undefined for a standalone PoP. */
   connect(known: KnownPeers, operator: ClusterDocuments): Promise<PopConnection | undefined>;
@@ -151,7 +154,7 @@ export async function startPop(
   const traffic = new Traffic(store.replicas.catalogue.worth);
   const base = { operator, sites, geography, names, store, capacity, observations, traffic, ...connections };
   const puller = createPuller(config, identity, base, world);
-  const edge = createEdge(config, identity, { ...base, puller, origin, actors: () => actors }, world);
+  const edge = createEdge(config, identity, { ...base, puller, platform, actors: () => actors }, world);
   onClose('origin', () => origin.close());
   const zones = await ZoneList.read(config, () => operator.charters.current());
 
@@ -252,15 +255,17 @@ function createEdge(
     | 'traffic'
     | 'observations'
     | 'drains'
-  > & { readonly puller: Puller; readonly origin: OriginClient; actors(): Actors },
+  > & { readonly puller: Puller; readonly platform: Pick<Platform, 'origin' | 'memory'>; actors(): Actors },
   world: World,
 ): Edge {
   const { clock, demand, random, log, metrics } = world;
-  const { store, sites, names, operator, geography, peers, puller, origin, nameOf } = pop;
+  const { store, sites, names, operator, geography, peers, puller, nameOf } = pop;
+  const { origin, memory } = pop.platform;
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
   return new Edge(edgeOptions(config, name), {
     ...{ index, blobs, origin, demand, clock, log, metrics, fetchTimes },
+    ...(memory && { memory }),
     site: (host) => sites.ofHost(host),
     audits: store.audits,
     hostOf: resourceHosts(() => operator.charters.current(), names),

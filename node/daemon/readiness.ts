@@ -1,10 +1,12 @@
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
+import type { Memory } from '../platform/memory.ts';
 import type { Pop } from './pop.ts';
 
 interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'capacity'> {
   readonly identity: Identity;
   readonly config: Config;
+  readonly memory: Memory;
 }
 
 export type Phase = 'starting' | 'running' | 'stopping';
@@ -25,7 +27,15 @@ export function whyNotReady(
 }
 
 /** Returns the current readiness problems, with remedies where the operator can act. */
-export function findProblems({ identity, operator, peers, store, capacity, config }: Checked): string[] {
+export function findProblems({
+  identity,
+  operator,
+  peers,
+  store,
+  capacity,
+  config,
+  memory,
+}: Checked): string[] {
   const problems: string[] = [];
   if (!operator.founders.cluster()) {
     problems.push('no list of founders, so the PoPs cannot agree: sign one with `presage keys founders`');
@@ -47,5 +57,9 @@ export function findProblems({ identity, operator, peers, store, capacity, confi
   if (identity.membership && !store.notices.reconciled)
     problems.push('purges are not reconciled with any peer yet');
   if (capacity.report().storageFreeMiB === 0) problems.push('no storage is free: raise storage.budget');
+  if (memory.spareBytes <= 0)
+    problems.push(
+      'memory is short, so requests may be rejected: raise memory.total, or lower storage.memory',
+    );
   return problems;
 }

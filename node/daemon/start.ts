@@ -1,10 +1,9 @@
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import { readName } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { systemClock } from '../platform/clock.ts';
 import { openLog } from '../platform/log.ts';
+import { collectGarbage } from '../platform/memory.ts';
 import { MetricsRegistry } from '../platform/metrics.ts';
 import { EventHub } from '../rpc/events.ts';
 import { openDaemon } from './daemon.ts';
@@ -54,7 +53,8 @@ export async function start(config: Config, explained: Explained): Promise<void>
     ['purge', listeners.purge],
     ['p2p', pop.network?.addresses().join(',')],
   ];
-  releaseStartupMemory();
+  // V8 would keep the roughly 20 MB of garbage from startup as long as the PoP is idle.
+  collectGarbage();
   process.stdout.write(
     `ready ${fields.flatMap(([key, value]) => (value ? [`${key}=${value}`] : [])).join(' ')}\n`,
   );
@@ -66,14 +66,4 @@ export async function start(config: Config, explained: Explained): Promise<void>
   const clean = await close();
   log.info('closed', { clean });
   process.exit(clean ? code : code || 1);
-}
-
-/**
- * Collects the roughly 20 MB of garbage from startup, which V8 would keep as long as the PoP is idle. `--expose-gc`
- * only affects contexts that are created after it is set.
- */
-function releaseStartupMemory(): void {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as (options: { type: 'major'; flavor: 'last-resort' }) => void;
-  collect({ type: 'major', flavor: 'last-resort' });
 }

@@ -1,16 +1,19 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
-import { coded, PresageError } from '../../protocol/errors.ts';
+import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { Key16, ResourceKey } from '../../protocol/ids.ts';
 import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
 import { admitPrivate } from './access.ts';
-import { Clients } from './cache/client.ts';
-import { EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
+import { type Client, Clients } from './cache/client.ts';
+import { EDGE_DEFAULTS, EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { Lookup } from './cache/lookup.ts';
 import type { RequestRecorder } from './cache/observation.ts';
+import { Quotas, type Requester } from './cache/quotas.ts';
 import { EdgeRequest, type Exchange, type ResolvedRequest } from './cache/request.ts';
+import { UsualScheme } from './cache/usual-scheme.ts';
+import { harmlessHeaders } from './caching/request-fields.ts';
 import type { EdgeTls } from './connections/certificates.ts';
 import type { ResponseHost } from './connections/fast-response.ts';
 import { type ListenerDeps, type Listening, openListener } from './connections/listener.ts';
@@ -21,7 +24,7 @@ import {
   onHead,
   type RequestHead,
 } from './connections/messages.ts';
-import { backgroundRequest } from './fetching/background.ts';
+import { backgroundRequest, commonFields } from './fetching/background.ts';
 import type { Pace, Uncacheable } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
 import { Refresher, type VariantName } from './fetching/refresher.ts';
@@ -36,9 +39,6 @@ const REFUSED_METHODS = new Set(['TRACE', 'TRACK', 'CONNECT', 'PURGE']);
 
 /** Maximum number of memoized requests, about 2 KB each. */
 const REQUESTS_MAX = 2_048;
-
-/** Limits without a configuration key. */
-const CLIENT_LIMITS = { clientTimeoutMs: 60_000, maxConnections: 16_384 };
 
 /** Maximum number of aborted responses that are named in the log. */
 const CUT_LOGGED_MAX = 20;
@@ -63,6 +63,9 @@ export class Edge {
   readonly #refresher: Refresher;
   readonly #server: Server;
   readonly #clients: Clients;
+  readonly #quotas: Quotas;
+  readonly #harmless: RegExp;
+  readonly #scheme = new UsualScheme();
   readonly #prefetcher: Prefetcher;
   readonly #used = new WeakSet<Replica>();
   readonly #hits: MemoryHits;
@@ -73,7 +76,7 @@ export class Edge {
   readonly #ownVia: RegExp;
 
   constructor(options: EdgeSettings, deps: EdgeDependencies) {
-    const context = new EdgeContext({ ...CLIENT_LIMITS, ...options }, deps);
+    const context = new EdgeContext({ ...EDGE_DEFAULTS, ...options }, deps);
     this.#context = context;
     this.#lookup = new Lookup(context);
     this.#fills = new Fills(context);
@@ -81,7 +84,9 @@ export class Edge {
     this.#server = new Server(context, this.#lookup, this.#fills);
     this.#hits = new MemoryHits(context, this.#lookup, this.#observe);
     this.#prefetcher = new Prefetcher(context, this.#lookup, this.#refresher);
-    this.#clients = new Clients(context.deps.regionOf, context.deps.clientKey);
+    this.#clients = new Clients(deps.regionOf, context.options.trusted, deps.clientKey);
+    this.#quotas = new Quotas(context.options.quotas, deps);
+    this.#harmless = harmlessHeaders(context.options.harmlessHeaders);
     const name = context.via.slice(4).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
     this.#ownVia = new RegExp(`(?:^|,)\\s*[\\w./]+ ${name}\\s*(?:,|$)`);
   }
@@ -94,12 +99,16 @@ export class Edge {
       { host, port, tls, clientTimeoutMs, maxConnections },
       {
         clock: deps.clock,
+        metrics: deps.metrics,
+        memory: deps.memory,
+        isFront: (address) => this.#clients.isFront(address),
         handle: this.handle,
         serveRepeated: this.#serveRepeated,
         onStream: this.#onStream,
-        refused: (code) => deps.metrics.count('edge_refused_total', { code }),
+        refused: (code) => this.#countRefusal(code),
       },
     );
+    if (tls) this.#scheme.count(true);
     this.#listeners.add(listener);
     return listener;
   }
@@ -147,11 +156,18 @@ export class Edge {
     key: ResourceKey,
     source: ReplicaSource,
     pace?: Pace,
+    requester?: Requester,
   ): Promise<Replica | undefined> {
     const replicas = await this.#context.deps.index.load(ticket.key16);
-    const request = backgroundRequest(this.#context.via, site, { key, key16: ticket.key16 });
+    const request = backgroundRequest(
+      this.#context.via,
+      site,
+      { key, key16: ticket.key16 },
+      commonFields(this.#scheme.isHttps),
+    );
     const replica = await this.#fills.complete({
       ...request,
+      ...(requester && { requester }),
       // After a soft purge, revalidation avoids downloading the body again.
       stored: this.#lookup.select(request.resolved, request.lines, replicas)?.stored,
       source,
@@ -179,24 +195,23 @@ export class Edge {
   /** Serves one request from any kind of connection. */
   readonly handle = (message: HttpRequest, response: HttpResponse): void => {
     if (message.url?.startsWith(HEALTH_PATH) && answerProbe(message, response, this.whyNotReady)) return;
+    const sender = this.#clients.senderOf(message);
     let requested: ResolvedRequest;
     try {
-      requested = this.#admit(message);
+      requested = this.#admit(message, sender);
     } catch (error) {
       this.#refuse(message, response, error);
       return;
     }
-    if (this.#hits.respond(this.#clients.of(message), requested, response)) {
+    const client = this.#clients.behind(sender, message.rawHeaders);
+    if (this.#hits.respond(client, requested, response)) {
       if (message.text !== undefined) this.#remember(message.text, requested);
       return;
     }
     const startedAt = this.#context.deps.clock.monotonic();
-    const exchange = { ...requested, message, response };
-    this.#inProgress.add(exchange);
     this.recorder
-      .around(message, () => this.#serve(exchange, startedAt))
-      .catch((error) => this.#refuse(message, response, error, startedAt))
-      .finally(() => this.#inProgress.delete(exchange));
+      .around(message, () => this.#serveWithinQuota(client, { ...requested, message, response }, startedAt))
+      .catch((error) => this.#refuse(message, response, error, startedAt));
   };
 
   /** Memoizes a parsed request by its exact text, unless it has credentials, which must be checked every time. */
@@ -208,12 +223,13 @@ export class Edge {
 
   readonly #serveRepeated = (text: string, host: ResponseHost): boolean => {
     const known = this.#requests.get(text);
-    if (!known) return false;
+    const sender = this.#clients.ofConnection(host.socket);
+    if (known?.request.isFromFront !== sender.isFront) return false;
     if (!this.#lookup.isCurrent(known.resolved)) {
       this.#requests.delete(text);
       return false;
     }
-    return this.#hits.serveRepeated(host, this.#clients.ofConnection(host.socket), known);
+    return this.#hits.serveRepeated(host, this.#clients.behind(sender, known.request.raw), known);
   };
 
   readonly #onStream: ListenerDeps['onStream'] = (stream, method, url, rawHeaders) => {
@@ -221,8 +237,9 @@ export class Edge {
     if (!session || stream.destroyed) return false;
     try {
       const message = { method, url, rawHeaders, httpVersionMajor: 2, socket: SECURE };
-      const requested = this.#admit(message);
-      return this.#hits.onStream(stream, this.#clients.ofConnection(session), requested);
+      const sender = this.#clients.ofConnection(session);
+      const requested = this.#admit(message, sender);
+      return this.#hits.onStream(stream, this.#clients.behind(sender, rawHeaders), requested);
     } catch (error) {
       // The regular handler runs into the same error and sends the error response.
       if (!stream.headersSent) return false;
@@ -235,8 +252,8 @@ export class Edge {
   };
 
   /** Parses a request, finds its site and key, and checks access. Throws `HTTP_*` if the request is rejected. */
-  #admit(message: RequestHead): ResolvedRequest {
-    const request = new EdgeRequest(message);
+  #admit(message: RequestHead, sender: Client): ResolvedRequest {
+    const request = new EdgeRequest(message, sender.isFront, this.#harmless);
     if (REFUSED_METHODS.has(request.method))
       throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
     const resolved = this.#lookup.resolve(request.host, request.target, request.secure);
@@ -250,7 +267,25 @@ export class Edge {
     return requested;
   }
 
-  async #serve(exchange: Exchange, startedAt: number): Promise<void> {
+  async #serveWithinQuota(
+    client: Client,
+    received: Omit<Exchange, 'permit'>,
+    startedAt: number,
+  ): Promise<void> {
+    const permit = this.#quotas.admit(client);
+    const exchange = { ...received, permit };
+    exchange.response.on('close', permit.abandon);
+    this.#inProgress.add(exchange);
+    try {
+      await this.#serve(client, exchange, startedAt);
+    } finally {
+      this.#inProgress.delete(exchange);
+      exchange.response.off('close', permit.abandon);
+      permit.release();
+    }
+  }
+
+  async #serve(client: Client, exchange: Exchange, startedAt: number): Promise<void> {
     const at = this.#context.deps.demand.now();
     const { method } = exchange.request;
     let waitMs: number | undefined;
@@ -261,11 +296,12 @@ export class Edge {
       method === 'GET' || method === 'HEAD'
         ? await this.#server.respond(exchange)
         : await forwardUnsafe(this.#context, this.#lookup, this.#fills, exchange);
-    this.#observe(this.#clients.of(exchange.message), exchange, at, startedAt, { ...served, waitMs });
+    this.#observe(client, exchange, at, startedAt, { ...served, waitMs });
   }
 
   readonly #observe: OnServed = (client, requested, at, startedAt, served) => {
     const durationMs = this.#context.deps.clock.monotonic() - startedAt;
+    this.#scheme.count(requested.request.secure);
     this.#prefetcher.served(client, requested, at, served);
     const { request, resolved } = requested;
     const replica = served.used?.replica;
@@ -302,10 +338,15 @@ export class Edge {
     this.recorder.finished({ head: request.head, client, site, status, bytes, cache, durationMs, mirrored });
   };
 
+  #countRefusal(code: ErrorCode): void {
+    if (code === 'HTTP_TOO_LARGE') this.#context.limits.head.reject();
+    if (code !== 'CANCELLED') this.#context.deps.metrics.count('edge_refused_total', { code });
+  }
+
   #refuse(message: HttpRequest, response: HttpResponse, error: unknown, startedAt?: number): void {
     const failure = coded(error);
     const { deps, pop } = this.#context;
-    deps.metrics.count('edge_refused_total', { code: failure.code });
+    this.#countRefusal(failure.code);
     if (failure.code === 'INTERNAL')
       deps.log.error('request failed', { reason: failure.stack ?? failure.message });
     const { status } = failure.data;
@@ -313,7 +354,7 @@ export class Edge {
     if (!message.complete && !message.readableEnded && message.httpVersionMajor === 1)
       response.shouldKeepAlive = false;
     try {
-      const client = this.#clients.of(message);
+      const client = this.#clients.behind(this.#clients.senderOf(message), message.rawHeaders);
       const sent = sendError(
         response,
         failure,

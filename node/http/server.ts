@@ -1,5 +1,8 @@
+import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { siteAllows } from '../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
+import type { Key16 } from '../../protocol/ids.ts';
+import { exceeds } from '../../protocol/ports/metrics.ts';
 import type { EdgeContext } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { type Lookup, reuseOf, type Selected } from './cache/lookup.ts';
@@ -8,14 +11,15 @@ import type { PartialResponse } from './cache/partial-responses.ts';
 import type { EdgeRequest, Exchange } from './cache/request.ts';
 import { type BodySource, type Draft, send } from './cache/response.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
-import { forEachLine } from './caching/fields.ts';
+import { endToEnd, forEachLine } from './caching/fields.ts';
 import { parseRanges } from './caching/ranges.ts';
+import { NARROWING } from './caching/request-fields.ts';
 import { variantOf } from './caching/vary.ts';
 import type { HttpResponse } from './connections/messages.ts';
 import type { OriginResponse } from './connections/origin.ts';
 import type { Fill, FillRequest, Outcome, Streaming } from './fetching/fill.ts';
 import type { Fills } from './fetching/fills.ts';
-import { forwardRange } from './fetching/forward.ts';
+import { forwardRange, passPart } from './fetching/forward.ts';
 import { forwarded, pass, passInterim, proxiedHead } from './fetching/pass.ts';
 import { WINDOW_BYTES } from './fetching/streaming-body.ts';
 import { formatOf } from './scanning/formats.ts';
@@ -27,11 +31,15 @@ const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
 const ATTEMPTS_MAX = 3;
 /** Maximum number of uncacheable responses that are held in memory for scanning. */
 const RECORDINGS_MAX = 32;
+/** Maximum number of resources for which a first range request is remembered. */
+const RANGED_MAX = 16_384;
 
 /** A request that needs a fetch or a revalidation. */
 interface Miss extends Exchange {
   /** Reason for `fwd` in Cache-Status (RFC 9211 §2.2). */
   readonly why: string;
+  /** Whether the request has already waited for the miss rate of its network. */
+  readonly isDelayed: boolean;
   /** The stored response to revalidate. */
   selected: Selected | undefined;
   /** Whether other PoPs may have a matching response. */
@@ -57,6 +65,7 @@ export class Server {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
+  readonly #ranged = new BoundedMap<Key16, true>(RANGED_MAX);
   #recordings = 0;
 
   constructor(context: EdgeContext, lookup: Lookup, fills: Fills) {
@@ -65,13 +74,15 @@ export class Server {
     this.#fills = fills;
   }
 
-  async respond(exchange: Exchange): Promise<Served> {
+  async respond(exchange: Exchange, isDelayed = false): Promise<Served> {
     const { deps, options, partialResponses, pop } = this.#context;
     const { request, response, resolved } = exchange;
     if (!siteAllows(resolved.site, options.name)) {
       // This PoP may not store the site. DNS sends no clients here, but those that arrive are still served.
       return forwardRange(this.#context, exchange, `${pop}; fwd=bypass; detail=not-allowed`, false);
     }
+    // `send` enforces this limit.
+    if (request.range) exceeds(this.#context.limits.ranges, request.range.split(',').length);
     const replicas = await deps.index.load(resolved.key16);
     const now = deps.demand.now();
     let selected = this.#lookup.select(resolved, request.lines, replicas);
@@ -103,12 +114,13 @@ export class Server {
     const why = !selected ? absent : selected.stored.fresh(now) ? 'request' : 'stale';
     if (request.method === 'HEAD')
       return forwardRange(this.#context, exchange, `${pop}; fwd=${why}`, false, selected?.stored);
-    return this.#fetch({ ...exchange, why, selected, askPeers: true, uncollapsed: false });
+    return this.#fetch({ ...exchange, why, selected, isDelayed, askPeers: true, uncollapsed: false });
   }
 
   async #fetch(miss: Miss): Promise<Served> {
-    const { request, resolved, why } = miss;
+    const { request, resolved, why, permit } = miss;
     const { key16 } = resolved;
+    const narrowed = this.#narrowFirstRange(miss);
     for (let attempt = 0; ; attempt++) {
       const hitForMiss = this.#fills.hitForMiss(key16);
       const particular = hitForMiss || this.#fills.varies(key16) || !request.directives.empty;
@@ -120,12 +132,35 @@ export class Server {
       if ((hitForMiss && partial && !miss.selected) || attempt === ATTEMPTS_MAX)
         return forwardRange(this.#context, miss, `${this.#context.pop}; fwd=${why}`);
       const wanted = this.#fillRequest(miss, miss.selected, hitForMiss || miss.uncollapsed, miss.response);
-      const { fill, leader } = this.#fills.join({ ...wanted, askPeers: wanted.askPeers && miss.askPeers });
+      const delay = miss.isDelayed || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
+      // The response may be stored by the end of the delay.
+      if (delay) return delay.then(() => this.respond(miss, true));
+      if (permit.signal.aborted) throw permit.signal.reason;
+      if (narrowed) this.#ranged.set(key16, true);
+      const { fill, leader } = this.#fills.join({
+        ...wanted,
+        ...narrowed,
+        askPeers: wanted.askPeers && miss.askPeers,
+      });
       const { ending: whole, headReceived: late } = fill;
       const filled = { fill, leader, whole, late, staleIfError: wanted.staleIfError };
       const served = await this.#use(miss, filled, await fill.outcome);
+      // Further ranges will probably follow.
+      if (served?.status === 206 && !narrowed && !permit.signal.aborted) fill.waiters.retain();
       if (served) return served;
     }
+  }
+
+  /** Restricts the fetch to the client's range if it is the first for a resource, so that a byte cannot cost a file. */
+  #narrowFirstRange({
+    request,
+    resolved,
+    selected,
+  }: Miss): Pick<FillRequest, 'narrowing' | 'requiredStatus'> | undefined {
+    const wantsAll = request.range === undefined || request.range === 'bytes=0-';
+    if (wantsAll || selected || this.#ranged.has(resolved.key16)) return undefined;
+    // Any other status than 200 may be due to the range.
+    return { narrowing: endToEnd(request.raw).filter(([name]) => NARROWING.has(name)), requiredStatus: 200 };
   }
 
   /** Waits for a complete response that is being stored. It may satisfy the request or provide a validator. */
@@ -212,15 +247,17 @@ export class Server {
   async #useUncacheable(
     miss: Miss,
     { leader }: Filled,
-    { response, why }: Extract<Outcome, { kind: 'uncacheable' }>,
+    outcome: Extract<Outcome, { kind: 'uncacheable' }>,
   ): Promise<Served | undefined> {
     if (!leader) return undefined;
+    const { response, why } = outcome;
     if (miss.request.range !== undefined && wasteful(response)) {
       // The client wants only a range, and the large body cannot be stored. Retry with the range.
       response.body.destroy();
       return undefined;
     }
     const status = `${this.#context.pop}; fwd=${miss.why}; fwd-status=${response.status}; detail=${why}`;
+    if (why === 'partial') return passPart(this.#context, miss, outcome, status);
     const { headers } = response;
     const { site, path } = miss.resolved;
     if (!site.prefetch || !formatOf(path, headers) || this.#recordings >= RECORDINGS_MAX)
@@ -265,10 +302,12 @@ export class Server {
   ): FillRequest {
     const { deps, options } = this.#context;
     const { request, resolved } = exchange;
-    const { hasAuthorization, directives, lines } = request;
+    const { hasAuthorization, directives, lines, unknownHeaders } = request;
     const uncollapsed = hasAuthorization || separate || directives.has('no-store');
     return {
       ...{ resolved, lines, hasAuthorization, directives, uncollapsed, source: 'client' },
+      unknownHeaders,
+      requester: exchange.permit,
       headers: forwarded(this.#context, exchange, true),
       stored: selected?.stored,
       staleIfError:
@@ -285,8 +324,11 @@ export class Server {
 
   /** Revalidates a stale response in the background. */
   #refresh(exchange: Exchange, selected: Selected): void {
+    // Without a signal, the fill outlives the request.
+    const requester = { network: exchange.permit.network };
+    const request = { ...this.#fillRequest(exchange, selected, false), requester };
     // The origin client counts failures, and the next request tries again.
-    this.#fills.complete(this.#fillRequest(exchange, selected, false)).catch(() => undefined);
+    this.#fills.complete(request).catch(() => undefined);
   }
 
   /** Like `#sendStored`, but also clears the selection of the miss if the response cannot be sent. */

@@ -64,3 +64,11 @@ export function prefixOf(address: string): string {
   const bytes = parsed.toByteArray();
   return bytes.slice(0, bytes.length === 4 ? 3 : 6).join('.');
 }
+
+/** Whether an address is 127.0.0.1 or ::1, from which programs on this machine connect by default. */
+export function isLocalhost(bytes: Uint8Array): boolean {
+  const last = bytes.length - 1;
+  if (bytes[0] !== (last === 3 ? 127 : 0) || bytes[last] !== 1) return false;
+  for (let i = 1; i < last; i += 1) if (bytes[i] !== 0) return false;
+  return true;
+}

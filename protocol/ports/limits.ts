@@ -10,7 +10,94 @@ const limit = (unit: LimitSpec['unit'], value: string, help: string): LimitSpec 
 
 /** All limits. `status`, the metrics `limit_*` and `docs/limits.md` show them under these names. */
 export const LIMITS = {
-  'origin.queue': limit('count', '4,096', 'Requests that wait for a connection to one origin.'),
+  'request.head': limit(
+    'bytes',
+    '16 KiB',
+    'Head of a request, with at most 128 lines and a target of 8 KiB. Larger ones get 431.',
+  ),
+  'request.key': limit('bytes', '2 KiB', 'Host, path and query. Responses for longer URLs are not stored.'),
+  'request.variant': limit(
+    'bytes',
+    '1 KiB',
+    'Request headers that `Vary` names. Longer ones are not parsed, and the response is not stored.',
+  ),
+  'request.ranges': limit('count', '16', 'Ranges in one request. With more, the client gets the whole body.'),
+  'resource.variants': limit(
+    'count',
+    '32',
+    'Stored variants of one URL. The least recently used one is evicted.',
+  ),
+  'connection.head': limit(
+    'ms',
+    '10 s',
+    'Time for a TLS handshake, and for the head of a request. The connection is then closed.',
+  ),
+  'connection.idle': limit(
+    'ms',
+    '60 s',
+    'Time in which a client neither sends nor reads. The connection is then closed.',
+  ),
+  'connection.streams': limit(
+    'count',
+    '128',
+    'Concurrent HTTP/2 requests on one connection. The client must delay further ones; the metric counts how often it reached the limit.',
+  ),
+  'http.connections': limit(
+    'count',
+    '`http.connections`',
+    'Open connections. A new one replaces an idle one of the network that has the most, or is closed.',
+  ),
+  'client.connections': limit(
+    'count',
+    'an eighth of `http.connections`',
+    'Open connections of one client network. A new one replaces an idle one, or is closed.',
+  ),
+  'client.requests': limit(
+    'count',
+    '`http.client.requests`',
+    'Requests in flight of one client network, except hits from memory. Further ones get 429.',
+  ),
+  'client.misses': limit(
+    'per second',
+    '`http.client.misses`',
+    'Fetches that one client network starts. Further ones wait, or get 429 if that would take over 5 s.',
+  ),
+  'client.bandwidth': limit(
+    'bytes',
+    '`http.client.bandwidth`',
+    'Bytes per second from origins for one client network. Its downloads slow down, unless another network waits for them too.',
+  ),
+  'origin.connections': limit(
+    'count',
+    '`http.originConnections`',
+    'Requests in flight at one origin. A client network may have as many as remain free, so at most half. Further ones are queued.',
+  ),
+  'origin.queue': limit(
+    'count',
+    '4,096',
+    'Queued requests for one origin, shared like its connections. Networks take turns. Further requests get 503.',
+  ),
+  'origin.wait': limit('ms', '`http.originTimeout`', 'Time in that queue. The request then gets 503.'),
+  'store.backlog': limit(
+    'bytes',
+    '64 MiB',
+    'Memory of responses that wait for the disk. Further ones are served without being stored.',
+  ),
+  'memory.total': limit(
+    'bytes',
+    '`memory.total`',
+    'Resident memory. Near it, the PoP [sheds load](overload.md#memory).',
+  ),
+  'dns.responses': limit(
+    'per second',
+    '`dns.rateLimit`',
+    'UDP responses to one /24 or /56 without a valid cookie; errors count separately. Further ones are dropped or truncated in turn.',
+  ),
+  'dns.connections': limit(
+    'count',
+    '1,024',
+    'TCP connections to one DNS address and thread, and 64 for one client network. Further ones are closed.',
+  ),
 
   // Other PoPs
   'origin.audits': limit(
@@ -35,4 +122,11 @@ export interface LimitGauge {
   readonly max: number;
   /** Current use; for a limit per client or peer, the highest. Absent if nothing accumulates, as with a timeout. */
   readonly used?: () => number;
+}
+
+/** Returns the highest use among clients or peers, or 0 if there are none. */
+export function highest<T>(users: Iterable<T>, useOf: (user: T) => number): number {
+  let most = 0;
+  for (const user of users) most = Math.max(most, useOf(user));
+  return most;
 }

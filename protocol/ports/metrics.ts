@@ -105,6 +105,9 @@ export const METRICS = {
     'code',
   ),
   edge_not_stored_total: counter('Storable responses that could not be stored, by error code.', 'code'),
+  edge_refetched_total: counter(
+    'Cacheable responses that were fetched again without unknown request headers; see `http.harmlessHeaders`.',
+  ),
   edge_peer_failures_total: counter('Misses that peers failed to fill, by error code.', 'code'),
   edge_refreshes_total: counter(
     'Refreshes before expiry, by outcome: unchanged, changed, not-stored or an error code.',
@@ -299,4 +302,10 @@ export function declareLimit(metrics: Metrics, name: LimitName, gauge: LimitGaug
     max: gauge.max,
     reject: (times = 1) => metrics.count('limit_rejected_total', { limit: name }, times),
   };
+}
+
+/** Whether `value` is above a limit. If so, counts a rejection. */
+export function exceeds(limit: Limit, value: number): boolean {
+  if (value > limit.max) limit.reject();
+  return value > limit.max;
 }

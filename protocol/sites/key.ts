@@ -5,6 +5,8 @@ import { OWN_PARAMETERS, SIGNATURE } from './signed-url.ts';
 
 /** Maximum length of a request target, characters. */
 export const TARGET_MAX = 8192;
+/** Maximum length of the key of a stored response, characters. Several tables in memory contain keys. */
+export const STORED_KEY_MAX = 2048;
 /** Maximum number of query parameters. */
 const PARAMETERS_MAX = 256;
 

@@ -1,11 +1,14 @@
 import { BoundedMap } from '../bounded-map.ts';
 import type { Charter } from '../charter/charter.ts';
 import type { Key16, ResourceKey, SiteId } from '../ids.ts';
-import { hostName } from './key.ts';
+import { hostName, STORED_KEY_MAX } from './key.ts';
 import { key16OfHost } from './label.ts';
 
 /** Maximum number of names, some 200 bytes each. */
 const NAMES_MAX = 100_000;
+/** Long names have a smaller table, so that clients cannot fill the memory with them. */
+const LONG_NAMES_MAX = 8_192;
+const SHORT_LENGTH_MAX = 256;
 
 export interface Name {
   readonly key: ResourceKey;
@@ -18,13 +21,15 @@ export interface Name {
  */
 export class Names {
   readonly #names = new BoundedMap<Key16, Name>(NAMES_MAX);
+  readonly #longNames = new BoundedMap<Key16, Name>(LONG_NAMES_MAX);
 
   learn(key16: Key16, name: Name): void {
-    this.#names.set(key16, name);
+    if (name.key.length <= SHORT_LENGTH_MAX) this.#names.set(key16, name);
+    else if (name.key.length <= STORED_KEY_MAX) this.#longNames.set(key16, name);
   }
 
   get(key16: Key16): Name | undefined {
-    return this.#names.get(key16);
+    return this.#names.get(key16) ?? this.#longNames.get(key16);
   }
 }
 

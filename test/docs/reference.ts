@@ -80,7 +80,7 @@ const LIMITS_INTRO = `# Limits
 
 Limits keep one client or peer from stopping a PoP, or from slowing down the others. \`presage status\` shows each
 active limit with its use. The [metrics](metrics.md) \`presage_limit_max\`, \`presage_limit_used\` and
-\`presage_limit_rejected_total\` have its name in the label \`limit\`.
+\`presage_limit_rejected_total\` have its name in the label \`limit\`. [overload.md](overload.md) explains those for clients.
 `;
 
 const ERRORS_INTRO = `# Errors

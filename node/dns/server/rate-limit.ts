@@ -1,3 +1,5 @@
+import { isLocalhost } from '../../platform/address.ts';
+
 /** Clients whose hashes collide share a bucket. The secret seed keeps attackers from arranging collisions. */
 const BUCKETS = 1 << 16;
 /** Clients are grouped by /24 or /56, typically one network or household (as in RFC 7871 §11.1). */
@@ -5,7 +7,7 @@ const V4_BYTES = 3;
 const V6_BYTES = 7;
 
 export interface RateLimitOptions {
-  /** NOERROR responses per second and client prefix; 0 for no limit. Large resolvers need thousands. */
+  /** NOERROR responses per second and client prefix; 0 for no limit. */
   readonly answersPerSecond: number;
   /** Error responses, including NXDOMAIN, per second and client prefix; 0 for no limit. */
   readonly errorsPerSecond: number;
@@ -35,10 +37,10 @@ export class RateLimit {
     this.#seed = seed;
   }
 
-  /** Counts a response to `client` and decides whether to send it. Loopback addresses are never limited. */
+  /** Counts a response to `client` and decides whether to send it. This machine is never limited. */
   check(client: Uint8Array, error: boolean, nowMs: number): RateVerdict {
     const rate = error ? this.#options.errorsPerSecond : this.#options.answersPerSecond;
-    if (rate === 0 || isLoopback(client)) return 'send';
+    if (rate === 0 || isLocalhost(client)) return 'send';
     let h = this.#seed ^ (error ? 0x9e3779b9 : 0);
     const count = client.length === 4 ? V4_BYTES : V6_BYTES;
     for (let i = 0; i < count; i += 1) h = Math.imul(h ^ client[i]!, 0x01000193);
@@ -56,10 +58,4 @@ export class RateLimit {
     this.#refused += 1;
     return this.#options.slip > 0 && this.#refused % this.#options.slip === 0 ? 'truncate' : 'drop';
   }
-}
-
-function isLoopback(client: Uint8Array): boolean {
-  if (client.length === 4) return client[0] === 127;
-  for (let i = 0; i < 15; i += 1) if (client[i] !== 0) return false;
-  return client[15] === 1;
 }

@@ -111,6 +111,8 @@ export class Responder {
         if (verdict === 'drop') return undefined;
         response.truncated = true;
         sign = false;
+        // The identifier would make the response much larger than the query.
+        query.nsid = false;
       }
     }
     if (sign) {

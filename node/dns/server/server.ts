@@ -21,9 +21,9 @@ import { type Binding, type Listening, listenUdp } from './udp.ts';
 const FLUSH_MS = 1000;
 /** Maximum attempts to find a port that is free for both UDP and TCP. */
 const PORT_TRIES = 16;
-const RATE_LIMIT_DEFAULTS: RateLimitOptions = { answersPerSecond: 20_000, errorsPerSecond: 200, slip: 2 };
+const RATE_LIMIT_DEFAULTS: RateLimitOptions = { answersPerSecond: 200, errorsPerSecond: 200, slip: 2 };
 const RCODE_NAMES = new Map<number, string>(Object.entries(RCODE).map(([name, code]) => [code, name]));
-const TCP_DEFAULTS: TcpOptions = { connections: 1024, connectionsPerClient: 64, idleMs: 10_000 };
+export const TCP_DEFAULTS: TcpOptions = { connections: 1024, connectionsPerClient: 64, idleMs: 10_000 };
 
 export interface DnsServerOptions {
   readonly zones: readonly ZoneConfig[];
@@ -187,7 +187,10 @@ function flushMetrics(
   }
   const malformed = tally[TALLY.malformed];
   if (malformed) metrics.count('errors_total', { code: 'DNS_MALFORMED' }, malformed);
-  if (tally[TALLY.limited]) metrics.count('dns_limited_total', {}, tally[TALLY.limited]);
+  if (tally[TALLY.limited]) {
+    metrics.count('dns_limited_total', {}, tally[TALLY.limited]);
+    metrics.count('limit_rejected_total', { limit: 'dns.responses' }, tally[TALLY.limited]);
+  }
   if (tally[TALLY.truncated]) metrics.count('dns_truncated_total', {}, tally[TALLY.truncated]);
   tally.fill(0);
 }

@@ -1,8 +1,8 @@
 import { createServer, type Socket } from 'node:net';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
-import { senderAddress } from '../../platform/address.ts';
+import { declareLimit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { prefixOf, senderAddress } from '../../platform/address.ts';
 import type { Respond } from './responder.ts';
 import type { Binding, Listening } from './udp.ts';
 
@@ -27,27 +27,36 @@ export function listenTcp(
 ): Promise<Listening> {
   const open = new Set<Socket>();
   const perClient = new Map<string, number>();
+  const limit = declareLimit(deps.metrics, 'dns.connections', {
+    max: options.connections,
+    used: () => open.size,
+  });
+  const refused = () => {
+    limit.reject();
+    deps.metrics.count('dns_connections_refused_total');
+  };
   const server = createServer({ noDelay: true }, (socket) => {
     const from = socket.remoteAddress;
-    const here = from === undefined ? 0 : (perClient.get(from) ?? 0);
+    const network = prefixOf(from ?? '');
+    const here = perClient.get(network) ?? 0;
     if (from === undefined || here >= options.connectionsPerClient) {
-      deps.metrics.count('dns_connections_refused_total');
+      refused();
       socket.destroy();
       return;
     }
     open.add(socket);
-    perClient.set(from, here + 1);
+    perClient.set(network, here + 1);
     socket.on('close', () => {
       open.delete(socket);
-      const left = (perClient.get(from) ?? 1) - 1;
-      if (left > 0) perClient.set(from, left);
-      else perClient.delete(from);
+      const left = (perClient.get(network) ?? 1) - 1;
+      if (left > 0) perClient.set(network, left);
+      else perClient.delete(network);
     });
     socket.on('error', () => socket.destroy());
     serve(socket, Uint8Array.from(senderAddress(from)), options.idleMs, respond, deps);
   });
   server.maxConnections = options.connections;
-  server.on('drop', () => deps.metrics.count('dns_connections_refused_total'));
+  server.on('drop', refused);
   return new Promise((resolve, reject) => {
     server.once('error', (error) => {
       reject(new PresageError('CONFIG_INVALID', `dns.listen: ${error.message}`, {}, error));

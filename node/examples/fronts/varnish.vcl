@@ -2,7 +2,7 @@ vcl 4.1;
 
 # Varnish as the cache in front, Presage behind it. Start Presage with
 #
-#   presage start --origin https://origin.example.net --http 127.0.0.1:8080 --syslog 127.0.0.1:5514
+#   presage start --origin https://origin.example.net --http 127.0.0.1:8080 --http-trusted 127.0.0.1 --syslog 127.0.0.1:5514
 #
 # and Varnish with `varnishd -a :8000 -f …/varnish.vcl`. Presage counts Varnish's misses itself. To report the cache
 # hits as well, run
@@ -13,6 +13,11 @@ vcl 4.1;
 backend default {
   .host = "127.0.0.1";
   .port = "8080";
+}
+
+sub vcl_recv {
+  # Presage trusts this header from Varnish, so clients must not choose it. Varnish adds X-Forwarded-For itself.
+  set req.http.X-Forwarded-Proto = "http";
 }
 
 sub vcl_backend_response {

@@ -1,45 +1,114 @@
 import { createHmac, createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
 import type { Http2Session } from 'node:http2';
-import type { Socket } from 'node:net';
+import { BlockList, isIP, type Socket } from 'node:net';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { parseNetwork } from '../../../protocol/charter/geography.ts';
 import type { RegionId } from '../../../protocol/ids.ts';
-import { prefixOf } from '../../platform/address.ts';
+import { addressText, isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
+import { forEachLine } from '../caching/fields.ts';
 import type { HttpRequest } from '../connections/messages.ts';
 
-/** The client of a connection: its region and a hash of its network prefix. The address never leaves the PoP. */
+/** Maximum number of memoized clients behind fronts. */
+const FORWARDED_MAX = 16_384;
+/** Maximum number of fronts in a row. */
+const HOPS_MAX = 8;
+/** An address with a port or in brackets, as some load balancers write it. */
+const WITH_PORT = /^\[(.*)\](?::\d+)?$|^([\d.]+):\d+$/;
+
+/** The sender of a request. */
 export interface Client {
+  /** Only for the access log. It never leaves the PoP. */
   readonly address: string;
   readonly region: RegionId;
+  /** Hash of the client network, a /24 or /48. */
   readonly prefixHash: string;
+  /** Whether `http.trusted` contains the address. */
+  readonly isFront: boolean;
+  /** Whether the quotas of a client network do not apply, because the address may stand for all clients. */
+  readonly isExempt: boolean;
 }
 
-/** Identifies the client once per connection. */
+/** Identifies clients: once per connection, or for each request of a trusted front. */
 export class Clients {
   readonly #key: KeyObject;
-  readonly #known = new WeakMap<object, Client>();
+  readonly #connected = new WeakMap<object, Client>();
+  readonly #forwarded = new BoundedMap<string, Client>(FORWARDED_MAX);
   readonly #regionOf: (address: string) => RegionId;
+  readonly #trusted: BlockList | undefined;
 
-  /** @param key HMAC key for network prefixes */
-  constructor(regionOf: (address: string) => RegionId, key: Uint8Array = randomBytes(32)) {
+  /**
+   * @param trusted networks of fronts, in CIDR notation
+   * @param key HMAC key for network prefixes
+   */
+  constructor(
+    regionOf: (address: string) => RegionId,
+    trusted: readonly string[],
+    key: Uint8Array = randomBytes(32),
+  ) {
     this.#regionOf = regionOf;
     this.#key = createSecretKey(key);
+    for (const { bytes, length } of trusted.map(parseNetwork)) {
+      this.#trusted ??= new BlockList();
+      this.#trusted.addSubnet(
+        addressText(Uint8Array.from(bytes)),
+        length,
+        bytes.length === 4 ? 'ipv4' : 'ipv6',
+      );
+    }
   }
 
-  of(message: HttpRequest): Client {
+  isFront(address: string): boolean {
+    return this.#trusted?.check(address, address.includes(':') ? 'ipv6' : 'ipv4') ?? false;
+  }
+
+  /** Returns the other end of the request's connection, which may be a front. */
+  senderOf(message: HttpRequest): Client {
     // Over HTTP/2, each request has its own proxy for the socket, so the session identifies the connection.
     return this.ofConnection(message.stream?.session ?? message.socket);
   }
 
   ofConnection(connection: Socket | Http2Session): Client {
-    const known = this.#known.get(connection);
+    const known = this.#connected.get(connection);
     if (known) return known;
     const socket = 'socket' in connection ? connection.socket : connection;
-    const address = socket.remoteAddress ?? '';
-    const client = { address, region: this.#regionOf(address), prefixHash: this.#hash(prefixOf(address)) };
-    this.#known.set(connection, client);
+    const client = this.#identify(socket.remoteAddress ?? '');
+    this.#connected.set(connection, client);
     return client;
   }
 
-  #hash(prefix: string): string {
-    return createHmac('sha256', this.#key).update(prefix).digest('hex').slice(0, 16);
+  /** Returns the last address in X-Forwarded-For that a front has written, or `sender` if that is not a front. */
+  behind(sender: Client, rawHeaders: readonly string[]): Client {
+    if (!sender.isFront) return sender;
+    let hops = '';
+    forEachLine(rawHeaders, (name, value) => {
+      if (name.toLowerCase() === 'x-forwarded-for') hops += `,${value}`;
+    });
+    let client = sender;
+    for (const hop of hops.split(',').slice(-HOPS_MAX).reverse()) {
+      const previous = client.isFront && this.#ofHop(hop.trim().replace(WITH_PORT, '$1$2'));
+      if (!previous) break;
+      client = previous;
+    }
+    return client;
+  }
+
+  #ofHop(text: string): Client | undefined {
+    const known = this.#forwarded.get(text);
+    if (known || text.includes('%') || isIP(text) === 0) return known;
+    // Without the copy, the substring would keep the whole request head in memory.
+    const client = this.#identify(Buffer.from(text).toString());
+    this.#forwarded.set(client.address, client);
+    return client;
+  }
+
+  #identify(address: string): Client {
+    const isFront = this.isFront(address);
+    return {
+      address,
+      region: this.#regionOf(address),
+      prefixHash: createHmac('sha256', this.#key).update(prefixOf(address)).digest('hex').slice(0, 16),
+      isFront,
+      isExempt: isFront || isLocalhost(senderAddress(address)),
+    };
   }
 }

@@ -4,17 +4,27 @@ import { codeOf } from '../../../protocol/errors.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
+import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import type { Audits } from '../../../protocol/provenance/audits.ts';
 import type { ArrivingReplica, Replica, ReplicaIndex, ReplicaSource } from '../../../protocol/replica.ts';
+import { STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
+import type { Memory } from '../../platform/memory.ts';
 import type { Heuristic } from '../caching/freshness.ts';
+import { RANGES_MAX } from '../caching/ranges.ts';
+import { VARIANT_LENGTH_MAX } from '../caching/vary.ts';
 import type { OriginClient } from '../connections/origin.ts';
+import { HEADER_BYTES_MAX } from '../connections/request-head.ts';
 import { EquivalentUrls } from './equivalent-urls.ts';
 import type { ServedRequest } from './observation.ts';
 import { PartialResponses } from './partial-responses.ts';
+import type { QuotaOptions } from './quotas.ts';
 import type { Resolved } from './request.ts';
 import { StoredResponse } from './stored-response.ts';
+
+/** Maximum number of variants per resource, since clients can create them. */
+const VARIANTS_MAX = 32;
 
 /** Options, dependencies and state that all parts of the edge share. */
 export class EdgeContext {
@@ -26,6 +36,7 @@ export class EdgeContext {
   readonly pop: string;
   readonly partialResponses: PartialResponses;
   readonly equivalentUrls = new EquivalentUrls();
+  readonly limits: Readonly<Record<'head' | 'key' | 'variant' | 'variants' | 'ranges', Limit>>;
   readonly #stored = new WeakMap<Replica, StoredResponse>();
 
   constructor(options: EdgeOptions, deps: EdgeDependencies) {
@@ -34,6 +45,13 @@ export class EdgeContext {
     this.via = `1.1 ${/^[\w!#$%&'*+.^`|~-]+$/.test(options.name) ? options.name : 'presage'}`;
     this.pop = `"${options.name.replace(/[^\x20-\x7e]/g, '').replace(/["\\]/g, '')}"`;
     this.partialResponses = new PartialResponses(deps.index, options.heuristic, this.via);
+    this.limits = {
+      head: declareLimit(deps.metrics, 'request.head', { max: HEADER_BYTES_MAX }),
+      key: declareLimit(deps.metrics, 'request.key', { max: STORED_KEY_MAX }),
+      variant: declareLimit(deps.metrics, 'request.variant', { max: VARIANT_LENGTH_MAX }),
+      variants: declareLimit(deps.metrics, 'resource.variants', { max: VARIANTS_MAX }),
+      ranges: declareLimit(deps.metrics, 'request.ranges', { max: RANGES_MAX }),
+    };
   }
 
   /** Returns the parsed form of a replica, memoized. `isPrivate` describes its site and defaults to the last value. */
@@ -77,10 +95,26 @@ export interface EdgeOptions {
   readonly clientTimeoutMs: number;
   /** Maximum number of concurrent connections per listener. */
   readonly maxConnections: number;
+  readonly quotas: QuotaOptions;
+  /** Maximum memory of responses that wait for the disk. */
+  readonly backlogBytes: number;
+  /** Networks of the fronts that may state the client's address and scheme, in CIDR notation. */
+  readonly trusted: readonly string[];
+  /** See `harmlessHeaders`. */
+  readonly harmlessHeaders: readonly string[];
 }
 
-/** Options for `Edge`. Limits without a configuration key are optional. */
-export type EdgeSettings = Omit<EdgeOptions, 'clientTimeoutMs' | 'maxConnections'> & Partial<EdgeOptions>;
+export const EDGE_DEFAULTS = {
+  clientTimeoutMs: 60_000,
+  maxConnections: 16_384,
+  quotas: { requests: 1_024, misses: 200, bandwidth: 100 * 1024 * 1024 },
+  backlogBytes: 64 * 1024 * 1024,
+  trusted: [],
+  harmlessHeaders: [],
+} satisfies Partial<EdgeOptions>;
+
+/** Options for `Edge`. Those with a default are optional. */
+export type EdgeSettings = Omit<EdgeOptions, keyof typeof EDGE_DEFAULTS> & Partial<EdgeOptions>;
 
 export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
   readonly index: ReplicaIndex;
@@ -93,6 +127,8 @@ export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log'
   /** If absent, no replica from a peer is audited. */
   readonly audits?: Audits;
   readonly origin: OriginClient;
+  /** If absent, no load is shed. */
+  readonly memory?: Memory;
   /** Records the duration of origin fetches. */
   readonly fetchTimes: FetchTimes;
   readonly observe: (observation: ServedRequest) => void;
@@ -127,6 +163,8 @@ export interface PeerFill {
       readonly pace?: (bytes: number) => Promise<void>;
       /** Resolves when a client waits. */
       readonly awaited: Promise<void>;
+      /** Whether to skip the home PoP, which would fetch the whole resource. */
+      readonly holdersOnly?: boolean;
     } & Partial<Younger>,
   ): Promise<ArrivingReplica | undefined>;
 }
@@ -138,6 +176,10 @@ export function edgeOptions({ http, storage }: Pick<Config, 'http' | 'storage'>,
   return {
     name,
     maxObjectBytes: storage.maxObject,
+    maxConnections: http.connections,
+    quotas: http.client,
+    trusted: http.trusted,
+    harmlessHeaders: http.harmlessHeaders,
     staleIfErrorSeconds: seconds(staleIfError),
     ...(heuristic > 0 && { heuristic: { fraction: heuristic, maxSeconds: seconds(heuristicMax) } }),
   };

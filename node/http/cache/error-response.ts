@@ -7,12 +7,17 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   HTTP_UNKNOWN_SITE: 421,
   HTTP_TOO_LARGE: 431,
   HTTP_FORBIDDEN: 403,
+  HTTP_LIMITED: 429,
+  HTTP_OVERLOADED: 503,
+  ORIGIN_BUSY: 503,
   ORIGIN_TIMEOUT: 504,
   ORIGIN_UNREACHABLE: 502,
   ORIGIN_PROTOCOL: 502,
   ACTOR_STOPPED: 503,
   CANCELLED: 503,
 };
+/** Reported for a request whose client has left, as in nginx. It is never sent. */
+const CLIENT_LEFT = 499;
 
 /**
  * Sends an uncacheable error response with problem details (RFC 9457). Adds the header line in `data.field`, if any,
@@ -27,13 +32,14 @@ export function sendError(
 ): { status: number; bytes: number } {
   if (response.headersSent || response.destroyed) {
     response.destroy();
-    return { status, bytes: 0 };
+    return { status: error.code === 'CANCELLED' ? CLIENT_LEFT : status, bytes: 0 };
   }
   const [meaning] = ERRORS[error.code];
   // Clients see details of `HTTP_*` errors only. Other messages could reveal internal details.
   const detail = error.code.startsWith('HTTP_') ? error.message : meaning;
   const text = `${JSON.stringify({ title: STATUS_CODES[status], status, code: error.code, detail })}\n`;
   const head = ['content-type', 'application/problem+json', 'cache-control', 'no-store'];
+  if (status === 429 || status === 503) head.push('retry-after', '1');
   const { field } = error.data;
   if (typeof field === 'string') head.push(...field.split(': ', 2));
   if (cacheStatus !== undefined) head.push('cache-status', cacheStatus);

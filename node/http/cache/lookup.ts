@@ -35,12 +35,14 @@ export class Lookup {
     const alias = `${secure ? 's' : 'p'}${authority}\n${target}`;
     const known = this.#aliases.get(alias);
     if (known && this.isCurrent(known)) return known;
-    const requested = canonicalHost(authority, secure ? 443 : 80);
+    // The arguments may be substrings that keep a whole request head in memory. The alias is a copy.
+    const targetAt = alias.length - target.length;
+    const requested = canonicalHost(alias.slice(1, targetAt - 1), secure ? 443 : 80);
     const host = this.#context.deps.hostOf?.(requested) ?? requested;
     const name = hostName(host);
     const site = this.#context.deps.site(name);
     if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site is configured for ${host}`);
-    const { path, key, hasQuery, signed } = canonicalTarget(host, target, site.normalise);
+    const { path, key, hasQuery, signed } = canonicalTarget(host, alias.slice(targetAt), site.normalise);
     const resolved = { site, host, name, key, key16: key16Of(key, site.secret), path, hasQuery, signed };
     // Signed URLs differ for each client, so they would evict the targets that recur.
     if (alias.length <= ALIAS_LENGTH_MAX && !target.includes(SIGNATURE)) this.#aliases.set(alias, resolved);

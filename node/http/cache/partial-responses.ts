@@ -17,6 +17,9 @@ const BYTES_MAX = 32 * 1024 * 1024;
 export const PART_MAX = 4 * 1024 * 1024;
 /** Maximum number of cached ranges per resource. */
 const PIECES_MAX = 256;
+/** Memory that an entry may keep in use: key, variant and headers. A small piece pins a slab of Node's buffer pool. */
+const ENTRY_BYTES = 16 * 1024;
+const PIECE_BYTES = 8 * 1024;
 
 interface Piece extends ByteRange {
   readonly bytes: Buffer;
@@ -49,7 +52,8 @@ export class PartialResponses {
   readonly #via: string;
   readonly #known = new LRUCache<Key16, PartialEntry>({
     maxSize: BYTES_MAX,
-    sizeCalculation: ({ pieces }) => pieces.reduce((sum, { bytes }) => sum + bytes.length, 1024),
+    sizeCalculation: ({ pieces }) =>
+      pieces.reduce((sum, { bytes }) => sum + PIECE_BYTES + bytes.length, ENTRY_BYTES),
   });
 
   constructor(index: ReplicaIndex, heuristic: Heuristic | undefined, via: string) {
@@ -143,7 +147,7 @@ export class PartialResponses {
 }
 
 /** Parses Content-Range. Returns `undefined` if it is invalid or lacks the complete length. */
-function contentRange(text: string | undefined): (ByteRange & { readonly size: number }) | undefined {
+export function contentRange(text: string | undefined): (ByteRange & { readonly size: number }) | undefined {
   const match = /^bytes (\d{1,15})-(\d{1,15})\/(\d{1,15})$/i.exec(text ?? '');
   if (!match) return undefined;
   const [start, last, size] = match.slice(1).map(Number) as [number, number, number];

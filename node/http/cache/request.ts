@@ -3,8 +3,12 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
 import { Directives } from '../caching/directives.ts';
+import { endToEnd } from '../caching/fields.ts';
+import { harmlessHeaders, isDropped, withoutOptions } from '../caching/request-fields.ts';
 import type { Conditions, Precondition } from '../caching/validators.ts';
+import { SCHEME_FIELD } from '../caching/vary.ts';
 import type { HttpRequest, HttpResponse, RequestHead } from '../connections/messages.ts';
+import type { Permit } from './quotas.ts';
 import type { StoredResponse } from './stored-response.ts';
 
 /** Maximum number of header lines per request. */
@@ -12,6 +16,9 @@ const LINES_MAX = 128;
 /** Maximum size of a header section over HTTP/2, bytes. Node enforces this limit only for HTTP/1.1. */
 const HEADER_LENGTH_MAX = 16 * 1024;
 const NO_CACHE = new Directives(['no-cache']);
+const HARMLESS = harmlessHeaders([]);
+const HTTP = ['http'];
+const HTTPS = ['https'];
 const ABSOLUTE = /^https?:\/\/([^/?#@]*)(\/[^#]*)?$/i;
 
 /** A request and the resource that it is for. */
@@ -24,6 +31,7 @@ export interface ResolvedRequest {
 export interface Exchange extends ResolvedRequest {
   readonly message: HttpRequest;
   readonly response: HttpResponse;
+  readonly permit: Permit;
 }
 
 /** The site and resource that a request is for. */
@@ -48,7 +56,9 @@ export class EdgeRequest {
   readonly host: string;
   /** Header lines, `[name, value, …]`. */
   raw: readonly string[];
-  /** Whether the request arrived over TLS. */
+  /** Whether a trusted front sent the request. */
+  readonly isFromFront: boolean;
+  /** Whether the client used TLS, to this PoP or to its front. */
   readonly secure: boolean;
   readonly range: string | undefined;
   readonly via: string | undefined;
@@ -58,8 +68,9 @@ export class EdgeRequest {
   hasAuthorization: boolean;
   /** Memoized result of evaluating the preconditions against a stored response. */
   evaluated: { readonly stored: StoredResponse; readonly verdict: Precondition } | undefined;
+  readonly #harmless: RegExp;
 
-  constructor(message: RequestHead) {
+  constructor(message: RequestHead, isFromFront = false, harmless = HARMLESS) {
     const raw = message.rawHeaders;
     if (raw.length > 2 * LINES_MAX) throw new PresageError('HTTP_TOO_LARGE', 'too many header lines');
     if (message.httpVersionMajor === 2 && lengthOf(raw) > HEADER_LENGTH_MAX)
@@ -68,7 +79,18 @@ export class EdgeRequest {
     this.head = { method, url, httpVersion, httpVersionMajor, rawHeaders: raw };
     this.raw = raw;
     this.method = message.method ?? '';
-    this.secure = (message.socket as TLSSocket).encrypted === true;
+    this.#harmless = harmless;
+    this.isFromFront = isFromFront;
+    // A front that appends to the header writes the last member.
+    const stated = isFromFront
+      ? this.#value(SCHEME_FIELD)?.split(',').at(-1)?.trim().toLowerCase()
+      : undefined;
+    this.secure = stated ? stated === 'https' : (message.socket as TLSSocket).encrypted === true;
+    this.raw = withoutOptions(raw, this.lines('connection'));
+    if ((this.#value('transfer-encoding')?.toLowerCase() ?? 'chunked') !== 'chunked')
+      throw new PresageError('HTTP_MALFORMED', 'only the transfer coding chunked is supported', {
+        status: 501,
+      });
     this.range = this.#value('range');
     this.via = this.#value('via');
     this.hasAuthorization = this.#value('authorization') !== undefined;
@@ -97,19 +119,31 @@ export class EdgeRequest {
     this.raw = this.raw.filter((_, at) => this.raw[at & ~1]?.toLowerCase() !== 'authorization');
   }
 
-  /** Returns all values of a header. `name` must be in lower case. */
+  /** See `StoringRequest.unknownHeaders`. */
+  get unknownHeaders(): readonly string[] {
+    return endToEnd(this.raw)
+      .map(([name]) => name)
+      .filter((name) => !isDropped(name) && !this.#harmless.test(name));
+  }
+
+  /** Returns all values of a header, and the actual scheme for `SCHEME_FIELD`. `name` must be in lower case. */
   lines = (name: string): readonly string[] => {
+    if (name === SCHEME_FIELD) return this.secure ? HTTPS : HTTP;
+    return this.#received(name);
+  };
+
+  #received(name: string): readonly string[] {
     const lines: string[] = [];
     for (let at = 0; at < this.raw.length; at += 2) {
       const candidate = this.raw[at]!;
       if (candidate.length === name.length && candidate.toLowerCase() === name) lines.push(this.raw[at + 1]!);
     }
     return lines;
-  };
+  }
 
   /** Returns the combined value of a header (RFC 9110 §5.3). */
   #value(name: string): string | undefined {
-    const lines = this.lines(name);
+    const lines = this.#received(name);
     return lines.length > 1 ? lines.join(', ') : lines[0];
   }
 

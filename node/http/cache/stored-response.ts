@@ -12,7 +12,13 @@ import {
 } from '../caching/freshness.ts';
 import { markPrivate, policyOf } from '../caching/policy.ts';
 import { type SearchVariance, searchVariance } from '../caching/search-variance.ts';
-import { preferredLanguage, type RequestLines, variantOf, varyNames } from '../caching/vary.ts';
+import {
+  isHttpsVariant,
+  preferredLanguage,
+  type RequestLines,
+  variantOf,
+  varyNames,
+} from '../caching/vary.ts';
 import type { OriginResponse } from '../connections/origin.ts';
 
 /** Fields that the edge writes itself when it serves a stored response. */
@@ -91,8 +97,13 @@ export class StoredResponse {
    */
   selectedBy(lines: RequestLines): boolean {
     if (this.names === '*') return false;
-    if (this.names.length === 0 || variantOf(this.names, lines) === this.replica.variant) return true;
-    return this.language !== undefined && preferredLanguage(lines('accept-language')) === this.language;
+    const variant = variantOf(this.names, lines);
+    if (variant === this.replica.variant) return true;
+    return (
+      this.language !== undefined &&
+      preferredLanguage(lines('accept-language')) === this.language &&
+      isHttpsVariant(variant) === isHttpsVariant(this.replica.variant)
+    );
   }
 
   get headers(): Fields {

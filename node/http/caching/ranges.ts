@@ -1,5 +1,5 @@
 /** Maximum number of ranges per request. With more, Range is ignored to prevent denial of service (RFC 9110 §17.15). */
-const RANGES_MAX = 16;
+export const RANGES_MAX = 16;
 
 /** The bytes from `start` to `end` (exclusive). */
 export interface ByteRange {

@@ -2,6 +2,7 @@ import type { Directives } from './directives.ts';
 import { type Fields, firstOf } from './fields.ts';
 import { explicitLifetime, type Heuristic, heuristicLifetime } from './freshness.ts';
 import { policyOf } from './policy.ts';
+import { unkeyedNames } from './request-fields.ts';
 import { varyNames } from './vary.ts';
 
 /** Statuses that this cache may store under `must-understand` (RFC 9111 §5.2.2.3). */
@@ -19,6 +20,7 @@ export type NotStored =
   | 'private'
   | 'authorization'
   | 'vary'
+  | 'unkeyed'
   | 'freshness'
   | 'must-understand'
   | 'set-cookie';
@@ -37,6 +39,8 @@ export type Storability =
 export interface StoringRequest {
   readonly hasAuthorization: boolean;
   readonly directives: Directives;
+  /** Names of the forwarded headers that are not known to be harmless. */
+  readonly unknownHeaders?: readonly string[];
 }
 
 const no = (why: NotStored): Storability => ({ store: false, why });
@@ -69,6 +73,7 @@ export function storability(
   const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified');
   if (lifetime === 0 && validator === undefined) return no('freshness');
   if (explicit === undefined && lifetime === 0 && status !== 200) return no('freshness');
+  if (unkeyedNames(request.unknownHeaders, headers).length > 0) return no('unkeyed');
   const omit = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
   return { store: true, lifetime: directives.unqualified('no-cache') ? 0 : lifetime, omit };
 }

@@ -5,6 +5,17 @@ const ENCODINGS = ['br', 'gzip'] as const;
 /** Accept-Encoding for fetches without a client. It selects the variant that current browsers use. */
 export const COMMON_ENCODINGS: string = ENCODINGS.join(', ');
 
+/** Maximum length of a variant key, characters. Clients control its content. */
+export const VARIANT_LENGTH_MAX = 1024;
+/** Maximum number of members of a header that are weighted and sorted. */
+const MEMBERS_MAX = 32;
+/** The header that tells the origin the scheme. All responses vary by it, because origins rarely say so. */
+export const SCHEME_FIELD = 'x-forwarded-proto';
+const HTTPS_VARIANT = `${SCHEME_FIELD}\n=https\n`;
+
+/** Canonical header values by request and name, so that the number of stored variants does not multiply the work. */
+const canonicalValues = new WeakMap<RequestLines, Map<string, string>>();
+
 /** Returns all values of a request header. `name` must be in lower case. */
 export type RequestLines = (name: string) => readonly string[];
 
@@ -18,18 +29,33 @@ export function varyNames(headers: Fields): readonly string[] | '*' {
 
 /**
  * Returns the variant key of a request: each name from Vary with the request's canonical value, or `-` if the header is
- * absent. The key is empty without Vary.
+ * absent. The key is empty for plain HTTP without Vary.
  */
 export function variantOf(names: readonly string[], request: RequestLines): string {
-  let variant = '';
+  let variant = request(SCHEME_FIELD)[0] === 'https' ? HTTPS_VARIANT : '';
+  if (names.length === 0) return variant;
+  const known = canonicalValues.get(request) ?? new Map<string, string>();
+  if (known.size === 0) canonicalValues.set(request, known);
   for (const name of names) {
-    const lines = request(name);
-    variant +=
-      lines.length === 0 && name !== 'accept-encoding'
-        ? `${name}\n-\n`
-        : `${name}\n=${canonicalValue(name, lines)}\n`;
+    const part = known.get(name) ?? variantPart(name, request(name));
+    known.set(name, part);
+    variant += part;
   }
   return variant;
+}
+
+const variantPart = (name: string, lines: readonly string[]): string =>
+  lines.length === 0 && name !== 'accept-encoding'
+    ? `${name}\n-\n`
+    : `${name}\n=${canonicalValue(name, lines)}\n`;
+
+export const isHttpsVariant = (variant: string): boolean => variant.startsWith(HTTPS_VARIANT);
+
+/** Returns the members of a request header, or `undefined` if it is too long to be parsed. */
+function fewMembersOf(lines: readonly string[]): string[] | undefined {
+  if (lines.reduce((sum, { length }) => sum + length, 0) > VARIANT_LENGTH_MAX) return undefined;
+  const members = membersOf(lines);
+  return members.length > MEMBERS_MAX ? undefined : members;
 }
 
 /**
@@ -37,7 +63,7 @@ export function variantOf(names: readonly string[], request: RequestLines): stri
  * each of the many spellings of this header would be a separate variant, and mirrored replicas would rarely match.
  */
 export function canonicalEncodings(lines: readonly string[]): string {
-  const members = membersOf(lines).map(weighted);
+  const members = (fewMembersOf(lines) ?? []).map(weighted);
   return ENCODINGS.filter((coding) =>
     members.some(({ value, weight }) => value === coding && weight > 0),
   ).join(', ');
@@ -45,9 +71,7 @@ export function canonicalEncodings(lines: readonly string[]): string {
 
 /** Returns the language with the highest weight, in lower case; `undefined` for a tie or a wildcard. */
 export function preferredLanguage(lines: readonly string[]): string | undefined {
-  const [first, second] = membersOf(lines)
-    .map(weighted)
-    .sort((a, b) => b.weight - a.weight);
+  const [first, second] = (fewMembersOf(lines) ?? []).map(weighted).sort((a, b) => b.weight - a.weight);
   const clear = first && first.weight > 0 && first.weight > (second?.weight ?? 0) && first.value !== '*';
   return clear ? first.value : undefined;
 }
@@ -69,7 +93,8 @@ export function hasUnkeyedCoding(headers: Fields, lines: RequestLines): boolean 
  */
 function canonicalValue(name: string, lines: readonly string[]): string {
   if (name === 'accept-encoding') return canonicalEncodings(lines);
-  const members = membersOf(lines);
+  const members = fewMembersOf(lines);
+  if (!members) return lines.join(',');
   if (name !== 'accept-language' && name !== 'accept-charset') return members.join(',');
   return members
     .map(weighted)

@@ -1,8 +1,20 @@
 import type { Socket } from 'node:net';
-import { senderAddress } from '../../platform/address.ts';
+import { highest } from '../../../protocol/ports/limits.ts';
+import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { prefixOf } from '../../platform/address.ts';
+import type { Memory } from '../../platform/memory.ts';
 
 /** One client gets at most an eighth of all connections. */
 const CLIENT_SHARE = 1 / 8;
+/** Connections that are accepted however short memory is. */
+const GUARANTEED = 256;
+
+export interface ConnectionsDeps {
+  readonly metrics: Metrics;
+  readonly memory?: Memory | undefined;
+  /** Whether an address is a trusted front, which may use all connections. */
+  readonly isFront: (address: string) => boolean;
+}
 
 export interface Connection {
   readonly socket: Socket;
@@ -13,27 +25,35 @@ export interface Connection {
 type Connected = Set<Connection>;
 
 /**
- * Open connections of a listener, limited in total and per client (an IPv4 address or IPv6 /64). At a limit, a new
+ * Open connections of a listener, limited in total and per client (a /24 or /48 network). At a limit, a new
  * connection replaces an idle one of the same client, or else of the client with the most connections.
  */
 export class Connections {
-  readonly #max: number;
+  readonly #deps: ConnectionsDeps;
+  readonly #total: Limit;
+  readonly #perClient: Limit;
   readonly #clients = new Map<string, Connected>();
   #size = 0;
 
-  constructor(max: number) {
-    this.#max = max;
+  constructor(max: number, deps: ConnectionsDeps) {
+    this.#deps = deps;
+    this.#total = declareLimit(deps.metrics, 'http.connections', { max, used: () => this.#size });
+    this.#perClient = declareLimit(deps.metrics, 'client.connections', {
+      max: Math.ceil(max * CLIENT_SHARE),
+      used: () => highest(this.#clients.values(), ({ size }) => size),
+    });
   }
 
   /** Registers a connection. At a limit with no idle connection to replace, closes the socket and returns false. */
   add(socket: Socket, idle: () => boolean): boolean {
-    const client = senderAddress(socket.remoteAddress ?? '')
-      .subarray(0, 8)
-      .join('.');
+    const address = socket.remoteAddress ?? '';
+    const isFront = this.#deps.isFront(address);
+    const client = isFront ? address : prefixOf(address);
     const own: Connected = this.#clients.get(client) ?? new Set();
-    const clientFull = own.size >= this.#max * CLIENT_SHARE;
-    if (clientFull || this.#size >= this.#max) {
-      if (!this.#closeIdle(clientFull ? [own] : this.#clients.values())) {
+    const reached = this.#reachedLimit(isFront ? 0 : own.size);
+    if (reached) {
+      reached.reject();
+      if (!this.#closeIdle(reached === this.#perClient ? [own] : this.#clients.values())) {
         socket.destroy();
         return false;
       }
@@ -51,6 +71,13 @@ export class Connections {
 
   all(): Connection[] {
     return [...this.#clients.values()].flatMap((own) => [...own]);
+  }
+
+  #reachedLimit(ofClient: number): Limit | undefined {
+    const { memory } = this.#deps;
+    if (ofClient >= this.#perClient.max) return this.#perClient;
+    if (this.#size >= this.#total.max) return this.#total;
+    return memory && memory.spareBytes <= 0 && this.#size >= GUARANTEED ? memory.limit : undefined;
   }
 
   /** Closes the oldest idle connection of the client that has the most connections, if any is idle. */

@@ -6,6 +6,11 @@ import { readIntoSharedBuffer, type SocketReader } from './shared-buffer.ts';
 
 /** Maximum size of a memoized request, bytes. Longer requests are parsed each time. */
 const KNOWN_BYTES_MAX = 1024;
+/**
+ * Idle timeout after the client has closed its side, real ms. A few clients still read the response, but most have
+ * left, which only a write would reveal.
+ */
+const HALF_CLOSED_MS = 750;
 
 export interface FastConnectionDeps {
   readonly handle: (message: HttpRequest, response: HttpResponse) => void;
@@ -13,6 +18,8 @@ export interface FastConnectionDeps {
   readonly serveRepeated: (text: string, host: ResponseHost) => boolean;
   /** Hands the connection to Node's server permanently, with the bytes that are not processed yet. */
   readonly handOver: (bytes: Buffer) => void;
+  /** Reports that the client sent no first request in time, or was idle later. */
+  readonly timedOut: (phase: 'head' | 'idle') => void;
   /** Idle timeout, real ms. */
   readonly clientTimeoutMs: number;
 }
@@ -153,6 +160,7 @@ export class FastConnection implements ResponseHost {
   readonly #ended = (): void => {
     this.#halfClosed = true;
     if (!this.#response && !this.#rest) this.socket.end();
+    else if (!this.socket.writableNeedDrain) this.socket.setTimeout(HALF_CLOSED_MS);
   };
 
   readonly #drained = (): void => {
@@ -160,7 +168,10 @@ export class FastConnection implements ResponseHost {
     else this.#resume();
   };
 
-  readonly #timedOut = (): void => void this.socket.destroy();
+  readonly #timedOut = (): void => {
+    if (!this.#halfClosed) this.#deps.timedOut(this.#begun ? 'idle' : 'head');
+    this.socket.destroy();
+  };
 
   readonly #closed = (): void => {
     const response = this.#response;

@@ -1,4 +1,4 @@
-import { createServer, type Server } from 'node:http';
+import { createServer, type Server, ServerResponse } from 'node:http';
 import {
   constants,
   createSecureServer,
@@ -11,11 +11,14 @@ import {
 } from 'node:http2';
 import { type AddressInfo, Server as NetServer, type Socket } from 'node:net';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { highest } from '../../../protocol/ports/limits.ts';
+import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import { Certificates, contextOptions, type EdgeTls } from './certificates.ts';
-import { Connections } from './connections.ts';
+import { Connections, type ConnectionsDeps } from './connections.ts';
 import { FastConnection, type FastConnectionDeps } from './fast-connection.ts';
 import { http2Headers, http2Trailers } from './http2-headers.ts';
 import type { HttpRequest, HttpResponse } from './messages.ts';
+import { closeWithConnection } from './pipelining.ts';
 import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, REQUEST_TIMEOUT_MS } from './request-head.ts';
 import { Retirement } from './retirement.ts';
 
@@ -35,7 +38,7 @@ export interface ListenerOptions {
   readonly maxConnections: number;
 }
 
-export interface ListenerDeps {
+export interface ListenerDeps extends ConnectionsDeps {
   readonly clock: Clock;
   /** Handles a request over HTTP/1.1 or HTTP/2. */
   readonly handle: (message: HttpRequest, response: HttpResponse) => void;
@@ -45,6 +48,8 @@ export interface ListenerDeps {
   /** Reports input that was rejected before it could be parsed as a request. */
   readonly refused: (code: 'HTTP_MALFORMED' | 'HTTP_TOO_LARGE') => void;
 }
+
+type Timeouts = Readonly<Record<'head' | 'idle', Limit>>;
 
 export interface Listening {
   /** `HOST:PORT`, an IPv6 host in brackets. */
@@ -74,16 +79,25 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
     // The edge rejects a missing Host itself, with an error code.
     requireHostHeader: false,
   };
-  const connections = new Connections(options.maxConnections);
+  const connections = new Connections(options.maxConnections, deps);
+  const timeouts: Timeouts = {
+    head: declareLimit(deps.metrics, 'connection.head', { max: HEADERS_TIMEOUT_MS }),
+    idle: declareLimit(deps.metrics, 'connection.idle', { max: options.clientTimeoutMs }),
+  };
   const sessions = new Set<ServerHttp2Session>();
   const fastConnections = new Set<FastConnection>();
   const secure = options.tls && secureServer(limits, options.tls, sessions, connections, deps);
   const server: Server | Http2SecureServer =
-    secure?.server ?? plainServer(limits, fastConnections, connections, options, deps);
+    secure?.server ?? plainServer(limits, fastConnections, connections, timeouts, deps);
   server.setTimeout(options.clientTimeoutMs);
-  server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) =>
-    onClientError(error, socket, deps),
-  );
+  server.on('timeout', (connection: Socket | ServerHttp2Session) => {
+    timeouts.idle.reject();
+    connection.destroy();
+  });
+  server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => {
+    if (error.code?.endsWith('_TIMEOUT')) timeouts.head.reject();
+    onClientError(error, socket, deps);
+  });
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject);
     server.listen(options.port, options.host, () => {
@@ -135,17 +149,21 @@ function plainServer(
   limits: object,
   fastConnections: Set<FastConnection>,
   connections: Connections,
-  options: ListenerOptions,
+  timeouts: Timeouts,
   deps: ListenerDeps,
 ): Server {
-  const server = createServer(limits, deps.handle);
+  const server = createServer(limits, (message, response) => {
+    closeWithConnection(response);
+    deps.handle(message, response);
+  });
   const [accept] = server.listeners('connection') as [(this: Server, socket: Socket) => void];
   server.removeAllListeners('connection');
   server.on('connection', (accepted: Socket) => {
     const connection = new FastConnection(accepted, server, {
       handle: deps.handle,
       serveRepeated: deps.serveRepeated,
-      clientTimeoutMs: options.clientTimeoutMs,
+      clientTimeoutMs: timeouts.idle.max,
+      timedOut: (phase) => timeouts[phase].reject(),
       handOver: (bytes) => {
         fastConnections.delete(connection);
         accept.call(server, connection.socket);
@@ -178,7 +196,8 @@ function secureServer(
       settings: { maxConcurrentStreams: STREAMS_MAX, maxHeaderListSize: HEADER_BYTES_MAX, enablePush: false },
     },
     (message, response) => {
-      if (message.httpVersionMajor === 2) adapt(response);
+      if (response instanceof ServerResponse) closeWithConnection(response);
+      else adapt(response);
       // Node's types omit that `allowHTTP1` delivers HTTP/1.1 objects, and that `writeHead` accepts a flat list.
       deps.handle(message, response as unknown as HttpResponse);
     },
@@ -201,18 +220,9 @@ function secureServer(
   server.on('secureConnection', (socket) => {
     if (socket.alpnProtocol !== 'h2') busy.set(underlying(socket), () => responseOn(socket) !== undefined);
   });
+  const watchStreams = streamWatcher(deps);
   server.on('session', (session) => {
-    let streams = 0;
-    // After its last stream, the client must close first. Otherwise its next frame would reset the unread data.
-    let flushing = false;
-    session.on('stream', (stream) => {
-      streams++;
-      stream.once('close', () => {
-        streams--;
-        flushing = session.closed;
-      });
-    });
-    busy.set(underlying(session.socket), () => streams > 0 || flushing);
+    busy.set(underlying(session.socket), watchStreams(session));
     sessions.add(session);
     session.once('close', () => sessions.delete(session));
   });
@@ -224,6 +234,30 @@ function secureServer(
       certificates = new Certificates(next);
       server.setSecureContext(contextOptions(next));
     },
+  };
+}
+
+/** Returns a function that starts to count the streams of a session, and returns a test whether it is busy. */
+function streamWatcher({ metrics }: ListenerDeps): (session: ServerHttp2Session) => () => boolean {
+  const all = new Set<{ streams: number }>();
+  const limit = declareLimit(metrics, 'connection.streams', {
+    max: STREAMS_MAX,
+    used: () => highest(all, ({ streams }) => streams),
+  });
+  return (session) => {
+    const open = { streams: 0 };
+    // After its last stream, the client must close first. Otherwise its next frame would reset the unread data.
+    let flushing = false;
+    all.add(open);
+    session.once('close', () => all.delete(open));
+    session.on('stream', (stream) => {
+      if (++open.streams === limit.max) limit.reject();
+      stream.once('close', () => {
+        open.streams--;
+        flushing = session.closed;
+      });
+    });
+    return () => open.streams > 0 || flushing;
   };
 }
 

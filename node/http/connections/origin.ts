@@ -4,11 +4,15 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { highest } from '../../../protocol/ports/limits.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import { endToEnd, type Fields, forEachLine, trailingFields } from '../caching/fields.ts';
+import { type Claim, FairQueue } from './fair-queue.ts';
 
+/** The network of requests without a client, such as copies and refreshes. */
+export const OWN_NETWORK = 'self';
 /** Idle timeout, real ms. It is shorter than that of most servers, so requests rarely race with their close. */
 const KEEP_ALIVE_MS = 4_000;
 /** Maximum number of origins with a connection pool. The oldest pool is closed first. */
@@ -34,18 +38,18 @@ const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: st
 export interface OriginOptions {
   /** Maximum number of concurrent connections per origin. */
   readonly connections: number;
-  /** Maximum number of queued requests per origin. Further requests throw `ORIGIN_TIMEOUT`. */
+  /** Maximum number of queued requests per origin. Further requests throw `ORIGIN_BUSY`. */
   readonly queue: number;
   /** Real ms. */
   readonly connectTimeoutMs: number;
-  /** Maximum wait for the response head, real ms. */
+  /** Maximum wait for a free connection, and again for the response head, real ms. */
   readonly responseTimeoutMs: number;
   /** Maximum pause within a body, real ms. */
   readonly bodyTimeoutMs: number;
 }
 
 const ORIGIN_DEFAULTS: OriginOptions = {
-  connections: 128,
+  connections: 256,
   queue: 4096,
   connectTimeoutMs: 5_000,
   responseTimeoutMs: 30_000,
@@ -62,6 +66,10 @@ export interface OriginRequest {
   readonly headers: Fields;
   readonly body?: Readable;
   readonly signal?: AbortSignal;
+  /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
+  readonly network?: string;
+  /** Called if the request has to wait for a connection. */
+  readonly queued?: (claim: Claim) => void;
   /** Receives interim responses (1xx other than 100 and 101). */
   readonly interim?: (status: number, headers: Fields) => void;
 }
@@ -70,6 +78,7 @@ export interface OriginResponse {
   readonly status: number;
   /** End-to-end fields, names in lower case. */
   readonly headers: Fields;
+  /** Occupies a connection until it is read or destroyed. */
   readonly body: Readable;
   /** Returns the trailers that may be forwarded. Call it after reading the complete body. */
   readonly trailers: () => Fields;
@@ -87,8 +96,8 @@ export interface OriginResponse {
 
 /**
  * Sends requests to origins over persistent connections. `fetch` throws `ORIGIN_UNREACHABLE`, `ORIGIN_TIMEOUT`,
- * `ORIGIN_PROTOCOL` or `CANCELLED`. The only retry is for a GET or HEAD on a reused connection that the origin has just
- * closed.
+ * `ORIGIN_BUSY`, `ORIGIN_PROTOCOL` or `CANCELLED`. The only retry is for a GET or HEAD on a reused connection that the
+ * origin has just closed.
  */
 export interface OriginClient {
   fetch(request: OriginRequest): Promise<OriginResponse>;
@@ -106,26 +115,71 @@ interface OriginPool {
   readonly pool: Pool;
   readonly basePath: string;
   readonly servername: string;
-  waiting: number;
+  readonly queue: FairQueue;
 }
 
 class PooledOrigin implements OriginClient {
   readonly #options: OriginOptions;
   readonly #deps: { readonly clock: Clock; readonly log: Log; readonly metrics: Metrics };
   readonly #pools = new BoundedMap<string, OriginPool>(POOLS_MAX);
+  readonly #limits: Readonly<Record<'connections' | 'queue' | 'wait', Limit>>;
 
   constructor(options: OriginOptions, deps: { clock: Clock; log: Log; metrics: Metrics }) {
     this.#options = options;
     this.#deps = deps;
+    const busiest = (use: 'active' | 'waiting') => () =>
+      highest(this.#pools.values(), ({ queue }) => queue[use]);
+    this.#limits = {
+      connections: declareLimit(deps.metrics, 'origin.connections', {
+        max: options.connections,
+        used: busiest('active'),
+      }),
+      queue: declareLimit(deps.metrics, 'origin.queue', { max: options.queue, used: busiest('waiting') }),
+      wait: declareLimit(deps.metrics, 'origin.wait', { max: options.responseTimeoutMs }),
+    };
   }
 
   async fetch(request: OriginRequest): Promise<OriginResponse> {
     const pool = this.#poolOf(request.site.origin);
-    if (pool.waiting >= this.#options.connections + this.#options.queue)
-      throw new PresageError('ORIGIN_TIMEOUT', 'too many requests are queued for this origin', {
-        proxyStatus: 'connection_limit_reached',
-      });
-    pool.waiting++;
+    const { release } = await this.#claim(pool.queue, request);
+    try {
+      const response = await this.#send(pool, request);
+      if (response.body.destroyed) release();
+      else response.body.once('close', release);
+      return response;
+    } catch (error) {
+      release();
+      throw error;
+    }
+  }
+
+  /** Waits for a connection. Throws `ORIGIN_BUSY` or `CANCELLED`. */
+  async #claim(queue: FairQueue, { network = OWN_NETWORK, signal, queued }: OriginRequest): Promise<Claim> {
+    if (signal?.aborted) throw new PresageError('CANCELLED');
+    const hasSlot = queue.hasSlotFor(network);
+    const { promise: granted, resolve, reject } = Promise.withResolvers<void>();
+    const claim = queue.claim(network, resolve);
+    if (!claim) throw busy(this.#limits.queue);
+    if (hasSlot) return claim;
+    const { connections, wait } = this.#limits;
+    connections.reject();
+    const cancelDeadline = this.#deps.clock.after(wait.max, () => reject(busy(wait)));
+    const leave = () => reject(new PresageError('CANCELLED'));
+    signal?.addEventListener('abort', leave);
+    try {
+      queued?.(claim);
+      await granted;
+      return claim;
+    } catch (error) {
+      claim.release();
+      throw error;
+    } finally {
+      cancelDeadline();
+      signal?.removeEventListener('abort', leave);
+    }
+  }
+
+  async #send(pool: OriginPool, request: OriginRequest): Promise<OriginResponse> {
     const started = this.#deps.clock.monotonic();
     try {
       return await this.#attempt(pool, request);
@@ -133,7 +187,6 @@ class PooledOrigin implements OriginClient {
       if (repeatable(request) && closedWhileIdle(error)) return await this.#attempt(pool, request);
       throw error;
     } finally {
-      pool.waiting--;
       const seconds = (this.#deps.clock.monotonic() - started) / 1000;
       this.#deps.metrics.observe('origin_response_seconds', seconds);
     }
@@ -213,11 +266,17 @@ class PooledOrigin implements OriginClient {
       }),
       basePath: url.pathname === '/' ? '' : url.pathname.replace(/\/$/, ''),
       servername: url.hostname,
-      waiting: 0,
+      queue: new FairQueue(this.#options.connections, this.#options.queue),
     };
     for (const [, { pool }] of this.#pools.set(base, created)) void pool.close().catch(ignore);
     return created;
   }
+}
+
+/** Counts a rejection, and returns its error. */
+function busy(limit: Limit): PresageError {
+  limit.reject();
+  return new PresageError('ORIGIN_BUSY', undefined, { proxyStatus: 'connection_limit_reached' });
 }
 
 /** Converts the failure of an origin request. `data.proxyStatus` is the error type of RFC 9209. */

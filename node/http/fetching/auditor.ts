@@ -9,6 +9,7 @@ import type { Fields } from '../caching/fields.ts';
 import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
+import { OWN_NETWORK } from '../connections/origin.ts';
 import { backgroundRequest, fieldsSelecting } from './background.ts';
 import type { Fill, FillRequest } from './fill.ts';
 
@@ -43,12 +44,14 @@ export class Auditor {
     const selecting = this.#requestFor(request, replica);
     if (!selecting) return;
     if (this.#active >= ACTIVE_MAX) return void this.#limit.reject();
-    const { resolved, lines, headers, hasAuthorization, directives } = selecting;
+    const { resolved, lines, headers, hasAuthorization, directives, unknownHeaders = [] } = selecting;
     this.#active += 1;
     // The origin client counts failures.
     await this.#complete({
       ...{ resolved, lines, headers, hasAuthorization, directives, stored, source: replica.source },
       ...{
+        unknownHeaders,
+        requester: { network: OWN_NETWORK },
         isAudit: true,
         askPeers: false,
         uncollapsed: true,

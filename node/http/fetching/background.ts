@@ -3,21 +3,23 @@ import type { Replica } from '../../../protocol/replica.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import { Directives } from '../caching/directives.ts';
 import { type Fields, linesOf } from '../caching/fields.ts';
-import { COMMON_ENCODINGS } from '../caching/vary.ts';
+import { COMMON_ENCODINGS, SCHEME_FIELD } from '../caching/vary.ts';
+import { OWN_NETWORK } from '../connections/origin.ts';
 import type { FillRequest } from './fill.ts';
 
 /** Fields for content negotiation that select the variant for current browsers. */
-const COMMON_FIELDS: Fields = [
+export const commonFields = (isHttps: boolean): Fields => [
+  [SCHEME_FIELD, isHttps ? 'https' : 'http'],
   ['accept', '*/*'],
   ['accept-encoding', COMMON_ENCODINGS],
 ];
 /** One field of a variant key that may be sent without a client, because it identifies none. */
-const NEGOTIATED = /(accept|accept-encoding|accept-language|origin)\n(?:-|=([ -~]*))\n/gy;
+const NEGOTIATED = /(accept|accept-encoding|accept-language|origin|x-forwarded-proto)\n(?:-|=([ -~]*))\n/gy;
 
 /** Returns request fields that select a variant, or `undefined` if it depends on a field such as Cookie. */
 export function fieldsSelecting(variant: string): Fields | undefined {
   if (variant.replace(NEGOTIATED, '') !== '') return undefined;
-  const fields = new Map(COMMON_FIELDS);
+  const fields = new Map(commonFields(false));
   for (const [, name = '', value] of variant.matchAll(NEGOTIATED)) {
     if (value === undefined) fields.delete(name);
     else fields.set(name, name === 'accept-encoding' ? value || 'identity' : value);
@@ -30,7 +32,7 @@ export function backgroundRequest(
   via: string,
   site: Site,
   { key, key16 }: Pick<Replica, 'key' | 'key16'>,
-  fields = COMMON_FIELDS,
+  fields: Fields,
 ): Omit<FillRequest, 'stored' | 'source' | 'askPeers'> {
   const slash = key.indexOf('/');
   const host = key.slice(0, slash);
@@ -48,6 +50,7 @@ export function backgroundRequest(
     },
     lines: (name) => linesOf(fields, name),
     headers: [...fields, ['via', via], ['x-forwarded-host', host]],
+    requester: { network: OWN_NETWORK },
     hasAuthorization: false,
     directives: Directives.NONE,
     staleIfError: false,

@@ -4,20 +4,23 @@ import type { ArrivingReplica, FetchTicket, Replica, ReplicaSource } from '../..
 import type { Younger } from '../cache/context.ts';
 import type { Aged } from '../cache/lookup.ts';
 import type { Content } from '../cache/observation.ts';
+import type { Requester } from '../cache/quotas.ts';
 import type { Resolved } from '../cache/request.ts';
-import type { StoredResponse } from '../cache/stored-response.ts';
+import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Directives } from '../caching/directives.ts';
 import type { Fields } from '../caching/fields.ts';
 import type { NotStored } from '../caching/storability.ts';
 import type { RequestLines } from '../caching/vary.ts';
-import type { OriginRequest, OriginResponse } from '../connections/origin.ts';
+import type { OriginRequest } from '../connections/origin.ts';
 import type { StreamingBody } from './streaming-body.ts';
+import type { Waiters } from './waiters.ts';
 
 /** One fetch from a peer or the origin, which collapsed requests share. */
 export class Fill {
   readonly key16: Key16;
   /** Keys under which other requests can find this fill. */
   readonly names = new Set<string>();
+  readonly waiters: Waiters;
   readonly outcome: Promise<Outcome>;
   /** The replica, once it is stored. Never rejects. */
   readonly done: Promise<Replica | undefined>;
@@ -38,11 +41,13 @@ export class Fill {
   constructor(
     key16: Key16,
     ticket: FetchTicket,
+    waiters: Waiters,
     run: (fill: Fill) => Promise<Outcome>,
     pace: Pace | undefined,
   ) {
     this.key16 = key16;
     this.ticket = ticket;
+    this.waiters = waiters;
     this.pace = pace && ((bytes) => Promise.race([pace(bytes), this.awaited]));
     this.outcome = Promise.resolve(this)
       .then(run)
@@ -66,9 +71,14 @@ export type Pace = (bytes: number) => Promise<void>;
 /** Parameters of a fill. */
 export interface FillRequest {
   readonly resolved: Resolved;
+  readonly requester: Requester;
   readonly lines: RequestLines;
   /** Fields for the origin, without conditions and ranges. */
   readonly headers: Fields;
+  /** The client's range and conditions, if the origin should send only that part. */
+  readonly narrowing?: Fields;
+  /** See `StoringRequest.unknownHeaders`. */
+  readonly unknownHeaders?: readonly string[];
   readonly hasAuthorization: boolean;
   readonly directives: Directives;
   /** The stored response to revalidate. */
@@ -96,7 +106,7 @@ export interface FillRequest {
 }
 
 /** The reason why a response cannot be stored. */
-export type Uncacheable = NotStored | 'size' | 'framing';
+export type Uncacheable = NotStored | 'size' | 'framing' | 'overload';
 
 /** The result of a fill. */
 export type Outcome =
@@ -105,11 +115,7 @@ export type Outcome =
   /** The response is arriving from the origin and can be read while it is stored. */
   | Streaming
   /** The response cannot be stored. The leader may proxy it; collapsed requests must fetch their own. */
-  | {
-      readonly kind: 'uncacheable';
-      readonly response: OriginResponse;
-      readonly why: Uncacheable;
-    }
+  | (Fetched & { readonly kind: 'uncacheable'; readonly why: Uncacheable })
   | { readonly kind: 'failed'; readonly error: PresageError };
 
 /** An origin response that is still arriving. Collapsed requests can use it while it is fresh. */

@@ -1,30 +1,31 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type ArrivingReplica, arrived, type FetchTicket, type Replica } from '../../../protocol/replica.ts';
 import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Resolved } from '../cache/request.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
+import type { Fields } from '../caching/fields.ts';
 import { ageValue } from '../caching/freshness.ts';
+import { unkeyedNames } from '../caching/request-fields.ts';
 import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { freshenedFields, revalidationFields } from '../caching/validators.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
 import { bodiless } from '../connections/messages.ts';
 import { Auditor } from './auditor.ts';
+import { Backlog } from './backlog.ts';
 import { ContentWriter } from './content-writer.ts';
-import { Fill, type FillRequest, type Outcome, type Pace, type Streaming, type Uncacheable } from './fill.ts';
+import { Fill, type FillRequest, type Outcome, type Streaming, type Uncacheable } from './fill.ts';
 import { StreamingBody } from './streaming-body.ts';
+import { Waiters } from './waiters.ts';
 
 /** Maximum number of resources whose Vary names or hit-for-miss state are remembered. */
 const REMEMBERED_MAX = 16_384;
 /** How long requests for an uncacheable resource skip request collapsing, real ms (hit-for-miss in Varnish). */
 const HIT_FOR_MISS_MS = 60_000;
-/** Maximum number of variants per resource, since clients can create them. The least recently used one is evicted. */
-const VARIANTS_MAX = 32;
-/** Maximum length of a variant key, characters. Clients control its content. */
-const VARIANT_LENGTH_MAX = 1024;
 /** Maximum number of retries after a purge during a fetch, so that continuous purges cannot stall clients. */
 const REPEATS_MAX = 2;
 /** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */
@@ -37,6 +38,7 @@ export class Fills {
   readonly #context: EdgeContext;
   readonly #auditor: Auditor;
   readonly #running = new Map<string, Fill>();
+  readonly #backlog: Backlog;
   readonly #all = new Set<Fill>();
   /** Resources whose last response could not be stored, until this monotonic time, ms. */
   readonly #hitForMiss = new BoundedMap<Key16, number>(REMEMBERED_MAX);
@@ -46,6 +48,7 @@ export class Fills {
   constructor(context: EdgeContext) {
     this.#context = context;
     this.#auditor = new Auditor(context, (request) => this.complete(request));
+    this.#backlog = new Backlog(context.options.backlogBytes, context.deps);
   }
 
   /** Whether the last storable response for this resource had a Vary header. */
@@ -63,25 +66,34 @@ export class Fills {
     return (this.#hitForMiss.get(key16) ?? 0) > this.#context.deps.clock.monotonic();
   }
 
+  /** Whether a request would probably join a fill instead of starting one. */
+  isRunning(request: FillRequest): boolean {
+    return !request.uncollapsed && this.#running.has(this.#nameOf(request));
+  }
+
+  #nameOf({ resolved: { key16 }, lines, stored }: FillRequest): string {
+    const names = this.#varyNames.get(key16);
+    return nameOf(key16, stored && !names ? stored.replica.variant : variantOf(names ?? [], lines));
+  }
+
   /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
   join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean } {
-    const { key16 } = request.resolved;
-    const names = this.#varyNames.get(key16);
-    const name = nameOf(
-      key16,
-      names ? variantOf(names, request.lines) : (request.stored?.replica.variant ?? ''),
-    );
+    const name = this.#nameOf(request);
     const running = request.uncollapsed ? undefined : this.#running.get(name);
     if (running) {
       // A request that arrives after a purge must not share a response that was requested before it.
-      if (!this.#context.deps.index.purgedSince(running.ticket, running.tags)) {
+      if (
+        !running.waiters.signal.aborted &&
+        !this.#context.deps.index.purgedSince(running.ticket, running.tags)
+      ) {
+        running.waiters.add(request.requester);
         if (!request.pace) running.hurry();
         return { fill: running, leader: false };
       }
       this.withdraw(running);
     }
     const ticket = request.ticket ?? this.#ticket(request.resolved);
-    const fill = this.#begin(key16, ticket, (begun) => this.#run(begun, request), request.pace);
+    const fill = this.#begin(request, ticket, (begun) => this.#run(begun, request));
     if (!request.pace) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
     return { fill, leader: true };
@@ -98,7 +110,7 @@ export class Fills {
 
   /** Stores a response that was fetched outside a fill, unless the resource is invalidated in the meantime. */
   storeFetched(request: FillRequest, fetched: Fetched): void {
-    this.#begin(request.resolved.key16, fetched.ticket, async (fill) => {
+    this.#begin(request, fetched.ticket, async (fill) => {
       const outcome = this.#evaluate(fill, request, fetched);
       if (outcome.kind !== 'streaming') fetched.response.body.destroy();
       return outcome;
@@ -136,10 +148,21 @@ export class Fills {
     fill.names.clear();
   }
 
-  #begin(key16: Key16, ticket: FetchTicket, run: (fill: Fill) => Promise<Outcome>, pace?: Pace): Fill {
-    const fill = new Fill(key16, ticket, run, pace);
+  #begin(
+    { resolved, requester, pace }: FillRequest,
+    ticket: FetchTicket,
+    run: (fill: Fill) => Promise<Outcome>,
+  ): Fill {
+    const fill = new Fill(
+      resolved.key16,
+      ticket,
+      new Waiters(this.#context.deps.clock, requester),
+      run,
+      pace,
+    );
     this.#all.add(fill);
     void fill.done.then(() => {
+      fill.waiters.retain();
       this.#all.delete(fill);
       this.withdraw(fill);
     });
@@ -166,19 +189,26 @@ export class Fills {
       (one) => one && (request.isAudit || !index.isTrusted(one.replica)),
     );
     if (!suspect) return this.#askOrigin(fill, request, request.stored);
-    const head = () => this.#fetch(request, undefined, fill.ticket, 'HEAD');
-    const proven = await this.#auditor.verify(fill, request, suspect.replica, head);
+    const plain = { ...withoutUnkeyed(request, suspect.replica.headers), narrowing: [] };
+    const head = () => this.#fetch(plain, undefined, fill, 'HEAD');
+    const proven = await this.#auditor.verify(fill, plain, suspect.replica, head);
     return proven
       ? { ...arrived(proven), kind: 'stored', how: 'verified' }
       : this.#askOrigin(fill, request, undefined);
   }
 
   /** Fetches a resource, or revalidates `held`. */
-  async #askOrigin(fill: Fill, request: FillRequest, held: StoredResponse | undefined): Promise<Outcome> {
+  async #askOrigin(fill: Fill, original: FillRequest, held: StoredResponse | undefined): Promise<Outcome> {
     const { index } = this.#context.deps;
+    let request = original;
     let stored = held;
+    // Unkeyed headers must not change a stored response through a 304.
+    if (stored && unkeyedNames(request.unknownHeaders, stored.headers).length > 0) {
+      if (stored.lifetimeMs > 0) request = withoutUnkeyed(request, stored.headers);
+      else stored = undefined;
+    }
     for (let repeated = 0; ; ) {
-      const fetched = await this.#fetch(request, stored, fill.ticket);
+      const fetched = await this.#fetch(request, stored, fill);
       const { response, ticket, requestedAt, receivedAt } = fetched;
       if (response.status === 304 && stored) {
         response.body.destroy();
@@ -193,16 +223,28 @@ export class Fills {
         // The response was requested before a purge. No client has received any of it, so it can be fetched again.
         response.body.destroy();
         repeated++;
+      } else if (this.#isTainted(request, fetched)) {
+        response.body.destroy();
+        this.#context.deps.metrics.count('edge_refetched_total');
+        request = withoutUnkeyed(request, response.headers);
       } else return this.#evaluate(fill, request, fetched);
       stored = undefined;
       fill.ticket = this.#ticket(request.resolved);
     }
   }
 
+  /** Whether a response could be reused, except that a header outside its key may have changed it. */
+  #isTainted(request: FillRequest, { response }: Fetched): boolean {
+    if (unkeyedNames(request.unknownHeaders, response.headers).length === 0) return false;
+    const { heuristic } = this.#context.options;
+    const verdict = storability({ ...request, unknownHeaders: [] }, response, heuristic, response.receivedAt);
+    return verdict.store && verdict.lifetime > 0;
+  }
+
   async #fetch(
-    { resolved, headers, interim }: FillRequest,
+    { resolved, requester, headers, narrowing = [], interim }: FillRequest,
     stored: StoredResponse | undefined,
-    ticket: FetchTicket,
+    { ticket, waiters }: Fill,
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
@@ -214,7 +256,10 @@ export class Fills {
       method,
       path,
       host,
-      headers: stored ? [...headers, ...revalidationFields(stored.headers)] : headers,
+      headers: [...headers, ...(stored ? revalidationFields(stored.headers) : narrowing)],
+      network: requester.network,
+      signal: waiters.signal,
+      queued: (claim) => waiters.queued(claim),
       ...(interim && { interim }),
     });
     if (!FAILURES.has(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
@@ -226,7 +271,7 @@ export class Fills {
   }
 
   #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): Outcome {
-    const { options } = this.#context;
+    const { options, limits } = this.#context;
     const { response } = fetched;
     const { status, length = 0 } = response;
     const { key16 } = request.resolved;
@@ -239,27 +284,29 @@ export class Fills {
     }
     const uncacheable = (why: Uncacheable): Outcome => {
       this.#uncacheable.set(key16, why);
-      return { kind: 'uncacheable', response, why };
+      return { ...fetched, kind: 'uncacheable', why };
     };
     this.#uncacheable.delete(key16);
-    if (status !== (request.requiredStatus ?? status)) return uncacheable('status');
+    if (status !== (request.requiredStatus ?? status))
+      return uncacheable(status === 206 ? 'partial' : 'status');
     const verdict = storability(request, response, options.heuristic, response.receivedAt);
     const framed = response.framed || bodiless(status);
     if (!verdict.store || !framed || length > options.maxObjectBytes) {
       const why = !verdict.store ? verdict.why : framed ? 'size' : 'framing';
       // A client must not be able to disable collapsing for other clients with its own request headers.
-      const clientMade = why === 'authorization' || request.directives.has('no-store');
+      const clientMade = why === 'authorization' || why === 'unkeyed' || request.directives.has('no-store');
       if (status < 500 && !clientMade) this.#skipCollapsing(key16);
       return uncacheable(why);
     }
     const headers = storedFields(response, verdict.omit);
-    if (!areStorable(headers)) return uncacheable('size');
+    if (!areStorable(headers) || exceeds(limits.key, request.resolved.key.length)) return uncacheable('size');
     fill.tags = surrogateKeysOf(headers);
     const names = varyNames(headers);
     if (names === '*') return uncacheable('vary');
     if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
     const variant = variantOf(names, request.lines);
-    if (variant.length > VARIANT_LENGTH_MAX) return uncacheable('vary');
+    if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
+    if (!this.#backlog.accepts()) return uncacheable('overload');
     this.#context.deps.audits?.observeLifetime(request.resolved.site.id, verdict.lifetime * 1000);
     if (verdict.lifetime === 0) {
       // Each request needs its own revalidation, so collapsing would only delay it.
@@ -286,6 +333,7 @@ export class Fills {
     const { status, headers, length } = fetched.response;
     const body = new StreamingBody(this.#context.deps.blobs);
     fill.headReceived = true;
+    fill.waiters.streaming(body, length);
     return {
       ...metadata,
       kind: 'streaming',
@@ -321,7 +369,10 @@ export class Fills {
     try {
       for await (const chunk of response.body as AsyncIterable<Buffer>) {
         if (fill.pace) await fill.pace(chunk.length);
+        await fill.waiters.received(chunk.length);
         body.push(chunk);
+        // With a known length, clients are served before the last write has returned.
+        if (body.length === response.length) this.#backlog.add(body.length, fill.done);
         if (writer) await writer.write(chunk).catch(stopStoring);
         if (!writer && !(await body.room()))
           throw new PresageError('CANCELLED', 'no client is reading the body');
@@ -332,6 +383,8 @@ export class Fills {
       return undefined;
     }
     body.end(response.trailers());
+    fill.waiters.retain();
+    if (!response.length) this.#backlog.add(body.length, fill.done);
     if (!writer) return undefined;
     if (!fill.pace) fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
     if (beforeStore && body.inMemory) await beforeStore({ headers, read: () => body.read() });
@@ -363,20 +416,23 @@ export class Fills {
   async #limitVariants(key16: Key16): Promise<void> {
     const { index } = this.#context.deps;
     const held = await index.load(key16);
-    if (held.length <= VARIANTS_MAX) return;
+    const { variants } = this.#context.limits;
+    if (!exceeds(variants, held.length)) return;
     const usedAt = (replica: Replica): number =>
       Math.max(this.#context.stored(replica).usedAt, replica.receivedAt);
-    const least = [...held].sort((a, b) => usedAt(b) - usedAt(a)).slice(VARIANTS_MAX);
+    const least = [...held].sort((a, b) => usedAt(b) - usedAt(a)).slice(variants.max);
     for (const { variant } of least) await index.drop(key16, variant);
   }
 
   async #askPeers(
     fill: Fill,
-    { resolved, source, younger, peersTimeoutMs = PEERS_TIMEOUT_MS }: FillRequest,
+    { resolved, source, younger, narrowing, peersTimeoutMs = PEERS_TIMEOUT_MS }: FillRequest,
   ): Promise<ArrivingReplica | undefined> {
     const { fill: peers, metrics, clock } = this.#context.deps;
     const { pace, awaited } = fill;
     const controller = new AbortController();
+    const { signal } = fill.waiters;
+    signal.addEventListener('abort', () => controller.abort(signal.reason));
     let isOver = false;
     let cancelTimeout: (() => void) | undefined;
     void awaited.then(() => {
@@ -387,11 +443,12 @@ export class Fills {
         source,
         awaited,
         signal: controller.signal,
+        holdersOnly: narrowing !== undefined || resolved.key.length > this.#context.limits.key.max,
         ...younger,
         ...(pace && { pace }),
       });
     } catch (error) {
-      metrics.count('edge_peer_failures_total', { code: coded(error).code });
+      if (!signal.aborted) metrics.count('edge_peer_failures_total', { code: coded(error).code });
       return undefined;
     } finally {
       isOver = true;
@@ -411,3 +468,14 @@ export class Fills {
 }
 
 const nameOf = (key16: Key16, variant: string): string => `${key16}\n${variant}`;
+
+/** Removes the unknown request headers that Vary of a response does not name. */
+function withoutUnkeyed(request: FillRequest, response: Fields): FillRequest {
+  const unkeyed = new Set(unkeyedNames(request.unknownHeaders, response));
+  return {
+    ...request,
+    headers: request.headers.filter(([name]) => !unkeyed.has(name)),
+    unknownHeaders: request.unknownHeaders?.filter((name) => !unkeyed.has(name)) ?? [],
+    lines: (name) => (unkeyed.has(name) ? [] : request.lines(name)),
+  };
+}

@@ -1,13 +1,15 @@
 import type { EdgeContext } from '../cache/context.ts';
 import { notFromStore, type Served } from '../cache/observation.ts';
-import { PART_MAX } from '../cache/partial-responses.ts';
+import { contentRange, PART_MAX } from '../cache/partial-responses.ts';
 import type { EdgeRequest, Exchange } from '../cache/request.ts';
+import type { Sent } from '../cache/response.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import { firstOf } from '../caching/fields.ts';
+import { unkeyedNames } from '../caching/request-fields.ts';
 import { storability } from '../caching/storability.ts';
 import { freshenedFields } from '../caching/validators.ts';
 import { hasUnkeyedCoding } from '../caching/vary.ts';
-import { forward } from './pass.ts';
+import { forward, pass } from './pass.ts';
 
 /**
  * Proxies a GET or HEAD with its conditions and range. With `keep`, caches a storable partial response. A response to
@@ -20,13 +22,12 @@ export async function forwardRange(
   keep = exchange.request.range !== undefined && exchange.request.method === 'GET',
   held?: StoredResponse,
 ): Promise<Served> {
-  const { deps, partialResponses } = context;
+  const { deps } = context;
   const { request, resolved } = exchange;
   const ticket = deps.index.begin(resolved.key, resolved.key16, resolved.site.id);
   const requestedAt = deps.demand.now();
   let receivedAt = requestedAt;
-  const pieces: Buffer[] = [];
-  let length = 0;
+  const part = partRecorder(context, exchange);
   const sent = await forward(
     context,
     exchange,
@@ -36,16 +37,41 @@ export async function forwardRange(
       if (held && request.method === 'HEAD')
         await freshenByHead(context, request, held, { ticket, requestedAt, receivedAt, response });
     },
-    (piece) => {
-      length += piece.length;
-      if (keep && length <= PART_MAX) pieces.push(piece);
-    },
+    keep ? part.add : undefined,
   );
-  if (keep && sent.status === 206 && length <= PART_MAX) {
-    const fetched = { ticket, requestedAt, receivedAt, response: sent.upstream };
-    partialResponses.keep(resolved, request, fetched, Buffer.concat(pieces));
-  }
-  return notFromStore(sent, 'pass', sent.upstream.headers);
+  return part.finish(sent, { ticket, requestedAt, receivedAt, response: sent.upstream });
+}
+
+/** Proxies a partial response, and caches it if it is storable. */
+export async function passPart(
+  context: EdgeContext,
+  exchange: Exchange,
+  fetched: Fetched,
+  status: string,
+): Promise<Served> {
+  const part = partRecorder(context, exchange);
+  return part.finish(await pass(context, exchange, fetched.response, status, part.add), fetched);
+}
+
+/** Collects a proxied body for the cache of partial responses. */
+function partRecorder({ partialResponses }: EdgeContext, { resolved, request }: Exchange) {
+  const pieces: Buffer[] = [];
+  let length = 0;
+  return {
+    add(piece: Buffer): void {
+      length += piece.length;
+      if (length <= PART_MAX) pieces.push(piece);
+      else pieces.length = 0;
+    },
+    finish(sent: Sent, fetched: Fetched): Served {
+      const { headers } = fetched.response;
+      if (sent.status === 206 && pieces.length > 0)
+        partialResponses.keep(resolved, request, fetched, Buffer.concat(pieces));
+      // With the size of the range, a large resource would look cheap to copy.
+      const size = contentRange(firstOf(headers, 'content-range'))?.size ?? sent.bytes;
+      return { ...notFromStore(sent, 'pass', headers), size };
+    },
+  };
 }
 
 /**
@@ -60,7 +86,8 @@ async function freshenByHead(
 ): Promise<void> {
   if (response.status !== 200 || stored.replica.status !== 200 || request.conditional) return;
   const { headers } = response;
-  if (hasUnkeyedCoding(headers, request.lines)) return;
+  if (hasUnkeyedCoding(headers, request.lines) || unkeyedNames(request.unknownHeaders, headers).length > 0)
+    return;
   const received = (['etag', 'last-modified'] as const)
     .map((name) => [firstOf(headers, name), firstOf(stored.headers, name)] as const)
     .filter(([value]) => value !== undefined);

@@ -6,68 +6,10 @@ import type { Exchange, ResolvedRequest } from '../cache/request.ts';
 import { addTrailers, drained, type Sent } from '../cache/response.ts';
 import { endToEnd, type Fields, groupByName } from '../caching/fields.ts';
 import { markPrivate } from '../caching/policy.ts';
+import { isDropped, NARROWING } from '../caching/request-fields.ts';
 import { canonicalEncodings } from '../caching/vary.ts';
 import { bodiless, type HttpResponse } from '../connections/messages.ts';
 import type { OriginResponse } from '../connections/origin.ts';
-
-/**
- * Client headers that can change the response but are not part of the cache key. Dropping them prevents cache
- * poisoning.
- */
-const UNKEYED = [
-  'forwarded',
-  'front-end-https',
-  'x-forwarded-host',
-  'x-forwarded-path',
-  'x-forwarded-port',
-  'x-forwarded-prefix',
-  'x-forwarded-proto',
-  'x-forwarded-scheme',
-  'x-forwarded-server',
-  'x-forwarded-ssl',
-  'x-forwarded-uri',
-  'x-host',
-  'x-http-host-override',
-  'x-http-method',
-  'x-http-method-override',
-  'x-method-override',
-  'x-original-host',
-  'x-original-uri',
-  'x-original-url',
-  'x-rewrite-url',
-  'x-url-scheme',
-];
-/**
- * Headers in which proxies state the client's address. A client could write any address there. Presage does not replace
- * them by the address of the connection, because one origin request may serve many clients.
- */
-const CLIENT_ADDRESS = [
-  'cf-connecting-ip',
-  'cf-connecting-ipv6',
-  'client-ip',
-  'fastly-client-ip',
-  'forwarded-for',
-  'remote-addr',
-  'true-client-ip',
-  'x-client-ip',
-  'x-cluster-client-ip',
-  'x-forwarded',
-  'x-forwarded-for',
-  'x-original-forwarded-for',
-  'x-originating-ip',
-  'x-real-ip',
-  'x-remote-addr',
-  'x-remote-ip',
-];
-/** Request headers that the PoP replaces, or that must not reach the origin. */
-const DROPPED = new Set(['host', 'via', 'expect', 'content-length', ...UNKEYED, ...CLIENT_ADDRESS]);
-const CONDITIONAL = new Set([
-  'if-match',
-  'if-none-match',
-  'if-modified-since',
-  'if-unmodified-since',
-  'if-range',
-]);
 
 /**
  * Returns the headers for an origin request. `whole` requests a complete, storable response: it omits conditions and
@@ -87,9 +29,7 @@ export function forwarded(
       cookies = cookies === undefined ? field[1] : `${cookies}; ${field[1]}`;
       continue;
     }
-    // CGI and WSGI treat `_` and `-` alike: `X_Forwarded_Host` would pass as `X-Forwarded-Host`.
-    if (name.includes('_') || DROPPED.has(name)) continue;
-    if (whole && (name === 'range' || name === 'accept-encoding' || CONDITIONAL.has(name))) continue;
+    if (isDropped(name) || (whole && (name === 'accept-encoding' || NARROWING.has(name)))) continue;
     fields.push(field);
   }
   if (cookies !== undefined) fields.push(['cookie', cookies]);
@@ -127,7 +67,7 @@ interface Proxied extends Sent {
 /** Streams an origin response to the client, with backpressure. */
 export async function pass(
   context: EdgeContext,
-  { request, response, resolved }: Exchange,
+  { request, response, resolved, permit }: Exchange,
   upstream: OriginResponse,
   cacheStatus: string,
   tap?: (chunk: Buffer) => void,
@@ -137,7 +77,7 @@ export async function pass(
     gone();
     return { status: upstream.status, bytes: 0, whole: false };
   }
-  response.once('close', gone);
+  permit.signal.addEventListener('abort', gone);
   response.writeHead(upstream.status, proxiedHead(context, resolved.site, upstream.headers, cacheStatus));
   let bytes = 0;
   let whole = false;
@@ -146,6 +86,7 @@ export async function pass(
       for await (const _nothing of upstream.body) break;
     } else {
       for await (const chunk of upstream.body as AsyncIterable<Buffer>) {
+        await permit.received(chunk.length);
         bytes += chunk.length;
         tap?.(chunk);
         if (!response.write(chunk)) await drained(response, context.options.clientTimeoutMs);
@@ -159,8 +100,6 @@ export async function pass(
     if (!response.destroyed)
       context.deps.metrics.count('edge_cut_total', { code: coded(error, 'ORIGIN_UNREACHABLE').code });
     response.destroy();
-  } finally {
-    response.off('close', gone);
   }
   return { status: upstream.status, bytes, whole };
 }
@@ -176,34 +115,26 @@ export async function forward(
   before: (upstream: OriginResponse) => Promise<void> | undefined = () => undefined,
   tap?: (chunk: Buffer) => void,
 ): Promise<Proxied & { readonly upstream: OriginResponse }> {
-  const { message, request, response, resolved } = exchange;
-  const gone = new AbortController();
-  const leave = () => {
-    if (!response.writableFinished) gone.abort();
-  };
-  response.once('close', leave);
-  try {
-    const { site, host, path } = resolved;
-    const length = request.lines('content-length')[0];
-    const hasBody = length === undefined ? unsizedBody(exchange) : length !== '0';
-    const headers = [...forwarded(context, exchange, false)];
-    if (length !== undefined && hasBody) headers.push(['content-length', length]);
-    const upstream = await context.deps.origin.fetch({
-      site,
-      method: request.method,
-      path,
-      host,
-      headers,
-      signal: gone.signal,
-      // undici destroys the body stream when it finishes. Passing the message itself would close the client connection.
-      ...(hasBody && message.pipe && { body: message.pipe(new PassThrough()) }),
-    });
-    await before(upstream);
-    const sent = await pass(context, exchange, upstream, cacheStatus, tap);
-    return { ...sent, upstream };
-  } finally {
-    response.off('close', leave);
-  }
+  const { message, request, resolved, permit } = exchange;
+  const { site, host, path } = resolved;
+  const { method } = request;
+  const length = request.lines('content-length')[0];
+  // A body of GET or HEAD is not part of the key, but could change a response that is stored.
+  const hasBody =
+    method !== 'GET' && method !== 'HEAD' && (length === undefined ? unsizedBody(exchange) : length !== '0');
+  const headers = [...forwarded(context, exchange, false)];
+  if (length !== undefined && hasBody) headers.push(['content-length', length]);
+  await permit.beforeFetch();
+  const upstream = await context.deps.origin.fetch({
+    ...{ site, method, path, host, headers },
+    network: permit.network,
+    signal: permit.signal,
+    // undici destroys the body stream when it finishes. Passing the message itself would close the client connection.
+    ...(hasBody && message.pipe && { body: message.pipe(new PassThrough()) }),
+  });
+  await before(upstream);
+  const sent = await pass(context, exchange, upstream, cacheStatus, tap);
+  return { ...sent, upstream };
 }
 
 /** Whether a request without Content-Length has a body: Transfer-Encoding in HTTP/1.1, an open stream in HTTP/2. */

@@ -7,6 +7,7 @@ import { rendezvous } from '../../../protocol/math/rendezvous.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
 import type { PeerFill } from '../cache/context.ts';
+import { ABANDONED } from '../cache/quotas.ts';
 
 export interface PeerFillDeps {
   readonly puller: Puller;
@@ -53,11 +54,13 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
         const found = await puller.pull({ key16, ...options }, holders);
         if (found) return found;
       }
+      if (options.holdersOnly || options.signal.aborted) return undefined;
       if (site.shield === 'off' || (passed.get(key16) ?? 0) > deps.clock.monotonic()) return undefined;
       const homes = rendezvous(key16, [peers.self, ...allowed]).slice(0, site.verify === 'two' ? 2 : 1);
       if (homes.includes(peers.self)) return undefined;
       const obtained = await puller.pull({ key16, ...options, fetchOnBehalf: { key, site: site.id } }, homes);
-      if (!obtained && !isRefresh) passed.set(key16, deps.clock.monotonic() + PASS_MS);
+      if (!obtained && !isRefresh && options.signal.reason !== ABANDONED)
+        passed.set(key16, deps.clock.monotonic() + PASS_MS);
       return obtained;
     },
   };

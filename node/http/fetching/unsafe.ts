@@ -73,7 +73,7 @@ export async function forwardUnsafe(
  */
 function storePostResponse(
   fills: Fills,
-  { request, resolved }: Exchange,
+  { request, resolved, permit }: Exchange,
   fetched: Fetched,
 ): PassThrough | undefined {
   const { headers, status, receivedAt } = fetched.response;
@@ -87,6 +87,7 @@ function storePostResponse(
     {
       ...{ resolved, lines, headers: [], hasAuthorization, directives, stored: undefined },
       ...{ staleIfError: false, source: 'client', askPeers: false, uncollapsed: true },
+      requester: { network: permit.network },
     },
     { ...fetched, response: { ...fetched.response, body } },
   );

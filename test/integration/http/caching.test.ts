@@ -381,7 +381,7 @@ describe('Origin requests', () => {
       'x-original-url': '/admin',
       forwarded: 'for=1.2.3.4',
       'if-none-match': '"zzz"',
-      range: 'bytes=0-1',
+      range: 'bytes=0-',
       'x-real': 'kept',
     };
     expect((await get('/a?presage-signature=s', headers)).status).toBe(206);

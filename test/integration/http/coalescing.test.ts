@@ -212,6 +212,9 @@ describe('Range requests during a fill', () => {
       await served.promise;
       response.end(body.subarray(1000));
     });
+    // The first range of a resource starts no fill.
+    await get('/a', { range: 'bytes=0-0' });
+    origin.seen.length = 0;
     // The origin continues the complete body only after the range is served.
     const tail = await get('/a', { range: 'bytes=7999000-7999999' });
     served.resolve();

@@ -2,6 +2,7 @@ import { type ClientHttp2Session, connect } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { Client } from 'undici';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { variantOf } from '../../../node/http/caching/vary.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
 import { ONE } from './certificates.ts';
@@ -34,11 +35,12 @@ afterEach(async () => {
 });
 
 /** Puts a replica into the index, bypassing the validation of messages and stored entries. */
-async function store(...fields: [name: string, value: string][]): Promise<void> {
+async function store(protocol: string, ...fields: [name: string, value: string][]): Promise<void> {
   const key16 = key16Of(KEY, under.site.secret);
+  const variant = variantOf([], () => [protocol === 'HTTP/1.1' ? 'http' : 'https']);
   const body = Buffer.from('from the store');
   await under.index.store(under.index.begin(KEY, key16, under.site.id), {
-    ...{ variant: '', status: 200, content: await under.blobs.put(body), size: body.length, tags: [] },
+    ...{ variant, status: 200, content: await under.blobs.put(body), size: body.length, tags: [] },
     headers: [['cache-control', 'max-age=60'], ['x-stored', 'yes'], ...fields],
     ...{ requestedAt: Date.now(), receivedAt: Date.now(), source: 'client' },
   });
@@ -68,11 +70,11 @@ describe.each(['HTTP/1.1', 'HTTP/1.1 over TLS', 'HTTP/2'])(
       ['a plain request', {}],
       ['a request that bypasses the fast path', { 'cache-control': 'max-age=50' }],
     ])('drops the replica and serves %s from the origin', async (_, headers) => {
-      await store();
+      await store(protocol);
       // Repeat the request until it is memoized and its response is prepared.
       for (let request = 0; request < 4; request += 1)
         expect(await get(protocol, headers)).toEqual(FROM_STORE);
-      await store(['x title', 'a']);
+      await store(protocol, ['x title', 'a']);
       for (let request = 0; request < 4; request += 1)
         expect(await get(protocol, headers)).toEqual(FROM_ORIGIN);
       expect(under.index.replicas.size).toBe(0);

@@ -25,7 +25,7 @@ beforeEach(async () => {
   });
   // The body exceeds this limit, so only its ranges can be cached.
   under = await startEdge({ origin: origin.url, options: { maxObjectBytes: 50_000 } });
-  await (await fetch(`${under.url}/film`, { headers: { range: 'bytes=0-1' } })).arrayBuffer();
+  await (await fetch(`${under.url}/film`)).arrayBuffer();
   origin.seen.length = 0;
 });
 afterEach(async () => {

@@ -64,6 +64,53 @@ describe('Cache poisoning', () => {
     expect(await victim()).not.toContain(MARK);
   });
 
+  it('prevents poisoning through a header that no list names', async () => {
+    await send('GET /page', 'Host: www.example', 'X-Theme: evil');
+    const answer = await victim();
+    expect(answer).toContain('; hit');
+    expect(answer).not.toContain(MARK);
+  });
+
+  it('keeps unknown headers out of a revalidation', async () => {
+    await victim();
+    await send('GET /page', 'Host: www.example', 'Cache-Control: no-cache', 'X-Theme: evil');
+    expect(origin.seen.map(({ headers }) => headers['x-theme'])).toEqual([undefined, undefined]);
+  });
+
+  it.each([
+    ['Vary names it', { 'cache-control': 'max-age=60', vary: 'x-theme' }],
+    ['the response is private', { 'cache-control': 'private' }],
+    ['the response has only a validator', { etag: '"1"' }],
+  ])('lets an unknown header take effect if %s', async (_, fields) => {
+    origin.handler = ({ headers }, response) => void response.writeHead(200, fields).end(headers['x-theme']);
+    expect(await send('GET /page', 'Host: www.example', 'X-Theme: dark')).toContain('dark');
+    expect(await victim()).not.toContain('dark');
+    expect(origin.seen).toHaveLength(2);
+  });
+
+  it('does not store a response under a header that Connection kept from the origin', async () => {
+    origin.handler = ({ headers }, response) =>
+      void response.writeHead(200, { 'cache-control': 'max-age=60', vary: 'origin' }).end(headers.origin);
+    await send('GET /page', 'Host: www.example', 'Origin: https://app.example', 'Connection: origin');
+    expect(await send('GET /page', 'Host: www.example', 'Origin: https://app.example')).toContain(
+      'app.example',
+    );
+  });
+
+  it('does not forward the body of a HEAD', async () => {
+    await rawExchange(
+      under.port,
+      'HEAD /page HTTP/1.1\r\nHost: www.example\r\nContent-Length: 4\r\nConnection: close\r\n\r\nevil',
+    );
+    expect(origin.seen.map(({ body }) => body)).toEqual(['']);
+  });
+
+  it('rejects a transfer coding that the origin would not learn of', async () => {
+    const asked =
+      'POST /page HTTP/1.1\r\nHost: www.example\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n';
+    expect(await rawExchange(under.port, asked)).toContain('HTTP/1.1 501');
+  });
+
   it('does not cache a 400 that oversized headers provoked', async () => {
     const refused = await send('GET /page', 'Host: www.example', `X-Large: ${'x'.repeat(LIMIT)}`);
     expect(refused).toContain('HTTP/1.1 400');

@@ -74,6 +74,12 @@ describe('a private site', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
+  it('rejects paths that some origins read as outside the signed prefix', async () => {
+    for (const path of ['/pub/..;/a', '/pub/%2e%2e;x/a', '/pub/.;/a', '/pub/%252e%252e/a', '/pub/..%252fa'])
+      expect(await status(signed(path, { prefix: '/pub/' })), path).toBe(403);
+    expect(await status(signed('/pub/a..;b?c=%252e', { prefix: '/pub/' }))).toBe(200);
+  });
+
   it('shares one replica among all authorized clients', async () => {
     expect(await (await fetch(signed('/a?q=1'))).text()).toBe(SECRET_TEXT);
     await stored('/a?q=1');

@@ -2,6 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { Connections } from '../../../node/http/connections/connections.ts';
+import { CountingMetrics } from '../../step-clock.ts';
 
 /** The members of a socket that `Connections` uses. */
 class Connected extends EventEmitter {
@@ -26,29 +27,41 @@ function open(connections: Connections, addresses: readonly string[]): Connected
 }
 const states = (sockets: readonly Connected[]) => sockets.map(({ destroyed }) => destroyed);
 
+const deps = { metrics: new CountingMetrics(), isFront: (address: string) => address === '10.9.9.9' };
+
 describe('Connections', () => {
+  it('counts a /24 as one client', () => {
+    const own = open(new Connections(16, deps), ['192.0.2.1!', '192.0.2.2!', '192.0.2.3']);
+    expect(states(own)).toEqual([false, false, true]);
+  });
+
+  it('lets a trusted front use all connections', () => {
+    const own = open(new Connections(8, deps), Array(9).fill('10.9.9.9!'));
+    expect(states(own).indexOf(true)).toBe(8);
+  });
+
   it('closes the oldest idle connection of a client at its limit', () => {
-    const connections = new Connections(24);
-    const others = open(connections, ['192.0.2.2', '192.0.2.3']);
-    const own = open(connections, Array(4).fill('192.0.2.1'));
+    const connections = new Connections(24, deps);
+    const others = open(connections, ['10.0.2.1', '10.0.3.1']);
+    const own = open(connections, Array(4).fill('10.0.1.1'));
     expect(states([...others, ...own])).toEqual([false, false, true, false, false, false]);
   });
 
   it('refuses a client whose connections all serve requests', () => {
-    const connections = new Connections(24);
-    const own = open(connections, [...Array(3).fill('192.0.2.1!'), '192.0.2.1']);
+    const connections = new Connections(24, deps);
+    const own = open(connections, [...Array(3).fill('10.0.1.1!'), '10.0.1.1']);
     expect(states(own)).toEqual([false, false, false, true]);
-    expect(states(open(connections, ['192.0.2.2']))).toEqual([false]);
+    expect(states(open(connections, ['10.0.2.1']))).toEqual([false]);
   });
 
-  it('counts an IPv6 /64 as one client, and a mapped IPv4 address as IPv4', () => {
-    const connections = new Connections(16);
-    expect(states(open(connections, ['2001:db8::1', '2001:db8::2', '2001:db8::ffff:3']))).toEqual([
+  it('counts an IPv6 /48 as one client, and a mapped IPv4 address as IPv4', () => {
+    const connections = new Connections(16, deps);
+    expect(states(open(connections, ['2001:db8::1', '2001:db8::2', '2001:db8:0:ffff::3']))).toEqual([
       true,
       false,
       false,
     ]);
-    expect(states(open(connections, ['::ffff:192.0.2.1', '::ffff:192.0.2.2', '192.0.2.1']))).toEqual([
+    expect(states(open(connections, ['::ffff:10.0.1.1', '::ffff:10.0.2.1', '10.0.1.1']))).toEqual([
       false,
       false,
       false,
@@ -56,22 +69,22 @@ describe('Connections', () => {
   });
 
   it('closes an idle connection of the largest client when all connections are in use', () => {
-    const connections = new Connections(16);
-    const busy = open(connections, ['192.0.2.1!', '192.0.2.1!']);
+    const connections = new Connections(16, deps);
+    const busy = open(connections, ['10.0.1.1!', '10.0.1.1!']);
     const single = open(
       connections,
-      Array.from({ length: 12 }, (_, n) => `198.51.100.${n}`),
+      Array.from({ length: 12 }, (_, n) => `10.1.${n}.1`),
     );
     const pair = open(connections, ['203.0.113.1', '203.0.113.1']);
-    expect(states(open(connections, ['192.0.2.9']))).toEqual([false]);
+    expect(states(open(connections, ['10.0.9.1']))).toEqual([false]);
     expect(states(pair)).toEqual([true, false]);
     expect(states([...busy, ...single])).not.toContain(true);
   });
 
   it('frees a slot when a connection closes', () => {
-    const connections = new Connections(8);
-    const [first] = open(connections, ['192.0.2.1!']);
+    const connections = new Connections(8, deps);
+    const [first] = open(connections, ['10.0.1.1!']);
     first?.emit('close');
-    expect(states(open(connections, ['192.0.2.1!', '192.0.2.1']))).toEqual([false, true]);
+    expect(states(open(connections, ['10.0.1.1!', '10.0.1.1']))).toEqual([false, true]);
   });
 });

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
-import { edgeOptions } from '../../../node/http/cache/context.ts';
+import { EDGE_DEFAULTS, edgeOptions } from '../../../node/http/cache/context.ts';
 import { Certificates, readTls } from '../../../node/http/connections/certificates.ts';
 import { ONE, TWO } from '../../integration/http/certificates.ts';
 
@@ -59,7 +59,9 @@ describe('readTls', () => {
 
 describe('edgeOptions', () => {
   it('enables heuristic freshness only if it is configured', () => {
+    const { clientTimeoutMs: _timeout, backlogBytes: _backlog, ...configurable } = EDGE_DEFAULTS;
     expect(edgeOptions(config(''), 'a')).toEqual({
+      ...configurable,
       name: 'a',
       maxObjectBytes: 2 ** 30,
       staleIfErrorSeconds: 3600,

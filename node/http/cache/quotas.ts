@@ -1,0 +1,171 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import { highest } from '../../../protocol/ports/limits.ts';
+import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
+import type { World } from '../../../protocol/ports/world.ts';
+import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import type { Memory } from '../../platform/memory.ts';
+import type { Client } from './client.ts';
+
+/** Maximum number of networks whose rates are remembered. */
+const NETWORKS_MAX = 16_384;
+/** Maximum time that a miss waits for its network's rate, real ms. */
+const DELAY_MAX_MS = 5_000;
+/** Memory of a request in flight, bytes: the window of a streaming body at worst, and a cautious average. */
+const REQUEST_BYTES_MAX = 1024 * 1024;
+const REQUEST_BYTES_USUAL = 256 * 1024;
+/** Requests in flight that are accepted however short memory is, so that a PoP never stops serving. */
+const GUARANTEED = { perNetwork: 4, total: 32 };
+/** Shared reason for aborts, which saves a stack trace per request. */
+export const ABANDONED = new PresageError('CANCELLED', 'no client waits for the response');
+
+/** Limits of one client network. */
+export interface QuotaOptions {
+  /** Requests in flight. */
+  readonly requests: number;
+  /** Fetches per second. */
+  readonly misses: number;
+  /** Bytes per second from origins. */
+  readonly bandwidth: number;
+}
+
+/** A client, peer or background task that waits for a fetch. */
+export interface Requester {
+  /** The name under which it gets its share of the connections to an origin. */
+  readonly network: string;
+  /** Aborts when it no longer waits. */
+  readonly signal?: AbortSignal | undefined;
+  /** Counts bytes from the origin. Returns a promise if the next ones must wait. */
+  received?(bytes: number): Promise<void> | undefined;
+}
+
+/** The permission to serve one request. */
+export interface Permit extends Required<Requester> {
+  readonly signal: AbortSignal;
+  /** Counts a fetch. Returns a promise if it must wait. Throws `HTTP_LIMITED` if that would take too long. */
+  beforeFetch(): Promise<void> | undefined;
+  /** Aborts `signal`. */
+  abandon(): void;
+  /** Ends the request. Call it exactly once. */
+  release(): void;
+}
+
+type RateName = 'misses' | 'bandwidth';
+type QuotaDeps = Pick<World, 'clock' | 'metrics'> & { readonly memory?: Memory };
+
+/**
+ * Limits the requests that cannot be served from memory, for each client network. Rates delay requests instead of
+ * rejecting them, because a rejected client can immediately send the next one.
+ */
+export class Quotas {
+  readonly #deps: QuotaDeps;
+  readonly #limits: Readonly<Record<keyof QuotaOptions, Limit>>;
+  readonly #inFlight = new Map<string, number>();
+  readonly #buckets = new BoundedMap<string, Readonly<Record<RateName, TokenBucket>>>(NETWORKS_MAX);
+  #total = 0;
+
+  constructor(options: QuotaOptions, deps: QuotaDeps) {
+    const { metrics, clock } = deps;
+    const rate = (name: RateName) =>
+      declareLimit(metrics, `client.${name}`, {
+        max: options[name],
+        used: () =>
+          highest(this.#buckets.values(), (buckets) =>
+            Math.round(options[name] - buckets[name].available(clock.monotonic())),
+          ),
+      });
+    this.#deps = deps;
+    this.#limits = {
+      requests: declareLimit(metrics, 'client.requests', {
+        max: options.requests,
+        used: () => highest(this.#inFlight.values(), (requests) => requests),
+      }),
+      misses: rate('misses'),
+      bandwidth: rate('bandwidth'),
+    };
+  }
+
+  /** Starts a request. Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */
+  admit({ prefixHash: network, isExempt }: Client): Permit {
+    const own = this.#inFlight.get(network) ?? 0;
+    if (!isExempt && own >= this.#limits.requests.max) {
+      this.#limits.requests.reject();
+      throw new PresageError('HTTP_LIMITED', 'too many requests of this network are in flight');
+    }
+    this.#checkMemory(own);
+    this.#count(network, 1);
+    // Hits from disk never need the signal.
+    let controller: AbortController | undefined;
+    const control = () => (controller ??= new AbortController());
+    return {
+      network,
+      get signal() {
+        return control().signal;
+      },
+      beforeFetch: () => (isExempt ? undefined : this.#spend(network, 'misses', 1, control().signal)),
+      received: (bytes) =>
+        isExempt ? undefined : this.#spend(network, 'bandwidth', bytes, control().signal),
+      abandon: () => control().abort(ABANDONED),
+      release: () => {
+        this.#count(network, -1);
+        controller?.abort(ABANDONED);
+      },
+    };
+  }
+
+  /** The less memory is left, the fewer requests a network may have. The busiest networks are rejected first. */
+  #checkMemory(own: number): void {
+    const { memory } = this.#deps;
+    if (!memory) return;
+    const isShort =
+      (own >= GUARANTEED.perNetwork && own * REQUEST_BYTES_MAX >= memory.spareBytes) ||
+      (this.#total >= GUARANTEED.total &&
+        own > 0 &&
+        this.#total * REQUEST_BYTES_USUAL >= memory.spareBytes) ||
+      (this.#total >= GUARANTEED.total && memory.isExhausted);
+    if (!isShort) return;
+    memory.limit.reject();
+    throw new PresageError('HTTP_OVERLOADED');
+  }
+
+  #count(network: string, change: number): void {
+    const requests = (this.#inFlight.get(network) ?? 0) + change;
+    if (requests > 0) this.#inFlight.set(network, requests);
+    else this.#inFlight.delete(network);
+    this.#total += change;
+  }
+
+  /** Takes tokens. If there are too few, returns a promise that resolves when they are earned or the client leaves. */
+  #spend(network: string, name: RateName, tokens: number, signal: AbortSignal): Promise<void> | undefined {
+    const { clock } = this.#deps;
+    const now = clock.monotonic();
+    const limit = this.#limits[name];
+    const bucket = this.#bucketsOf(network, now)[name];
+    if (bucket.take(now, tokens)) return undefined;
+    limit.reject();
+    const delayMs = (1000 * (tokens - bucket.available(now))) / limit.max;
+    if (name === 'misses' && (signal.aborted || delayMs > DELAY_MAX_MS))
+      throw new PresageError('HTTP_LIMITED', 'this network requests too much content that is not cached');
+    bucket.spend(now, tokens);
+    return new Promise((resolve) => {
+      const end = () => {
+        cancel();
+        signal.removeEventListener('abort', end);
+        // A miss that was never fetched must not delay the neighbors of its client.
+        if (signal.aborted && name === 'misses') bucket.spend(clock.monotonic(), -tokens);
+        resolve();
+      };
+      const cancel = clock.after(delayMs, end);
+      signal.addEventListener('abort', end);
+    });
+  }
+
+  #bucketsOf(network: string, now: number) {
+    const known = this.#buckets.get(network);
+    if (known) return known;
+    const bucket = ({ max }: Limit) => new TokenBucket({ perSecond: max, burst: max }, now);
+    const created = { misses: bucket(this.#limits.misses), bandwidth: bucket(this.#limits.bandwidth) };
+    this.#buckets.set(network, created);
+    return created;
+  }
+}

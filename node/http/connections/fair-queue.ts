@@ -1,0 +1,110 @@
+/** A request for a slot of a `FairQueue`. */
+export interface Claim {
+  /** Lets the claim also wait in the line of another network, which needs the same response. */
+  share(network: string): void;
+  /** Leaves the queue, or frees the slot. May be called repeatedly. */
+  release(): void;
+}
+
+interface Entry {
+  readonly granted: () => void;
+  readonly lines: Set<string>;
+  /** The network that is charged for the slot. */
+  holder: string | undefined;
+}
+
+/**
+ * Shares slots between networks. Waiting networks take turns, and each may hold only as many slots as remain free: half
+ * if it is alone, a third if there are two. So slow requests of one network leave room for a newcomer. The same rule
+ * shares the places in the queue (dynamic thresholds, Choudhury and Hahne 1998).
+ */
+export class FairQueue {
+  readonly #slots: number;
+  readonly #places: number;
+  readonly #held = new Map<string, number>();
+  /** Waiting entries by network, in the order of their turns. */
+  readonly #lines = new Map<string, Set<Entry>>();
+  #active = 0;
+  #waiting = 0;
+
+  constructor(slots: number, places: number) {
+    this.#slots = slots;
+    this.#places = places;
+  }
+
+  get active(): number {
+    return this.#active;
+  }
+
+  get waiting(): number {
+    return this.#waiting;
+  }
+
+  hasSlotFor(network: string): boolean {
+    return (this.#held.get(network) ?? 0) < this.#slots - this.#active;
+  }
+
+  /** Calls `granted` when the claim gets a slot, possibly immediately. Returns `undefined` if it may not wait. */
+  claim(network: string, granted: () => void): Claim | undefined {
+    const hasPlace = (this.#lines.get(network)?.size ?? 0) < this.#places - this.#waiting;
+    if (!hasPlace && !this.hasSlotFor(network)) return undefined;
+    const entry: Entry = { granted, lines: new Set(), holder: undefined };
+    this.#enter(entry, network);
+    return {
+      share: (other) => {
+        if (entry.lines.size > 0) this.#enter(entry, other);
+      },
+      release: () => this.#release(entry),
+    };
+  }
+
+  #enter(entry: Entry, network: string): void {
+    if (this.hasSlotFor(network)) {
+      this.#grant(entry, network);
+      return;
+    }
+    if (entry.lines.size === 0) this.#waiting += 1;
+    entry.lines.add(network);
+    this.#lines.set(network, (this.#lines.get(network) ?? new Set<Entry>()).add(entry));
+  }
+
+  #leaveLines(entry: Entry): void {
+    if (entry.lines.size > 0) this.#waiting -= 1;
+    for (const network of entry.lines) {
+      const line = this.#lines.get(network);
+      line?.delete(entry);
+      if (line?.size === 0) this.#lines.delete(network);
+    }
+    entry.lines.clear();
+  }
+
+  #grant(entry: Entry, network: string): void {
+    this.#leaveLines(entry);
+    entry.holder = network;
+    this.#charge(network, 1);
+    entry.granted();
+  }
+
+  #release(entry: Entry): void {
+    this.#leaveLines(entry);
+    if (entry.holder === undefined) return;
+    this.#charge(entry.holder, -1);
+    entry.holder = undefined;
+    for (const [network, line] of this.#lines) {
+      if (this.#active === this.#slots) return;
+      const [next] = line;
+      if (!next || !this.hasSlotFor(network)) continue;
+      // Move the network to the end of the round.
+      this.#lines.delete(network);
+      this.#lines.set(network, line);
+      this.#grant(next, network);
+    }
+  }
+
+  #charge(network: string, slots: number): void {
+    const held = (this.#held.get(network) ?? 0) + slots;
+    if (held > 0) this.#held.set(network, held);
+    else this.#held.delete(network);
+    this.#active += slots;
+  }
+}

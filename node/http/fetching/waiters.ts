@@ -1,0 +1,77 @@
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { ABANDONED, type Requester } from '../cache/quotas.ts';
+import type { Claim } from '../connections/fair-queue.ts';
+import { type StreamingBody, WINDOW_BYTES } from './streaming-body.ts';
+
+/** Time for a small body to arrive after its last client has left, real ms. Cancelling it costs a connection. */
+const GRACE_MS = 500;
+
+/** The clients, peers and background tasks that wait for one fill. Cancels the fetch when the last one leaves. */
+export class Waiters {
+  readonly #clock: Clock;
+  readonly #controller = new AbortController();
+  readonly #waiting = new Set<Requester>();
+  /** The requester whose bandwidth limits the fill, unless another network waits too. */
+  #payer: Requester | undefined;
+  #claim: Claim | undefined;
+  #arriving: { readonly body: StreamingBody; readonly length: number | undefined } | undefined;
+  #isRetained = false;
+
+  constructor(clock: Clock, leader: Requester) {
+    this.#clock = clock;
+    this.#payer = leader;
+    this.add(leader);
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  add(requester: Requester): void {
+    const { network, signal } = requester;
+    this.#waiting.add(requester);
+    // A network that has used up its share must not delay others by being the first to request a resource.
+    this.#claim?.share(network);
+    if (network !== this.#payer?.network) this.#payer = undefined;
+    if (signal?.aborted) this.#remove(requester);
+    else signal?.addEventListener('abort', () => this.#remove(requester));
+  }
+
+  /** Reports that the origin request has to wait for a connection. */
+  queued(claim: Claim): void {
+    this.#claim = claim;
+    for (const { network } of this.#waiting) claim.share(network);
+  }
+
+  /** Reports that the response head has arrived. */
+  streaming(body: StreamingBody, length: number | undefined): void {
+    this.#arriving = { body, length };
+  }
+
+  /** See `Requester.received`. */
+  received(bytes: number): Promise<void> | undefined {
+    return this.#payer?.received?.(bytes);
+  }
+
+  /** Prevents the cancellation from now on. */
+  retain(): void {
+    this.#isRetained = true;
+  }
+
+  #remove(requester: Requester): void {
+    this.#waiting.delete(requester);
+    if (this.#isNeeded()) return;
+    const cancel = () => {
+      if (!this.#isNeeded()) this.#controller.abort(ABANDONED);
+    };
+    if (this.#arriving && (this.#arriving.length ?? this.#arriving.body.length) <= WINDOW_BYTES)
+      this.#clock.after(GRACE_MS, cancel);
+    else cancel();
+  }
+
+  #isNeeded(): boolean {
+    const arriving = this.#arriving;
+    const hasMost = arriving?.length !== undefined && 2 * arriving.body.length > arriving.length;
+    return this.#isRetained || this.#waiting.size > 0 || hasMost;
+  }
+}

@@ -1,0 +1,91 @@
+import { totalmem } from 'node:os';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
+import type { World } from '../../protocol/ports/world.ts';
+
+const SAMPLE_MS = 100;
+/** Share of the limit that clients may fill. The rest is for garbage, and for growth between two samples. */
+const USABLE_SHARE = 0.8;
+const EXHAUSTED_SHARE = 0.9;
+/** Bodies are outside the JavaScript heap, so requests need at least this many times more memory than heap. */
+const BYTES_PER_HEAP_BYTE = 16;
+/** Maximum share of time for forced garbage collections. */
+const COLLECTING_SHARE = 0.02;
+/** Growth since the last forced collection that justifies another one, as a share of the limit. */
+const GROWTH_SHARE = 0.02;
+/** Interval of forced collections while memory is short but does not grow, real ms. */
+const RETRY_MS = 10_000;
+
+/** The memory of the process, as far as load shedding needs to know it. */
+export interface Memory {
+  /** Memory that clients may still take. Zero or less if it is short. */
+  readonly spareBytes: number;
+  readonly isExhausted: boolean;
+  readonly limit: Limit;
+}
+
+/** Compares resident memory with `memory.total`, and the heap with the limit of V8. */
+export class MemoryMonitor implements Memory {
+  spareBytes = 0;
+  isExhausted = false;
+  readonly limit: Limit;
+  readonly #clock: World['clock'];
+  #collected = { residentBytes: 0, nextAt: 0 };
+  #cancel: (() => void) | undefined;
+
+  /** Without `totalBytes`, the limit is the memory of the container or the machine. */
+  constructor(totalBytes: number | undefined, { clock, metrics }: Pick<World, 'clock' | 'metrics'>) {
+    const max = totalBytes ?? Math.min(totalmem(), process.constrainedMemory() || totalmem());
+    this.limit = declareLimit(metrics, 'memory.total', { max, used: () => process.memoryUsage.rss() });
+    this.#clock = clock;
+    this.#sample();
+  }
+
+  close(): void {
+    this.#cancel?.();
+  }
+
+  #sample(): void {
+    this.#cancel = this.#clock.after(SAMPLE_MS, () => this.#sample());
+    const resident = this.#measure();
+    const startedAt = this.#clock.monotonic();
+    const { residentBytes, nextAt } = this.#collected;
+    const hasGrown = resident > residentBytes + GROWTH_SHARE * this.limit.max;
+    if (this.spareBytes > 0 || startedAt < nextAt + (hasGrown ? 0 : RETRY_MS)) return;
+    // V8 does not know the limit, and would keep garbage for much longer.
+    collectGarbage();
+    const tookMs = this.#clock.monotonic() - startedAt;
+    this.#collected = { residentBytes: this.#measure(), nextAt: startedAt + tookMs / COLLECTING_SHARE };
+  }
+
+  /** Updates the state, and returns the resident bytes. */
+  #measure(): number {
+    const { used_heap_size: heap, heap_size_limit: heapMax } = getHeapStatistics();
+    const resident = residentBytes() ?? heap;
+    const below = (share: number) =>
+      Math.min(share * this.limit.max - resident, (share * heapMax - heap) * BYTES_PER_HEAP_BYTE);
+    this.spareBytes = below(USABLE_SHARE);
+    this.isExhausted = below(EXHAUSTED_SHARE) <= 0;
+    return resident;
+  }
+}
+
+/** Returns `undefined` if the process has no free file descriptor, which Linux needs for the measurement. */
+function residentBytes(): number | undefined {
+  try {
+    return process.memoryUsage.rss();
+  } catch {
+    return undefined;
+  }
+}
+
+let collect: ((options: { type: 'major'; flavor: 'last-resort' }) => void) | undefined;
+
+/** Collects all garbage, and returns free pages to the operating system. */
+export function collectGarbage(): void {
+  // `--expose-gc` only affects contexts that are created after it is set.
+  if (!collect) setFlagsFromString('--expose-gc');
+  collect ??= runInNewContext('gc');
+  collect?.({ type: 'major', flavor: 'last-resort' });
+}

@@ -1,0 +1,291 @@
+import { type OutgoingHttpHeaders, request, type ServerResponse } from 'node:http';
+import { connect as connectH2 } from 'node:http2';
+import { connect, type Socket } from 'node:net';
+import { text } from 'node:stream/consumers';
+import { afterEach, describe, expect, it } from 'vitest';
+import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/ids.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { ONE } from './certificates.ts';
+import { type OriginUnderTest, startOrigin } from './origin.ts';
+
+const MIB = 1024 * 1024;
+const FRESH = { 'cache-control': 'max-age=60' };
+const [HOSTILE, OTHER, FRONT] = ['127.0.1.1', '127.0.2.1', '127.0.3.1'];
+const QUOTAS = { requests: 100, misses: 1_000, bandwidth: 1_000 * MIB };
+
+let origin: OriginUnderTest;
+let under: EdgeUnderTest;
+/** The responses on which the origin is working. */
+let open: Set<ServerResponse>;
+
+/** Starts an origin that never responds to `/slow…`, never completes `/large`, and redirects `/secure` to https. */
+async function begin(setting: Partial<EdgeSetting> = {}) {
+  const working = new Set<ServerResponse>();
+  open = working;
+  origin = await startOrigin(({ url = '', headers }, response) => {
+    working.add(response.once('close', () => working.delete(response)));
+    const [, first] = /bytes=(\d+)/.exec(headers.range ?? '') ?? [];
+    if (first)
+      response.writeHead(206, { ...FRESH, 'content-range': `bytes ${first}-${first}/${4 * MIB}` }).end('x');
+    else if (url === '/large')
+      response.writeHead(200, { ...FRESH, 'content-length': 4 * MIB }).write('start');
+    else if (url === '/secure' && headers['x-forwarded-proto'] !== 'https')
+      response.writeHead(301, { ...FRESH, location: 'https://www.example/secure' }).end();
+    else if (!url.startsWith('/slow')) response.writeHead(200, FRESH).end('x'.repeat(1_100));
+  });
+  under = await startEdge({ origin: origin.url, ...setting });
+}
+afterEach(async () => {
+  await under.close();
+  await origin.close();
+});
+
+const get = (path: string, localAddress = OTHER, fields: OutgoingHttpHeaders = {}) =>
+  new Promise<{ status: number | undefined; cache: string; retry: string | undefined; body: string }>(
+    (resolve, reject) => {
+      const options = {
+        localAddress,
+        agent: false,
+        headers: { host: 'www.example', connection: 'keep-alive', ...fields },
+      };
+      request(under.url + path, options, async (response) => {
+        const { statusCode: status, headers } = response;
+        resolve({
+          status,
+          cache: String(headers['cache-status']),
+          retry: headers['retry-after'],
+          body: await text(response),
+        });
+      })
+        .on('error', reject)
+        .end();
+    },
+  );
+
+const head = (path: string, more = '') => `GET ${path} HTTP/1.1\r\nHost: www.example\r\n${more}\r\n`;
+function attack(bytes: string): Socket {
+  const socket = connect({ host: '127.0.0.1', port: under.port, localAddress: HOSTILE });
+  socket
+    .on('error', () => undefined)
+    .resume()
+    .write(bytes);
+  return socket;
+}
+const eventually = <T>(read: () => T) => expect.poll(read, { timeout: 10_000, interval: 10 });
+const rejected = (limit: string) => under.metrics.counts.get(`limit_rejected_total ${limit}`) ?? 0;
+async function occupy(count: number): Promise<Socket[]> {
+  const sockets = Array.from({ length: count }, (_, n) => attack(head(`/slow${n}`)));
+  await eventually(() => open.size + rejected('origin.connections')).toBe(count);
+  return sockets;
+}
+function ticketOf(path: string) {
+  const key = `www.example${path}` as ResourceKey;
+  return under.index.begin(key, key16Of(key, under.site.secret), under.site.id);
+}
+const variantsOf = (path: string) => under.index.get(ticketOf(path).key16).length;
+const fetchWithoutClient = (path: string) =>
+  under.edge.fetchIntoStore(ticketOf(path), under.site, ticketOf(path).key, 'client');
+
+describe('Abandoned requests', () => {
+  it.each([
+    ['resets', head('/slow'), 1, 'resetAndDestroy'],
+    ['closes', head('/slow'), 1, 'destroy'],
+    ['leaves during a download', head('/large'), 1, 'resetAndDestroy'],
+    [
+      'leaves pipelined requests',
+      head('/slow1', 'Content-Length: 0\r\n') + head('/slow2'),
+      2,
+      'resetAndDestroy',
+    ],
+  ] as const)('cancels the origin request when the client %s', async (_, bytes, count, leave) => {
+    await begin();
+    const socket = attack(bytes);
+    await eventually(() => open.size).toBe(count);
+    socket[leave]();
+    await eventually(() => open.size).toBe(0);
+  });
+
+  it('cancels the origin request when an HTTP/2 stream is reset', async () => {
+    await begin();
+    const { port } = await under.edge.listen('127.0.0.1', 0, ONE);
+    const session = connectH2(`https://127.0.0.1:${port}`, { rejectUnauthorized: false });
+    const stream = session.request({ ':path': '/slow' });
+    await eventually(() => open.size).toBe(1);
+    stream.close(8);
+    await eventually(() => open.size).toBe(0);
+    session.destroy();
+  });
+
+  it('cancels a large body that a conditional request does not need', async () => {
+    await begin();
+    expect((await get('/large', HOSTILE, { 'if-none-match': '*' })).status).toBe(304);
+    await eventually(() => open.size).toBe(0);
+  });
+
+  it('continues a fetch for which a copy waits', async () => {
+    await begin();
+    const sockets = await occupy(2);
+    const copied = fetchWithoutClient('/slow0');
+    for (const socket of sockets) socket.resetAndDestroy();
+    await eventually(() => open.size).toBe(1);
+    for (const response of open) response.writeHead(200, FRESH).end();
+    expect(await copied).toMatchObject({ status: 200 });
+  });
+});
+
+describe('Origin queue', () => {
+  it('serves another network while one has filled its share', async () => {
+    await begin({ originOptions: { connections: 4, queue: 4 } });
+    await occupy(4);
+    expect(await get('/a', HOSTILE)).toMatchObject({
+      status: 503,
+      retry: '1',
+      body: expect.stringContaining('ORIGIN_BUSY'),
+    });
+    expect((await get('/a')).status).toBe(200);
+  });
+
+  it('sends a queued request as soon as another network waits for it', async () => {
+    await begin({ originOptions: { connections: 2 } });
+    await occupy(1);
+    attack(head('/a'));
+    await eventually(() => rejected('origin.connections')).toBe(1);
+    expect((await get('/a')).cache).toContain('collapsed');
+  });
+
+  it('rejects a request at its deadline', async () => {
+    await begin({ originOptions: { connections: 1, responseTimeoutMs: 1_000 } });
+    attack(head('/large'));
+    await eventually(() => open.size).toBe(1);
+    expect([(await get('/a')).status, rejected('origin.wait')]).toEqual([503, 1]);
+  });
+});
+
+describe('Quotas', () => {
+  it('limits the requests in flight of one network until they end', async () => {
+    await begin({ options: { quotas: { ...QUOTAS, requests: 2 } } });
+    const sockets = await occupy(2);
+    expect(await get('/a', '127.0.1.2')).toMatchObject({ status: 429, retry: '1' });
+    expect((await get('/b')).status).toBe(200);
+    for (const socket of sockets) socket.resetAndDestroy();
+    await eventually(async () => (await get('/a', HOSTILE)).status).toBe(200);
+  });
+
+  it('rejects misses that would wait too long for their rate, except from this machine', async () => {
+    await begin({ options: { quotas: { ...QUOTAS, misses: 0.01 } } });
+    expect([(await get('/a')).status, (await get('/a', '127.0.0.1')).status]).toEqual([429, 200]);
+    expect((await get('/a')).status).toBe(200);
+  });
+
+  it.each([
+    ['misses', 0.9],
+    ['bandwidth', 1_000],
+  ])('delays a request above the rate of %s', async (name, rate) => {
+    await begin({ options: { quotas: { ...QUOTAS, [name]: rate } } });
+    expect([(await get('/a')).body.length, rejected(`client.${name}`)]).toEqual([1_100, 1]);
+  });
+});
+
+describe('Memory', () => {
+  it('sheds the requests of the busiest network when memory is short', async () => {
+    const memory = { spareBytes: 0, isExhausted: true, limit: { max: 0, reject: () => undefined } };
+    await begin({ deps: { memory } });
+    await occupy(4);
+    expect(await get('/a', HOSTILE)).toMatchObject({
+      status: 503,
+      body: expect.stringContaining('HTTP_OVERLOADED'),
+    });
+    expect(await get('/a')).toMatchObject({ status: 200, cache: expect.stringContaining('detail=overload') });
+  });
+
+  it('serves without storing while too many responses wait for the disk', async () => {
+    await begin({ options: { backlogBytes: 60_000 } });
+    const disk = Promise.withResolvers<void>();
+    const store = under.index.store.bind(under.index);
+    under.index.store = (...response) => disk.promise.then(() => store(...response));
+    const served = [await get('/a'), await get('/b'), await get('/c')];
+    disk.resolve();
+    expect(served.map(({ cache }) => cache.split('; ').at(-1))).toEqual([
+      'stored',
+      'stored',
+      'detail=overload',
+    ]);
+    expect((await get('/d')).cache).toContain('stored');
+  });
+
+  it('does not store the response for a long URL', async () => {
+    await begin();
+    expect(await get(`/a?${'x'.repeat(7_900)}`)).toMatchObject({
+      status: 200,
+      cache: expect.stringContaining('detail=size'),
+    });
+  });
+});
+
+describe('Range amplification', () => {
+  it('fetches only the first range of a resource, and the whole for another one', async () => {
+    await begin();
+    const byte = (at: number) => get('/large', HOSTILE, { range: `bytes=${at}-${at}` });
+    expect([(await byte(0)).status, (await byte(0)).status]).toEqual([206, 206]);
+    expect(origin.seen.map(({ headers }) => headers.range)).toEqual(['bytes=0-0']);
+    expect(under.observations[0]?.size).toBe(4 * MIB);
+    expect((await byte(1)).body).toBe('t');
+    for (const response of open) response.end(Buffer.alloc(4 * MIB - 'start'.length));
+    await eventually(() => variantsOf('/large')).toBe(1);
+  });
+
+  it('does not store an error that a range provoked', async () => {
+    await begin();
+    origin.handler = ({ headers }, response) =>
+      void response.writeHead(headers.range ? 416 : 200, FRESH).end();
+    expect([(await get('/a', HOSTILE, { range: 'bytes=9-' })).status, (await get('/a')).status]).toEqual([
+      416, 200,
+    ]);
+  });
+});
+
+describe('Schemes and fronts', () => {
+  const https = { 'x-forwarded-proto': 'https' };
+
+  it('does not share a redirect between http and https', async () => {
+    await begin({ options: { trusted: [FRONT] } });
+    for (let round = 0; round < 3; round++) {
+      expect((await get('/secure', FRONT)).status).toBe(301);
+      expect((await get('/secure', FRONT, https)).status).toBe(200);
+      expect((await get('/secure', HOSTILE, https)).status).toBe(301);
+    }
+    expect(origin.seen).toHaveLength(2);
+  });
+
+  it.each([
+    ['a TLS listener', () => under.edge.listen('127.0.0.1', 0, ONE)],
+    ['a TLS front', () => get('/a', FRONT, https)],
+  ])('states https in fetches for other PoPs with %s', async (_, prepare) => {
+    await begin({ options: { trusted: [FRONT] } });
+    await prepare();
+    expect(await fetchWithoutClient('/secure')).toMatchObject({ status: 200 });
+    expect((await get('/secure', FRONT, https)).cache).toContain('hit');
+  });
+
+  it('attributes demand to the last address that a front has written', async () => {
+    await begin({
+      options: { trusted: [FRONT, '10.0.0.0/8'] },
+      deps: { regionOf: (address) => address as RegionId },
+    });
+    for (const [from, stated, client] of [
+      [FRONT, '192.0.2.66, 198.51.100.7, 10.1.2.3', '198.51.100.7'],
+      [FRONT, '[2001:db8::1]:443', '2001:db8::1'],
+      [FRONT, '192.0.2.66, unknown', FRONT],
+      [HOSTILE, '192.0.2.66', HOSTILE],
+    ]) {
+      await get('/a', from, { 'x-forwarded-for': stated });
+      await eventually(() => under.observations.at(-1)?.region).toBe(client);
+    }
+  });
+
+  it('applies quotas to the clients of a front, but not to the front', async () => {
+    await begin({ options: { trusted: [FRONT], quotas: { ...QUOTAS, misses: 0.01 } } });
+    expect((await get('/a', FRONT, { 'x-forwarded-for': '192.0.2.1' })).status).toBe(429);
+    expect((await get('/a', FRONT)).status).toBe(200);
+  });
+});

@@ -1,0 +1,49 @@
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+import { FairQueue } from '../../../node/http/connections/fair-queue.ts';
+
+/** Makes one claim for each letter, which names its network. */
+function claimed(queue: FairQueue, networks: string) {
+  const granted: number[] = [];
+  const claims = [...networks].map((network, at) => queue.claim(network, () => granted.push(at)));
+  return { granted, claims };
+}
+
+describe('FairQueue', () => {
+  it('leaves slots for other networks', () => {
+    expect(claimed(new FairQueue(4, 100), 'aaaabc').granted).toEqual([0, 1, 4, 5]);
+  });
+
+  it('leaves places in the queue for other networks', () => {
+    const { claims } = claimed(new FairQueue(1, 4), 'aaaaab');
+    expect(claims.map(Boolean)).toEqual([true, true, true, false, false, true]);
+  });
+
+  it('serves waiting networks in turn', () => {
+    const { granted, claims } = claimed(new FairQueue(1, 100), 'aaaabb');
+    for (const at of granted) claims[at]?.release();
+    expect(granted).toEqual([0, 1, 4, 2, 5, 3]);
+  });
+
+  it('is empty after any history of claims', () => {
+    const network = fc.constantFrom('a', 'b', 'c');
+    const step = fc.tuple(fc.nat(30), fc.option(network, { freq: 2 }));
+    fc.assert(
+      fc.property(
+        fc.array(network, { minLength: 20 }),
+        fc.array(step, { minLength: 20 }),
+        (networks, steps) => {
+          const queue = new FairQueue(4, 12);
+          const { granted, claims } = claimed(queue, networks.join(''));
+          for (const [at, other] of steps) {
+            if (other) claims[at]?.share(other);
+            else claims[at]?.release();
+            expect(queue.active).toBeLessThanOrEqual(4);
+          }
+          for (const at of granted) claims[at]?.release();
+          expect([queue.active, queue.waiting, new Set(granted).size]).toEqual([0, 0, granted.length]);
+        },
+      ),
+    );
+  });
+});
