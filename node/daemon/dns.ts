@@ -67,10 +67,11 @@ async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServe
           ...{ clock, log, metrics, random },
           table: daemon.table,
           regionOf: (address, prefixLength) => geography.locate(address, prefixLength),
-          siteOfName: (name) => sites.ofHost(name)?.id,
+          siteOfName: (name, listed) => sites.ofHost(name, listed)?.id,
         });
   for (const { name, keys } of zones.zones)
     if (keys) log.info('dns: zone is signed', { zone: name, keys: keys.length });
+  reportZoneProblems(daemon);
   const answerTexts = () =>
     store.texts.watch(({ name, value, expiresAt }) =>
       server
@@ -117,12 +118,20 @@ async function waitForPeer({ config, network, peers, world }: DnsDeps): Promise<
   unwatch();
 }
 
-/** Reloads the zones. Keeps the previous ones if a file is invalid. */
+function reportZoneProblems({ world, zones }: Pick<DnsDeps, 'world' | 'zones'>): void {
+  for (const problem of zones.problems) {
+    world.metrics.count('errors_total', { code: 'CONFIG_INVALID' });
+    world.log.warn(`dns: ${problem}`);
+  }
+}
+
+/** Reloads the zones. Keeps the previous ones if their directory or a key cannot be read. */
 async function reloadZones({ world, zones }: DnsDeps, server: DnsServer): Promise<void> {
   const { log } = world;
   try {
     server.setZones(await zones.renew());
-    log.info('dns: zones reloaded');
+    reportZoneProblems({ world, zones });
+    log.info('dns: zones reloaded', { problems: zones.problems.length });
   } catch (error) {
     log.error('dns: zones could not be reloaded; keeping the previous ones', { error });
   }

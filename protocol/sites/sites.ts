@@ -21,10 +21,10 @@ export class Sites<S extends Pick<Site, 'id' | 'hosts'> = Site> {
     this.#fallback = charter.sites.find((site) => site.hosts.includes('*'));
   }
 
-  /** The site that serves a host name. Ignores the port. */
-  ofHost(host: string): S | undefined {
+  /** The site that serves a host name. Ignores the port. With `listed`, a catch-all does not count. */
+  ofHost(host: string, listed = false): S | undefined {
     const bare = host.startsWith('[') ? host.slice(0, host.indexOf(']') + 1) : (host.split(':', 1)[0] ?? '');
-    return this.#byHost.get(bare.toLowerCase()) ?? this.#fallback;
+    return this.#byHost.get(bare.toLowerCase()) ?? (listed ? undefined : this.#fallback);
   }
 
   /** The site that a canonical key belongs to. */

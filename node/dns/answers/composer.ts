@@ -4,7 +4,7 @@ import type { SiteId } from '../../../protocol/ids.ts';
 import { ANSWER_TTL_SECONDS } from '../../../protocol/routing/drains.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { addressBytes } from '../../platform/address.ts';
-import { type NameKey, nameKey, parentAt } from '../records/name.ts';
+import { isWithin, MAX_NAME, type NameKey, nameKey, parentAt } from '../records/name.ts';
 import { TYPE } from '../records/rdata.ts';
 import { type RecordSet, recordSet } from '../records/record-set.ts';
 import type { Node, Zone, Zones } from '../zones/zone.ts';
@@ -99,39 +99,49 @@ export class Composer {
     let owner = HEADER_BYTES;
     for (let link = 0; ; link += 1) {
       const found = this.#deps.resolution.find(key, this.#nowMs);
-      const { zone, cut } = found;
-      if (!zone) {
-        if (link === 0) this.#response.rcode = RCODE.REFUSED;
+      const { zone, cut, redirect } = found;
+      if (!zone || zone.refused) {
+        if (link === 0) this.#response.rcode = zone ? RCODE.SERVFAIL : RCODE.REFUSED;
         return;
       }
       this.site = found.site ?? zone.site;
       if (zone.signer) this.signable = true;
       if (type === TYPE.DS && key === zone.key && this.#delegated(key, owner)) return;
       if (cut && !(cut.key === key && type === TYPE.DS)) {
-        this.#refer(cut, zone, owner + key.length - cut.key.length, link);
+        this.#refer(cut, zone, owner + key.length - cut.key.length);
         return;
       }
       this.#response.flags |= FLAG_AA;
-      const alias =
-        type === TYPE.CNAME ||
-        type === TYPE_ANY ||
-        type === TYPE.NSEC ||
-        found.kind !== 'name' ||
-        (type === TYPE.TXT && found.text)
-          ? undefined
-          : found.sets?.get(TYPE.CNAME);
+      const isLast =
+        type === TYPE.CNAME || type === TYPE_ANY || type === TYPE.NSEC || (type === TYPE.TXT && found.text);
+      const own = isLast || found.kind !== 'name' ? undefined : found.sets?.get(TYPE.CNAME);
+      const alias = redirect ? this.#redirect(redirect, key, owner, link) : own;
       if (!alias) {
-        this.#conclude(found, zone, key, owner);
+        if (!redirect) this.#conclude(found, zone, key, owner);
         return;
       }
-      const dataAt = this.#records(alias, zone, key, owner);
-      if (dataAt < 0 || link >= MAX_CHAIN) return;
+      // A synthesized CNAME has no signature (RFC 6672 §5.3.1).
+      const dataAt = redirect ? this.#response.records(alias, owner) : this.#records(alias, zone, key, owner);
+      if (dataAt < 0 || isLast || link >= MAX_CHAIN) return;
       this.#chain[link] = key;
       owner = dataAt;
       key = nameKey(alias.rdata[0]!);
       // Stop at a CNAME loop, because a record must not appear twice in a response.
       for (let at = 0; at <= link; at += 1) if (this.#chain[at] === key) return;
     }
+  }
+
+  /** Writes the DNAME record of `node`. Returns the CNAME that follows for `key`, if it fits (RFC 6672 §3.2). */
+  #redirect(node: Node, key: NameKey, owner: number, link: number): RecordSet | undefined {
+    const set = node.sets.get(TYPE.DNAME);
+    if (!set) return undefined;
+    const labels = key.slice(0, -node.key.length);
+    const isWritten = this.#chain.slice(0, link).some((name) => isWithin(name, node.key));
+    if (!isWritten) this.#records(set, node.zone, node.key, owner + labels.length);
+    const target = Buffer.concat([Buffer.from(labels, 'latin1'), ...set.rdata]);
+    if (target.length <= MAX_NAME) return recordSet(TYPE.CNAME, set.ttl, [target]);
+    this.#response.rcode = RCODE.YXDOMAIN;
+    return undefined;
   }
 
   /** Writes the records of the last name in a CNAME chain, or a denial if it has none of the queried type. */
@@ -289,7 +299,7 @@ export class Composer {
    * Writes a referral: the name servers of the child zone and their glue records (RFC 1034 §4.3.2). When signing, adds
    * the DS records or the proof that there are none (RFC 4035 §3.1.4).
    */
-  #refer(cut: Node, zone: Zone, owner: number, link: number): void {
+  #refer(cut: Node, zone: Zone, owner: number): void {
     const response = this.#response;
     const servers = cut.sets.get(TYPE.NS)!;
     const dataAt = response.authority(servers, owner);
@@ -298,17 +308,21 @@ export class Composer {
       const keys = cut.sets.get(TYPE.DS) ?? zone.signer.nsec(cut.key, [TYPE.NS]);
       this.#authority(keys, zone, cut.key, owner);
     }
-    if (link > 0) return;
-    let at = dataAt;
-    for (const server of servers.rdata) {
-      const node = this.#deps.zones.node(nameKey(server));
-      if (node) {
-        for (const type of [TYPE.A, TYPE.AAAA]) {
-          const set = node.sets.get(type);
-          if (set) response.additional(set, at);
-        }
+    // Servers within the child zone cannot be found without glue, so theirs comes first and must fit (RFC 9471 §3.1).
+    for (const required of [true, false]) {
+      let at = dataAt;
+      for (const server of servers.rdata) {
+        const node = this.#deps.zones.node(nameKey(server));
+        if (node && isWithin(node.key, cut.key) === required) this.#glue(node, at, required);
+        at += server.length + 12;
       }
-      at += server.length + 12;
+    }
+  }
+
+  #glue(server: Node, owner: number, required: boolean): void {
+    for (const type of [TYPE.A, TYPE.AAAA]) {
+      const set = server.sets.get(type);
+      if (set) this.#response.additional(set, owner, required);
     }
   }
 

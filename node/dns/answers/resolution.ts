@@ -18,6 +18,8 @@ export interface Found {
   readonly sets: ReadonlyMap<number, RecordSet> | undefined;
   /** The zone cut. Set only for a referral. */
   readonly cut: Node | undefined;
+  /** The ancestor whose DNAME record redirects this name, if any. */
+  readonly redirect: Node | undefined;
   /** Set if address queries are routed to a PoP of this site. */
   readonly site: SiteId | undefined;
   readonly key16: Key16 | undefined;
@@ -25,26 +27,30 @@ export interface Found {
   readonly text: RecordSet | undefined;
 }
 
+/** Returns the site of a host name (lower case, no final dot). With `listed`, a catch-all does not count. */
+export type SiteOfName = (name: string, listed: boolean) => SiteId | undefined;
+
 type Fields = { -readonly [K in keyof Found]: Found[K] };
 
 /** Resolves names to records, sites, resources (`<label>.r.<site zone>`), wildcards or delegations. */
 export class Resolution {
   readonly #zones: Zones;
   readonly #texts: TextRecords;
-  readonly #siteOfName: (name: string) => SiteId | undefined;
+  readonly #siteOfName: SiteOfName;
   readonly #sites = new BoundedMap<NameKey, SiteId | null>(REMEMBERED_SITES);
   readonly #found: Fields = {
     kind: 'outside',
     zone: undefined,
     sets: undefined,
     cut: undefined,
+    redirect: undefined,
     site: undefined,
     key16: undefined,
     rank: 0,
     text: undefined,
   };
 
-  constructor(zones: Zones, texts: TextRecords, siteOfName: (name: string) => SiteId | undefined) {
+  constructor(zones: Zones, texts: TextRecords, siteOfName: SiteOfName) {
     this.#zones = zones;
     this.#texts = texts;
     this.#siteOfName = siteOfName;
@@ -58,7 +64,7 @@ export class Resolution {
   /** Looks up a name. `nowMs` expires short-lived records. The next call overwrites the result. */
   find(key: NameKey, nowMs: number): Found {
     const found = this.#found;
-    found.site = found.key16 = found.text = found.sets = found.cut = undefined;
+    found.site = found.key16 = found.text = found.sets = found.cut = found.redirect = undefined;
     found.rank = 0;
     if (this.#resource(key, nowMs)) return found;
     const node = this.#zones.node(key);
@@ -70,9 +76,7 @@ export class Resolution {
       if (node.routed) {
         found.site = node.routed.site;
         found.rank = node.routed.rank;
-      } else if (!node.sets.has(TYPE.A) && !node.sets.has(TYPE.AAAA) && !node.sets.has(TYPE.CNAME)) {
-        found.site = this.#siteOf(key);
-      }
+      } else found.site = this.#siteAt(node);
     } else this.#search(key);
     if (this.#texts.size > 0 && (found.kind === 'name' || found.kind === 'absent')) {
       found.text = this.#texts.get(key, nowMs);
@@ -120,6 +124,11 @@ export class Resolution {
       this.#referral(above.cut);
       return;
     }
+    if (above.sets.has(TYPE.DNAME)) {
+      found.kind = 'name';
+      found.redirect = above;
+      return;
+    }
     if (zone.site !== undefined && at === 27 && above.key.length === zone.key.length + 2) {
       const key16 = above.key.charCodeAt(1) === LETTER_R ? key16OfLabel(key, 1) : undefined;
       if (key16) {
@@ -129,11 +138,12 @@ export class Resolution {
         return;
       }
     }
-    found.site = this.#siteOf(key);
     const wildcard = this.#zones.node(`\u0001*${above.key}`);
+    // A wildcard is less specific than a site's host name, but more specific than a catch-all site.
+    found.site = this.#siteOf(key, wildcard !== undefined);
     if (found.site === undefined && wildcard) {
       found.sets = wildcard.sets;
-      found.site = wildcard.routed?.site;
+      found.site = this.#siteAt(wildcard);
     }
     found.kind = found.site !== undefined || wildcard ? 'name' : 'absent';
   }
@@ -145,10 +155,17 @@ export class Resolution {
     return this.#found;
   }
 
-  #siteOf(key: NameKey): SiteId | undefined {
+  /** Returns the site of a name, unless its static records answer address queries. */
+  #siteAt({ key, sets }: Node): SiteId | undefined {
+    return sets.has(TYPE.A) || sets.has(TYPE.AAAA) || sets.has(TYPE.CNAME)
+      ? undefined
+      : this.#siteOf(key, false);
+  }
+
+  #siteOf(key: NameKey, listed: boolean): SiteId | undefined {
     const known = this.#sites.get(key);
     if (known !== undefined) return known ?? undefined;
-    const site = this.#siteOfName(keyText(key));
+    const site = this.#siteOfName(keyText(key), listed);
     this.#sites.set(key, site ?? null);
     return site;
   }

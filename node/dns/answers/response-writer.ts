@@ -72,11 +72,11 @@ export class ResponseWriter {
     return at;
   }
 
-  /** Adds records to the additional section. If they do not fit, omits them without marking the response truncated. */
-  additional(set: RecordSet, owner: number): void {
+  /** Adds records to the additional section. If they do not fit, the response is truncated only if `required`. */
+  additional(set: RecordSet, owner: number, required: boolean): void {
     const before = this.truncated;
     if (this.#copy(set, owner) >= 0) this.#additionals += set.rdata.length;
-    this.truncated = before;
+    if (!required) this.truncated = before;
   }
 
   #copy(set: RecordSet, owner: number): number {

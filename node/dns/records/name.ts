@@ -2,7 +2,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 
 /** Limits of RFC 1035 §2.3.4. */
 const MAX_LABEL = 63;
-const MAX_NAME = 255;
+export const MAX_NAME = 255;
 
 /**
  * A name in wire form as a Latin-1 string, including the final zero byte. Only ASCII letters are converted to lower
@@ -42,6 +42,8 @@ export function nameBytes(text: string, origin?: Uint8Array): Uint8Array {
       if (/^\d{3}$/.test(digits) && Number(digits) < 256) {
         label.push(Number(digits));
         i += 3;
+      } else if (/^\d/.test(digits)) {
+        throw fail('has an escape that is not \\000 to \\255');
       } else if (i + 1 < bytes.length) {
         label.push(bytes.readUInt8(i + 1));
         i += 1;
@@ -52,6 +54,15 @@ export function nameBytes(text: string, origin?: Uint8Array): Uint8Array {
   const suffix = absolute || !origin ? Uint8Array.of(0) : origin;
   if (out.length + suffix.length > MAX_NAME) throw fail(`is longer than ${MAX_NAME} bytes`);
   return Uint8Array.from([...out, ...suffix]);
+}
+
+/** Returns the end of the uncompressed name that starts at `start`. Throws `CONFIG_INVALID` if there is none. */
+export function nameEnd(wire: Uint8Array, start: number): number {
+  let at = start;
+  for (let length = wire[at]; length && length <= MAX_LABEL; length = wire[at]) at += 1 + length;
+  if (wire[at] !== 0 || at - start >= MAX_NAME)
+    throw new PresageError('CONFIG_INVALID', 'the data has an invalid name');
+  return at + 1;
 }
 
 export function nameKey(wire: Uint8Array): NameKey {
@@ -87,4 +98,12 @@ export function keyText(key: NameKey): string {
     at = end;
   }
   return text;
+}
+
+/** Whether a name is an apex or below it. */
+export function isWithin(key: NameKey, apex: NameKey): boolean {
+  if (!key.endsWith(apex)) return false;
+  let at = 0;
+  while (at < key.length - apex.length) at = parentAt(key, at);
+  return at === key.length - apex.length;
 }

@@ -1,11 +1,10 @@
 import { LRUCache } from 'lru-cache';
+import { typeBitmap } from './fields.ts';
 import { ALGORITHM, type ZoneKey } from './key.ts';
-import { type NameKey, parentAt } from './name.ts';
-import { TYPE } from './rdata.ts';
+import { MAX_NAME, type NameKey, parentAt } from './name.ts';
+import { canonicalRdata, TYPE } from './rdata.ts';
 import { type RecordSet, recordSet } from './record-set.ts';
 
-/** Longest name in wire form (RFC 1035 §2.3.4). */
-const MAX_NAME = 255;
 /** Maximum number of cached signatures per zone, about 1 KB each. */
 const MAX_CACHED_SIGNATURES = 16_384;
 /** Maximum number of cached NSEC records per zone. */
@@ -89,30 +88,6 @@ export class ZoneSigner {
   }
 }
 
-/**
- * Offset of the first name in each type's data. These names are signed in lower case (RFC 4034 §6.2, RFC 6840 §5.1).
- */
-const NAMES_AT = new Map<number, number>([
-  [TYPE.NS, 0],
-  [TYPE.CNAME, 0],
-  [TYPE.PTR, 0],
-  [TYPE.SOA, 0],
-  [TYPE.MX, 2],
-  [TYPE.SRV, 6],
-]);
-
-function canonicalRdata(type: number, rdata: Uint8Array): Uint8Array {
-  const from = NAMES_AT.get(type);
-  if (from === undefined) return rdata;
-  let at = from;
-  for (let names = type === TYPE.SOA ? 2 : 1; names > 0; names -= 1) {
-    // Data in the generic syntax is not validated, so a name may have no final zero byte.
-    for (let length = rdata[at]; length; length = rdata[at]) at += 1 + length;
-    at += 1;
-  }
-  return rdata.map((byte, i) => (i >= from && i < at && byte >= 0x41 && byte <= 0x5a ? byte + 32 : byte));
-}
-
 /** Encodes a set for signing: uncompressed records in canonical form and order (RFC 4034 §6.3). */
 function canonicalRecords(set: RecordSet, owner: NameKey): Uint8Array {
   const head = Buffer.concat([Buffer.from(owner, 'latin1'), Buffer.alloc(10)]);
@@ -162,16 +137,8 @@ function incremented(owner: NameKey): NameKey {
 
 /** Data of an NSEC record at a name which has records of these types (RFC 4034 §4.1). */
 export function nsecRdata(owner: NameKey, types: Iterable<number>): Uint8Array {
-  const windows = new Map<number, Uint8Array>();
-  for (const type of new Set([...types, TYPE.RRSIG, TYPE.NSEC])) {
-    const bits = windows.get(type >> 8) ?? new Uint8Array(32);
-    windows.set(type >> 8, bits);
-    bits[(type & 255) >> 3]! |= 0x80 >> (type & 7);
-  }
-  const parts: Uint8Array[] = [Buffer.from(nameAfter(owner), 'latin1')];
-  for (const [window, bits] of [...windows].sort(([a], [b]) => a - b)) {
-    const length = bits.findLastIndex((byte) => byte !== 0) + 1;
-    parts.push(Uint8Array.of(window, length), bits.subarray(0, length));
-  }
-  return Buffer.concat(parts);
+  return Buffer.concat([
+    Buffer.from(nameAfter(owner), 'latin1'),
+    typeBitmap([...types, TYPE.RRSIG, TYPE.NSEC]),
+  ]);
 }

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
 import type { Located } from '../../../protocol/charter/geography.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
@@ -8,7 +7,7 @@ import type { Random } from '../../../protocol/ports/random.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { RequestCounts } from '../../platform/request-counts.ts';
 import { RCODE } from '../answers/query.ts';
-import { Resolution } from '../answers/resolution.ts';
+import { Resolution, type SiteOfName } from '../answers/resolution.ts';
 import { TextRecords } from '../zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../zones/zone.ts';
 import { Cookies } from './cookie.ts';
@@ -41,8 +40,8 @@ export interface DnsServerDeps {
   /** Returns the current routing table. */
   readonly table: () => RoutingTable;
   readonly regionOf: (address: Uint8Array, prefixLength: number) => Pick<Located, 'region' | 'scope'>;
-  /** Returns the site of a host name (lower case, no final dot). Results are cached until the table changes. */
-  readonly siteOfName: (name: string) => SiteId | undefined;
+  /** Results are cached until the table changes. */
+  readonly siteOfName: SiteOfName;
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;

@@ -48,7 +48,7 @@ export class DnsThread {
       {
         table: () => this.#table,
         regionOf: (address, prefixLength) => this.#geography!.locate(address, prefixLength),
-        siteOfName: (name) => this.#sites?.ofHost(name)?.id,
+        siteOfName: (name, listed) => this.#sites?.ofHost(name, listed)?.id,
         clock: systemClock,
         log: this.#records.log,
         metrics: this.#records.metrics,

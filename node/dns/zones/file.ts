@@ -1,118 +1,143 @@
 import { PresageError } from '../../../protocol/errors.ts';
 import { nameBytes } from '../records/name.ts';
-import { seconds, type TypeName, typeNumber } from '../records/rdata.ts';
-import type { RecordConfig } from './zone.ts';
-
-/** Maximum size of a zone file. A million records take about 60 MB. */
-const MAX_FILE_CHARACTERS = 128 << 20;
+import { refuse, seconds } from '../records/presentation.ts';
+import { rdataBytes, TYPE, type TypeName, typeNumber } from '../records/rdata.ts';
+import { type RecordConfig, ZoneRecords } from './records.ts';
 
 /**
- * Parses a zone file (RFC 1035 §5) and makes all names absolute. Supports `$ORIGIN` and `$TTL`, but not `$INCLUDE` or
- * `$GENERATE`. Throws `CONFIG_INVALID` with the line number.
+ * Parses and validates a zone file (RFC 1035 §5). Supports `$ORIGIN` and `$TTL`, but not `$INCLUDE` or `$GENERATE`.
+ * Calls `warn` for each record that is not served as written. Throws `CONFIG_INVALID` with the line number.
  */
-export function parseZoneFile(text: string, zone: string): RecordConfig[] {
-  if (text.length > MAX_FILE_CHARACTERS)
-    throw new PresageError('CONFIG_INVALID', 'the zone file is too large');
-  let origin = zone.endsWith('.') ? zone : `${zone}.`;
-  let defaultTtl: number | undefined;
-  let lastTtl: number | undefined;
-  let owner: string | undefined;
+export function parseZoneFile(
+  file: string | Uint8Array,
+  zone: string,
+  warn?: (warning: string) => void,
+): RecordConfig[] {
+  const reader = new EntryReader(zone);
+  const checked = new ZoneRecords(zone);
   const records: RecordConfig[] = [];
-  for (const { line, indented, fields } of entriesOf(text)) {
-    const fail = (why: string) =>
-      new PresageError('CONFIG_INVALID', `zone file of ${zone}, line ${line}: ${why}`);
-    const [first, value] = fields;
-    if (first === undefined) continue;
-    if (first.startsWith('$')) {
-      if (value === undefined || fields.length > 2) throw fail(`${first} takes one value`);
-      if (first.toUpperCase() === '$ORIGIN') origin = absolute(value, origin);
-      else if (first.toUpperCase() === '$TTL') defaultTtl = seconds(value, fail);
-      else throw fail(`${first} is not supported`);
-      continue;
+  for (const entry of entriesOf(asciiOf(Buffer.from(file)))) {
+    const warnHere = (warning: string) => warn?.(`line ${entry.line}: ${warning}`);
+    try {
+      const record = reader.read(entry);
+      if (!record) continue;
+      if (checked.covers(record.name)) {
+        checked.add(record, warnHere);
+        records.push(record);
+      } else {
+        // The data must still be valid, or a lost line break would hide the next record.
+        rdataBytes(record.type, record.value, nameBytes(zone));
+        warnHere(`skipped ${record.name}, which is outside the zone`);
+      }
+    } catch (error) {
+      if (error instanceof PresageError) refuse(`line ${entry.line}: ${error.message}`);
+      throw error;
     }
-    if (!indented) owner = absolute(first, origin);
-    if (owner === undefined) throw fail('the first record has no owner');
-    let ttl: number | undefined;
-    const rest = fields.slice(indented ? 0 : 1);
-    // The class and the TTL are optional and may come in either order.
-    for (const field of rest.slice(0, 2)) {
-      if (ttl === undefined && /^\d+([smhdw]\d+)*[smhdw]?$/i.test(field)) ttl = seconds(field, fail);
-      else if (!/^in$/i.test(field)) break;
-      rest.shift();
-    }
-    const type = rest.shift();
-    if (type === undefined) throw fail('the record type is missing');
-    if (typeNumber(type) === undefined) throw fail(`${type} is not a supported record type`);
-    const chosen = ttl ?? defaultTtl ?? lastTtl;
-    lastTtl = chosen;
-    const upper = type.toUpperCase() as TypeName;
-    const data = NAMES_IN.get(upper);
-    const rdata = rest.map((field, at) => (data?.includes(at) ? absolute(field, origin) : field)).join(' ');
-    records.push({ name: owner, type: upper, ttl: chosen, value: rdata });
-    nameBytes(owner);
   }
   return records;
 }
 
-/** Which fields of a type's data are names. */
-const NAMES_IN = new Map<TypeName, readonly number[]>([
-  ['NS', [0]],
-  ['CNAME', [0]],
-  ['PTR', [0]],
-  ['SOA', [0, 1]],
-  ['MX', [1]],
-  ['SRV', [3]],
-  ['SVCB', [1]],
-  ['HTTPS', [1]],
-]);
+/** Removes a byte order mark and writes bytes beyond ASCII as `\DDD`, because a zone file has no encoding. */
+const asciiOf = (file: Buffer): string =>
+  file
+    .toString('latin1')
+    .replace(/^\xef\xbb\xbf/, '')
+    .replace(/\\\\|\\?([\x80-\xff])/g, (found, byte?: string) => (byte ? `\\${byte.charCodeAt(0)}` : found));
+
+/** Completes each entry with the origin, owner and TTL that earlier entries have set. */
+class EntryReader {
+  #origin: string;
+  #owner: string | undefined;
+  #defaultTtl: number | undefined;
+  #lastTtl: number | undefined;
+
+  constructor(zone: string) {
+    this.#origin = absolute(zone, '.');
+  }
+
+  /** Returns undefined for a directive. */
+  read({ indented, fields }: Entry): RecordConfig | undefined {
+    if (indented) return this.#record([...fields]);
+    const [first = '', ...rest] = fields;
+    if (first.startsWith('$')) return void this.#directive(first.toUpperCase(), rest);
+    this.#owner = absolute(first, this.#origin);
+    return this.#record(rest);
+  }
+
+  #directive(name: string, [value, extra]: readonly string[]): void {
+    if (name !== '$ORIGIN' && name !== '$TTL')
+      refuse(`${name} is not supported: expand the file with named-compilezone`);
+    if (value === undefined || extra !== undefined) refuse(`${name} takes one value`);
+    if (name === '$TTL') this.#defaultTtl = seconds(value);
+    else {
+      this.#origin = absolute(value, this.#origin);
+      nameBytes(this.#origin);
+    }
+  }
+
+  #record(fields: string[]): RecordConfig {
+    const name = this.#owner ?? refuse('the first record has no owner');
+    const take = (pattern: RegExp) => (pattern.test(fields[0] ?? '') ? fields.shift() : undefined);
+    // The class and the TTL are optional and may come in either order.
+    const hasClass = take(CLASS_IN);
+    const ttl = take(/^\d/);
+    if (!hasClass) take(CLASS_IN);
+    if (take(/^(?:ch|hs|class\d+)$/i)) refuse('the class must be IN');
+    const type = (fields.shift() ?? refuse('the record type is missing')).toUpperCase() as TypeName;
+    const value = fields.join(' ');
+    this.#lastTtl = ttl === undefined ? (this.#defaultTtl ?? this.#lastTtl) : seconds(ttl);
+    if (this.#lastTtl === undefined && typeNumber(type) === TYPE.SOA) {
+      // Before RFC 2308 introduced $TTL, the last field of the SOA record was the default.
+      const data = rdataBytes(type, value, nameBytes(this.#origin));
+      this.#lastTtl = this.#defaultTtl = data.readUInt32BE(data.length - 4);
+    }
+    return { name, type, ttl: this.#lastTtl, value, origin: this.#origin };
+  }
+}
+
+const CLASS_IN = /^(?:in|class1)$/i;
 
 function absolute(name: string, origin: string): string {
   if (name === '@') return origin;
-  if (name.endsWith('.') && !/(^|[^\\])(\\\\)*\\\.$/.test(name)) return name;
+  const plain = name.replace(/\\./g, '_');
+  if (plain.includes('"')) refuse(`the name ${name} must not have quotes`);
+  if (plain.endsWith('.')) return name;
   return origin === '.' ? `${name}.` : `${name}.${origin}`;
 }
 
 interface Entry {
   readonly line: number;
   readonly indented: boolean;
-  readonly fields: readonly string[];
+  readonly fields: string[];
 }
+
+/** A field, a comment, blanks, or any other character. The last alternative ensures that no text is left over. */
+const TOKEN = /((?:"(?:[^"\\\n]|\\[^\n])*"|[^\s"();\\]|\\[^\r\n])+)|;[^\n]*|[ \t]+|./gsy;
 
 /** Yields logical lines: joins lines in parentheses and removes comments. Keeps quotes and escapes. */
 function* entriesOf(text: string): Generator<Entry> {
-  const token =
-    /"(?:[^"\\\n]|\\[^\n])*"|;[^\n]*|[()]|\r?\n|[ \t]+|(?:[^\s"();\\]|\\[^\n])+(?:"(?:[^"\\\n]|\\[^\n])*")?|./gy;
-  let fields: string[] = [];
+  let entry: Entry | undefined;
   let line = 1;
-  let startedAt = 1;
-  let indented = false;
-  let atStart = true;
   let depth = 0;
-  for (const [piece] of text.matchAll(token)) {
-    const fail = (why: string) => new PresageError('CONFIG_INVALID', `zone file, line ${line}: ${why}`);
-    if (piece === '\n' || piece === '\r\n') {
-      if (depth === 0) {
-        yield { line: startedAt, indented, fields };
-        fields = [];
-        indented = false;
-        atStart = true;
-      }
-      line += 1;
-      continue;
-    }
-    if (atStart) {
-      startedAt = line;
-      indented = /^[ \t]/.test(piece);
-    }
-    atStart = false;
-    if (piece === '(') depth += 1;
-    else if (piece === ')') {
-      depth -= 1;
-      if (depth < 0) throw fail('unmatched closing parenthesis');
-    } else if (piece === '"') throw fail('unclosed quote');
-    else if (!/^[ \t;]/.test(piece)) fields.push(piece);
+  const fail = (why: string) => refuse(`line ${line}: ${why}`);
+  for (const [piece, field] of `${text}\n`.matchAll(TOKEN)) {
+    const isBlank = piece[0] === ' ' || piece[0] === '\t';
+    entry ??= { line, indented: isBlank, fields: [] };
+    if (piece.includes('\0')) fail('stray zero byte');
+    if (field) entry.fields.push(field);
+    else if (piece === '\n' || piece === '\r') {
+      // As in BIND, a carriage return ends an entry even without a line feed.
+      if (piece === '\n') line += 1;
+      if (depth > 0) continue;
+      if (entry.fields.length > 0) yield entry;
+      entry = undefined;
+    } else if (piece === '(' || piece === ')') {
+      depth += piece === '(' ? 1 : -1;
+      if (depth < 0) fail('unmatched closing parenthesis');
+    } else if (piece[0] === ';') {
+      // An editor would show the rest of this comment as a record.
+      if (/\r[ \t]*[^\s;]/.test(piece)) fail('a comment continues after a carriage return');
+    } else if (!isBlank) fail(piece === '"' ? 'unclosed quote' : `stray character ${JSON.stringify(piece)}`);
   }
-  if (depth > 0)
-    throw new PresageError('CONFIG_INVALID', `zone file, line ${startedAt}: unclosed parenthesis`);
-  yield { line: startedAt, indented, fields };
+  if (entry) refuse(`line ${entry.line}: unclosed parenthesis`);
 }

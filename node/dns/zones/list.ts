@@ -3,13 +3,17 @@ import { join } from 'node:path';
 import type { Charter } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Config } from '../../config/config.ts';
+import { nameBytes } from '../records/name.ts';
 import { parseZoneFile } from './file.ts';
 import { readZoneKeys } from './keys.ts';
-import { type ZoneConfig, zonesOfCharter } from './zone.ts';
+import type { RecordConfig } from './records.ts';
+import { MAX_RECORDS, type ZoneConfig, zonesOfCharter } from './zone.ts';
 
 const SUFFIX = '.zone';
 const MAX_FILE_BYTES = 64 << 20;
 const MAX_FILES = 10_000;
+/** Maximum number of warnings that are listed for one file. */
+const MAX_WARNINGS = 5;
 
 /** The zones from the charter, `dns.zones` and the zone files, with their signing keys. */
 export class ZoneList {
@@ -17,13 +21,14 @@ export class ZoneList {
   readonly #charter: () => Pick<Charter, 'sites'>;
   #zones: readonly ZoneConfig[] = [];
   #apexes: readonly string[] = [];
+  #problems: readonly string[] = [];
 
   private constructor(config: Pick<Config, 'dns'>, charter: () => Pick<Charter, 'sites'>) {
     this.#config = config;
     this.#charter = charter;
   }
 
-  /** Throws `CONFIG_INVALID` if a zone file or key cannot be read or parsed. */
+  /** Throws `CONFIG_INVALID` if the directory of zone files or a key cannot be read. */
   static async read(config: Pick<Config, 'dns'>, charter: () => Pick<Charter, 'sites'>): Promise<ZoneList> {
     const list = new ZoneList(config, charter);
     await list.renew();
@@ -38,49 +43,88 @@ export class ZoneList {
     return this.#apexes;
   }
 
-  /** Reloads the zones and keys. On failure, throws `CONFIG_INVALID` and keeps the previous zones. */
+  /** The refused files and the warnings of the last reload, each with file, line and reason. */
+  get problems(): readonly string[] {
+    return this.#problems;
+  }
+
+  /** Reloads the zones and keys. Throws as `read` does, and then keeps the previous zones. */
   async renew(): Promise<readonly ZoneConfig[]> {
     const { zones, zoneFiles, dnssec } = this.#config.dns;
     const named = zones.map((name) => ({ name }));
-    const configured = zoneFiles === undefined ? named : await readZones(zoneFiles, named);
-    const all = zonesOfCharter(this.#charter(), configured);
+    const files = zoneFiles === undefined ? undefined : await readZones(zoneFiles, this.#zones);
+    const all = zonesOfCharter(this.#charter(), [...named, ...(files?.zones ?? [])]);
     this.#zones = dnssec === undefined ? all : await readZoneKeys(dnssec, all);
+    this.#problems = files?.problems ?? [];
     this.#apexes = this.#zones.map(({ name }) => name);
     return this.#zones;
   }
 }
 
 /**
- * Adds the records of a directory's zone files to `zones`. The file `cdn.example.zone` extends or creates the zone
- * `cdn.example.`. A missing directory counts as empty. Throws `CONFIG_INVALID`.
+ * Reads a directory's zone files. The file `cdn.example.zone` holds the zone `cdn.example.`. A refused file affects only
+ * its own zone, which keeps its records from `previous`. A missing directory counts as empty. Throws `CONFIG_INVALID`.
  */
-export async function readZones(directory: string, zones: readonly ZoneConfig[]): Promise<ZoneConfig[]> {
+export async function readZones(
+  directory: string,
+  previous: readonly ZoneConfig[],
+): Promise<{ zones: ZoneConfig[]; problems: string[] }> {
   const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return [];
     throw new PresageError('CONFIG_INVALID', `zone files: cannot read ${directory}`, { directory }, error);
   });
   const files = names.filter((name) => name.endsWith(SUFFIX)).sort();
   if (files.length > MAX_FILES) throw new PresageError('CONFIG_INVALID', `more than ${MAX_FILES} zone files`);
-  const merged = new Map(zones.map((zone) => [absolute(zone.name), zone]));
+  const served = new Map(previous.map(({ name, records }) => [name, records]));
+  const zones = new Map<string, ZoneConfig>();
+  const problems: string[] = [];
+  let room = MAX_RECORDS;
   for (const file of files) {
     const path = join(directory, file);
     const name = absolute(file.slice(0, -SUFFIX.length));
-    const zone = merged.get(name) ?? { name };
-    const records = parseZoneFile(await textOf(path), name);
-    merged.set(name, { ...zone, records: [...(zone.records ?? []), ...records] });
+    const report = (problem: string) => void problems.push(`zone file ${path}: ${problem}`);
+    if (!isZoneName(name) || zones.has(name)) {
+      report('ignored, because its name is invalid or is that of another file');
+      continue;
+    }
+    const records = await readRecords(path, name, room, report).catch((error: Error) => {
+      const kept = served.get(name);
+      report(
+        `${error.message}. The zone ${kept ? 'keeps its previous records' : 'is not served'}: correct the file and send SIGHUP`,
+      );
+      return kept;
+    });
+    zones.set(name, records ? { name, records } : { name, refused: true });
+    room -= records?.length ?? 0;
   }
-  return [...merged.values()];
+  return { zones: [...zones.values()], problems };
 }
 
-async function textOf(path: string): Promise<string> {
+/** Throws if the file is unreadable, is invalid or has more than `room` records. */
+async function readRecords(
+  path: string,
+  zone: string,
+  room: number,
+  warn: (warning: string) => void,
+): Promise<RecordConfig[]> {
+  if ((await stat(path)).size > MAX_FILE_BYTES)
+    throw new PresageError('CONFIG_INVALID', `larger than ${MAX_FILE_BYTES} bytes`);
+  const warnings: string[] = [];
+  const records = parseZoneFile(await readFile(path), zone, (warning) => warnings.push(warning));
+  if (records.length > room)
+    throw new PresageError('CONFIG_INVALID', `more than ${MAX_RECORDS} records in all zones`);
+  for (const warning of warnings.slice(0, MAX_WARNINGS)) warn(warning);
+  if (warnings.length > MAX_WARNINGS) warn(`${warnings.length - MAX_WARNINGS} more warnings`);
+  return records;
+}
+
+/** Whether a name is valid, and leaves room for the names in the default SOA record. */
+function isZoneName(name: string): boolean {
   try {
-    if ((await stat(path)).size > MAX_FILE_BYTES) {
-      throw new PresageError('CONFIG_INVALID', `${path} is larger than ${MAX_FILE_BYTES} bytes`);
-    }
-    return await readFile(path, 'utf8');
-  } catch (error) {
-    if (error instanceof PresageError) throw error;
-    throw new PresageError('CONFIG_INVALID', `cannot read ${path}`, { path }, error);
+    nameBytes('hostmaster', nameBytes(name));
+    return true;
+  } catch {
+    return false;
   }
 }
 

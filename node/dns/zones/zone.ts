@@ -3,22 +3,13 @@ import { PresageError } from '../../../protocol/errors.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import { ZoneKey } from '../records/key.ts';
 import { type NameKey, nameBytes, nameKey, parentAt } from '../records/name.ts';
-import { rdataBytes, seconds, TYPE, type TypeName, typeNumber } from '../records/rdata.ts';
+import { TYPE } from '../records/rdata.ts';
 import { type RecordSet, recordSet } from '../records/record-set.ts';
 import { ZoneSigner } from '../records/signer.ts';
+import { type RecordConfig, ZoneRecords } from './records.ts';
 
 /** Maximum number of static records in all zones together. */
-const MAX_RECORDS = 1_000_000;
-const DEFAULT_TTL_SECONDS = 300;
-
-/** A static record; `value` is its data in presentation format, as in a zone file. */
-export interface RecordConfig {
-  /** Relative to the zone, `@` for its apex, or absolute with a final dot; `*` as the first label is a wildcard. */
-  readonly name: string;
-  readonly type: TypeName;
-  readonly ttl?: number | undefined;
-  readonly value: string;
-}
+export const MAX_RECORDS = 1_000_000;
 
 /**
  * A zone for which this server is authoritative. The NS records default to `ns1` and `ns2`, which resolve to the
@@ -32,6 +23,8 @@ export interface ZoneConfig {
   readonly records?: readonly RecordConfig[] | undefined;
   /** Private keys in PEM, ECDSA on P-256. The first one signs; the others are only published, for a key rollover. */
   readonly keys?: readonly string[] | undefined;
+  /** Whether the zone's file was refused. Its names then get SERVFAIL, so that resolvers try another server. */
+  readonly refused?: boolean;
 }
 
 const DEFAULT_NS: readonly RecordConfig[] = ['ns1', 'ns2'].map((value) => ({
@@ -67,6 +60,7 @@ export interface Zone {
   readonly negative: RecordSet;
   /** Undefined for an unsigned zone. */
   readonly signer: ZoneSigner | undefined;
+  readonly refused: boolean;
 }
 
 /** The compiled zones of a server. Immutable: a configuration change creates a new instance. */
@@ -86,17 +80,27 @@ export class Zones {
     }
     for (const [key, node] of this.#nodes) {
       // If we serve both a zone and its child, ignore the parent's records within the child.
-      if (this.zoneOf(key) !== node.zone) this.#nodes.delete(key);
+      if (this.zoneOf(key) !== node.zone || this.#isRedirected(node)) this.#nodes.delete(key);
       else node.cut = this.#cutAbove(node);
     }
     for (const zone of this.#zones.values()) {
       const node = this.#nodes.get(`\u0001r${zone.key}`);
-      if (node?.zone === zone && zone.site !== undefined) node.resources = node.cut === undefined;
+      if (node?.zone === zone && zone.site !== undefined)
+        node.resources = !node.cut && !node.sets.has(TYPE.DNAME);
     }
     for (const { key } of this.#nodes.values()) {
       const above = this.#nodes.get(key.slice(parentAt(key)));
       if (above && above.key !== key) above.resources = false;
     }
+  }
+
+  /** Whether a DNAME record above a name hides it (RFC 6672 §2.4). */
+  #isRedirected(node: Node): boolean {
+    for (let { key } = node; key !== node.zone.key; ) {
+      key = key.slice(parentAt(key));
+      if (this.#nodes.get(key)?.sets.has(TYPE.DNAME)) return true;
+    }
+    return false;
   }
 
   /** Returns the highest delegation between a name and its apex. */
@@ -132,28 +136,20 @@ export class Zones {
     const apex = nameKey(origin);
     const fail = (why: string) => new PresageError('CONFIG_INVALID', `dns.zones: ${config.name} ${why}`);
     if (this.#zones.has(apex)) throw fail('is defined twice');
-    const records = config.records ?? [];
-    const has = (type: TypeName) =>
-      records.some((record) => record.type === type && nameKey(nameBytes(record.name, origin)) === apex);
-    const ownServers = has('NS');
-    const sets = compileRecords(config.name, origin, [
-      ...records,
-      ...(ownServers ? [] : DEFAULT_NS),
-      ...(has('SOA') ? [] : [DEFAULT_SOA]),
-    ]);
-    for (const types of sets.values()) {
-      const alias = types.get(TYPE.CNAME);
-      if (alias && (types.size > 1 || alias.rdata.length > 1))
-        throw fail('has a name with both a CNAME and other records');
-    }
+    const records = new ZoneRecords(config.name);
+    for (const record of config.records ?? []) records.add(record);
+    const { sets } = records;
+    const ownServers = sets.get(apex)?.has(TYPE.NS);
+    if (!ownServers) for (const record of DEFAULT_NS) records.add(record);
+    if (!sets.get(apex)?.has(TYPE.SOA)) records.add(DEFAULT_SOA);
     const soa = sets.get(apex)?.get(TYPE.SOA);
     const data = soa?.rdata[0];
-    if (!data || soa.rdata.length > 1) throw fail('must have exactly one SOA record');
+    if (!data) throw fail('has no SOA record');
     const minimum = Buffer.from(data).readUInt32BE(data.length - 4);
     const negative = recordSet(TYPE.SOA, Math.min(soa.ttl, minimum), soa.rdata);
     const [first, ...others] = (config.keys ?? []).map((pem) => new ZoneKey(pem, `key of ${config.name}`));
     const signer = first && new ZoneSigner(apex, [first, ...others], negative.ttl);
-    const zone: Zone = { key: apex, site: config.site, negative, signer };
+    const zone: Zone = { key: apex, site: config.site, negative, signer, refused: config.refused ?? false };
     this.#zones.set(apex, zone);
     for (const [key, types] of sets) {
       const node = this.#make(key, zone);
@@ -184,46 +180,6 @@ export class Zones {
     if (key !== zone.key) this.#make(key.slice(parentAt(key)), zone);
     return node;
   }
-}
-
-interface CompiledSet {
-  ttl: number;
-  readonly rdata: Uint8Array[];
-}
-
-/** Groups records by name and type and encodes their data. Throws `CONFIG_INVALID`. */
-function compileRecords(
-  zone: string,
-  origin: Uint8Array,
-  records: readonly RecordConfig[],
-): Map<NameKey, Map<number, CompiledSet>> {
-  const apex = nameKey(origin);
-  const sets = new Map<NameKey, Map<number, CompiledSet>>();
-  for (const { name, type, ttl = DEFAULT_TTL_SECONDS, value } of records) {
-    const fail = (why: string) => new PresageError('CONFIG_INVALID', `dns.zones: ${name} ${why}`);
-    seconds(String(ttl), () => fail(`has the invalid TTL ${ttl}`));
-    const key = nameKey(nameBytes(name, origin));
-    if (!isWithin(key, apex)) throw fail(`is not in ${zone}`);
-    const number = typeNumber(type);
-    if (number === undefined) throw fail(`has the unknown type ${type}`);
-    const data = rdataBytes(type, value, origin);
-    const types = sets.get(key) ?? new Map<number, CompiledSet>();
-    sets.set(key, types);
-    const set = types.get(number) ?? { ttl, rdata: [] };
-    types.set(number, set);
-    // All records of a set must have the same TTL, so use the lowest (RFC 2181 §5.2).
-    set.ttl = Math.min(set.ttl, ttl);
-    if (!set.rdata.some((other) => Buffer.compare(other, data) === 0)) set.rdata.push(data);
-  }
-  return sets;
-}
-
-/** Whether a name is an apex or below it. */
-function isWithin(key: NameKey, apex: NameKey): boolean {
-  if (!key.endsWith(apex)) return false;
-  let at = 0;
-  while (at < key.length - apex.length) at = parentAt(key, at);
-  return at === key.length - apex.length;
 }
 
 /**

@@ -8,6 +8,7 @@ import type { Clock, DemandClock } from '../../../protocol/ports/clock.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Config } from '../../config/config.ts';
+import type { ZoneList } from '../../dns/zones/list.ts';
 import type { Network } from '../../network/network.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
 import {
@@ -175,6 +176,7 @@ interface Needs extends DrainNeeds {
   readonly store: Store;
   readonly traffic: Omit<Status['requests'], 'perSecond'> & { rate(nowMs: number): number };
   readonly trainer: Pick<NetworkTrainer, 'status'>;
+  readonly zones: Pick<ZoneList, 'problems'>;
   health(): Health;
 }
 
@@ -198,7 +200,12 @@ export const status = method({
       mode: modeOf(network, forecaster),
       ready,
       drain: drainStateOf(daemon, daemon.identity.self),
-      lacks: [...lacks, ...agreementProblems(forecaster), ...auditProblems(auditsOf(store))],
+      lacks: [
+        ...lacks,
+        ...agreementProblems(forecaster),
+        ...auditProblems(auditsOf(store)),
+        ...daemon.zones.problems,
+      ],
       ...{ startedAt, now: Math.floor(clock.now()), demandNow: Math.floor(demand.now()) },
       addresses: {
         ...{ http: opened.http ?? null, dns: opened.dns ?? null, rpc: [...opened.rpc] },

@@ -62,7 +62,7 @@ describe('Short-lived TXT records', () => {
 });
 
 describe('Zone files', () => {
-  it('reloads a zone file on SIGHUP unless it is invalid', async () => {
+  it('starts in spite of an invalid file, and reloads valid files on SIGHUP', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const directory = scratch(onTestFinished);
@@ -74,6 +74,7 @@ describe('Zone files', () => {
         `$TTL 300\n@ IN MX 10 mail\nmail IN A 192.0.2.25\n${lines}`,
       );
     write('_sip._tcp SRV 1 2 5060 mail\n');
+    writeFileSync(join(files, 'bad.test.zone'), '@ A 192.0.2.1\n@ NOPE x\n');
     const cluster = await startCluster(directory, 1, {
       origin: origin.url,
       flags: () => ['--dns-zone-files', files],
@@ -88,6 +89,8 @@ describe('Zone files', () => {
       { priority: 1, weight: 2, port: 5060, target: 'mail.cdn.test' },
     ]);
     expect(await data('cdn.test', 'A')).toEqual(['127.0.0.1']);
+    const { lacks } = await pop.rpc<{ lacks: string[] }>('status');
+    expect(lacks).toContainEqual(expect.stringContaining('bad.test.zone: line 2: NOPE'));
 
     write('late A 192.0.2.26\n');
     pop.process.kill('SIGHUP');

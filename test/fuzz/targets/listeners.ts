@@ -199,7 +199,7 @@ export const listenerTargets: readonly Target[] = [
       '@',
     ],
     run: (input) => {
-      const records = parseZoneFile(textOf(input), 'cdn.example');
+      const records = parseZoneFile(input, 'cdn.example');
       return new Zones([{ name: 'cdn.example', records }]) && undefined;
     },
   },

@@ -4,7 +4,6 @@ import { describe, expect, it } from 'vitest';
 import { Query } from '../../../node/dns/answers/query.ts';
 import { ZoneKey } from '../../../node/dns/records/key.ts';
 import { keyOfText, keyText } from '../../../node/dns/records/name.ts';
-import { fieldsOf } from '../../../node/dns/records/rdata.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { Geography } from '../../../protocol/charter/geography.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
@@ -228,7 +227,6 @@ describe('DNS parsers', () => {
       fc.property(fc.array(words, { maxLength: 30 }), (parts) => {
         try {
           parseZoneFile(parts.join(' '), 'example.com');
-          fieldsOf(parts.join(' '));
         } catch (error) {
           expect(error).toMatchObject({ code: 'CONFIG_INVALID' });
         }

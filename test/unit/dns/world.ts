@@ -1,5 +1,5 @@
 import * as packets from 'dns-packet';
-import { Resolution } from '../../../node/dns/answers/resolution.ts';
+import { Resolution, type SiteOfName } from '../../../node/dns/answers/resolution.ts';
 import { Cookies } from '../../../node/dns/server/cookie.ts';
 import { RateLimit, type RateLimitOptions } from '../../../node/dns/server/rate-limit.ts';
 import { Responder, type Transport } from '../../../node/dns/server/responder.ts';
@@ -79,7 +79,7 @@ export interface WorldOptions {
   readonly noPops?: boolean;
   readonly zones?: readonly ZoneConfig[];
   readonly rateLimit?: RateLimitOptions;
-  readonly siteOfName?: (name: string) => SiteId | undefined;
+  readonly siteOfName?: SiteOfName;
 }
 
 /** A decoded response, including fields that the types of `dns-packet` omit. */

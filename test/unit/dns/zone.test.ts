@@ -172,19 +172,12 @@ txt     TXT "semi;colon ( and paren" plain \\; "two
 
   it('parses the syntax of RFC 1035', () => {
     const records = parseZoneFile(text, 'example.com');
-    expect(records).toContainEqual({
-      name: 'ns1.example.com.',
-      type: 'AAAA',
-      ttl: 600,
-      value: '2001:db8::1',
-    });
-    expect(records).toContainEqual({
-      name: 'www.sub.example.com.',
-      type: 'CNAME',
-      ttl: 3600,
-      value: 'sub.example.com.',
-    });
     const world = createWorld({ zones: [{ name: 'example.com', records }] });
+    expect(world.ask('ns1.example.com', 'AAAA').answers![0]).toMatchObject({ ttl: 600, data: '2001:db8::1' });
+    expect(world.ask('www.sub.example.com', 'CNAME').answers![0]).toMatchObject({
+      ttl: 3600,
+      data: 'sub.example.com',
+    });
     const soa = world.ask('example.com', 'SOA').answers![0]!;
     expect(soa).toMatchObject({
       ttl: 3600,
@@ -236,21 +229,37 @@ describe('readZones', () => {
   const dir = mkdtempSync(join(tmpdir(), 'presage-zones-'));
   afterAll(() => rmSync(dir, { recursive: true }));
 
-  it('extends existing zones and creates new ones', async () => {
+  it('reads one zone from each file', async () => {
     writeFileSync(join(dir, 'cdn.example.zone'), '@ 60 MX 5 mail\n');
     writeFileSync(join(dir, 'Own.Example.zone'), 'www 60 A 192.0.2.1\n');
     writeFileSync(join(dir, 'notes.txt'), 'not a zone');
-    const zones = await readZones(dir, [{ name: 'cdn.example.', site: 'shop' as SiteId }]);
-    expect(zones.map(({ name }) => name)).toEqual(['cdn.example.', 'own.example.']);
+    const { zones, problems } = await readZones(dir, []);
+    expect(problems).toEqual([]);
     const world = createWorld({ zones });
     expect(world.ask('www.own.example', 'A').answers![0]!.data).toBe('192.0.2.1');
     expect(world.ask('cdn.example', 'MX').answers![0]!.data).toMatchObject({ preference: 5 });
-    expect(world.ask('cdn.example', 'A').answers![0]!.data).toBe('192.0.2.1');
-    expect(await readZones(join(dir, 'missing'), zones)).toEqual(zones);
+    expect((await readZones(join(dir, 'missing'), zones)).zones).toEqual([]);
   });
 
-  it('reports the zone and line of an error', async () => {
-    writeFileSync(join(dir, 'bad.example.zone'), '@ A 192.0.2.1\n@ NOPE x\n');
-    await expect(readZones(dir, [])).rejects.toThrow(/bad\.example.*line 2/);
+  it('refuses only the zone of an invalid file, and names file, line and reason', async () => {
+    writeFileSync(join(dir, 'bad.cdn.example.zone'), '@ A 192.0.2.1\n@ A 192.0.2\n');
+    writeFileSync(join(dir, 'x..y.zone'), '');
+    const { zones, problems } = await readZones(dir, []);
+    expect(problems).toEqual([
+      expect.stringMatching(/bad\.cdn\.example\.zone: line 2: .*not an IPv4 address.*not served/),
+      expect.stringMatching(/x\.\.y\.zone: ignored/),
+    ]);
+    const world = createWorld({ zones });
+    expect(world.ask('www.bad.cdn.example', 'A').rcode).toBe('SERVFAIL');
+    expect(world.ask('cdn.example', 'MX').answers).toHaveLength(1);
+  });
+
+  it('keeps the previous records of a refused file, and reloads the other files', async () => {
+    const before = await readZones(dir, []);
+    writeFileSync(join(dir, 'cdn.example.zone'), '@ 60 MX mail\n');
+    writeFileSync(join(dir, 'Own.Example.zone'), 'www 60 A 192.0.2.2\n');
+    const world = createWorld(await readZones(dir, before.zones));
+    expect(world.ask('cdn.example', 'MX').answers).toHaveLength(1);
+    expect(world.ask('www.own.example', 'A').answers![0]!.data).toBe('192.0.2.2');
   });
 });
