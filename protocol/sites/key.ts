@@ -7,8 +7,9 @@ import { OWN_PARAMETERS, SIGNATURE } from './signed-url.ts';
 export const TARGET_MAX = 8192;
 /** Maximum length of the key of a stored response, characters. Several tables in memory contain keys. */
 export const STORED_KEY_MAX = 2048;
-/** Maximum number of query parameters. */
-const PARAMETERS_MAX = 256;
+
+/** The rule that keeps every query as it is. */
+export const VERBATIM: Normalization = { dropParameters: [], sortParameters: false, ignoreQuery: false };
 
 /**
  * Query parameters of URLs that are signed for the origin. They stay in the key, because only the origin can check
@@ -63,10 +64,11 @@ export interface Target {
  * segments. It rejects dot segments that leave the root or are encoded, as these can bypass access checks of the
  * origin. The query follows the site's rule, without the parameters of signed URLs.
  *
- * @param target origin form (`/path?query`), as in the request line
+ * @param text origin form (`/path?query`), as in the request line or as typed
  * @throws PresageError `HTTP_MALFORMED`, `HTTP_TOO_LARGE`
  */
-export function canonicalTarget(host: string, target: string, rule: Normalization): Target {
+export function canonicalTarget(host: string, text: string, rule: Normalization): Target {
+  const target = escapeText(text);
   if (target.length > TARGET_MAX) throw new PresageError('HTTP_TOO_LARGE', 'The request target is too long');
   if (!target.startsWith('/')) return refuse('The request target must start with /');
   if (!TARGET.test(target)) return refuse('The request target has characters that are not allowed in URLs');
@@ -93,10 +95,38 @@ export function isCanonicalKey(key: string, rule: Normalization): boolean {
   }
 }
 
-/** Visible ASCII without fragment, quotes, angle brackets, backslash, caret, grave and braces left to encoding. */
-const TARGET = /^[!$-;=?-[\]_a-z~|{}"<>^`]*$/;
+/** Visible ASCII without a fragment. */
+const TARGET = /^[!"$-~]*$/;
+
+/** Percent-encodes blanks and, as UTF-8, the characters beyond ASCII. Browsers do the same with a typed URL. */
+export const escapeText = (text: string): string =>
+  text.replace(/[ \x80-\uffff]+/g, (found) => encodeURI(found.toWellFormed()));
+
+/** Percent-encodes the bytes beyond ASCII in a string that has one character per byte. */
+export const escapeBytes = (bytes: string): string => bytes.replace(/[\x80-\xff]/g, percentEncoded);
+
+const percentEncoded = (char: string): string =>
+  `%${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`;
+
+/**
+ * Returns the start of the keys of all targets that start with `text`. Its end stays open: `/a/.` matches `/a/.git`,
+ * and `/caf%c` matches `/caf%C3%A9`. If the site sorts parameters, any of them may come first in a key, so the result
+ * covers all queries of the path. Throws as `canonicalTarget` does, also if no key can match.
+ */
+export function canonicalPrefix(host: string, text: string, rule: Normalization): string {
+  const [openEscape = ''] = /%[2-9a-f]?$/i.exec(text) ?? [];
+  const closed = text.slice(0, text.length - openEscape.length);
+  // The exclamation mark stands for the rest of the target. It is gone if the last parameter is dropped.
+  const { key, hasQuery } = canonicalTarget(host, `${closed}!`, rule);
+  if (text.includes('?') && !hasQuery)
+    refuse('The site ignores this query, so no key has it: purge the URL or its path');
+  if (hasQuery && rule.sortParameters) return key.slice(0, key.indexOf('?') + 1);
+  return key.endsWith('!') ? key.slice(0, -1) + openEscape.toUpperCase() : key;
+}
 
 function canonicalPath(path: string): string {
+  if (path.includes('\\')) refuse('The path has a backslash');
+  if (/%(?![0-9a-f]{2})/i.test(path)) refuse('The path has an invalid percent-encoding');
   const segments: string[] = [];
   const raw = path.split('/').slice(1);
   for (const [at, part] of raw.entries()) {
@@ -120,9 +150,8 @@ const ENCODED_TRICK = /%(?:[01][0-9A-F]|7F|5C)/;
 
 function canonicalQuery(query: string, rule: Normalization): string | undefined {
   if (rule.ignoreQuery) return undefined;
-  const parameters = query.split('&');
-  if (parameters.length > PARAMETERS_MAX) return refuse('The query has too many parameters');
-  const kept = parameters
+  const kept = query
+    .split('&')
     .map((text) => normalisePercent(text))
     .filter((text) => {
       const name = nameOf(text);
@@ -150,15 +179,14 @@ function dropped(name: string, rule: string): boolean {
  */
 function normalisePercent(text: string): string {
   if (PLAIN.test(text)) return text;
-  return text.replace(ESCAPE, (found) => {
-    if (found.length === 3) {
-      const char = String.fromCharCode(Number.parseInt(found.slice(1), 16));
-      return UNRESERVED.test(char) ? char : found.toUpperCase();
-    }
-    if (found === '%') return refuse('The request target has an invalid percent-encoding');
-    return `%${found.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`;
+  return text.replace(ESCAPE, (found, at: number) => {
+    if (found.length === 1) return percentEncoded(found);
+    const char = String.fromCharCode(Number.parseInt(found.slice(1), 16));
+    // A query may have a stray percent sign. Decoding right after it could make a new escape: `%%341` is not `%41`.
+    const followsStray = text[at - 1] === '%' || text[at - 2] === '%';
+    return UNRESERVED.test(char) && !followsStray ? char : found.toUpperCase();
   });
 }
 const PLAIN = /^[A-Za-z0-9._~!$&'()*+,;=:@/?-]*$/;
-const ESCAPE = /%[0-9A-Fa-f]{2}|["<>^`{|}%[\]]/g;
+const ESCAPE = /%[0-9A-Fa-f]{2}|["<>^`{|}[\]]/g;
 const UNRESERVED = /[A-Za-z0-9._~-]/;

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { canonicalTarget } from '../../../protocol/sites/key.ts';
+import { canonicalTarget, VERBATIM } from '../../../protocol/sites/key.ts';
 import type { DemoFile } from './content.ts';
 import { DEMO_HOST, type Load, type LoadRequest } from './load.ts';
 import { CLIENTS_PER_REGION, places } from './places.ts';
@@ -18,8 +18,6 @@ export interface LogLine {
 
 /** Maximum file size. Larger files in the log are served at this size. */
 const MAX_BYTES = 8 * 1024 * 1024;
-/** Leaves queries unchanged, like the demo's charter. */
-const VERBATIM = { dropParameters: [], sortParameters: false, ignoreQuery: false };
 const SHARED_DOMAINS = new Set(['com', 'net', 'gov', 'edu', 'org', 'mil', 'us', 'int', 'arpa']);
 
 /**

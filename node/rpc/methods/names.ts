@@ -1,3 +1,4 @@
+import { domainToASCII } from 'node:url';
 import { PresageError } from '../../../protocol/errors.ts';
 import {
   isKey16,
@@ -34,12 +35,13 @@ export interface Resource {
 
 /** Returns host and path of a URL or canonical key. Throws `RPC_PARAMS`. */
 export function splitUrl(text: string): { host: string; target: string } {
-  const match = /^(?:(https?):\/\/)?([^/?#]+)([^#]*)/i.exec(text);
+  const match = /^(?:(https?):\/\/|(?!\w+:\/))([^/?#]+)([^#]*)/i.exec(text.trim());
   if (!match?.[2])
     throw new PresageError('RPC_PARAMS', `${text}: neither a URL nor a canonical key (host/path)`);
   const rest = match[3] ?? '';
   const port = match[1]?.toLowerCase() === 'https' ? 443 : 80;
-  return { host: canonicalHost(match[2], port), target: rest.startsWith('/') ? rest : `/${rest}` };
+  const authority = match[2].replace(/^[^:]*[^ -~][^:]*/, (name) => domainToASCII(name));
+  return { host: canonicalHost(authority, port), target: rest.startsWith('/') ? rest : `/${rest}` };
 }
 
 /** Returns the resource of a URL, canonical key or key16. Throws `RPC_PARAMS` or `HTTP_UNKNOWN_SITE`. */

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Normalization } from '../../../protocol/charter/charter.ts';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
-import { canonicalHost, canonicalTarget } from '../../../protocol/sites/key.ts';
+import { canonicalHost, canonicalPrefix, canonicalTarget } from '../../../protocol/sites/key.ts';
 
 const PLAIN: Normalization = { dropParameters: [], sortParameters: false, ignoreQuery: false };
 const SORTED: Normalization = {
@@ -32,6 +32,9 @@ describe('canonicalTarget', () => {
     ['/a b"<>'.replace(' ', '%20'), '/a%20b%22%3C%3E'],
     ['/a?x=1&a=2', '/a?x=1&a=2'],
     ['/a?', '/a?'],
+    ['/café au lait?é', '/caf%C3%A9%20au%20lait?%C3%A9'],
+    ['/a?d=50%&q=%zz&p=a\\b', '/a?d=50%&q=%zz&p=a\\b'],
+    ['/a?%%34%31', '/a?%%341'],
     ['/a?presage-signature=abc&presage-expires=1&x=1', '/a?x=1'],
     ['//double//slash', '//double//slash'],
   ])('normalizes %s to %s', (target, expected) => expect(keyOf(target)).toBe(expected));
@@ -61,8 +64,7 @@ describe('canonicalTarget', () => {
     '/a%',
     '/a%zz',
     '/a#b',
-    '/a b',
-    '/\u00e9',
+    '/a\tb',
     'a',
     '*',
     '',
@@ -70,7 +72,7 @@ describe('canonicalTarget', () => {
     expect(() => keyOf(target)).toThrow(PresageError);
   });
 
-  it('rejects oversized targets and too many parameters', () => {
+  it('rejects oversized targets, but not many parameters', () => {
     const code = (target: string) => {
       try {
         keyOf(target);
@@ -80,7 +82,7 @@ describe('canonicalTarget', () => {
       }
     };
     expect(code(`/${'a'.repeat(9000)}`)).toBe('HTTP_TOO_LARGE');
-    expect(code(`/?${'a&'.repeat(300)}`)).toBe('HTTP_MALFORMED');
+    expect(code(`/?${'a&'.repeat(300)}`)).toBeUndefined();
   });
 
   it('detects a query with a signature for the origin', () => {
@@ -164,6 +166,27 @@ describe('canonicalTarget', () => {
         attempt(`/${text}`, SORTED);
       }),
     ));
+});
+
+describe('canonicalPrefix', () => {
+  const dropping = { ...SORTED, sortParameters: false };
+
+  it.each([
+    ['/caf%c3%a9/', '/caf%C3%A9/', PLAIN],
+    ['/café/sp ace/%7e', '/caf%C3%A9/sp%20ace/~', PLAIN],
+    ['/x/../dots/', '/dots/', PLAIN],
+    ['/a/.', '/a/.', PLAIN],
+    ['/caf%c3%a', '/caf%C3%A', PLAIN],
+    ['/a?utm_x=1&id=%37', '/a?id=7', dropping],
+    ['/a?id=7&fbclid=', '/a?id=7', dropping],
+    ['/a?b=2', '/a?', SORTED],
+  ])('spells %s as keys do: %s', (text, expected, rule) =>
+    expect(canonicalPrefix('', text, rule)).toBe(expected),
+  );
+
+  it.each(['/a%zz', '/../a', '/a%0', '/a?utm_source='])('refuses %s, with which no key can begin', (text) =>
+    expect(() => canonicalPrefix('', text, dropping)).toThrow(PresageError),
+  );
 });
 
 describe('canonicalHost', () => {
