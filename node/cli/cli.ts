@@ -200,7 +200,7 @@ function ingestCommand(program: Command, io: CommandIo, exit: (code: number) => 
     .option('--host <NAME>', 'Host name of lines without one')
     .addOption(
       new Option('--format <FORMAT>', 'Log format')
-        .choices(['auto', 'combined', 'json', 'tsv'])
+        .choices(['auto', 'combined', 'json', 'w3c', 'squid', 'tsv'])
         .default('auto'),
     )
     .action(async (files: string[], options: import('./ingest.ts').IngestOptions) => {
@@ -255,7 +255,7 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
     .requiredOption('--log <FILE...>', 'Access logs, oldest first')
     .addOption(
       new Option('--format <FORMAT>', 'Log format')
-        .choices(['auto', 'combined', 'json', 'tsv'])
+        .choices(['auto', 'combined', 'json', 'w3c', 'squid', 'tsv'])
         .default('auto'),
     )
     .option('--pops <N|FILE>', 'Number of PoPs, or a file that describes them', '5')

@@ -16,7 +16,7 @@ const CALL_MS = 120_000;
 
 export interface IngestOptions extends DaemonOptions {
   readonly host?: string;
-  readonly format?: LogFormat | 'auto';
+  readonly format?: LogFormat;
 }
 
 /** Sends the requests in access logs to the daemon; `-` is standard input. Returns the exit code. */

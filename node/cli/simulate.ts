@@ -1,10 +1,11 @@
 import { writeFile } from 'node:fs/promises';
 import { PresageError } from '../../protocol/errors.ts';
+import { canonicalTarget, VERBATIM } from '../../protocol/sites/key.ts';
 import { parseDuration, parseRate, parseSize } from '../config/units.ts';
 import { type LogFormat, readLogFile } from '../ingest/log-reader.ts';
 import { addressBytes } from '../platform/address.ts';
 import { openGeoip } from '../platform/geoip.ts';
-import { bytes, type CommandIo } from '../platform/terminal.ts';
+import { bytes, type CommandIo, printable } from '../platform/terminal.ts';
 import { comparePolicies } from '../policies/comparison.ts';
 import { readLayout } from '../policies/layout.ts';
 import { htmlReport, textReport, verdict } from '../policies/report.ts';
@@ -12,7 +13,7 @@ import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../polic
 
 export interface SimulateOptions {
   readonly log: readonly string[];
-  readonly format: LogFormat | 'auto';
+  readonly format: LogFormat;
   /** Number of PoPs, or a file. */
   readonly pops: string;
   /** Comma-separated storage sizes: `10GiB`, `2%` of the unique bytes, or `all`. */
@@ -34,6 +35,8 @@ const BANDWIDTH = '50MiB/s';
 const FETCH_RATE = 10 << 20;
 /** Maximum number of requests. Each takes some 25 bytes of memory. */
 const REQUESTS_MAX = 100_000_000;
+/** Maximum number of malformed lines that are printed. */
+const SHOWN_MAX = 10;
 
 /**
  * Replays logs under Presage and other policies, each with caches of its own, and prints a report. Replays complete
@@ -46,7 +49,7 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   const originPrice = setting('--origin-price', options.originPrice ?? '0ms', parseDuration);
   const labelOf = await labels(options.regionBy, io);
   const progress = progressLine(io);
-  const { trace, malformed } = await readLogs(options, progress, (builder) =>
+  const { trace, malformed } = await readLogs(options, io, progress, (builder) =>
     builder.finish(layout.names.length, labelOf),
   );
   const unique = trace.sizes.reduce((sum, size) => sum + size, 0);
@@ -78,17 +81,33 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
 
 async function readLogs(
   { log, format }: SimulateOptions,
+  io: CommandIo,
   progress: (text: string) => void,
   finish: (builder: TraceBuilder) => Trace,
 ): Promise<{ readonly trace: Trace; readonly malformed: number }> {
   let malformed = 0;
   const builder = new TraceBuilder();
+  const skip = (place: string, reason: string) => {
+    malformed += 1;
+    if (malformed > SHOWN_MAX) return;
+    progress('');
+    io.stderr.write(`${printable(`${place}: ${reason}`)}\n`);
+  };
   for (const file of log) {
-    const reading = { format, host: 'site', malformed: () => void malformed++ };
+    const reading = {
+      format,
+      host: 'site',
+      malformed: (line: number, reason: string) => skip(`${file}:${line}`, reason),
+    };
     for await (const batch of readLogFile(file, reading)) {
       for (const { at, client, method, host, url, status, bytes: sent } of batch) {
         if (method !== 'GET' || status !== 200 || sent === 0) continue;
-        builder.add({ at, client, key: host + url, bytes: sent });
+        try {
+          builder.add({ at, client, key: canonicalTarget(host, url, VERBATIM).key, bytes: sent });
+        } catch (error) {
+          if (!(error instanceof PresageError)) throw error;
+          skip(`${file}: ${url}`, error.message);
+        }
       }
       if (builder.requests > REQUESTS_MAX)
         throw new PresageError('CONFIG_INVALID', `--log: more than ${REQUESTS_MAX} requests`);

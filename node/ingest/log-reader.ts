@@ -1,19 +1,17 @@
 import { createReadStream } from 'node:fs';
 import { PresageError } from '../../protocol/errors.ts';
-import { parseCombined } from './formats/combined.ts';
 import type { LogEntry } from './formats/entry.ts';
-import { parseJsonLine } from './formats/json-lines.ts';
-import { parseTsv, parseTsvHeader, type TsvColumns } from './formats/tsv.ts';
+import { type LogFormat, logParser } from './formats/parser.ts';
 import { decompressed, LINE_LENGTH_MAX, linesOf } from './lines.ts';
 
-export type LogFormat = 'combined' | 'json' | 'tsv';
+export type { LogFormat };
 
 /** Size of one read from a file. */
 const PIECE_BYTES = 256 * 1024;
 
 export interface ReadLogOptions {
-  /** By default, detected from the first non-empty line. */
-  readonly format?: LogFormat | 'auto';
+  /** By default, detected from each line or from a header. */
+  readonly format?: LogFormat;
   /** Default host name, for lines without one. */
   readonly host?: string;
   /** Called for each malformed line. Line numbers start at 1. */
@@ -28,34 +26,17 @@ export async function* readLog(
   pieces: AsyncIterable<Uint8Array>,
   options: ReadLogOptions = {},
 ): AsyncGenerator<LogEntry[]> {
-  const { host = '', malformed } = options;
-  let format = options.format === 'auto' ? undefined : options.format;
-  let columns: TsvColumns | undefined;
+  const { format = 'auto', host = '', malformed } = options;
+  const parse = logParser(format, host);
   let number = 0;
   try {
     for await (const lines of linesOf(decompressed(pieces))) {
       const batch: LogEntry[] = [];
       for (const line of lines) {
         number += 1;
-        if (line === undefined) {
-          malformed?.(number, `longer than ${LINE_LENGTH_MAX} bytes`);
-          continue;
-        }
-        if (line.trim() === '') continue;
-        format ??= detect(line);
-        if (format === 'tsv' && columns === undefined) {
-          columns = parseTsvHeader(line);
-          if (columns === undefined) malformed?.(number, 'no header line with host, time and url');
-          continue;
-        }
-        const result =
-          format === 'json'
-            ? parseJsonLine(line, host)
-            : format === 'tsv' && columns !== undefined
-              ? parseTsv(line, columns, host)
-              : parseCombined(line, host);
+        const result = line === undefined ? `longer than ${LINE_LENGTH_MAX} bytes` : parse(line);
         if (typeof result === 'string') malformed?.(number, result);
-        else batch.push(result);
+        else if (result) batch.push(result);
       }
       if (batch.length > 0) yield batch;
     }
@@ -89,10 +70,4 @@ export async function* readLogFile(file: string, options: ReadLogOptions = {}): 
   } finally {
     stream.destroy();
   }
-}
-
-/** Detects the format from the first line. Defaults to `combined`. */
-export function detect(line: string): LogFormat {
-  if (line.trimStart().startsWith('{')) return 'json';
-  return parseTsvHeader(line) ? 'tsv' : 'combined';
 }

@@ -6,9 +6,9 @@ import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Endpoint } from '../config/units.ts';
-import { parseCombined } from './formats/combined.ts';
 import type { LogEntry } from './formats/entry.ts';
-import { parseJsonLine } from './formats/json-lines.ts';
+import { parseLine } from './formats/parser.ts';
+import { textOf } from './lines.ts';
 
 /** Maximum number of entries per delivery. Further entries are dropped and counted. */
 const WAITING_MAX = 5000;
@@ -55,7 +55,7 @@ export function payloadOf(message: string): string {
 }
 
 /**
- * Receives access logs (combined or JSON) over UDP from caches in front of Presage. Senders are not authenticated and
+ * Receives access logs (combined, JSON or Squid) over UDP from caches in front of Presage. Senders are not authenticated and
  * can fake demand, so listen only on loopback or a private network. Throws `CONFIG_INVALID` if it cannot listen.
  */
 export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): Promise<SyslogListener> {
@@ -83,9 +83,7 @@ export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): 
     if (complaints <= COMPLAINTS_MAX) log.warn('malformed syslog message', { reason });
   };
   socket.on('message', (datagram) => {
-    const line = payloadOf(datagram.toString('utf8'));
-    const parse = line.startsWith('{') ? parseJsonLine : parseCombined;
-    const entry = parse(line, options.host ?? '');
+    const entry = parseLine(payloadOf(textOf(datagram)), options.host ?? '');
     if (typeof entry === 'string') return complain(entry);
     if (waiting.length >= WAITING_MAX) return metrics.count('syslog_dropped_total');
     waiting.push(entry);

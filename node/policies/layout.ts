@@ -60,7 +60,7 @@ export async function readLayout(pops: string): Promise<Layout> {
     new PresageError('CONFIG_INVALID', `--pops: ${pops}: ${what}`, { file: pops }, cause);
   let value: unknown;
   try {
-    value = JSON.parse(await readFile(pops, 'utf8'));
+    value = JSON.parse(new TextDecoder().decode(await readFile(pops)));
   } catch (error) {
     throw invalid('neither a number nor a readable JSON file', error);
   }

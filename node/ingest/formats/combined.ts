@@ -1,56 +1,59 @@
-import { type LogEntry, toLogEntry } from './entry.ts';
+import { isIP } from 'node:net';
+import { escapeBytes } from '../../../protocol/sites/key.ts';
+import { clientOf, countOf, type LogEntry, splitRequestLine, toLogEntry } from './entry.ts';
+import { parseTime } from './time.ts';
 
 /**
  * Common and combined log of Apache and nginx, also with the virtual host in front (`vhost_combined`):
  * `[vhost[:port] ]client ident user [day/Mon/year:h:m:s zone] "METHOD target HTTP/x" status bytes["referer" "agent"]`.
  */
 
-const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec'];
-
-const TIME = /^(\d{2})\/([A-Z][a-z]{2})\/(\d{4}):(\d{2}):(\d{2}):(\d{2}) ([+-])(\d{2})(\d{2})$/;
-const HEAD = /^(?:([^\s"[]+) )?(\S+) \S+ (\S+(?: [^\s[][^[]{0,200})?) \[([^\]]{20,40})\] "/;
-const TAIL = /^" (\d{3}|-) (\d{1,16}|-)(?: "([^"]*)")?/;
+/** The time, and the quote that opens the request. A user name cannot imitate them, because its quotes are escaped. */
+const TIME = / \[([^[\]]{10,48})\] "/;
+const TAIL = /^" (\d{3}|-) (\d{1,16}|-)(?!\S)(?: "((?:[^"\\]|\\.)*)")?/;
 
 /** Parses one line. If it is malformed, returns the reason as a string. */
 export function parseCombined(line: string, defaultHost: string): LogEntry | string {
-  const head = HEAD.exec(line);
-  if (!head) return 'not a combined log line';
-  const at = parseLogTime(head[4] ?? '');
-  const open = head[0].length;
+  const time = TIME.exec(line);
+  const parties = time && partiesOf(line.slice(0, time.index));
+  if (!parties) return 'not a combined log line';
+  const open = time.index + time[0].length;
   const close = closingQuote(line, open);
   if (close < 0) return 'the request has no closing quote';
-  const request = unescaped(line.slice(open, close));
   const tail = TAIL.exec(line.slice(close, close + 10_000));
   if (!tail) return 'no status after the request';
-  const first = request.indexOf(' ');
-  const last = request.lastIndexOf(' HTTP/');
-  if (first <= 0) return 'no valid request line';
-  const target = request.slice(first + 1, last > first ? last : undefined);
+  const request = splitRequestLine(line.slice(open, close));
+  if (!request) return 'no valid request line';
   return toLogEntry(
     {
-      at,
-      client: head[2] ?? '',
-      method: request.slice(0, first),
-      target,
-      host: head[1],
-      status: tail[1] === '-' ? 0 : Number(tail[1]),
-      bytes: tail[2] === '-' ? 0 : Number(tail[2]),
-      referer: tail[3],
+      at: parseTime(time[1] ?? ''),
+      client: parties.client,
+      method: request.method,
+      target: unescaped(request.target),
+      host: parties.host,
+      status: countOf(tail[1]),
+      bytes: countOf(tail[2]),
+      referer: tail[3] && unescaped(tail[3]),
     },
     defaultHost,
   );
 }
 
-/** Converts a time such as `17/May/2015:10:05:03 +0000` to Unix ms. Returns `NaN` for other formats. */
-export function parseLogTime(text: string): number {
-  const match = TIME.exec(text);
-  const month = MONTHS.indexOf(match?.[2] ?? '');
-  if (!match || month < 0) return Number.NaN;
-  const [, day, , year, hour, minute, second, sign, zoneHours, zoneMinutes] = match;
-  const utc = Date.UTC(Number(year), month, Number(day), Number(hour), Number(minute), Number(second));
-  const zone = (Number(zoneHours) * 60 + Number(zoneMinutes)) * 60_000;
-  return sign === '-' ? utc + zone : utc - zone;
+/**
+ * Finds the client and the virtual host in the text before the time. The number of words does not show whether there is
+ * a virtual host, because a user name may have blanks. Returns undefined if neither reading is certain.
+ */
+function partiesOf(text: string): { client: string; host?: string } | undefined {
+  const [first = '', second = '', third, fourth] = text.trimStart().replaceAll(', ', ',').split(' ', 4);
+  if (third === undefined) return undefined;
+  if (fourth === undefined) return { client: first };
+  if (isAddress(second)) return { host: first, client: second };
+  if (second === '-' && (third !== '-' || isAddress(first))) return { client: first };
+  if (third === '-') return { host: first, client: second };
+  return isAddress(first) ? { client: first } : undefined;
 }
+
+const isAddress = (word: string): boolean => isIP(clientOf(word)) !== 0;
 
 /** Returns the index of the next unescaped quote, or −1. */
 function closingQuote(line: string, from: number): number {
@@ -62,10 +65,10 @@ function closingQuote(line: string, from: number): number {
   return -1;
 }
 
-/** Decodes the escapes of Apache and nginx: `\xHH`, `\"` and `\\`. */
+const CONTROLS: Readonly<Record<string, string>> = { b: '\b', n: '\n', r: '\r', t: '\t', v: '\v' };
+
+/** Decodes the escapes of Apache and nginx in a URL. `\xHH` is a byte, so beyond ASCII it becomes `%HH`. */
 const unescaped = (text: string): string =>
-  text.includes('\\')
-    ? text.replace(/\\(?:x([0-9a-fA-F]{2})|(.))/g, (_, hex: string | undefined, other: string | undefined) =>
-        hex === undefined ? (other ?? '') : String.fromCharCode(Number.parseInt(hex, 16)),
-      )
-    : text;
+  text.replace(/\\(x[0-9a-fA-F]{2}|["\\bnrtv])/g, (_, code: string) =>
+    code.length === 1 ? (CONTROLS[code] ?? code) : escapeBytes(String.fromCharCode(Number(`0${code}`))),
+  );

@@ -1,8 +1,10 @@
+import { escapeText } from '../../../protocol/sites/key.ts';
+
 /** One request in an access log. */
 export interface LogEntry {
   /** Time of the request, Unix ms. */
   readonly at: number;
-  /** Address or name of the client, as logged. */
+  /** Address or name of the client, without a port. */
   readonly client: string;
   /** Upper case. */
   readonly method: string;
@@ -45,16 +47,16 @@ export interface RawLogEntry {
 
 /** Validates and normalizes the fields of a line. If they are malformed, returns the reason as a string. */
 export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | string {
-  const { at, client, status, bytes } = raw;
+  const { at, status, bytes } = raw;
+  const client = clientOf(raw.client);
   if (!(at >= AT_MIN && at <= AT_MAX)) return 'no valid time';
   if (client === '' || client.length > CLIENT_LENGTH_MAX) return 'no valid client';
   const method = raw.method.toUpperCase();
   if (!METHOD.test(method)) return 'no valid method';
-  if (raw.target.length > URL_LENGTH_MAX) return 'the URL is too long';
-  let url = raw.target;
+  let url = escapeText(raw.target);
   let host = raw.host ?? '';
   if (!url.startsWith('/')) {
-    const [, authority, path] = /^https?:\/\/([^/?#]+)(.*)$/i.exec(url) ?? [];
+    const [, authority, path] = /^https?:\/\/([^/?#]+)(.*)$/is.exec(url) ?? [];
     if (authority === undefined) return 'no valid URL';
     host = authority;
     url = path === undefined || path === '' ? '/' : path.startsWith('/') ? path : `/${path}`;
@@ -62,9 +64,10 @@ export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | st
   const hash = url.indexOf('#');
   if (hash >= 0) url = url.slice(0, hash);
   if (UNPRINTABLE.test(url)) url = url.replace(UNPRINTABLES, encodeURIComponent);
+  if (url.length > URL_LENGTH_MAX) return 'the URL is too long';
   if (!Number.isInteger(status) || status < 0 || status > 999) return 'no valid status';
   if (!Number.isSafeInteger(bytes) || bytes < 0) return 'no valid size';
-  host = host === '' || host === '-' ? defaultHost : hostOf(host);
+  host = hostOf(host === '' || host === '-' ? defaultHost : host);
   if (host !== '' && !HOST.test(host)) return 'no valid host name';
   const { referer } = raw;
   const hasReferer =
@@ -75,3 +78,27 @@ export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | st
 
 /** Lower case, without port and final dot. */
 const hostOf = (authority: string): string => authority.toLowerCase().replace(/:\d+$/, '').replace(/\.$/, '');
+
+/** Returns the first of a list of forwarded addresses, without quotes, brackets and port. */
+export function clientOf(text: string): string {
+  const [, first = ''] = /^[" ]*([^", ]*)/.exec(text) ?? [];
+  const [, v6, v4] = /^\[(.+)\](?::\d+)?$|^(?:::ffff:)?(\d+\.[\d.]+)(?::\d+)?$/.exec(first) ?? [];
+  return v6 ?? v4 ?? first;
+}
+
+/** Parses a status or size: 0 if it was not logged, and `NaN` if it is not a decimal number. */
+export function countOf(text = ''): number {
+  if (text === '' || text === '-') return 0;
+  return /^\d+$/.test(text) ? Number(text) : Number.NaN;
+}
+
+/** Splits `METHOD target HTTP/x`. The target may have blanks, and the version may be missing. */
+export function splitRequestLine(line: string): { method: string; target: string } | undefined {
+  const first = line.indexOf(' ');
+  const last = line.lastIndexOf(' HTTP/');
+  if (first <= 0) return undefined;
+  return {
+    method: line.slice(0, first),
+    target: line.slice(first + 1, last > first ? last : undefined).trim(),
+  };
+}

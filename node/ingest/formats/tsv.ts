@@ -1,4 +1,5 @@
-import { type LogEntry, toLogEntry } from './entry.ts';
+import { countOf, type LogEntry, toLogEntry } from './entry.ts';
+import { parseTime } from './time.ts';
 
 /**
  * Column indices by name, from the header line of a tab-separated log. The names follow the NASA log of the Internet
@@ -22,23 +23,20 @@ export function parseTsv(line: string, columns: TsvColumns, defaultHost: string)
     const index = columns[name];
     return index === undefined ? '' : (parts[index] ?? '');
   };
-  const time = cell('time');
-  if (!/^\d{1,12}(\.\d{1,6})?$/.test(time)) return 'no valid time';
   const url = cell('url');
+  if (url === '' || url === '-') return 'no URL';
   return toLogEntry(
     {
-      at: Number(time) * 1000,
+      at: parseTime(cell('time')),
       client: cell('host'),
       method: cell('method') || 'GET',
       // Some early HTTP clients omitted the leading slash.
       target: url.startsWith('/') || /^https?:/i.test(url) ? url : `/${url}`,
       host: cell('vhost'),
-      status: integer(cell('response') || cell('status')),
-      bytes: integer(cell('bytes')),
+      status: countOf(cell('response') || cell('status')),
+      bytes: countOf(cell('bytes')),
       referer: cell('referer'),
     },
     defaultHost,
   );
 }
-
-const integer = (text: string): number => (text === '' || text === '-' ? 0 : Number(text));

@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Readable, Writable } from 'node:stream';
+import { PassThrough, Readable, Writable } from 'node:stream';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { simulate } from '../../../node/cli/simulate.ts';
 import type { CommandIo } from '../../../node/platform/terminal.ts';
@@ -33,7 +33,13 @@ async function run(more: Partial<Parameters<typeof simulate>[0]> = {}): Promise<
       done();
     },
   });
-  const io: CommandIo = { stdin: Readable.from([]), stdout: sink, stderr: sink, env: {}, cwd: directory };
+  const io: CommandIo = {
+    stdin: Readable.from([]),
+    stdout: sink,
+    stderr: new PassThrough(),
+    env: {},
+    cwd: directory,
+  };
   const options = { log: [log], format: 'auto', pops: '3', regionBy: 'hash', json: true, ...more } as const;
   expect(await simulate(options, io)).toBe(0);
   return text;
@@ -118,4 +124,13 @@ test('simulate accepts storage sizes in percent and writes an HTML report', asyn
   expect(storages).toHaveLength(2);
   expect(storages[0]! / storages[1]!).toBeCloseTo(0.1, 3);
   expect(readFileSync(html, 'utf8')).toMatch(/<svg.*presage/s);
+});
+
+test('simulate counts all spellings of a URL as one resource', async () => {
+  const file = join(directory, 'spellings.log');
+  const paths = ['/café', '/caf\\xC3\\xA9', '/caf%C3%A9', '/caf%c3%a9', '/x/../%63afé'];
+  const lineOf = (path: string) =>
+    `10.0.0.1 - - [01/Jan/2026:00:00:00 +0000] "GET ${path} HTTP/1.1" 200 10\n`;
+  writeFileSync(file, paths.map(lineOf).join(''));
+  expect(JSON.parse(await run({ log: [file] }))).toMatchObject({ requests: 5, resources: 1 });
 });

@@ -44,7 +44,20 @@ describe('parseCombined', () => {
   it.each([
     ['the common format', LINE.slice(0, LINE.indexOf(' "http')), { url: '/a.png?x=1', bytes: 203023 }],
     ['a virtual host in front', `Shop.example:443 ${LINE}`, { host: 'shop.example', client: '83.149.9.216' }],
-    ['a user with a space', LINE.replace('- - [', '- jane doe ['), { at: AT }],
+    ['a user with a space', LINE.replace('- - [', '- jane doe ['), { client: '83.149.9.216', host: '' }],
+    [
+      'a user with brackets',
+      LINE.replace('- - [', 'id a [b] 10.0.0.1 ['),
+      { client: '83.149.9.216', host: '' },
+    ],
+    [
+      'an address as virtual host',
+      `10.0.0.1 ${LINE.replace('- [', 'a b [')}`,
+      { client: '83.149.9.216', host: '10.0.0.1' },
+    ],
+    ['a list of forwarded addresses', `203.0.113.7, ${LINE}`, { client: '203.0.113.7', host: '' }],
+    ['a fraction of a second', LINE.replace(':03 ', ':03.123 '), { at: AT + 123 }],
+    ['escaped UTF-8', LINE.replace('a.png', 'caf\\xc3\\xa9é\\t'), { url: '/caf%C3%A9%C3%A9%09?x=1' }],
     ['another time zone', LINE.replace('+0000', '-0330'), { at: AT + 3.5 * 3_600_000 }],
     ['a response without a body', LINE.replace(' 203023 ', ' - '), { bytes: 0 }],
     ['IPv6', LINE.replace('83.149.9.216', '2001:db8::1'), { client: '2001:db8::1' }],
@@ -67,6 +80,9 @@ describe('parseCombined', () => {
     ['', 'not a combined log line'],
     ['\u0000\u0001', 'not a combined log line'],
     [LINE.replace('May', 'Mai'), 'no valid time'],
+    [LINE.replace('17/May', '31/Feb'), 'no valid time'],
+    [LINE.replace('203023', '20k'), 'no status after the request'],
+    [`May 17 10:05:03 edge nginx: ${LINE}`, 'not a combined log line'],
     [LINE.replace('2015', '0015'), 'no valid time'],
     [LINE.replace('GET /a.png?x=1 HTTP/1.1', '-'), 'no valid request line'],
     [LINE.replace('GET', '\\x16\\x03'), 'no valid method'],
@@ -150,6 +166,38 @@ describe('parseJsonLine', () => {
     });
   });
 
+  const parse = (row: object) =>
+    parseJsonLine(JSON.stringify({ '@timestamp': AT + 9000, ip: 'c', path: '/p', ...row }), '');
+
+  it.each([
+    '17/May/2015:12:05:03 +0200',
+    '2015-05-17 10:05:03',
+    '2015-05-17T05:05:03,000000001-05',
+    AT / 1000,
+    AT * 1000,
+    `${AT}000000`,
+  ])('reads the time %s', (time) => expect(parse({ time_local: time })).toMatchObject({ at: AT }));
+
+  it.each([
+    [{ uri: '/index.php', request_uri: '/shop?id=7' }, { url: '/shop?id=7' }],
+    [{ path: '/var/log/access.json', request: 'GET /x y HTTP/1.1' }, { url: '/x%20y' }],
+    [{ uri: '/shop', args: 'id=7', request_uri: '' }, { url: '/shop?id=7' }],
+    [{ host: 'machine', http_host: 'site' }, { host: 'site' }],
+    [{ request: { remote_ip: '10.0.0.1', client_ip: '198.51.100.9' } }, { client: '198.51.100.9' }],
+    [{ request: { remote_ip: '10.0.0.1', client_ip: '' } }, { client: '10.0.0.1' }],
+    [{ x_forwarded_for: 'unknown', remote_addr: '[2001:db8::1]:443' }, { client: '2001:db8::1' }],
+    [
+      { request: { size: 1 }, response: { size: 2, status: 404 } },
+      { bytes: 2, status: 404 },
+    ],
+    [
+      { host: { name: 'machine' }, url: { original: '/a', domain: 'site' } },
+      { host: 'site', url: '/a' },
+    ],
+  ])('chooses the fields of %j by their meaning', (row, expected) =>
+    expect(parse(row)).toMatchObject(expected),
+  );
+
   it.each([
     '{',
     '[]',
@@ -186,6 +234,47 @@ describe('readLog', () => {
     ]);
     expect((await read(`\n\n${LINE}\n`)).found).toHaveLength(1);
     expect((await read(`{"at":${AT},"client":"c","url":"/"}`)).found).toHaveLength(1);
+  });
+
+  it.each(['utf8', 'utf16le'] as const)('skips the byte order mark of %s', async (encoding) => {
+    expect(await read(Buffer.from(`\ufeff${LINE}\n`, encoding), {}, 1)).toEqual(await read(LINE));
+  });
+
+  it('keeps bytes that are not UTF-8', async () => {
+    expect((await read(Buffer.from(LINE.replace('a.png', 'é'), 'latin1'))).found).toMatchObject([
+      { url: '/%E9?x=1' },
+    ]);
+  });
+
+  it.each([
+    [
+      'Squid',
+      '1431857103.000     57 192.0.2.9 TCP_MISS/200 12 GET http://h/a?b - HIER_DIRECT/192.0.2.1 text/html',
+    ],
+    [
+      'CloudFront',
+      '#Version: 1.0\n#Fields: date time x-edge-location sc-bytes c-ip cs-method cs(Host) cs-uri-stem sc-status cs-uri-query x-host-header\n' +
+        '2015-05-17\t10:05:03\tFRA2\t12\t192.0.2.9\tGET\td1.cloudfront.net\t/a\t200\tb\th',
+    ],
+    [
+      'W3C with changing columns',
+      '#Fields: date\n#Fields: c-ip cs(User-Agent) cs-uri sc-status sc-bytes time date\n192.0.2.9 "a b" http://h/a?b 200 12 10:05:03 2015-05-17',
+    ],
+  ])('reads the format of %s', async (_whose, text) => {
+    const entry = {
+      at: AT,
+      client: '192.0.2.9',
+      method: 'GET',
+      url: '/a?b',
+      host: 'h',
+      status: 200,
+      bytes: 12,
+    };
+    expect(await read(text)).toEqual({ found: [entry], malformed: [] });
+  });
+
+  it('does not let a truncated first line decide the format', async () => {
+    expect((await read(`"url":"/"}\n{"at":${AT},"client":"c","url":"/"}`)).found).toHaveLength(1);
   });
 
   it('reads plain and gzipped logs with any chunk size or line ending', async () => {

@@ -1,0 +1,90 @@
+import { isIP } from 'node:net';
+import { clientOf, countOf, type LogEntry, splitRequestLine, toLogEntry } from './entry.ts';
+import { parseTime } from './time.ts';
+
+export type Row = Readonly<Record<string, unknown>>;
+
+/** A name with dots stands for a field of that name, and for a path into nested objects. */
+const names = (list: string) =>
+  list.split(/\s+/).map((name) => ({ name, path: name.includes('.') ? name.split('.') : [] }));
+
+/**
+ * The names of each field in W3C logs and in the JSON of nginx, Apache, Caddy, Traefik, Envoy, Kong, APISIX,
+ * Cloudflare, Google Cloud and the Elastic Common Schema, in order of preference. General names come last, because log
+ * shippers use `@timestamp`, `host` and `path` for themselves.
+ */
+const NAMES = {
+  at: names(`at msec time_iso8601 time_local start_time started_at StartUTC EdgeStartTimestamp ts time timestamp
+    @timestamp`),
+  // The sender of the request comes before the peer of the connection, which may be a load balancer.
+  client:
+    names(`client client_ip request.client_ip client.ip clientip ClientIP ClientHost http_x_forwarded_for
+    x_forwarded_for x-forwarded-for cs(x-forwarded-for) http_x_real_ip c-ip remote_addr remote_ip request.remote_ip
+    request.remote_addr downstream_remote_address ClientAddr httpRequest.remoteIp source.ip source.address remote ip`),
+  method: names(`request_method method request.method http.request.method RequestMethod ClientRequestMethod
+    httpRequest.requestMethod cs-method http_method verb`),
+  /** Path and query as the client sent them. */
+  target: names(`request_uri url url.original url.full request.url request.uri RequestPath ClientRequestURI
+    httpRequest.requestUrl cs-uri`),
+  requestLine: names('request request_line http_request'),
+  /** A path that may have been rewritten, or may be without its query. */
+  path: names('uri url.path request.path request_path ClientRequestPath cs-uri-stem path'),
+  query: names('args query_string url.query request.query cs-uri-query querystring query'),
+  host: names(`http_host request.host request.headers.host authority url.domain RequestHost ClientRequestHost
+    x-host-header cs(host) cs(Host) cs-host vhost host server_name`),
+  status: names(`status status_code response_code response_status response.status http.response.status_code
+    DownstreamStatus EdgeResponseStatus httpRequest.status sc-status response code`),
+  bytes:
+    names(`body_bytes_sent http.response.body.bytes DownstreamContentSize EdgeResponseBodyBytes response_body_size
+    bytes bytes_sent response.size EdgeResponseBytes httpRequest.responseSize sc-bytes size`),
+  referer: names(`referer referrer http_referer http_referrer http.request.referrer request.headers.Referer.0
+    request.headers.referer request_Referer ClientRequestReferer httpRequest.referer cs(referer) cs(Referer)`),
+};
+
+/** Converts the fields of a JSON or W3C log line. If they are malformed, returns the reason as a string. */
+export function entryOfRow(row: Row, defaultHost: string): LogEntry | string {
+  const requestLine = pick(row, 'requestLine');
+  const request = requestLine?.startsWith('/')
+    ? { method: 'GET', target: requestLine }
+    : splitRequestLine(requestLine ?? '');
+  // If the request line is garbage, `path` is no substitute: it may name the log file.
+  const target =
+    pick(row, 'target') ??
+    (typeof row.request === 'string' ? request?.target : (request?.target ?? pathAndQuery(row)));
+  if (target === undefined) return 'no URL';
+  const time = pick(row, 'at') ?? '';
+  return toLogEntry(
+    {
+      at: parseTime(time[2] === ':' && typeof row.date === 'string' ? `${row.date}T${time}` : time),
+      client: pick(row, 'client', (text) => isIP(clientOf(text)) !== 0) ?? pick(row, 'client') ?? '',
+      method: pick(row, 'method') ?? request?.method ?? 'GET',
+      target,
+      host: pick(row, 'host'),
+      status: countOf(pick(row, 'status')),
+      bytes: countOf(pick(row, 'bytes')),
+      referer: pick(row, 'referer'),
+    },
+    defaultHost,
+  );
+}
+
+function pathAndQuery(row: Row): string | undefined {
+  const path = pick(row, 'path');
+  const query = pick(row, 'query')?.replace(/^\?/, '');
+  const target = path && query && !path.includes('?') ? `${path}?${query}` : path;
+  // CloudFront escapes the percent signs of a URL once more.
+  return 'x-edge-location' in row ? target?.replaceAll('%25', '%') : target;
+}
+
+/** Returns the value under the most preferred name that has one. */
+function pick(row: Row, field: keyof typeof NAMES, accepts?: (text: string) => boolean): string | undefined {
+  for (const { name, path } of NAMES[field]) {
+    const value = row[name] ?? path.reduce(member, row);
+    if (value === undefined || typeof value === 'object' || value === '' || value === '-') continue;
+    if (accepts?.(String(value)) ?? true) return String(value);
+  }
+  return undefined;
+}
+
+const member = (value: unknown, name: string): unknown =>
+  typeof value === 'object' && value !== null ? (value as Row)[name] : undefined;
