@@ -4,6 +4,7 @@ import { combine, overdispersion } from '../series/combination.ts';
 import { imputeOutages } from '../series/outages.ts';
 import { select } from '../series/selection.ts';
 import { cleaned } from '../series/series.ts';
+import { currentStretch } from '../series/stretch.ts';
 import { type DemandRequest, type HorizonForecast, integral, type Ring } from './history.ts';
 
 interface Curve {
@@ -90,7 +91,7 @@ function fittedCurve(
   signature: number,
   network: Float64Array | undefined,
 ): Curve | undefined {
-  const values = cleaned(hours.values, SEASONS[0], hours.values.length);
+  const { values } = currentStretch(cleaned(hours.values, SEASONS[0], hours.values.length), SEASONS);
   let total = 0;
   for (const value of values) total += value;
   if (total < HOURLY_LEAST * values.length) return undefined;

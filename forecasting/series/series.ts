@@ -32,16 +32,30 @@ export interface SeriesForecast {
 export const HORIZON_MAX = 10_000;
 /** Maximum length of a series, so that one input cannot block a worker for seconds. */
 export const VALUES_MAX = 1 << 17;
-/** Maximum value. Higher ones are errors in the input, and their squares could overflow. */
+/** Maximum value for models. The squares of higher ones could overflow. */
 export const VALUE_MAX = 1e15;
 /** Minimum value. Lower ones count as 0, so that quotients stay finite. */
 export const VALUE_MIN = 1e-9;
 
-/**
- * Prepares the last `limit` values for models. Negative, infinite and missing values are replaced by the value one
- * season before or by the last one. Values are limited to `VALUE_MAX`, and those below `VALUE_MIN` become 0.
- */
+/** As `withoutGaps`, but also limits the values to the range that models support. */
 export function cleaned(
+  values: Float64Array | readonly number[],
+  season: number,
+  limit: number,
+): Float64Array {
+  const out = withoutGaps(values, season, limit);
+  for (let i = 0; i < out.length; i++) {
+    const value = out[i] ?? 0;
+    out[i] = value < VALUE_MIN ? 0 : Math.min(value, VALUE_MAX);
+  }
+  return out;
+}
+
+/**
+ * Returns the last `limit` values. Negative, infinite and missing values are replaced by the value one season before or
+ * by the last one.
+ */
+export function withoutGaps(
   values: Float64Array | readonly number[],
   season: number,
   limit: number,
@@ -53,7 +67,7 @@ export function cleaned(
   for (let i = 0; i < out.length; i++) {
     const value = values[from + i]!;
     if (value >= 0 && value < Number.POSITIVE_INFINITY) {
-      last = value < VALUE_MIN ? 0 : Math.min(value, VALUE_MAX);
+      last = value;
       if (!known) {
         // Missing values at the start get the first known one.
         out.fill(last, 0, i);

@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import { predictSeries } from '../../forecasting/series/prediction.ts';
 import { VALUES_MAX } from '../../forecasting/series/series.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { parseTime } from '../ingest/formats/time.ts';
 import { linesOf } from '../ingest/lines.ts';
 import { systemClock } from '../platform/clock.ts';
 
@@ -13,18 +14,38 @@ const WEEK_S = 7 * DAY_S;
 const SEASON_MAX = 2_100;
 /** Minimum interval between progress updates, ms. */
 const PROGRESS_MS = 200;
+/** Significant digits in the output. They cut it to a third, and further digits are noise. */
+const DIGITS = 6;
 
+const VALUE = v.pipe(
+  v.number(),
+  v.minValue(0, 'must not be negative; write null for a missing value'),
+  v.check(
+    (value) => value === 0 || (value >= 1e-300 && value <= 1e300),
+    'must be 0, or from 1e-300 to 1e300',
+  ),
+);
 const LINE = v.object({
-  id: v.union([v.pipe(v.string(), v.maxLength(1024)), v.number()]),
+  id: v.union([
+    v.pipe(v.string(), v.maxLength(1024)),
+    v.pipe(
+      v.number(),
+      v.check((id) => Math.abs(id) <= Number.MAX_SAFE_INTEGER, 'has too many digits: put it in quotes'),
+    ),
+  ]),
   start: v.pipe(
     v.string(),
-    v.check((text) => Number.isFinite(Date.parse(text)), 'must be an ISO 8601 time'),
+    v.check((text) => Number.isFinite(parseTime(text)), 'must be an ISO 8601 time'),
   ),
   step: v.pipe(
     v.number(),
     v.check((step) => step > 0 && step <= 366 * DAY_S, 'must be seconds above 0'),
   ),
-  values: v.pipe(v.array(v.nullable(v.number())), v.maxLength(VALUES_MAX)),
+  values: v.pipe(
+    v.array(v.nullable(VALUE)),
+    v.maxLength(VALUES_MAX),
+    v.check((values) => values.length === 0 || values.some((value) => value !== null), 'all are missing'),
+  ),
 });
 
 export interface PredictOptions {
@@ -102,7 +123,7 @@ function forecastLine(text: string, { horizon, level, seasons }: PredictOptions)
   const { model, mean, lower, upper } = predictSeries(
     {
       id: String(id),
-      startMs: Date.parse(start),
+      startMs: parseTime(start),
       stepMs: step * 1000,
       values: Float64Array.from(values, (item) => item ?? Number.NaN),
     },
@@ -112,7 +133,7 @@ function forecastLine(text: string, { horizon, level, seasons }: PredictOptions)
       seasons: seasons.length > 0 ? seasons : seasonsOf(step),
     },
   );
-  const rows = { mean: rounded(mean), lower: rounded(lower), upper: rounded(upper) };
+  const rows = { mean: rounded(mean, 0), lower: rounded(lower, -1), upper: rounded(upper, 1) };
   return `${JSON.stringify({ id, model, ...rows })}\n`;
 }
 
@@ -123,8 +144,14 @@ function seasonsOf(step: number): number[] {
   );
 }
 
-/** Rounds to six significant digits, which cuts the output to a third. Further digits are noise. */
-const rounded = (row: Float64Array): number[] => Array.from(row, (value) => Number(value.toPrecision(6)));
+/** Rounds to `DIGITS` digits: down (−1), up (1) or to the nearest (0). Bounds that were rounded inward would be wrong. */
+const rounded = (row: Float64Array, direction: number): number[] =>
+  Array.from(row, (value) => {
+    const nearest = Number(value.toPrecision(DIGITS));
+    if (direction * (nearest - value) >= 0) return nearest;
+    const lastDigit = 10 ** (Math.floor(Math.log10(value)) + 1 - DIGITS);
+    return Number((nearest + direction * lastDigit).toPrecision(DIGITS));
+  });
 
 function progressLine(errorOutput: NodeJS.WritableStream) {
   const terminal = (errorOutput as Partial<NodeJS.WriteStream>).isTTY === true;

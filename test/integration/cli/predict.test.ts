@@ -54,6 +54,21 @@ describe('presage predict', () => {
     );
   });
 
+  it.each([5e15, 1e200, 1e-12, 123_456_789, 999_999.9])(
+    'neither clamps a constant %d nor rounds its bounds inward',
+    async (value) => {
+      const [{ mean, lower, upper }] = (await run(line('a', Array(60).fill(value), 86_400))).answers;
+      expect(mean[0] / value).toBeCloseTo(1, 4);
+      expect(lower[0]).toBeLessThanOrEqual(value);
+      expect(upper[0]).toBeGreaterThanOrEqual(value);
+    },
+  );
+
+  it.each(['1,-1', '1,1e999', 'null,null'])('refuses the values %s with their line', async (values) => {
+    const { errors } = await run(line('a', []).replace('[]', `[${values}]`));
+    expect(errors).toMatch(/^INPUT_MALFORMED line 1: values/);
+  });
+
   it('infers the daily season from the step', async () => {
     const day = Array.from({ length: 24 * 10 }, (_, t) => 50 + 30 * Math.sin((t / 24) * 2 * Math.PI));
     const { answers } = await run(line('day', day), { horizon: 24, seasons: [], level: 80 });

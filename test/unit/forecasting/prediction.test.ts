@@ -11,6 +11,52 @@ const series = (length: number) =>
     return 100 + 100 * day + (5 + 30 * day) * (random.float() + random.float() - 1);
   });
 
+const repeat = (length: number, value: number): number[] => Array(length).fill(value);
+const around = (length: number, level: number) =>
+  Array.from({ length }, (_, t) => level - 2 + (((t * t * t) % 37) % 5));
+const hourly = (values: number[], horizon = 4) =>
+  predictSeries(
+    { id: '', startMs: 0, stepMs: 3_600_000, values },
+    { horizon, seasons: [24, 168], level: 0.95 },
+  );
+
+describe('predictSeries with a history that no longer describes the series', () => {
+  it.each([
+    ['zeros, then demand', [...repeat(500, 0), ...repeat(40, 50)], 50],
+    ['a stray request long before the demand', [900, ...repeat(500, 0), ...around(40, 50)], 50],
+    ['a rise', [...repeat(500, 1), ...around(40, 50)], 50],
+    ['a fall', [...around(300, 1000), ...around(30, 100)], 100],
+    ['one spike at the end', [...around(200, 100), 5000], 100],
+    ['a spike at each end', [5000, ...around(200, 100), 5000], 100],
+    ['a flash crowd yesterday', [...around(200, 100), ...repeat(8, 5000), ...around(16, 100)], 100],
+    ['one dip at the end', [...around(200, 100), 0], 100],
+  ])('forecasts the current level after %s', (_what, values, level) => {
+    const { mean, lower, upper } = hourly(values, 48);
+    for (const h of [0, 1, 2, 3, 23]) {
+      expect(mean[h]! / level).toBeCloseTo(1, 1);
+      expect(lower[h]).toBeLessThanOrEqual(level);
+      expect(upper[h]).toBeGreaterThanOrEqual(level);
+    }
+  });
+
+  it('widens the interval by a spike that may continue', () => {
+    expect(hourly([...around(200, 100), 5000]).upper[0]).toBe(5000);
+  });
+
+  it('expects a spike that recurs every week', () => {
+    const values = around(4 * 168 + 30, 100).map((value, t) => (t % 168 === 30 ? 5000 : value));
+    expect(hourly(values).mean[0]).toBeGreaterThan(2500);
+  });
+
+  it('returns the same first steps for every horizon', () => {
+    const start = (horizon: number) => {
+      const { mean, lower, upper } = hourly(around(300, 100), horizon);
+      return [mean, lower, upper].map((row) => row.slice(0, 4));
+    };
+    for (const horizon of [24, 48, 200]) expect(start(horizon)).toEqual(start(4));
+  });
+});
+
 describe('predictSeries', () => {
   it('covers about 95 % of the next three hours at any time of day', () => {
     let inside = 0;
