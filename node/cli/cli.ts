@@ -161,8 +161,12 @@ function signCommand(program: Command, io: CommandIo): void {
     .option('--site <ID>', 'Site in the charter [the site with the host name of the URL]')
     .option('--prefix <PATH>', 'Give access to all URLs below this path, which must end in /')
     .option('--key <ID>', 'Access key [the first key of the site]')
+    .option('--private-key <FILE>', 'Private half of an Ed25519 access key [derived from DIR/operator.key]')
     .option('--token', 'Print a bearer token (JWT) for the path instead of the URL')
-    .option('--show-key', 'Print the secret of the key in hex, for applications that sign URLs themselves')
+    .option(
+      '--show-key',
+      'Print the secret of the key (hex or PEM), for applications that sign URLs themselves',
+    )
     .option('--dir <DIR>', 'Directory with cluster.pem and charter.pem', 'operator')
     .option('--charter <FILE>', 'Signed charter [DIR/charter.pem]')
     .option('--json', 'Print the result as JSON')
@@ -179,6 +183,7 @@ presage-url/1, the host, = followed by path and query (or ^ followed by the pref
 and the id of the key. Encode the result as base64url, and add the query parameters presage-expires, presage-key,
 presage-signature and, for a prefix, presage-prefix.
 A token is a JWT signed with HS256. Its claims are aud (the site), exp (the expiry) and paths (all by default).
+With an Ed25519 key, sign the same five lines with the private key, and tokens with EdDSA.
 `;
 
 function dashboardCommand(program: Command, io: CommandIo): void {

@@ -4,12 +4,15 @@ import { openCharter } from '../../protocol/charter/document.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { SiteId } from '../../protocol/ids.ts';
 import { decodeCluster, genesisOf } from '../../protocol/membership/genesis.ts';
+import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
+import type { SigningKey } from '../../protocol/sites/access-key.ts';
 import { canonicalHost, canonicalTarget } from '../../protocol/sites/key.ts';
 import { type Scope, signatureQuery } from '../../protocol/sites/signed-url.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { mintToken } from '../../protocol/sites/token.ts';
-import { fromPem, readText } from '../cluster/files.ts';
-import { CHARTER_FILE, CLUSTER_FILE } from '../cluster/issue.ts';
+import { derivedSigningKey } from '../cluster/charter-toml.ts';
+import { fromPem, readPrivateKey, readText } from '../cluster/files.ts';
+import { CHARTER_FILE, CLUSTER_FILE, openOperator } from '../cluster/issue.ts';
 import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 
@@ -18,6 +21,7 @@ export interface SignOptions {
   readonly charter?: string;
   readonly site?: string;
   readonly key?: string;
+  readonly privateKey?: string;
   readonly expires: string;
   readonly prefix?: string;
   readonly token?: boolean;
@@ -33,7 +37,7 @@ export interface Signed {
   readonly expires: string;
   readonly url?: string;
   readonly token?: string;
-  /** Hex. */
+  /** Hex for HMAC, PEM for Ed25519. */
   readonly secret?: string;
 }
 
@@ -44,7 +48,7 @@ export interface Signed {
  * @param now Unix ms
  */
 export async function sign(url: string, options: SignOptions, io: CommandIo, now: number): Promise<void> {
-  const signed = signedBy(await sitesOf(options, io.cwd), url, options, now);
+  const signed = await signedBy(await sitesOf(options, io.cwd), url, options, io.cwd, now);
   const plain = options.showKey ? signed.secret : (signed.token ?? signed.url);
   io.stdout.write(`${options.json ? JSON.stringify(signed) : plain}\n`);
 }
@@ -61,18 +65,24 @@ async function sitesOf({ dir, charter }: SignOptions, cwd: string): Promise<Site
 }
 
 /** Returns the signed URL, token or key, depending on the options. */
-function signedBy(sites: Sites, text: string, options: SignOptions, now: number): Signed {
+async function signedBy(
+  sites: Sites,
+  text: string,
+  options: SignOptions,
+  cwd: string,
+  now: number,
+): Promise<Signed> {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (!url || !/^https?:$/.test(url.protocol)) return wrong('URL', 'expected an http or https URL');
   const host = canonicalHost(url.host, url.protocol === 'https:' ? 443 : 80);
   const site = options.site === undefined ? sites.ofHost(url.hostname) : sites.ofId(options.site as SiteId);
   if (!site) return wrong('--site', `the charter has no site ${options.site ?? url.hostname}`);
-  const key = keyOf(site, options.key);
+  const key = await signingKey(site, options, cwd);
   const expires = Math.floor(timeOf(options.expires, now) / 1000);
   const { path } = canonicalTarget(host, url.pathname + url.search, site.normalise);
   const scope: Scope = options.prefix === undefined ? { path } : { prefix: prefixOf(options.prefix, path) };
   const base = { site: site.id, key: key.id, expires: new Date(expires * 1000).toISOString() };
-  if (options.showKey) return { ...base, secret: Buffer.from(key.secret).toString('hex') };
+  if (options.showKey) return { ...base, secret: secretOf(key) };
   if (options.token) {
     const open = 'prefix' in scope ? scope.prefix : path.replace(/\?.*/, '');
     return { ...base, token: mintToken(key, { site: site.id, expires, paths: [open] }) };
@@ -83,6 +93,30 @@ function signedBy(sites: Sites, text: string, options: SignOptions, now: number)
     url: `${url.protocol}//${host}${path}${mark}${signatureQuery(key, host, scope, expires)}`,
   };
 }
+
+/** The charter has only the public half of an Ed25519 key. The other comes from a file, or from the operator's key. */
+async function signingKey(site: Site, options: SignOptions, cwd: string): Promise<SigningKey> {
+  const key = keyOf(site, options.key);
+  if ('secret' in key) return key;
+  const derive = async () => {
+    const operator = await openOperator(resolve(cwd, options.dir));
+    return derivedSigningKey(operator.key, operator.genesis, site.id, key.id);
+  };
+  const privateKey = await (options.privateKey === undefined
+    ? derive()
+    : readPrivateKey(resolve(cwd, options.privateKey), '--private-key'));
+  if (Buffer.compare(rawPublicKey(privateKey), key.publicKey) !== 0)
+    return wrong(
+      '--private-key',
+      `expected the PEM file that belongs to the publicKey of the access key ${key.id}`,
+    );
+  return { id: key.id, privateKey };
+}
+
+const secretOf = (key: SigningKey): string =>
+  'secret' in key
+    ? Buffer.from(key.secret).toString('hex')
+    : key.privateKey.export({ format: 'pem', type: 'pkcs8' }).toString().trim();
 
 function keyOf({ id, private: isPrivate, accessKeys = [] }: Site, wanted: string | undefined): AccessKey {
   if (!isPrivate) return wrong('--site', `the site ${id} is not private: its URLs need no signature`);

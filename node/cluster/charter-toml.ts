@@ -1,4 +1,4 @@
-import { hkdfSync, type KeyObject } from 'node:crypto';
+import { createPrivateKey, hkdfSync, type KeyObject } from 'node:crypto';
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
 import { type AccessKey, type Charter, type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
@@ -7,8 +7,10 @@ import { COMMITTEE_MAX, COMMITTEE_SIZE } from '../../protocol/charter/terms.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { RegionId, SiteId } from '../../protocol/ids.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
+import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { parseDuration, parseRate } from '../config/units.ts';
 
+const hex32 = v.pipe(v.string(), v.regex(/^[0-9a-fA-F]{64}$/, '64 hex digits'));
 const texts = v.array(v.string());
 /** A number with a unit. */
 const quantity = (read: (raw: unknown) => number) =>
@@ -47,7 +49,7 @@ const site = v.strictObject({
   origin: v.string(),
   originHost: v.optional(v.string()),
   originPrice: v.optional(duration),
-  secret: v.optional(v.pipe(v.string(), v.regex(/^[0-9a-fA-F]{64}$/, '64 hex digits'))),
+  secret: v.optional(hex32),
   normalise: v.optional(normalise, {}),
   allow: v.optional(texts, ['*']),
   verify: v.exactOptional(v.picklist(VERIFY_RULES)),
@@ -60,6 +62,7 @@ const site = v.strictObject({
           id: v.string(),
           secret: v.pipe(v.string(), v.regex(/^([0-9a-fA-F]{2}){32,64}$/, '64 to 128 hex digits')),
         }),
+        v.strictObject({ id: v.string(), publicKey: hex32 }),
       ]),
     ),
   ),
@@ -88,6 +91,10 @@ const schema = v.strictObject({
 
 /** Id of the access key of a private site that lists none. */
 const FIRST_ACCESS_KEY = '1';
+/** PKCS #8 encoding of an Ed25519 private key, up to its seed (RFC 8410 §7). */
+const PKCS8_PREFIX = '302e020100300506032b657004220420';
+
+const fromHex = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'hex'));
 
 /**
  * Parses a charter. Throws `CHARTER_INVALID` with the name of the invalid key. Omitted secrets of sites and access keys
@@ -132,12 +139,14 @@ export function charterFromToml(
         ...rest,
         id: id as SiteId,
         ...(rest.private && {
-          accessKeys: (accessKeys ?? [FIRST_ACCESS_KEY]).map((key) => accessKey(operator, genesis, id, key)),
+          accessKeys: (accessKeys ?? [FIRST_ACCESS_KEY]).map((key) =>
+            accessKey(operator, genesis, { id, allow: rest.allow }, key),
+          ),
         }),
         ...(originHost !== undefined && { originHost }),
         ...(originPrice !== undefined && { originPrice }),
         ...(zone !== undefined && { zone }),
-        secret: secret ? new Uint8Array(Buffer.from(secret, 'hex')) : siteSecret(operator, genesis, id),
+        secret: secret ? fromHex(secret) : siteSecret(operator, genesis, id),
       }),
     ),
   };
@@ -149,12 +158,37 @@ const siteSecret = (operator: KeyObject, genesis: Genesis, id: string): Uint8Arr
 function accessKey(
   operator: KeyObject,
   genesis: Genesis,
-  site: string,
-  given: string | { id: string; secret: string },
+  site: { readonly id: string; readonly allow: readonly string[] },
+  given: string | { id: string; secret: string } | { id: string; publicKey: string },
 ): AccessKey {
-  if (typeof given !== 'string')
-    return { id: given.id, secret: new Uint8Array(Buffer.from(given.secret, 'hex')) };
-  return { id: given, secret: derived(operator, genesis, `presage/access-key/1 ${site} ${given}`) };
+  // Every PoP can read the charter, so a secret would give access to the PoPs that the site excludes.
+  const mayShareSecret = site.allow.includes('*');
+  if (typeof given === 'string') {
+    return mayShareSecret
+      ? { id: given, secret: derived(operator, genesis, `presage/access-key/1 ${site.id} ${given}`) }
+      : { id: given, publicKey: rawPublicKey(derivedSigningKey(operator, genesis, site.id, given)) };
+  }
+  if ('publicKey' in given) return { id: given.id, publicKey: fromHex(given.publicKey) };
+  if (mayShareSecret) return { id: given.id, secret: fromHex(given.secret) };
+  throw new PresageError(
+    'CHARTER_INVALID',
+    `site ${site.id}: PoPs outside \`allow\` could read the secret of the access key ${given.id}; state only its id, or a publicKey`,
+  );
+}
+
+/** Returns the private half of an Ed25519 access key for which the charter states only an id. */
+export function derivedSigningKey(
+  operator: KeyObject,
+  genesis: Genesis,
+  site: string,
+  id: string,
+): KeyObject {
+  const seed = derived(operator, genesis, `presage/access-key/ed25519/1 ${site} ${id}`);
+  return createPrivateKey({
+    key: Buffer.concat([fromHex(PKCS8_PREFIX), seed]),
+    format: 'der',
+    type: 'pkcs8',
+  });
 }
 
 function derived(operator: KeyObject, genesis: Genesis, info: string): Uint8Array {

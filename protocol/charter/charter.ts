@@ -69,8 +69,16 @@ export interface Site {
   readonly zone?: string;
 }
 
+export type AccessKey = SharedAccessKey | PublicAccessKey;
+
+/** An Ed25519 key with which PoPs can check access, but not create it. */
+export interface PublicAccessKey extends Pick<SharedAccessKey, 'id'> {
+  /** 32 raw bytes. */
+  readonly publicKey: Uint8Array;
+}
+
 /** A secret shared by the PoPs and the service that authorizes clients. */
-export interface AccessKey {
+export interface SharedAccessKey {
   /** 1 to 32 letters, digits, dots, underscores and hyphens. Part of signed URLs and tokens. */
   readonly id: string;
   /** 32 to 64 bytes. */

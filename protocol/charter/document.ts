@@ -47,6 +47,13 @@ const ACCESS_KEYS = 16;
 const name = text(253, 1);
 const flag = v.picklist([0, 1]);
 const normalisation = v.strictTuple([rows(text(128, 1), 256), flag, flag]);
+const keyId = v.pipe(text(32, 1), v.regex(/^[\w.-]+$/, 'id of an access key'));
+/** `[id, isPublic, bytes]` */
+const accessKey = v.pipe(
+  v.strictTuple([keyId, v.boolean(), bytes(64, 32)]),
+  v.check(([, isPublic, key]) => !isPublic || key.length === 32, 'public key of 32 bytes'),
+  v.transform(([id, isPublic, key]) => (isPublic ? { id, publicKey: key } : { id, secret: key })),
+);
 const site = v.strictTuple([
   v.pipe(text(64, 1), v.regex(/^[a-z0-9][a-z0-9._-]*$/, 'id of a site')),
   rows(v.pipe(name, v.regex(/^(\*|[a-z0-9._-]+)$/, 'host name in lower case, or *')), HOSTS),
@@ -61,10 +68,7 @@ const site = v.strictTuple([
   v.picklist([0, 1]),
   v.picklist([0, 1]),
   v.nullable(name),
-  rows(
-    v.strictTuple([v.pipe(text(32, 1), v.regex(/^[\w.-]+$/, 'id of an access key')), bytes(64, 32)]),
-    ACCESS_KEYS,
-  ),
+  rows(accessKey, ACCESS_KEYS),
   v.nullable(uint()),
 ]);
 const regionHours = v.pipe(
@@ -179,7 +183,9 @@ function siteRow(s: Site): unknown[] {
     SHIELDS.indexOf(s.shield),
     CUT_OFFS.indexOf(s.cutOff),
     s.zone ?? null,
-    (s.accessKeys ?? []).map(({ id, secret }) => [id, secret]),
+    (s.accessKeys ?? []).map((key) =>
+      'secret' in key ? [key.id, false, key.secret] : [key.id, true, key.publicKey],
+    ),
     s.originPrice ?? null,
   ];
 }
@@ -218,7 +224,7 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     allow,
     ...(verify !== null && { verify }),
     private: isPrivate === 1,
-    ...(accessKeys.length > 0 && { accessKeys: accessKeys.map(([id, secret]) => ({ id, secret })) }),
+    ...(accessKeys.length > 0 && { accessKeys }),
     prefetch: prefetch === 1,
     shield: SHIELDS[shield],
     cutOff: CUT_OFFS[cutOff],

@@ -1,5 +1,5 @@
-import { createHmac, timingSafeEqual } from 'node:crypto';
 import type { AccessKey } from '../charter/charter.ts';
+import { isSignedBy, type SigningKey, signText } from './access-key.ts';
 
 /** Names of the query parameters of a signed URL. They are not part of the resource's key. */
 export const EXPIRES = 'presage-expires';
@@ -20,20 +20,15 @@ export interface SignatureClaim {
   readonly signature: Buffer;
 }
 
-/**
- * HMAC-SHA-256 (RFC 2104, FIPS 180-4) of host, scope, expiry and key id in canonical form, one per line. It is the same
- * for GET and HEAD, and for all equivalent URLs.
- */
-export function signatureOf(key: AccessKey, host: string, scope: Scope, expires: number): Buffer {
+/** Host, scope, expiry and key id in canonical form. The text is the same for GET, HEAD and all equivalent URLs. */
+function signedText(keyId: string, host: string, scope: Scope, expires: number): string {
   const covered = 'prefix' in scope ? `^${scope.prefix}` : `=${scope.path}`;
-  return createHmac('sha256', key.secret)
-    .update(`presage-url/1\n${host}\n${covered}\n${expires}\n${key.id}`)
-    .digest();
+  return `presage-url/1\n${host}\n${covered}\n${expires}\n${keyId}`;
 }
 
 /** The query parameters that sign a resource or a prefix until `expires`, Unix seconds. */
-export function signatureQuery(key: AccessKey, host: string, scope: Scope, expires: number): string {
-  const signature = signatureOf(key, host, scope, expires).toString('base64url');
+export function signatureQuery(key: SigningKey, host: string, scope: Scope, expires: number): string {
+  const signature = signText(key, signedText(key.id, host, scope, expires)).toString('base64url');
   const prefix =
     'prefix' in scope ? `${PREFIX}=${encodeURIComponent(scope.prefix).replaceAll('%2F', '/')}&` : '';
   return `${prefix}${EXPIRES}=${expires}&${KEY}=${key.id}&${SIGNATURE}=${signature}`;
@@ -58,7 +53,8 @@ export function signatureClaim(target: string): SignatureClaim | 'malformed' | u
   const [expires, keyId, signature] = [found.get(EXPIRES), found.get(KEY), found.get(SIGNATURE)];
   const prefix = decoded(found.get(PREFIX));
   if (expires === undefined || !/^\d{1,11}$/.test(expires)) return 'malformed';
-  if (keyId === undefined || signature === undefined || !/^[\w-]{43}$/.test(signature)) return 'malformed';
+  if (keyId === undefined || signature === undefined || !/^([\w-]{43}){1,2}$/.test(signature))
+    return 'malformed';
   // `/private` would also match `/private-other`, so a prefix must end with a slash.
   if (found.has(PREFIX) && (prefix === undefined || !/^\/(.*\/)?$/.test(prefix))) return 'malformed';
   return { keyId, expires: Number(expires), prefix, signature: Buffer.from(signature, 'base64url') };
@@ -91,8 +87,8 @@ export function checkSignature(
   const key = keys.find(({ id }) => id === claim.keyId);
   if (!key) return 'unknown-key';
   const { prefix, expires } = claim;
-  const expected = signatureOf(key, host, prefix === undefined ? { path } : { prefix }, expires);
-  if (!timingSafeEqual(expected, claim.signature)) return 'mismatch';
+  const text = signedText(key.id, host, prefix === undefined ? { path } : { prefix }, expires);
+  if (!isSignedBy(key, text, claim.signature)) return 'mismatch';
   if (nowSeconds >= expires) return 'expired';
   return prefix === undefined || path.startsWith(prefix) ? undefined : 'outside';
 }

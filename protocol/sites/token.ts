@@ -1,6 +1,6 @@
-import { createHmac, timingSafeEqual } from 'node:crypto';
 import * as v from 'valibot';
 import type { AccessKey } from '../charter/charter.ts';
+import { algorithmOf, isSignedBy, type SigningKey, signText } from './access-key.ts';
 
 /** Maximum length of a token, characters. */
 const TOKEN_MAX = 4096;
@@ -8,8 +8,8 @@ const TOKEN_MAX = 4096;
 const PATHS_MAX = 64;
 
 /**
- * Claims of a bearer token: a JSON Web Token (RFC 7519) in compact form (RFC 7515), signed with HS256 (RFC 7518 §3.2).
- * No other algorithm is accepted, whatever the token says (RFC 8725 §3.1).
+ * Claims of a bearer token: a JSON Web Token (RFC 7519) in compact form (RFC 7515), signed with HS256 or EdDSA.
+ * The key determines the algorithm, whatever the token says (RFC 8725 §3.1).
  */
 export interface TokenClaims {
   /** Id of the site. */
@@ -21,7 +21,7 @@ export interface TokenClaims {
 }
 
 const headerSchema = v.object({
-  alg: v.literal('HS256'),
+  alg: v.picklist(['HS256', 'EdDSA']),
   kid: v.optional(v.string()),
   // RFC 7515 §4.1.11: an extension that must be understood, and is not, makes the token invalid.
   crit: v.optional(v.never()),
@@ -34,13 +34,13 @@ const claimsSchema = v.object({
   paths: v.optional(v.pipe(v.array(path), v.maxLength(PATHS_MAX))),
 });
 
-export function mintToken(key: AccessKey, { site, expires, paths }: TokenClaims): string {
-  const input = `${base64({ alg: 'HS256', typ: 'JWT', kid: key.id })}.${base64({
+export function mintToken(key: SigningKey, { site, expires, paths }: TokenClaims): string {
+  const input = `${base64({ alg: algorithmOf(key), typ: 'JWT', kid: key.id })}.${base64({
     aud: site,
     exp: expires,
     ...(paths && { paths }),
   })}`;
-  return `${input}.${mac(key, input).toString('base64url')}`;
+  return `${input}.${signText(key, input).toString('base64url')}`;
 }
 
 /** Why a token is rejected. `outside`: it is valid, but not for this path. */
@@ -58,13 +58,13 @@ export function checkToken(
     token.length <= TOKEN_MAX ? (COMPACT.exec(token) ?? []) : [];
   const header = v.safeParse(headerSchema, parsed(head));
   if (!header.success) return 'malformed';
-  const { kid } = header.output;
-  const candidates = kid === undefined ? keys : keys.filter(({ id }) => id === kid);
+  const { alg, kid } = header.output;
+  const candidates = keys.filter((key) => key.id === (kid ?? key.id) && algorithmOf(key) === alg);
   if (candidates.length === 0) return 'unknown-key';
   const given = Buffer.from(signature, 'base64url');
-  if (given.length !== 32) return 'malformed';
+  if (given.length !== (alg === 'HS256' ? 32 : 64)) return 'malformed';
   const input = `${head}.${body}`;
-  if (!candidates.some((key) => timingSafeEqual(mac(key, input), given))) return 'mismatch';
+  if (!candidates.some((key) => isSignedBy(key, input, given))) return 'mismatch';
   const claims = v.safeParse(claimsSchema, parsed(body));
   if (!claims.success) return 'malformed';
   const { aud, exp, nbf, paths } = claims.output;
@@ -76,8 +76,6 @@ export function checkToken(
 }
 
 const COMPACT = /^([\w-]*)\.([\w-]*)\.([\w-]*)$/;
-const mac = (key: AccessKey, input: string): Buffer =>
-  createHmac('sha256', key.secret).update(input).digest();
 const base64 = (value: unknown): string => Buffer.from(JSON.stringify(value)).toString('base64url');
 
 function parsed(part: string): unknown {

@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import { createPrivateKey } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -101,7 +102,7 @@ describe('A private site in a cluster', () => {
 
   it('rejects expired and altered signatures', async () => {
     const { key, secret = '' } = await sign(SMALL, '--show-key');
-    const access = { id: key, secret: new Uint8Array(Buffer.from(secret, 'hex')) };
+    const access = { id: key, privateKey: createPrivateKey(secret) };
     const now = Math.floor(Date.now() / 1000);
     const at = (expires: number) => `${SMALL}?${signatureQuery(access, HOST, { path: SMALL }, expires)}`;
     expect(await statuses(at(now + 600))).toEqual([200, 200, 421]);

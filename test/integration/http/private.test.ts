@@ -1,15 +1,15 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { AccessKey } from '../../../protocol/charter/charter.ts';
+import type { SharedAccessKey } from '../../../protocol/charter/charter.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { type Scope, signatureQuery } from '../../../protocol/sites/signed-url.ts';
 import { mintToken } from '../../../protocol/sites/token.ts';
 import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
-const NEW: AccessKey = { id: 'new', secret: new Uint8Array(32).fill(1) };
-const OLD: AccessKey = { id: 'old', secret: new Uint8Array(32).fill(2) };
+const NEW: SharedAccessKey = { id: 'new', secret: new Uint8Array(32).fill(1) };
+const OLD: SharedAccessKey = { id: 'old', secret: new Uint8Array(32).fill(2) };
 const SECRET_TEXT = 'only for authorized customers';
 
 let origin: OriginUnderTest;

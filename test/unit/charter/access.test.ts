@@ -1,6 +1,7 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { charterFromToml } from '../../../node/cluster/charter-toml.ts';
+import type { PublicAccessKey, SharedAccessKey } from '../../../protocol/charter/charter.ts';
 import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
 import { genesisOf } from '../../../protocol/membership/genesis.ts';
 import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
@@ -12,10 +13,18 @@ const keysOf = (line: string, id = 'films') => {
   const toml = `version = 1\nregions = ["eu"]\n[[sites]]\nid = "${id}"\nhosts = ["*"]\norigin = "http://o"\n${line}`;
   const charter = charterFromToml(toml, 'test', genesis, operator);
   const { charter: back } = openCharter(encodeCharter(charter, genesis, operator), operatorKey, genesis);
-  return back.sites[0]?.accessKeys;
+  return back.sites[0]?.accessKeys as readonly Partial<SharedAccessKey & PublicAccessKey>[] | undefined;
 };
 
 describe('Charter with access keys', () => {
+  it('contains no secret if the site excludes PoPs', () => {
+    const site = 'private = true\nallow = ["fra1"]';
+    expect(keysOf(site)).toEqual([{ id: '1', publicKey: expect.any(Uint8Array) }]);
+    expect(() => keysOf(`${site}\naccessKeys = [{ id = "a", secret = "${'ab'.repeat(32)}" }]`)).toThrow(
+      /outside `allow`/,
+    );
+  });
+
   it('derives a stable secret for each site and key id', () => {
     const [next, old] = keysOf('private = true\naccessKeys = ["2026-11", "2026-08"]') ?? [];
     expect([next?.id, old?.id]).toEqual(['2026-11', '2026-08']);

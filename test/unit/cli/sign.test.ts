@@ -1,4 +1,5 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { generateKeyPairSync } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
@@ -6,8 +7,12 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { runCli } from '../../../node/cli/cli.ts';
 import type { Signed } from '../../../node/cli/sign.ts';
 import { createCharter, createOperator } from '../../../node/cluster/issue.ts';
-import { checkSignature, signatureClaim } from '../../../protocol/sites/signed-url.ts';
-import { checkToken } from '../../../protocol/sites/token.ts';
+import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
+import { checkSignature, signatureClaim, signatureQuery } from '../../../protocol/sites/signed-url.ts';
+import { checkToken, mintToken } from '../../../protocol/sites/token.ts';
+
+const { privateKey } = generateKeyPairSync('ed25519');
+const OWN = { id: 'own', publicKey: rawPublicKey(privateKey) };
 
 let cwd: string;
 beforeAll(async () => {
@@ -18,9 +23,11 @@ beforeAll(async () => {
   const secret = 'ab'.repeat(32);
   const keys = `private = true\naccessKeys = ["new", { id = "old", secret = "${secret}" }]`;
   const rule = 'normalise = { dropParameters = ["utm_*"], sortParameters = true }';
+  const ed25519 = `private = true\naccessKeys = [{ id = "own", publicKey = "${Buffer.from(OWN.publicKey).toString('hex')}" }]`;
+  writeFileSync(join(cwd, 'own.key'), privateKey.export({ format: 'pem', type: 'pkcs8' }));
   await createCharter(
     operator,
-    `version = 1\nregions = ["eu"]\n${site('films', `${keys}\n${rule}`)}${site('www', '')}`,
+    `version = 1\nregions = ["eu"]\n${site('films', `${keys}\n${rule}`)}${site('www', '')}${site('music', ed25519)}`,
   );
 });
 afterAll(() => rmSync(cwd, { recursive: true }));
@@ -91,5 +98,32 @@ describe('presage sign', () => {
   ])('explains the error in %j', async (args, hint) => {
     const { code, err } = await presage('sign', ...args);
     expect([code, err.includes(hint) ? hint : err]).toEqual([1, hint]);
+  });
+});
+
+describe('presage sign with an Ed25519 key', () => {
+  const HOST = 'music.example.net';
+  const signed = (...args: string[]) => sign(`https://${HOST}/a`, '--private-key', 'own.key', ...args);
+  const checkUrl = (url: string, path: string) => {
+    const claim = signatureClaim(url);
+    return typeof claim === 'object' ? checkSignature(claim, [OWN], HOST, path, now()) : 'malformed';
+  };
+
+  it('signs URLs and tokens that the public key verifies', async () => {
+    const [{ url = '' }, { token = '' }] = [await signed(), await signed('--token')];
+    expect(['/a', '/a', '/b'].map((path) => checkUrl(url, path))).toEqual([undefined, undefined, 'mismatch']);
+    expect(checkToken(token, [OWN], 'music', '/a', now())).toBeUndefined();
+  });
+
+  it('gives no access to a PoP that uses the public key as an HMAC secret', () => {
+    const [stolen, expires] = [{ id: OWN.id, secret: OWN.publicKey }, Math.floor(now()) + 60];
+    expect(checkUrl(`/a?${signatureQuery(stolen, HOST, { path: '/a' }, expires)}`, '/a')).toBe('mismatch');
+    expect(checkToken(mintToken(stolen, { site: 'music', expires }), [OWN], 'music', '/a', now())).toBe(
+      'unknown-key',
+    );
+  });
+
+  it('asks for the private key if it cannot derive it', async () => {
+    expect((await presage('sign', `https://${HOST}/a`, '--expires', '1h')).err).toContain('--private-key');
   });
 });

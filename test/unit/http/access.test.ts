@@ -1,6 +1,6 @@
 import { createHmac } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import type { AccessKey } from '../../../protocol/charter/charter.ts';
+import type { SharedAccessKey } from '../../../protocol/charter/charter.ts';
 import { canonicalTarget } from '../../../protocol/sites/key.ts';
 import {
   checkSignature,
@@ -10,7 +10,7 @@ import {
 } from '../../../protocol/sites/signed-url.ts';
 import { checkToken, mintToken } from '../../../protocol/sites/token.ts';
 
-const key = (id: string, fill: number): AccessKey => ({ id, secret: new Uint8Array(32).fill(fill) });
+const key = (id: string, fill: number): SharedAccessKey => ({ id, secret: new Uint8Array(32).fill(fill) });
 const OLD = key('2026-08', 1);
 const NEW = key('2026-11', 2);
 const HOST = 'films.example.net';
@@ -20,7 +20,7 @@ describe('a signed URL', () => {
   const rule = { dropParameters: ['utm_*'], sortParameters: true, ignoreQuery: false };
   const pathOf = (target: string) => canonicalTarget(HOST, target, rule).path;
   const sign = (scope: Scope, expires = NOW + 60, by = NEW) => signatureQuery(by, HOST, scope, expires);
-  const check = (target: string, keys: readonly AccessKey[] = [NEW, OLD], host = HOST, now = NOW) => {
+  const check = (target: string, keys: readonly SharedAccessKey[] = [NEW, OLD], host = HOST, now = NOW) => {
     const claim = signatureClaim(target);
     return claim === undefined || claim === 'malformed'
       ? claim
@@ -90,7 +90,7 @@ describe('a signed URL', () => {
 
 describe('checkToken', () => {
   const base64 = (value: unknown) => Buffer.from(JSON.stringify(value)).toString('base64url');
-  const forge = (header: unknown, claims: unknown, by: AccessKey | undefined = NEW) => {
+  const forge = (header: unknown, claims: unknown, by: SharedAccessKey | undefined = NEW) => {
     const input = `${base64(header)}.${base64(claims)}`;
     return `${input}.${by ? createHmac('sha256', by.secret).update(input).digest('base64url') : ''}`;
   };
