@@ -134,14 +134,29 @@ function foundersCommand(command: Command, print: Print, warn: (warning: string)
     });
 }
 
+/** Parses a time into Unix ms. */
+function pastTime(text: string): number {
+  const at = /^\d{4}-/.test(text) ? Date.parse(text) : Number.NaN;
+  if (at >= 0 && at <= Date.now()) return at;
+  throw new PresageError(
+    'CONFIG_INVALID',
+    `--since ${text}: expected a past time such as 2026-12-01T20:00:00Z`,
+  );
+}
+
 function revokeCommand(command: Command, print: Print): void {
   command
     .argument('<POP...>', 'Peer ids or certificate files')
     .option('--reason <TEXT>', 'Reason, for the log', '')
-    .action(async (pops: string[], options: Common & { reason: string }) => {
+    .option(
+      '--since <TIME>',
+      'Keep trusting the responses that other PoPs received from it before this time, ISO 8601 [trust none]',
+      pastTime,
+    )
+    .action(async (pops: string[], options: Common & { reason: string; since?: number }) => {
       const operator = await openOperator(options.dir);
       const ids = await Promise.all(pops.map(popIdFrom));
-      const made = await revoke(operator, ids, { reason: options.reason, now: Date.now() });
+      const made = await revoke(operator, ids, { ...options, now: Date.now() });
       print(options, made, `${made.path}: version ${made.version}, ${made.revoked} revoked`);
     });
 }

@@ -313,18 +313,30 @@ export async function revocationsOf({
 export async function revoke(
   operator: OperatorFiles,
   pops: readonly string[],
-  options: { readonly reason?: string; readonly now: number },
+  options: { readonly reason?: string; readonly since?: number; readonly now: number },
 ): Promise<{ path: string; version: number; revoked: number }> {
   const path = join(operator.directory, REVOCATIONS_FILE);
   const before = await revocationsOf(operator);
+  const { since } = options;
   const known = new Set(before.revoked.map(({ pop }) => pop));
   const added = [...new Set(pops)]
     .filter((pop) => !known.has(pop as PopId))
-    .map((pop) => ({ pop: pop as PopId, at: options.now, reason: options.reason ?? '' }));
+    .map((pop) => ({
+      pop: pop as PopId,
+      at: options.now,
+      reason: options.reason ?? '',
+      ...(since !== undefined && { since }),
+    }));
+  // Revoking a PoP again can only move the time of its compromise back.
+  const kept = before.revoked.map((one) =>
+    one.since !== undefined && pops.includes(one.pop)
+      ? { ...one, since: Math.min(one.since, since ?? 0) }
+      : one,
+  );
   const list = {
     genesis: operator.genesis,
     version: before.version + 1,
-    revoked: [...before.revoked, ...added],
+    revoked: [...kept, ...added],
   };
   await writePrivate(path, toPem('REVOCATIONS', issueRevocations(list, operator.key)));
   return { path, version: list.version, revoked: list.revoked.length };

@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import type { PurgeLog } from '../../../actors/storage/purge-log.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
-import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';
+import { fetcherTag, type PurgeScope } from '../../../protocol/invalidation/scopes.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { printable } from '../../platform/terminal.ts';
@@ -16,6 +16,7 @@ import {
   WAITING_OPTIONS,
   waiting,
 } from './delivery.ts';
+import { type FetchedByNeeds, popsCalled } from './fetched-by.ts';
 import { boolean, count, nullable, text } from './fields.ts';
 import { method } from './method.ts';
 import { type Naming, namedResource, siteOf, splitUrl } from './names.ts';
@@ -24,10 +25,11 @@ const target = {
   url: v.optional(text('URL or canonical key to purge')),
   tag: v.optional(text('Purge everything with this surrogate key')),
   prefix: v.optional(text('Purge everything whose URL starts with this text')),
+  fetchedBy: v.optional(text('Purge everything that this PoP fetched or revalidated: a name or peer id')),
 };
 const targetObject = v.object(target);
 
-export interface PurgeNeeds extends Naming, DeliveryNeeds {
+export interface PurgeNeeds extends Naming, DeliveryNeeds, FetchedByNeeds {
   readonly purgeLog: PurgeLog;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly store: Pick<Store, 'replicas' | 'purges'>;
@@ -50,11 +52,15 @@ export const purge = method({
       all: v.optional(boolean('Purge all content of the site')),
     }),
     v.check(
-      ({ url, tag, prefix, all }) =>
-        [url, tag, prefix, all || undefined].filter((each) => each !== undefined).length === 1,
-      'expected exactly one of url, tag, prefix and all',
+      ({ url, tag, prefix, fetchedBy, all }) =>
+        [url, tag, prefix, fetchedBy, all || undefined].filter((each) => each !== undefined).length === 1,
+      'expected exactly one of url, tag, prefix, fetchedBy and all',
     ),
     v.check(({ all, site }) => !all || site !== undefined, 'all needs a site'),
+    v.check(
+      ({ soft, fetchedBy }) => !soft || fetchedBy === undefined,
+      'fetchedBy cannot be soft, because a 304 would confirm a forged body',
+    ),
   ),
   result: v.object({
     issuer: text('Peer id of this PoP'),
@@ -74,6 +80,7 @@ export const purge = method({
       prefix: '--prefix <PREFIX>',
       all: '--all',
       site: '--site <ID>',
+      fetchedBy: '--fetched-by <POP>',
       soft: '--soft',
       ...WAITING_OPTIONS,
     },
@@ -83,20 +90,20 @@ export const purge = method({
   async run(params, daemon: PurgeNeeds, { caller = 'operator' }) {
     const { identity, store } = daemon;
     const { soft } = params;
-    const { sites, scope, name, key16 } =
+    const { sites, scopes, name, key16 } =
       params.site === undefined
-        ? scopeOf(params, daemon)
-        : scopeIn(siteOf(daemon, params.site), params, daemon);
+        ? await scopeOf(params, daemon)
+        : await scopeIn(siteOf(daemon, params.site), params, daemon);
     if (sites.length === 0) throw new PresageError('RPC_PARAMS', 'the charter has no sites');
     const before = key16 === undefined ? 0 : (await store.replicas.load(key16)).length;
     const requests = sites.map((site) => ({
       kind: store.purges.name,
-      bodies: store.purges.purgesFor(site, scope, soft),
+      bodies: scopes.flatMap((scope) => store.purges.purgesFor(site, scope, soft)),
     }));
     const at = Math.floor(daemon.clock.now());
     const { seqs, delivery: delivered } = await deliver(daemon, requests, params);
     const removed = key16 === undefined ? null : Math.max(0, before - store.replicas.get(key16).length);
-    const kind = params.all ? 'site' : scope.kind;
+    const kind = params.all ? 'site' : (scopes[0]?.kind ?? 'tag');
     const site = sites.length === 1 ? (sites[0] ?? null) : null;
     await daemon.purgeLog.add({ at, kind, target: name, site, soft, by: caller }, seqs);
     // A PoP that is unreachable from here may still serve the old content to its clients.
@@ -121,7 +128,7 @@ export const purge = method({
 
 interface Scope {
   readonly sites: readonly SiteId[];
-  readonly scope: PurgeScope;
+  readonly scopes: readonly PurgeScope[];
   /** For people. */
   readonly name: string;
   /** Set if the purge is for one resource. */
@@ -129,30 +136,37 @@ interface Scope {
 }
 
 /** Limits a purge to one site. Throws `PURGE_SCOPE` if its URL belongs to another one. */
-function scopeIn(
+async function scopeIn(
   site: SiteId,
   params: v.InferOutput<typeof targetObject> & { readonly all?: boolean | undefined },
   daemon: PurgeNeeds,
-): Scope {
-  if (params.all) return { sites: [site], scope: { kind: 'prefix', prefix: '' }, name: site };
-  const found = scopeOf(params, daemon);
+): Promise<Scope> {
+  if (params.all) return { sites: [site], scopes: [{ kind: 'prefix', prefix: '' }], name: site };
+  const found = await scopeOf(params, daemon);
   if (!found.sites.includes(site))
     throw new PresageError('PURGE_SCOPE', `the target is not in the site ${site}`);
   return { ...found, sites: [site] };
 }
 
 /** A surrogate key names no host, so its purge applies to all sites. */
-function scopeOf({ url, tag, prefix }: v.InferOutput<typeof targetObject>, daemon: PurgeNeeds): Scope {
+async function scopeOf(
+  { url, tag, prefix, fetchedBy }: v.InferOutput<typeof targetObject>,
+  daemon: PurgeNeeds,
+): Promise<Scope> {
   if (url !== undefined) {
     const { key16, key, site } = namedResource(daemon, url);
-    return { sites: [site], scope: { kind: 'url', key }, name: key, key16 };
+    return { sites: [site], scopes: [{ kind: 'url', key }], name: key, key16 };
   }
-  if (tag !== undefined) {
-    const sites = daemon.operator.charters.current().sites.map(({ id }) => id);
-    return { sites, scope: { kind: 'tag', tag }, name: tag };
+  const sites = daemon.operator.charters.current().sites.map(({ id }) => id);
+  if (tag !== undefined) return { sites, scopes: [{ kind: 'tag', tag }], name: tag };
+  if (fetchedBy !== undefined) {
+    const scopes = (await popsCalled(daemon, fetchedBy)).map(
+      (pop): PurgeScope => ({ kind: 'tag', tag: fetcherTag(pop) }),
+    );
+    return { sites, scopes, name: `responses fetched by ${fetchedBy}` };
   }
   const { host, target: path } = splitUrl(prefix ?? '');
   const site = daemon.sites.ofHost(hostName(host));
   if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host}`);
-  return { sites: [site.id], scope: { kind: 'prefix', prefix: `${host}${path}` }, name: `${host}${path}` };
+  return { sites: [site.id], scopes: [{ kind: 'prefix', prefix: `${host}${path}` }], name: `${host}${path}` };
 }
