@@ -30,6 +30,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   predict: () => import('./predict.ts'),
   prefetch: () => import('./prefetch.ts'),
   restart: () => import('./restart.ts'),
+  provenance: () => import('./provenance.ts'),
   refresh: () => import('./refresh.ts'),
   store: () => import('./store.ts'),
 };

@@ -32,6 +32,15 @@ const held = () =>
 const stored = () => expect.poll(() => held().length).toBe(1);
 
 describe('POST responses', () => {
+  it('are not stored on a PoP that the site excludes', async () => {
+    await under.close();
+    under = await startEdge({ origin: origin.url, site: { allow: ['another'] } });
+    await ask('POST');
+    // This gives the PoP time to store the response.
+    await ask('GET');
+    expect(held()).toEqual([]);
+  });
+
   it('reuses a fresh response with a matching Content-Location for GET and HEAD only', async () => {
     expect(await ask('POST')).toEqual({ text: 'POST sent', hit: false, status: 200 });
     await stored();

@@ -1,8 +1,10 @@
 import { quorumOf } from '../../../protocol/agreement/quorum.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import type { DiskConditions } from '../world/database.ts';
 import type { NetworkConditions } from '../world/links.ts';
 import type { OriginConditions, OriginResource } from '../world/origin.ts';
 import type { SeededDraws } from '../world/random.ts';
+import { FORGERIES, type Forgery } from './forger.ts';
 import { REGIONS, STALE_HOST, STRICT_HOST } from './operator.ts';
 
 /** Kinds of faults. Each seed enables a random subset. */
@@ -56,6 +58,11 @@ export interface Draw {
   readonly liars: ReadonlySet<number>;
   /** Whether the Byzantine PoPs only propose absurd forecasts. */
   readonly wild: boolean;
+  readonly forgeries: readonly Forgery[];
+  /** The rule `verify` of the first site. */
+  readonly verify: NonNullable<Site['verify']>;
+  /** `cluster.audit`. */
+  readonly audit: number;
   /** Error of each PoP's wall clock, ms. */
   readonly skews: readonly number[];
   readonly leaver: number | undefined;
@@ -134,6 +141,9 @@ export function draw(
     requestMs: pops > 10 ? 200 : draws.pick([75, 150, 400]),
     purgeMs: draws.pick([1_000, 2_500, 6_000]),
     skews: Array.from({ length: pops + 1 }, () => (has('skew') ? skew() : 0)),
+    forgeries: FORGERIES.filter(() => draws.chance(0.5)),
+    verify: draws.pick(['none', 'none', 'origin', 'two'] as const),
+    audit: draws.pick([0.01, 0.01, 0.2]),
   };
 }
 
@@ -148,6 +158,8 @@ function resourcesOf(draws: SeededDraws, hostileMs: number): DrawnResource[] {
       size: draws.chance(0.04) ? draws.between(70_000, 2_400_000) : draws.between(50, 20_000),
       maxAgeSeconds: draws.pick([1, 60, 3_600, 86_400]),
       version: 1,
+      hasDigest: at % 4 === 0,
+      paddingBytes: at % 8 === 7 ? 8_000 : 0,
       askedFrom: Object.fromEntries(REGIONS.map((region) => [region, born + draws.between(0, 8_000)])),
     };
   });

@@ -1,12 +1,11 @@
 import { sign } from 'node:crypto';
 import type { Charter } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
-import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
-import { HOSTILE_METADATA } from '../../hostile-metadata.ts';
 import { LIES, Liar, type Lie } from '../agreement/liar.ts';
 import type { Tampering } from '../world/network.ts';
 import type { PlannerTamperings, SharedWork } from '../world/planner.ts';
 import type { SeededDraws } from '../world/random.ts';
+import { type Forge, type Forgery, forgeReplies, forger } from './forger.ts';
 import { lie } from './lie.ts';
 import { GENESIS, popOf } from './operator.ts';
 
@@ -16,9 +15,6 @@ type Misbehavior = (typeof MISBEHAVIORS)[number];
 
 /** Protocols that carry data from the operator or an origin. */
 const CONTENT: ReadonlySet<string> = new Set(['replica', 'chunk', 'name', 'charter', 'catalogue']);
-/** Header that marks a replica with forged metadata. No client may ever see it. */
-export const FORGED = 'x-forged';
-const FORGERIES = Object.values(HOSTILE_METADATA);
 /** Number of messages per topic that are kept for replay. */
 const REPLAYED = 50;
 
@@ -32,13 +28,19 @@ export function lyingPop(
     readonly charter: Charter;
     readonly work: SharedWork;
     readonly wild: boolean;
+    readonly forgeries: readonly Forgery[];
   },
 ): PlannerTamperings & { readonly network: Tampering } {
   const drawn = draws.shuffled(MISBEHAVIORS).slice(0, draws.between(1, 4));
   const misbehaviors = new Set<Misbehavior>(cluster.wild ? ['wild'] : drawn);
   // Only the simulation of agreement can run two machines with one identity.
   const lies = new Set(draws.shuffled(LIES.filter((one) => one !== 'twins')).slice(0, draws.between(1, 4)));
-  const network = new TamperedNetwork(draws, misbehaviors, liarOf(index, draws, lies, cluster));
+  const forges = forger(index, draws, cluster.charter, cluster.size);
+  const forge: Forge = (offered) =>
+    cluster.forgeries.length > 0 && draws.chance(0.7)
+      ? forges[draws.pick(cluster.forgeries)](offered)
+      : offered;
+  const network = new TamperedNetwork(draws, misbehaviors, liarOf(index, draws, lies, cluster), forge);
   if (!misbehaviors.has('wild')) return { network };
   const { sites, regions } = cluster.charter;
   const fill = (key: Uint8Array) =>
@@ -68,10 +70,10 @@ class TamperedNetwork implements Tampering {
   readonly #misbehaviors: ReadonlySet<Misbehavior>;
   readonly #liar: Liar;
   readonly #sent = new Map<string, Uint8Array[]>();
-  #forgeries = 0;
+  readonly #forge: Forge;
 
-  constructor(draws: SeededDraws, misbehaviors: ReadonlySet<Misbehavior>, liar: Liar) {
-    [this.#draws, this.#misbehaviors, this.#liar] = [draws, misbehaviors, liar];
+  constructor(draws: SeededDraws, misbehaviors: ReadonlySet<Misbehavior>, liar: Liar, forge: Forge) {
+    [this.#draws, this.#misbehaviors, this.#liar, this.#forge] = [draws, misbehaviors, liar, forge];
   }
 
   gossip(topic: string, bytes: Uint8Array, to: number): readonly Uint8Array[] {
@@ -86,28 +88,13 @@ class TamperedNetwork implements Tampering {
     return this.#misbehaviors.has('garbage') && this.#draws.chance(0.2) ? this.#garbage(bytes) : bytes;
   }
 
-  reply(protocol: string, bytes: Uint8Array): Uint8Array | undefined {
+  reply(protocol: string, honest: Uint8Array): Uint8Array | undefined {
     if (this.#misbehaviors.has('deaf') && this.#draws.chance(0.5)) return undefined;
     const corrupts = this.#misbehaviors.has('corrupt') && CONTENT.has(protocol) && this.#draws.chance(0.7);
-    if (corrupts && protocol === 'replica') return this.#forged(bytes);
+    const bytes = protocol === 'replica' ? forgeReplies(honest, this.#forge) : honest;
     return corrupts || (this.#misbehaviors.has('garbage') && this.#draws.chance(0.2))
       ? this.#garbage(bytes)
       : bytes;
-  }
-
-  /** Gives the offered replicas metadata that no origin could have sent. Their blobs stay intact. */
-  #forged(replies: Uint8Array): Uint8Array {
-    const forged = REPLICA_PROTOCOL.reply.decode(replies).map((reply) => {
-      const offered = typeof reply === 'string' ? undefined : REPLICA_OFFER.decode(reply);
-      if (!offered) return reply;
-      const { status = 200, headers = [] } = FORGERIES[this.#forgeries++ % FORGERIES.length]!;
-      const metadata = {
-        status,
-        headers: [...offered.replica.headers, [FORGED, 'yes'], ...headers] as const,
-      };
-      return REPLICA_OFFER.encode({ ...offered, replica: { ...offered.replica, ...metadata } });
-    });
-    return REPLICA_PROTOCOL.reply.encode(forged);
   }
 
   #votes(bytes: Uint8Array, to: number): Uint8Array[] {

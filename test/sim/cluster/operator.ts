@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import type { Charter } from '../../../protocol/charter/charter.ts';
+import type { Charter, Site } from '../../../protocol/charter/charter.ts';
 import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
 import {
   type Key16,
@@ -59,7 +59,7 @@ export const addressIn = (index: number, client: number): string =>
   `10.${index % REGIONS.length}.${client % 250}.7`;
 
 /** Creates a charter whose plans look four windows ahead. `speed` is the ratio of demand time to real time. */
-export function charterOf(epochMs: number, speed: number): Charter {
+export function charterOf(epochMs: number, speed: number, first: Partial<Site> = {}): Charter {
   const site = (id: string, host: string, cutOff: 'serve-stale' | 'revalidate') => ({
     ...{ id: id as SiteId, hosts: [host], origin: `http://${host}` },
     secret: new Uint8Array(createHash('sha256').update(id).digest()),
@@ -74,7 +74,10 @@ export function charterOf(epochMs: number, speed: number): Charter {
     ),
     networks: REGIONS.map((region, at) => ({ cidr: `10.${at}.0.0/16`, region })),
     ...{ countries: {}, defaultRegion: REGIONS[0]! },
-    sites: [site('files', STALE_HOST, 'serve-stale'), site('strict', STRICT_HOST, 'revalidate')],
+    sites: [
+      { ...site('files', STALE_HOST, 'serve-stale'), ...first },
+      site('strict', STRICT_HOST, 'revalidate'),
+    ],
   };
 }
 
@@ -113,9 +116,13 @@ export function credentialsOf(pops: number, founders: number, charter: Charter):
   });
 }
 
-export const revocationsOf = (pops: readonly PopId[], version = 1): Uint8Array =>
+export const revocationsOf = (pops: readonly PopId[], version = 1, since = 0): Uint8Array =>
   issueRevocations(
-    { genesis: GENESIS, version, revoked: pops.map((pop) => ({ pop, at: BEGIN_MS, reason: 'simulated' })) },
+    {
+      genesis: GENESIS,
+      version,
+      revoked: pops.map((pop) => ({ pop, at: BEGIN_MS, reason: 'simulated', since })),
+    },
     operator,
   );
 

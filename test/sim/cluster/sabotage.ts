@@ -2,6 +2,7 @@ import type { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
 import type { Tampering } from '../world/network.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import type { Draw, Fault } from './draw.ts';
+import { REGIONS, STALE_HOST } from './operator.ts';
 import { type Outcome, Scenario } from './scenario.ts';
 
 /** A deliberate bug. The simulation must detect it, which shows that its checkers work. */
@@ -32,6 +33,23 @@ const withoutCalls = (silenced: string): Tampering => ({
 });
 
 const purgesOf = (pop: SimulatedPop): PurgeSet | undefined => pop.running?.store.purges;
+
+/** A workload in which every PoP is the home of some resources, which the others copy early and keep. */
+const manyCopies = ({ origin }: Draw): Partial<Draw> => ({
+  ...{
+    verify: 'none',
+    audit: 0,
+    wild: true,
+    speed: 1,
+    requestMs: 20,
+    hostileMs: 8_000,
+    origin: { ...origin, maxMs: 60 },
+  },
+  resources: Array.from({ length: 32 }, (_, at) => ({
+    ...{ key: `${STALE_HOST}/docs/${at}`, tags: ['tag-all'], size: 100, maxAgeSeconds: 3_600, version: 1 },
+    askedFrom: Object.fromEntries(REGIONS.map((region) => [region, 0])),
+  })),
+});
 
 export const MUTATIONS: readonly Mutation[] = [
   {
@@ -103,6 +121,44 @@ export const MUTATIONS: readonly Mutation[] = [
       const { adopt } = index;
       index.adopt = (replica) =>
         adopt.call(index, { ...replica, fence: own.fenceAt(own.ordinal, own.handle(replica)) });
+    },
+  },
+  {
+    name: 'no provenance check: signatures of replicas are not verified',
+    ...{ seed: 1, by: 'content', pops: 4, faults: ['liars'] },
+    redraw: (drawn) => ({ ...manyCopies(drawn), forgeries: ['body', 'field'] }),
+    running: ({ running }) => {
+      if (running) running.store.signatures.isValid = () => true;
+    },
+  },
+  {
+    name: 'fence believed: a fence may name purges that were never issued',
+    ...{ seed: 1, by: 'stale', pops: 4, faults: ['liars'] },
+    redraw: (drawn) => ({ ...manyCopies(drawn), forgeries: ['fence'], purgeMs: 700 }),
+    running: ({ running }) => {
+      if (running) running.store.purges.wasIssued = () => true;
+    },
+  },
+  {
+    name: 'metadata not counted: only bodies count against the memory budget',
+    ...{ seed: 1, by: 'replicas', pops: 2, faults: [] },
+    redraw: ({ resources }) => ({
+      storageBytes: 1 << 20,
+      resources: resources.map((one) => ({ ...one, size: 50, paddingBytes: 55_000 })),
+    }),
+    running: ({ running }) => {
+      const inventory = running?.store.replicas.catalogue.inventory;
+      if (!inventory) return;
+      const get = () => [...inventory].reduce((sum, { body }) => sum + (body?.length ?? 0), 0);
+      Object.defineProperty(inventory, 'memoryBytes', { get });
+    },
+  },
+  {
+    name: 'provenance is not checked again after a revocation',
+    ...{ seed: 1, by: 'replicas', pops: 4, faults: ['revoke'] },
+    redraw: manyCopies,
+    running: ({ running }) => {
+      if (running) running.store.trust.update = () => undefined;
     },
   },
   {

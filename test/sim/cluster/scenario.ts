@@ -17,6 +17,7 @@ import { DemandChecker } from './checkers/demand.ts';
 import { DurableChecker } from './checkers/durable.ts';
 import { PlanChecker } from './checkers/plans.ts';
 import { ProgressChecker } from './checkers/progress.ts';
+import { ReplicaChecker } from './checkers/replicas.ts';
 import { StaleChecker } from './checkers/stale.ts';
 import { type Draw, draw, type Fault } from './draw.ts';
 import type { Scene } from './facts.ts';
@@ -39,6 +40,8 @@ const LAST_MS = 3_000;
  */
 const REST_MS = 20_000;
 const REST_PEER_MS = 2_500;
+/** `storage.memory` as a share of `storage.budget`. */
+const MEMORY_SHARE = 0.25;
 /** Upper bound on any honest forecast of these workloads, thousandths of a request. */
 const DEMAND_MAX = 950_000;
 
@@ -132,6 +135,7 @@ export class Scenario {
         new DurableChecker(scene),
         this.#budgets,
         new BoundsChecker(drawn.historyBytes),
+        new ReplicaChecker(drawn.storageBytes * MEMORY_SHARE),
         new ProgressChecker(this.#agreement),
         new CatalogueChecker(named),
       ],
@@ -187,7 +191,8 @@ export class Scenario {
       historyBytes,
       disk,
     } = this.#drawn;
-    const charter = charterOf(epochMs, speed);
+    const { verify, audit, forgeries } = this.#drawn;
+    const charter = charterOf(epochMs, speed, { verify });
     const base = loadConfig({ env: {}, cwd: '/' });
     const config = {
       ...base,
@@ -195,10 +200,11 @@ export class Scenario {
       storage: {
         ...base.storage,
         budget: storageBytes,
-        memory: storageBytes / 4,
+        memory: storageBytes * MEMORY_SHARE,
         maxObject: 4 << 20,
         objects: 10_000,
       },
+      cluster: { ...base.cluster, audit },
       mirror: { ...base.mirror, bandwidth: bytesPerSecond },
       memory: { ...base.memory, history: historyBytes },
     };
@@ -207,7 +213,7 @@ export class Scenario {
     const side = Array.from({ length: count }, () => draws.between(0, 2));
     return credentialsOf(count, pops, charter).map((credentials, index) => {
       const lies = liars.has(index)
-        ? lyingPop(index, draws.apart(), { size: pops, side, charter, work, wild })
+        ? lyingPop(index, draws.apart(), { size: pops, side, charter, work, wild, forgeries })
         : undefined;
       const pop = new SimulatedPop({
         index,

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/connections/origin.ts';
 import { PresageError } from '../../../protocol/errors.ts';
@@ -11,6 +12,10 @@ export interface OriginResource {
   readonly tags: readonly string[];
   readonly size: number;
   readonly maxAgeSeconds: number;
+  /** Length of an additional header field. */
+  readonly paddingBytes?: number;
+  /** Whether responses have Repr-Digest. */
+  readonly hasDigest?: boolean;
   /** Counted from 1. */
   version: number;
 }
@@ -53,7 +58,7 @@ export class VirtualOrigin {
   conditions: OriginConditions;
   down = false;
   readonly resources: ReadonlyMap<string, OriginResource>;
-  /** Number of responses with status 200. */
+  /** Number of bodies sent with status 200. */
   served = 0;
   readonly #random: Random;
 
@@ -103,8 +108,10 @@ export class VirtualOrigin {
     ];
     if (headers.some(([name, value]) => name === 'if-none-match' && value === etag))
       return answer(304, fields, new Uint8Array(0));
-    this.served += 1;
+    if (method !== 'HEAD') this.served += 1;
     const body = bodyOf(found, found.version);
+    if (found.paddingBytes) fields.push(['x-padding', 'x'.repeat(found.paddingBytes)]);
+    if (found.hasDigest) fields.push(['repr-digest', `sha-256=:${hash('sha256', body, 'base64')}:`]);
     return answer(200, [...fields, ['content-length', String(body.length)]], body);
   }
 }

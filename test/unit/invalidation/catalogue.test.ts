@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { Catalogue } from '../../../protocol/catalogue/catalogue.ts';
+import { CatalogueExchange } from '../../../protocol/catalogue/exchange.ts';
 import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
 import { CATALOGUE_TOPIC, MAX_REPLY_ROWS, SHARDS } from '../../../protocol/catalogue/messages.ts';
 import { validatorOf } from '../../../protocol/catalogue/versions.ts';
@@ -421,5 +422,34 @@ describe('Catalogue metadata', () => {
     });
     catalogue.touch(held);
     expect(catalogue.metadataOf(page.key16).status).toBe('client');
+  });
+});
+
+describe('Version gossip', () => {
+  /** Returns how many of `count` stored replicas one peer makes stale by reporting new versions. */
+  function outdatedBy(isAllowed: boolean, count: number): number {
+    const { catalogue, fetch } = bound(new Fixture());
+    const exchange = new CatalogueExchange(
+      catalogue,
+      () => [],
+      () => isAllowed,
+    );
+    let outdated = 0;
+    for (let n = 0; n < count; n += 1) {
+      const held = fetch(resource(`a.example/${n}`), 'true')!;
+      const version = { content: hashOf('false'), size: 1, validator: '', stamp: stampOf(5_000 + n) };
+      const delta = { incarnation: 1, after: n, upTo: n + 1, rows: [{ id: held.key16, version }] };
+      exchange.step({ type: 'gossip', author: popOf(2), delta }, at(6_000));
+      if (catalogue.validity(held) === 'stale') outdated += 1;
+    }
+    return outdated;
+  }
+
+  it('outdates no more replicas than the budget of its author allows', () => {
+    expect(outdatedBy(true, 1_020)).toBe(1_000);
+  });
+
+  it('outdates no replica of a site that excludes its author', () => {
+    expect(outdatedBy(false, 10)).toBe(0);
   });
 });

@@ -1,6 +1,6 @@
 import { versionOf } from '../../world/origin.ts';
 import { Broken, type Checker, type Served } from '../facts.ts';
-import { FORGED } from '../lying-pop.ts';
+import { FORGED } from '../forger.ts';
 
 /** Checks that every served body is a version that the origin once had, and that no metadata is forged. */
 export class ContentChecker implements Checker {
