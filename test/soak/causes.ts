@@ -1,0 +1,78 @@
+export const DISRUPTIONS = ['crash', 'partition', 'drain', 'restart', 'origin outage'] as const;
+
+/** A fault or maintenance that the test causes. Times are seconds since the start. */
+export interface Disruption {
+  readonly kind: (typeof DISRUPTIONS)[number];
+  /** Undefined for the origin. */
+  readonly pop: number | undefined;
+  readonly from: number;
+  /** Time at which the cluster had recovered. */
+  to?: number;
+}
+
+export interface Failure {
+  /** `client` and `operator` failures are visible from outside. The others are reported by a daemon. */
+  readonly source: 'client' | 'operator' | 'log' | 'metric';
+  readonly kind: string;
+  readonly pop: number | undefined;
+  /** Start of the failed operation, seconds since the start of the test. */
+  readonly since: number;
+  readonly detail?: string;
+}
+
+/** A kind of failure that certain disruptions may cause. */
+interface Effect {
+  readonly source: Failure['source'];
+  readonly kind: RegExp;
+  readonly of: readonly Disruption['kind'][];
+  /** Whether only the disrupted PoP may fail. */
+  readonly isLocal?: true;
+}
+
+const PEER_LOSS = ['crash', 'partition', 'drain', 'restart'] as const;
+
+/** Nothing excuses a wrong or stale body, and a drain excuses no failure of a client. */
+const EFFECTS: readonly Effect[] = [
+  { source: 'client', kind: /^no response/, of: ['crash', 'restart'], isLocal: true },
+  // Other PoPs may be forwarding a body from the lost one.
+  { source: 'client', kind: /^body cut/, of: ['crash', 'partition'] },
+  { source: 'client', kind: /^status 502 ORIGIN_UNREACHABLE/, of: ['origin outage'] },
+  { source: 'operator', kind: /^(purge|scrape) failed/, of: ['crash', 'restart', 'drain'], isLocal: true },
+  { source: 'operator', kind: /^purge not acknowledged/, of: PEER_LOSS, isLocal: true },
+  { source: 'operator', kind: /^purge not acknowledged/, of: ['partition'] },
+  { source: 'log', kind: /origin unreachable/, of: ['origin outage'] },
+  { source: 'log', kind: /^warn: .*(peer|decision|transfer)/, of: PEER_LOSS },
+  { source: 'metric', kind: /ORIGIN_UNREACHABLE|^pull_failures PEER_REFUSED/, of: ['origin outage'] },
+  { source: 'metric', kind: /PEER_|ADMIT_TIMEOUT|CANCELLED/, of: PEER_LOSS },
+];
+
+/** Failures inside the daemons that the load itself causes. */
+const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
+  [/CONTENT_FENCED/, 'purge during a fetch'],
+  [
+    /^(transfers_refused|chunk_failures|pull_failures) CONTENT_MISSING/,
+    'peer does not have the chunk yet, or has evicted it',
+  ],
+  [/^(pull|chunk|edge_peer)_failures CANCELLED/, 'client left, or another source was faster'],
+  [/^warn: identities revoked/, 'revocation list of the test cluster'],
+];
+
+/** Time after a disruption in which daemons may still report its effects, seconds: their longest deadline. */
+const AFTERMATH = 20;
+
+/** Returns the cause of a failure that has just happened, or undefined if it should not have happened. */
+export function causeOf(
+  { source, kind, pop, since }: Failure,
+  disruptions: readonly Disruption[],
+): string | undefined {
+  if (kind.includes('INTERNAL')) return undefined;
+  const isInside = source === 'log' || source === 'metric';
+  if (isInside && since === 0 && /PEER_|ADMIT_TIMEOUT/.test(kind)) return 'start of the cluster';
+  const effects = EFFECTS.filter((effect) => effect.source === source && effect.kind.test(kind));
+  const disruption = disruptions.findLast(
+    (one) =>
+      (one.to === undefined || since <= one.to + (isInside ? AFTERMATH : 0)) &&
+      effects.some(({ of, isLocal }) => of.includes(one.kind) && (!isLocal || one.pop === pop)),
+  );
+  return disruption?.kind ?? (isInside ? ROUTINE.find(([pattern]) => pattern.test(kind))?.[1] : undefined);
+}

@@ -1,0 +1,152 @@
+import { DISRUPTIONS, type Disruption } from './causes.ts';
+import { type FailureCount, total } from './journal.ts';
+import { BUDGET_MIB, POPS } from './pops.ts';
+import type { PopSample, Sample } from './sampler.ts';
+
+/** Share of a run in which caches and tables fill. Trends are measured after it. */
+export const WARM_UP = 1 / 3;
+/** Shortest run whose trends are judged, seconds. */
+const TRENDS_FROM = 1_800;
+/** Maximum growth per hour that counts as flat, as a share of the median. */
+const GROWTH_MAX = 0.1;
+/** Maximum difference between the hit ratios of the four quarters after the warm-up. */
+const HIT_RATIO_SPREAD_MAX = 0.05;
+/** Longest time without a decision, seconds. */
+const UNDECIDED_MAX = 120;
+
+export interface Run {
+  readonly seconds: number;
+  readonly isComplete: boolean;
+  readonly purges: number;
+  readonly samples: readonly Sample[];
+  readonly disruptions: readonly Disruption[];
+  readonly failures: readonly FailureCount[];
+}
+
+export interface Check {
+  readonly name: string;
+  readonly result: 'passed' | 'failed' | 'too short';
+  readonly evidence: string;
+}
+
+export interface Verdict {
+  readonly result: 'passed' | 'failed' | 'incomplete';
+  readonly checks: readonly Check[];
+}
+
+const sum = (samples: readonly Sample[], field: 'responses' | 'hits' | 'bytes' | 'seconds') =>
+  samples.reduce((all, sample) => all + sample[field], 0);
+const median = (values: readonly number[]) =>
+  values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
+export const whole = (value: number): string => Math.round(value).toLocaleString('en-US');
+
+const check = (name: string, holds: boolean, evidence: string, isJudged = true): Check => ({
+  name,
+  result: !isJudged ? 'too short' : holds ? 'passed' : 'failed',
+  evidence,
+});
+
+export function judge(run: Run): Verdict {
+  const warm = run.samples.filter(({ at }) => at >= WARM_UP * run.seconds);
+  const isLong = run.seconds >= TRENDS_FROM;
+  const checks = [
+    ...correctness(run),
+    ...operation(run),
+    flat('Heap is flat', warm, 'heap', isLong),
+    flat('Resident memory is flat', warm, 'resident', isLong),
+    steadyHitRatio(warm, isLong),
+  ];
+  const hasFailed = checks.some(({ result }) => result === 'failed');
+  return { result: hasFailed ? 'failed' : run.isComplete ? 'passed' : 'incomplete', checks };
+}
+
+function correctness({ samples, failures, purges, isComplete }: Run): Check[] {
+  const count = (test: (failure: FailureCount) => boolean) => total(failures.filter(test));
+  const wrong = count(({ kind }) => kind === 'wrong body');
+  const stale = count(({ kind }) => kind === 'stale response');
+  const unexplained = count(({ cause }) => cause === undefined);
+  const responses = sum(samples, 'responses');
+  const load = `${whole(responses / sum(samples, 'seconds') || 0)} per second, ${(sum(samples, 'bytes') / 2 ** 30).toFixed(1)} GiB`;
+  const errors = `${whole(total(failures))} errors; clients saw ${whole(count(({ source }) => source === 'client'))}`;
+  return [
+    check(
+      'Every body is correct',
+      wrong === 0 && (responses > 0 || !isComplete),
+      `${wrong} wrong in ${whole(responses)} responses (${load})`,
+    ),
+    check(
+      'No stale response follows a purge',
+      stale === 0 && (purges > 0 || !isComplete),
+      `${stale} stale after ${whole(purges)} purges`,
+    ),
+    check('Every error has a cause', unexplained === 0, `${whole(unexplained)} unexplained of ${errors}`),
+  ];
+}
+
+function operation({ samples, disruptions, isComplete }: Run): Check[] {
+  const counts = DISRUPTIONS.map(
+    (kind) => `${disruptions.filter((one) => one.kind === kind).length} × ${kind}`,
+  );
+  const stored = samples.reduce(
+    (most, { pops }) => Math.max(most, ...pops.map((pop) => pop?.stored ?? 0)),
+    0,
+  );
+  const undecided = Math.max(...POPS.map((pop) => longestUndecided(samples, pop)));
+  return [
+    check(
+      'All PoPs keep deciding',
+      undecided <= UNDECIDED_MAX,
+      `at most ${whole(undecided)} s between decisions, with ${counts.join(', ')}`,
+      isComplete,
+    ),
+    check(
+      'Storage stays within its budget',
+      stored <= BUDGET_MIB,
+      `at most ${stored.toFixed(1)} of ${BUDGET_MIB} MiB`,
+    ),
+  ];
+}
+
+function longestUndecided(samples: readonly Sample[], pop: number): number {
+  let [longest, decidedAt, highest] = [0, 0, 0];
+  for (const { at, pops } of samples) {
+    const height = pops[pop]?.height ?? 0;
+    longest = Math.max(longest, at - decidedAt);
+    if (height > highest) [decidedAt, highest] = [at, height];
+  }
+  return longest;
+}
+
+/** Judges the Theil–Sen slope at the PoP that is never restarted. Unlike least squares, it ignores short peaks. */
+function flat(
+  name: string,
+  samples: readonly Sample[],
+  field: keyof Pick<PopSample, 'heap' | 'resident'>,
+  isLong: boolean,
+): Check {
+  const points = samples.flatMap(({ at, pops: [pop] }) => (pop?.[field] ? [{ at, value: pop[field] }] : []));
+  if (points.length < 2) return check(name, false, 'no samples', isLong);
+  const slope =
+    3_600 *
+    median(
+      points.flatMap((a, index) => points.slice(index + 1).map((b) => (b.value - a.value) / (b.at - a.at))),
+    );
+  const level = median(points.map(({ value }) => value));
+  const evidence = `${slope > 0 ? '+' : ''}${slope.toFixed(1)} MiB per hour at ${whole(level)} MiB (pop0; limit +${whole(GROWTH_MAX * level)})`;
+  return check(name, slope <= GROWTH_MAX * level, evidence, isLong);
+}
+
+function steadyHitRatio(samples: readonly Sample[], isLong: boolean): Check {
+  const calm = samples.filter(({ isDisrupted }) => !isDisrupted);
+  if (calm.length < 4) return check('Hit ratio is steady', false, 'no samples', isLong);
+  const ratios = [0, 1, 2, 3]
+    .map((quarter) => calm.slice((quarter * calm.length) / 4, ((quarter + 1) * calm.length) / 4))
+    .map((part) => sum(part, 'hits') / sum(part, 'responses'));
+  const evidence = `${ratios.map((ratio) => `${(100 * ratio).toFixed(1)} %`).join(', ')} by quarter, between disruptions`;
+  return check(
+    'Hit ratio is steady',
+    Math.max(...ratios) - Math.min(...ratios) <= HIT_RATIO_SPREAD_MAX,
+    evidence,
+    isLong,
+  );
+}

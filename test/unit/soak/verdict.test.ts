@@ -1,0 +1,55 @@
+import { describe, expect, it } from 'vitest';
+import { causeOf, type Disruption, type Failure } from '../../soak/causes.ts';
+import { faultOf } from '../../soak/response-check.ts';
+import type { PopSample, Sample } from '../../soak/sampler.ts';
+import { bodyOf } from '../../soak/site.ts';
+import { judge } from '../../soak/verdict.ts';
+
+describe('Soak test', () => {
+  it.each([
+    [undefined, 200, '"3"', bodyOf(7, 3)],
+    ['stale response', 200, '"1"', bodyOf(7, 1)],
+    ['wrong body', 200, '"3"', bodyOf(7, 1)],
+    ['status 304', 304, '"2"', Buffer.alloc(0)],
+  ])('finds the fault %s', (fault, status, etag, body) => {
+    expect(faultOf({ id: 7, oldest: 2, kind: 'plain' }, status, etag, body)).toBe(fault);
+  });
+
+  it('attributes a failure only to a disruption that can cause it there and then', () => {
+    const crash: Disruption = { kind: 'crash', pop: 1, from: 10, to: 20 };
+    const failure: Failure = { source: 'client', kind: 'no response', pop: 1, since: 15 };
+    expect(causeOf(failure, [crash])).toBe('crash');
+    expect(causeOf(failure, [{ ...crash, kind: 'drain' }])).toBeUndefined();
+    for (const change of [{ pop: 2 }, { since: 21 }, { kind: 'stale response' }])
+      expect(causeOf({ ...failure, ...change }, [crash])).toBeUndefined();
+  });
+
+  it.each<[string[], (minute: number) => Partial<PopSample & Sample>]>([
+    [[], (minute) => ({ heap: Math.min(100, 10 * minute), resident: minute === 59 ? 900 : 300 })],
+    [['Heap is flat'], (minute) => ({ heap: 100 + minute / 3 })],
+    [['Resident memory is flat'], (minute) => ({ resident: 300 + minute })],
+    [['Hit ratio is steady'], (minute) => ({ hits: 90 - minute / 3 })],
+    [['All PoPs keep deciding'], (minute) => ({ height: Math.min(50, minute) })],
+    [['Storage stays within its budget'], (minute) => ({ stored: 10 + minute })],
+  ])('fails the checks %j', (failed, change) => {
+    const samples = Array.from({ length: 60 }, (_, minute) => {
+      const pop = { heap: 100, resident: 300, stored: 10, height: minute, ...change(minute) };
+      return {
+        at: 60 * minute,
+        responses: 100,
+        hits: 90,
+        pops: Array(4).fill(pop),
+        ...change(minute),
+      } as Sample;
+    });
+    const { checks } = judge({
+      seconds: 3_600,
+      isComplete: true,
+      purges: 1,
+      samples,
+      disruptions: [],
+      failures: [],
+    });
+    expect(checks.filter(({ result }) => result !== 'passed').map(({ name }) => name)).toEqual(failed);
+  });
+});
