@@ -87,6 +87,7 @@ class NoticesActor implements Behavior<Message> {
       roster: () => deps.roster(),
     });
     store.reconciled = this.#machine.reconciled;
+    context.metrics.gauge('purges_reconciled', store.reconciled ? 1 : 0);
     this.#shell = new MachineShell(context, {
       step: (input) => this.#machine.step(input, context.clock.now()),
       perform: this.#performers(),

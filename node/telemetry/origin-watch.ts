@@ -70,7 +70,7 @@ export class OriginWatch {
 
   #failed(origin: string, state: OriginState, error: PresageError): void {
     const { clock, log } = this.#deps;
-    if (!isOutage(error)) return;
+    if (error.code !== 'ORIGIN_UNREACHABLE' && error.code !== 'ORIGIN_TIMEOUT') return;
     if (state.outage) state.outage.failures += 1;
     else if (state.budget.take(clock.monotonic())) {
       state.outage = { since: clock.now(), failures: 1 };
@@ -86,11 +86,6 @@ export class OriginWatch {
     return state;
   }
 }
-
-/** A full queue is a limit of this PoP, and says nothing about the origin. */
-const isOutage = ({ code, data }: PresageError): boolean =>
-  (code === 'ORIGIN_UNREACHABLE' || code === 'ORIGIN_TIMEOUT') &&
-  data.proxyStatus !== 'connection_limit_reached';
 
 const withTraceparent = (request: OriginRequest, traceparent: string): OriginRequest => ({
   ...request,

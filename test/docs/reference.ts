@@ -65,8 +65,9 @@ Times are in Unix ms. In the tables, \`[]\` marks the fields of each row of a li
 
 const METRICS_INTRO = `# Metrics
 
-\`GET /metrics\` returns these metrics in the format of Prometheus. It is part of the [RPC](rpc.md): set \`rpc.listen\`, and
-let Prometheus send the token from \`rpc.token\` in the data directory:
+\`GET /metrics\` returns these metrics in the format of Prometheus. [monitoring.md](monitoring.md) shows how to serve them
+on a port of their own, with alert rules and a Grafana dashboard. They are also part of the [RPC](rpc.md): set
+\`rpc.listen\`, and let Prometheus send the token from \`rpc.token\` in the data directory:
 
 \`\`\`yaml
 scrape_configs:

@@ -1,0 +1,52 @@
+import { describe, expect, it } from 'vitest';
+import type { OriginRequest, OriginResponse } from '../../../node/http/connections/origin.ts';
+import { systemClock } from '../../../node/platform/clock.ts';
+import { OriginWatch } from '../../../node/telemetry/origin-watch.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
+import { NO_TRACER as tracer } from '../../../protocol/ports/tracer.ts';
+import { silentLog } from '../../step-clock.ts';
+
+function setUp() {
+  const lines: string[] = [];
+  const note = (message: string) => void lines.push(message);
+  const clock = { ...systemClock, monotonic: () => 0 };
+  const origins = new OriginWatch({ clock, tracer, log: { ...silentLog, info: note, error: note } });
+  /** Sends a request that fails with `code`, or succeeds without one. */
+  const send = (code?: ErrorCode, after?: Promise<unknown>) => {
+    const fetch = async () => {
+      await after;
+      if (code) throw new PresageError(code);
+      return { status: 200 } as OriginResponse;
+    };
+    const client = origins.watch({ fetch, close: async () => undefined });
+    return client.fetch({ site: { origin: 'http://a.example' } } as OriginRequest).catch(() => undefined);
+  };
+  return { lines, send };
+}
+
+describe('OriginWatch', () => {
+  it('logs one outage for many failures', async () => {
+    const { lines, send } = setUp();
+    for (const code of ['ORIGIN_TIMEOUT', 'ORIGIN_UNREACHABLE', undefined, undefined] as const)
+      await send(code);
+    expect(lines).toEqual(['origin unreachable', 'origin recovered']);
+  });
+
+  it('ignores a timeout while other requests succeed', async () => {
+    const { lines, send } = setUp();
+    await send('ORIGIN_TIMEOUT', send());
+    expect(lines).toEqual([]);
+  });
+
+  it('ignores cancelled requests', async () => {
+    const { lines, send } = setUp();
+    await send('CANCELLED');
+    expect(lines).toEqual([]);
+  });
+
+  it('limits the lines for an origin that fails every other request', async () => {
+    const { lines, send } = setUp();
+    for (let sent = 0; sent < 100; sent += 1) await send(sent % 2 ? undefined : 'ORIGIN_UNREACHABLE');
+    expect(lines).toHaveLength(10);
+  });
+});
