@@ -1,4 +1,4 @@
-import type { Connection, Stream } from '@libp2p/interface';
+import type { Connection, MultiaddrConnection, Stream } from '@libp2p/interface';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import {
@@ -12,10 +12,13 @@ import {
 import type { Certificate } from '../../protocol/membership/certificate.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
+import { declareLimit, type Limit, type Metrics } from '../../protocol/ports/metrics.ts';
+import { MemberHosts, PendingConnections } from './pending-connections.ts';
 
 /** Time that a rejected peer has to read the reason before it is disconnected, real ms. */
 const LINGER_MS = 500;
+/** Maximum number of inbound connections in the TLS handshake, from the hosts of members and from all others each. */
+const TLS_HANDSHAKES = 256;
 
 /** Progress of admission on one connection. */
 interface Handshake {
@@ -42,6 +45,11 @@ export interface AdmissionDeps {
 
 /** Runs the admission handshake. A connection carries only public protocols until its peer is accepted. */
 export class AdmissionGate {
+  readonly memberHosts = new MemberHosts();
+  /** The two stages are limited separately, so that silent connections cannot displace those that have come further. */
+  readonly #securing = new PendingConnections<MultiaddrConnection>(TLS_HANDSHAKES, this.memberHosts);
+  readonly #waiting = new PendingConnections<Connection>(ADMIT_WAITING, this.memberHosts);
+  readonly #limit: Limit;
   readonly #own: { readonly certificate: Uint8Array; readonly self: PopId };
   readonly #deps: AdmissionDeps;
   readonly #handshakes = new Map<string, Handshake>();
@@ -50,6 +58,10 @@ export class AdmissionGate {
   constructor(own: { certificate: Uint8Array; self: PopId }, deps: AdmissionDeps) {
     this.#own = own;
     this.#deps = deps;
+    this.#limit = declareLimit(deps.metrics, 'peer.handshakes', {
+      max: 2 * (TLS_HANDSHAKES + ADMIT_WAITING),
+      used: () => this.#securing.size + this.#waiting.size,
+    });
   }
 
   /** Whether the peer may open streams. */
@@ -72,20 +84,27 @@ export class AdmissionGate {
     } else this.#run(stream, handshake, 'listener');
   }
 
+  /** Tracks an inbound TCP connection until it is `secured` or closes. */
+  connected(socket: MultiaddrConnection): void {
+    socket.addEventListener('close', () => this.#securing.delete(socket));
+    this.#displace(this.#securing.add(socket));
+  }
+
+  secured(socket: MultiaddrConnection): void {
+    this.#securing.delete(socket);
+  }
+
   opened(connection: Connection): void {
     if (connection.status !== 'open') return;
     if (connection.remotePeer.toString() === this.#own.self) {
       connection.abort(new PresageError('ADMIT_IDENTITY', 'this PoP connected to itself'));
       return;
     }
-    if (connection.direction === 'inbound' && this.#unauthenticated() >= ADMIT_WAITING) {
-      this.#reject(connection, new PresageError('ADMIT_CROWDED'));
-      return;
-    }
+    if (connection.direction === 'inbound') this.#displace(this.#waiting.add(connection));
     const cancelDeadline = this.#deps.clock.after(ADMIT_DEADLINE_MS, () => {
       if (connection.status === 'open') this.#reject(connection, new PresageError('ADMIT_TIMEOUT'));
       // libp2p emits no event for a connection that closes while it is being opened.
-      else this.#handshakes.delete(connection.id);
+      else this.closed(connection);
     });
     const handshake: Handshake = { connection, ready: false, started: false, cancelDeadline };
     this.#handshakes.set(connection.id, handshake);
@@ -102,6 +121,7 @@ export class AdmissionGate {
   closed(connection: Connection): void {
     const handshake = this.#handshakes.get(connection.id);
     this.#handshakes.delete(connection.id);
+    this.#waiting.delete(connection);
     handshake?.cancelDeadline();
     if (handshake?.ready) this.#deps.lost(connection);
   }
@@ -113,10 +133,12 @@ export class AdmissionGate {
     }
   }
 
-  #unauthenticated(): number {
-    return [...this.#handshakes.values()].filter(
-      ({ connection, certificate }) => connection.direction === 'inbound' && certificate === undefined,
-    ).length;
+  /** Closes a connection without a log line, because a flood would fill the log. */
+  #displace(connection: Pick<Connection, 'abort'> | undefined): void {
+    if (!connection) return;
+    this.#limit.reject();
+    this.#deps.metrics.count('admissions_total', { direction: 'inbound', result: 'ADMIT_CROWDED' });
+    connection.abort(new PresageError('ADMIT_CROWDED'));
   }
 
   #reject(connection: Connection, error: PresageError): void {
@@ -152,6 +174,8 @@ export class AdmissionGate {
       finished = true;
       handshake.cancelDeadline();
       handshake.ready = true;
+      this.#waiting.delete(connection);
+      this.memberHosts.add([connection.remoteAddr.toString()]);
       metrics.count('admissions_total', { direction: connection.direction, result: 'OK' });
       stream.close().catch(() => stream.abort(new PresageError('INTERNAL', 'admission stream not closed')));
       ready(connection);

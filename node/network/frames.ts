@@ -30,7 +30,7 @@ export interface FrameSink {
   /** Returns the maximum payload of a frame kind, bytes, or `undefined` if the kind is not allowed. */
   limit(kind: number): number | undefined;
   /** Whether the payload is wanted; otherwise it is skipped without being stored. */
-  begin(call: number, kind: number): boolean;
+  begin(call: number, kind: number, bytes: number): boolean;
   end(call: number, kind: number, payload: Uint8Array): void;
 }
 
@@ -56,7 +56,7 @@ export function frameReader(sink: FrameSink): FrameReader {
     const limit = sink.limit(kind);
     if (limit === undefined) throw new PresageError('WIRE_SCHEMA', `a frame of unknown kind ${kind}`);
     if (left > limit) throw new PresageError('WIRE_TOO_LARGE', `a frame of ${left} bytes, at most ${limit}`);
-    payload = sink.begin(call, kind) ? new Uint8Array(Buffer.allocUnsafeSlow(left).buffer) : undefined;
+    payload = sink.begin(call, kind, left) ? new Uint8Array(Buffer.allocUnsafeSlow(left).buffer) : undefined;
   };
   const close = () => {
     headerBytes = 0;

@@ -16,6 +16,8 @@ import { DIAL_MS, type Node } from './node.ts';
 import { PROTOCOLS } from './protocols.ts';
 import { RequestStreams } from './streams.ts';
 
+/** Maximum connections per peer. The oldest is closed, because it may be left over from before a restart. */
+const PEER_CONNECTIONS = 2;
 const EXCHANGE_DEADLINE_MS = 10_000;
 /** Maximum attempts of identify, which fails if it arrives before the peer has finished admission. */
 const IDENTIFY_TRIES = 5;
@@ -73,6 +75,7 @@ export class Mesh {
       now: () => deps.clock.now(),
       learned: (record, bytes) => {
         this.#dialer.learn(record.certificate.pop, record.addresses);
+        this.gate.memberHosts.add(record.addresses);
         deps.onPeerRecord?.(record, bytes);
       },
       revoked: (pops, list) => this.#revoked(pops, list),
@@ -138,6 +141,7 @@ export class Mesh {
         this.#deps.log.debug('stored peer record is invalid', { reason: (error as Error).message });
       }
     }
+    this.gate.memberHosts.add(bootstrap);
     for (const address of bootstrap) this.#dialer.addBootstrap(address);
   }
 
@@ -167,7 +171,10 @@ export class Mesh {
   #admitted(connection: Connection): void {
     const peer = popOf(connection.remotePeer);
     const before = this.#connections.get(peer) ?? [];
-    this.#connections.set(peer, [...before, connection]);
+    const all = [...before, connection];
+    this.#connections.set(peer, all);
+    for (const surplus of all.slice(0, -PEER_CONNECTIONS))
+      surplus.abort(new PresageError('PEER_BUSY', 'the peer has opened too many connections'));
     void this.#identify(connection);
     if (before.length > 0) return;
     this.#dialer.up(peer);

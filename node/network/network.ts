@@ -73,6 +73,8 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
     { privateKey, listen, announce, genesis },
     {
       accepts: (connection) => mesh.gate.accepts(connection),
+      connected: (socket) => mesh.gate.connected(socket),
+      secured: (socket) => mesh.gate.secured(socket),
       refused: () => metrics.count('streams_refused_total'),
       isBanned: (pop) => mesh.directory.isRevoked(pop),
     },

@@ -2,7 +2,7 @@ import type { KeyObject } from 'node:crypto';
 import { type GossipSub, gossipsub } from '@chainsafe/libp2p-gossipsub';
 import { privateKeyFromRaw } from '@libp2p/crypto/keys';
 import { type Identify, identify } from '@libp2p/identify';
-import type { Connection, Libp2p, PeerId } from '@libp2p/interface';
+import type { Connection, Libp2p, MultiaddrConnection, PeerId } from '@libp2p/interface';
 import { tcp } from '@libp2p/tcp';
 import { tls } from '@libp2p/tls';
 import { createLibp2p } from 'libp2p';
@@ -19,7 +19,6 @@ import { guardedYamux } from './muxer.ts';
 const CONNECTIONS = 1024;
 /** High, because all PoPs may start together, and those of a local cluster share one address. */
 const INBOUND_PER_SECOND_AND_HOST = 256;
-const PENDING_INBOUND = 128;
 const PARALLEL_DIALS = 32;
 export const DIAL_MS = 10_000;
 /** Yamux's per-stream buffers. The read buffer must hold a full window, or a paused stream would be reset. */
@@ -43,6 +42,8 @@ export async function createNode(
   options: NodeOptions,
   gate: {
     readonly accepts: (connection: Connection) => boolean;
+    readonly connected: (socket: MultiaddrConnection) => void;
+    readonly secured: (socket: MultiaddrConnection) => void;
     readonly refused: () => void;
     readonly isBanned: (pop: PopId) => boolean;
   },
@@ -67,7 +68,8 @@ export async function createNode(
     connectionManager: {
       maxConnections: CONNECTIONS,
       inboundConnectionThreshold: INBOUND_PER_SECOND_AND_HOST,
-      maxIncomingPendingConnections: PENDING_INBOUND,
+      // The gate limits these instead. libp2p would refuse the newest connection, even that of a member.
+      maxIncomingPendingConnections: Number.POSITIVE_INFINITY,
       maxParallelDials: PARALLEL_DIALS,
       dialTimeout: DIAL_MS,
       // `Dialer` reconnects instead, because libp2p stops after a few attempts.
@@ -75,6 +77,14 @@ export async function createNode(
     },
     connectionGater: {
       denyDialMultiaddr: () => false,
+      denyInboundConnection: (socket) => {
+        gate.connected(socket);
+        return false;
+      },
+      denyInboundUpgradedConnection: (_peer, socket) => {
+        gate.secured(socket);
+        return false;
+      },
       denyInboundEncryptedConnection: banned,
       denyOutboundEncryptedConnection: banned,
     },

@@ -1,21 +1,26 @@
 import type { Stream } from '@libp2p/interface';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { StreamProtocol } from '../../protocol/ports/streams.ts';
-import { BUSY, CALL, CANCEL, frameReader, frameWriter, REFUSAL_BYTES, REFUSED, REPLY } from './frames.ts';
+import { PEER_FACTOR, type StreamSlots } from './call-slots.ts';
+import {
+  BUSY,
+  CALL,
+  CANCEL,
+  type FrameWriter,
+  frameReader,
+  frameWriter,
+  REFUSAL_BYTES,
+  REFUSED,
+  REPLY,
+} from './frames.ts';
 
-/**
- * Maximum calls in progress per stream, as a multiple of the protocol's concurrency. It is above 1 because the client
- * considers a cancelled or answered call finished before the server does.
- */
-const STREAM_FACTOR = 2;
 /** Maximum unsent replies in addition to the calls in progress. Above it, the server stops reading requests. */
 const PENDING_FRAMES = 64;
 
 export interface StreamServerDeps {
-  /** Reserves one of the protocol's call slots. Returns a function that releases it, or `undefined` if none is free. */
-  readonly enter: () => (() => void) | undefined;
+  readonly slots: StreamSlots;
   /** Calls the handler. Returns `undefined` if none is registered yet. */
-  readonly answer: (request: Uint8Array) => Promise<Uint8Array> | undefined;
+  readonly answer: (request: Uint8Array, signal: AbortSignal) => Promise<Uint8Array> | undefined;
   readonly received: (bytes: number) => void;
   readonly answered: (result: ErrorCode | 'OK') => void;
   readonly violation: (error: PresageError) => void;
@@ -23,92 +28,122 @@ export interface StreamServerDeps {
 
 /** Serves the calls on one request stream. Sends replies in the order in which they are ready. */
 export function serveStream(stream: Stream, spec: StreamProtocol, deps: StreamServerDeps): void {
-  const working = new Map<number, { cancelled: boolean }>();
-  let open = true;
-  const fail = (thrown: unknown) => {
-    if (!open) return;
-    open = false;
-    stream.abort(coded(thrown, 'WIRE_SCHEMA'));
-  };
-  const writer = frameWriter(stream, fail);
-  const full = () => writer.pending > STREAM_FACTOR * spec.concurrency + PENDING_FRAMES;
-  // Always runs in a microtask, because libp2p 3.3 undoes a `pause()` that is called during `resume()`.
-  const balance = () => {
-    if (!open || stream.readStatus === 'closed' || stream.readStatus === 'closing') return;
-    if (full()) stream.pause();
-    else stream.resume();
-  };
-  const send = (call: number, kind: number, payload: Uint8Array, done?: () => void) => {
-    if (!open) return done?.();
-    writer.push(call, kind, payload, () => {
-      done?.();
-      queueMicrotask(balance);
-    });
-    queueMicrotask(balance);
-  };
+  new StreamServer(stream, spec, deps).listen();
+}
 
-  const work = async (call: number, request: Uint8Array, leave: () => void) => {
-    const state = { cancelled: false };
-    working.set(call, state);
+class StreamServer {
+  readonly #stream: Stream;
+  readonly #spec: StreamProtocol;
+  readonly #deps: StreamServerDeps;
+  readonly #writer: FrameWriter;
+  readonly #working = new Map<number, AbortController>();
+  /** Releases the slot of the request that is still arriving. */
+  #releaseArriving: (() => void) | undefined;
+  #isOpen = true;
+
+  constructor(stream: Stream, spec: StreamProtocol, deps: StreamServerDeps) {
+    this.#stream = stream;
+    this.#spec = spec;
+    this.#deps = deps;
+    this.#writer = frameWriter(stream, (error) => this.#fail(error));
+  }
+
+  listen(): void {
+    const stream = this.#stream;
+    const reader = frameReader({
+      limit: (kind) => (kind === CALL ? this.#spec.request.maxBytes : kind === CANCEL ? 0 : undefined),
+      begin: (call, kind, bytes) => kind === CANCEL || this.#reserve(call, bytes),
+      end: (call, kind, payload) => {
+        if (kind === CANCEL) this.#working.get(call)?.abort();
+        else void this.#work(call, payload);
+      },
+    });
+    stream.addEventListener('message', (event) => {
+      if (!this.#isOpen) return;
+      this.#deps.received(event.data.byteLength);
+      try {
+        reader.push(event.data);
+      } catch (thrown) {
+        this.#deps.violation(coded(thrown, 'WIRE_SCHEMA'));
+        this.#fail(thrown);
+      }
+    });
+    stream.addEventListener('close', () => this.#closed());
+    stream.addEventListener('remoteCloseWrite', () => {
+      stream.close().catch((error: unknown) => this.#fail(error));
+    });
+    // The event may have fired before the listener was added.
+    if (stream.status !== 'open') this.#closed();
+  }
+
+  /** Takes a slot before memory is allocated for the request. Refuses the call if none is free. */
+  #reserve(call: number, bytes: number): boolean {
+    if (this.#working.has(call)) throw new PresageError('WIRE_SCHEMA', 'a call number is used twice');
+    this.#releaseArriving = this.#deps.slots.take(bytes);
+    if (this.#releaseArriving) return true;
+    this.#deps.answered('PEER_BUSY');
+    this.#send(call, BUSY, new Uint8Array());
+    return false;
+  }
+
+  async #work(call: number, request: Uint8Array): Promise<void> {
+    const release = this.#releaseArriving;
+    this.#releaseArriving = undefined;
+    const controller = new AbortController();
+    this.#working.set(call, controller);
     const done = () => {
-      working.delete(call);
-      leave();
+      this.#working.delete(call);
+      release?.();
     };
-    let result: ErrorCode | 'OK' = 'OK';
     try {
-      const answer = deps.answer(request);
-      if (answer === undefined) {
-        result = 'PEER_BUSY';
-        send(call, BUSY, new Uint8Array(), done);
-      } else {
-        const reply = await answer;
-        if (reply.length > spec.reply.maxBytes) {
-          throw new PresageError('WIRE_TOO_LARGE', `reply of ${reply.length} bytes is too large`);
-        }
-        if (state.cancelled) done();
-        else send(call, REPLY, reply, done);
-      }
+      const reply = await this.#deps.answer(request, controller.signal);
+      if (reply && reply.length > this.#spec.reply.maxBytes)
+        throw new PresageError('WIRE_TOO_LARGE', `reply of ${reply.length} bytes is too large`);
+      this.#deps.answered(reply ? 'OK' : 'PEER_BUSY');
+      if (controller.signal.aborted) done();
+      else this.#send(call, reply ? REPLY : BUSY, reply ?? new Uint8Array(), done);
     } catch (thrown) {
-      const error = coded(thrown);
-      result = error.code;
+      const { code, message } = coded(thrown);
+      this.#deps.answered(code);
       // Messages of unexpected errors could reveal internal details, so send only the code.
-      const text = error.code === 'INTERNAL' ? error.code : `${error.code} ${error.message}`;
-      send(call, REFUSED, Buffer.from(text).subarray(0, REFUSAL_BYTES), done);
-    } finally {
-      deps.answered(result);
+      const text = code === 'INTERNAL' ? code : `${code} ${message}`;
+      this.#send(call, REFUSED, Buffer.from(text).subarray(0, REFUSAL_BYTES), done);
     }
-  };
-  const reader = frameReader({
-    limit: (kind) => (kind === CALL ? spec.request.maxBytes : kind === CANCEL ? 0 : undefined),
-    begin: () => true,
-    end: (call, kind, payload) => {
-      if (kind === CANCEL) {
-        const state = working.get(call);
-        if (state) state.cancelled = true;
-        return;
-      }
-      if (working.has(call)) throw new PresageError('WIRE_SCHEMA', 'a call number is used twice');
-      const leave = working.size < STREAM_FACTOR * spec.concurrency ? deps.enter() : undefined;
-      if (leave === undefined) {
-        deps.answered('PEER_BUSY');
-        send(call, BUSY, new Uint8Array());
-      } else void work(call, payload, leave);
-    },
-  });
-  stream.addEventListener('message', (event) => {
-    if (!open) return;
-    deps.received(event.data.byteLength);
-    try {
-      reader.push(event.data);
-    } catch (thrown) {
-      deps.violation(coded(thrown, 'WIRE_SCHEMA'));
-      fail(thrown);
+  }
+
+  #send(call: number, kind: number, payload: Uint8Array, done?: () => void): void {
+    if (!this.#isOpen) {
+      done?.();
+      return;
     }
-  });
-  stream.addEventListener('close', () => {
-    open = false;
-  });
-  stream.addEventListener('remoteCloseWrite', () => {
-    stream.close().catch(fail);
-  });
+    this.#writer.push(call, kind, payload, () => {
+      done?.();
+      this.#applyBackpressure();
+    });
+    this.#applyBackpressure();
+  }
+
+  #applyBackpressure(): void {
+    const stream = this.#stream;
+    // A microtask, because libp2p 3.3 undoes a `pause()` that is called during `resume()`.
+    queueMicrotask(() => {
+      if (!this.#isOpen || stream.readStatus === 'closed' || stream.readStatus === 'closing') return;
+      if (this.#writer.pending > PEER_FACTOR * this.#spec.concurrency + PENDING_FRAMES) stream.pause();
+      else stream.resume();
+    });
+  }
+
+  #fail(thrown: unknown): void {
+    if (!this.#isOpen) return;
+    this.#closed();
+    this.#stream.abort(coded(thrown, 'WIRE_SCHEMA'));
+  }
+
+  #closed(): void {
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    this.#releaseArriving?.();
+    this.#deps.slots.close();
+    for (const controller of this.#working.values()) controller.abort();
+  }
 }

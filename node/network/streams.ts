@@ -3,12 +3,11 @@ import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
-import type { ByteStreams, CallOptions, StreamProtocol } from '../../protocol/ports/streams.ts';
+import type { ByteStreams, CallHandler, CallOptions, StreamProtocol } from '../../protocol/ports/streams.ts';
+import { CallSlots } from './call-slots.ts';
 import { StreamClient } from './stream-client.ts';
 import { serveStream } from './stream-server.ts';
 
-/** Maximum calls in progress per protocol for all peers together, as a multiple of its concurrency. */
-const TOTAL_FACTOR = 8;
 /** Maximum streams per connection, protocol and direction. The second replaces a lost one. */
 const STREAMS_PER_CONNECTION = 2;
 
@@ -21,7 +20,7 @@ export interface RequestStreamsDeps {
   readonly reach: (peer: PopId, deadlineMs: number) => Promise<void>;
 }
 
-type Handler = (from: PopId, request: Uint8Array) => Promise<Uint8Array>;
+type Handler = CallHandler<Uint8Array, Uint8Array>;
 
 /** Calls over libp2p: one long-lived stream per connection, protocol and direction. */
 export class RequestStreams implements ByteStreams {
@@ -29,7 +28,6 @@ export class RequestStreams implements ByteStreams {
   /** Clients by connection id, then by protocol id. */
   readonly #clients = new Map<string, Map<string, StreamClient>>();
   readonly #handlers = new Map<string, Handler>();
-  readonly #inProgress = new Map<string, number>();
   readonly #lastReceived = new Map<PopId, number>();
 
   constructor(deps: RequestStreamsDeps) {
@@ -39,10 +37,15 @@ export class RequestStreams implements ByteStreams {
   /** Registers all protocols with libp2p. */
   async register(node: Libp2p, protocols: readonly StreamProtocol[]): Promise<void> {
     for (const protocol of protocols) {
-      await node.handle(protocol.id, (stream, connection) => this.#serve(protocol, stream, connection), {
-        maxInboundStreams: STREAMS_PER_CONNECTION,
-        maxOutboundStreams: STREAMS_PER_CONNECTION,
-      });
+      const slots = new CallSlots(protocol);
+      await node.handle(
+        protocol.id,
+        (stream, connection) => this.#serve(protocol, slots, stream, connection),
+        {
+          maxInboundStreams: STREAMS_PER_CONNECTION,
+          maxOutboundStreams: STREAMS_PER_CONNECTION,
+        },
+      );
     }
   }
 
@@ -112,23 +115,15 @@ export class RequestStreams implements ByteStreams {
     return client;
   }
 
-  #serve(protocol: StreamProtocol, stream: Stream, connection: Connection): void {
+  #serve(protocol: StreamProtocol, slots: CallSlots, stream: Stream, connection: Connection): void {
     const from = connection.remotePeer.toString() as PopId;
     serveStream(stream, protocol, {
-      enter: () => this.#enter(protocol),
-      answer: (request) => this.#handlers.get(protocol.id)?.(from, request),
+      slots: slots.open(from),
+      answer: (request, signal) => this.#handlers.get(protocol.id)?.(from, request, signal),
       received: (bytes) => this.#received(from, protocol, 'requests', bytes),
       answered: (result) => this.#count(protocol, 'answered', result),
       violation: (error) => this.#violation(error),
     });
-  }
-
-  /** Reserves a call slot of a protocol, if one is free. Returns a function that releases it. */
-  #enter({ id, concurrency }: StreamProtocol): (() => void) | undefined {
-    const now = this.#inProgress.get(id) ?? 0;
-    if (now >= TOTAL_FACTOR * concurrency) return undefined;
-    this.#inProgress.set(id, now + 1);
-    return () => void this.#inProgress.set(id, (this.#inProgress.get(id) ?? 1) - 1);
   }
 
   #received(peer: PopId, protocol: StreamProtocol, direction: 'requests' | 'replies', bytes: number): void {

@@ -14,10 +14,8 @@ export const ADMIT_PROTOCOL = '/presage/admit/1';
 export const ADMIT_FRAME_BYTES = CERTIFICATE_BYTES + 16;
 /** Time limit for the whole exchange, real ms. */
 export const ADMIT_DEADLINE_MS = 5_000;
-/**
- * Maximum number of inbound connections that wait for admission. It limits what unauthenticated peers can keep open.
- */
-export const ADMIT_WAITING = 32;
+/** Maximum number of inbound connections that wait for admission, from the hosts of members and from all others each. */
+export const ADMIT_WAITING = 64;
 
 const CERT = 0;
 const OK = 1;

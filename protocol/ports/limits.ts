@@ -100,6 +100,11 @@ export const LIMITS = {
   ),
 
   // Other PoPs
+  'peer.handshakes': limit(
+    'count',
+    '640',
+    'Connections to `p2p.listen` that are not admitted yet; half are reserved for the addresses of members. The address with the most loses its oldest.',
+  ),
   'origin.audits': limit(
     'count',
     '64',

@@ -23,6 +23,13 @@ export interface CallOptions {
   readonly signal?: AbortSignal;
 }
 
+/** Answers a call. `signal` is aborted when the caller cancels it or disconnects. */
+export type CallHandler<Request, Reply> = (
+  from: PopId,
+  request: Request,
+  signal: AbortSignal,
+) => Promise<Reply>;
+
 /**
  * Unary calls to admitted peers. Throws `PEER_UNKNOWN`, `PEER_TIMEOUT`, `PEER_BUSY`, `PEER_REFUSED` or `WIRE_*`.
  */
@@ -36,14 +43,14 @@ export interface Streams {
   /** One handler per protocol. A `PresageError` that it throws reaches the caller as `PEER_REFUSED` with its code. */
   handle<Request, Reply>(
     protocol: StreamProtocol<Request, Reply>,
-    handler: (from: PopId, request: Request) => Promise<Reply>,
+    handler: CallHandler<Request, Reply>,
   ): void;
 }
 
 /** Calls with encoded messages, which a network implements. */
 export interface ByteStreams {
   call(peer: PopId, protocol: StreamProtocol, request: Uint8Array, options: CallOptions): Promise<Uint8Array>;
-  handle(protocol: StreamProtocol, handler: (from: PopId, request: Uint8Array) => Promise<Uint8Array>): void;
+  handle(protocol: StreamProtocol, handler: CallHandler<Uint8Array, Uint8Array>): void;
 }
 
 /** Encodes and checks the messages of all calls, over any network. */
@@ -54,7 +61,7 @@ export const typedStreams = (network: ByteStreams): Streams => ({
     );
   },
   handle: (protocol, handler) =>
-    network.handle(protocol, async (from, request) =>
-      protocol.reply.encode(await handler(from, protocol.request.decode(request))),
+    network.handle(protocol, async (from, request, signal) =>
+      protocol.reply.encode(await handler(from, protocol.request.decode(request), signal)),
     ),
 });

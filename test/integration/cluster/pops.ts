@@ -152,7 +152,7 @@ export class DocumentCluster {
         return this.lies.get(peer)?.(honest) ?? honest;
       },
       handle: (_protocol, handler) => {
-        this.#handlers.set(self, (request) => handler(self, request));
+        this.#handlers.set(self, (request) => handler(self, request, new AbortController().signal));
       },
     });
   }

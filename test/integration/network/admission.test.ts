@@ -141,20 +141,20 @@ describe('Admission of unauthenticated peers', () => {
     );
   });
 
-  it('limits unauthenticated connections to 32, and still admits a PoP afterwards', async () => {
+  it('limits unauthenticated connections to 64, and still admits a PoP', async () => {
     const operator = createOperator();
     const first = await pop(operator);
     const rogues = await Promise.all(Array.from({ length: 5 }, () => rawPeer()));
     const connections: Connection[] = [];
     for (const rogue of rogues) {
-      for (let i = 0; i < 8; i += 1) {
+      for (let i = 0; i < 14; i += 1) {
         const dialled = rogue.dial(multiaddr(firstAddress(first)), { force: true });
         connections.push(...(await dialled.then((one) => [one]).catch(() => [])));
       }
     }
     await pause(500);
     const open = connections.filter(({ status }) => status === 'open').length;
-    expect(open).toBeLessThanOrEqual(32);
+    expect(open).toBeLessThanOrEqual(64);
     const second = await pop(operator, { bootstrap: first.addresses() });
     await until('a PoP is admitted', () => second.peers.connected().length === 1);
   });

@@ -1,3 +1,4 @@
+import { connect } from 'node:net';
 import type { Connection, Stream } from '@libp2p/interface';
 import { multiaddr } from '@multiformats/multiaddr';
 import { afterEach, describe, expect, it } from 'vitest';
@@ -36,6 +37,7 @@ afterEach(async () => {
 async function attacker(
   operator: Operator,
   victim: TestPop,
+  key = newKey(),
 ): Promise<{
   node: RawPeer;
   connection: Connection;
@@ -43,7 +45,6 @@ async function attacker(
   key: ReturnType<typeof newKey>;
   certificate: Uint8Array;
 }> {
-  const key = newKey();
   const certificate = certify(operator, key);
   const node = await startRawPeer({ key });
   closing.push(async () => node.stop());
@@ -102,6 +103,34 @@ describe('Network with a malicious client', () => {
       await honest.streams.call(victim.self, RAW_PROTOCOLS.charter, new Uint8Array(), PATIENT),
     ).toHaveLength(1);
     expect(connection.status).toBe('open');
+  });
+
+  it('keeps only the two newest connections of one PoP', async () => {
+    const operator = createOperator();
+    const victim = await startPop(operator);
+    closing.push(() => victim.close());
+    const { key, connection: first } = await attacker(operator, victim);
+    const later = [await attacker(operator, victim, key), await attacker(operator, victim, key)];
+    await until('the first connection is closed', () => first.status !== 'open');
+    expect(later.map(({ connection }) => connection.status)).toEqual(['open', 'open']);
+  });
+
+  it('admits a member while silent connections flood the peer port', async () => {
+    const operator = createOperator();
+    const victim = await startPop(operator);
+    const port = Number(victim.addresses()[0]?.split('/')[4]);
+    const flood = Array.from({ length: 400 }, (_, n) =>
+      connect({ port, host: '127.0.0.1', localAddress: `127.0.1.${1 + (n % 4)}` })
+        .on('error', () => undefined)
+        .resume(),
+    );
+    closing.push(
+      () => victim.close(),
+      async () => flood.map((socket) => socket.destroy()),
+    );
+    await until('the port is crowded', () => flood.filter(({ closed }) => closed).length >= 100);
+    const { self } = await attacker(operator, victim);
+    expect(victim.peers.connected()).toEqual([self]);
   });
 
   it('replies PEER_BUSY to calls above twice the concurrency', async () => {

@@ -1,3 +1,4 @@
+import { CallSlots, type StreamSlots } from '../../../node/network/call-slots.ts';
 import type { Network } from '../../../node/network/network.ts';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
@@ -5,7 +6,12 @@ import type { Certificate } from '../../../protocol/membership/certificate.ts';
 import { Topology } from '../../../protocol/membership/topology.ts';
 import { type GossipReceiver, type GossipTopic, typedGossip } from '../../../protocol/ports/gossip.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
-import { type CallOptions, type StreamProtocol, typedStreams } from '../../../protocol/ports/streams.ts';
+import {
+  type CallHandler,
+  type CallOptions,
+  type StreamProtocol,
+  typedStreams,
+} from '../../../protocol/ports/streams.ts';
 import type { ProcessLife, VirtualClock } from './clock.ts';
 import type { VirtualNetwork } from './links.ts';
 
@@ -17,10 +23,22 @@ export interface Tampering {
   reply(protocol: string, bytes: Uint8Array, to: number): Uint8Array | undefined;
 }
 
+/** A request for replicas that is sent to a stalled PoP. */
+export interface StalledCall {
+  readonly from: PopId;
+  /** Resolves when the stall ends. */
+  readonly stall: Promise<void>;
+  readonly request: Uint8Array;
+  readonly signal: AbortSignal | undefined;
+}
+
 /** Observer of network traffic. */
 export interface Wiretap {
   published?(from: PopId, topic: string, bytes: Uint8Array): void;
   rejected?(by: PopId, author: PopId, topic: string, code: string): void;
+  calledStalled?(call: StalledCall): void;
+  /** Called when a connection has closed, with the call slots that `by` still has at `at`. */
+  disconnected?(by: PopId, at: PopId, slots: number): void;
   replied?(from: PopId, to: PopId, protocol: string, reply: Uint8Array): void;
 }
 
@@ -36,17 +54,22 @@ const REDIAL_MS = 1_000;
 /** Maximum time until a silent connection counts as dead, ms. */
 const SILENCE_MS = 6_000;
 
-type Handler = (from: PopId, request: Uint8Array) => Promise<Uint8Array>;
+type Handler = CallHandler<Uint8Array, Uint8Array>;
 
 interface Call {
   readonly from: Node;
   readonly to: Node;
+  readonly slots: StreamSlots;
+  /** Aborted when a cancellation reaches the called PoP. */
+  readonly signal: AbortSignal;
   readonly fail: (error: PresageError) => void;
 }
 
 interface CallQueue {
   outstanding: number;
   readonly waiting: (() => void)[];
+  /** The slots of this request stream at the called PoP. */
+  readonly slots: StreamSlots;
 }
 
 interface Node {
@@ -61,9 +84,14 @@ interface Node {
   readonly watchers: Set<(peer: PopId, up: boolean) => void>;
   readonly links: Set<Node>;
   readonly queues: Map<Node, Map<string, CallQueue>>;
+  readonly slots: Map<string, CallSlots>;
   revocations: { readonly list: Uint8Array; readonly version: number; readonly revoked: ReadonlySet<PopId> };
 }
 
+/** Protocols that a stalled PoP does not answer. */
+const CONTENT_PROTOCOLS = ['replica', 'chunk'];
+
+const NEVER_CANCELLED = new AbortController();
 const NONE = { list: new Uint8Array(0), version: 0, revoked: new Set<PopId>() };
 
 /**
@@ -73,6 +101,8 @@ const NONE = { list: new Uint8Array(0), version: 0, revoked: new Set<PopId>() };
  */
 export class ClusterNetwork {
   readonly links: VirtualNetwork;
+  /** Mutation: streams keep their call slots when their connection closes. */
+  leaksSlots = false;
   readonly #clock: VirtualClock;
   readonly #random: Random;
   readonly #read: RevocationReader;
@@ -82,6 +112,8 @@ export class ClusterNetwork {
   /** All PoPs that ever joined. The array is replaced, never changed in place. */
   #pops: readonly PopId[] = [];
   readonly #calls = new Set<Call>();
+  /** For each stalled PoP, a promise that resolves when it replies again. */
+  readonly #stalls = new Map<PopId, Promise<void>>();
   readonly #dialling = new Set<number>();
 
   constructor(
@@ -109,7 +141,7 @@ export class ClusterNetwork {
     const node: Node = {
       ...{ index, pop, life, certificate, tampering: own.tampering, onRevocations: own.onRevocations },
       ...{ receivers: new Map(), handlers: new Map(), watchers: new Set() },
-      ...{ links: new Set(), queues: new Map(), revocations: NONE },
+      ...{ links: new Set(), queues: new Map(), slots: new Map(), revocations: NONE },
     };
     this.#nodes.set(pop, node);
     if (!this.#certificates.has(pop)) this.#pops = [...this.#pops, pop];
@@ -138,6 +170,16 @@ export class ClusterNetwork {
           if (this.#severed(node, other)) this.#unlink(node, other);
         });
       }
+  }
+
+  /** Withholds a PoP's replies to requests for content for `ms`. The PoP stays connected and answers all other calls. */
+  stall(pop: PopId, ms: number): void {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#stalls.set(pop, promise);
+    this.#clock.after(ms, () => {
+      this.#stalls.delete(pop);
+      resolve();
+    });
   }
 
   #severed(a: Node, b: Node): boolean {
@@ -190,6 +232,15 @@ export class ClusterNetwork {
     for (const call of [...this.#calls])
       if ((call.from === a && call.to === b) || (call.from === b && call.to === a))
         call.fail(new PresageError('PEER_UNKNOWN', 'the connection was lost'));
+    this.#closeStreams(a, b);
+    this.#closeStreams(b, a);
+  }
+
+  #closeStreams(from: Node, to: Node): void {
+    if (!this.leaksSlots) for (const { slots } of from.queues.get(to)?.values() ?? []) slots.close();
+    from.queues.delete(to);
+    const left = [...to.slots.values()].reduce((sum, slots) => sum + slots.usedBy(from.pop), 0);
+    this.#tap.disconnected?.(from.pop, to.pop, left);
   }
 
   #unlink(a: Node, b: Node): void {
@@ -310,6 +361,8 @@ export class ClusterNetwork {
       if (signal?.aborted) return reject(new PresageError('CANCELLED'));
       const queue = this.#queue(node, to, protocol);
       if (queue.waiting.length >= WAITING_CALLS) return reject(new PresageError('PEER_BUSY'));
+      const stall = protocol.name === 'replica' && this.#stalls.get(peer);
+      if (stall) this.#tap.calledStalled?.({ from: node.pop, stall, request, signal });
       let begun = false;
       let settled = false;
       const settle = (act: () => void) => {
@@ -325,8 +378,12 @@ export class ClusterNetwork {
         if (node.life.alive) act();
       };
       const fail = (error: PresageError) => settle(() => reject(error));
-      const aborted = () => fail(new PresageError('CANCELLED'));
-      const call: Call = { from: node, to, fail };
+      const handling = signal ? new AbortController() : NEVER_CANCELLED;
+      const aborted = () => {
+        fail(new PresageError('CANCELLED'));
+        this.links.stream(node.index, to.index, () => this.#lives(to) && handling.abort());
+      };
+      const call: Call = { from: node, to, fail, slots: queue.slots, signal: handling.signal };
       const cancel = this.#clock.after(deadlineMs, () => fail(new PresageError('PEER_TIMEOUT')));
       signal?.addEventListener('abort', aborted, { once: true });
       this.#calls.add(call);
@@ -337,7 +394,7 @@ export class ClusterNetwork {
         }
         begun = true;
         queue.outstanding += 1;
-        this.#ask(node, to, protocol, new Uint8Array(request), (reply) => settle(() => resolve(reply)), fail);
+        this.#ask(call, protocol, new Uint8Array(request), (reply) => settle(() => resolve(reply)));
       };
       if (queue.outstanding < protocol.concurrency) begin();
       else queue.waiting.push(begin);
@@ -347,19 +404,19 @@ export class ClusterNetwork {
   #queue(from: Node, to: Node, protocol: StreamProtocol): CallQueue {
     const queues = from.queues.get(to) ?? new Map<string, CallQueue>();
     from.queues.set(to, queues);
-    const queue = queues.get(protocol.id) ?? { outstanding: 0, waiting: [] };
+    const slots = to.slots.get(protocol.id) ?? new CallSlots(protocol);
+    to.slots.set(protocol.id, slots);
+    const queue = queues.get(protocol.id) ?? { outstanding: 0, waiting: [], slots: slots.open(from.pop) };
     queues.set(protocol.id, queue);
     return queue;
   }
 
   /** Delivers a request to the handler of the peer, and the reply to the caller. */
   #ask(
-    from: Node,
-    to: Node,
+    { from, to, slots, signal, fail: failed }: Call,
     protocol: StreamProtocol,
     request: Uint8Array,
     answered: (reply: Uint8Array) => void,
-    failed: (error: PresageError) => void,
   ): void {
     const said = from.tampering ? from.tampering.request(protocol.name, request, to.index) : request;
     if (!said) return;
@@ -373,9 +430,14 @@ export class ClusterNetwork {
     this.links.stream(from.index, to.index, () => {
       if (!this.#lives(to)) return;
       const handler = to.handlers.get(protocol.id);
-      // The actors of the peer have not started yet.
-      if (!handler) return back(() => failed(new PresageError('PEER_BUSY')));
-      handler(from.pop, said).then((reply) => {
+      // There is no handler until the actors of the peer have started.
+      const release = handler && slots.take(said.length);
+      if (!release) return back(() => failed(new PresageError('PEER_BUSY')));
+      const handled = handler(from.pop, said, signal).finally(() => {
+        const stall = this.#stalls.get(to.pop);
+        return stall && CONTENT_PROTOCOLS.includes(protocol.name) ? stall.then(release) : release();
+      });
+      handled.then((reply) => {
         if (reply.length > protocol.reply.maxBytes) return refused(new PresageError('WIRE_TOO_LARGE'));
         const copy = new Uint8Array(reply);
         const told = to.tampering ? to.tampering.reply(protocol.name, copy, from.index) : copy;

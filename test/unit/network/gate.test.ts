@@ -23,13 +23,14 @@ function world() {
     },
   );
   let next = 0;
-  const rawPeer = (peer?: string) => {
+  const rawPeer = (peer?: string, host = 'ip4/192.0.2.1') => {
     next += 1;
     const connection = {
       id: `connection ${next}`,
       direction: 'inbound',
       status: 'open',
       remotePeer: peer ?? `rawPeer ${next}`,
+      remoteAddr: `/${host}/tcp/${next}`,
       abort() {
         connection.status = 'aborted';
       },
@@ -40,21 +41,21 @@ function world() {
 }
 
 describe('AdmissionGate', () => {
-  it('rejects unauthenticated connections above the limit until one closes', () => {
+  it.each([
+    ['one address', () => 'ip4/192.0.2.1', []],
+    ['one IPv6 network', (n: number) => `ip6/2001:db8::${n}`, []],
+    ['many addresses', (n: number) => `ip6/2001:db8:${n}::1`, ['/ip4/198.51.100.7/tcp/7400']],
+  ])('keeps the connection of a member during a flood from %s', (_name, hostOf, known) => {
     const { gate, metrics, rawPeer } = world();
-    const waiting = Array.from({ length: ADMIT_WAITING }, () => rawPeer());
-    for (const connection of waiting) gate.opened(connection);
-    expect(waiting.every(({ status }) => status === 'open')).toBe(true);
-    const surplus = rawPeer();
-    gate.opened(surplus);
-    expect(surplus.status).toBe('aborted');
-    expect(metrics.total('admissions_total', { result: 'ADMIT_CROWDED' })).toBe(1);
-    gate.closed(waiting[0]!);
-    const later = rawPeer();
-    gate.opened(later);
-    expect(later.status).toBe('open');
-    expect(gate.accepts(later)).toBe(false);
-    expect(gate.isReady(later)).toBe(false);
+    gate.memberHosts.add(known);
+    const flood = Array.from({ length: 400 }, (_, n) => rawPeer(undefined, hostOf(n)));
+    const member = rawPeer('member', 'ip6/::ffff:198.51.100.7');
+    for (const connection of flood.toSpliced(200, 0, member)) gate.opened(connection);
+    expect(member.status).toBe('open');
+    expect(gate.accepts(member)).toBe(false);
+    const open = flood.filter(({ status }) => status === 'open').length;
+    expect(open).toBeLessThanOrEqual(ADMIT_WAITING);
+    expect(metrics.total('admissions_total', { result: 'ADMIT_CROWDED' })).toBe(flood.length - open);
   });
   it('closes and counts each unauthenticated connection at the deadline', async () => {
     const { gate, metrics, rawPeer, run } = world();

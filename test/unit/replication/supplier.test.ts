@@ -99,7 +99,8 @@ beforeEach(async () => {
     },
     streams: typedStreams({
       call: async () => new Uint8Array(),
-      handle: ({ name }, handler) => void handlers.set(name, handler),
+      handle: ({ name }, handler) =>
+        void handlers.set(name, (from, input) => handler(from, input, new AbortController().signal)),
     }),
     self: SELF,
     sites: new Sites({ sites: [site, OPEN, ELSEWHERE] }),

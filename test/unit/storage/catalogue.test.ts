@@ -94,7 +94,7 @@ async function pair(aheadMs = 0) {
           call: async (_peer, _protocol, request) => {
             const handler = handlers.get(other);
             if (!handler) throw new Error('it has not started');
-            return handler(self, request);
+            return handler(self, request, new AbortController().signal);
           },
           handle: (_protocol, handler) => void handlers.set(n, handler),
         }),
