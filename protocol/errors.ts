@@ -84,6 +84,10 @@ export const ERRORS = {
     'A peer did not respond in time.',
     'Check the load of the peer with `presage status` on its machine, and the round trip to it with `presage peers`.',
   ],
+  PURGE_LIMITED: [
+    'A PoP has exceeded its purge budget.',
+    'Repeat the purge in a second. To purge many URLs, use one prefix or surrogate key.',
+  ],
   PEER_BUSY: [
     'A peer refused a request because its queue is full.',
     'No action needed; Presage tries another PoP.',

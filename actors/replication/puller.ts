@@ -25,6 +25,7 @@ import { ContentTransfer, type OfferedContent } from './content-transfer.ts';
 import type { OfferValidator } from './offer-validator.ts';
 import { ReplicaRequests } from './replica-requests.ts';
 import { TransferTokens } from './tokens.ts';
+import { PeerWatchdog, type Waiter } from './watchdog.ts';
 
 export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics' | 'tracer'> {
   readonly index: ReplicaIndex;
@@ -39,10 +40,12 @@ export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'me
   readonly maxObjectBytes: number;
   /** Receives how long fetches from peers take. */
   readonly fetchTimes: FetchTimes;
+  /** See `WatchdogDeps.patienceMs`. */
+  readonly patienceMs: number;
 }
 
 /** A request to fetch a replica from other PoPs. */
-export interface Pull {
+export interface Pull extends Waiter {
   readonly key16: Key16;
   readonly source: ReplicaSource;
   readonly variant?: string;
@@ -52,10 +55,6 @@ export interface Pull {
   readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId };
   /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
   readonly pace?: (bytes: number) => Promise<void>;
-  /** Cancels the pull, unless a client is already reading the blob. */
-  readonly signal?: AbortSignal;
-  /** Resolves when a client starts to wait. That client reads the blob while it is arriving. */
-  readonly awaited?: Promise<void>;
 }
 
 /** PoPs that store a blob, starting with the one that made the offer. */
@@ -69,6 +68,7 @@ const OFFERS_MAX = 4;
  * holders concurrently. The replica is stored unless it was fetched from the origin before a matching purge.
  */
 export class Puller {
+  readonly watchdog: PeerWatchdog;
   readonly #deps: PullerDeps;
   readonly #requests: ReplicaRequests;
   readonly #arriving = new Map<Key16, OfferedContent>();
@@ -81,20 +81,27 @@ export class Puller {
       (holder, ms) => deps.fetchTimes.firstByte(holder, ms),
       deps.tracer,
     );
+    this.watchdog = new PeerWatchdog(this.#requests, deps);
   }
 
   /** Returns a replica that may be served, or `undefined` if no holder had one that may be stored here. */
   async pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
-    const near = this.#byDistance(holders).slice(0, OFFERS_MAX);
+    const usable = holders.filter(
+      (pop) => !this.watchdog.skips(pop, request.fetchOnBehalf ? 'fetches' : 'offers'),
+    );
+    const near = this.#byDistance(usable).slice(0, OFFERS_MAX);
+    const senders = new Set(near.filter((pop) => !this.watchdog.skips(pop, 'transfers')));
     const accept = this.#deps.offers.begin(request.key16);
     for (const holder of near) {
       const received = await this.#offer(request, holder);
       const offered = received && accept(holder, received);
-      if (!offered) continue;
+      if (!received) senders.delete(holder);
+      if (!offered || (typeof offered.body === 'string' && !senders.has(holder))) continue;
       try {
-        return await this.#take(request, offered, holder, near);
+        return await this.#take(request, offered, holder, [...senders]);
       } catch (error) {
         if (request.signal?.aborted) throw new PresageError('CANCELLED');
+        senders.delete(holder);
         const code = codeOf(error);
         this.#deps.metrics.count('pull_failures_total', { code });
         this.#deps.log.debug('pull failed', { key16: request.key16, holder, code });
@@ -128,7 +135,7 @@ export class Puller {
       arriving,
     };
     try {
-      const offered = await this.#requests.send(holder, message, request.signal);
+      const offered = await this.watchdog.offer(holder, message, request);
       return offered && this.#acceptable(request, offered) ? adjustTimes(offered, demand.now()) : undefined;
     } catch (error) {
       metrics.count('pull_failures_total', { code: codeOf(error) });
@@ -192,6 +199,14 @@ export class Puller {
         metrics.count('pulled_bytes_total', { source }, replica.size);
         return this.#adopt(replica);
       });
+    await this.watchdog
+      .firstChunk(holders[0], Promise.race([whole, transfer.begun]), request)
+      .catch(async (error: unknown) => {
+        cancel();
+        // The next transfer resumes the same file.
+        await whole.catch(() => undefined);
+        throw error;
+      });
     const isRead = awaited && Promise.all([awaited, transfer.begun]).then(() => 'arriving' as const);
     const first = await (isRead ? Promise.race([whole, isRead]) : whole);
     // This PoP may know of a purge or a newer version that the peer did not know of.
@@ -219,7 +234,7 @@ export class Puller {
     const { key16, variant } = replica;
     const tokens = new TransferTokens(
       replica,
-      (holder) => this.#offer({ key16, source, variant }, holder, true),
+      (holder) => this.#offer({ key16, source, variant, awaited }, holder, true),
       () => clock.monotonic(),
     );
     tokens.put(holders[0], String(body));
@@ -227,7 +242,9 @@ export class Puller {
     return new ContentTransfer(this.#deps, content, {
       ...{ tokens, signal, pace, awaited, encrypted: this.#isPrivate(replica) },
       holders: [...new Set(holders)],
-      receivers: receivers.filter((pop) => connected.has(pop) && !holders.includes(pop)),
+      receivers: receivers.filter(
+        (pop) => connected.has(pop) && !holders.includes(pop) && !this.watchdog.skips(pop, 'transfers'),
+      ),
       damaged: (holder, chunk) => {
         log.warn('a peer sent a damaged chunk', { key16, holder, chunk });
         // Report the damage, or the holder would keep offering the blob.

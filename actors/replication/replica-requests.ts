@@ -18,6 +18,8 @@ const DEADLINE_MS = 3_000;
 const OBTAIN_DEADLINE_MS = 20_000;
 /** Maximum concurrent calls per PoP. More than one hides the round trip. */
 const CALLS_MAX = 4;
+/** Maximum concurrent fetches per home PoP. Requests for stored replicas must not queue behind a slow origin. */
+const FETCHES_MAX = REPLICA_PROTOCOL.concurrency - CALLS_MAX;
 
 interface Waiting {
   readonly request: ReplicaRequest;
@@ -40,6 +42,7 @@ export class ReplicaRequests {
   readonly #replied: (holder: PopId, ms: number) => void;
   readonly #tracer: Tracer;
   readonly #holders = new Map<PopId, Holder>();
+  readonly #fetches = new Map<PopId, { running: number; readonly queued: Set<() => void> }>();
 
   /** `replied` receives how long a PoP took to reply from its own store, ms. */
   constructor(
@@ -75,9 +78,20 @@ export class ReplicaRequests {
 
   /** Sends one request without batching, because the peer may have to fetch the resource first. */
   async #obtain(holder: PopId, request: ReplicaRequest, signal?: AbortSignal): Promise<ReplicaReply> {
-    const options = { deadlineMs: OBTAIN_DEADLINE_MS, ...(signal && { signal }) };
-    const [reply] = await this.#streams.call(holder, REPLICA_PROTOCOL, [request], options);
-    return reply ?? 'INTERNAL';
+    const deadline = this.#clock.monotonic() + OBTAIN_DEADLINE_MS;
+    const fetches = this.#fetches.get(holder) ?? { running: 0, queued: new Set<() => void>() };
+    this.#fetches.set(holder, fetches);
+    if (fetches.running < FETCHES_MAX) fetches.running += 1;
+    else await turnIn(fetches.queued, signal);
+    try {
+      const options = { deadlineMs: deadline - this.#clock.monotonic(), ...(signal && { signal }) };
+      const [reply] = await this.#streams.call(holder, REPLICA_PROTOCOL, [request], options);
+      return reply ?? 'INTERNAL';
+    } finally {
+      const [next] = fetches.queued;
+      if (next) next();
+      else fetches.running -= 1;
+    }
   }
 
   #join(pop: PopId, request: ReplicaRequest, signal?: AbortSignal): Promise<ReplicaReply> {
@@ -112,4 +126,13 @@ export class ReplicaRequests {
     holder.calls -= 1;
     if (holder.calls === 0) this.#holders.delete(pop);
   }
+}
+
+/** Adds a function to `queue`, and resolves when it is called. Throws `CANCELLED`. */
+function turnIn(queue: Set<() => void>, signal: AbortSignal | undefined): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const start = () => queue.delete(start) && resolve();
+    queue.add(start);
+    signal?.addEventListener('abort', () => queue.delete(start) && reject(new PresageError('CANCELLED')));
+  });
 }

@@ -19,7 +19,7 @@ export async function nextIncarnation(database: Database, now: number): Promise<
 }
 
 /** Format version of the data directory. Increase it with each incompatible change. */
-const FORMAT = 3;
+const FORMAT = 4;
 
 /** Throws `STORE_FORMAT` if the data directory was written in another format. */
 export async function checkFormat(database: Database): Promise<void> {
@@ -29,7 +29,7 @@ export async function checkFormat(database: Database): Promise<void> {
   if (format !== undefined || (await meta.get('incarnation')) !== undefined)
     throw new PresageError(
       'STORE_FORMAT',
-      'another version of Presage wrote the data directory: delete its folders db, blobs and responses, and the PoP fetches its content again',
+      'another version of Presage wrote the data directory: delete its folders db, blobs, responses and witness, and the PoP fetches its content again',
     );
   await meta.put('format', FORMAT, { sync: true });
 }

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import { Ledger, type LedgerOptions } from '../../protocol/notices/ledger.ts';
 import {
   MAX_NOTICE_BYTES,
@@ -8,33 +8,48 @@ import {
   type UnverifiedNotice,
   unverifiedOf,
 } from '../../protocol/notices/notice.ts';
-import type { Database, Table, TableSpec, TableWrite } from '../../protocol/ports/database.ts';
+import type { Clock } from '../../protocol/ports/clock.ts';
+import {
+  type Database,
+  RECOVER_MS,
+  type Table,
+  type TableSpec,
+  type TableWrite,
+} from '../../protocol/ports/database.ts';
+import type { Disk } from '../../protocol/ports/disk.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import { decode, encode, type MessageSpec } from '../../protocol/wire/codec.ts';
 import { bytes, uint } from '../../protocol/wire/schemas.ts';
-import { META } from './meta.ts';
+import { Witness } from './witness.ts';
 
 /** Key of the summary, after those of all notices. */
 const SUMMARY = '~';
-const OWN_SEQ = 'notice.seq';
+/** `Checkpoint.ownSum` while notices are missing. It matches no set of purges. */
+const UNKNOWN_SUM = 2n ** 64n - 1n;
+/** Content that is evicted when the disk is full, bytes. The database needs half of it to recover. */
+const EVICTED_BYTES = 16 << 20;
 
 /** Number of notices on disk and the exclusive or of their ids, by which a lost notice is detected. */
 interface Summary {
   readonly count: number;
   readonly sum: bigint;
+  /** See `Checkpoint.generation`. */
+  readonly generation: number;
+  /** Whether an earlier loss is not repaired yet. */
+  readonly damaged: boolean;
 }
 type Row = UnverifiedNotice | Summary;
 
-/** `[bytes, signature]` of a notice, or `[count, sum]` */
+/** `[bytes, signature]` of a notice, or `[count, sum, generation, damaged]` */
 const ROW = {
   name: 'notice row',
   maxBytes: 2 * MAX_NOTICE_BYTES,
   depth: 1,
-  elements: 4,
+  elements: 8,
   schema: v.union([
     v.strictTuple([bytes(MAX_NOTICE_BYTES), bytes(SIGNATURE_BYTES, SIGNATURE_BYTES)]),
-    v.strictTuple([uint(), bytes(8, 8)]),
+    v.strictTuple([uint(), bytes(8, 8), uint(), v.boolean()]),
   ]),
 } satisfies MessageSpec<v.GenericSchema>;
 
@@ -44,13 +59,15 @@ const NOTICES: TableSpec<Row> = {
   name: 'notices',
   encode: (row) =>
     encode(
-      isSummary(row) ? [row.count, Buffer.from(row.sum.toString(16).padStart(16, '0'), 'hex')] : [...row],
+      isSummary(row)
+        ? [row.count, Buffer.from(row.sum.toString(16).padStart(16, '0'), 'hex'), row.generation, row.damaged]
+        : [...row],
     ),
   decode: (data) => {
-    const [first, second] = decode(data, ROW);
-    return typeof first === 'number'
-      ? { count: first, sum: BigInt(`0x${Buffer.from(second).toString('hex')}`) }
-      : [first, second];
+    const row = decode(data, ROW);
+    if (row.length === 2) return row;
+    const [count, sum, generation, damaged] = row;
+    return { count, sum: Buffer.from(sum).readBigUInt64BE(), generation, damaged };
   },
 };
 
@@ -63,6 +80,11 @@ interface PendingWrite {
 
 export interface NoticeStoreDeps {
   readonly database: Database;
+  /** Directory of the `Witness`. */
+  readonly disk: Disk;
+  readonly clock: Clock;
+  /** Evicts content. */
+  freeSpace(bytes: number): Promise<void>;
   readonly log: Log;
   readonly metrics: Metrics;
 }
@@ -75,26 +97,31 @@ export class NoticeStore {
   readonly ledger: Ledger;
   /** Whether notices were lost on disk. Stored content may then have been purged. */
   damaged = false;
+  /** Whether the store was damaged when this PoP started. */
+  wasDamaged = false;
   /** Whether this PoP has all notices of at least one peer. Maintained by the actor. */
   reconciled = false;
   /** Whether this PoP started without peers, or has reconciled with one since. */
   caughtUp = false;
   readonly #deps: NoticeStoreDeps;
   readonly #table: Table<Row>;
-  readonly #meta: Table<number>;
+  readonly #witness: Witness;
   /** Ids on disk. */
   readonly #stored = new Set<string>();
   #sum = 0n;
-  /** This PoP's last sequence number, as stored in the table `meta`. */
-  #storedOwnSeq = 0;
+  #ownSum = 0n;
+  /** `Checkpoint.ownSum` when this PoP started. */
+  #expectedOwnSum = UNKNOWN_SUM;
+  #generation = 0;
+  #writeFailure: ErrorCode | undefined;
   #queue: PendingWrite[] = [];
   #writing: Promise<void> | undefined;
 
-  private constructor(options: LedgerOptions, deps: NoticeStoreDeps) {
+  private constructor(options: LedgerOptions, witness: Witness, deps: NoticeStoreDeps) {
     this.#deps = deps;
     this.ledger = new Ledger(options);
     this.#table = deps.database.table(NOTICES);
-    this.#meta = deps.database.table(META);
+    this.#witness = witness;
   }
 
   /** Reads all notices from disk. `alone`: no peer is configured, so that there is none to reconcile with. */
@@ -102,16 +129,16 @@ export class NoticeStore {
     { alone, ...options }: LedgerOptions & { readonly alone: boolean },
     deps: NoticeStoreDeps,
   ): Promise<NoticeStore> {
-    const store = new NoticeStore(options, deps);
+    const store = new NoticeStore(options, await Witness.open(deps.disk), deps);
     await store.#load();
-    store.reconciled = alone && !store.damaged;
+    store.reconciled = alone;
     store.caughtUp = alone;
     return store;
   }
 
   async #load(): Promise<void> {
-    const { log, metrics } = this.#deps;
-    let summary: Summary = { count: 0, sum: 0n };
+    const { metrics } = this.#deps;
+    let summary: Summary = { count: 0, sum: 0n, generation: 0, damaged: false };
     const replaced: Notice[] = [];
     for await (const [key, row] of this.#table.entries()) {
       if (isSummary(row)) {
@@ -122,26 +149,57 @@ export class NoticeStore {
         const notice = this.ledger.read(row);
         if (keyOf(notice) !== key)
           throw new PresageError('STORE_CORRUPT', 'notice is stored under the wrong key');
-        this.#stored.add(notice.id);
-        this.#sum ^= numberOf(notice.id);
+        this.#toggle(notice);
         replaced.push(...(this.ledger.apply(notice) ?? [notice]));
       } catch (error) {
         metrics.count('errors_total', { code: codeOf(error, 'STORE_CORRUPT') });
       }
     }
-    this.#storedOwnSeq = (await this.#meta.get(OWN_SEQ)) ?? 0;
-    this.ledger.restoreOwnSeq(this.#storedOwnSeq);
-    this.damaged = summary.count !== this.#stored.size || summary.sum !== this.#sum;
-    if (this.damaged) {
-      metrics.count('errors_total', { code: 'STORE_CORRUPT' });
-      log.error('purges were lost on disk; stored content is revalidated until a peer has sent them again', {
-        expected: summary.count,
-        found: this.#stored.size,
-      });
-      await this.write([], []);
-    }
+    await this.#detectLoss(summary);
     // On a full disk this fails, and the next start tries again.
     if (replaced.length > 0) this.write([], replaced).catch(() => undefined);
+  }
+
+  async #detectLoss({ count, sum, generation, damaged }: Summary): Promise<void> {
+    const { log, metrics } = this.#deps;
+    const checkpoint = await this.#witness.read();
+    const witnessed = checkpoint?.generation ?? 0;
+    this.ledger.restoreOwnSeq(checkpoint?.ownSeq ?? 0);
+    this.#generation = Math.max(generation, witnessed);
+    if (checkpoint && witnessed >= generation) this.#expectedOwnSum = checkpoint.ownSum;
+    this.damaged = damaged || generation < witnessed || count !== this.#stored.size || sum !== this.#sum;
+    this.wasDamaged = this.damaged;
+    if (this.damaged) {
+      metrics.count('errors_total', { code: 'STORE_CORRUPT' });
+      log.error('purges were lost on disk; stored responses are revalidated until that is repaired');
+    } else if (!checkpoint && generation > 1) {
+      metrics.count('errors_total', { code: 'STORE_CORRUPT' });
+      log.warn('the witness file of the purges is damaged or missing, and is written again');
+    }
+    // After a crash between the two writes, the last notices would be acknowledged without a witness.
+    if (witnessed < generation) await this.#writeCheckpoint();
+  }
+
+  /** Whether the disk has exactly the purges of this PoP that it had before the loss. */
+  get hasOwnPurges(): boolean {
+    return this.#ownSum === this.#expectedOwnSum;
+  }
+
+  /** Records that the lost notices are restored or replaced. */
+  repaired(by: string): void {
+    this.damaged = false;
+    this.#deps.log.warn('the loss of purges is repaired', { by });
+    this.write([], []).catch(() => undefined);
+  }
+
+  /** The reason why notices cannot be written now, if any. */
+  get writeFailure(): ErrorCode | undefined {
+    return this.#writeFailure ?? this.#deps.database.writeFailure;
+  }
+
+  /** Starts an empty write, which clears `writeFailure` if the disk works again. */
+  probe(): void {
+    if (!this.#writing) this.write([], []).catch(() => undefined);
   }
 
   /** Returns the notices that are active but not on disk, for example because the actor failed before writing them. */
@@ -164,9 +222,11 @@ export class NoticeStore {
       const batch = this.#queue;
       this.#queue = [];
       try {
-        await this.#writeAll(batch);
+        await this.#writeOrEvict(batch);
+        this.#writeFailure = undefined;
         for (const { resolve } of batch) resolve();
       } catch (error) {
+        this.#writeFailure = codeOf(error, 'STORE_IO');
         for (const { reject } of batch) reject(error);
       }
     }
@@ -174,47 +234,61 @@ export class NoticeStore {
     this.#writing = undefined;
   }
 
-  async #writeAll(batch: readonly PendingWrite[]): Promise<void> {
-    const writes = new Map<string, TableWrite<Row>>();
-    const isStored = new Map<string, boolean>();
-    for (const { puts, removes } of batch) {
-      for (const notice of puts) {
-        const key = keyOf(notice);
-        writes.set(key, { type: 'put', key, value: unverifiedOf(notice) });
-        isStored.set(notice.id, true);
-      }
-      for (const notice of removes) {
-        const key = keyOf(notice);
-        writes.set(key, { type: 'del', key });
-        isStored.set(notice.id, false);
-      }
+  /** On a full disk, evicts content and tries once more, because a purge matters more than a cached response. */
+  async #writeOrEvict(batch: readonly PendingWrite[]): Promise<void> {
+    const { clock, freeSpace } = this.#deps;
+    try {
+      await this.#writeAll(batch);
+    } catch (error) {
+      if (codeOf(error) !== 'STORE_FULL') throw error;
+      await freeSpace(EVICTED_BYTES).catch(() => undefined);
+      await new Promise<void>((resolve) => clock.after(1.1 * RECOVER_MS, resolve));
+      await this.#writeAll(batch);
     }
-    let count = this.#stored.size;
-    let sum = this.#sum;
-    for (const [id, stored] of isStored) {
-      if (stored === this.#stored.has(id)) continue;
-      count += stored ? 1 : -1;
-      sum ^= numberOf(id);
-    }
-    const summary: TableWrite<Row> = { type: 'put', key: SUMMARY, value: { count, sum } };
-    await this.#table.batch([...writes.values(), summary], { sync: true });
-    for (const [id, stored] of isStored) {
-      if (stored) this.#stored.add(id);
-      else this.#stored.delete(id);
-    }
-    this.#sum = sum;
-    this.#storeOwnSeq();
   }
 
-  /** Stores this PoP's last sequence number separately, in case its last notice gets damaged. */
-  #storeOwnSeq(): void {
-    const seq = this.ledger.lastOwnSeq;
-    // Most notices come from other PoPs. Each would cost another write.
-    if (seq === this.#storedOwnSeq) return;
-    this.#storedOwnSeq = seq;
-    this.#meta.put(OWN_SEQ, seq).catch(() => {
-      this.#storedOwnSeq = -1;
-    });
+  async #writeAll(batch: readonly PendingWrite[]): Promise<void> {
+    const wanted = new Map<string, { readonly notice: Notice; readonly isKept: boolean }>();
+    for (const { puts, removes } of batch) {
+      for (const notice of puts) wanted.set(notice.id, { notice, isKept: true });
+      for (const notice of removes) wanted.set(notice.id, { notice, isKept: false });
+    }
+    const changes = [...wanted.values()].filter(
+      ({ notice, isKept }) => isKept !== this.#stored.has(notice.id),
+    );
+    const writes = changes.map(
+      ({ notice, isKept }): TableWrite<Row> =>
+        isKept
+          ? { type: 'put', key: keyOf(notice), value: unverifiedOf(notice) }
+          : { type: 'del', key: keyOf(notice) },
+    );
+    const summary: Summary = {
+      count: changes.reduce((count, { isKept }) => count + (isKept ? 1 : -1), this.#stored.size),
+      sum: changes.reduce((sum, { notice }) => sum ^ numberOf(notice.id), this.#sum),
+      generation: ++this.#generation,
+      damaged: this.damaged,
+    };
+    await this.#table.batch([...writes, { type: 'put', key: SUMMARY, value: summary }], { sync: true });
+    for (const { notice } of changes) this.#toggle(notice);
+    // The witness follows the database, so that a crash between the two does not look like a loss.
+    await this.#writeCheckpoint();
+  }
+
+  /** Records that a notice was added to the disk or removed from it. */
+  #toggle({ id, issuer, kind }: Notice): void {
+    if (!this.#stored.delete(id)) this.#stored.add(id);
+    this.#sum ^= numberOf(id);
+    if (issuer === this.ledger.self && kind === 'purge') this.#ownSum ^= numberOf(id);
+  }
+
+  #writeCheckpoint(): Promise<void> {
+    const ownSum = this.damaged ? UNKNOWN_SUM : this.#ownSum;
+    return this.#witness.write({ generation: this.#generation, ownSeq: this.ledger.lastOwnSeq, ownSum });
+  }
+
+  async close(): Promise<void> {
+    await this.flush();
+    await this.#witness.close();
   }
 
   /** Waits for the writes in progress. */

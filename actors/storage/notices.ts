@@ -1,18 +1,22 @@
 import { codeOf, PresageError } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
+import type { PopId, SiteId } from '../../protocol/ids.ts';
+import { PURGE_RATES } from '../../protocol/invalidation/budget.ts';
 import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { Acknowledged } from '../../protocol/notices/acknowledgments.ts';
 import {
+  expectReply,
   NOTICES_PROTOCOL,
   NOTICES_TOPIC,
   type NoticesCall,
   type NoticesReply,
 } from '../../protocol/notices/messages.ts';
-import { isOfKind, type Notice, type Verify } from '../../protocol/notices/notice.ts';
+import { isOfKind, type Notice, type UnverifiedNotice, type Verify } from '../../protocol/notices/notice.ts';
 import { NOTICES_TICK_MS, Notices } from '../../protocol/notices/notices.ts';
+import { LedgerRepair } from '../../protocol/notices/repair.ts';
 import type { NoticeRequest, NoticesEffect, NoticesInput } from '../../protocol/notices/steps.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
+import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { TextRecords } from '../../protocol/routing/text-record.ts';
@@ -23,6 +27,8 @@ import type { NoticeStore } from './notice-store.ts';
 
 /** Deadline of a call to a peer, ms: an fsync on a busy disk and a wide-area round trip. */
 const CALL_DEADLINE_MS = 5_000;
+/** Maximum number of notices that are verified in one turn of the event loop, about 4 ms. */
+const NOTICES_PER_TURN = 24;
 
 export type NoticesMessage =
   /** Answered when the notices are on disk and, with `wait`, every connected peer has answered or the wait is over. */
@@ -53,6 +59,8 @@ export interface NoticesDeps {
   certified(pop: PopId): boolean;
   /** PoPs that the cluster knows, connected or not. */
   roster(): readonly PopId[];
+  /** The sites of the charter. */
+  sites(): readonly SiteId[];
   /** Called with purges that have just taken effect, including those of this PoP. */
   purged(purges: readonly PurgeNotice[]): void;
 }
@@ -71,17 +79,23 @@ class NoticesActor implements Behavior<Message> {
   readonly #requests = new Map<number, PromiseWithResolvers<NoticesReply>>();
   readonly #unwatch: () => void;
   readonly #shell: MachineShell<NoticesInput, NoticesEffect>;
+  readonly #purgeBudget: Limit;
+  readonly #repair: LedgerRepair;
+  #isPurgingAll = false;
+  /** Resolves in the last turn of the event loop that a delivery has reserved. */
+  #lastTurn = Promise.resolve();
   #token = 0;
 
   constructor(deps: NoticesDeps, context: ActorContext<Message>) {
     this.#deps = deps;
     this.#context = context;
     const { store, gossip, streams, peers, verify, alone } = deps;
+    this.#purgeBudget = declareLimit(context.metrics, 'purge.budget', { max: PURGE_RATES.all.perSecond });
+    this.#repair = new LedgerRepair(alone);
     this.#machine = new Notices({
       ledger: store.ledger,
       verify,
       standalone: alone,
-      damaged: store.damaged,
       unwritten: store.unwritten(),
       certified: (pop) => deps.certified(pop),
       roster: () => deps.roster(),
@@ -97,7 +111,11 @@ class NoticesActor implements Behavior<Message> {
       this.#shell.perform(effects);
       return verdict;
     });
-    streams.handle(NOTICES_PROTOCOL, (from, call) => context.serve(() => this.#requested(from, call)));
+    streams.handle(NOTICES_PROTOCOL, (from, call) =>
+      call.type === 'push' && call.notices.length > NOTICES_PER_TURN
+        ? this.#deliverInTurns(from, call.notices)
+        : context.serve(() => this.#requested(from, call)),
+    );
     this.#unwatch = peers.watch((peer, up) => context.send({ type: 'peer', peer, up }));
     for (const peer of peers.connected()) this.#shell.step({ type: 'peer', peer, up: true });
     context.every(NOTICES_TICK_MS, { type: 'tick' });
@@ -105,14 +123,12 @@ class NoticesActor implements Behavior<Message> {
 
   receive(message: Message): void {
     switch (message.type) {
-      case 'issue': {
-        const token = ++this.#token;
-        this.#issues.set(token, message.reply);
-        this.#shell.step({ type: 'issue', token, request: message.request });
+      case 'issue':
+        this.#issue(message.request, message.reply);
         return;
-      }
       case 'tick':
         this.#shell.step({ type: 'tick' });
+        this.#recover();
         this.#context.metrics.gauge('purges', this.#deps.purges.size);
         this.#context.metrics.gauge('text_records', this.#deps.texts.size);
         return;
@@ -136,6 +152,58 @@ class NoticesActor implements Behavior<Message> {
     for (const { reject } of this.#requests.values()) reject(new PresageError('ACTOR_STOPPED'));
   }
 
+  #issue(request: NoticeRequest, reply: Reply<Acknowledged>): void {
+    const token = ++this.#token;
+    this.#issues.set(token, reply);
+    this.#shell.step({ type: 'issue', token, request });
+  }
+
+  /** Takes the next step after a failed write or a loss of notices. */
+  #recover(): void {
+    const { store, roster } = this.#deps;
+    if (store.writeFailure) store.probe();
+    else if (store.damaged && !this.#isPurgingAll && store.unwritten().length === 0) {
+      const step = this.#repair.tick({
+        roster: roster(),
+        inSync: this.#machine.inSync(),
+        hasOwnPurges: store.hasOwnPurges,
+      });
+      if (step === 'restored') store.repaired('peers');
+      else if (step === 'purge-all') this.#purgeAll();
+    }
+  }
+
+  /** Replaces purges that no peer could restore by a soft purge of every site. */
+  #purgeAll(): void {
+    const { store, purges, sites } = this.#deps;
+    const issued = sites().map((site) => {
+      const bodies = purges.purgesFor(site, { kind: 'prefix', prefix: '' }, true);
+      return new Promise((ok, fail) => this.#issue({ kind: purges.name, bodies, wait: false }, { ok, fail }));
+    });
+    if (issued.length === 0) return;
+    this.#isPurgingAll = true;
+    this.#context.pipe(Promise.allSettled(issued), (results) => {
+      this.#isPurgingAll = false;
+      if (results.every(({ status }) => status === 'fulfilled')) store.repaired('a soft purge of all sites');
+    });
+  }
+
+  /** Handles many notices as several small pushes, so that clients are served in between. */
+  async #deliverInTurns(from: PopId, notices: readonly UnverifiedNotice[]): Promise<NoticesReply> {
+    const { clock } = this.#context;
+    const pushes: Promise<NoticesReply>[] = [];
+    for (let at = 0; at < notices.length; at += NOTICES_PER_TURN) {
+      const call: NoticesCall = { type: 'push', notices: notices.slice(at, at + NOTICES_PER_TURN) };
+      this.#lastTurn = this.#lastTurn.then(() => new Promise((resolve) => clock.after(0, resolve)));
+      pushes.push(this.#lastTurn.then(() => this.#context.serve(() => this.#requested(from, call))));
+    }
+    const replies = await Promise.all(pushes);
+    return {
+      type: 'push',
+      acknowledged: replies.flatMap((reply) => expectReply(reply, 'push').acknowledged),
+    };
+  }
+
   #requested(from: PopId, call: NoticesCall): Promise<NoticesReply> {
     const answer = Promise.withResolvers<NoticesReply>();
     const token = ++this.#token;
@@ -154,6 +222,7 @@ class NoticesActor implements Behavior<Message> {
       reply: ({ token, reply }) => takeFrom(this.#requests, token)?.resolve(reply),
       settled: ({ token, result }) => takeFrom(this.#issues, token)?.ok(result),
       refused: ({ token, error }) => {
+        if (error.code === 'PURGE_LIMITED') this.#purgeBudget.reject();
         // Requests of peers and of operators share one sequence of tokens.
         takeFrom(this.#requests, token)?.reject(error);
         takeFrom(this.#issues, token)?.fail(error);
@@ -192,17 +261,24 @@ class NoticesActor implements Behavior<Message> {
       return;
     }
     metrics.count('errors_total', { code });
-    log.warn('a notice was not accepted', { peer: from, code });
+    // `status` names the issuer. A line for each of its purges would flood the log.
+    if (code === 'PURGE_LIMITED') this.#purgeBudget.reject();
+    else log.warn('a notice was not accepted', { peer: from, code });
   }
 
-  #call(token: number, peer: PopId, call: NoticesCall): Promise<NoticesInput> {
-    return this.#deps.streams.call(peer, NOTICES_PROTOCOL, call, { deadlineMs: CALL_DEADLINE_MS }).then(
-      (reply) => ({ type: 'answered', token, reply }),
-      (error: unknown) => {
-        this.#context.metrics.count('purge_call_failures_total', { code: codeOf(error) });
-        return { type: 'failed', token };
-      },
-    );
+  async #call(token: number, peer: PopId, call: NoticesCall): Promise<NoticesInput> {
+    try {
+      const reply = await this.#deps.streams.call(peer, NOTICES_PROTOCOL, call, {
+        deadlineMs: CALL_DEADLINE_MS,
+      });
+      if (reply.type !== 'fetch' || reply.notices.length <= NOTICES_PER_TURN)
+        return { type: 'answered', token, reply };
+      await this.#deliverInTurns(peer, reply.notices);
+      return { type: 'answered', token, reply: { type: 'fetch', notices: [] } };
+    } catch (error) {
+      this.#context.metrics.count('purge_call_failures_total', { code: codeOf(error) });
+      return { type: 'failed', token };
+    }
   }
 
   #write(token: number, puts: readonly Notice[], removes: readonly Notice[]): Promise<NoticesInput> {

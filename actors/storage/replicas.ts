@@ -3,7 +3,7 @@ import type { CatalogueChange, Moment } from '../../protocol/catalogue/change.ts
 import { HeldReplica } from '../../protocol/catalogue/held-replica.ts';
 import type { WorthExplanation } from '../../protocol/catalogue/replica-worth.ts';
 import { type VariantId, variantHash, variantId } from '../../protocol/catalogue/versions.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { HybridClock } from '../../protocol/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
@@ -77,6 +77,8 @@ export class ReplicaStore implements ReplicaIndex {
   readonly #loads = new Map<Key16, Promise<readonly HeldReplica[]>>();
   /** Blobs to be deleted, by the real time when they are due. */
   readonly #unused = new Map<BlobHash, number>();
+  /** The reason why the last response could not be written, if any. */
+  writeFailure: ErrorCode | undefined;
   /** Called when the catalogue's log has new changes. Set by the catalogue actor. */
   onAnnounce: () => void = () => undefined;
   /** Called when a damaged response has been dropped. */
@@ -319,7 +321,8 @@ export class ReplicaStore implements ReplicaIndex {
     const now = this.#world.demand.now();
     const least = this.catalogue.leastBlob(now);
     if (!least || least.worth >= worth) return false;
-    await this.commit(this.catalogue.evict(least.replica, now));
+    // A full disk cannot record the eviction. A record without its blob is dropped when it is read.
+    await this.commit(this.catalogue.evict(least.replica, now)).catch(() => undefined);
     await this.deleteUnused(Number.POSITIVE_INFINITY);
     return true;
   }
@@ -342,6 +345,10 @@ export class ReplicaStore implements ReplicaIndex {
     );
     try {
       await Promise.all([...writing, this.#tables.write(rows)]);
+      if (writing.length > 0) this.writeFailure = undefined;
+    } catch (error) {
+      if (change.replica) this.writeFailure = codeOf(error, 'STORE_IO');
+      throw error;
     } finally {
       for (const id of change.announce) this.catalogue.log.append(id);
       if (change.announce.length > 0) this.onAnnounce();

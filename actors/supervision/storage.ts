@@ -28,6 +28,7 @@ export function superviseStorage(
     createNotices({
       ...{ store, purges, texts, gossip, streams, peers, verify, alone },
       certified: (pop) => pop === self.pop || network.certificateOf(pop) !== undefined,
+      sites: () => resources.sites.all.map(({ id }) => id),
       roster: () => network.known(),
       purged: (applied) => {
         catalogue.tell({ type: 'purged', purges: applied });

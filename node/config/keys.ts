@@ -151,6 +151,11 @@ export const KEYS = {
     'Addresses of one or more PoPs to connect to at startup. They introduce the others.',
     'bootstrap',
   ),
+  'p2p.patience': key(
+    KINDS.duration,
+    '200ms',
+    'How much longer than usual another PoP may take to reply, before a miss goes to the next PoP or the origin.',
+  ),
   'p2p.transfer': key(
     KINDS.endpoint,
     ':7401',

@@ -134,7 +134,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const health = () => ({
     ready: unready() === undefined,
     reason: unready(),
-    lacks: findProblems(parts),
+    lacks: findProblems(parts, clock.now()),
     startedAt,
     addresses,
   });
@@ -184,7 +184,7 @@ async function openPlatform(
     countries: await countries(config),
     memory: new MemoryMonitor(config.memory.total, { clock, metrics }),
     openBlobs: openBlobFiles(config, identity, { log, metrics, random }),
-    openDisk: () => openDirectory(join(config.dataDir, 'responses')),
+    openDisk: (name) => openDirectory(join(config.dataDir, name)),
     connect: (known, operator) => connect(config, identity, known, operator, { log, metrics, clock, random }),
     startPlanner,
     neuralNetwork: () => trainer.parameters,

@@ -15,7 +15,6 @@ import type { PopId } from '../../protocol/ids.ts';
 import { noticeVerifier } from '../../protocol/notices/notice.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Database } from '../../protocol/ports/database.ts';
-import type { Disk } from '../../protocol/ports/disk.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
@@ -45,6 +44,7 @@ import {
   HISTORY,
   LEARNED,
   type OpenBlobs,
+  type OpenDisk,
   openStore,
   type Store,
 } from '../storage/storage.ts';
@@ -58,8 +58,7 @@ import { Traffic } from './traffic.ts';
 export interface Platform {
   readonly database: Database;
   readonly openBlobs: OpenBlobs;
-  /** Where small responses are stored. */
-  openDisk(): Promise<Disk>;
+  readonly openDisk: OpenDisk;
   readonly origin: OriginClient;
   /** If absent, no load is shed. */
   readonly memory?: Memory;
@@ -99,6 +98,7 @@ export interface Pop {
   readonly observations: ObservationBuffer;
   readonly traffic: Traffic;
   readonly edge: Edge;
+  readonly puller: Puller;
   nameOf(pop: PopId): string | undefined;
   table(): RoutingTable;
 }
@@ -137,6 +137,7 @@ export async function startPop(
     openDisk,
     yieldTurn,
   });
+  onClose('notices', () => store.notices.close());
   onClose('blobs', () => store.blobs.close());
   onClose('replicas', () => store.replicas.close());
 
@@ -178,7 +179,7 @@ export async function startPop(
   onClose('actors', () => actors.stop(), 10_000);
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
 
-  const pop = { ...base, known, edge, zones, actors, table: () => table };
+  const pop = { ...base, known, puller, edge, zones, actors, table: () => table };
   servePeers(pop, puller, identity, { ...world, yieldTurn });
   followOperator(pop, world);
   const sample = () => {
@@ -231,6 +232,7 @@ function createPuller(
     ...{ index, blobs, streams, peers, transfers, clock, demand, log, metrics, tracer, name, fetchTimes },
     site: (id) => sites.ofId(id),
     maxObjectBytes: config.storage.maxObject,
+    patienceMs: config.p2p.patience,
   });
   index.onDamage = (key16) => {
     const holders = index.holders(key16, peers.connected());

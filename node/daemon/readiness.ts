@@ -3,7 +3,7 @@ import type { Config } from '../config/config.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { Pop } from './pop.ts';
 
-interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'capacity'> {
+interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'capacity' | 'puller' | 'nameOf'> {
   readonly identity: Identity;
   readonly config: Config;
   readonly memory: Memory;
@@ -23,19 +23,13 @@ export function whyNotReady(
   if (drains.of(peers.self)) return 'drained';
   if (operator.charters.current().sites.length === 0) return 'no site';
   if (!store.notices.caughtUp) return 'purges are not reconciled';
+  if (store.notices.writeFailure) return 'purges cannot be written';
   return undefined;
 }
 
 /** Returns the current readiness problems, with remedies where the operator can act. */
-export function findProblems({
-  identity,
-  operator,
-  peers,
-  store,
-  capacity,
-  config,
-  memory,
-}: Checked): string[] {
+export function findProblems(pop: Checked, now: number): string[] {
+  const { identity, operator, peers, store, capacity, config, memory } = pop;
   const problems: string[] = [];
   if (!operator.founders.cluster()) {
     problems.push('no list of founders, so the PoPs cannot agree: sign one with `presage keys founders`');
@@ -61,5 +55,31 @@ export function findProblems({
     problems.push(
       'memory is short, so requests may be rejected: raise memory.total, or lower storage.memory',
     );
-  return problems;
+  return [...diskProblems(pop), ...problems, ...peerProblems(pop, now)];
+}
+
+function* diskProblems({ store: { notices, replicas }, config }: Checked): Iterable<string> {
+  const disk = `the disk of ${config.dataDir}`;
+  const remedy = (code: string) =>
+    code === 'STORE_FULL' ? `free space on ${disk}` : `check that ${disk} works and is writable`;
+  if (notices.writeFailure)
+    yield `purges and votes cannot be written (${notices.writeFailure}): ${remedy(notices.writeFailure)}`;
+  if (replicas.writeFailure)
+    yield `responses cannot be written (${replicas.writeFailure}): ${remedy(replicas.writeFailure)}`;
+  if (notices.damaged)
+    yield `purges were lost on a damaged disk, so all responses are revalidated for now: check ${disk}`;
+  else if (notices.wasDamaged)
+    yield `purges were lost on a damaged disk and have been restored or replaced: check ${disk}, then restart this PoP to clear this message`;
+}
+
+function* peerProblems({ peers, puller, store, nameOf }: Checked, now: number): Iterable<string> {
+  for (const peer of peers.connected()) {
+    const skipped = puller.watchdog.skipped(peer);
+    if (skipped.length > 0)
+      yield `peer ${nameOf(peer) ?? peer} is skipped because its ${skipped.join(' and ')} are slow or fail: run \`presage status\` there`;
+  }
+  for (const issuer of store.purges.overBudget(now)) {
+    const name = issuer ? (nameOf(issuer) ?? issuer) : 'a PoP without a valid certificate';
+    yield `${name} exceeds its purge budget: see \`presage purges\`, and revoke the PoP if the purges are not yours`;
+  }
 }

@@ -1,9 +1,10 @@
 import { rm, writeFile } from 'node:fs/promises';
 import { crc32 } from 'node:zlib';
 import { Level } from 'level';
-import { PresageError } from '../../protocol/errors.ts';
+import { type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import {
   type Database,
+  RECOVER_MS,
   TABLES,
   type Table,
   type TableName,
@@ -22,8 +23,6 @@ const QUARANTINE_RECORDS_MAX = 1000;
 const CHECKSUM_BYTES = 4;
 /** Number of entries that an iterator fetches per call to LevelDB. */
 const ITERATOR_BATCH = 256;
-/** Minimum interval between attempts to recover from a failed write, ms. */
-const RECOVER_MS = 1000;
 /** Size of the test file that recovery writes first. It exceeds the space that LevelDB needs to replay its log. */
 const PROBE_BYTES = 8 << 20;
 
@@ -89,6 +88,10 @@ class LevelDatabase implements Database {
     this.#directory = directory;
     this.#log = log;
     this.#metrics = metrics;
+  }
+
+  get writeFailure(): ErrorCode | undefined {
+    return this.#broken?.code;
   }
 
   table<V>(spec: TableSpec<V>): Table<V> {

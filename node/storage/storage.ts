@@ -1,5 +1,5 @@
 import { createHash, hkdfSync, type KeyObject } from 'node:crypto';
-import { mkdir } from 'node:fs/promises';
+import { chmod, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
 import type { OwnAnnouncement } from '../../actors/replication/announcer.ts';
@@ -94,6 +94,11 @@ export type OpenBlobs = (
   hooks: Required<Pick<BlobDependencies, 'freeSpace' | 'lost' | 'usedElsewhere' | 'worthOf'>>,
 ) => Promise<Blobs>;
 
+/** Opens a folder of the data directory. */
+export type OpenDisk = (name: 'responses' | 'witness') => Promise<Disk>;
+
+/** Folders of the data directory that only its owner may read, whatever the mode of the directory itself. */
+const PRIVATE_FOLDERS = ['db', 'blobs', 'responses', 'witness'];
 /** Share of `storage.budget` for replicas. File headers, partial blobs and pending deletions take the rest. */
 const CONTENT_SHARE = 0.95;
 /** Share of `storage.memory` for small responses. The rest is for blobs. */
@@ -106,7 +111,12 @@ const TRACKED_RESOURCES_MIN = 8_192;
 /** Creates the data directory and opens the database, which locks it. Throws `STORE_LOCKED` or `STORE_IO`. */
 export async function openDatabase(config: Config, deps: { log: Log; metrics: Metrics }): Promise<Database> {
   try {
-    await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+    for (const folder of PRIVATE_FOLDERS.map((name) => join(config.dataDir, name))) {
+      await mkdir(folder, { recursive: true, mode: 0o700 });
+      await chmod(folder, 0o700).catch(() =>
+        deps.log.warn('the mode of a folder cannot be set to 700', { folder }),
+      );
+    }
   } catch (error) {
     throw new PresageError(
       'STORE_IO',
@@ -159,8 +169,7 @@ export async function openStore(
     readonly demand: DemandClock;
     readonly random: Random;
     readonly openBlobs: OpenBlobs;
-    /** Opens the directory of the segment files. */
-    openDisk(): Promise<Disk>;
+    readonly openDisk: OpenDisk;
     yieldTurn(): Promise<void>;
   },
 ): Promise<Store> {
@@ -169,8 +178,9 @@ export async function openStore(
   await checkFormat(database);
   let replicas: ReplicaStore | undefined;
   const failed = (error: unknown) => log.error('store cleanup failed', { error: String(error) });
+  const freeSpace = async (bytes: number) => replicas?.freeSpace(bytes);
   const blobs = await deps.openBlobs({
-    freeSpace: async (bytes) => replicas?.freeSpace(bytes),
+    freeSpace,
     lost: (hash) => void replicas?.lost(hash).catch(failed),
     usedElsewhere: () => replicas?.entryBytes ?? 0,
     worthOf: (hash) => replicas?.catalogue.worthOfBlob(hash, demand.now()) ?? 0,
@@ -181,17 +191,17 @@ export async function openStore(
   const drains = new DrainNotices();
   const notices = await NoticeStore.open(
     { self, sign: noticeSigner(privateKey), kinds: [purges, texts, drains], alone },
-    { database, log, metrics },
+    { database, disk: await deps.openDisk('witness'), freeSpace, clock, log, metrics },
   );
   const trust = new Trust((site) => sites.ofId(site));
   const index = await ReplicaStore.open(
-    replicaOptions({ storage, memory }, sites, identity.name),
+    replicaOptions({ storage, memory }, sites, identity.name, notices),
     {
       ...{ self, database, blobs, purges, trust, hybrid },
-      reconciled: () => notices.reconciled,
+      reconciled: () => notices.reconciled && !notices.damaged,
       openEntries: async (policy) =>
         SegmentStore.open({
-          ...{ disk: await deps.openDisk(), clock, random, log, metrics, policy },
+          ...{ disk: await deps.openDisk('responses'), clock, random, log, metrics, policy },
           ...{ secret: encryptionKey(privateKey), capacity: storage.objects, budgetBytes: storage.budget },
         }),
       learned: database.table(LEARNED),
@@ -222,6 +232,7 @@ const replicaOptions = (
   { storage, memory }: Pick<Config, 'storage' | 'memory'>,
   sites: Sites,
   name: string,
+  notices: NoticeStore,
 ): ReplicaStoreOptions => ({
   budgetBytes: Math.floor(storage.budget * CONTENT_SHARE),
   memoryBytes: Math.floor(storage.memory * SMALL_SHARE),
@@ -231,7 +242,7 @@ const replicaOptions = (
     return site?.private === false ? 'plain' : 'encrypted';
   },
   scrubRate: storage.scrub,
-  cutOff: (site: SiteId) => sites.ofId(site)?.cutOff ?? 'revalidate',
+  cutOff: (site: SiteId) => (notices.damaged ? 'revalidate' : (sites.ofId(site)?.cutOff ?? 'revalidate')),
   trackedResources: Math.max(TRACKED_RESOURCES_MIN, Math.floor(memory.history / HISTORY_BYTES_PER_RESOURCE)),
 });
 

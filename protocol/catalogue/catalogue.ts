@@ -55,6 +55,8 @@ const ANNOUNCED_VERSIONS = 16_384;
  */
 const LARGE_ENTRIES_SHARE = 0.9;
 const LARGE_METADATA_SHARE = 0.25;
+/** Number of hashed prefixes that ends a step of a sweep, about 2 ms. */
+const SWEEP_HASHES = 400;
 const NO_FENCE: PurgeFence = new Map();
 
 const versionOf = ({ content, size, headers, version: stamp }: Replica): Version => ({
@@ -287,10 +289,11 @@ export class Catalogue {
     return draft;
   }
 
-  /** Applies purges and revocations to the next `count` replicas. `done` is true when the iterator is exhausted. */
+  /** Applies purges and revocations to at most `count` replicas. `done` is true when the iterator is exhausted. */
   sweep(replicas: Iterator<HeldReplica>, count: number): { change: CatalogueChange; done: boolean } {
     const draft = new Draft();
-    for (let i = 0; i < count; i += 1) {
+    const hashesMax = this.#purges.prefixHashes + SWEEP_HASHES;
+    for (let i = 0; i < count && this.#purges.prefixHashes < hashesMax; i += 1) {
       const next = replicas.next();
       if (next.done) return { change: draft, done: true };
       this.#applyPurges(next.value, draft);

@@ -2,6 +2,7 @@ import { PresageError } from '../errors.ts';
 import type { PopId, SiteId } from '../ids.ts';
 import type { NoticeKind } from '../notices/notice.ts';
 import { fetchersOf, type PurgeFence, type Validity } from '../replica.ts';
+import { PurgeBudget } from './budget.ts';
 import {
   decodePurge,
   encodePurge,
@@ -22,6 +23,10 @@ const MAX_PURGES = 262_144;
 const MIN_PURGES_PER_ISSUER = 1_024;
 /** Number of purges above which an issuer counts as broken: twice as many as a correct one keeps. */
 const MAX_PURGES_ACCEPTED = 2 * MAX_PURGES_PER_ISSUER;
+/** Other issuers get larger bursts than they allow themselves, because the network can bunch their purges. */
+const PEER_BURST_FACTOR = 1.5;
+/** Time for which an issuer is reported after it has exceeded its budget, ms. */
+const REPORTED_MS = 60_000;
 
 /** A purge that is in effect on this PoP. */
 interface Entry {
@@ -44,8 +49,8 @@ interface Issuer {
 
 /** The purges by prefix or tag of one site. */
 interface SitePurges {
-  /** Number of purges by length of their prefix. */
-  readonly prefixLengths: Map<number, number>;
+  /** For each length of a prefix, the number of purges and the position of the last one. */
+  readonly prefixLengths: Map<number, { count: number; readonly last: number }>;
   /** Positions of the last purge by prefix and by tag. */
   lastPrefix: number;
   lastTag: number;
@@ -75,7 +80,12 @@ export class PurgeSet implements NoticeKind<Purge> {
   readonly #hashes = new Map<SiteId, SiteScopes>();
   /** Highest number among the purges of each issuer. */
   readonly #lastSeqs = new Map<PopId, number>();
+  /** Issuers without a certificate share the budget `undefined`, because anyone can create them. */
+  readonly #budgets = new Map<PopId | undefined, PurgeBudget>();
   #ordinal = 0;
+  #prefixHashes = 0;
+  /** Purges that this PoP has requested above its share since it last purged a whole site. */
+  #surplus = 0;
 
   constructor(options: PurgeSetOptions) {
     this.#options = options;
@@ -84,6 +94,11 @@ export class PurgeSet implements NoticeKind<Purge> {
   /** Position of the purge that was applied last. */
   get ordinal(): number {
     return this.#ordinal;
+  }
+
+  /** Number of prefixes hashed so far, which measures the work of matching. */
+  get prefixHashes(): number {
+    return this.#prefixHashes;
   }
 
   get size(): number {
@@ -102,7 +117,10 @@ export class PurgeSet implements NoticeKind<Purge> {
     const target = hashes.target(scope);
     const own = this.#issuers.get(this.#options.self);
     const isNew = !this.#scopes.get(target.scope)?.has(this.#options.self);
-    const widest = own && isNew && own.entries.size >= this.#share() ? this.#widestSite(own) : undefined;
+    const isSurplus = own && isNew && own.entries.size >= this.#share();
+    // Concurrent purges must not each purge the site. It is repeated only in case that purge has failed.
+    const widest =
+      isSurplus && this.#surplus++ % MIN_PURGES_PER_ISSUER === 0 ? this.#widestSite(own) : undefined;
     return [{ target, soft }, ...(widest ? [{ target: widest, soft: false }] : [])];
   }
 
@@ -130,11 +148,31 @@ export class PurgeSet implements NoticeKind<Purge> {
     return best;
   }
 
-  /** Throws `MAILBOX_FULL` if the issuer has more purges than a correct PoP keeps. */
-  checkLimits({ issuer }: PurgeNotice): void {
+  /** Throws `MAILBOX_FULL` if the issuer has more purges than a correct PoP keeps, or `PURGE_LIMITED`. */
+  checkLimits(purge: PurgeNotice, now: number, isCertified = true): void {
+    // A peer must not use up the budget of another PoP by replaying its old purges.
+    if (this.#isReplaced(purge)) return;
+    const { issuer } = purge;
     const count = this.#issuers.get(issuer)?.entries.size ?? 0;
     if (count >= MAX_PURGES_ACCEPTED)
       throw new PresageError('MAILBOX_FULL', `${issuer} keeps too many purges`);
+    const create = () => new PurgeBudget(issuer === this.#options.self ? 1 : PEER_BURST_FACTOR, now);
+    getOrCreate(this.#budgets, isCertified ? issuer : undefined, create).spend(purge.body.target, now);
+  }
+
+  /** Returns the issuers that have recently exceeded their budget; `undefined` stands for those without a certificate. */
+  overBudget(now: number): (PopId | undefined)[] {
+    return [...this.#budgets]
+      .filter(([, { exceededAt }]) => now - exceededAt < REPORTED_MS)
+      .map(([issuer]) => issuer);
+  }
+
+  #isReplaced(purge: PurgeNotice): boolean {
+    const { scope, site } = purge.body.target;
+    const sameScope = this.#scopes.get(scope)?.get(purge.issuer);
+    return (
+      isReplaced(purge, sameScope) || isReplaced(purge, this.#issuers.get(purge.issuer)?.siteWide.get(site))
+    );
   }
 
   apply(purge: PurgeNotice): readonly PurgeNotice[] | undefined {
@@ -142,7 +180,8 @@ export class PurgeSet implements NoticeKind<Purge> {
     const known = this.#issuers.get(purge.issuer);
     const issuer = known ?? { entries: new Set(), siteWide: new Map() };
     const sameScope = this.#scopes.get(target.scope)?.get(purge.issuer);
-    if (isReplaced(purge, sameScope) || isReplaced(purge, issuer.siteWide.get(target.site))) return undefined;
+    if (this.#isReplaced(purge)) return undefined;
+    if (isSiteWide(target) && purge.issuer === this.#options.self) this.#surplus = 0;
     if (!known) this.#issuers.set(purge.issuer, issuer);
     const candidates = isSiteWide(target) ? issuer.entries : entriesOf(sameScope);
     const replaced = [...candidates].filter(
@@ -169,15 +208,22 @@ export class PurgeSet implements NoticeKind<Purge> {
     slot[soft ? 'soft' : 'hard'] = entry;
     if (isSiteWide(target)) issuer.siteWide.set(target.site, slot);
     if (target.kind === 'url') return;
-    const site = getOrCreate(this.#sites, target.site, () => ({
-      ...{ prefixLengths: new Map<number, number>(), lastPrefix: 0, lastTag: 0 },
-    }));
+    const site = getOrCreate(
+      this.#sites,
+      target.site,
+      (): SitePurges => ({
+        ...{ prefixLengths: new Map(), lastPrefix: 0, lastTag: 0 },
+      }),
+    );
     if (target.kind === 'tag') {
       site.lastTag = ordinal;
       return;
     }
     site.lastPrefix = ordinal;
-    site.prefixLengths.set(target.length, (site.prefixLengths.get(target.length) ?? 0) + 1);
+    site.prefixLengths.set(target.length, {
+      count: (site.prefixLengths.get(target.length)?.count ?? 0) + 1,
+      last: ordinal,
+    });
   }
 
   #remove(issuer: Issuer, entry: Entry): void {
@@ -196,8 +242,8 @@ export class PurgeSet implements NoticeKind<Purge> {
     }
     const lengths = this.#sites.get(target.site)?.prefixLengths;
     if (target.kind !== 'prefix' || !lengths) return;
-    const left = (lengths.get(target.length) ?? 1) - 1;
-    if (left > 0) lengths.set(target.length, left);
+    const sameLength = lengths.get(target.length);
+    if (sameLength && sameLength.count > 1) sameLength.count -= 1;
     else lengths.delete(target.length);
   }
 
@@ -277,13 +323,14 @@ export class PurgeSet implements NoticeKind<Purge> {
     return fence;
   }
 
-  /** Purges that match a handle. Those by prefix are left out if none was applied after `since`. */
+  /** Purges that match a handle. Those by prefix are left out if none of their length was applied after `since`. */
   *#matching(handle: PurgeHandle, since: number): Iterable<[PopId, ScopePurges]> {
     for (const scope of handle.scopes) yield* this.#scopes.get(scope) ?? [];
     const site = handle.site && this.#sites.get(handle.site.site);
     if (!handle.site || !site || site.lastPrefix <= since) return;
-    for (const length of site.prefixLengths.keys()) {
-      if (length > handle.key.length) continue;
+    for (const [length, { last }] of site.prefixLengths) {
+      if (last <= since || length > handle.key.length) continue;
+      this.#prefixHashes += 1;
       yield* this.#scopes.get(handle.site.prefix(handle.key.slice(0, length))) ?? [];
     }
   }

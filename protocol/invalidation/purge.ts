@@ -8,6 +8,18 @@ import { bytes, uint } from '../wire/schemas.ts';
 /** Maximum length of a prefix, characters: that of the longest key that the edge accepts. */
 export const MAX_PREFIX_LENGTH = 8_192;
 
+/** Prefixes up to this length are purged exactly. Longer ones are shortened in steps. */
+const EXACT_LENGTH = 256;
+const LENGTH_STEP = 64;
+const LONGEST_STEP = 2_048;
+
+/**
+ * Returns the length to which a prefix is shortened, which widens its purge. Matching a key costs one hash for each
+ * length in use, so the number of lengths must be small.
+ */
+export const purgedLength = (length: number): number =>
+  length <= EXACT_LENGTH ? length : Math.min(length - (length % LENGTH_STEP), LONGEST_STEP);
+
 const KINDS = ['url', 'tag', 'prefix'] as const;
 
 export type PurgeKind = (typeof KINDS)[number];
@@ -56,6 +68,8 @@ export function decodePurge(data: Uint8Array): Purge {
   const name = KINDS[kind];
   if (name === undefined || (name !== 'prefix' && length !== 0))
     throw new PresageError('WIRE_SCHEMA', 'only the purge of a prefix has a length');
+  if (length !== purgedLength(length))
+    throw new PresageError('WIRE_SCHEMA', 'a long prefix is not shortened');
   return { target: { kind: name, site: hex(site), scope: hex(scope), length }, soft };
 }
 

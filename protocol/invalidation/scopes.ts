@@ -2,7 +2,7 @@ import { createHmac } from 'node:crypto';
 import { PresageError } from '../errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId, secretKeyOf } from '../ids.ts';
 import type { Replica } from '../replica.ts';
-import { MAX_PREFIX_LENGTH, type PurgeKind, type PurgeTarget } from './purge.ts';
+import { MAX_PREFIX_LENGTH, type PurgeKind, type PurgeTarget, purgedLength } from './purge.ts';
 
 /** Maximum length of a surrogate key, characters, as in common caches. */
 const MAX_TAG_LENGTH = 1_024;
@@ -68,10 +68,12 @@ export class SiteScopes {
         if (scope.tag.length === 0 || scope.tag.length > MAX_TAG_LENGTH)
           throw new PresageError('RPC_PARAMS', `a tag has 1 to ${MAX_TAG_LENGTH} characters`);
         return this.#target('tag', this.tag(scope.tag));
-      case 'prefix':
+      case 'prefix': {
         if (scope.prefix.length > MAX_PREFIX_LENGTH)
           throw new PresageError('RPC_PARAMS', `a prefix has at most ${MAX_PREFIX_LENGTH} characters`);
-        return this.#target('prefix', this.prefix(scope.prefix), scope.prefix.length);
+        const length = purgedLength(scope.prefix.length);
+        return this.#target('prefix', this.prefix(scope.prefix.slice(0, length)), length);
+      }
     }
   }
 

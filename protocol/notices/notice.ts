@@ -36,7 +36,7 @@ export interface NoticeKind<Body = unknown> {
   /** Validates a body. Throws `WIRE_*`. */
   decode(bytes: Uint8Array): Body;
   /** Throws if a new notice exceeds a limit or comes at the wrong time. Not called for notices read from disk. */
-  checkLimits(notice: Notice<Body>, now: number): void;
+  checkLimits(notice: Notice<Body>, now: number, isCertified?: boolean): void;
   /**
    * Puts a notice into effect and returns earlier notices of the same issuer that it replaces. Returns `undefined` if
    * an earlier notice has the same effect. PoPs with the same notices must be in the same state, whatever the order.

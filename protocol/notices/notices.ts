@@ -47,14 +47,14 @@ export class Notices {
   #standalone: boolean;
 
   constructor(options: NoticesOptions) {
-    const { ledger, roster, standalone, damaged, unwritten } = options;
+    const { ledger, roster, standalone, unwritten } = options;
     this.#ledger = ledger;
     this.#validator = new NoticeValidator(options);
     this.#writes = new PendingWrites(unwritten);
     this.#acknowledgments = new Acknowledgments(roster);
     this.#fanout = new Fanout(ledger.self, roster);
     this.#standalone = standalone;
-    this.#reconciled = standalone && !damaged;
+    this.#reconciled = standalone;
   }
 
   /** Peers that have the same notices as this PoP, as far as it knows. */

@@ -57,8 +57,6 @@ export interface NoticesOptions {
   readonly certified: (pop: PopId) => boolean;
   /** Whether no peer is configured, so that there is none to reconcile with. */
   readonly standalone: boolean;
-  /** Whether notices were lost on disk: this PoP then reconciles even if it is standalone. */
-  readonly damaged: boolean;
   /** PoPs that the cluster knows, connected or not. Those that do not acknowledge are reported as missing. */
   readonly roster: () => readonly PopId[];
   /** Notices that are in effect but not on disk. The first `tick` writes them. */

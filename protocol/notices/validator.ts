@@ -67,6 +67,6 @@ export class NoticeValidator {
       if (!kind.outlivesCertificate || count >= MAX_UNCERTIFIED)
         throw new PresageError('PEER_UNKNOWN', `a notice of ${issuer}, which has no valid certificate`);
     }
-    kind.checkLimits(notice, now);
+    kind.checkLimits(notice, now, certified(issuer));
   }
 }

@@ -1,3 +1,5 @@
+import type { ErrorCode } from '../errors.ts';
+
 /** Number of each table, which prefixes its keys on disk. From version 1.0 on, numbers must never be reused. */
 export const TABLES = {
   versions: 2,
@@ -44,8 +46,13 @@ export interface WriteOptions {
   readonly sync?: boolean;
 }
 
+/** Minimum interval between attempts of a database to recover from a failed write, ms. */
+export const RECOVER_MS = 1_000;
+
 /** The one database of a PoP. */
 export interface Database {
+  /** Set while the database refuses all writes because one has failed. */
+  readonly writeFailure?: ErrorCode | undefined;
   table<V>(spec: TableSpec<V>): Table<V>;
   close(): Promise<void>;
 }

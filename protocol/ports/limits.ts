@@ -100,6 +100,11 @@ export const LIMITS = {
   ),
 
   // Other PoPs
+  'purge.budget': limit(
+    'per second',
+    '200',
+    'Purges of one PoP after a burst of 50,000; fewer for [repetitions](operating.md#purge-budget). Further ones fail with `PURGE_LIMITED`.',
+  ),
   'peer.handshakes': limit(
     'count',
     '640',

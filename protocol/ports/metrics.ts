@@ -184,6 +184,10 @@ export const METRICS = {
     'source',
   ),
   pulled_bytes_total: counter('Bytes of blobs pulled from peers, by source of the replica.', 'source'),
+  peer_skips_total: counter(
+    'Times that a peer was skipped after repeated failures, by the service that failed.',
+    'service',
+  ),
   pull_failures_total: counter('Failed attempts to pull a replica from a peer, by error code.', 'code'),
   provenance_seconds_total: counter('Time spent on signatures of replicas: `sign` or `check`.', 'operation'),
   audits_total: counter(

@@ -53,7 +53,7 @@ async function openPop(dataDir: string, budget: number, demand: DemandClock) {
   const store = await openStore(config, identity, new Sites(identity.charter), true, database, {
     ...{ ...world, demand, clock: systemClock, yieldTurn: () => setImmediate() },
     openBlobs: openBlobFiles(config, identity, world),
-    openDisk: () => openDirectory(join(dataDir, 'responses')),
+    openDisk: (name) => openDirectory(join(dataDir, name)),
   });
   await store.replicas.loaded;
   return { store, region: identity.region };

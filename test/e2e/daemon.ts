@@ -52,11 +52,16 @@ export async function startDaemon(
       ...(given('--http') ? [] : ['--http', '127.0.0.1:0']),
       ...flags,
     ],
-    // Random audits would change the numbers of origin requests that tests expect.
+    // Random audits, or peers that are late on a loaded machine, would change the numbers of origin requests that tests expect.
     {
       cwd: root,
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { PRESAGE_CLUSTER_AUDIT: '0', PRESAGE_DNS_LISTEN: '127.0.0.1:0', ...process.env },
+      env: {
+        PRESAGE_CLUSTER_AUDIT: '0',
+        PRESAGE_P2P_PATIENCE: '10s',
+        PRESAGE_DNS_LISTEN: '127.0.0.1:0',
+        ...process.env,
+      },
     },
   );
   let logged = '';

@@ -26,6 +26,8 @@ export interface PeerFillDeps {
 /** How long requests bypass the home PoP after it could not provide a resource, real ms. */
 const PASS_MS = 60_000;
 const PASSED_MAX = 10_000;
+/** Attempts to find a home PoP that replies, before a request goes to the origin. */
+const HOME_ATTEMPTS = 2;
 
 /**
  * Fills a miss from a PoP that stores the resource, or else from its home PoP. The home PoP acts as an origin shield:
@@ -49,19 +51,29 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
       const isRefresh = options.maxAgeMs !== undefined;
       // A replica from a peer would replace the trusted one, and need the origin anyway.
       if (isRefresh && site.verify === 'origin') return undefined;
+      const silent = new Set<PopId>();
+      const request = { key16, ...options, silent: (pop: PopId) => void silent.add(pop) };
       const holders = isRefresh ? [] : replicas.holders(key16, allowed);
       if (holders.length > 0) {
-        const found = await puller.pull({ key16, ...options }, holders);
+        const found = await puller.pull(request, holders);
         if (found) return found;
       }
       if (options.holdersOnly || options.signal.aborted) return undefined;
       if (site.shield === 'off' || (passed.get(key16) ?? 0) > deps.clock.monotonic()) return undefined;
-      const homes = rendezvous(key16, [peers.self, ...allowed]).slice(0, site.verify === 'two' ? 2 : 1);
-      if (homes.includes(peers.self)) return undefined;
-      const obtained = await puller.pull({ key16, ...options, fetchOnBehalf: { key, site: site.id } }, homes);
-      if (!obtained && !isRefresh && options.signal.reason !== ABANDONED)
-        passed.set(key16, deps.clock.monotonic() + PASS_MS);
-      return obtained;
+      const isUsable = (pop: PopId) => !silent.has(pop) && !puller.watchdog.skips(pop, 'fetches');
+      for (let attempt = 0; attempt < HOME_ATTEMPTS; attempt += 1) {
+        const homes = rendezvous(key16, [peers.self, ...allowed.filter(isUsable)]).slice(
+          0,
+          site.verify === 'two' ? 2 : 1,
+        );
+        if (homes.includes(peers.self)) break;
+        const obtained = await puller.pull({ ...request, fetchOnBehalf: { key, site: site.id } }, homes);
+        if (!obtained && homes.some((pop) => silent.has(pop))) continue;
+        if (!obtained && !isRefresh && options.signal.reason !== ABANDONED)
+          passed.set(key16, deps.clock.monotonic() + PASS_MS);
+        return obtained;
+      }
+      return undefined;
     },
   };
 }

@@ -1,9 +1,11 @@
 import * as v from 'valibot';
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
+import type { Puller } from '../../../actors/replication/puller.ts';
 import type { NoticesStatus } from '../../../actors/storage/notices.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import type { Transfers } from '../../../protocol/ports/transfers.ts';
+import { PEER_SERVICES } from '../../../protocol/replication/breakers.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Network } from '../../network/network.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
@@ -29,6 +31,10 @@ const peer = v.object({
   lastSummaryAt: nullable(instant('End of the last window that it reported, demand time')),
   purgesInStep: nullable(boolean('Whether it has the same purges as this PoP')),
   transferProblem: nullable(text('Error code of the last transfer, if its transfer port could not be used')),
+  skipped: list(
+    v.picklist(PEER_SERVICES),
+    'Services for which this PoP skips it now, because it keeps failing',
+  ),
   drain: drainState,
   member: boolean('Whether it is in the decided roster'),
   weight: nullable(number('Weight of its forecasts, 0 … 1, from their accuracy')),
@@ -39,6 +45,7 @@ interface Needs extends DrainNeeds {
   readonly actors: Pick<Actors, 'forecaster' | 'notices'>;
   readonly identity: Identity;
   readonly network: Network | undefined;
+  readonly puller: Pick<Puller, 'watchdog'>;
   readonly transfers: Transfers;
 }
 
@@ -58,6 +65,7 @@ export const peers = method({
       ...(pop === identity.self ? ownRow(daemon) : peerRow(daemon, pop, notices)),
       ...summaryRow(forecaster, pop),
       ...memberRow(forecaster, pop),
+      skipped: daemon.puller.watchdog.skipped(pop),
       drain: drainStateOf(daemon, pop),
     });
     const others = (network?.known() ?? []).map(row).sort((a, b) => (a.name < b.name ? -1 : 1));
@@ -72,7 +80,9 @@ export const peers = method({
       [...titles, 'version', 'certificate until', 'peer id'],
       rows.map((one) => [
         ...[one.name, one.region],
-        [one.state, one.drain && 'drained', one.transferProblem].filter(Boolean).join(', '),
+        [one.state, one.drain && 'drained', one.skipped.length > 0 && 'skipped', one.transferProblem]
+          .filter(Boolean)
+          .join(', '),
         ...[format(one.weight, decimal), one.missed, format(one.roundTripMs, decimal)],
         ...[format(one.load, percent), format(one.storageFreeBytes, bytes)],
         ...[one.version, formatInstant(one.certificateExpires), one.pop],

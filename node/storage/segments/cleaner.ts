@@ -1,3 +1,4 @@
+import { codeOf } from '../../../protocol/errors.ts';
 import type { EntryPolicy, EntrySummary } from '../../../protocol/ports/entries.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import { decodeEntry, isMarkedSize, type KeyHash, UNIT } from './format.ts';
@@ -78,7 +79,7 @@ export class Cleaner {
       await this.#cleanSegment(oldest, Math.min(median, worth));
     });
     await this.#cleaning;
-    return true;
+    return this.#log.oldest !== oldest;
   }
 
   /** Whether new entries have to wait for the cleaner. */
@@ -117,25 +118,37 @@ export class Cleaner {
   /** Returns whether the log has become shorter. */
   async #cleanSegment(segment: Segment, floor: number, keptShare = 1): Promise<boolean> {
     let keptBytes = 0;
+    let hasSpace = true;
     const isHere = (row: IndexRow) => this.#table.find(row) === positionOf(segment, row.unit);
     for await (const batch of segment.entries(isHere)) {
       // No `await` in this loop, so that the log and the table change in the same order.
       for (const { row, bytes } of batch) {
         const summary = isHere(row) ? this.#table.summary(row) : undefined;
         if (!summary) continue;
-        const room = keptShare * segment.bytes - keptBytes;
+        const room = hasSpace ? keptShare * segment.bytes - keptBytes : 0;
         const isKept = isMarkedSize(row.size) || this.#isWorthKeeping(summary, floor, room);
         if (isKept && decodeEntry(bytes)) {
           keptBytes += bytes.length;
           this.#table.set(row, this.#log.append(bytes, row, row.size), row.size, summary.uses >> 1);
         } else this.#evict(row, summary);
       }
-      await this.#log.flush();
+      hasSpace = await this.#flush(false);
     }
-    // The copies must be durable before the originals are deleted.
-    await this.#log.flush(true);
+    // The copies must be durable before the originals are deleted, unless only that frees space for them.
+    await this.#flush(true);
     await this.#log.remove(segment);
     return keptBytes < segment.units * UNIT;
+  }
+
+  /** Returns false if the disk is full. */
+  async #flush(isSynced: boolean): Promise<boolean> {
+    try {
+      await this.#log.flush(isSynced);
+      return true;
+    } catch (error) {
+      if (codeOf(error) !== 'STORE_FULL') throw error;
+      return false;
+    }
   }
 
   #isWorthKeeping(summary: EntrySummary, floor: number, room: number): boolean {

@@ -1,7 +1,9 @@
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import type { PopId } from '../../../protocol/ids.ts';
-import { keyOf, popOf, prefix, resource, tag, url } from '../../unit/invalidation/pops.ts';
+import { NOTICES_PROTOCOL } from '../../../protocol/notices/messages.ts';
+import { unverifiedOf } from '../../../protocol/notices/notice.ts';
+import { keyOf, popOf, prefix, purgeAt, purgesOf, resource, tag, url } from '../../unit/invalidation/pops.ts';
 import { createOperator, startPop, type TestPop, until } from '../network/cluster.ts';
 import { openPop, type Pop, withDirectory } from './pop.ts';
 
@@ -10,6 +12,8 @@ const image = resource('a.example/img/logo.png');
 
 /** PoPs with real networks; each can be taken down and brought back on its directory. */
 class Testbed {
+  /** Number of purges in each step in which a PoP applied some. */
+  readonly steps: number[] = [];
   readonly #operator = createOperator();
   readonly #directory: string;
   readonly #networks = new Map<number, TestPop>();
@@ -31,6 +35,7 @@ class Testbed {
       network: () => network,
       roster: () => this.#roster,
       cutOff: 'revalidate',
+      applied: ({ length }) => this.steps.push(length),
     });
     this.#pops.set(n, pop);
     return pop;
@@ -41,6 +46,10 @@ class Testbed {
     await this.#pops.get(n)?.close();
     this.#networks.delete(n);
     this.#pops.delete(n);
+  }
+
+  networkOf(n: number): TestPop {
+    return this.#networks.get(n)!;
   }
 
   async end(): Promise<void> {
@@ -55,6 +64,30 @@ class Testbed {
 }
 
 describe('Invalidation over a real network', () => {
+  it('applies a large batch of purges in small steps, whether it is pushed or fetched', async () => {
+    await withDirectory(async (directory) => {
+      const bed = new Testbed(directory, 3);
+      try {
+        const [first] = [await bed.up(0), await bed.up(1)];
+        await bed.connected(2);
+        const issuer = purgesOf(1);
+        const purges = Array.from({ length: 100 }, (_, n) => purgeAt(issuer, url(`a.example/${n}`)));
+        const push = { type: 'push', notices: purges.map(unverifiedOf) } as const;
+        const reply = await bed
+          .networkOf(1)
+          .streams.call(first.self, NOTICES_PROTOCOL, push, { deadlineMs: 60_000 });
+        expect(reply).toEqual({ type: 'push', acknowledged: purges.map(({ id }) => id) });
+        await bed.down(1);
+        const late = await bed.up(2);
+        await until('it has reconciled', () => late.notices.reconciled);
+        expect(late.purges.size).toBe(100);
+        expect(Math.max(...bed.steps)).toBe(24);
+      } finally {
+        await bed.end();
+      }
+    });
+  });
+
   it('spreads purges, versions and holders, also to a PoP that was down', async () => {
     await withDirectory(async (directory) => {
       const bed = new Testbed(directory, 3);

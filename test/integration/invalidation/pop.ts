@@ -103,7 +103,14 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const texts = new TextRecords();
   const notices = await NoticeStore.open(
     { self, sign: noticeSigner(keyOf(n)), kinds: [purges, texts], alone },
-    { database, log, metrics },
+    {
+      database,
+      disk: await openDirectory(join(directory, 'witness')),
+      freeSpace: async (bytes) => replicas?.freeSpace(bytes),
+      clock,
+      log,
+      metrics,
+    },
   );
   const index = await ReplicaStore.open(
     {
@@ -116,7 +123,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
     },
     {
       ...{ self, database, blobs, purges, hybrid },
-      reconciled: () => notices.reconciled,
+      reconciled: () => notices.reconciled && !notices.damaged,
       trust: new Trust(() => options.site),
       openEntries: async (policy) =>
         SegmentStore.open({
@@ -146,6 +153,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
     system.reference<NoticesMessage>('notices', MAILBOX),
     createNotices({
       ...{ ...network, store: notices, purges, texts, alone, verify: noticeVerifier() },
+      sites: () => [SITE],
       certified: () => true,
       roster: options.roster ?? (() => []),
       purged: (applied) => {
@@ -193,6 +201,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
       await system.stop(5_000);
       await index.close();
       await blobs.close();
+      await notices.close();
       await database.close();
     },
   };

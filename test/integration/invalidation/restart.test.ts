@@ -118,7 +118,7 @@ describe('A restarted PoP', () => {
       await damage(directory, '03', (key) => !key.endsWith('~'));
       pop = await openPop(0, alone(directory));
       try {
-        expect(pop.notices.damaged).toBe(true);
+        expect(pop.notices.wasDamaged).toBe(true);
         expect(pop.validity(page)).toBe('stale');
         // New purges can still be issued.
         expect((await pop.purge(url(other.key))).seq).toBeGreaterThan(0);

@@ -95,6 +95,7 @@ beforeAll(async () => {
       metrics,
     };
     const puller = new Puller({
+      patienceMs: 60_000,
       ...{ ...shared, index: pop.replicas, streams, peers, transfers, site: () => site },
       ...{ name: 'victim', maxObjectBytes: 1_000_000 },
       offers: new OfferValidator({

@@ -65,6 +65,7 @@ export class SimulatedPop {
   readonly blobs = new VirtualBlobs();
   /** Storage for small responses. */
   readonly disk = new VirtualDisk();
+  readonly witness = new VirtualDisk();
   readonly metrics = new SimulatedMetrics();
   readonly log: RecentLog;
   /** The revocation file, which the PoP reads at each start. */
@@ -171,7 +172,7 @@ export class SimulatedPop {
           });
           return blobs;
         },
-        openDisk: async () => this.disk.open(disk),
+        openDisk: async (name) => (name === 'witness' ? this.witness : this.disk).open(disk),
         origin: origin.client(clock),
         countries: undefined,
         connect: async (known, operator) => {
@@ -201,6 +202,7 @@ export class SimulatedPop {
     this.#end(true);
     this.database.crash(this.#options.random);
     this.blobs.crash();
+    this.witness.crash(this.#options.random);
     this.disk.crash(this.#options.random);
   }
 

@@ -12,7 +12,7 @@ import { tagOf } from '../../../protocol/ports/entries.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { Trust } from '../../../protocol/provenance/trust.ts';
 import type { FetchedResponse, Replica, ReplicaSource } from '../../../protocol/replica.ts';
-import { keyIn, popOf, purgeAt, purgesOf, resource, type TestPurges, tag, url } from './pops.ts';
+import { keyIn, popOf, prefix, purgeAt, purgesOf, resource, type TestPurges, tag, url } from './pops.ts';
 
 const page = resource('a.example/page', ['news']);
 const hashOf = (text: string) => createHash('sha256').update(text).digest('hex') as BlobHash;
@@ -197,6 +197,14 @@ describe('Catalogue with purges', () => {
     const fenced = there.fetch(page, 'x')!;
     expect(here.catalogue.adopt(fenced, at(2_000))?.replica).toBeDefined();
     expect(here.catalogue.validity(here.catalogue.get(page.key16)[0]!)).toBe('valid');
+  });
+
+  it('sweeps in smaller steps when prefixes of many lengths must be matched', () => {
+    const { catalogue, purges, fetch } = bound(new Fixture());
+    for (let i = 0; i < 20; i += 1) fetch(resource(`a/${i}/${'y'.repeat(100)}`), 'x');
+    for (let length = 1; length <= 100; length += 1) purgeAt(purges, prefix('x'.repeat(length)));
+    expect(catalogue.sweep(catalogue.inventory[Symbol.iterator](), 200).done).toBe(false);
+    expect(purges.prefixHashes).toBe(400);
   });
 
   it('drops replicas immediately after a purge by URL, and in batches after one by surrogate key', () => {

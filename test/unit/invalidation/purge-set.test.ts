@@ -108,7 +108,7 @@ describe('PurgeSet', () => {
       try {
         const body = { soft: false, target: { ...template.body.target, scope } };
         const purge = signNotice({ issuer: template.issuer, seq: i + 10, body }, here, sign);
-        here.checkLimits(purge);
+        here.checkLimits(purge, 0);
         here.ledger.apply(purge);
       } catch {
         refused += 1;

@@ -17,7 +17,7 @@ const request = {
 
 /** Options of a PoP in a cluster whose PoPs all have valid certificates. */
 const defaults: Omit<NoticesOptions, 'ledger'> = {
-  ...{ standalone: false, damaged: false, unwritten: [], verify },
+  ...{ standalone: false, unwritten: [], verify },
   certified: () => true,
   roster: () => [],
 };

@@ -19,7 +19,7 @@ class Links {
       const purges = purgesOf(n);
       this.purges.set(popOf(n), purges);
       const machine = new Notices({
-        ...{ ledger: purges.ledger, standalone: false, damaged: false, unwritten: [] },
+        ...{ ledger: purges.ledger, standalone: false, unwritten: [] },
         // Signatures have tests of their own.
         ...{ verify: () => true, certified: () => true, roster: () => [] },
       });

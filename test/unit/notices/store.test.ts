@@ -1,22 +1,26 @@
 import { describe, expect, it } from 'vitest';
 import { NoticeStore } from '../../../actors/storage/notice-store.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
 import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
 import { noticeSigner } from '../../../protocol/notices/notice.ts';
 import type { Database, TableSpec, TableWrite } from '../../../protocol/ports/database.ts';
-import { recorder, testLog } from '../../integration/network/cluster.ts';
+import { realClock, recorder, systemRandom, testLog } from '../../integration/network/cluster.ts';
+import { VirtualDisk } from '../../sim/world/disk.ts';
 import { keyOf, popOf, purgeAt, purgesOf, SITE, secretOf, url } from '../invalidation/pops.ts';
 
-/** An in-memory database that counts writes by table, and fails those to the table `refused`. */
+/** A clock whose timers fire without delay. */
+const clock = { ...realClock, after: (_ms: number, fire: () => void) => realClock.after(0, fire) };
+
+/** An in-memory database and witness. Writes to the database throw `refused`. */
 class Disk implements Database {
-  readonly writes = new Map<string, number>();
-  readonly rows = new Map<string, Uint8Array>();
-  refused: string | undefined;
+  witness = new VirtualDisk();
+  rows = new Map<string, Uint8Array>();
+  refused: ErrorCode | undefined;
 
   table<V>(spec: TableSpec<V>) {
     const at = (key: string) => `${spec.name}/${key}`;
     const batch = async (writes: readonly TableWrite<V>[]) => {
-      this.writes.set(spec.name, (this.writes.get(spec.name) ?? 0) + 1);
-      if (this.refused === spec.name) throw new Error('the disk is full');
+      if (this.refused) throw new PresageError(this.refused);
       for (const write of writes) {
         if (write.type === 'put') this.rows.set(at(write.key), spec.encode(write.value));
         else this.rows.delete(at(write.key));
@@ -47,10 +51,13 @@ class Disk implements Database {
 
 const purgesIn = () => new PurgeSet({ self: popOf(1), secretOf });
 
-const open = (disk: Disk) =>
+const open = (disk: Disk, freeSpace = () => Promise.resolve()) =>
   NoticeStore.open(
     { self: popOf(1), sign: noticeSigner(keyOf(1)), kinds: [purgesIn()], alone: false },
-    { database: disk, log: testLog(), metrics: recorder() },
+    {
+      ...{ database: disk, freeSpace, clock, log: testLog(), metrics: recorder() },
+      disk: disk.witness.open({ clock, random: systemRandom, conditions: () => ({ minMs: 0, maxMs: 0 }) }),
+    },
   );
 
 /** Issues, writes and applies a purge, as the actor does. */
@@ -83,33 +90,67 @@ describe('NoticeStore', () => {
     expect((await open(disk)).damaged).toBe(false);
   });
 
-  it('writes its last sequence number only when it has changed', async () => {
+  /** Issues two purges, then resets the database to its state between them. */
+  async function withLostPurge() {
     const disk = new Disk();
     const store = await open(disk);
-    const peer = purgesOf(2);
-    for (let i = 0; i < 5; i += 1) await store.write([purgeAt(peer, url(`a/${i}`))], []);
-    expect(disk.writes.get('notices')).toBe(5);
-    expect(disk.writes.get('meta')).toBeUndefined();
-    const seq = await issue(store, 'a/own', 1_000);
-    await store.write([purgeAt(peer, url('a/last'))], []);
-    expect(disk.writes.get('meta')).toBe(1);
-    const again = await open(disk);
-    expect(again.damaged).toBe(false);
-    expect(again.ledger.lastOwnSeq).toBe(seq);
-    await again.write([purgeAt(peer, url('a/after'))], []);
-    expect(disk.writes.get('meta')).toBe(1);
+    await issue(store, 'a/kept', 1_000);
+    const before = new Map(disk.rows);
+    await issue(store, 'a/lost', 2_000);
+    disk.rows = before;
+    return { disk, lost: [...store.ledger.list()].slice(1) };
+  }
+
+  it('detects a lost write that leaves the database consistent', async () => {
+    const store = await open((await withLostPurge()).disk);
+    expect([store.damaged, store.ledger.lastOwnSeq]).toEqual([true, 2_000]);
   });
 
-  it('retries a failed write of its sequence number with the next write', async () => {
+  it('stays damaged across restarts until it is repaired', async () => {
+    const { disk } = await withLostPurge();
+    await issue(await open(disk), 'a/later', 3_000);
+    const store = await open(disk);
+    expect([store.damaged, store.hasOwnPurges]).toEqual([true, false]);
+    store.repaired('peers');
+    await store.flush();
+    expect((await open(disk)).damaged).toBe(false);
+  });
+
+  it('recognizes when peers have returned its own purges', async () => {
+    const { disk, lost } = await withLostPurge();
+    const store = await open(disk);
+    expect(store.hasOwnPurges).toBe(false);
+    await store.write(lost, []);
+    expect(store.hasOwnPurges).toBe(true);
+  });
+
+  it('replaces a lost witness', async () => {
+    const disk = new Disk();
+    await issue(await open(disk), 'a/1', 1_000);
+    disk.witness = new VirtualDisk();
+    expect((await open(disk)).damaged).toBe(false);
+    disk.rows.clear();
+    expect((await open(disk)).damaged).toBe(true);
+  });
+
+  it.each(['STORE_FULL', 'STORE_IO'] as const)('reports %s until a probe succeeds', async (code) => {
     const disk = new Disk();
     const store = await open(disk);
-    const peer = purgesOf(2);
-    disk.refused = 'meta';
-    const seq = await issue(store, 'a/own', 1_000);
+    disk.refused = code;
+    await expect(issue(store, 'a/1', 1_000)).rejects.toMatchObject({ code });
+    expect(store.writeFailure).toBe(code);
     disk.refused = undefined;
-    await store.write([purgeAt(peer, url('a/1'))], []);
-    expect(disk.writes.get('meta')).toBe(2);
-    disk.rows.delete([...disk.rows.keys()].find((key) => key.includes(popOf(1)))!);
-    expect((await open(disk)).ledger.lastOwnSeq).toBe(seq);
+    store.probe();
+    await store.flush();
+    expect(store.writeFailure).toBeUndefined();
+  });
+
+  it('evicts content instead of refusing a purge on a full disk', async () => {
+    const disk = new Disk();
+    const store = await open(disk, async () => {
+      disk.refused = undefined;
+    });
+    disk.refused = 'STORE_FULL';
+    expect(await issue(store, 'a/1', 1_000)).toBe(1_000);
   });
 });

@@ -40,7 +40,10 @@ interface Holder {
   readonly manifest?: typeof MANIFEST;
   readonly receivers?: readonly PopId[];
   /** Bytes or an error instead of chunk `index`. */
-  readonly chunk?: (index: number) => Promise<undefined> | Uint8Array | ErrorCode | undefined;
+  readonly chunk?: (
+    index: number,
+    signal: AbortSignal,
+  ) => Promise<undefined> | Uint8Array | ErrorCode | undefined;
 }
 
 let directory: string;
@@ -62,9 +65,10 @@ afterEach(async () => {
 });
 
 /** Pulls the blob from these holders, the nearest first. */
-async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {}) {
+async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {}, clock = new StepClock()) {
   const puller = new Puller({
-    ...{ index: new MemoryIndex(), blobs, clock: new StepClock(), log: silentLog, name: 'pop-here', metrics },
+    patienceMs: 200,
+    ...{ index: new MemoryIndex(), blobs, clock, log: silentLog, name: 'pop-here', metrics },
     demand: { speed: 1, now: () => 2, at: (ms) => ms },
     fetchTimes: new FetchTimes(),
     streams: typedStreams({
@@ -91,10 +95,10 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
       permit: () => '',
       problem: () => undefined,
       receivers: async () => 0,
-      async fetch(pop, token, chunk) {
+      async fetch(pop, token, chunk, signal) {
         expect(token).toBe(`token-of-${pop.slice(-8)}`);
         fetched.push([pop, chunk.index]);
-        const sent = (await holders.get(pop)?.chunk?.(chunk.index)) ?? chunkOf(BODY, chunk.index);
+        const sent = (await holders.get(pop)?.chunk?.(chunk.index, signal!)) ?? chunkOf(BODY, chunk.index);
         if (typeof sent === 'string') throw new PresageError(sent);
         await writeChunk(directory, encryptionKey, chunk, sent);
         return 1;
@@ -119,6 +123,27 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
 const isWhole = async () => (await collect(blobs.read(MANIFEST.hash))).equals(BODY);
 
 describe('Puller', () => {
+  it('turns to the next holder if an offered blob does not start to arrive', async () => {
+    const clock = new StepClock();
+    const silent: Holder = {
+      chunk: (index, signal) =>
+        new Promise((_, reject) => {
+          signal.addEventListener('abort', () => reject(new PresageError('CANCELLED')));
+          if (index === 0) void clock.advance(3_000);
+        }),
+    };
+    const found = await pull(
+      new Map([
+        [NEAR, silent],
+        [FAR, {}],
+      ]),
+      { awaited: Promise.resolve() },
+      clock,
+    );
+    await found?.stored;
+    expect(await isWhole()).toBe(true);
+  });
+
   it('assembles a blob from the chunks of the nearest holder', async () => {
     expect(
       await pull(

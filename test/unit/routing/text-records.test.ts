@@ -119,7 +119,7 @@ describe('Notices with text records', () => {
   it('accepts a record only if its issuer has a valid certificate', () => {
     const pop = new Pop(1);
     const machine = new Notices({
-      ...{ ledger: pop.ledger, standalone: false, damaged: false, unwritten: [], verify: noticeVerifier() },
+      ...{ ledger: pop.ledger, standalone: false, unwritten: [], verify: noticeVerifier() },
       ...{ certified: (one) => one === A || one === B, roster: () => [] },
     });
     const notices = [new Pop(2).set('certified'), new Pop(3).set('uncertified')].map(unverifiedOf);

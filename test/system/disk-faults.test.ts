@@ -1,0 +1,101 @@
+import { execFileSync, spawnSync } from 'node:child_process';
+import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
+import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
+import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
+
+const HOST = 'files.example';
+
+const get = (daemon: Daemon, path: string) =>
+  http({ url: `${daemon.ready.http}${path}`, headers: { host: HOST } });
+const purge = (daemon: Daemon, path: string) => daemon.rpc('purge', { url: `http://${HOST}${path}` });
+const status = (daemon: Daemon) =>
+  daemon.rpc<{ ready: boolean; lacks: string[]; storage: { replicas: number } }>('status');
+
+async function origin(): Promise<TestOrigin> {
+  const started = await startOrigin();
+  onTestFinished(() => started.close());
+  return started;
+}
+
+async function start(dataDir: string, { url }: TestOrigin, ...flags: string[]): Promise<Daemon> {
+  const daemon = await startDaemon(dataDir, ['--origin', url, ...flags]);
+  onTestFinished(async () => void (await daemon.stop('SIGKILL')));
+  return daemon;
+}
+
+function smallDisk({ skip }: TestContext): string {
+  const directory = scratch(onTestFinished);
+  if (spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=40m', 'tmpfs', directory]).status !== 0)
+    skip('cannot mount a file system: run the test as root, or with `unshare -rm`');
+  onTestFinished(() => void execFileSync('umount', ['--lazy', directory]));
+  return directory;
+}
+
+/** Fills the disk, then issues more purges than fit into the last block of the database's log. */
+async function purgeOnFullDisk(daemon: Daemon): Promise<void> {
+  expect(() => writeFileSync(join(daemon.dataDir, 'filler'), Buffer.alloc(40 << 20))).toThrow(/ENOSPC/);
+  for (let n = 0; n < 30; n += 1) await purge(daemon, `/other/${n}`);
+}
+
+describe('Daemon on a faulty disk', () => {
+  it.each([
+    ['a flipped bit', (log: Buffer, at: number) => log.fill(log[at + 20]! ^ 1, at + 20, at + 21)],
+    ['a lost write', (log: Buffer, at: number) => log.subarray(0, at)],
+  ])('reports a purge that %s has removed, and revalidates the response', async (_name, damage) => {
+    const [dataDir, server] = [scratch(onTestFinished), await origin()];
+    const first = await start(dataDir, server);
+    await get(first, '/page');
+    await until('it is stored', async () => (await status(first)).storage.replicas === 1);
+    const log = join(dataDir, 'db', readdirSync(join(dataDir, 'db')).find((name) => name.endsWith('.log'))!);
+    const { size } = statSync(log);
+    await first.rpc('purge', { url: `http://${HOST}/page`, soft: true });
+    await first.stop('SIGKILL');
+    writeFileSync(log, damage(readFileSync(log), size));
+    const second = await start(dataDir, server);
+    expect((await status(second)).lacks.join()).toContain('purges were lost');
+    await get(second, '/page');
+    expect(server.asked.get('/page')).toBe(2);
+    await until('it is a hit again', async () =>
+      /; hit/.test(String((await get(second, '/page')).headers['cache-status'])),
+    );
+  });
+
+  it('is not ready while a full disk refuses purges', async (context) => {
+    const daemon = await start(smallDisk(context), await origin());
+    await expect(purgeOnFullDisk(daemon)).rejects.toThrow(/is full/);
+    const { ready, lacks } = await status(daemon);
+    expect([ready, lacks[0]]).toEqual([false, expect.stringContaining('cannot be written (STORE_FULL)')]);
+    rmSync(join(daemon.dataDir, 'filler'));
+    await until('it is ready again', async () => (await status(daemon)).ready);
+  });
+
+  it.for([60_000, 2_000_000])('evicts responses of %i bytes to write a purge', async (size, context) => {
+    const server = await origin();
+    server.sizeOf = () => size;
+    const daemon = await start(
+      smallDisk(context),
+      server,
+      '--storage-budget',
+      '64MiB',
+      '--storage-memory',
+      '8MiB',
+      '--storage-max-object',
+      '8MiB',
+    );
+    const count = 24_000_000 / size;
+    for (let n = 0; n < count; n += 1) await get(daemon, `/file/${n}`);
+    await until('all are stored', async () => (await status(daemon)).storage.replicas === count);
+    await purgeOnFullDisk(daemon);
+    expect((await status(daemon)).storage.replicas).toBeLessThan(count);
+  });
+
+  it('hides its data from other users in a directory that they can read', async () => {
+    const dataDir = scratch(onTestFinished);
+    chmodSync(dataDir, 0o755);
+    mkdirSync(join(dataDir, 'db'), { mode: 0o755 });
+    await start(dataDir, await origin());
+    expect(readdirSync(dataDir).filter((name) => statSync(join(dataDir, name)).mode & 0o077)).toEqual([]);
+  });
+});

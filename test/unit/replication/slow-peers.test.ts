@@ -1,0 +1,126 @@
+import { beforeEach, describe, expect, it } from 'vitest';
+import { Puller, type PullerDeps } from '../../../actors/replication/puller.ts';
+import { type PeerFillDeps, peerFill } from '../../../node/http/fetching/peers.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import type { PopId } from '../../../protocol/ids.ts';
+import { rendezvous } from '../../../protocol/math/rendezvous.ts';
+import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import { typedStreams } from '../../../protocol/ports/streams.ts';
+import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { CountingMetrics, StepClock, silentLog } from '../../step-clock.ts';
+import { popOf, resource, SITE } from '../invalidation/pops.ts';
+
+const [SLOW, NEXT, SELF] = [popOf(1), popOf(2), popOf(3)];
+const NEVER = Number.POSITIVE_INFINITY;
+const site = { id: SITE, allow: ['*'] } as unknown as Site;
+/** Resources whose home is the slow PoP. */
+const RESOURCES = Array.from({ length: 1_000 }, (_, n) => resource(`a.example/${n}`)).filter(
+  ({ key16 }) => rendezvous(key16, [SLOW, NEXT, SELF]).join() === [SLOW, NEXT, SELF].join(),
+);
+
+let clock: StepClock;
+let puller: Puller;
+/** Reply times of the slow PoP, ms. */
+let delays: { offers: number; fetches: number };
+let holders: PopId[];
+let called: PopId[];
+/** Runs concurrent misses. Returns the longest virtual time until one of them went to the origin, ms. */
+let miss: (count?: number, signal?: AbortSignal) => Promise<number>;
+
+beforeEach(() => {
+  [clock, holders, called, delays] = [new StepClock(), [], [], { offers: NEVER, fetches: NEVER }];
+  const streams = typedStreams({
+    handle: () => undefined,
+    call: (pop, _protocol, bytes, { deadlineMs, signal }) =>
+      new Promise((resolve, reject) => {
+        called.push(pop);
+        const requests = REPLICA_PROTOCOL.request.decode(bytes);
+        const reply = REPLICA_PROTOCOL.reply.encode(requests.map(() => REPLICA_OFFER.encode(undefined)));
+        clock.after(pop === SLOW ? delays[requests[0]?.fetchOnBehalf ? 'fetches' : 'offers'] : 0, () =>
+          resolve(reply),
+        );
+        clock.after(deadlineMs, () => reject(new PresageError('PEER_TIMEOUT')));
+        signal?.addEventListener('abort', () => reject(new PresageError('CANCELLED')));
+      }),
+  });
+  const peers = {
+    self: SELF,
+    connected: () => [SLOW, NEXT],
+    roundTripMs: (pop: PopId) => (pop === SLOW ? 1 : 9),
+  };
+  const shared = { clock, peers, name: 'self' };
+  // No peer has a replica, so the store is never used.
+  puller = new Puller({
+    ...{ ...shared, streams, log: silentLog, metrics: new CountingMetrics(), fetchTimes: new FetchTimes() },
+    ...{ patienceMs: 200, offers: { begin: () => undefined } },
+  } as unknown as PullerDeps);
+  const { fill } = peerFill({
+    ...{ ...shared, puller, replicas: { holders: () => holders } },
+    ...{ reconciled: () => true, isAvoided: () => false, nameOf: String },
+  } as unknown as PeerFillDeps);
+  const unused = [...RESOURCES];
+  miss = async (count = 1, signal = new AbortController().signal) => {
+    const startedAt = clock.now();
+    const options = { source: 'client', awaited: Promise.resolve(), signal } as const;
+    let endedAt = NEVER;
+    called = [];
+    void Promise.all(unused.splice(0, count).map((one) => fill({ ...one, site }, options))).then(() => {
+      endedAt = clock.now();
+    });
+    while (endedAt === NEVER) await clock.advance(500);
+    return endedAt - startedAt;
+  };
+});
+
+describe('Peer fill with a slow peer', () => {
+  it('asks the next home PoP within half a second if the first is silent', async () => {
+    expect(await miss(120)).toBeLessThan(500);
+    expect(called.filter((pop) => pop === NEXT)).toHaveLength(120);
+  });
+
+  it('waits only once for a silent PoP that is both holder and home', async () => {
+    holders = [SLOW, NEXT];
+    expect(await miss()).toBeLessThan(250);
+    expect(called).toEqual([SLOW, NEXT, NEXT]);
+  });
+
+  it('skips a peer after three failures', async () => {
+    await miss(2);
+    expect(puller.watchdog.skipped(SLOW)).toEqual([]);
+    await miss();
+    expect(puller.watchdog.skipped(SLOW)).toEqual(['fetches']);
+    expect(await miss()).toBe(0);
+    expect(called).toEqual([NEXT]);
+  });
+
+  it('tries a skipped peer with one request after ten seconds', async () => {
+    await miss(3);
+    delays = { offers: 1, fetches: 1 };
+    await clock.advance(10_000);
+    await miss(3);
+    expect(called).toEqual([SLOW, NEXT, NEXT]);
+    await miss(3);
+    expect(called).toEqual([SLOW, SLOW, SLOW]);
+  });
+
+  it('keeps waiting for a home PoP that waits for a slow origin', async () => {
+    delays = { offers: 1, fetches: 2_000 };
+    expect(await miss(5)).toBe(2_000);
+    expect(called).not.toContain(NEXT);
+    expect(puller.watchdog.skipped(SLOW)).toEqual([]);
+  });
+
+  it('skips a home PoP that replies to everything except fetches', async () => {
+    delays.offers = 1;
+    expect(await miss(3)).toBeLessThan(3_000);
+    expect(await miss()).toBe(0);
+  });
+
+  it('does not count requests whose client has left', async () => {
+    const controller = new AbortController();
+    clock.after(100, () => controller.abort());
+    await miss(5, controller.signal);
+    expect(puller.watchdog.skipped(SLOW)).toEqual([]);
+  });
+});
