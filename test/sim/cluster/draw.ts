@@ -3,7 +3,7 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import type { DiskConditions } from '../world/database.ts';
 import type { NetworkConditions } from '../world/links.ts';
 import type { OriginConditions, OriginResource } from '../world/origin.ts';
-import type { SeededDraws } from '../world/random.ts';
+import { SeededDraws } from '../world/random.ts';
 import { FORGERIES, type Forgery } from './forger.ts';
 import { REGIONS, STALE_HOST, STRICT_HOST } from './operator.ts';
 
@@ -26,8 +26,12 @@ export const FAULTS = [
   'leave',
   'revoke',
   'liars',
+  'slow-peer',
+  'lost-writes',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
+/** Faults that are drawn from a generator of their own, so that pinned seeds keep their other parameters. */
+const EXTRA_FAULTS: readonly Fault[] = ['slow-peer', 'lost-writes'];
 
 /** A resource, with the time at which each region starts to request it, ms from the start. */
 export interface DrawnResource extends OriginResource {
@@ -85,12 +89,13 @@ function sizeOf(draws: SeededDraws): number {
 
 export function draw(
   draws: SeededDraws,
-  wanted: { readonly pops?: number; readonly faults?: ReadonlySet<Fault> },
+  wanted: { readonly seed: number; readonly pops?: number; readonly faults?: ReadonlySet<Fault> },
 ): Draw {
   const drawn = sizeOf(draws);
   const pops = wanted.pops ?? drawn;
   const large = pops > 30;
-  const swarm = new Set(FAULTS.filter(() => draws.chance(0.4)));
+  const extra = new SeededDraws(~wanted.seed >>> 0);
+  const swarm = new Set(FAULTS.filter((fault) => (EXTRA_FAULTS.includes(fault) ? extra : draws).chance(0.4)));
   // Some seeds check the cluster without any fault.
   if (draws.chance(0.05)) swarm.clear();
   const faults = wanted.faults ?? swarm;

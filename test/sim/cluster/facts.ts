@@ -1,6 +1,8 @@
 import type { DecidedState } from '../../../protocol/decision/state.ts';
+import type { PopId } from '../../../protocol/ids.ts';
 import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';
 import type { EventData } from '../../../protocol/ports/events.ts';
+import type { StalledCall } from '../world/network.ts';
 import type { OriginResource } from '../world/origin.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 
@@ -80,6 +82,9 @@ export interface Checker {
   mirrored?(pop: SimulatedPop, size: number, source: 'plan' | 'speculative'): void;
   /** An honest PoP has rejected a gossip message of another honest PoP. */
   rejected?(author: SimulatedPop, by: SimulatedPop, topic: string, code: string): void;
+  calledStalled?(call: StalledCall): void;
+  /** A connection has closed. `slots` is the number of call slots that `by` still has at `at`. */
+  disconnected?(by: PopId, at: PopId, slots: number): void;
   /** Called periodically. */
   sampled?(scene: Scene): void;
   /** Returns the reason why the cluster has not converged yet, or undefined if it has. */

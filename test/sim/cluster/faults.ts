@@ -70,6 +70,7 @@ export class FaultInjector {
     some('full-disk', 5_000, () =>
       this.#for(draws.pick(pops), (pop, on) => {
         pop.diskFails = on;
+        pop.diskError = draws.pick(['STORE_FULL', 'STORE_IO'] as const);
         this.disksFailed = true;
       }),
     );
@@ -82,6 +83,9 @@ export class FaultInjector {
       draws.pick(pops).skewMs += draws.pick([-5_000, -500, 500, 5_000]);
       this.#readClocks();
     });
+    if (has('slow-peer')) this.#once(() => this.#stall(), hostileMs / 2);
+    // A purge of a revoked PoP may exist on one disk only, so that no peer could restore it.
+    if (has('lost-writes') && drawn.revoked === undefined) this.#once(() => this.#loseWrites(), hostileMs);
     some('origin', 6_000, () => this.#cutOrigin());
     some('flood', 5_000, () => this.#flood(draws.pick(pops)));
     if (drawn.leaver !== undefined && draws.chance(0.5)) this.#once(() => this.#leave(), hostileMs);
@@ -178,6 +182,28 @@ export class FaultInjector {
     clock.after(draws.pick(AWAY_MS), () => {
       if (!this.#over && !this.gone.has(pop)) start(pop);
     });
+  }
+
+  /** Makes one PoP slow or silent for requests for content. */
+  #stall(): void {
+    const { network, pops, draws, clock } = this.#deps;
+    const ms = draws.pick([400, 2_000, 8_000]);
+    network.stall(draws.pick(pops).id, ms);
+    clock.after(ms + draws.between(100, 2_000), () => this.#over || this.#stall());
+  }
+
+  /** Crashes a PoP whose disk then lacks data that it had confirmed. */
+  #loseWrites(): void {
+    const { pops, draws } = this.#deps;
+    const pop = draws.pick(pops);
+    if (this.gone.has(pop)) return;
+    this.#crash(pop);
+    pop.hasLostWrites = true;
+    const loss = draws.pick(['end of log', 'end of log', 'row', 'witness'] as const);
+    if (loss === 'end of log') pop.database.loseNoticeBatches(draws.between(1, 6));
+    else if (loss === 'row') pop.database.loseRow('notices', draws.random);
+    else pop.witness.losePage(draws.random);
+    pop.disk.losePage(draws.random);
   }
 
   #partition(): void {

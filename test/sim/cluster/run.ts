@@ -101,7 +101,7 @@ function batchesOf({ from, seeds, pops, maxPops, faults, verbose }: RunOptions):
   const small: number[] = [];
   const large: { readonly seed: number; readonly size: number }[] = [];
   for (let seed = from; seed < from + seeds; seed += 1) {
-    const size = pops ?? draw(new SeededDraws(seed), {}).pops;
+    const size = pops ?? draw(new SeededDraws(seed), { seed }).pops;
     if (size > (maxPops ?? size)) continue;
     if (size > LARGE) large.push({ seed, size });
     else small.push(seed);

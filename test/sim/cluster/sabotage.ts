@@ -1,5 +1,5 @@
 import type { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
-import type { Tampering } from '../world/network.ts';
+import type { ClusterNetwork, Tampering } from '../world/network.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import type { Draw, Fault } from './draw.ts';
 import { REGIONS, STALE_HOST } from './operator.ts';
@@ -19,7 +19,7 @@ export interface Mutation {
   /** Changes the outgoing messages of honest PoPs. */
   readonly tampering?: Tampering;
   /** Called once, before the first start of a PoP. */
-  build?(pop: SimulatedPop): void;
+  build?(pop: SimulatedPop, network: ClusterNetwork): void;
   /** Called before each start. */
   start?(pop: SimulatedPop): void;
   /** Called after each start, before the first client request. */
@@ -178,6 +178,41 @@ export const MUTATIONS: readonly Mutation[] = [
     name: 'all catalogue messages are lost',
     ...{ seed: 1, by: 'catalogues', pops: 4, faults: [] },
     tampering: withoutCalls('catalogue'),
+  },
+  {
+    name: 'place leaked: call slots stay reserved when a connection closes',
+    ...{ seed: 2, by: 'peers', pops: 3, faults: ['slow-peer', 'crash', 'partition'] },
+    redraw: () => ({ requestMs: 40, purgeMs: 500, hostileMs: 10_000 }),
+    build: (_pop, network) => {
+      network.leaksSlots = true;
+    },
+  },
+  {
+    name: 'lost purge ignored: a PoP trusts a database that has lost writes',
+    ...{ seed: 1, by: 'durable', pops: 1, faults: ['lost-writes'] },
+    redraw: () => ({ purgeMs: 500 }),
+    running: ({ running }) => {
+      if (running) running.store.notices.damaged = false;
+    },
+  },
+  {
+    name: 'failing peer not skipped',
+    ...{ seed: 1, by: 'peers', pops: 2, faults: ['slow-peer'] },
+    redraw: () => ({ requestMs: 40, purgeMs: 300, hostileMs: 10_000 }),
+    running: ({ running }) => {
+      if (running) running.puller.watchdog.skips = () => false;
+    },
+  },
+  {
+    name: 'clients wait for a silent peer',
+    ...{ seed: 1, by: 'peers', pops: 2, faults: ['slow-peer'] },
+    redraw: ({ origin }) => ({ origin: { ...origin, maxMs: 60 }, purgeMs: 300, hostileMs: 10_000 }),
+    running: ({ running }) => {
+      if (!running) return;
+      const { watchdog } = running.puller;
+      const { offer } = watchdog;
+      watchdog.offer = (peer, request, { signal }) => offer.call(watchdog, peer, request, { signal });
+    },
   },
   {
     name: 'too many Byzantine PoPs propose absurd forecasts',

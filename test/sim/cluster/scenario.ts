@@ -15,6 +15,7 @@ import { CatalogueChecker } from './checkers/catalogues.ts';
 import { ContentChecker } from './checkers/content.ts';
 import { DemandChecker } from './checkers/demand.ts';
 import { DurableChecker } from './checkers/durable.ts';
+import { PeerChecker } from './checkers/peers.ts';
 import { PlanChecker } from './checkers/plans.ts';
 import { ProgressChecker } from './checkers/progress.ts';
 import { ReplicaChecker } from './checkers/replicas.ts';
@@ -107,6 +108,8 @@ export class Scenario {
     this.#network = new ClusterNetwork(links, {
       ...{ clock, random: draws.apart().random, revocations: { read: readRevocations } },
       tap: {
+        calledStalled: (call) => this.#watch.tell('calledStalled', call),
+        disconnected: (by, at, slots) => this.#watch.tell('disconnected', by, at, slots),
         replied: (from, _to, protocol, reply) => {
           const pop = protocol === 'notices' && byId(from);
           if (pop) this.#watch.replied(pop, reply);
@@ -133,6 +136,7 @@ export class Scenario {
         new ContentChecker(),
         new StaleChecker(scene),
         new DurableChecker(scene),
+        new PeerChecker(drawn, () => clock.now),
         this.#budgets,
         new BoundsChecker(drawn.historyBytes),
         new ReplicaChecker(drawn.storageBytes * MEMORY_SHARE),
@@ -231,7 +235,7 @@ export class Scenario {
         synced: (one) => this.#faults.tear(one),
       });
       pop.skewMs = skews[index]!;
-      this.#options.mutation?.build?.(pop);
+      this.#options.mutation?.build?.(pop, this.#network);
       return pop;
     });
   }

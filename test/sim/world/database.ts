@@ -1,4 +1,4 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Database, Table, TableName, TableSpec, TableWrite } from '../../../protocol/ports/database.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
@@ -26,6 +26,7 @@ export interface DatabaseWorld {
   readonly conditions: () => DiskConditions;
   /** Whether the disk refuses writes now. */
   readonly refuses?: () => boolean;
+  readonly errorCode?: () => ErrorCode;
   /** Called after a successful fsync but before its callers resume, so that a scenario can crash the PoP there. */
   readonly synced?: () => void;
 }
@@ -54,6 +55,8 @@ export class VirtualDatabase {
   /** Batches that were committed since the last fsync. */
   #unsynced: (readonly Write[])[] = [];
   #queue: Commit[] = [];
+  /** For each batch of notices, the writes that undo it. */
+  readonly #undo: (readonly Write[])[] = [];
   #flushing = false;
   #life = 0;
 
@@ -95,6 +98,19 @@ export class VirtualDatabase {
     this.#flushing = false;
   }
 
+  /** Undoes the last batches of notices, as LevelDB does silently if the end of its log is damaged. */
+  loseNoticeBatches(count: number): void {
+    const writes = this.#undo.splice(-count).reverse().flat();
+    for (const rows of [this.#durable, this.#view]) apply(rows, writes);
+  }
+
+  /** Deletes a random row, as the real database does after a flipped bit. */
+  loseRow(table: TableName, random: Random): void {
+    const keys = [...(this.#durable.get(table)?.keys() ?? [])];
+    const key = keys[Math.floor(random.float() * keys.length)] ?? '';
+    for (const rows of [this.#durable, this.#view]) rows.get(table)?.delete(key);
+  }
+
   /** Deletes a table. Only mutations do this. */
   forget(table: TableName): void {
     this.#durable.delete(table);
@@ -113,9 +129,14 @@ export class VirtualDatabase {
       if (life !== this.#life) return;
       this.#flushing = false;
       if (world.refuses?.()) {
-        for (const { reject } of commits) reject(new PresageError('STORE_IO', 'simulated write error'));
+        for (const { reject } of commits)
+          reject(new PresageError(world.errorCode?.() ?? 'STORE_IO', 'simulated write error'));
       } else {
         for (const { writes } of commits) {
+          if (writes[0]?.table === 'notices')
+            this.#undo.push(
+              writes.map((write) => ({ ...write, value: this.#view.get(write.table)?.get(write.key) })),
+            );
           apply(this.#view, writes);
           this.#unsynced.push(writes);
         }

@@ -1,4 +1,4 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Disk, DiskFile } from '../../../protocol/ports/disk.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
@@ -15,6 +15,7 @@ export interface DiskWorld {
   readonly conditions: () => DiskConditions;
   /** Whether the disk refuses writes now. */
   readonly refuses?: () => boolean;
+  readonly errorCode?: () => ErrorCode;
 }
 
 interface StoredFile {
@@ -40,7 +41,8 @@ export class VirtualDisk {
       });
     const write = async (share: number) => {
       await wait(share);
-      if (world.refuses?.()) throw new PresageError('STORE_IO', 'simulated write error');
+      if (world.refuses?.())
+        throw new PresageError(world.errorCode?.() ?? 'STORE_IO', 'simulated write error');
     };
     return {
       files: async () => new Map([...this.#files].map(([name, { length }]) => [name, length])),
@@ -63,6 +65,15 @@ export class VirtualDisk {
     this.#life += 1;
     if (!isPowerLost) return;
     for (const file of this.#files.values()) tearPages(file, random);
+  }
+
+  /** Zeroes a page of a file, as if its writes had never reached the disk. */
+  losePage(random: Random): void {
+    const all = [...this.#files.values()].flatMap(({ pages }) =>
+      [...pages.keys()].map((index) => ({ pages, index })),
+    );
+    const lost = all[Math.floor(random.float() * all.length)];
+    lost?.pages.set(lost.index, Buffer.alloc(PAGE));
   }
 
   /** Flips a bit of a file. Returns false if there is none. */

@@ -74,6 +74,10 @@ export class SimulatedPop {
   skewMs = 0;
   /** Whether disk writes fail. */
   diskFails = false;
+  /** The error of failing writes: the disk is full, or read-only. */
+  diskError: 'STORE_FULL' | 'STORE_IO' = 'STORE_IO';
+  /** Whether the disk has ever lost data after fsync. */
+  hasLostWrites = false;
   /** Factor on the disk latency that the seed has drawn. */
   diskFactor = 1;
   /** The fatal error, if the actors have reached their restart limit. */
@@ -143,7 +147,7 @@ export class SimulatedPop {
       return { minMs: minMs * this.diskFactor, maxMs: maxMs * this.diskFactor };
     };
     const refuses = () => this.diskFails;
-    const disk = { clock, random, conditions, refuses };
+    const disk = { clock, random, conditions, refuses, errorCode: () => this.diskError };
     const onClose: OnClose = (name, run, deadlineMs = 5_000) =>
       void this.#phases.unshift({ name, deadlineMs, run });
     const failed = (error: PresageError) => {
