@@ -203,7 +203,7 @@ export class Server {
     miss.selected =
       stored.selectedBy(miss.request.lines) && validity !== 'gone' ? { stored, validity } : undefined;
     // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
-    const isConfirmed = validity === 'valid' || how === 'revalidated';
+    const isConfirmed = validity === 'valid' || (how !== 'peer' && deps.index.isTrusted(replica));
     if (!miss.selected || !isConfirmed || (how === 'peer' && !stored.fresh(now))) return undefined;
     if (how === 'peer' && miss.why === 'request' && reuseOf(miss.selected, miss.request, now) !== 'fresh') {
       // The client demands a revalidation, but has joined a refresh that did not reach the origin.

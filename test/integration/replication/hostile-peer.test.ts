@@ -107,6 +107,8 @@ beforeAll(async () => {
         },
       }),
     });
+    // The peer would be skipped after three malformed offers, and the others would not be tested.
+    puller.watchdog.skips = () => false;
     const edge = new Edge(
       { name: 'victim', maxObjectBytes: 1_000_000, staleIfErrorSeconds: 3600 },
       {
