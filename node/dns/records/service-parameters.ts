@@ -14,6 +14,9 @@ const isEmpty = (data: Buffer) => data.length === 0;
 const addresses = (family: 4 | 6) => (value: string) =>
   Buffer.concat(value.split(',').map((item) => address(item, family)));
 
+/** An expression of a URI template (RFC 6570) that has the variable `dns`. */
+const DNS_VARIABLE = /\{[+#./;?&]?(?:\w+,)*dns(?:,\w+)*\}/;
+
 const MANDATORY = 0;
 const ALPN = 1;
 const NO_DEFAULT_ALPN = 2;
@@ -43,7 +46,7 @@ const PARAMETERS: readonly Parameter[] = [
   {
     name: 'dohpath',
     encode: bytesOf,
-    isValid: (data) => /^\/.*\{[^{}]*\bdns\b[^{}]*\}/.test(data.toString()),
+    isValid: (data) => /^\/[!-~]*$/.test(data.toString()) && DNS_VARIABLE.test(data.toString()),
   },
   { name: 'ohttp', encode: bytesOf, isValid: isEmpty },
 ];

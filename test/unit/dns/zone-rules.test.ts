@@ -129,7 +129,7 @@ describe('SVCB parameters (RFC 9460 appendix D)', () => {
   it.each([
     ...['key123=abc key123=def', 'mandatory', 'alpn', 'port', 'ipv4hint', 'ipv6hint', 'no-default-alpn=abc'],
     ...['mandatory=key123', 'mandatory=mandatory', 'mandatory=key123,key123 key123=abc', 'mandatory=port'],
-    ...['no-default-alpn', 'alpn=h2,,h3', 'key3=abc'],
+    ...['no-default-alpn', 'alpn=h2,,h3', 'key3=abc', 'dohpath=/q{?dnsé}'],
   ])('refuses %s', (parameters) => {
     expect(() => encode('SVCB', `1 . ${parameters}`)).toThrow(
       expect.objectContaining({ code: 'CONFIG_INVALID' }),
