@@ -8,10 +8,9 @@ import { type Entry, MAX_RECORD_BYTES } from '../../protocol/ports/entries.ts';
 import { packSignature, SOURCES_MAX, signatureSchema } from '../../protocol/provenance/signature.ts';
 import type { Provenance, Replica } from '../../protocol/replica.ts';
 import { decode, encode } from '../../protocol/wire/codec.ts';
-import { replicaFields, replicaStatus } from '../../protocol/wire/http-metadata.ts';
+import { replicaFields, replicaStatus, replicaTags } from '../../protocol/wire/http-metadata.ts';
 import { blobHash, bytes, key16, popId, rows, text, uint } from '../../protocol/wire/schemas.ts';
 
-const MAX_TAGS = 4_000;
 const MAX_FENCE = 4_096;
 
 const SOURCES = ['client', 'plan', 'speculative'] as const;
@@ -53,7 +52,7 @@ const REPLICA = v.strictTuple([
   v.number(),
   v.number(),
   fence,
-  rows(text(4_096), MAX_TAGS),
+  replicaTags,
   stamp,
   v.picklist([0, 1, 2]),
   uint(),

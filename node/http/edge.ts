@@ -28,6 +28,7 @@ import { backgroundRequest, commonFields } from './fetching/background.ts';
 import type { Pace, Uncacheable } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
 import { Refresher, type VariantName } from './fetching/refresher.ts';
+import { Tunnels } from './fetching/tunnels.ts';
 import { forwardUnsafe } from './fetching/unsafe.ts';
 import { MemoryHits, type OnServed } from './memory-hits.ts';
 import { Prefetcher } from './prefetch/prefetcher.ts';
@@ -62,6 +63,7 @@ export class Edge {
   readonly #fills: Fills;
   readonly #refresher: Refresher;
   readonly #server: Server;
+  readonly #tunnels: Tunnels;
   readonly #clients: Clients;
   readonly #quotas: Quotas;
   readonly #harmless: RegExp;
@@ -82,6 +84,7 @@ export class Edge {
     this.#fills = new Fills(context);
     this.#refresher = new Refresher(context, this.#fills);
     this.#server = new Server(context, this.#lookup, this.#fills);
+    this.#tunnels = new Tunnels(context);
     this.#hits = new MemoryHits(context, this.#lookup, this.#observe);
     this.#prefetcher = new Prefetcher(context, this.#lookup, this.#refresher);
     this.#clients = new Clients(deps.regionOf, context.options.trusted, deps.clientKey);
@@ -195,6 +198,11 @@ export class Edge {
   /** Serves one request from any kind of connection. */
   readonly handle = (message: HttpRequest, response: HttpResponse): void => {
     if (message.url?.startsWith(HEALTH_PATH) && answerProbe(message, response, this.whyNotReady)) return;
+    if (message.url === '*' && message.method === 'OPTIONS') {
+      // This asks about the server, not about a resource (RFC 9110 §9.3.7). Load balancers use it as a check.
+      response.writeHead(200, ['content-length', '0']).end();
+      return;
+    }
     const sender = this.#clients.senderOf(message);
     let requested: ResolvedRequest;
     try {
@@ -204,7 +212,7 @@ export class Edge {
       return;
     }
     const client = this.#clients.behind(sender, message.rawHeaders);
-    if (this.#hits.respond(client, requested, response)) {
+    if (!message.upgrade && this.#hits.respond(client, requested, response)) {
       if (message.text !== undefined) this.#remember(message.text, requested);
       return;
     }
@@ -294,7 +302,7 @@ export class Edge {
     });
     const served =
       method === 'GET' || method === 'HEAD'
-        ? await this.#server.respond(exchange)
+        ? await (exchange.message.upgrade ? this.#tunnels.open(exchange) : this.#server.respond(exchange))
         : await forwardUnsafe(this.#context, this.#lookup, this.#fills, exchange);
     this.#observe(client, exchange, at, startedAt, { ...served, waitMs });
   }
@@ -314,6 +322,7 @@ export class Edge {
     const shareable =
       !request.hasAuthorization &&
       !served.setsCookie &&
+      served.status !== 101 &&
       !resolved.signed &&
       (request.method === 'GET' || request.method === 'HEAD');
     if (shareable && served.used) this.#refresher.watch(served.used, at);

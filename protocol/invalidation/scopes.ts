@@ -2,10 +2,8 @@ import { createHmac } from 'node:crypto';
 import { PresageError } from '../errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId, secretKeyOf } from '../ids.ts';
 import type { Replica } from '../replica.ts';
+import { TAGS_LENGTH_MAX } from '../wire/http-metadata.ts';
 import { MAX_PREFIX_LENGTH, type PurgeKind, type PurgeTarget, purgedLength } from './purge.ts';
-
-/** Maximum length of a surrogate key, characters, as in common caches. */
-const MAX_TAG_LENGTH = 1_024;
 
 /** The scope of a purge, not hashed: a canonical key, a surrogate key, or a prefix of canonical keys. */
 export type PurgeScope =
@@ -65,8 +63,8 @@ export class SiteScopes {
       case 'url':
         return this.#target('url', key16Of(scope.key, this.secret));
       case 'tag':
-        if (scope.tag.length === 0 || scope.tag.length > MAX_TAG_LENGTH)
-          throw new PresageError('RPC_PARAMS', `a tag has 1 to ${MAX_TAG_LENGTH} characters`);
+        if (scope.tag.length === 0 || scope.tag.length > TAGS_LENGTH_MAX)
+          throw new PresageError('RPC_PARAMS', `a tag has 1 to ${TAGS_LENGTH_MAX} characters`);
         return this.#target('tag', this.tag(scope.tag));
       case 'prefix': {
         if (scope.prefix.length > MAX_PREFIX_LENGTH)

@@ -47,6 +47,11 @@ export const LIMITS = {
     '`http.connections`',
     'Open connections. A new one replaces an idle one of the network that has the most, or is closed.',
   ),
+  'http.tunnels': limit(
+    'count',
+    'half of `http.connections`',
+    'WebSocket connections. Further handshakes get 503.',
+  ),
   'client.connections': limit(
     'count',
     'an eighth of `http.connections`',

@@ -15,14 +15,13 @@ import { TRACEPARENT_LENGTH } from '../ports/tracer.ts';
 import { packSignature, signatureSchema } from '../provenance/signature.ts';
 import type { Replica, ReplicaSignature, Stamp } from '../replica.ts';
 import { messageCodec } from '../wire/codec.ts';
-import { replicaFields, replicaStatus } from '../wire/http-metadata.ts';
+import { replicaFields, replicaStatus, replicaTags } from '../wire/http-metadata.ts';
 import { within } from '../wire/limits.ts';
 import { blobHash, bytes, key16, popId, rows, text, uint } from '../wire/schemas.ts';
 
 /** Maximum length of a canonical key in messages, characters. Resources with longer keys are not replicated. */
 export const KEY_MAX = 4_096;
 const ISSUERS_MAX = 1_024;
-const TAGS_MAX = 128;
 /** Maximum size of a body that is sent inline with its offer. This saves a round trip for most web resources. */
 export const INLINE_BYTES = 64 * 1024;
 /** Size at which a reply takes no further offers, bytes, because the receiver handles a reply synchronously. */
@@ -123,7 +122,7 @@ const offerSchema = v.nullable(
     uint(),
     uint(),
     fenceSchema,
-    rows(text(256, 1), TAGS_MAX),
+    replicaTags,
     stampSchema,
     bytes(1 << 20),
     v.union([bytes(INLINE_BYTES), text(64, 1)]),

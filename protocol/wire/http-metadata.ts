@@ -52,3 +52,16 @@ export const replicaFields = v.pipe(
  */
 export const areStorable = (fields: readonly (readonly [string, string])[]): boolean =>
   v.is(replicaFields, fields);
+
+/** Maximum length of all surrogate keys of a response, with one separator between them, characters. */
+export const TAGS_LENGTH_MAX = 16 * 1024;
+
+export const tagsFit = (tags: readonly string[]): boolean => tags.join(' ').length <= TAGS_LENGTH_MAX;
+
+/** Surrogate keys of a stored response. */
+export const replicaTags = v.pipe(
+  rows(v.pipe(v.string(), v.minLength(1)), TAGS_LENGTH_MAX / 2),
+  v.check((tags) => tagsFit(tags), `surrogate keys of at most ${TAGS_LENGTH_MAX} characters`),
+  // A character takes up to three bytes in UTF-8, and so does each header.
+  v.metadata({ maxBytes: 3 * (TAGS_LENGTH_MAX + 2) }),
+);

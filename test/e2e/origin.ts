@@ -11,6 +11,8 @@ export interface TestOrigin {
   versions: Map<string, number>;
   maxAge: number;
   sizeOf: (path: string) => number;
+  /** Surrogate-Key by path, in place of the default. */
+  readonly tags: Map<string, string>;
   down: boolean;
   close(): Promise<void>;
 }
@@ -29,6 +31,7 @@ export async function startOrigin(): Promise<TestOrigin> {
     versions: new Map(),
     maxAge: 3_600,
     sizeOf: () => 4_000,
+    tags: new Map(),
     down: false,
     close: async () => {
       server.closeAllConnections();
@@ -48,7 +51,9 @@ export async function startOrigin(): Promise<TestOrigin> {
       etag,
       'cache-control': `public, max-age=${origin.maxAge}`,
       'content-type': 'application/octet-stream',
-      'surrogate-key': `all dir-${path.split('/')[1] ?? ''}`,
+      'surrogate-key': Buffer.from(origin.tags.get(path) ?? `all dir-${path.split('/')[1] ?? ''}`).toString(
+        'latin1',
+      ),
     };
     if (request.headers['if-none-match'] === etag) {
       response.writeHead(304, headers).end();

@@ -1,6 +1,5 @@
-import { STATUS_CODES } from 'node:http';
 import { ERRORS, type ErrorCode, type PresageError } from '../../../protocol/errors.ts';
-import type { HttpResponse } from '../connections/messages.ts';
+import { type HttpResponse, problemDetails } from '../connections/messages.ts';
 
 const STATUS: Partial<Record<ErrorCode, number>> = {
   HTTP_MALFORMED: 400,
@@ -37,7 +36,7 @@ export function sendError(
   const [meaning] = ERRORS[error.code];
   // Clients see details of `HTTP_*` errors only. Other messages could reveal internal details.
   const detail = error.code.startsWith('HTTP_') ? error.message : meaning;
-  const text = `${JSON.stringify({ title: STATUS_CODES[status], status, code: error.code, detail })}\n`;
+  const text = problemDetails(status, error.code, detail);
   const head = ['content-type', 'application/problem+json', 'cache-control', 'no-store'];
   if (status === 429 || status === 503) head.push('retry-after', '1');
   const { field } = error.data;

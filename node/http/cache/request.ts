@@ -2,6 +2,7 @@ import type { TLSSocket } from 'node:tls';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
+import { escapeBytes } from '../../../protocol/sites/key.ts';
 import { Directives } from '../caching/directives.ts';
 import { endToEnd } from '../caching/fields.ts';
 import { harmlessHeaders, isDropped, withoutOptions } from '../caching/request-fields.ts';
@@ -19,7 +20,9 @@ const NO_CACHE = new Directives(['no-cache']);
 const HARMLESS = harmlessHeaders([]);
 const HTTP = ['http'];
 const HTTPS = ['https'];
-const ABSOLUTE = /^https?:\/\/([^/?#@]*)(\/[^#]*)?$/i;
+const ABSOLUTE = /^https?:\/\/([^/?#@]*)(?:\/|(?=\?)|$)([^#]*)$/i;
+/** Host of an HTTP/1.0 request without one, such as a health check. A catch-all site serves it. */
+const DEFAULT_HOST = 'localhost';
 
 /** A request and the resource that it is for. */
 export interface ResolvedRequest {
@@ -105,12 +108,12 @@ export class EdgeRequest {
       ifRange: this.#value('if-range'),
     };
     this.conditional = Object.values(this.conditions).some((value) => value !== undefined);
-    const target = message.url ?? '';
+    const target = escapeBytes(message.url ?? '');
     const absolute = target.startsWith('/') ? null : ABSOLUTE.exec(target);
     // The authority of an absolute target overrides Host (RFC 9112 §3.2.2).
-    const host = this.#namedHost();
+    const host = this.#namedHost() || (message.httpVersion === '1.0' ? DEFAULT_HOST : '');
     this.host = absolute?.[1] ?? host;
-    this.target = absolute ? absolute[2] || '/' : target;
+    this.target = absolute ? `/${absolute[2]}` : target;
   }
 
   /** Removes an Authorization header that was meant for the edge. */

@@ -9,12 +9,12 @@ export interface ByteRange {
 
 /**
  * Parses Range for a body of `size` bytes (RFC 9110 §14.1.2). Returns `undefined` if the field must be ignored
- * (malformed, another unit, too many ranges), and an empty list if no range is satisfiable. Merges adjacent and
- * overlapping ranges, so that no byte is sent twice.
+ * (malformed, another unit, too many ranges, an empty body), and an empty list if no range is satisfiable. Merges
+ * adjacent and overlapping ranges, so that no byte is sent twice.
  */
 export function parseRanges(text: string, size: number): ByteRange[] | undefined {
   const specs = /^bytes=(.*)$/i.exec(text.trim())?.[1]?.split(',');
-  if (!specs || specs.length > RANGES_MAX) return undefined;
+  if (!specs || specs.length > RANGES_MAX || size === 0) return undefined;
   const ranges: ByteRange[] = [];
   for (const spec of specs.map((each) => each.trim())) {
     if (spec === '') continue;

@@ -47,8 +47,7 @@ const no = (why: NotStored): Storability => ({ store: false, why });
 
 /**
  * Decides whether a shared cache may store a response (RFC 9111 §3). It needs an explicit lifetime, a heuristic
- * lifetime or a validator. With Set-Cookie, it also needs `public`, `max-age` or `s-maxage`; Expires is not enough,
- * because many sites send it by default.
+ * lifetime or a validator. With Set-Cookie, it also needs `public` or `s-maxage`, unless the cookie is omitted.
  */
 export function storability(
   request: StoringRequest,
@@ -68,13 +67,14 @@ export function storability(
   if (varyNames(headers) === '*') return no('vary');
   if (request.hasAuthorization && !sharable(directives)) return no('authorization');
   const explicit = explicitLifetime(policy, headers, now);
-  if (firstOf(headers, 'set-cookie') !== undefined && !statedByDirective(directives)) return no('set-cookie');
+  const omit = omittedFields(directives);
+  const keepsCookie = firstOf(headers, 'set-cookie') !== undefined && !omit.includes('set-cookie');
+  if (keepsCookie && !allowsCookie(directives)) return no('set-cookie');
   const lifetime = explicit ?? heuristicLifetime(status, policy, headers, heuristic, now);
   const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified');
   if (lifetime === 0 && validator === undefined) return no('freshness');
   if (explicit === undefined && lifetime === 0 && status !== 200) return no('freshness');
   if (unkeyedNames(request.unknownHeaders, headers).length > 0) return no('unkeyed');
-  const omit = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
   return { store: true, lifetime: directives.unqualified('no-cache') ? 0 : lifetime, omit };
 }
 
@@ -83,6 +83,11 @@ function sharable(directives: Directives): boolean {
   return directives.has('public') || directives.has('must-revalidate') || directives.has('s-maxage');
 }
 
-function statedByDirective(directives: Directives): boolean {
-  return directives.has('public') || directives.has('s-maxage') || directives.has('max-age');
-}
+/** Whether Set-Cookie may be stored. `max-age` is written for browsers, and is no consent to share a session. */
+export const allowsCookie = (directives: Directives): boolean =>
+  directives.has('public') || directives.has('s-maxage');
+
+export const omittedFields = (directives: Directives): string[] => [
+  ...directives.fieldsOf('private'),
+  ...directives.fieldsOf('no-cache'),
+];

@@ -1,24 +1,28 @@
+import { isUtf8 } from 'node:buffer';
 import { type Fields, linesOf } from './fields.ts';
 
-/** Maximum number of surrogate keys per response. */
-const TAGS_MAX = 64;
-/** Maximum length of a surrogate key, characters. */
-const TAG_LENGTH_MAX = 128;
 /** Headers in which plugins for Varnish send surrogate keys, separated by spaces or commas. */
 const PLUGIN_HEADERS = ['xkey', 'cache-tags', 'purge-cache-tags', 'x-cache-tags', 'x-magento-tags'];
 
-/**
- * Returns the keys by which a response can be purged, from Surrogate-Key (space-separated) and Cache-Tag
- * (comma-separated). Ignores keys beyond the limits.
- */
+/** Returns all keys by which a response can be purged, from Surrogate-Key, Cache-Tag and `PLUGIN_HEADERS`. */
 export function surrogateKeysOf(headers: Fields): string[] {
-  const tags = new Set<string>();
-  const take = (text: string) => {
-    if (text !== '' && text.length <= TAG_LENGTH_MAX && tags.size < TAGS_MAX) tags.add(text);
-  };
-  for (const line of linesOf(headers, 'surrogate-key')) for (const tag of line.split(/\s+/)) take(tag);
-  for (const line of linesOf(headers, 'cache-tag')) for (const tag of line.split(',')) take(tag.trim());
-  for (const name of PLUGIN_HEADERS)
-    for (const line of linesOf(headers, name)) for (const tag of line.split(/[ \t,]/)) take(tag);
-  return [...tags];
+  const keys = [
+    ...linesOf(headers, 'surrogate-key').flatMap(words),
+    ...linesOf(headers, 'cache-tag').flatMap(phrases),
+    ...PLUGIN_HEADERS.flatMap((name) => linesOf(headers, name)).flatMap(words),
+  ];
+  return [...new Set(keys.map(decoded))];
+}
+
+/** Returns the keys that an operator's text names. `a b` is two keys of Surrogate-Key, or one of Cache-Tag. */
+export const surrogateKeysIn = (text: string): string[] => [...new Set([...words(text), ...phrases(text)])];
+
+// `\s` and `trim` would also match the byte A0, which is part of many characters in UTF-8.
+const words = (line: string): string[] => line.match(/[^, \t\r\n]+/g) ?? [];
+const phrases = (line: string): string[] => line.match(/[^, \t\r\n](?:[^,\r\n]*[^, \t\r\n])?/g) ?? [];
+
+/** Field values have one character per byte. Reads them as UTF-8 if possible, otherwise as Latin-1. */
+function decoded(key: string): string {
+  const bytes = Buffer.from(key, 'latin1');
+  return isUtf8(bytes) ? bytes.toString() : key;
 }

@@ -83,6 +83,16 @@ export function revalidationFields(headers: Fields): [name: string, value: strin
   return fields;
 }
 
+/** Whether the validator of a 304, if it has one, selects the stored response (RFC 9111 §4.3.4). */
+export function confirms(update: Fields, stored: Fields, now: number): boolean {
+  const tag = firstOf(update, 'etag');
+  if (tag !== undefined) return weakMatch(tag, firstOf(stored, 'etag') ?? '');
+  const [modified, known] = [update, stored].map((fields) =>
+    parseDate(firstOf(fields, 'last-modified') ?? '', now),
+  );
+  return modified === undefined || modified === known;
+}
+
 /** Fields that describe the stored body, which a 304 does not update (RFC 9111 §3.2). */
 const KEPT = new Set([
   'content-encoding',

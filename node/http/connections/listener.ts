@@ -1,4 +1,4 @@
-import { createServer, type Server, ServerResponse } from 'node:http';
+import { createServer, type IncomingMessage, type Server, ServerResponse, STATUS_CODES } from 'node:http';
 import {
   constants,
   createSecureServer,
@@ -17,10 +17,16 @@ import { Certificates, contextOptions, type EdgeTls } from './certificates.ts';
 import { Connections, type ConnectionsDeps } from './connections.ts';
 import { FastConnection, type FastConnectionDeps } from './fast-connection.ts';
 import { http2Headers, http2Trailers } from './http2-headers.ts';
-import type { HttpRequest, HttpResponse } from './messages.ts';
+import { type HttpRequest, type HttpResponse, problemDetails } from './messages.ts';
 import { closeWithConnection } from './pipelining.ts';
-import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, REQUEST_TIMEOUT_MS } from './request-head.ts';
+import {
+  HEADER_BYTES_MAX,
+  HEADERS_TIMEOUT_MS,
+  REQUEST_TIMEOUT_MS,
+  withEscapedTarget,
+} from './request-head.ts';
 import { Retirement } from './retirement.ts';
+import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
 
 /** Interval at which Node checks the header and request timeouts, real ms. */
 const CHECKING_INTERVAL_MS = 2_000;
@@ -78,6 +84,8 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
     optimizeEmptyRequests: true,
     // The edge rejects a missing Host itself, with an error code.
     requireHostHeader: false,
+    IncomingMessage: UpgradableMessage,
+    Http1IncomingMessage: UpgradableMessage,
   };
   const connections = new Connections(options.maxConnections, deps);
   const timeouts: Timeouts = {
@@ -97,6 +105,11 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
   server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => {
     if (error.code?.endsWith('_TIMEOUT')) timeouts.head.reject();
     onClientError(error, socket, deps);
+  });
+  server.on('upgrade', (message: IncomingMessage, socket: Socket, early: Buffer) => {
+    // A handshake cannot be pipelined behind a response in progress.
+    if (responseOn(socket)) socket.destroy();
+    else acceptUpgrade(message, early, deps.handle);
   });
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject);
@@ -167,7 +180,7 @@ function plainServer(
       handOver: (bytes) => {
         fastConnections.delete(connection);
         accept.call(server, connection.socket);
-        connection.socket.emit('data', bytes);
+        connection.socket.emit('data', withEscapedTarget(bytes));
       },
     });
     if (!connections.add(connection.socket, () => connection.idle && !responseOn(connection.socket))) return;
@@ -311,12 +324,38 @@ function onClientError(error: NodeJS.ErrnoException, socket: Socket, deps: Liste
     socket.destroy();
     return;
   }
+  const respond = (status: number, field: string, body = '') => {
+    const head = [
+      `HTTP/1.1 ${status} ${STATUS_CODES[status]}`,
+      field,
+      'cache-control: no-store',
+      'connection: close',
+      `content-length: ${Buffer.byteLength(body)}`,
+    ];
+    socket.end(`${head.join('\r\n')}\r\n\r\n${body}`);
+  };
+  const location = responseOn(socket) ? undefined : escapedLocation(error);
+  if (location) {
+    respond(308, `location: ${location}`);
+    return;
+  }
   const tooLarge = error.code === 'HPE_HEADER_OVERFLOW';
-  deps.refused(tooLarge ? 'HTTP_TOO_LARGE' : 'HTTP_MALFORMED');
-  const status = tooLarge
-    ? '431 Request Header Fields Too Large'
-    : error.code === 'ERR_HTTP_REQUEST_TIMEOUT'
-      ? '408 Request Timeout'
-      : '400 Bad Request';
-  socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`);
+  const code = tooLarge ? 'HTTP_TOO_LARGE' : 'HTTP_MALFORMED';
+  const status = tooLarge ? 431 : error.code === 'ERR_HTTP_REQUEST_TIMEOUT' ? 408 : 400;
+  deps.refused(code);
+  respond(status, 'content-type: application/problem+json', problemDetails(status, code, error.message));
+}
+
+/**
+ * If Node's parser has stopped at a byte beyond ASCII in a target, returns the escaped target for a redirect (RFC 9112
+ * §3). The parser reads such a connection directly, and cannot continue after an error.
+ */
+function escapedLocation({
+  code,
+  rawPacket,
+}: NodeJS.ErrnoException & { rawPacket?: Buffer }): string | undefined {
+  const escaped = code === 'HPE_INVALID_URL' && rawPacket && withEscapedTarget(rawPacket);
+  if (!escaped || escaped === rawPacket) return undefined;
+  // A second slash would name another host.
+  return /^\S+ (\/(?![/\\])[!-~]*) /.exec(escaped.toString('latin1'))?.[1];
 }

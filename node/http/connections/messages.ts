@@ -1,6 +1,8 @@
+import { STATUS_CODES } from 'node:http';
 import type { ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
+import type { ErrorCode } from '../../../protocol/errors.ts';
 
 /** The members of Node's `IncomingMessage` that are needed to parse a request. */
 export interface RequestHead {
@@ -20,6 +22,8 @@ export interface HttpRequest extends RequestHead {
   readonly readableEnded: boolean;
   /** Absent on a `FastConnection`, whose requests have no body. */
   readonly pipe?: Readable['pipe'];
+  /** Whether this is a WebSocket handshake. */
+  readonly upgrade?: boolean;
   /** Set only for HTTP/2. */
   readonly stream?: ServerHttp2Stream;
   /** The exact text of the request. A `FastConnection` sets it for short requests with no bytes after them. */
@@ -28,6 +32,7 @@ export interface HttpRequest extends RequestHead {
 
 /** The members of Node's `ServerResponse` that the edge uses. */
 export interface HttpResponse {
+  readonly req?: Pick<RequestHead, 'httpVersion'>;
   readonly headersSent: boolean;
   readonly destroyed: boolean;
   readonly writableFinished: boolean;
@@ -68,3 +73,7 @@ export function onHead(response: HttpResponse, listener: () => void): void {
 
 /** Whether responses with this status never have a body. */
 export const bodiless = (status: number): boolean => status === 204 || status === 304 || status < 200;
+
+/** Returns the body of an error response (RFC 9457). */
+export const problemDetails = (status: number, code: ErrorCode, detail: string): string =>
+  `${JSON.stringify({ title: STATUS_CODES[status], status, code, detail })}\n`;

@@ -1,3 +1,4 @@
+import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
 import { Pool } from 'undici';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
@@ -10,6 +11,8 @@ import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import { endToEnd, type Fields, forEachLine, trailingFields } from '../caching/fields.ts';
 import { type Claim, FairQueue } from './fair-queue.ts';
+import { repairingConnector } from './response-head.ts';
+import { requestUpgrade } from './upgrade.ts';
 
 /** The network of requests without a client, such as copies and refreshes. */
 export const OWN_NETWORK = 'self';
@@ -65,6 +68,7 @@ export interface OriginRequest {
   readonly host: string;
   readonly headers: Fields;
   readonly body?: Readable;
+  readonly isWebSocket?: boolean;
   readonly signal?: AbortSignal;
   /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
   readonly network?: string;
@@ -80,6 +84,8 @@ export interface OriginResponse {
   readonly headers: Fields;
   /** Occupies a connection until it is read or destroyed. */
   readonly body: Readable;
+  /** The connection, if the origin has accepted a WebSocket handshake. */
+  readonly tunnel?: Socket;
   /** Returns the trailers that may be forwarded. Call it after reading the complete body. */
   readonly trailers: () => Fields;
   /** Content-Length, if the origin sent it. */
@@ -215,7 +221,9 @@ class PooledOrigin implements OriginClient {
       ...(request.interim && { onInfo: forwardInterim(request.interim) }),
     };
     try {
-      const response = await pool.pool.request(call);
+      const response = request.isWebSocket
+        ? await requestUpgrade(request.site.origin, call, this.#options.responseTimeoutMs)
+        : await pool.pool.request(call);
       // undici's types ignore `responseHeaders: 'raw'`.
       const raw = response.headers as unknown as string[];
       const { length, chunked } = framing(raw);
@@ -231,6 +239,7 @@ class PooledOrigin implements OriginClient {
         status: response.statusCode,
         headers: endToEnd(raw),
         body: response.body,
+        ...('tunnel' in response && { tunnel: response.tunnel }),
         trailers: () => trailingFields(response.trailers),
         length,
         framed: chunked || length !== undefined,
@@ -262,7 +271,7 @@ class PooledOrigin implements OriginClient {
         headersTimeout: this.#options.responseTimeoutMs,
         bodyTimeout: this.#options.bodyTimeoutMs,
         maxHeaderSize: FIELDS_BYTES_MAX,
-        connect: { timeout: this.#options.connectTimeoutMs },
+        connect: repairingConnector(this.#options.connectTimeoutMs),
       }),
       basePath: url.pathname === '/' ? '' : url.pathname.replace(/\/$/, ''),
       servername: url.hostname,

@@ -1,3 +1,5 @@
+import { escapeBytes } from '../../../protocol/sites/key.ts';
+
 /** Maximum size of a request's header section, bytes. Longer ones get 431, or a stream reset over HTTP/2. */
 export const HEADER_BYTES_MAX = 16 * 1024;
 /** Maximum time for a client to send the header section, real ms. */
@@ -12,7 +14,7 @@ const FRAMING = new Set([
   'transfer-encoding',
   'upgrade',
 ]);
-const VISIBLE = /^[\x21-\x7e]+$/;
+const VISIBLE = /^[\x21-\x7e\x80-\xff]+$/;
 /** Matches the header lines and the final empty line, starting at `lastIndex`. */
 const FIELDS = /(?:[\w!#$%&'*+.^`|~-]+:[\t\x20-\x7e\x80-\xff]*\r\n)*\r\n/y;
 
@@ -51,7 +53,14 @@ export function readHead(bytes: Buffer): Head | undefined {
     raw.push(name, value);
     at = stop + 2;
   }
-  return { method, target, raw, length };
+  return { method, target: escapeBytes(target), raw, length };
+}
+
+/** Percent-encodes bytes beyond ASCII in the target of the first request, because Node's parser rejects them. */
+export function withEscapedTarget(bytes: Buffer): Buffer {
+  const [start = ''] =
+    /^[A-Z-]+ [!-~]*[\x80-\xff][!-~\x80-\xff]*/.exec(bytes.toString('latin1', 0, HEADER_BYTES_MAX)) ?? [];
+  return start ? Buffer.concat([Buffer.from(escapeBytes(start)), bytes.subarray(start.length)]) : bytes;
 }
 
 /** Whether a header affects message framing or the state of the connection. */

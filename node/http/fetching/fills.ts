@@ -3,16 +3,17 @@ import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type ArrivingReplica, arrived, type FetchTicket, type Replica } from '../../../protocol/replica.ts';
-import { areStorable } from '../../../protocol/wire/http-metadata.ts';
+import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Resolved } from '../cache/request.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import type { Fields } from '../caching/fields.ts';
+import { freshen } from '../caching/freshening.ts';
 import { ageValue } from '../caching/freshness.ts';
 import { unkeyedNames } from '../caching/request-fields.ts';
 import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
-import { freshenedFields, revalidationFields } from '../caching/validators.ts';
+import { revalidationFields } from '../caching/validators.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
 import { bodiless } from '../connections/messages.ts';
 import { Auditor } from './auditor.ts';
@@ -212,13 +213,13 @@ export class Fills {
       const { response, ticket, requestedAt, receivedAt } = fetched;
       if (response.status === 304 && stored) {
         response.body.destroy();
-        const headers = freshenedFields(stored.headers, storedFields(response, []));
+        const headers = freshen(stored.headers, storedFields(response, []), response.receivedAt);
         const replica =
-          fill.invalidated || !areStorable(headers)
+          fill.invalidated || !headers
             ? undefined
             : await index.refresh(ticket, stored.replica, headers, requestedAt, receivedAt);
         if (replica) return { ...arrived(replica), kind: 'stored', how: 'revalidated' };
-        // The resource was invalidated during revalidation, or the headers grew too large. Fetch it unconditionally.
+        // The resource was invalidated during revalidation, or the 304 cannot be used. Fetch it unconditionally.
       } else if (repeated < REPEATS_MAX && index.purgedSince(ticket, surrogateKeysOf(response.headers))) {
         // The response was requested before a purge. No client has received any of it, so it can be fetched again.
         response.body.destroy();
@@ -301,6 +302,12 @@ export class Fills {
     const headers = storedFields(response, verdict.omit);
     if (!areStorable(headers) || exceeds(limits.key, request.resolved.key.length)) return uncacheable('size');
     fill.tags = surrogateKeysOf(headers);
+    if (!tagsFit(fill.tags)) {
+      const reason = `its surrogate keys have more than ${TAGS_LENGTH_MAX} characters`;
+      this.#notStored(request.resolved, new PresageError('ORIGIN_PROTOCOL', reason));
+      this.#skipCollapsing(key16);
+      return uncacheable('size');
+    }
     const names = varyNames(headers);
     if (names === '*') return uncacheable('vary');
     if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);

@@ -5,9 +5,9 @@ import type { EdgeRequest, Exchange } from '../cache/request.ts';
 import type { Sent } from '../cache/response.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import { firstOf } from '../caching/fields.ts';
+import { freshen } from '../caching/freshening.ts';
 import { unkeyedNames } from '../caching/request-fields.ts';
 import { storability } from '../caching/storability.ts';
-import { freshenedFields } from '../caching/validators.ts';
 import { hasUnkeyedCoding } from '../caching/vary.ts';
 import { forward, pass } from './pass.ts';
 
@@ -100,6 +100,6 @@ async function freshenByHead(
   }
   const verdict = storability(request, response, options.heuristic, response.receivedAt);
   if (!verdict.store) return;
-  const fields = freshenedFields(stored.headers, storedFields(response, verdict.omit));
-  await deps.index.refresh(ticket, replica, fields, requestedAt, receivedAt);
+  const fields = freshen(stored.headers, storedFields(response, verdict.omit), response.receivedAt);
+  if (fields) await deps.index.refresh(ticket, replica, fields, requestedAt, receivedAt);
 }

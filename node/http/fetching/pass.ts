@@ -142,8 +142,9 @@ function unsizedBody({ message: { stream }, request }: Exchange): boolean {
   return stream ? !stream.endAfterHeaders : request.lines('transfer-encoding').length > 0;
 }
 
-/** Forwards the interim responses 102 and 103, and drops all others. */
+/** Forwards the interim responses 102 and 103, and drops all others. HTTP/1.0 has none (RFC 9110 §15.2). */
 export function passInterim(response: HttpResponse, status: number, headers: Fields): void {
+  if (response.req?.httpVersion === '1.0') return;
   try {
     if (status === 102) response.writeProcessing();
     else if (status === 103) {

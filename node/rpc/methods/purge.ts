@@ -3,8 +3,10 @@ import type { PurgeLog } from '../../../actors/storage/purge-log.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import { fetcherTag, type PurgeScope } from '../../../protocol/invalidation/scopes.ts';
-import { hostName } from '../../../protocol/sites/key.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import { canonicalPrefix, hostName } from '../../../protocol/sites/key.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
+import { surrogateKeysIn } from '../../http/caching/surrogate-keys.ts';
 import { printable } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
 import {
@@ -23,7 +25,7 @@ import { type Naming, namedResource, siteOf, splitUrl } from './names.ts';
 
 const target = {
   url: v.optional(text('URL or canonical key to purge')),
-  tag: v.optional(text('Purge everything with this surrogate key')),
+  tag: v.optional(text('Purge everything with this surrogate key, or with any in a list')),
   prefix: v.optional(text('Purge everything whose URL starts with this text')),
   fetchedBy: v.optional(text('Purge everything that this PoP fetched or revalidated: a name or peer id')),
 };
@@ -95,14 +97,13 @@ export const purge = method({
         ? await scopeOf(params, daemon)
         : await scopeIn(siteOf(daemon, params.site), params, daemon);
     if (sites.length === 0) throw new PresageError('RPC_PARAMS', 'the charter has no sites');
-    const before = key16 === undefined ? 0 : (await store.replicas.load(key16)).length;
-    const requests = sites.map((site) => ({
-      kind: store.purges.name,
-      bodies: scopes.flatMap((scope) => store.purges.purgesFor(site, scope, soft)),
-    }));
+    const met = key16 === undefined ? undefined : [...(await store.replicas.load(key16))];
+    const requests = sites.flatMap((site) =>
+      scopes.map((one) => ({ kind: store.purges.name, bodies: store.purges.purgesFor(site, one, soft) })),
+    );
     const at = Math.floor(daemon.clock.now());
     const { seqs, delivery: delivered } = await deliver(daemon, requests, params);
-    const removed = key16 === undefined ? null : Math.max(0, before - store.replicas.get(key16).length);
+    const removed = met ? countRemoved(soft ? [] : met) : null;
     const kind = params.all ? 'site' : (scopes[0]?.kind ?? 'tag');
     const site = sites.length === 1 ? (sites[0] ?? null) : null;
     await daemon.purgeLog.add({ at, kind, target: name, site, soft, by: caller }, seqs);
@@ -125,6 +126,29 @@ export const purge = method({
     return `purge ${result.seq} of ${printable(result.target)}${kind}${deleted}\n${deliveryTable(result)}`;
   },
 });
+
+/** Replicas that a purge has reported as removed, so that concurrent purges do not count them again. */
+const reported = new WeakSet<Replica>();
+
+function countRemoved(met: readonly Replica[]): number {
+  const removed = met.filter((replica) => !reported.has(replica));
+  for (const replica of removed) reported.add(replica);
+  return removed.length;
+}
+
+/** Maximum number of surrogate keys in one call. */
+const TAGS_MAX = 32;
+
+/** Throws `RPC_PARAMS` unless a response could have each key of the list. */
+function tagScopes(list: string): PurgeScope[] {
+  const tags = surrogateKeysIn(list);
+  if (tags.length === 0 || tags.length > TAGS_MAX || tags.some((tag) => /[^\t -~\x80-\ufffc]/.test(tag)))
+    throw new PresageError(
+      'RPC_PARAMS',
+      `tag: expected 1 to ${TAGS_MAX} surrogate keys, in UTF-8 and without control characters`,
+    );
+  return tags.map((tag) => ({ kind: 'tag', tag }));
+}
 
 interface Scope {
   readonly sites: readonly SiteId[];
@@ -158,7 +182,7 @@ async function scopeOf(
     return { sites: [site], scopes: [{ kind: 'url', key }], name: key, key16 };
   }
   const sites = daemon.operator.charters.current().sites.map(({ id }) => id);
-  if (tag !== undefined) return { sites, scopes: [{ kind: 'tag', tag }], name: tag };
+  if (tag !== undefined) return { sites, scopes: tagScopes(tag), name: tag };
   if (fetchedBy !== undefined) {
     const scopes = (await popsCalled(daemon, fetchedBy)).map(
       (pop): PurgeScope => ({ kind: 'tag', tag: fetcherTag(pop) }),
@@ -168,5 +192,6 @@ async function scopeOf(
   const { host, target: path } = splitUrl(prefix ?? '');
   const site = daemon.sites.ofHost(hostName(host));
   if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host}`);
-  return { sites: [site.id], scopes: [{ kind: 'prefix', prefix: `${host}${path}` }], name: `${host}${path}` };
+  const name = canonicalPrefix(host, path, site.normalise);
+  return { sites: [site.id], scopes: [{ kind: 'prefix', prefix: name }], name };
 }

@@ -89,6 +89,52 @@ describe('A cluster of three PoPs', () => {
     }
   });
 
+  const manyTags = Array.from({ length: 2500 }, (_, i) => `k${i}`).join(' ');
+  it.each([
+    [
+      'a prefix in another spelling',
+      '/caf%C3%A9/a%20b/x',
+      '',
+      { prefix: `http://${HOST}/x/../caf%c3%a9/a b/` },
+    ],
+    ['a URL as typed', '/th%C3%A9?d=50%', '', { url: `http://${HOST}/thé?d=50%` }],
+    ['the last of 2,500 surrogate keys', '/tags/many', manyTags, { tag: 'k2499' }],
+    ['a long surrogate key', '/tags/long', 'k'.repeat(2000), { tag: 'k'.repeat(2000) }],
+    ['a surrogate key beyond ASCII', '/tags/utf8', 'news voilà', { tag: 'voilà' }],
+    ['a surrogate key between commas', '/tags/commas', 'red, green,blue', { tag: 'green' }],
+    ['a list of surrogate keys', '/tags/list', 'three', { tag: 'one,two three' }],
+  ])('purges by %s', async (_what, path, tags, purge) => {
+    origin.tags.set(path, tags);
+    for (const pop of cluster.pops) expect(await serves(pop, path, 1)).toBe(true);
+    if (tags) expect(origin.asked.get(path)).toBe(1);
+    origin.versions.set(path, 2);
+    await cluster.pops[0]!.rpc('purge', { ...purge, wait: true, timeoutMs: 60_000 });
+    for (const pop of cluster.pops) expect(await serves(pop, path, 2)).toBe(true);
+  });
+
+  it('refuses purges that cannot match', async () => {
+    for (const purge of [
+      { tag: ' , ' },
+      { tag: 'a\0' },
+      { prefix: `${HOST}/%zz` },
+      { url: `htp://${HOST}/` },
+    ])
+      await expect(cluster.pops[0]!.rpc('purge', purge)).rejects.toThrow();
+  });
+
+  it('counts a response that purges remove once, or says that the number is unknown', async () => {
+    const pop = cluster.pops[0]!;
+    await until('it is stored', async () =>
+      /; hit; ttl/.test((await get(pop, '/counted')).headers['cache-status'] ?? ''),
+    );
+    const url = `http://${HOST}/counted`;
+    const results = await Promise.all(
+      [url, url].map((one) => pop.rpc<{ removed: number }>('purge', { url: one })),
+    );
+    expect(results.map(({ removed }) => removed).sort()).toEqual([0, 1]);
+    expect(await pop.rpc('purge', { tag: 'dir-counted' })).toMatchObject({ removed: null });
+  });
+
   it('spreads a new version that one PoP has fetched', async () => {
     const path = '/updated/z';
     const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];

@@ -83,7 +83,7 @@ describe('Unusual but valid requests', () => {
     ['HTTP/1.0', 'GET /a HTTP/1.0\nHost: www.example\n\n'],
     ['a Host in capitals with a dot', 'GET /a HTTP/1.1\nHost: WWW.EXAMPLE.\n\n'],
     ['other proxies in Via', 'GET /a HTTP/1.1\nHost: www.example\nVia: 1.1 pop-11, 1.1 xpop-1\n\n'],
-    ['an Upgrade', 'GET /a HTTP/1.1\nHost: www.example\nConnection: Upgrade\nUpgrade: websocket\n\n'],
+    ['an Upgrade', 'GET /a HTTP/1.1\nHost: www.example\nConnection: Upgrade\nUpgrade: h2c\n\n'],
   ])('serves a request with %s', async (_what, text) => {
     const answer = await ask(text);
     expect(statusOf(answer)).toBe(200);

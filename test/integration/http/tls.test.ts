@@ -163,7 +163,7 @@ describe('HTTP/2', () => {
     origin.handler = async (message, response) => {
       await new Promise((resolve) => setTimeout(resolve, 30));
       const fields = {
-        'cache-control': 'max-age=60',
+        'cache-control': 'public, max-age=60',
         etag: '"a"',
         'set-cookie': ['a=1', 'b=2'],
         'x-url': message.url,

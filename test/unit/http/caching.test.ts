@@ -204,7 +204,7 @@ describe('storability', () => {
     [60, control('max-age=60, public'), { hasAuthorization: true }],
     [60, control('s-maxage=60'), { hasAuthorization: true }],
     [60, control('max-age=60, must-revalidate'), { hasAuthorization: true }],
-    [60, [...control('max-age=60'), ['set-cookie', 'a=b']], {}],
+    [60, [...control('s-maxage=60'), ['set-cookie', 'a=b']], {}],
     [0, [['etag', '"a"']], {}],
     [0, [...control('no-cache, max-age=60'), ['etag', '"a"']], {}],
   ] as [number, Fields, object][])('stores for %i s', (seconds, headers, change) =>
@@ -303,6 +303,6 @@ describe('surrogateKeysOf', () => {
       ]),
     ).toEqual(['a', 'b', 'c', 'd', 'e f']);
     const many = Array.from({ length: 1000 }, (_, n) => `t${n}`).join(' ');
-    expect(surrogateKeysOf([['surrogate-key', `${'x'.repeat(200)} ${many}`]])).toHaveLength(64);
+    expect(surrogateKeysOf([['surrogate-key', `${'x'.repeat(200)} ${many}`]])).toHaveLength(1001);
   });
 });

@@ -80,7 +80,7 @@ describe('A purge notice', () => {
   it('refuses scopes that are empty or too long', () => {
     const here = purgesOf(1);
     expect(() => here.purgesFor(SITE, tag(''), false)).toThrow();
-    expect(() => here.purgesFor(SITE, tag('x'.repeat(1025)), false)).toThrow();
+    expect(() => here.purgesFor(SITE, tag('x'.repeat(16_385)), false)).toThrow();
     expect(() => here.purgesFor(SITE, prefix('x'.repeat(8193)), false)).toThrow();
   });
 });

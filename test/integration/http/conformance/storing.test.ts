@@ -48,7 +48,7 @@ describe('Storing responses (RFC 9111 §3)', () => {
       'must-understand, no-store and a known status',
       { 'cache-control': 'max-age=100, no-store, must-understand' },
     ],
-    ['a cookie and max-age', { 'cache-control': 'max-age=100', 'set-cookie': 'a=1' }],
+    ['a cookie and s-maxage', { 'cache-control': 's-maxage=100', 'set-cookie': 'a=1' }],
     ['private for one field', { 'cache-control': 'max-age=100, private="x-a"' }],
     ['an attachment', { 'cache-control': 'max-age=100', 'content-disposition': 'attachment' }],
     ['Pragma: no-cache', { 'cache-control': 'max-age=100', pragma: 'no-cache' }],

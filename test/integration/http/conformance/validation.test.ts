@@ -70,7 +70,7 @@ describe('Freshening with a 304 (RFC 9111 §3.2, §4.3.4)', () => {
     'updates %s from %s to %s unless it describes the stored bytes',
     async (name, before, after, changes) => {
       const path = edge.path();
-      const fields = { etag: '"a"', 'cache-control': 'max-age=10', 'x-kept': '1' };
+      const fields = { etag: '"a"', 'cache-control': 'public, max-age=10', 'x-kept': '1' };
       await edge.first(path, { fields: { ...fields, [name]: before } }, 3_000);
       const { 'x-kept': _kept, ...without } = fields;
       edge.give(path, { status: 304, fields: { ...without, [name]: after } });
