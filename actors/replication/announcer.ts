@@ -22,7 +22,9 @@ export interface OwnAnnouncement {
 
 export type AnnouncerMessage =
   /** An operator's announcement; answered when it is durable. */
-  { readonly type: 'announce'; readonly own: OwnAnnouncement; readonly reply: Reply<void> };
+  | { readonly type: 'announce'; readonly own: OwnAnnouncement; readonly reply: Reply<void> }
+  /** The open announcements of all PoPs. */
+  | { readonly type: 'list'; readonly reply: Reply<readonly Announcement[]> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message = AnnouncerMessage | { readonly type: 'tick' };
@@ -80,6 +82,8 @@ class Announcer implements Behavior<Message> {
     switch (message.type) {
       case 'announce':
         return this.#announce(message.own, message.reply);
+      case 'list':
+        return message.reply.ok([...this.#announcements.values()].flat());
       case 'tick':
         return this.#tick();
     }

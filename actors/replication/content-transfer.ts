@@ -40,6 +40,13 @@ export interface TransferOptions {
   damaged(holder: PopId, chunk: number): void;
 }
 
+export interface TransferProgress extends Pick<Replica, 'key16' | 'size'> {
+  readonly missingBytes: number;
+  readonly bytesPerSecond: number;
+  /** PoPs that have sent chunks. */
+  readonly sources: readonly PopId[];
+}
+
 /** Errors after which the transfer stops using a holder. */
 const REASONS: Partial<Record<ErrorCode, ChunkFailure>> = {
   CONTENT_MISMATCH: 'useless',
@@ -56,6 +63,9 @@ export class ContentTransfer {
   readonly #content: OfferedContent;
   readonly #options: TransferOptions;
   readonly #begun = Promise.withResolvers<void>();
+  readonly #senders = new Set<PopId>();
+  #resumedBytes = 0;
+  #receivedBytes = 0;
   #diskFailure: PresageError | undefined;
 
   constructor(deps: TransferDeps, content: OfferedContent, options: TransferOptions) {
@@ -63,6 +73,16 @@ export class ContentTransfer {
     this.#content = content;
     this.#options = options;
     this.begun = this.#begun.promise;
+  }
+
+  /** Returns the progress of a transfer that has run for `elapsedMs`. */
+  progress(elapsedMs: number): TransferProgress {
+    const { key16, size } = this.#content.replica;
+    return {
+      ...{ key16, size, sources: [...this.#senders] },
+      missingBytes: Math.max(0, size - this.#resumedBytes - this.#receivedBytes),
+      bytesPerSecond: (1000 * this.#receivedBytes) / Math.max(1, elapsedMs),
+    };
   }
 
   /** Resolves when the blob is stored. Throws `CONTENT_MISSING`, `STORE_*` or `CANCELLED`; verified chunks are kept. */
@@ -74,6 +94,7 @@ export class ContentTransfer {
       { hash: replica.content, size: replica.size, chunks },
       { encrypted },
     );
+    this.#resumedBytes = (chunks.length - assembler.missing().length) * CHUNK_BYTES;
     const sources = [...holders, ...receivers].map((pop) => ({ pop, roundTripMs: peers.roundTripMs(pop) }));
     const transfer = new Transfer(assembler.missing(), sources, this.#start());
     void awaited?.then(() => transfer.hurry());
@@ -123,6 +144,8 @@ export class ContentTransfer {
       fetchTimes.transfer(source, length, ms);
       assembler.written(index);
       transfer.arrived(index);
+      this.#receivedBytes += length;
+      this.#senders.add(source);
     } catch (error) {
       const code = codeOf(error);
       const isAbsent = code === 'CONTENT_MISSING' && receivers.includes(source);

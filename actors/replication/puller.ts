@@ -21,7 +21,7 @@ import {
   type OfferedReplica,
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
-import { ContentTransfer, type OfferedContent } from './content-transfer.ts';
+import { ContentTransfer, type OfferedContent, type TransferProgress } from './content-transfer.ts';
 import type { OfferValidator } from './offer-validator.ts';
 import { ReplicaRequests } from './replica-requests.ts';
 import { TransferTokens } from './tokens.ts';
@@ -72,6 +72,8 @@ export class Puller {
   readonly #deps: PullerDeps;
   readonly #requests: ReplicaRequests;
   readonly #arriving = new Map<Key16, OfferedContent>();
+  /** Running transfers with their start, monotonic ms. */
+  readonly #running = new Map<ContentTransfer, number>();
 
   constructor(deps: PullerDeps) {
     this.#deps = deps;
@@ -109,6 +111,12 @@ export class Puller {
       }
     }
     return undefined;
+  }
+
+  /** Returns the progress of all running transfers, oldest first. */
+  progress(): TransferProgress[] {
+    const now = this.#deps.clock.monotonic();
+    return [...this.#running].map(([transfer, startedAt]) => transfer.progress(now - startedAt));
   }
 
   /** Returns a replica whose blob is still arriving. Its chunks can already be served to peers. */
@@ -190,9 +198,11 @@ export class Puller {
     const content = { replica, chunks: offered.chunks };
     const transfer = this.#transfer(request, content, offered, holders, controller.signal);
     this.#arriving.set(key16, content);
+    this.#running.set(transfer, this.#deps.clock.monotonic());
     const whole = tracer
       .call({ name: 'peer transfer', attributes: { 'presage.bytes': replica.size } }, () => transfer.run())
       .finally(() => {
+        this.#running.delete(transfer);
         if (this.#arriving.get(key16) === content) this.#arriving.delete(key16);
       })
       .then(() => {

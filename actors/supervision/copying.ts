@@ -51,7 +51,11 @@ export function copierDeps(
 }
 
 /** Remembers a name that another PoP sent. Returns undefined if it is wrong or its site is not for this PoP. */
-function learnName({ self, resources }: PopParts, key16: Key16, key: ResourceKey): Name | undefined {
+export function learnName(
+  { self, resources }: Pick<PopParts, 'resources'> & { readonly self: { readonly name: string } },
+  key16: Key16,
+  key: ResourceKey,
+): Name | undefined {
   const site = resources.sites.ofKey(key);
   if (!site || !siteAllows(site, self.name) || key16Of(key, site.secret) !== key16) return undefined;
   if (!isCanonicalKey(key, site.normalise)) return undefined;

@@ -20,6 +20,8 @@ export interface StepAccuracy {
   readonly coverage: number | null;
   /** Twice the pinball loss of the quantile, relative to the sum of actual requests (weighted quantile loss). */
   readonly pinball: number | null;
+  /** The sums behind `wape` and `error`, with which rows can be combined. */
+  readonly sums: Pick<AccuracySums, 'absolute' | 'actual' | 'scaled' | 'naive'>;
 }
 
 /** Accuracy of one model for series of one class in one region. */
@@ -276,5 +278,6 @@ function stepOf(step: StepAccuracy['step'], sums: AccuracySums): StepAccuracy {
     bias: over(sums.signed),
     coverage: step === 'horizon' && sums.samples > 0 ? sums.covered / sums.samples : null,
     pinball: step === 'horizon' ? over(2 * sums.pinball) : null,
+    sums: { absolute: sums.absolute, actual: sums.actual, scaled: sums.scaled, naive: sums.naive },
   };
 }

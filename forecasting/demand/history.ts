@@ -59,7 +59,7 @@ export interface HorizonForecast {
   readonly mean: number;
   /** Variance above that of a Poisson distribution, relative to the square of the mean. */
   readonly relativeVariance: number;
-  /** Expected requests per step from now on; undefined without a seasonal model. */
+  /** Expected requests per step from now on; undefined without data, or after an adjustment. */
   readonly curve?: Ring;
 }
 

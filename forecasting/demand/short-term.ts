@@ -115,6 +115,7 @@ function horizonForecast(
     next: integral(curve, request.now, request.now + request.windowMs),
     mean: integral(curve, request.now, request.now + request.horizonMs),
     relativeVariance: relativeVariance(residuals, fitted),
+    curve,
   };
 }
 

@@ -6,6 +6,7 @@ import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
 import type { Exclusion, Targets } from '../../protocol/placement/targets.ts';
 import type { AccuracyChanges, AccuracyRow, AccuracyTally } from '../demand/accuracy.ts';
 import type { DemandForecast } from '../demand/history.ts';
+import type { Timeline } from '../demand/timeline.ts';
 import type { SignalRow } from '../signals/signals.ts';
 
 /** Messages between the actors and the planner, which runs in a thread of its own. */
@@ -131,6 +132,8 @@ export interface Explanation {
     readonly region: RegionId;
     readonly recent: readonly number[];
   })[];
+  /** One entry for each region with requests. */
+  readonly timelines: readonly Timeline[];
   readonly decided: DecidedResource | undefined;
   /** One entry for each region with expected requests for the resource's site. */
   readonly targets: readonly ExplainedTargets[];

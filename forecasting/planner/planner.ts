@@ -24,6 +24,7 @@ import { forecastDemand } from '../demand/forecast.ts';
 import type { DemandForecast, DemandHistory, DemandRequest } from '../demand/history.ts';
 import { demandHistory } from '../demand/history.ts';
 import { SeasonalMemo } from '../demand/seasonal.ts';
+import { type Timeline, timelineOf } from '../demand/timeline.ts';
 import type { Series } from '../series/series.ts';
 import { BurstDetector, MINUTE_BURSTS } from '../signals/bursts.ts';
 import { type Expectation, type Signal, Signals } from '../signals/signals.ts';
@@ -298,6 +299,7 @@ export class Planner {
           ...{ ...forecast, region },
           recent: this.#history.series(key16, region, 'minute', now)?.values ?? [],
         })),
+      timelines: this.#timelines(key16, now),
       decided,
       targets: (site === undefined ? [] : this.#plan.targetsOf(site)).map((one) => ({
         ...one,
@@ -329,6 +331,19 @@ export class Planner {
 
   trending(now: number, limit: number, region: RegionId | undefined): Trending {
     return this.#trends.list(now, limit, region);
+  }
+
+  #timelines(key16: Key16, now: number): Timeline[] {
+    const request = {
+      now: this.#epoch?.now ?? now,
+      windowMs: 0,
+      horizonMs: this.#charter.horizonMs,
+      level: LEVEL,
+    };
+    return (this.#history.get(key16)?.regions ?? []).map((demand) => {
+      const active = this.#forecasts.find((one) => one.key16 === key16 && one.region === demand.region);
+      return timelineOf(this.#history, key16, demand, active?.forecast, request);
+    });
   }
 
   #agreement(): Participant {

@@ -4,7 +4,7 @@ import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
 import { type CommandIo, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
-import { ask, type DaemonOptions, integer, withDaemon } from './daemon-options.ts';
+import { ask, type DaemonOptions, dataDirOf, integer, withDaemon } from './daemon-options.ts';
 
 /** Exit codes: 0 for success, 1 for failure, 2 for a usage error. */
 export const EXIT = { done: 0, failed: 1, usage: 2 } as const;
@@ -190,8 +190,8 @@ function dashboardCommand(program: Command, io: CommandIo): void {
   withDaemon(program.command('dashboard').summary('Print the dashboard URL with its access token'))
     .description('Print the dashboard URL with its access token. The daemon needs `rpc.listen` (--rpc).')
     .action(async (options: DaemonOptions) => {
-      const { dashboardLink } = await import('./dashboard.ts');
-      const link = await dashboardLink(options, io);
+      const { dashboardLink } = await import('../rpc/dashboard-link.ts');
+      const link = await dashboardLink(dataDirOf(options, io));
       io.stdout.write(`${options.json ? JSON.stringify({ link }) : link}\n`);
     });
 }

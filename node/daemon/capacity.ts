@@ -47,6 +47,11 @@ export class Capacity {
     this.#busy += (this.#utilization() - this.#busy) / 4;
   }
 
+  /** Share of time that this PoP has been busy lately, 0 … 1. */
+  get busy(): number {
+    return this.#busy;
+  }
+
   /** Share of the mirroring bandwidth that is left to clients, 0 … 1. */
   get clientShare(): number {
     return Math.max(0, (this.#busy - BUSY) / (1 - BUSY));

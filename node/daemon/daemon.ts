@@ -17,13 +17,15 @@ import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { createOrigin } from '../http/connections/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
+import { Monitor } from '../monitor/monitor.ts';
+import type { Parts as MonitorParts } from '../monitor/parts.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
 import { MemoryMonitor } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
 import type { EventHub } from '../rpc/events.ts';
-import { bindMethods } from '../rpc/methods/method.ts';
-import { METHODS } from '../rpc/methods/methods.ts';
+import { ASK_MS, bindMethods, type RpcMethod } from '../rpc/methods/method.ts';
+import { METHODS, type MethodNeeds } from '../rpc/methods/methods.ts';
 import { createRpc, type RpcServer } from '../rpc/server.ts';
 import { SignalRelay } from '../signals/relay.ts';
 import { SignalSources } from '../signals/sources.ts';
@@ -139,7 +141,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     addresses,
   });
   const rpc = await createRpc(
-    { methods: bindMethods(METHODS, { ...parts, ...world, health }), events, metrics, log, health },
+    { methods: openMethods({ ...parts, ...world, health }, onClose), events, metrics, log, health },
     { dataDir: config.dataDir, listen: config.rpc.listen, version: VERSION },
   );
   onClose('rpc', () => rpc.close());
@@ -163,6 +165,17 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   if (pop.operator.charters.current().sites.length === 0)
     log.warn('no site is configured: start with --origin URL, or give a charter');
   return { pop, identity, listeners: { http, dns, rpc, purge } };
+}
+
+/** Starts the monitor, and binds the RPC methods to it and to the other parts. */
+function openMethods(
+  parts: Omit<MethodNeeds & MonitorParts, 'monitor' | 'status'>,
+  onClose: OnClose,
+): RpcMethod[] {
+  const { signal } = new AbortController();
+  const monitor = new Monitor({ ...parts, status: () => METHODS.status.call({}, parts, { signal }) });
+  onClose('monitor', () => monitor.close(), 2 * ASK_MS);
+  return bindMethods(METHODS, { ...parts, monitor });
 }
 
 async function openPlatform(

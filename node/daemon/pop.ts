@@ -152,7 +152,7 @@ export async function startPop(
     () => connections.drains.isAvoided(identity.self),
   );
   const observations = new ObservationBuffer(metrics);
-  const traffic = new Traffic(store.replicas.catalogue.worth);
+  const traffic = new Traffic(store.replicas.catalogue.worth, world.events);
   const base = { operator, sites, geography, names, store, capacity, observations, traffic, ...connections };
   const puller = createPuller(config, identity, base, world);
   const edge = createEdge(config, identity, { ...base, puller, platform, actors: () => actors }, world);

@@ -1,4 +1,5 @@
 import type { ReplicaWorth } from '../../protocol/catalogue/replica-worth.ts';
+import type { Events } from '../../protocol/ports/events.ts';
 import type { ServedRequest } from '../http/cache/observation.ts';
 
 /** Seconds over which the rate is averaged. */
@@ -8,6 +9,7 @@ const RATE_SECONDS = 60;
 export class Traffic {
   readonly #perSecond = new Float64Array(RATE_SECONDS);
   readonly #worth: Pick<ReplicaWorth, 'missMs'>;
+  readonly #events: Events;
   #second = 0;
   total = 0;
   hits = 0;
@@ -22,7 +24,8 @@ export class Traffic {
   /** Estimate of the bytes that a cache without copies and peers would have fetched from origins. */
   plainOriginBytes = 0;
 
-  constructor(worth: Pick<ReplicaWorth, 'missMs'>) {
+  constructor(worth: Pick<ReplicaWorth, 'missMs'>, events: Events) {
+    this.#events = events;
     this.#worth = worth;
   }
 
@@ -41,7 +44,9 @@ export class Traffic {
     if (mirrored || !isHit) this.plainOriginBytes += bytes;
     if (mirrored && hit === 'hit') {
       this.mirroredHits += 1;
-      this.savedMs += Math.max(0, this.#worth.missMs(key16, site.id) - waitMs);
+      const missMs = this.#worth.missMs(key16, site.id);
+      this.savedMs += Math.max(0, missMs - waitMs);
+      this.#events.emit('mirror-used', { key16, waitMs, missMs });
     }
   }
 

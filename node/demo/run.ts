@@ -93,6 +93,7 @@ export class Run {
       `Starting ${pops} real PoPs with only ${bytes(storageBytes)} each. The origin takes ${ORIGIN_PACE.latencyMs.join(' to ')} ms to respond.`,
     );
     await this.#cluster.start(this.#signal);
+    this.#view.step(`Watch them in the dashboard: ${await itemAt(this.#cluster.pops, 0).dashboardLink()}`);
     return this.#cluster;
   }
 

@@ -5,6 +5,7 @@ import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
 import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
 import { PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
+import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../protocol/notices/messages.ts';
 import type { GossipTopic } from '../../protocol/ports/gossip.ts';
 import type { StreamProtocol } from '../../protocol/ports/streams.ts';
@@ -15,6 +16,7 @@ import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/mess
 export const PROTOCOLS: readonly StreamProtocol[] = [
   AGREEMENT_PROTOCOL,
   CATALOGUE_PROTOCOL,
+  COPIES_PROTOCOL,
   DOCUMENT_PROTOCOL,
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,
@@ -27,6 +29,7 @@ export const TOPICS: readonly GossipTopic[] = [
   CATALOGUE_TOPIC,
   NOTICES_TOPIC,
   BURST_TOPIC,
+  REPORT_TOPIC,
   SIGNAL_TOPIC,
   SUMMARY_TOPIC,
 ];

@@ -5,7 +5,7 @@ import * as v from 'valibot';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
-import { dashboardPage, type Page } from '../dashboard/page.ts';
+import { ASSET_HEADERS, findAsset } from '../dashboard/assets.ts';
 import { answerProbe } from '../http/probes.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { authorised, openToken, refuseForeign } from './auth.ts';
@@ -49,8 +49,6 @@ export interface RpcOptions {
   readonly listen?: Endpoint | undefined;
   /** Version of Presage that `rpc.discover` returns. */
   readonly version: string;
-  /** Page at `/` of the loopback port; the dashboard by default. */
-  readonly page?: Page;
 }
 
 export interface RpcServer {
@@ -72,7 +70,7 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
 
 /**
  * Starts the local RPC. File permissions protect its Unix socket. On the loopback port, every request needs the bearer
- * token, except probes and the page. Throws `STORE_LOCKED` if another daemon uses the data directory.
+ * token, except probes and the dashboard's files. Throws `STORE_LOCKED` if another daemon uses the data directory.
  */
 export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<RpcServer> {
   const { log, metrics } = parts;
@@ -105,17 +103,12 @@ export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<R
   if (listen) {
     try {
       const token = await openToken(options.dataDir);
-      const page = options.page ?? dashboardPage();
-      const server = serve((request, response) => {
+      const server = serve(async (request, response) => {
         const hasToken = authorised(request, token);
         if (!hasToken && answerProbe(request, response, () => parts.health().reason)) return;
         refuseForeign(request, portOf(server));
-        if (request.method === 'GET' && pathOf(request) === '/') {
-          return reply(response, 200, page.html, 'text/html; charset=utf-8', {
-            'content-security-policy': page.policy,
-            'referrer-policy': 'no-referrer',
-          });
-        }
+        const asset = request.method === 'GET' && (await findAsset(pathOf(request)));
+        if (asset) return reply(response, 200, asset.text, asset.type, ASSET_HEADERS);
         if (!hasToken) throw new PresageError('RPC_UNAUTHORISED');
         return routes.handle(request, response);
       }, routes);

@@ -14,6 +14,8 @@ export const TABLES = {
   operatorDocuments: 21,
   accuracy: 25,
   neuralNetwork: 26,
+  popStates: 30,
+  traffic: 31,
 } as const;
 
 export type TableName = keyof typeof TABLES;

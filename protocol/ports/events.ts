@@ -49,6 +49,10 @@ export interface EventData {
     readonly outcome: string;
     readonly source: MirrorSource;
   };
+  /** A client requested a mirrored replica for the first time. `missMs` is the estimated wait without it. */
+  readonly 'mirror-used': { readonly key16: Key16; readonly waitMs: number; readonly missMs: number };
+  /** Another PoP stopped responding, or responds again. */
+  readonly peer: { readonly pop: PopId; readonly name: string; readonly state: 'lost' | 'back' };
   /** A purge was applied at this PoP. */
   readonly purge: {
     readonly issuer: PopId;

@@ -84,6 +84,7 @@ function configOf(
     dataDir: join(pop.directory, 'data'),
     http: { listen: `${pop.address}:${ports.http}` },
     dns: { listen: `${pop.address}:${ports.dns}` },
+    rpc: { listen: '127.0.0.1:0' },
     p2p: {
       listen: [`/ip4/${pop.address}/tcp/${ports.p2p}`],
       transfer: `${pop.address}:${ports.transfer}`,

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import { type RpcClient, rpcClient } from '../../rpc/client.ts';
+import { dashboardLink } from '../../rpc/dashboard-link.ts';
 import { Daemon } from './daemon.ts';
 import { EventFeed, type FeedEvent } from './event-feed.ts';
 
@@ -89,6 +90,10 @@ export class Pop {
   async stop(): Promise<number | null> {
     this.#feed.close();
     return this.#daemon.stop();
+  }
+
+  dashboardLink(): Promise<string> {
+    return dashboardLink(join(this.options.directory, 'data'));
   }
 
   async state(): Promise<PopState> {

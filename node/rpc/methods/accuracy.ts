@@ -122,7 +122,7 @@ export const accuracy = method({
         .filter((row) => region === undefined || row.region === region)
         .map((row) => ({
           ...row,
-          steps: [...row.steps],
+          steps: row.steps.map(({ sums: _, ...step }) => step),
           proposer: daemon.identity.name,
           weight: own ? own.weight / MILLI : 1,
         })),

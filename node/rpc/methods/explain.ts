@@ -198,7 +198,7 @@ const targetSteps = (
     };
   });
 
-const REASONS: Readonly<Record<CopyKind, string>> = {
+export const COPY_REASONS: Readonly<Record<CopyKind, string>> = {
   companions: 'requests for related resources',
   parts: 'a page that refers to it',
   segments: 'a stream that clients play',
@@ -228,7 +228,7 @@ function worthSteps(explanation: WorthExplanation | undefined): Step[] {
   if (!copy) return steps;
   const { kind, refusal } = copy;
   const [chance, trust] = [figure(copy.chance), figure(copy.trust)];
-  const because = `because of ${REASONS[kind]} (chance ${chance}, trust ${trust})`;
+  const because = `because of ${COPY_REASONS[kind]} (chance ${chance}, trust ${trust})`;
   return [
     ...steps,
     {

@@ -7,14 +7,17 @@ import { drain, undrain } from './drain.ts';
 import { epochs } from './epochs.ts';
 import { explain } from './explain.ts';
 import { forecast } from './forecast.ts';
+import { history } from './history.ts';
 import { ingest } from './ingest.ts';
 import { link } from './link.ts';
+import { overview } from './overview.ts';
 import { peers } from './peers.ts';
 import { plan } from './plan.ts';
 import { purge } from './purge.ts';
 import { purges } from './purges.ts';
 import { replicas } from './replicas.ts';
 import { signal } from './signal.ts';
+import { spread } from './spread.ts';
 import { status } from './status.ts';
 import { storeCheck } from './store-check.ts';
 import { tag } from './tag.ts';
@@ -26,11 +29,12 @@ import { trending } from './trending.ts';
  * meaning.
  */
 export const METHODS = {
-  ...{ status, peers, epochs },
+  ...{ status, overview, peers, epochs },
   ...{ trending, forecast, plan, accuracy },
   ...{ replicas, tag, explain, purge, purges, link },
   ...{ drain, undrain },
   ...{ announce, signal, ingest },
+  ...{ history, spread },
   'store.check': storeCheck,
   'dns.set': dnsSet,
   ...{ 'token.create': tokenCreate, 'token.list': tokenList, 'token.revoke': tokenRevoke },

@@ -44,6 +44,7 @@ const peer = v.object({
 interface Needs extends DrainNeeds {
   readonly actors: Pick<Actors, 'forecaster' | 'notices'>;
   readonly identity: Identity;
+  readonly monitor: { since(pop: PopId): number | undefined };
   readonly network: Network | undefined;
   readonly puller: Pick<Puller, 'watchdog'>;
   readonly transfers: Transfers;
@@ -109,7 +110,7 @@ function peerRow(daemon: Needs, pop: PopId, { inSync }: NoticesStatus) {
     version: network?.versionOf(pop) ?? null,
     addresses: [...(certificate?.addressesV4 ?? []), ...(certificate?.addressesV6 ?? [])],
     certificateExpires: certificate?.expiry ?? null,
-    ...{ roundTripMs: network?.peers.roundTripMs(pop) ?? null, since: null },
+    ...{ roundTripMs: network?.peers.roundTripMs(pop) ?? null, since: daemon.monitor.since(pop) ?? null },
     purgesInStep: inSync.includes(pop),
     transferProblem: transfers.problem(pop) ?? null,
   };

@@ -71,6 +71,7 @@ describe('A standalone daemon', () => {
       status: {},
       peers: {},
       epochs: {},
+      ...{ overview: {}, history: {}, spread: { resource: url } },
       trending: {},
       plan: {},
       accuracy: {},

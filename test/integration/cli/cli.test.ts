@@ -94,6 +94,7 @@ const COMMANDS: readonly (readonly [
   ],
   ['tag', ['tag', 'h/a'], { resource: 'h/a' }],
   ['explain', ['explain', 'http://h/a'], { resource: 'http://h/a' }],
+  ['overview', ['overview'], {}],
   ['accuracy', ['accuracy'], {}],
   ['link', ['link', 'http://h/a'], { url: 'http://h/a' }],
   ['store.check', ['store', 'check'], { timeoutMs: 3_600_000 }],

@@ -27,8 +27,6 @@ const health = { ready: true, lacks: [] as string[] };
 let started: Promise<void>;
 let aborted: Promise<void>;
 
-const page = { html: '<!doctype html>', policy: "default-src 'none'" };
-
 const methods = (): RpcMethod[] => {
   const { promise, resolve } = Promise.withResolvers<void>();
   const begun = Promise.withResolvers<void>();
@@ -75,7 +73,7 @@ const open = (listen = true) =>
       log: silentLog,
       health: () => health,
     },
-    { dataDir: directory, version: '1.2.3', page, ...(listen && { listen: { host: '127.0.0.1', port: 0 } }) },
+    { dataDir: directory, version: '1.2.3', ...(listen && { listen: { host: '127.0.0.1', port: 0 } }) },
   );
 
 beforeEach(async () => {
@@ -235,8 +233,8 @@ describe('RPC listener', () => {
     const shown = await send({ tcp: true, method: 'GET', path: '/' });
     expect([shown.status, shown.body, shown.headers['content-security-policy']]).toEqual([
       200,
-      page.html,
-      page.policy,
+      expect.stringContaining('<!doctype html>'),
+      expect.stringContaining("default-src 'none'"),
     ]);
   });
 

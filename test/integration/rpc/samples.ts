@@ -344,6 +344,23 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     complete: true,
     tookMs: 4,
   },
+  overview: {
+    ...{ name: 'fra1', version: '0.1.0', now: T, demandNow: T, demandSpeed: 1, regions: ['eu'] },
+    headline: { problem: `${HOSTILE}.`, effect: '', before: '' },
+    problems: [
+      { severity: 'warning', pops: ['fra1'], what: HOSTILE, since: T, effect: HOSTILE, remedy: HOSTILE },
+    ],
+    pops: [
+      {
+        ...{ name: 'fra1', region: 'eu', state: 'up', since: T },
+        ...{ certificateExpires: null, fallback: null, recent: [], report: null },
+      },
+    ],
+    upcoming: [{ at: T, what: HOSTILE, detail: HOSTILE }],
+    ...{ begun: [], unusedShare: null, forecasts: { aheadMs: 30_000, errors: [] } },
+  },
+  history: { start: T, stepMs: 5_000, steps: [null] },
+  spread: { resources: [] },
   ingest: { accepted: 1, refused: 0, reasons: [] },
   link: { url: 'http://h/a', key: 'h/a', key16: KEY16, label: 'aaa', name: null, link: null },
   config: {

@@ -1,15 +1,12 @@
 import { PresageError } from '../../protocol/errors.ts';
-import type { CommandIo } from '../platform/terminal.ts';
-import { openToken } from '../rpc/auth.ts';
-import { rpcClient } from '../rpc/client.ts';
-import { type DaemonOptions, dataDirOf } from './daemon-options.ts';
+import { openToken } from './auth.ts';
+import { rpcClient } from './client.ts';
 
 /**
  * Returns the URL of the dashboard. The token is in the fragment, because browsers do not send it to any server.
  * Throws `RPC_UNREACHABLE` if no daemon runs, or `CONFIG_INVALID` if it has no loopback port.
  */
-export async function dashboardLink(options: DaemonOptions, io: CommandIo): Promise<string> {
-  const dataDir = dataDirOf(options, io);
+export async function dashboardLink(dataDir: string): Promise<string> {
   const { addresses } = await rpcClient(dataDir).call('status', {});
   const url = addresses.rpc.find((address) => address.startsWith('http://'));
   if (url === undefined) {

@@ -1,0 +1,35 @@
+import type { History } from '../rpc/methods/history.ts';
+import type { Overview } from '../rpc/methods/overview.ts';
+import type { Spread } from '../rpc/methods/spread.ts';
+
+export type { PopRow, Problem } from '../rpc/methods/overview.ts';
+export type { History, Overview, Spread };
+
+interface Named {
+  readonly name: string;
+}
+
+export interface Purge {
+  readonly at: number;
+  readonly kind: 'url' | 'tag' | 'prefix' | 'site';
+  readonly target: string;
+  readonly soft: boolean;
+  readonly acknowledged: readonly (Named & { readonly afterMs: number | null })[];
+  readonly missing: readonly Named[];
+  readonly drained: readonly Named[];
+}
+
+/**
+ * The part of the RPC that the dashboard uses. Importing all methods would make the type check of the browser code load
+ * the whole daemon, so a test checks that these types match.
+ */
+export interface Api {
+  overview: { params: Record<string, never>; result: Overview };
+  history: { params: { pop?: string; spanMs: number }; result: History };
+  spread: { params: { resource?: string }; result: { resources: Spread[] } };
+  purges: { params: { limit: number }; result: { purges: Purge[]; unreachable: string[] } };
+  purge: { params: { url?: string; tag?: string; prefix?: string; soft: boolean }; result: unknown };
+  announce: { params: { url: string; at: number; expect?: number; region?: string }; result: unknown };
+  drain: { params: { pop: string; reason: string; forMs?: number; wait: false }; result: unknown };
+  undrain: { params: { pop: string }; result: unknown };
+}

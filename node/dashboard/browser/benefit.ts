@@ -1,0 +1,151 @@
+import type { History, Overview } from '../api.ts';
+import { display } from './display.ts';
+import { DAY, HOUR, MINUTE, megabits, number, percent, withUnit } from './format.ts';
+import { html, type Markup } from './markup.ts';
+import { note, section } from './parts.ts';
+import { type Marker, plot, selectedIndex, selectedTime, type TimeAxis } from './plot.ts';
+import { query, whenLoaded } from './query.ts';
+import { topOf, type Values } from './shapes.ts';
+
+type Rates = NonNullable<History['steps'][number]>;
+type Measure = (rates: Rates) => number;
+
+/** A figure with and without mirroring. */
+interface Comparison {
+  readonly title: string;
+  readonly actual: Measure;
+  readonly without: Measure;
+  /** The whole of which both are a part, per second. */
+  readonly total?: Measure;
+  /** Whether to cut rare peaks, such as a few slow requests after a start, which would flatten the chart. */
+  readonly cutsPeaks?: boolean;
+  /** Returns the better of two values. Only a gain is colored. */
+  better(a: number, b: number): number;
+  format(value: number, rates: Rates): string;
+}
+
+const COMPARISONS: readonly Comparison[] = [
+  {
+    title: 'Clients wait for the first byte',
+    actual: ({ waitMs, requests }) => waitMs / requests,
+    without: ({ waitMs, savedMs, requests }) => (waitMs + savedMs) / requests,
+    better: Math.min,
+    cutsPeaks: true,
+    format: (ms) => withUnit(number(ms), 'ms'),
+  },
+  {
+    title: 'Requests, and hits among them',
+    actual: ({ hits }) => hits,
+    without: ({ hits, savedHits }) => hits - savedHits,
+    total: ({ requests }) => requests,
+    better: Math.max,
+    format: (hits, { requests }) => (requests > 0 ? percent(hits / requests) : '–'),
+  },
+  {
+    title: 'The origin sends',
+    actual: ({ originBytes }) => megabits(originBytes),
+    without: ({ plainOriginBytes }) => megabits(plainOriginBytes),
+    better: Math.min,
+    format: (rate) => withUnit(number(rate), 'Mbit/s'),
+  },
+];
+
+const SPANS = {
+  '15 minutes': 15 * MINUTE,
+  '1 hour': HOUR,
+  '6 hours': 6 * HOUR,
+  '24 hours': DAY,
+  '7 days': 7 * DAY,
+};
+const MARKERS_MAX = 3;
+
+/** Three charts that compare the traffic of the cluster, or of one PoP, with an estimate of it without mirroring. */
+export function benefitSection(overview: Overview, pop?: string): Markup {
+  const traffic = query('history', { spanMs: display.spanMs, ...(pop && { pop }) });
+  const options = Object.entries(SPANS).map(
+    ([name, ms]) => html`<option value="${ms}" ${ms === display.spanMs && 'selected'}>${name}</option>`,
+  );
+  return section(
+    'What mirroring brings',
+    pop ? `to the clients of ${pop}` : traffic.result && priceOf(traffic.result, overview),
+    whenLoaded(traffic, (history) => charts(history, markersOf(overview))),
+    html`<select id="range" aria-label="Time shown">${options}</select>`,
+  );
+}
+
+function priceOf({ steps }: History, { unusedShare }: Overview): string {
+  if (unusedShare === null) return 'Nothing has been copied yet.';
+  const rate = withUnit(
+    number(megabits(steps.findLast((rates) => rates !== null)?.peerBytes ?? 0)),
+    'Mbit/s',
+  );
+  return `Its price: PoPs send each other ${rate}, and ${percent(unusedShare)} of the copied bytes are unused so far.`;
+}
+
+function charts({ start, stepMs, steps }: History, markers: readonly Marker[]): Markup {
+  const axis = {
+    start,
+    stepMs,
+    length: steps.length,
+    current: steps.findLastIndex((rates) => rates !== null),
+  };
+  if (axis.current < 0)
+    return note('No figures for this time. They appear a few seconds after a PoP has started.');
+  return html`<div class="columns" data-group>${COMPARISONS.map((one) => chart(one, steps, axis, markers))}</div>
+    <p class="soft">“Without” is an estimate: it sends the first request for each copy to the next best source, another
+      PoP or the origin. The third chart compares with caches that share nothing.</p>`;
+}
+
+const markersOf = ({ pops, begun }: Overview): Marker[] =>
+  [
+    ...pops
+      .filter(({ state }) => state !== 'up')
+      .map(({ name, state, since }) => ({ at: since, text: `${name} ${state}`, kind: state })),
+    ...begun.map(({ at }) => ({ at, text: 'announced start' })),
+  ]
+    .sort((a, b) => b.at - a.at)
+    .slice(0, MARKERS_MAX);
+
+function chart(comparison: Comparison, steps: History['steps'], axis: TimeAxis, markers: readonly Marker[]) {
+  const { title, total, format } = comparison;
+  const valuesOf = (measure: Measure) =>
+    steps.map((rates) => (rates && Number.isFinite(measure(rates)) ? Math.max(0, measure(rates)) : null));
+  const actual = valuesOf(comparison.actual);
+  const without = valuesOf(comparison.without);
+  const layers = [
+    {
+      kind: 'saved',
+      values: without,
+      lower: actual.map((value, i) => value && comparison.better(value, without[i] ?? value)),
+    },
+    { kind: 'all', values: total ? valuesOf(total) : [] },
+    { kind: 'past', values: without },
+    { kind: 'ahead', values: actual },
+  ];
+  const index = selectedIndex(axis);
+  const rates = steps[index];
+  const shown = (value: number | null = null) => (rates && value !== null ? format(value, rates) : '–');
+  const keys = [
+    ...(total ? [{ kind: 'all', value: `${rates ? number(total(rates)) : '–'}/s`, text: '' }] : []),
+    { kind: 'ahead', value: shown(actual[index]), text: 'with' },
+    { kind: 'past', value: shown(without[index]), text: 'without' },
+  ];
+  const reading = keys.map(({ value, text }) => `${value} ${text}`).join(', ');
+  const top = topOf(layers.flatMap(({ values }) => (comparison.cutsPeaks ? withoutPeaks(values) : values)));
+  return html`<figure>
+    <figcaption>
+      <h3>${title} <span class="soft">${selectedTime(axis)}</span></h3>
+      <div class="reading">
+        ${keys.map(({ kind, value, text }) => html`<span class="key ${kind}"><b>${value}</b> ${text}</span> `)}
+      </div>
+    </figcaption>
+    ${plot({ title, reading, axis, height: 150, top, layers, markers, showsTimes: true })}
+  </figure>`;
+}
+
+/** Drops values above twice the 90th percentile, but never the newest one. */
+function withoutPeaks(values: Values): Values {
+  const known = values.filter((value) => value !== null);
+  const limit = 2 * (known.toSorted((a, b) => a - b)[Math.floor(0.9 * known.length)] ?? 0);
+  return known.filter((value, index) => value <= limit || index === known.length - 1);
+}

@@ -1,0 +1,36 @@
+import type { Overview } from '../api.ts';
+import { benefitSection } from './benefit.ts';
+import { forecastSection } from './forecasts.ts';
+import { html, type Markup } from './markup.ts';
+import { note, prose, section, time } from './parts.ts';
+import { popSection } from './pops.ts';
+import { problemTable } from './problems.ts';
+import { purgeTable } from './purges.ts';
+import { query, whenLoaded } from './query.ts';
+import { risingSection } from './rising.ts';
+
+export function clusterView(overview: Overview): Markup {
+  const { headline, problems } = overview;
+  const lastPurges = whenLoaded(query('purges', { limit: 4 }), ({ purges }) => purgeTable(purges));
+  return html`
+    <section>
+      <h1><span class="${problems[0]?.severity}">${headline.problem}</span> ${headline.effect}</h1>
+      ${problems.length > 0 ? problemTable(problems) : note(headline.before)}
+    </section>
+    <div class="columns wide">${popSection(overview)}${section('Coming up', '', upcomingList(overview))}</div>
+    ${benefitSection(overview)}
+    ${whenLoaded(query('spread', {}), ({ resources }) => risingSection(resources))}
+    <div class="columns">
+      ${section('Purges', html`<a href="#/purges">All purges</a>`, lastPurges)}
+      ${forecastSection(overview.forecasts)}
+    </div>`;
+}
+
+function upcomingList({ upcoming }: Overview): Markup {
+  if (upcoming.length === 0)
+    return note('Nothing is announced, and nothing expires or fills up within 30 days.');
+  const items = upcoming.map(
+    ({ at, what, detail }) => html`<li>${time(at)}<div>${what}${note(prose(detail))}</div></li>`,
+  );
+  return html`<ul class="list">${items}</ul>`;
+}

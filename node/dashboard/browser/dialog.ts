@@ -1,0 +1,69 @@
+import { byId, valuesOf } from './dom.ts';
+import { type Content, html, type Markup } from './markup.ts';
+import { RpcError } from './rpc.ts';
+
+/** A change to the cluster: an optional form, then a question. Only the answer to the question acts. */
+export interface Action {
+  readonly form?: { readonly title: string; readonly fields: Content };
+  ask(values: Readonly<Record<string, string>>): Question | Promise<Question>;
+  /** Address of the view that shows the result. */
+  readonly next: string;
+}
+
+export interface Question {
+  readonly question: string;
+  /** The effect on clients. */
+  readonly effect: string;
+  /** Label of the button that acts. */
+  readonly answer: string;
+  readonly isDangerous?: boolean;
+  perform(): Promise<unknown>;
+}
+
+const dialog = byId('dialog', HTMLDialogElement);
+
+/** Leads the operator through an action. Returns whether it was performed. */
+export async function confirmAction({ form, ask }: Action): Promise<boolean> {
+  dialog.showModal();
+  const asked = await (form ? step(form.title, form.fields, html`<button>Continue</button>`, ask) : ask({}));
+  if (!asked) return false;
+  const { question, effect, answer, isDangerous, perform } = asked;
+  const button = html`<button value="go" class="${isDangerous && 'danger'}">${answer}</button>`;
+  if ((await step(question, html`<p>${effect}</p>`, button, perform)) === undefined) return false;
+  dialog.close();
+  return true;
+}
+
+/** Shows a form until `submit` succeeds. Returns its result, or undefined if the operator cancels. */
+function step<T>(
+  heading: string,
+  content: Content,
+  button: Markup,
+  submit: (values: Record<string, string>) => T | Promise<T>,
+): Promise<T | undefined> {
+  dialog.innerHTML = html`<form id="step"><h2 id="question">${heading}</h2>${content}
+    <p id="failure" class="lost" role="alert" hidden></p>
+    <div class="buttons">${button}<button id="cancel" type="button">Cancel</button></div></form>`.text;
+  const form = byId('step', HTMLFormElement);
+  const failure = byId('failure', HTMLElement);
+  const cancel = byId('cancel', HTMLElement);
+  // A question starts on "Cancel", so that pressing Enter twice does not act.
+  (form.querySelector<HTMLElement>('[required]') ?? cancel).focus();
+  cancel.onclick = () => dialog.close();
+  return new Promise((resolve) => {
+    // The event of a previous dialog may arrive after this one has opened.
+    dialog.onclose = () => dialog.open || resolve(undefined);
+    form.onsubmit = async (event) => {
+      event.preventDefault();
+      if (form.ariaBusy) return;
+      form.ariaBusy = 'true';
+      try {
+        resolve(await submit(valuesOf(form)));
+      } catch (error) {
+        failure.textContent = error instanceof RpcError ? error.message : 'The daemon does not respond.';
+        failure.hidden = false;
+        form.ariaBusy = null;
+      }
+    };
+  });
+}

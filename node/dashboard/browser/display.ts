@@ -1,0 +1,17 @@
+import { HOUR } from './format.ts';
+
+interface Display {
+  /** The daemon's clock minus the browser's, ms. */
+  clockOffsetMs: number;
+  exactTimes: boolean;
+  /** Time that the charts of traffic cover, ms. */
+  spanMs: number;
+  /** The moment that the reader has selected in the charts, Unix ms. It stays the same when new data arrive. */
+  cursor: number | undefined;
+}
+
+/** Settings that all views share. */
+export const display: Display = { clockOffsetMs: 0, exactTimes: false, spanMs: 6 * HOUR, cursor: undefined };
+
+/** Returns the time on the daemon's clock, Unix ms. */
+export const now = (): number => Date.now() + display.clockOffsetMs;

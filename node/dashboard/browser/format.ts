@@ -1,0 +1,56 @@
+export const SECOND = 1000;
+export const MINUTE = 60 * SECOND;
+export const HOUR = 60 * MINUTE;
+export const DAY = 24 * HOUR;
+
+const numberFormat = (options: Intl.NumberFormatOptions) => new Intl.NumberFormat('en', options).format;
+const whole = numberFormat({ maximumFractionDigits: 0 });
+const tenths = numberFormat({ maximumFractionDigits: 1 });
+/** Two digits, which is all that an estimate deserves. */
+export const estimate = numberFormat({ maximumSignificantDigits: 2 });
+/** For axes, such as `20K`. */
+export const compact = numberFormat({ notation: 'compact' });
+export const number = (value: number): string => (value < 10 ? tenths(value) : whole(value));
+
+/** Keeps a number and its unit on one line. */
+export const withUnit = (value: string, unit: string): string => `${value}\u00a0${unit}`;
+export const percent = (share: number, digits = 0): string => withUnit((100 * share).toFixed(digits), '%');
+export const counted = (count: number, noun: string): string =>
+  `${whole(count)} ${noun}${count === 1 ? '' : 's'}`;
+export const megabits = (bytes: number): number => (8 * bytes) / 1e6;
+export const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
+
+export function size(bytes: number): string {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  return withUnit(number(bytes / 1024 ** power), `${['', 'Ki', 'Mi', 'Gi', 'Ti'][power]}B`);
+}
+
+export function duration(ms: number): string {
+  if (ms < SECOND) return withUnit(number(ms), 'ms');
+  if (ms < MINUTE) return withUnit(whole(ms / SECOND), 's');
+  if (ms < 90 * MINUTE) return withUnit(whole(ms / MINUTE), 'min');
+  return ms < 36 * HOUR ? withUnit(whole(ms / HOUR), 'h') : withUnit(whole(ms / DAY), 'days');
+}
+
+export function relative(at: number, now: number): string {
+  if (Math.abs(at - now) < SECOND) return 'just now';
+  return at < now ? `${duration(now - at)} ago` : `in ${duration(at - now)}`;
+}
+
+const dateFormat = (options: Intl.DateTimeFormatOptions) =>
+  new Intl.DateTimeFormat('en', { hourCycle: 'h23', ...options }).format;
+export const weekday = dateFormat({ weekday: 'short' });
+export const clock = dateFormat({ timeStyle: 'short' });
+export const dateAndTime = dateFormat({ dateStyle: 'medium', timeStyle: 'medium' });
+const clockWithSeconds = dateFormat({ timeStyle: 'medium' });
+
+/** Omits the date if it is today. */
+export const exact = (at: number, now: number): string =>
+  new Date(at).toDateString() === new Date(now).toDateString() ? clockWithSeconds(at) : dateAndTime(at);
+
+/** Lists at most three names. */
+export const names = (list: readonly { readonly name: string }[]): string =>
+  list
+    .slice(0, 3)
+    .map(({ name }) => name)
+    .join(', ') + (list.length > 3 ? ` and ${list.length - 3} more` : '');

@@ -1,0 +1,64 @@
+import type { Api } from '../api.ts';
+import { type Content, html } from './markup.ts';
+import { note } from './parts.ts';
+import { call, RpcError } from './rpc.ts';
+
+/** Interval between two calls of each method, ms. `spread` and `purges` query all PoPs. */
+const INTERVALS_MS = { overview: 2_000, history: 5_000, spread: 5_000, purges: 10_000 };
+type Readable = keyof typeof INTERVALS_MS;
+
+/** A call that is repeated while a view reads it. */
+export interface Query<Result> {
+  /** The last result, which stays if later calls fail. */
+  result?: Result;
+  /** When the result arrived, on the browser's clock. */
+  receivedAt?: number;
+  /** Set if the last call failed. */
+  error?: unknown;
+  dueAt: number;
+}
+
+const queries: { [M in Readable]: Map<string, Query<Api[M]['result']>> } = {
+  overview: new Map(),
+  history: new Map(),
+  spread: new Map(),
+  purges: new Map(),
+};
+
+/** Sends `change` whenever a call has ended. */
+export const updates = new EventTarget();
+
+/** Returns the latest state of a call, and repeats the call in the background if it is due. */
+export function query<M extends Readable>(method: M, params: Api[M]['params']): Query<Api[M]['result']> {
+  const key = JSON.stringify(params);
+  const state: Query<Api[M]['result']> = queries[method].get(key) ?? { dueAt: 0 };
+  queries[method].set(key, state);
+  // A hidden tab shows only its title.
+  if (performance.now() < state.dueAt || (document.hidden && method !== 'overview')) return state;
+  state.dueAt = Number.POSITIVE_INFINITY;
+  void call(method, params)
+    .then(
+      (result) => ({ result, receivedAt: Date.now(), error: undefined }),
+      (error: unknown) => ({ error }),
+    )
+    .then((outcome) => {
+      Object.assign(state, outcome, { dueAt: performance.now() + INTERVALS_MS[method] });
+      updates.dispatchEvent(new Event('change'));
+    });
+  return state;
+}
+
+/** Makes all calls due, such as after an action. */
+export function invalidate(): void {
+  for (const byParams of Object.values(queries)) for (const state of byParams.values()) state.dueAt = 0;
+}
+
+/** Shows the result of a query, or why there is none. One slow or failing call thus delays only its own section. */
+export function whenLoaded<Result>(
+  { result, error }: Query<Result>,
+  show: (result: Result) => Content,
+): Content {
+  if (error instanceof RpcError)
+    return html`<p class="warning">This part is not available: ${error.message}</p>`;
+  return result === undefined ? html`<div aria-busy="true">${note('Loading…')}</div>` : show(result);
+}

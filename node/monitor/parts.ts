@@ -1,0 +1,40 @@
+import type { Puller } from '../../actors/replication/puller.ts';
+import type { Actors } from '../../actors/supervision/actors.ts';
+import type { Gossip } from '../../protocol/ports/gossip.ts';
+import type { Peers } from '../../protocol/ports/peers.ts';
+import type { Streams } from '../../protocol/ports/streams.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import type { RoutingTable } from '../../protocol/routing/table.ts';
+import type { ClusterDocuments } from '../cluster/documents.ts';
+import type { Identity } from '../cluster/identity.ts';
+import type { Network } from '../network/network.ts';
+import type { MetricsRegistry } from '../platform/metrics.ts';
+import type { EventHub } from '../rpc/events.ts';
+import type { MethodNeeds, Result } from '../rpc/methods/methods.ts';
+import type { Naming } from '../rpc/methods/names.ts';
+import type { Store } from '../storage/storage.ts';
+
+/** The parts of the daemon that the monitor reads. Each of its files picks the ones that it needs. */
+export interface Parts extends World, Naming, Pick<MethodNeeds, 'drains' | 'purgeLog'> {
+  readonly actors: Actors;
+  readonly capacity: { readonly busy: number };
+  readonly events: EventHub;
+  readonly gossip: Gossip;
+  readonly identity: Identity;
+  readonly metrics: MetricsRegistry;
+  readonly network: Network | undefined;
+  readonly operator: ClusterDocuments;
+  readonly peers: Peers;
+  readonly puller: Pick<Puller, 'progress'>;
+  readonly store: Store;
+  readonly streams: Streams;
+  readonly traffic: Readonly<
+    Record<'total' | 'hits' | 'mirroredHits' | 'waitMs' | 'savedMs' | 'plainOriginBytes', number>
+  >;
+  status(): Promise<Result<'status'>>;
+  table(): RoutingTable;
+}
+
+/** Converts demand time to real time, Unix ms. */
+export const realTime = ({ demand }: Pick<World, 'demand'>, at: number): number =>
+  Math.round((at - demand.at(0)) / demand.speed);

@@ -1,0 +1,19 @@
+const conjunction = new Intl.ListFormat('en');
+const NAMES_MAX = 4;
+
+/** Such as "a, b, and c". Long lists end with the number of further names. */
+export function listed(names: readonly string[]): string {
+  const unique = [...new Set(names)];
+  const shown = unique.slice(0, NAMES_MAX - 1);
+  return conjunction.format(
+    unique.length > NAMES_MAX ? [...shown, `${unique.length - shown.length} more`] : unique,
+  );
+}
+
+export const counted = (count: number, noun: string): string =>
+  `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
+
+export const asSentence = (text: string): string => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+
+/** Returns the last segment of a resource's path, or the whole key if that is empty. */
+export const fileName = (key: string): string => key.split('?')[0]?.split('/').at(-1) || key;

@@ -1,0 +1,106 @@
+import * as v from 'valibot';
+import { isKey16, type Key16 } from '../ids.ts';
+import { COPY_KINDS } from '../placement/copies.ts';
+import { gossipTopic } from '../ports/gossip.ts';
+import { streamProtocol } from '../ports/streams.ts';
+import { type Codec, decode, encode } from '../wire/codec.ts';
+import { popId, rows, text, uint } from '../wire/schemas.ts';
+
+/** Maximum number of rows in each list of a message, and of characters in a sentence. */
+export const ROWS_MAX = 10;
+export const SENTENCE_MAX = 300;
+/** Maximum of all amounts and times. It keeps sums finite and dates valid. */
+export const AMOUNT_MAX = 8e15;
+
+const amount = v.pipe(v.number(), v.minValue(0), v.maxValue(AMOUNT_MAX));
+const whole = uint(AMOUNT_MAX);
+const sentence = text(SENTENCE_MAX);
+const key16 = v.custom<Key16>((value) => typeof value === 'string' && isKey16(value));
+
+/** Figures of traffic. The RPC method `history` describes them. */
+export const FIGURES = [
+  'requests',
+  'hits',
+  'waitMs',
+  'originBytes',
+  'peerBytes',
+  'savedHits',
+  'savedMs',
+  'plainOriginBytes',
+  'dnsQueries',
+] as const;
+export type Figures = Record<(typeof FIGURES)[number], number>;
+
+export const figuresOf = (value: (name: keyof Figures, index: number) => number): Figures =>
+  Object.fromEntries(FIGURES.map((name, index) => [name, value(name, index)])) as Figures;
+
+/** The state of a PoP, for operators. Nothing else depends on it. Times are real time, Unix ms. */
+export const popReport = v.object({
+  version: text(64),
+  startedAt: whole,
+  /** Per second, since the previous report. */
+  rates: v.object(v.entriesFromList(FIGURES, amount)),
+  load: v.pipe(amount, v.maxValue(1)),
+  diskBytes: whole,
+  diskBudget: whole,
+  freeBytes: v.nullable(whole),
+  nearestMs: v.nullable(amount),
+  copiedBytes: amount,
+  usedBytes: amount,
+  /** PoPs that have not acknowledged the last purge of this PoP. */
+  awaited: rows(popId, ROWS_MAX),
+  problems: rows(v.object({ what: sentence, effect: sentence, remedy: sentence, since: whole }), ROWS_MAX),
+  upcoming: rows(v.object({ at: whole, what: sentence, detail: sentence }), ROWS_MAX),
+  /** Recent bursts at this PoP, with the requests in their first second. */
+  bursts: rows(v.object({ key16, at: whole, count: whole }), ROWS_MAX),
+  transfers: rows(
+    v.object({
+      key16,
+      size: whole,
+      missingBytes: whole,
+      bytesPerSecond: amount,
+      sources: rows(popId, ROWS_MAX),
+    }),
+    ROWS_MAX,
+  ),
+});
+export type PopReport = v.InferOutput<typeof popReport>;
+
+/** One resource at one PoP. */
+const copyReport = v.object({
+  state: v.picklist(['ahead', 'held', 'pulling', 'missing', 'unneeded']),
+  /** Progress, or the reason why there is no copy. */
+  detail: text(64),
+  responses: uint(0xffff_ffff),
+  size: whole,
+  /** A recent copy, with the predicted chance of a request that led to it. */
+  copied: v.nullable(v.object({ at: whole, kind: v.picklist(COPY_KINDS), chance: amount })),
+  /** The first request for the copy. */
+  used: v.nullable(v.object({ at: whole, waitMs: amount, missMs: amount })),
+  worth: v.nullable(
+    v.object({ requestsPerHour: amount, savedMs: amount, value: amount, lastEvicted: v.nullable(amount) }),
+  ),
+});
+export type CopyReport = v.InferOutput<typeof copyReport>;
+
+/**
+ * Unlike other messages, these are maps. Operators need them most during an upgrade, and an older PoP ignores fields
+ * that it does not know.
+ */
+const mapCodec = <T>(name: string, schema: v.GenericSchema<unknown, T>, maxBytes: number): Codec<T> => ({
+  maxBytes,
+  encode,
+  decode: (bytes) => decode(bytes, { name, schema, maxBytes, elements: 2_000 }),
+});
+
+export const REPORT_TOPIC = gossipTopic({
+  ...{ name: 'report', id: 'report/1', flood: false },
+  message: mapCodec('report', popReport, 64 * 1024),
+});
+
+/** Requests the state of resources at a PoP. The reply has the order of the request. */
+export const COPIES_PROTOCOL = streamProtocol({
+  ...{ name: 'copies', id: '/presage/copies/1', concurrency: 2 },
+  request: mapCodec('copies request', rows(key16, ROWS_MAX), 512),
+  reply: mapCodec('copies reply', rows(copyReport, ROWS_MAX), 8 * 1024),
+});

@@ -1,0 +1,230 @@
+import axe, { type AxeResults } from 'axe-core';
+import type { Browser, Page } from 'playwright-core';
+import * as v from 'valibot';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { rpcClient } from '../../node/rpc/client.ts';
+import { dashboardLink } from '../../node/rpc/dashboard-link.ts';
+import { METHODS } from '../../node/rpc/methods/methods.ts';
+import { CHROMIUM, launchBrowser, openView } from '../browser.ts';
+import { startCluster, type TestCluster } from '../e2e/cluster.ts';
+import { http, scratch, until } from '../e2e/daemon.ts';
+import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
+import { freePort } from '../ports.ts';
+
+const HOST = 'files.example';
+const HOSTILE = '"><img/src=//evil.example/>';
+
+if (!CHROMIUM) console.warn('chromium is not installed: the tests of the dashboard are skipped');
+
+// The tests tell one story, and depend on their order.
+describe.skipIf(!CHROMIUM)('Dashboard', () => {
+  let origin: TestOrigin;
+  let cluster: TestCluster;
+  let browser: Browser;
+  let page: Page;
+  let link: URL;
+  const requested = new Set<string>();
+  const errors: string[] = [];
+  const directory = scratch(afterAll);
+
+  const rpc = () => rpcClient(cluster.pops[0]!.dataDir);
+  const get = (pop: number, path: string) =>
+    http({ url: `${cluster.pops[pop]!.ready.http}${path}`, headers: { host: HOST } });
+  const shows = (selector: string, hasText: string | RegExp) =>
+    page.locator(selector, { hasText }).first().waitFor();
+  const button = (name: string) => page.getByRole('button', { name, exact: true });
+  const press = async (...keys: string[]) => {
+    for (const key of keys) await page.keyboard.press(key);
+  };
+
+  async function expectAccessible(): Promise<void> {
+    if (!(await page.evaluate(`'axe' in window`))) await page.evaluate(axe.source);
+    for (const [colorScheme, width] of [
+      ['dark', 320],
+      ['light', 1280],
+    ] as const) {
+      await page.emulateMedia({ colorScheme });
+      await page.setViewportSize({ width, height: 800 });
+      const violations = await page.evaluate<AxeResults['violations']>(`axe
+        .run({ runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa'], resultTypes: ['violations'] })
+        .then((result) => result.violations)`);
+      expect(violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`))).toEqual([]);
+      expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(width);
+    }
+    expect(await page.locator('main').innerHTML()).not.toMatch(/undefined|NaN|Infinity|\[object/);
+  }
+
+  beforeAll(async () => {
+    origin = await startOrigin();
+    origin.sizeOf = (path) => (path === '/large.bin' ? 16 << 20 : 4_000);
+    const port = await freePort();
+    cluster = await startCluster(directory, 2, {
+      origin: origin.url,
+      epoch: '3s',
+      // Otherwise pop1 might store files as their home PoP, and never copy them.
+      site: 'shield = "off"',
+      flags: (index) => (index === 0 ? ['--rpc', `127.0.0.1:${port}`] : ['--mirror-bandwidth', '128KiB/s']),
+    });
+    await cluster.meshed();
+    link = new URL(await dashboardLink(cluster.pops[0]!.dataDir));
+    browser = await launchBrowser();
+    page = await browser.newPage();
+    page.setDefaultTimeout(90_000);
+    page.on('request', (request) => requested.add(new URL(request.url()).host));
+    page.on('pageerror', (error) => errors.push(error.message));
+    page.on('console', (message) => {
+      if (message.type() === 'error' && !message.text().startsWith('Failed to load'))
+        errors.push(message.text());
+    });
+  });
+
+  afterAll(async () => {
+    await browser?.close();
+    await Promise.all(cluster?.pops.map((pop) => pop.stop('SIGKILL')) ?? []);
+    await origin?.close();
+  });
+
+  it('opens only with the token, and removes it from the address', async () => {
+    await page.goto(link.origin);
+    await page.getByLabel('Token').fill('wrong');
+    await press('Enter');
+    await shows('h1', 'does not accept this token');
+    await page.goto(link.href);
+    await shows('h1', 'All 2 PoPs are well.');
+    expect(page.url()).toBe(`${link.origin}/#/`);
+    await expectAccessible();
+  });
+
+  it('announces demand after a confirmation, and shows how early the copy arrived', async () => {
+    await button('Announce…').click();
+    await page.getByLabel('URL', { exact: true }).fill(`https://${HOST}/release.bin`);
+    await page
+      .getByLabel('Starts at')
+      .fill(new Date(Date.now() + 480_000).toLocaleString('sv').slice(0, 16).replace(' ', 'T'));
+    await get(0, '/release.bin');
+    await button('Continue').click();
+    await button('Announce it').waitFor();
+    expect((await rpc().call('overview', {})).upcoming).toEqual([]);
+    await button('Announce it').click();
+    await shows('.list', 'Demand for release.bin begins');
+    await shows('.rising [data-name=r1]', 'ready');
+    for (let count = 0; count < 30; count += 1) await get(1, '/release.bin');
+    await page.locator('.rising a').first().click();
+    await shows('h1', /release\.bin was at pop1 .* before its first request there/);
+    await shows('.list', 'Copied to pop1 because of');
+    await expectAccessible();
+  });
+
+  it('shows the progress of a transfer at another PoP', async () => {
+    await get(0, '/large.bin');
+    await rpc().call('announce', { url: `${HOST}/large.bin`, at: Date.now() });
+    await openView(page, '#/pop/pop1');
+    await shows('p:has(progress)', /large\.bin\s+[1-9]\d?\s% of 16\sMiB, from pop0/);
+  });
+
+  it('purges by keyboard, but not when Enter is pressed twice', async () => {
+    const ask = async () => {
+      await button('Purge…').press('Enter');
+      await page.keyboard.insertText(`${HOST}/release.bin`);
+      await press('Enter');
+      await shows('dialog', 'This removes 2 responses');
+    };
+    await ask();
+    await expectAccessible();
+    await press('Enter');
+    await shows(':focus', 'Purge…');
+    expect((await rpc().call('purges', {})).purges).toEqual([]);
+    await ask();
+    await press('Shift+Tab', 'Enter');
+    await shows('.purges tr', /release\.bin.*all 2/s);
+  });
+
+  it('drains a PoP after naming the effect on its clients', async () => {
+    const drain = async () => (await rpc().call('peers', {})).peers[1]?.drain;
+    await press('/');
+    await page.keyboard.insertText('pop1');
+    await press('Enter');
+    await button('Drain pop1…').press('Enter');
+    await page.keyboard.insertText(HOSTILE);
+    await press('Enter');
+    await shows('dialog', /Drain pop1, the last PoP in r1\?.*go to pop0.*45\sms longer/s);
+    expect(await drain()).toBeNull();
+    await press('Shift+Tab', 'Enter');
+    await shows('.problems', `Reason: “${HOSTILE}”`);
+    await openView(page, '#/pop/pop1');
+    await button('Undrain pop1…').click();
+    await button('Undrain pop1').click();
+    await expect.poll(drain).toBeNull();
+  });
+
+  it('moves through all charts with the arrow keys, and keeps the focus during updates', async () => {
+    await shows('h1', 'All 2 PoPs are well.');
+    await page.getByRole('slider').first().press('End');
+    await press('ArrowLeft');
+    const moments = await page.locator('h3 .soft').allTextContents();
+    expect(moments).toEqual(Array(3).fill(expect.stringMatching(/^at .*\d\d:\d\d/)));
+    await page.waitForResponse((response) => response.request().postData()?.includes('history') ?? false);
+    await press('ArrowLeft');
+    expect(await page.locator('h3 .soft').allTextContents()).not.toEqual(moments);
+  });
+
+  it.each(['never', 'malformed%'])('gives advice for the unknown resource /%s', async (path) => {
+    await openView(page, `#/resource/${HOST}/${path}`);
+    await shows('h1', `pop0 does not know ${HOST}/${path}`);
+  });
+
+  it('names a lost PoP, where its clients go, and the purge that it has missed', async () => {
+    await until('the first hit on the copy is recorded', async () =>
+      (await rpc().call('history', { pop: 'pop1' })).steps.some((rates) => rates && rates.savedHits > 0),
+    );
+    await cluster.pops[1]!.stop('SIGKILL');
+    await rpc().call('purge', { tag: 'news' });
+    await openView(page, '#/');
+    await shows('tr.lost', 'pop1');
+    await shows('.purges', '1 of 2, not pop1');
+    await shows('.problems', 'Purges wait for it');
+    expect(await page.title()).toBe('pop1 is lost. Its clients now reach pop0. – Presage');
+    for (const address of ['#/purges', '#/pop/pop1', '#/']) {
+      await openView(page, address);
+      await expectAccessible();
+    }
+    for (const name of ['overview', 'history', 'spread'] as const)
+      expect(v.safeParse(METHODS[name].result, await rpc().call(name, {})).issues).toBeUndefined();
+  });
+
+  it('keeps history and the time of a loss when the daemon is killed and the page reloaded', async () => {
+    const recorded = async () => ({
+      steps: (await rpc().call('history', { pop: 'pop1', spanMs: 900_000 })).steps.filter(Boolean),
+      lostAt: (await rpc().call('overview', {})).problems[0]?.since,
+    });
+    const before = await recorded();
+    await cluster.pops[0]!.stop('SIGKILL');
+    await shows('[role=alert]', 'pop0 does not respond.');
+    await shows('tr.lost', 'pop1');
+    await cluster.restart(0);
+    await page.locator('.banner').waitFor({ state: 'detached' });
+    expect(await recorded()).toEqual(before);
+    await page.reload();
+    await openView(page, '#/pop/pop1');
+    await shows('dl', 'Version');
+    expect(await page.getByRole('slider').count()).toBe(3);
+  });
+
+  it('lists only PoPs with problems and the busiest ones in a large cluster', async () => {
+    const { pops, problems } = await rpc().call('overview', {});
+    const many = [
+      ...pops,
+      ...Array.from({ length: 298 }, (_, index) => ({ ...pops[0], name: `more${index}` })),
+    ];
+    const table = await page.evaluate<string>(
+      `import('/dashboard/pops.ts').then(({ popSection }) => popSection(${JSON.stringify({ pops: many, problems })}).text)`,
+    );
+    expect(table.match(/scope="row"/g)).toHaveLength(12);
+    expect(table).toMatch(/pop1.*289 others/s);
+  });
+
+  it('requests nothing from other hosts, and runs without script errors', () => {
+    expect([...requested].filter(Boolean)).toEqual([link.host]);
+    expect(errors).toEqual([]);
+  });
+});

@@ -1,0 +1,29 @@
+import { describe, expect, expectTypeOf, it } from 'vitest';
+import type { Api } from '../../../node/dashboard/api.ts';
+import { findAsset } from '../../../node/dashboard/assets.ts';
+import { html } from '../../../node/dashboard/browser/markup.ts';
+import { area, line } from '../../../node/dashboard/browser/shapes.ts';
+import type { Call, Result } from '../../../node/rpc/methods/methods.ts';
+
+// `npm run check` fails here if the RPC no longer matches the dashboard.
+expectTypeOf<{ [M in keyof Api]: Api[M]['params'] }>().toExtend<{ [M in keyof Api]: Call<M> }>();
+expectTypeOf<{ [M in keyof Api]: Result<M> }>().toExtend<{ [M in keyof Api]: Api[M]['result'] }>();
+
+describe('Dashboard', () => {
+  it.each([
+    '/dashboard/../assets.ts',
+    '/dashboard/%2e%2e/api.ts',
+    '/dashboard/tsconfig.json',
+    '/dashboard/none.js',
+  ])('serves no file for %s', async (path) => expect(await findAsset(path)).toBeUndefined());
+
+  it('escapes values in lists and attributes, but not nested markup', () => {
+    const { text } = html`<a title="${'"'}">${['<', html`<br>`, false, 0]}</a>`;
+    expect(text).toBe('<a title="&#34;">&#60;<br>0</a>');
+  });
+
+  it('leaves gaps in charts where values are unknown', () => {
+    expect(line([1, 2, null, 1], 2)).toBe('M0 50.0L1 0.0h0M3 50.0h0');
+    expect(area([], [1, null, 2], 2)).toBe('M0 50.0L0 100.0ZM2 0.0L2 100.0Z');
+  });
+});
