@@ -1,4 +1,5 @@
 import { type Argument, type Command, Option } from 'commander';
+import { printDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import type { MethodView } from '../rpc/methods/method.ts';
 import { type Call, isMethodName, METHODS, type MethodName, type Result } from '../rpc/methods/methods.ts';
@@ -87,10 +88,14 @@ function optionOf(parameter: string, flags: string, schema: JsonSchema = {}): Op
   const { type, description = '', minimum, maximum, default: preset } = schema;
   const syntax = SYNTAXES[flags.split(' ').at(-1) ?? ''];
   const option = new Option(flags, description + (syntax?.help ?? ''));
+  if (flags.endsWith('<DURATION>')) option.description = description.replace(/, ms$/, ', such as 30s or 2h');
+  if (option.negate) option.description = description.replace(/^Whether to/, 'Do not');
   option.attributeName = () => parameter;
   if (schema.enum) option.choices(schema.enum);
   else if (syntax) option.argParser(syntax.parse);
   else if (type === 'integer') option.argParser(integer(minimum ?? 0, maximum));
   else if (type === 'number') option.argParser(number);
-  return typeof preset === 'number' ? option.default(preset) : option;
+  return typeof preset === 'number'
+    ? option.default(preset, flags.endsWith('<DURATION>') ? printDuration(preset) : undefined)
+    : option;
 }

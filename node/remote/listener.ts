@@ -2,7 +2,6 @@ import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo, Socket } from 'node:net';
-import { PresageError } from '../../protocol/errors.ts';
 import { declareLimit, type Metrics } from '../../protocol/ports/metrics.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
 import { Certificates, contextOptions, type EdgeTls } from '../http/connections/certificates.ts';
@@ -24,7 +23,7 @@ export interface PurgeListener {
   close(): Promise<void>;
 }
 
-/** Listens for HTTP/1.1, over TLS if certificates are given. Throws `CONFIG_INVALID`. */
+/** Listens for HTTP/1.1, over TLS if certificates are given. Throws system errors such as `EADDRINUSE`. */
 export async function listenForPurges(
   { host, port }: Endpoint,
   tls: EdgeTls | undefined,
@@ -56,9 +55,7 @@ export async function listenForPurges(
     sockets.delete(oldest.destroy());
     limit.reject();
   });
-  await once(server.listen(port, host), 'listening').catch((error: Error) => {
-    throw new PresageError('CONFIG_INVALID', `purge.listen (--purge-listen): ${error.message}`, {}, error);
-  });
+  await once(server.listen(port, host), 'listening');
   return {
     url: `${secure ? 'https' : 'http'}://${printEndpoint({ host, port: (server.address() as AddressInfo).port })}`,
     renew(next) {

@@ -34,7 +34,7 @@ export const delivery = {
   ),
   missing: list(
     v.object({ ...popFields, code: text('Error code, or `not-awaited`') }),
-    'PoPs that have not acknowledged; they apply it once they are connected',
+    'PoPs that have not acknowledged and are not drained; they apply it once they are connected',
   ),
   drained: list(v.object(popFields), 'Drained PoPs that have not acknowledged; they do not count as missing'),
   complete: boolean('Whether the call waited and all reachable PoPs have acknowledged'),

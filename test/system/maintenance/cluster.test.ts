@@ -9,12 +9,12 @@ import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { HEALTH_PATH } from '../../../node/http/probes.ts';
 import type { Result } from '../../../node/rpc/methods/methods.ts';
+import { presage as run } from '../../command.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
-import { http, scratch, until } from '../../e2e/daemon.ts';
+import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../../e2e/origin.ts';
 import { resolve } from '../../e2e/resolver.ts';
 import { ONE } from '../../integration/http/certificates.ts';
-import { presage } from './command.ts';
 
 const HOST = 'files.example';
 const SHOP = 'shop.example';
@@ -39,6 +39,11 @@ const routed = (at: number, to: number) =>
   );
 const lastPurge = async (at: number) =>
   (await pop(at).rpc<Result<'purges'>>('purges', { limit: 1 })).purges[0];
+
+async function presage({ dataDir }: Daemon, line: string) {
+  const { code, out } = await run([...line.split(' '), '--data-dir', dataDir]);
+  return { code, output: out.trim() };
+}
 
 /** Starts a download from pop1 that stalls until its body is read. */
 async function download(): Promise<IncomingMessage> {
