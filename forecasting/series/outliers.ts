@@ -7,6 +7,8 @@ const CALM = 2;
 const EXTREME = 8;
 /** Minimum number of values for a median. */
 const MEDIAN_LEAST = 3;
+/** Number of unusual steps at the end of a series from which they are a new level. Fewer are outliers. */
+export const LEVEL_STEPS = 6;
 
 /** The least deviation to expect at a level, even if the values were constant so far. Counts vary by their square root. */
 export const noiseAt = (level: number, isCounts: boolean): number =>
@@ -38,8 +40,11 @@ export function withoutOutliers(values: Float64Array, seasons: readonly number[]
   for (let at = 0; at < n; at++) {
     if (!(score(at) > EXTREME) || score(at - 1) > CALM) continue;
     if (seasons.some((length) => Math.max(score(at - length), score(at + length)) > score(at) / 2)) continue;
+    let end = at;
+    while (score(end) > CALM) end++;
+    if (end === n && end - at >= LEVEL_STEPS) break;
     const offset = deviations[at - 1] ?? 0;
-    for (; score(at) > CALM; at++) out[at] = Math.max(0, valueAt(medians, at % season) + offset);
+    for (; at < end; at++) out[at] = Math.max(0, valueAt(medians, at % season) + offset);
   }
   return out;
 }

@@ -1,5 +1,5 @@
 import { valueAt } from '../models/vectors.ts';
-import { noiseAt, withoutOutliers } from './outliers.ts';
+import { LEVEL_STEPS, noiseAt, withoutOutliers } from './outliers.ts';
 
 /** The part of a series that still describes it. */
 export interface Stretch {
@@ -9,8 +9,6 @@ export interface Stretch {
   readonly alternatives: readonly number[];
 }
 
-/** Number of consecutive unusual steps from which they are a new level. Fewer are outliers. */
-const LEVEL_STEPS = 6;
 /** Number of steps after which the previous level is no longer an alternative. */
 const SETTLED_STEPS = 24;
 /** Minimum number of values that show the usual range. */

@@ -43,6 +43,13 @@ describe('predictSeries with a history that no longer describes the series', () 
     expect(hourly([...around(200, 100), 5000]).upper[0]).toBe(5000);
   });
 
+  it('does not take a lasting rise within the daily range for an outlier', () => {
+    const values = around(480, 200).map(
+      (value, t) => value + 100 * Math.sin((t * Math.PI) / 12) + (t >= 462 ? 150 : 0),
+    );
+    expect(hourly(values).mean[0]).toBeGreaterThan(250);
+  });
+
   it('expects a spike that recurs every week', () => {
     const values = around(4 * 168 + 30, 100).map((value, t) => (t % 168 === 30 ? 5000 : value));
     expect(hourly(values).mean[0]).toBeGreaterThan(2500);
