@@ -11,13 +11,14 @@ export interface BenchResult {
 }
 
 interface BenchModule {
-  run(options: { json: boolean }): Promise<BenchResult>;
+  run(options: { json: boolean; cases: readonly string[] }): Promise<BenchResult>;
 }
 
 /** Benchmarks by name, loaded on demand. */
 const BENCHES: Record<string, () => Promise<BenchModule>> = {
   dns: () => import('./dns.ts'),
   http: () => import('./http.ts'),
+  hostile: () => import('./hostile/hostile.ts'),
   replicate: () => import('./replicate.ts'),
   forecast: () => import('./forecast.ts'),
   ingest: () => import('./ingest.ts'),
@@ -46,7 +47,7 @@ if (!load) {
   );
   process.exit(2);
 }
-const result = await (await load()).run({ json: values.json });
+const result = await (await load()).run({ json: values.json, cases: positionals.slice(1) });
 if (values.json) process.stdout.write(`${JSON.stringify(result)}\n`);
 else {
   const { name, unit, ours, peer, ratio, runs } = result;
