@@ -71,6 +71,15 @@ async function attempt(target: Target, input: Uint8Array): Promise<Outcome> {
   }
 }
 
+/** Repeats an input with stack traces, which workers turn off. */
+async function tracedFailure(target: Target, input: Uint8Array): Promise<string | undefined> {
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 6;
+  const { failure } = await attempt(target, input);
+  Error.stackTraceLimit = stackTraceLimit;
+  return failure;
+}
+
 const heapBytes = (): number => {
   const { used_heap_size: heap, external_memory: external } = getHeapStatistics();
   return heap + external;
@@ -115,7 +124,7 @@ export async function fuzz(target: Target, options: FuzzOptions): Promise<Report
     const { signature, code, failure } = await attempt(target, input);
     const tookMs = performance.now() - startedAt;
     const heapGrew = heapBytes() - heap;
-    if (failure !== undefined) found(failure, input);
+    if (failure !== undefined) found((await tracedFailure(target, input)) ?? failure, input);
     else if (code === undefined) accepted += 1;
     else refused[code] = (refused[code] ?? 0) + 1;
     if (!outcomes.has(signature) && outcomes.size < 4_096) {

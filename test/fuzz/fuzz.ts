@@ -37,6 +37,10 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => pr
 function run(order: WorkerRequest): Promise<Report | { readonly from: number; readonly how: string }> {
   const child = fork(join(import.meta.dirname, 'worker.ts'), {
     execArgv: [`--max-old-space-size=${HEAP_MIB}`],
+    env: {
+      NODE_COMPILE_CACHE: join(import.meta.dirname, '../../node_modules/.cache/presage'),
+      ...process.env,
+    },
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
   });
   worker = child;

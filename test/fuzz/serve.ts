@@ -49,6 +49,8 @@ const edge = new Edge(
 
 /** Serves a decoded replica through the edge, to check that its metadata is safe to send. */
 export async function serve({ status, headers }: Pick<Replica, 'status' | 'headers'>): Promise<void> {
+  index.touched.length = 0;
+  index.replicas.clear();
   const names = varyNames(headers);
   const stored = await index.store(index.begin(KEY, key16Of(KEY, site.secret), site.id), {
     ...{ status, headers, variant: names === '*' ? '' : variantOf(names, () => []) },

@@ -30,7 +30,7 @@ export function mustHold(holds: boolean, what: string): void {
 export function roundTrip<T>(
   decode: (input: Uint8Array) => T,
   encode: (value: T) => Uint8Array,
-): (input: Uint8Array) => void {
+): (input: Uint8Array) => T {
   return (input) => {
     const before = Buffer.from(input);
     const value = decode(input);
@@ -38,6 +38,7 @@ export function roundTrip<T>(
     const once = encode(value);
     const twice = encode(decode(once));
     mustHold(Buffer.from(once).equals(twice), 'the encoding changes after a round trip');
+    return value;
   };
 }
 

@@ -3,6 +3,7 @@ import { agreedTargets } from './targets/agreed.ts';
 import { inputTargets } from './targets/input.ts';
 import { listenerTargets } from './targets/listeners.ts';
 import { scannerTargets } from './targets/scanners.ts';
+import { servedTargets } from './targets/served.ts';
 import { signalTargets } from './targets/signals.ts';
 import { signedTargets } from './targets/signed.ts';
 import { storedTargets } from './targets/stored.ts';
@@ -18,4 +19,5 @@ export const TARGETS: readonly Target[] = [
   ...storedTargets,
   ...signalTargets,
   ...scannerTargets,
+  ...servedTargets,
 ];

@@ -15,10 +15,10 @@ export type WorkerReport =
 
 const PROGRESS_EVERY = 1_000;
 
-const say = (word: WorkerReport) => process.send?.(word);
+const say = (word: WorkerReport, sent = (): void => undefined) => process.send?.(word, sent);
 process.on('message', async ({ target, inputs, seed, trace }: WorkerRequest) => {
-  // Every rejected input creates a stack trace, so short traces save time.
-  Error.stackTraceLimit = 6;
+  // A stack trace costs more than most inputs. The engine repeats a failure with one.
+  Error.stackTraceLimit = 0;
   let count = 0;
   const begin = (input: Uint8Array) => {
     if (count % PROGRESS_EVERY === 0) say({ type: 'progress', inputs: count });
@@ -26,6 +26,7 @@ process.on('message', async ({ target, inputs, seed, trace }: WorkerRequest) => 
     count += 1;
   };
   const one = TARGETS.find(({ name }) => name === target);
-  if (one) say({ type: 'done', report: await fuzz(one, { inputs, seed, begin }) });
-  process.disconnect();
+  const report = await fuzz(one!, { inputs, seed, begin });
+  // Some targets leave listeners open.
+  say({ type: 'done', report }, () => process.exit());
 });

@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { loadConfig } from '../../../node/config/config.ts';
+import { LogDemand } from '../../../node/ingest/demand.ts';
 import { parseCombined } from '../../../node/ingest/formats/combined.ts';
 import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
 import { parseJsonLine } from '../../../node/ingest/formats/json-lines.ts';
@@ -11,6 +12,8 @@ import { payloadOf } from '../../../node/ingest/syslog.ts';
 import { createDispatcher } from '../../../node/rpc/dispatch.ts';
 import { parseNetwork } from '../../../protocol/charter/geography.ts';
 import { methodsReturning } from '../../integration/rpc/samples.ts';
+import { STALE_HOST } from '../../sim/cluster/operator.ts';
+import { deliver } from '../cluster.ts';
 import { bytesOf, mustHold, type Shape, type Target, textOf } from '../target.ts';
 
 const text: Shape = 'text';
@@ -22,13 +25,17 @@ const CADDY =
   '{"ts":1431857103.5,"request":{"method":"GET","uri":"/a","host":"h","remote_ip":"::1"},"size":5}';
 const TSV = 'host\tlogname\ttime\tmethod\turl\tresponse\tbytes\treferer\tuseragent';
 
-/** Checks that a parser has returned either a reason for rejection or a well-formed request. */
-function observed(result: LogEntry | string): string {
+/** Checks that a parser has returned either a reason for rejection or a well-formed request, which a PoP counts. */
+async function observed(result: LogEntry | string): Promise<string> {
   if (typeof result === 'string') return result;
   mustHold(result.url.startsWith('/') && !/[\0- \x7f]/.test(result.url), 'invalid URL');
   mustHold(Number.isSafeInteger(result.bytes) && result.bytes >= 0, 'invalid size');
   mustHold(Number.isSafeInteger(result.at), 'invalid time');
   mustHold(result.host === result.host.toLowerCase(), 'the host is not in lower case');
+  await deliver(({ pop }) => {
+    const demand = new LogDemand(pop).of({ ...result, host: STALE_HOST }, undefined);
+    if (typeof demand !== 'string') pop.observations.push(demand);
+  });
   return 'observed';
 }
 

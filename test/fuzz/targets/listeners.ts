@@ -3,7 +3,6 @@ import * as packets from 'dns-packet';
 import { parseDictionary, parseItem, parseList } from 'structured-headers';
 import { Query } from '../../../node/dns/answers/query.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
-import { Zones } from '../../../node/dns/zones/zone.ts';
 import { EdgeRequest } from '../../../node/http/cache/request.ts';
 import { parseDate } from '../../../node/http/caching/date.ts';
 import { Directives } from '../../../node/http/caching/directives.ts';
@@ -27,7 +26,11 @@ import { preferredLanguage, variantOf, varyNames } from '../../../node/http/cach
 import { canonicalHost, canonicalTarget } from '../../../protocol/sites/key.ts';
 import { checkSignature, signatureClaim, signatureQuery } from '../../../protocol/sites/signed-url.ts';
 import { checkToken, mintToken } from '../../../protocol/sites/token.ts';
+import { areStorable } from '../../../protocol/wire/http-metadata.ts';
+import { STALE_HOST } from '../../sim/cluster/operator.ts';
 import { createWorld, query, subnet } from '../../unit/dns/world.ts';
+import { deliver } from '../cluster.ts';
+import { serve } from '../serve.ts';
 import { bytesOf, mustHold, type Shape, type Target, textOf } from '../target.ts';
 
 const NOW = 1_800_000_000_000;
@@ -81,8 +84,8 @@ const rule = { dropParameters: ['utm_*', 'sid'], sortParameters: true, ignoreQue
 
 const IGNORES_A: SearchVariance = { names: new Set(['a']), allBut: false, ordered: true, id: '' };
 
-/** Runs every parser that the edge applies to a request head. */
-function requestRead(input: Uint8Array): unknown {
+/** Runs every parser that the edge applies to a request head, and lets a PoP serve the request. */
+async function requestRead(input: Uint8Array): Promise<string> {
   const [start = '', ...rest] = textOf(input).split('\n');
   const [method = '', url = ''] = start.split(' ');
   const rawHeaders = linesIn(bytesOf(rest.join('\n')));
@@ -110,11 +113,17 @@ function requestRead(input: Uint8Array): unknown {
   variantOf(['accept-encoding', 'accept-language', 'cookie'], request.lines);
   const claim = signatureClaim(request.target);
   if (typeof claim === 'object') checkSignature(claim, keys, host, target.path, NOW / 1000);
+  const headers = lowered(rawHeaders)
+    .filter(([name]) => name !== 'host')
+    .flat();
+  await deliver(({ victim }) =>
+    victim.request({ method, host: STALE_HOST, path: request.target, headers, address: '127.0.0.1' }),
+  );
   return `${request.method.slice(0, 4)} ${ranges?.length}`;
 }
 
-/** Runs every parser that the edge applies to the head of an origin response. */
-function responseRead(input: Uint8Array): unknown {
+/** Runs every parser that the edge applies to the head of an origin response, and serves it from the store. */
+async function responseRead(input: Uint8Array): Promise<string> {
   const headers = lowered(linesIn(input));
   const request = { hasAuthorization: false, directives: Directives.NONE };
   const heuristic = { fraction: 0.1, maxSeconds: 3_600 };
@@ -127,6 +136,7 @@ function responseRead(input: Uint8Array): unknown {
   trailingFields(Object.fromEntries(headers));
   const update = freshenedFields(headers, [['etag', '"b"']]);
   mustHold(update.length <= headers.length + 1, 'freshening added too many headers');
+  if (verdict.store && areStorable(headers)) await serve({ status: 200, headers });
   return verdict.store ? 'stored' : verdict.why;
 }
 
@@ -170,6 +180,15 @@ _sip._tcp SRV 10 20 5060 sip.example.
 mx MX 10 mail
 `;
 
+const zoneQueries = Object.entries({
+  '': 'ANY',
+  'www.': 'AAAA',
+  'txt.': 'TXT',
+  '_sip._tcp.': 'SRV',
+  'mx.': 'MX',
+  'none.': 'A',
+}).map(([label, type]) => query(`${label}cdn.example`, type));
+
 /** DNS queries, zone files, HTTP messages and tokens. */
 export const listenerTargets: readonly Target[] = [
   {
@@ -200,11 +219,12 @@ export const listenerTargets: readonly Target[] = [
     ],
     run: (input) => {
       const records = parseZoneFile(input, 'cdn.example');
-      return new Zones([{ name: 'cdn.example', records }]) && undefined;
+      const served = createWorld({ zones: [{ name: 'cdn.example', records }] });
+      for (const asked of zoneQueries) mustHold(served.raw(asked) !== undefined, 'a query gets no response');
     },
   },
   {
-    ...{ name: 'http-request', share: 3, shape: text, run: requestRead, maxBytes: 16 * 1024 },
+    ...{ name: 'http-request', share: 2, shape: text, run: requestRead, maxBytes: 16 * 1024 },
     seeds: [
       'GET /a/b/../c%2Fd?utm_x=1&b=2&a=%41 HTTP/1.1\nHost: shop.example:80\nAccept-Language: de, en;q=0.5\nRange: bytes=0-9,20-29,-5',
       'GET http://shop.example/x?q HTTP/1.1\nHost: other\nCache-Control: no-cache, max-age="5", max-stale\nIf-None-Match: W/"a", "b"\nIf-Modified-Since: Sunday, 06-Nov-94 08:49:37 GMT',
@@ -225,7 +245,7 @@ export const listenerTargets: readonly Target[] = [
     ],
   },
   {
-    ...{ name: 'http-response', share: 3, shape: text, run: responseRead, maxBytes: 16 * 1024 },
+    ...{ name: 'http-response', share: 2, shape: text, run: responseRead, maxBytes: 16 * 1024 },
     seeds: [
       'Cache-Control: max-age=60, private="set-cookie, x", stale-if-error=5\nAge: 5\nDate: Sun, 06 Nov 1994 08:49:37 GMT\nVary: Accept, *',
       'CDN-Cache-Control: max-age=5, no-cache="a"\nExpires: Sun Nov  6 08:49:37 1994\nConnection: x-a, close\nX-A: 1\nETag: "x"',

@@ -6,7 +6,8 @@ import { Names } from '../../../protocol/sites/resources.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { key16, START } from '../../property/decision/cluster.ts';
 import { StepClock } from '../../step-clock.ts';
-import { bytesOf, mustHold, roundTrip, type Target, textOf } from '../target.ts';
+import { published } from '../cluster.ts';
+import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
 
 const region = 'eu' as RegionId;
 const site = 'www' as SiteId;
@@ -59,7 +60,7 @@ export const signalTargets: readonly Target[] = [
         { way: 'webhook', key16: key16(2), site, strength: 1, at: START, region: undefined },
       ]),
     ],
-    run: roundTrip(SIGNAL_TOPIC.message.decode, SIGNAL_TOPIC.message.encode),
+    run: published(SIGNAL_TOPIC),
   },
   {
     ...{ name: 'signal-url', shape: 'text' },

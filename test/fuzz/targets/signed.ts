@@ -3,6 +3,7 @@ import * as v from 'valibot';
 import { decodeCertificateFile, encodeCertificateFile } from '../../../node/cluster/files.ts';
 import type { Charter } from '../../../protocol/charter/charter.ts';
 import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
+import { Geography } from '../../../protocol/charter/geography.ts';
 import { issueTerms, openTerms } from '../../../protocol/charter/terms.ts';
 import type { RegionId, SiteId } from '../../../protocol/ids.ts';
 import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
@@ -21,6 +22,7 @@ import {
   verifyNotice,
 } from '../../../protocol/notices/notice.ts';
 import { TextRecords } from '../../../protocol/routing/text-record.ts';
+import { Sites } from '../../../protocol/sites/sites.ts';
 import { decode, encode } from '../../../protocol/wire/codec.ts';
 import { bytes } from '../../../protocol/wire/schemas.ts';
 import { founder, foundersOf, genesis, operator, START } from '../../property/decision/cluster.ts';
@@ -136,7 +138,8 @@ const verifySigner = noticeVerifier();
 function openResigned(body: Uint8Array): unknown {
   const hash = createHash('sha256').update(body).digest('hex');
   const fitting = issueTerms({ ...openTerms(terms, operatorKey, genesis), hash }, genesis, operator);
-  return openCharter(encode([fitting, body]), operatorKey, genesis).charter.cluster;
+  const accepted = openCharter(encode([fitting, body]), operatorKey, genesis).charter;
+  return `${new Sites(accepted).ofHost('shop.example')?.id} in ${new Geography(accepted).locateText('192.0.2.1').region}`;
 }
 
 /** Signed documents. */

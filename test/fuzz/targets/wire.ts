@@ -1,4 +1,5 @@
 import {
+  AGREEMENT_TOPIC,
   type AgreementMessage,
   decodeAgreement,
   encodeAgreement,
@@ -25,6 +26,7 @@ import { NAME_PROTOCOL, REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protoco
 import { encode } from '../../../protocol/wire/codec.ts';
 import { founder, genesis, key16, operator, START } from '../../property/decision/cluster.ts';
 import { SIGNATURE } from '../../signatures.ts';
+import { called, published } from '../cluster.ts';
 import { serve } from '../serve.ts';
 import { roundTrip, type Shape, type Target } from '../target.ts';
 
@@ -127,16 +129,16 @@ const certificateOf = (bytes: Uint8Array) => verifyCertificate(bytes, rawPublicK
 export const wireTargets: readonly Target[] = [
   {
     ...{ name: 'agreement', shape, seeds: agreement.map(encodeAgreement), maxBytes: 64 * 1024 },
-    run: roundTrip(decodeAgreement, encodeAgreement),
+    run: (input) => roundTrip(decodeAgreement, encodeAgreement)(input) && published(AGREEMENT_TOPIC)(input),
   },
   {
     ...{ name: 'summary', shape, seeds: [summary], maxBytes: 64 * 1024 },
-    run: roundTrip(SUMMARY_TOPIC.message.decode, SUMMARY_TOPIC.message.encode),
+    run: published(SUMMARY_TOPIC),
   },
   {
     ...{ name: 'rising', shape },
     seeds: [BURST_TOPIC.message.encode([{ key16: key16(1), size: 9, expected: 90 }])],
-    run: roundTrip(BURST_TOPIC.message.decode, BURST_TOPIC.message.encode),
+    run: published(BURST_TOPIC),
   },
   {
     ...{ name: 'announcement', shape },
@@ -146,13 +148,13 @@ export const wireTargets: readonly Target[] = [
         { key16: key16(2), at: START, expect: 0, region: undefined },
       ]),
     ],
-    run: roundTrip(ANNOUNCEMENT_TOPIC.message.decode, ANNOUNCEMENT_TOPIC.message.encode),
+    run: published(ANNOUNCEMENT_TOPIC),
   },
   {
     name: 'notices-gossip',
     shape,
     seeds: [NOTICES_TOPIC.message.encode([unverifiedOf(notice), unverifiedOf(notice)])],
-    run: roundTrip(NOTICES_TOPIC.message.decode, NOTICES_TOPIC.message.encode),
+    run: published(NOTICES_TOPIC),
   },
   {
     ...{ name: 'notices-call', shape },
@@ -164,7 +166,7 @@ export const wireTargets: readonly Target[] = [
       }),
       NOTICES_PROTOCOL.request.encode({ type: 'fetch', wanted: new Map([[one.pop, ids]]) }),
     ],
-    run: roundTrip(NOTICES_PROTOCOL.request.decode, NOTICES_PROTOCOL.request.encode),
+    run: called(NOTICES_PROTOCOL),
   },
   ...noticeReplies.map(
     (reply): Target => ({
@@ -177,7 +179,7 @@ export const wireTargets: readonly Target[] = [
     shape,
     seeds: [CATALOGUE_TOPIC.message.encode(delta)],
     maxBytes: 64 * 1024,
-    run: roundTrip(CATALOGUE_TOPIC.message.decode, CATALOGUE_TOPIC.message.encode),
+    run: published(CATALOGUE_TOPIC),
   },
   {
     ...{ name: 'catalogue-call', shape },
@@ -185,7 +187,7 @@ export const wireTargets: readonly Target[] = [
       CATALOGUE_PROTOCOL.request.encode({ kind: 'log', incarnation: 4, after: 5 }),
       CATALOGUE_PROTOCOL.request.encode({ kind: 'page', shard: 7 }),
     ],
-    run: roundTrip(CATALOGUE_PROTOCOL.request.decode, CATALOGUE_PROTOCOL.request.encode),
+    run: called(CATALOGUE_PROTOCOL),
   },
   {
     ...{ name: 'catalogue-reply', shape, maxBytes: 256 * 1024 },
@@ -205,7 +207,7 @@ export const wireTargets: readonly Target[] = [
         { key16: key16(2), variant: undefined, damaged: 3 },
       ]),
     ],
-    run: roundTrip(REPLICA_PROTOCOL.request.decode, REPLICA_PROTOCOL.request.encode),
+    run: called(REPLICA_PROTOCOL),
   },
   {
     ...{ name: 'replica-replies', shape, maxBytes: 64 * 1024 },
@@ -227,7 +229,7 @@ export const wireTargets: readonly Target[] = [
   },
   {
     ...{ name: 'name-request', shape, seeds: [NAME_PROTOCOL.request.encode([key16(1), key16(2)])] },
-    run: roundTrip(NAME_PROTOCOL.request.decode, NAME_PROTOCOL.request.encode),
+    run: called(NAME_PROTOCOL),
   },
   {
     ...{ name: 'name-reply', shape, seeds: [NAME_PROTOCOL.reply.encode([[key16(1), key]])] },
@@ -240,7 +242,7 @@ export const wireTargets: readonly Target[] = [
       DOCUMENT_PROTOCOL.request.encode({ kind: 'founders' }),
       DOCUMENT_PROTOCOL.request.encode({ kind: 'revocations', version: 4 }),
     ],
-    run: roundTrip(DOCUMENT_PROTOCOL.request.decode, DOCUMENT_PROTOCOL.request.encode),
+    run: called(DOCUMENT_PROTOCOL),
   },
   {
     name: 'document-reply',

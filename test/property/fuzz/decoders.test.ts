@@ -1,20 +1,25 @@
 import { describe, expect, it } from 'vitest';
 import { PresageError } from '../../../protocol/errors.ts';
+import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
+import { deliver, published } from '../../fuzz/cluster.ts';
 import { fuzz, type Report } from '../../fuzz/engine.ts';
 import { mustHold, type Target } from '../../fuzz/target.ts';
 import { TARGETS } from '../../fuzz/targets.ts';
+import { key16 } from '../decision/cluster.ts';
 
 /** Fixed, so that only a code change can make this test fail. `npm run fuzz` tries other seeds. */
 const SEED = 20261123;
 const INPUTS = 200;
+const EXCHANGES = 30;
 
 describe('Decoders of untrusted input', () => {
   it.each(TARGETS.map((target) => [target.name, target] as const))(
     '%s survives fuzzing',
     async (_, target) => {
-      const { findings, accepted, inputs } = await fuzz(target, { inputs: INPUTS, seed: SEED });
+      const wanted = target.name.startsWith('served-') ? EXCHANGES : INPUTS;
+      const { findings, accepted, inputs } = await fuzz(target, { inputs: wanted, seed: SEED });
       expect(findings).toEqual([]);
-      expect(inputs).toBe(INPUTS);
+      expect(inputs).toBe(wanted);
       // Some inputs must be accepted, or the fuzzer would test only the first check.
       expect(accepted).toBeGreaterThan(0);
     },
@@ -55,6 +60,16 @@ describe('Fuzzer', () => {
     const isLarge = first();
     const large = (input: Uint8Array) => void (isLarge(input) && kept.push(new Float64Array(4 << 20)));
     expect(await whatIsFound(large)).toContain('allocates');
+  });
+
+  it('detects a PoP that throws on a message after decoding it', async () => {
+    const topic = { ...BURST_TOPIC, id: 'defect' };
+    await deliver(({ pop }) => pop.gossip.subscribe(topic, () => JSON.parse('')));
+    const publishBatch = async () => {
+      for (let n = 0; n < 500; n += 1)
+        await published(topic)(topic.message.encode([{ key16: key16(1), size: 9, expected: 9 }]));
+    };
+    await expect(publishBatch()).rejects.toThrow('throws');
   });
 
   it('counts rejections by code, deterministically for a seed', async () => {
