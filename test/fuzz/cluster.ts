@@ -36,7 +36,7 @@ export class FuzzedCluster {
     const clock = this.#clock;
     const draws = new SeededDraws(1);
     const { random } = draws;
-    const drawn = { ...draw(draws, { pops: 2, faults: new Set() }), epochMs: EPOCH_MS, speed: 60 };
+    const drawn = { ...draw(draws, { seed: 1, pops: 2, faults: new Set() }), epochMs: EPOCH_MS, speed: 60 };
     const network = new ClusterNetwork(
       new VirtualNetwork(new CoalescingClock(clock), random, drawn.network),
       {

@@ -50,7 +50,9 @@ export class Attacker {
   repeat(perSecond: number, act: (n: number) => unknown): void {
     const startedAt = performance.now();
     setInterval(() => {
-      while (this.sent < ((performance.now() - startedAt) * perSecond) / 1000) act(this.sent++);
+      const due = ((performance.now() - startedAt) * perSecond) / 1000;
+      // Catch up in steps, so that a slow machine still runs the event loop.
+      for (let step = 0; step < 100 && this.sent < due; step += 1) act(this.sent++);
     }, 1);
   }
 

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Daemon, scratch, startDaemon } from '../../e2e/daemon.ts';
 import { ONE } from '../../integration/http/certificates.ts';
 import type { BenchResult } from '../bench.ts';
-import { say } from '../processes.ts';
+import { cpuSeconds, say } from '../processes.ts';
 import { HOST } from './attacker.ts';
 import { ATTACKS, type Attack } from './attacks.ts';
 import type { OriginWork } from './origin.ts';
@@ -70,7 +70,7 @@ async function open(scheme: string): Promise<Stage> {
   const directory = scratch((remove) => process.on('exit', remove));
   const origin = fork(join(import.meta.dirname, 'origin.ts'), [scheme]);
   const [port] = await once(origin, 'message');
-  const flags = ['--origin', `http://127.0.0.1:${port}`, '--dns-zones', HOST];
+  const flags = ['--origin', `http://127.0.0.1:${port}`, '--dns', '127.0.0.1:0', '--dns-zones', HOST];
   flags.push('--memory-total', `${MEMORY_MIB}MiB`, '--storage-budget', '2GiB');
   for (const part of scheme === 'https' ? (['certificate', 'key'] as const) : []) {
     writeFileSync(join(directory, part), ONE[part]);
@@ -85,11 +85,16 @@ async function measure({ daemon, origin, visitors }: Stage, name: string, { what
   const attacker = fork(join(import.meta.dirname, 'attacks.ts'), [name, ...ports]);
   await once(attacker, 'message');
   const before = await rejections(daemon);
-  const quiet = await visitors.visit(QUIET_MS);
+  const visit = async (ms: number) => {
+    const cpu = await cpuSeconds(daemon.process.pid);
+    const experience = await visitors.visit(ms);
+    return { ...experience, cores: rounded((1000 * ((await cpuSeconds(daemon.process.pid)) - cpu)) / ms) };
+  };
+  const quiet = await visit(QUIET_MS);
   // Resets the kernel's record of the peak resident memory.
   writeFileSync(`/proc/${daemon.process.pid}/clear_refs`, '5');
   attacker.send('start');
-  const attacked = await visitors.visit(ATTACK_MS);
+  const attacked = await visit(ATTACK_MS);
   const sent = await ask<number>(attacker);
   attacker.kill();
   await once(attacker, 'exit');
