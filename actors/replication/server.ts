@@ -45,9 +45,21 @@ export interface ReplicaServerDeps {
   /** The canonical key of a key16, if this PoP knows it. */
   keyOf(key16: Key16): { readonly key: ResourceKey; readonly site: SiteId } | undefined;
   /** Fetches from the origin on a peer's behalf, because this PoP is the key's home. `refreshed` names a variant. */
-  fetchOnBehalf(key: ResourceKey, key16: Key16, site: Site, refreshed?: string): Promise<Replica | undefined>;
+  fetchOnBehalf(
+    key: ResourceKey,
+    key16: Key16,
+    site: Site,
+    caller: Caller,
+    refreshed?: string,
+  ): Promise<Replica | undefined>;
   /** Returns a replica whose blob is still arriving on this PoP. */
   arriving(key16: Key16): OfferedContent | undefined;
+}
+
+/** A peer that waits for a reply, until `signal` aborts. */
+interface Caller {
+  readonly from: PopId;
+  readonly signal: AbortSignal;
 }
 
 type UnsignedOffer = Omit<OfferedReplica, 'signature'> & { readonly replica: Replica };
@@ -62,20 +74,22 @@ interface Context extends ReplicaServerDeps {
  */
 export function serveReplicas(given: ReplicaServerDeps): void {
   const deps = { ...given, receivers: new Receivers() };
-  deps.streams.handle(REPLICA_PROTOCOL, (from, requests) => offerReplicas(deps, from, requests));
+  deps.streams.handle(REPLICA_PROTOCOL, (from, requests, signal) =>
+    offerReplicas(deps, { from, signal }, requests),
+  );
   deps.streams.handle(NAME_PROTOCOL, (from, keys) => offerNames(deps, from, keys));
 }
 
 /** Offers replicas until the reply is full. A refused request does not affect the rest of the batch. */
 async function offerReplicas(
   deps: Context,
-  from: PopId,
+  caller: Caller,
   requests: readonly ReplicaRequest[],
 ): Promise<readonly ReplicaReply[]> {
   const { tracer = NO_TRACER } = deps;
   const span: SpanOptions<unknown> = {
     name: 'serve peer',
-    attributes: { 'presage.peer': from },
+    attributes: { 'presage.peer': caller.from },
     describe: (offered) => ({ 'presage.found': offered !== undefined }),
   };
   const replies: ReplicaReply[] = [];
@@ -84,7 +98,7 @@ async function offerReplicas(
     const next = requests
       .slice(replies.length, replies.length + count)
       .map((request) =>
-        tracer.serve(request.traceparent, span, () => offerReplica(deps, from, request)).catch(codeOf),
+        tracer.serve(request.traceparent, span, () => offerReplica(deps, caller, request)).catch(codeOf),
       );
     // Signing starts when all replicas are read, so that they form one batch.
     const offers = await Promise.all(next);
@@ -108,16 +122,17 @@ async function signedReply(
 
 async function offerReplica(
   deps: Context,
-  from: PopId,
+  caller: Caller,
   request: ReplicaRequest,
 ): Promise<UnsignedOffer | undefined> {
+  const { from } = caller;
   if (request.damaged !== undefined) await checkChunk(deps, from, request, request.damaged);
   const held = newestReplica(deps.index, await deps.index.load(request.key16), request.variant);
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
   if (arriving && deps.index.validity(arriving.replica) === 'valid')
     return offerContent(deps, from, arriving);
   const replica =
-    held && !isTooOld(held, request, deps.demand.now()) ? held : await fetchForPeer(deps, from, request);
+    held && !isTooOld(held, request, deps.demand.now()) ? held : await fetchForPeer(deps, caller, request);
   if (!replica) return undefined;
   allowedSite(deps, from, replica.site);
   if (!isShareable(replica.headers)) return undefined;
@@ -143,9 +158,10 @@ function offerContent(deps: Context, from: PopId, { replica, chunks }: OfferedCo
 
 async function fetchForPeer(
   deps: ReplicaServerDeps,
-  from: PopId,
+  caller: Caller,
   request: ReplicaRequest,
 ): Promise<Replica | undefined> {
+  const { from } = caller;
   if (!request.fetchOnBehalf) return undefined;
   const { key, site: id } = request.fetchOnBehalf;
   const site = allowedSite(deps, from, id);
@@ -161,6 +177,7 @@ async function fetchForPeer(
     key,
     request.key16,
     site,
+    caller,
     request.maxAgeMs === undefined ? undefined : request.variant,
   );
 }

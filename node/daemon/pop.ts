@@ -273,7 +273,7 @@ function createEdge(
     hostOf: resourceHosts(() => operator.charters.current(), names),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
     fill: peerFill({
-      ...{ puller, peers, replicas: index, nameOf, name, clock },
+      ...{ puller, peers, replicas: index, nameOf, name, clock, metrics },
       reconciled: () => store.notices.reconciled,
       isAvoided: (peer) => pop.drains.isAvoided(peer),
     }),
@@ -356,10 +356,11 @@ function servePeers(
     signer: new ReplicaSigner({ self, privateKey, clock, metrics, yieldTurn }),
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),
-    fetchOnBehalf: (key, key16, site, variant) => {
+    fetchOnBehalf: (key, key16, site, { from, signal }, variant) => {
       names.learn(key16, { key, site: site.id });
       if (variant !== undefined) return edge.refreshOnBehalf(site, { key, key16, variant });
-      return edge.fetchIntoStore(index.begin(key, key16, site.id), site, key, 'client');
+      const ticket = index.begin(key, key16, site.id);
+      return edge.fetchIntoStore(ticket, site, key, 'client', undefined, { network: from, signal });
     },
   });
 }

@@ -31,13 +31,22 @@ export class MemoryMonitor implements Memory {
   isExhausted = false;
   readonly limit: Limit;
   readonly #clock: World['clock'];
-  #collected = { residentBytes: 0, nextAt: 0 };
+  #collected = { resident: 0, nextAt: 0 };
+  /** Whether load was shed since the last forced collection. */
+  #hasShed = false;
   #cancel: (() => void) | undefined;
 
   /** Without `totalBytes`, the limit is the memory of the container or the machine. */
   constructor(totalBytes: number | undefined, { clock, metrics }: Pick<World, 'clock' | 'metrics'>) {
     const max = totalBytes ?? Math.min(totalmem(), process.constrainedMemory() || totalmem());
-    this.limit = declareLimit(metrics, 'memory.total', { max, used: () => process.memoryUsage.rss() });
+    const limit = declareLimit(metrics, 'memory.total', { max, used: () => process.memoryUsage.rss() });
+    const reject = () => {
+      this.#hasShed = true;
+      limit.reject();
+    };
+    this.limit = { max, reject };
+    // V8 would let the heap grow to four times its live size between collections.
+    if (totalBytes !== undefined) setFlagsFromString('--heap-growing-percent=50');
     this.#clock = clock;
     this.#sample();
   }
@@ -50,13 +59,15 @@ export class MemoryMonitor implements Memory {
     this.#cancel = this.#clock.after(SAMPLE_MS, () => this.#sample());
     const resident = this.#measure();
     const startedAt = this.#clock.monotonic();
-    const { residentBytes, nextAt } = this.#collected;
-    const hasGrown = resident > residentBytes + GROWTH_SHARE * this.limit.max;
-    if (this.spareBytes > 0 || startedAt < nextAt + (hasGrown ? 0 : RETRY_MS)) return;
+    const { resident: before, nextAt } = this.#collected;
+    const hasGrown = resident > before + GROWTH_SHARE * this.limit.max;
+    const isShort = this.spareBytes <= 0 || this.#hasShed;
+    if (!isShort || startedAt < nextAt + (hasGrown ? 0 : RETRY_MS)) return;
     // V8 does not know the limit, and would keep garbage for much longer.
     collectGarbage();
+    this.#hasShed = false;
     const tookMs = this.#clock.monotonic() - startedAt;
-    this.#collected = { residentBytes: this.#measure(), nextAt: startedAt + tookMs / COLLECTING_SHARE };
+    this.#collected = { resident: this.#measure(), nextAt: startedAt + tookMs / COLLECTING_SHARE };
   }
 
   /** Updates the state, and returns the resident bytes. */

@@ -72,6 +72,11 @@ export const LIMITS = {
     '`http.client.bandwidth`',
     'Bytes per second from origins for one client network. Its downloads slow down, unless another network waits for them too.',
   ),
+  'client.shield': limit(
+    'count',
+    '16',
+    'Misses of one client network that wait for one home PoP. Further ones go directly to the origin.',
+  ),
   'origin.connections': limit(
     'count',
     '`http.originConnections`',

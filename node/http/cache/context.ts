@@ -165,6 +165,8 @@ export interface PeerFill {
       readonly awaited: Promise<void>;
       /** Whether to skip the home PoP, which would fetch the whole resource. */
       readonly holdersOnly?: boolean;
+      /** The client's network, if quotas apply to it. */
+      readonly network?: string;
     } & Partial<Younger>,
   ): Promise<ArrivingReplica | undefined>;
 }

@@ -33,6 +33,7 @@ export interface QuotaOptions {
 export interface Requester {
   /** The name under which it gets its share of the connections to an origin. */
   readonly network: string;
+  readonly hasQuotas?: boolean;
   /** Aborts when it no longer waits. */
   readonly signal?: AbortSignal | undefined;
   /** Counts bytes from the origin. Returns a promise if the next ones must wait. */
@@ -99,6 +100,7 @@ export class Quotas {
     const control = () => (controller ??= new AbortController());
     return {
       network,
+      hasQuotas: !isExempt,
       get signal() {
         return control().signal;
       },

@@ -433,7 +433,7 @@ export class Fills {
 
   async #askPeers(
     fill: Fill,
-    { resolved, source, younger, narrowing, peersTimeoutMs = PEERS_TIMEOUT_MS }: FillRequest,
+    { resolved, requester, source, younger, narrowing, peersTimeoutMs = PEERS_TIMEOUT_MS }: FillRequest,
   ): Promise<ArrivingReplica | undefined> {
     const { fill: peers, metrics, clock } = this.#context.deps;
     const { pace, awaited } = fill;
@@ -451,6 +451,7 @@ export class Fills {
         awaited,
         signal: controller.signal,
         holdersOnly: narrowing !== undefined || resolved.key.length > this.#context.limits.key.max,
+        ...(requester.hasQuotas && { network: requester.network }),
         ...younger,
         ...(pace && { pace }),
       });

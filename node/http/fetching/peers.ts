@@ -5,9 +5,11 @@ import { siteAllows } from '../../../protocol/charter/charter.ts';
 import type { Key16, PopId } from '../../../protocol/ids.ts';
 import { rendezvous } from '../../../protocol/math/rendezvous.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
 import type { PeerFill } from '../cache/context.ts';
 import { ABANDONED } from '../cache/quotas.ts';
+import { HomeCalls } from './home-calls.ts';
 
 export interface PeerFillDeps {
   readonly puller: Puller;
@@ -16,6 +18,7 @@ export interface PeerFillDeps {
   /** This PoP's name. */
   readonly name: string;
   readonly clock: Clock;
+  readonly metrics: Metrics;
   /** Whether purges are reconciled with the peers. */
   reconciled(): boolean;
   /** Whether a PoP is drained or stopping. It gets no new requests, so that its transfers can finish. */
@@ -40,6 +43,7 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
    * instead of one.
    */
   const passed = new BoundedMap<Key16, number>(PASSED_MAX);
+  const calls = new HomeCalls(deps.metrics);
   return {
     async fill({ key, key16, site }, options) {
       const connected = peers.connected().filter((pop) => !deps.isAvoided(pop));
@@ -67,7 +71,11 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
           site.verify === 'two' ? 2 : 1,
         );
         if (homes.includes(peers.self)) break;
-        const obtained = await puller.pull({ ...request, fetchOnBehalf: { key, site: site.id } }, homes);
+        const release = calls.reserve(options.network, homes);
+        if (!release) break;
+        const obtained = await puller
+          .pull({ ...request, fetchOnBehalf: { key, site: site.id } }, homes)
+          .finally(release);
         if (!obtained && homes.some((pop) => silent.has(pop))) continue;
         if (!obtained && !isRefresh && options.signal.reason !== ABANDONED)
           passed.set(key16, deps.clock.monotonic() + PASS_MS);

@@ -115,7 +115,7 @@ beforeAll(async () => {
         ...{ ...shared, index: pop.replicas, origin, site: () => site, observe: () => undefined },
         fill: peerFill({
           isAvoided: () => false,
-          ...{ puller, peers, replicas: pop.replicas, name: 'victim', clock: realClock },
+          ...{ puller, peers, replicas: pop.replicas, name: 'victim', clock: realClock, metrics },
           ...{ reconciled: () => true, nameOf: () => 'hostile' },
         }),
         prefetch: () => undefined,

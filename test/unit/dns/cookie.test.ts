@@ -100,6 +100,15 @@ describe('RateLimit', () => {
     ).toEqual(['sent', 'sent', 'cut']);
   });
 
+  it('sends a forged address fewer bytes than the attacker sends', () => {
+    const world = createWorld({ rateLimit: limits });
+    const asked = query('long.cdn.example', 'TXT', {
+      edns: { size: 4096, options: [[3, new Uint8Array(0)]] },
+    });
+    const sizes = Array.from({ length: 100 }, () => world.raw(asked, '127.0.66.1')?.length ?? 0);
+    expect(Math.max(...sizes.slice(limits.answersPerSecond))).toBeLessThanOrEqual(asked.length);
+  });
+
   it('exempts TCP, valid cookies and loopback', () => {
     const world = createWorld({ rateLimit: limits });
     const cookie = optionOf(

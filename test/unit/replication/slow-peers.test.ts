@@ -49,10 +49,10 @@ beforeEach(() => {
     connected: () => [SLOW, NEXT],
     roundTripMs: (pop: PopId) => (pop === SLOW ? 1 : 9),
   };
-  const shared = { clock, peers, name: 'self' };
+  const shared = { clock, peers, metrics: new CountingMetrics(), name: 'self' };
   // No peer has a replica, so the store is never used.
   puller = new Puller({
-    ...{ ...shared, streams, log: silentLog, metrics: new CountingMetrics(), fetchTimes: new FetchTimes() },
+    ...{ ...shared, streams, log: silentLog, fetchTimes: new FetchTimes() },
     ...{ patienceMs: 200, offers: { begin: () => undefined } },
   } as unknown as PullerDeps);
   const { fill } = peerFill({

@@ -1,0 +1,76 @@
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { encode } from 'dns-packet';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { startCluster, type TestCluster } from '../e2e/cluster.ts';
+import { type Daemon, http, scratch, until } from '../e2e/daemon.ts';
+import { type OriginUnderTest, startOrigin } from '../integration/http/origin.ts';
+
+const HOSTILE = '127.0.66.1';
+const directory = scratch(afterAll);
+let origin: OriginUnderTest;
+let cluster: TestCluster;
+let pop: Daemon;
+/** Number of requests on which the origin is working. */
+let open = 0;
+
+beforeAll(async () => {
+  origin = await startOrigin(({ url }, response) => {
+    open += 1;
+    response.once('close', () => open--);
+    if (!url?.startsWith('/slow')) response.writeHead(200, { 'cache-control': 'max-age=600' }).end('fast');
+  });
+  const flags = () => ['--http-origin-timeout', '10m', '--memory-total', '1GiB', '--dns', '127.0.0.1:0'];
+  cluster = await startCluster(directory, 2, { origin: origin.url, flags });
+  pop = cluster.pops[0]!;
+  await cluster.meshed();
+});
+afterAll(async () => {
+  await Promise.all(cluster.pops.map((each) => each.stop('SIGKILL')));
+  await origin.close();
+});
+
+const portOf = (address = '') => Number(address.split(':').at(-1));
+async function limit(wanted: string) {
+  const { limits } = await pop.rpc<{
+    limits: { name: string; max: number; used: number; rejected: number }[];
+  }>('status');
+  return limits.find(({ name }) => name === wanted)!;
+}
+
+describe('A cluster with a hostile client', () => {
+  it('gives it half of the calls to the home PoP, and cancels these fetches when it leaves', async () => {
+    let requests = 0;
+    await until('the peer fills misses', async () => {
+      const { headers } = await http({ url: `${pop.ready.http}/${requests++}` });
+      return String(headers['cache-status']).includes('detail=peer');
+    });
+    const sockets = Array.from({ length: 100 }, (_, n) => {
+      const socket = connect({ host: '127.0.0.1', port: portOf(pop.ready.http), localAddress: HOSTILE });
+      socket.write(`GET /slow${n} HTTP/1.1\r\nHost: files.example\r\n\r\n`);
+      return socket;
+    });
+    await expect.poll(() => open).toBeGreaterThanOrEqual(100);
+    expect((await limit('client.requests')).used).toBe(100);
+    expect((await limit('client.shield')).rejected).toBeGreaterThan(0);
+    for (const socket of sockets) socket.resetAndDestroy();
+    await expect.poll(() => open).toBe(0);
+    expect([(await limit('client.requests')).used, (await limit('client.shield')).used]).toEqual([0, 0]);
+  });
+
+  it('limits its DNS responses by default', async () => {
+    const socket = createSocket('udp4');
+    onTestFinished(() => void socket.close());
+    await once(socket.bind(0, HOSTILE), 'listening');
+    const query = encode({ questions: [{ name: 'cdn.test', type: 'SOA' }] });
+    await until('the limit is enforced', async () => {
+      for (let n = 0; n < 250; n += 1) socket.send(query, portOf(pop.ready.dns), '127.0.0.1');
+      return (await limit('dns.responses')).rejected > 0;
+    });
+  });
+
+  it('shows memory.total with its use', async () => {
+    expect(await limit('memory.total')).toMatchObject({ max: 2 ** 30, used: expect.any(Number) });
+  });
+});

@@ -1,0 +1,33 @@
+import { describe, expect, it } from 'vitest';
+import { preferredLanguage, variantOf } from '../../../node/http/caching/vary.ts';
+import type { Key16, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import { Names } from '../../../protocol/sites/resources.ts';
+
+describe('Cost of Vary', () => {
+  it('reads a header once, however many variants are compared', () => {
+    const read: string[] = [];
+    const lines = (name: string) => (read.push(name) ? ['de'] : []);
+    for (let variant = 0; variant < 32; variant += 1) variantOf(['accept-language'], lines);
+    expect(read.filter((name) => name === 'accept-language')).toHaveLength(1);
+  });
+
+  it.each([
+    ['is long', `z;q=0.1, ${'a'.repeat(1_024)}`],
+    ['has many members', `${'z;q=0.1, '.repeat(32)}a`],
+  ])('does not sort a header that %s', (_, value) => {
+    expect(variantOf(['accept-language'], () => [value])).toContain(value);
+    expect(preferredLanguage([value])).toBeUndefined();
+  });
+});
+
+describe('Names', () => {
+  it('evicts long names early, and keeps the short ones', () => {
+    const names = new Names();
+    const learn = (id: string, length: number) =>
+      names.learn(id as Key16, { key: 'x'.repeat(length) as ResourceKey, site: 'a' as SiteId });
+    learn('short', 20);
+    for (let n = 0; n < 10_000; n += 1) learn(`${n}`, 2_000);
+    learn('huge', 7_900);
+    expect(['short', '0', '9999', 'huge'].filter((id) => names.get(id as Key16))).toEqual(['short', '9999']);
+  });
+});
