@@ -24,6 +24,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   await membershipCommands(program, io, args);
   signCommand(program, io);
   configCommand(program, io);
+  doctorCommand(program, io, exit);
   predictCommand(program, io, exit);
   simulateCommand(program, io, exit);
   ingestCommand(program, io, exit);
@@ -230,6 +231,22 @@ function configCommand(program: Command, io: CommandIo): void {
       const shown = { file: explained.file ?? null, values: [...explained.entries] };
       io.stdout.write(`${json ? JSON.stringify(shown) : print(shown)}\n`);
     });
+}
+
+function doctorCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {
+  const command = program
+    .command('doctor')
+    .summary('Check this machine and say how to fix problems')
+    .description(
+      'Check clock, ports, privileges, certificates, charter, peers, disk, origins and DNS delegation, before the ' +
+        'daemon starts or while it runs. Exits with 1 if it finds an error.',
+    )
+    .option('--resolver <IP[:PORT]>', 'DNS resolver for the check of delegations [that of the system]')
+    .option('--json', 'Print the result as JSON');
+  withConfiguration(command).action(async (options: Record<string, unknown>) => {
+    const { doctor } = await import('./doctor.ts');
+    exit((await doctor(() => effective(options, io), options, io)) ? EXIT.done : EXIT.failed);
+  });
 }
 
 function predictCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {

@@ -154,7 +154,7 @@ export const writePrivateKey = (path: string, key: KeyObject): Promise<void> =>
   writePrivate(path, key.export({ format: 'pem', type: 'pkcs8' }).toString());
 
 /** Whether users other than the owner have access to a file. */
-async function isExposed(path: string): Promise<boolean> {
+export async function isExposed(path: string): Promise<boolean> {
   return process.platform !== 'win32' && ((await stat(path)).mode & 0o077) !== 0;
 }
 

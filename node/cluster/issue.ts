@@ -38,7 +38,7 @@ import {
 } from './files.ts';
 
 /** Names of the files in an operator's directory. */
-const OPERATOR_KEY = 'operator.key';
+export const OPERATOR_KEY = 'operator.key';
 export const CLUSTER_FILE = 'cluster.pem';
 export const CHARTER_FILE = 'charter.pem';
 export const FOUNDERS_FILE = 'founders.pem';

@@ -68,6 +68,7 @@ const FOLDERS = [
   'node/remote',
   'node/monitor',
   'node/daemon',
+  'node/doctor',
   'node/policies',
   'node/demo/load',
   'node/demo/cluster',

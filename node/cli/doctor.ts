@@ -1,0 +1,63 @@
+import { Resolver } from 'node:dns/promises';
+import { PresageError } from '../../protocol/errors.ts';
+import { type Config, type Explained, loadConfig } from '../config/config.ts';
+import { flagOf } from '../config/keys.ts';
+import { type Diagnosis, diagnose, failedCheck } from '../doctor/doctor.ts';
+import { type CommandIo, table } from '../platform/terminal.ts';
+import { rpcClient } from '../rpc/client.ts';
+
+export interface DoctorOptions {
+  readonly resolver?: string;
+  readonly json?: boolean;
+}
+
+/** Prints all findings. Returns whether none is an error. An invalid configuration is a finding, too. */
+export async function doctor(
+  configure: () => Explained,
+  options: DoctorOptions,
+  io: CommandIo,
+): Promise<boolean> {
+  let findings: Diagnosis[];
+  try {
+    checkResolver(options);
+    findings = await diagnose(await withRunningValues(configure()), options);
+  } catch (error) {
+    findings = [failedCheck('configuration', error)];
+  }
+  const count = (wanted: Diagnosis['status']) => findings.filter(({ status }) => status === wanted).length;
+  const [errors, warnings] = [count('error'), count('warning')];
+  const rows = findings.flatMap(({ status, check, message, remedy }) => [
+    ...message.split('\n').map((line) => [status, check, line]),
+    ...(remedy === null ? [] : [['', '', `→ ${remedy}`]]),
+  ]);
+  const text = `${table(['result', 'check', 'finding'], rows)}\n\nerrors: ${errors}, warnings: ${warnings}`;
+  io.stdout.write(
+    `${options.json ? JSON.stringify({ ok: errors === 0, errors, warnings, findings }) : text}\n`,
+  );
+  return errors === 0;
+}
+
+/** Without a configuration file, takes the settings that were not given from the running daemon, if there is one. */
+async function withRunningValues({ config, entries, file }: Explained): Promise<Config> {
+  const running =
+    file === undefined &&
+    (await rpcClient(config.dataDir)
+      .call('config', {})
+      .catch(() => undefined));
+  if (!running) return config;
+  const flags = entries.flatMap((own) => {
+    const given = [own, running.values.find(({ key }) => key === own.key)].find(
+      (entry) => entry && entry.source !== 'default' && entry.source !== 'unset',
+    );
+    return given ? [[flagOf(own.key), given.value]] : [];
+  });
+  return loadConfig({ flags: Object.fromEntries(flags) });
+}
+
+function checkResolver({ resolver }: DoctorOptions): void {
+  try {
+    if (resolver !== undefined) new Resolver().setServers([resolver]);
+  } catch {
+    throw new PresageError('CONFIG_INVALID', `--resolver ${resolver}: expected IP or IP:PORT`);
+  }
+}

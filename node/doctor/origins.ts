@@ -1,0 +1,49 @@
+import { once } from 'node:events';
+import { request as http, type IncomingMessage } from 'node:http';
+import { request as https } from 'node:https';
+import { isIP } from 'node:net';
+import type { Site } from '../../protocol/charter/charter.ts';
+import { type Finding, failure, mapConcurrently, ok, PROBE_MS, reasonOf, warning } from './finding.ts';
+
+export interface OriginProbe {
+  readonly finding: Finding;
+  /** Time by which the local clock is at least ahead of the origin's, ms; negative if it is behind. */
+  readonly skewMs?: number;
+}
+
+type Target = Pick<Site, 'origin' | 'hosts' | 'originHost'>;
+
+/** Requests the root of each origin once, with the host name of one of its sites. */
+export const probeOrigins = (sites: readonly Target[]): Promise<OriginProbe[]> =>
+  mapConcurrently([...new Map(sites.map((site) => [site.origin, site])).values()], probe);
+
+async function probe({ origin, hosts, originHost }: Target): Promise<OriginProbe> {
+  const url = new URL(origin);
+  const host = originHost ?? hosts.find((name) => !name.includes('*')) ?? url.host;
+  const command = `\`curl -v -H 'Host: ${host}' ${origin}\``;
+  const sentAt = Date.now();
+  try {
+    const request = (url.protocol === 'https:' ? https : http)(url, {
+      headers: { host },
+      agent: false,
+      // As in the daemon, the certificate must be valid for the URL, not for the Host header.
+      servername: isIP(url.hostname.replace(/[[\]]/g, '')) ? '' : url.hostname,
+      signal: AbortSignal.timeout(PROBE_MS),
+    });
+    const [response] = (await once(request.end(), 'response')) as [IncomingMessage];
+    request.on('error', () => undefined).destroy();
+    const { statusCode = 0, headers } = response;
+    const message = `${origin} responds with ${statusCode} in ${Date.now() - sentAt} ms`;
+    const finding =
+      statusCode < 500
+        ? ok(message)
+        : warning(message, `Repeat it with ${command}, and read the log of the origin.`);
+    // A response from a cache may have an old date.
+    const date = headers.age === undefined ? Date.parse(headers.date ?? '') : Number.NaN;
+    if (Number.isNaN(date)) return { finding };
+    return { finding, skewMs: Math.max(0, sentAt - 1000 - date) + Math.min(0, Date.now() - date) };
+  } catch (error) {
+    const remedy = `Check the URL, firewall and TLS certificate of the origin with ${command}.`;
+    return { finding: failure(`${origin}: ${reasonOf(error)}`, remedy) };
+  }
+}

@@ -1,0 +1,90 @@
+import { createSocket } from 'node:dgram';
+import { once, setMaxListeners } from 'node:events';
+import { createServer, isIPv6 } from 'node:net';
+import type { Config, Endpoint } from '../config/config.ts';
+import { type ConfigPath, PATHS, specOf } from '../config/keys.ts';
+import { KINDS } from '../config/kinds.ts';
+import { printEndpoint } from '../config/units.ts';
+import { type Finding, failure, ok, reasonOf, skipped, warning } from './finding.ts';
+
+type Protocol = 'TCP' | 'UDP';
+/** Protocols of the listeners that do not use TCP alone. */
+const PROTOCOLS: Partial<Record<ConfigPath, readonly Protocol[]>> = {
+  'dns.listen': ['UDP', 'TCP'],
+  'ingest.syslog': ['UDP'],
+};
+
+interface Listener extends Endpoint {
+  readonly key: ConfigPath;
+  readonly protocol: Protocol;
+}
+
+/** Binds all configured ports for a moment. If the daemon runs, they must be in use; otherwise, they must be free. */
+export async function checkPorts(config: Config, running: boolean): Promise<Finding[]> {
+  const findings: Finding[] = [];
+  // Ports stay bound until the end, which reveals two settings with the same port.
+  const bound = new AbortController();
+  setMaxListeners(0, bound.signal);
+  for (const listener of listenersOf(config)) {
+    findings.push(
+      findingOf(listener, await bind(listener, bound.signal).then(() => 'free', reasonOf), running),
+    );
+  }
+  bound.abort();
+  return findings;
+}
+
+/** Returns the host and port of a multiaddr. */
+export function endpointOf(multiaddr: string): Endpoint {
+  const [, , host = '', , port] = multiaddr.split('/');
+  return { host, port: Number(port) };
+}
+
+function listenersOf(config: Config): Listener[] {
+  const endpointsOf = (key: ConfigPath): readonly Endpoint[] => {
+    if (key.startsWith('p2p.') && config.cluster.certificate === undefined) return [];
+    if (key === 'p2p.listen') return config.p2p.listen.map(endpointOf);
+    if (![KINDS.endpoint, KINDS.endpoints].some((kind) => kind === specOf(key).kind)) return [];
+    const value = key.split('.').reduce<unknown>((section, name) => Object(section)[name], config);
+    return [value ?? []].flat() as Endpoint[];
+  };
+  return PATHS.flatMap((key) =>
+    endpointsOf(key)
+      .filter(({ port }) => port !== 0)
+      .flatMap((endpoint) => (PROTOCOLS[key] ?? ['TCP']).map((protocol) => ({ ...endpoint, key, protocol }))),
+  );
+}
+
+async function bind({ key, host, port, protocol }: Listener, signal: AbortSignal): Promise<void> {
+  // Settings that take lists have an entry for each address family.
+  const ipv6Only = isIPv6(host) && specOf(key).kind.list === true;
+  const socket =
+    protocol === 'TCP'
+      ? createServer((client) => client.destroy()).listen({ host, port, ipv6Only, signal })
+      : createSocket({ type: isIPv6(host) ? 'udp6' : 'udp4', ipv6Only, signal }).bind(port, host);
+  await once(socket, 'listening');
+}
+
+function findingOf(listener: Listener, state: string, running: boolean): Finding {
+  const { key, port, protocol } = listener;
+  const subject = `${key} ${printEndpoint(listener)} (${protocol})`;
+  if (state === 'free') {
+    return running
+      ? warning(`the daemon does not listen on ${subject}`, 'Restart it with this configuration.')
+      : ok(`${subject} is free`);
+  }
+  if (state === 'EADDRINUSE') {
+    const remedy = `Change ${key}, or stop the program that \`ss -tulpn sport = :${port}\` shows.`;
+    return running ? ok(`${subject} is open`) : failure(`${subject} is already in use`, remedy);
+  }
+  if (state === 'EACCES') {
+    const remedy =
+      'Use the systemd unit of Presage, which grants CAP_NET_BIND_SERVICE, or a port from 1024 on.';
+    return running
+      ? skipped(`this user cannot test ${subject}`)
+      : failure(`${subject} needs a privilege that this user lacks`, remedy);
+  }
+  if (state === 'EAFNOSUPPORT' && key === 'p2p.listen')
+    return skipped(`${subject}: this machine has no IPv6`);
+  return failure(`${subject} cannot be used: ${state}`, `Set ${key} to an address of this machine.`);
+}
