@@ -1,7 +1,6 @@
 import type { Command } from 'commander';
 import { PresageError } from '../../protocol/errors.ts';
 import { openOperator } from '../cluster/issue.ts';
-import { parseDuration } from '../config/units.ts';
 import type { Approval } from '../joining/approval.ts';
 import { peerAddress } from '../joining/invitations.ts';
 import { type CommandIo, printable, table } from '../platform/terminal.ts';
@@ -9,11 +8,11 @@ import {
   type CertificateOptions,
   changesOf,
   fieldsOf,
-  parsed,
   printCertificate,
   several,
   withCertificate,
 } from './certificate-options.ts';
+import { duration } from './daemon-options.ts';
 
 const TIMEOUT_MS = 30_000;
 
@@ -38,7 +37,7 @@ export function approveCommand(command: Command, io: CommandIo): void {
       'Address of a bootstrap PoP, such as a tunnel [as in the tokens]',
       several(peerAddress),
     )
-    .option('--timeout <DURATION>', 'Maximum wait for the requests [30s]', parsed(parseDuration))
+    .option('--timeout <DURATION>', 'Maximum wait for the requests [30s]', duration)
     .option('--force', 'Approve even if another PoP has the name')
     .action(async (wanted: string[], options: ApproveOptions) => {
       // Imported on demand, because libp2p loads slowly.

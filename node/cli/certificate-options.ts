@@ -1,6 +1,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import type { Certificate } from '../../protocol/membership/certificate.ts';
 import { type PopFields, splitAddresses } from '../cluster/issue.ts';
+import { parseRate, parseSize } from '../config/units.ts';
 import { fields, instant } from '../platform/terminal.ts';
 import { integer } from './daemon-options.ts';
 
@@ -19,7 +20,7 @@ export interface CertificateOptions extends ServiceOptions {
 }
 
 /** Adapts a parser for commander, which then reports its errors as usage errors. */
-export const parsed =
+const parsed =
   <T>(parse: (text: string) => T) =>
   (text: string): T => {
     try {
@@ -37,6 +38,10 @@ export const several =
     ...text.split(',').map(parsed(parse)),
   ];
 
+/** Returns the parser of a number of units, which also converts other units. Rounds up, because 0 means no limit. */
+const amount = (parse: (text: string) => number, unit: number) =>
+  parsed((text) => (/^\d+$/.test(text) ? Number(text) : Math.ceil(parse(text) / unit)));
+
 /** Adds the options that tell where a PoP serves clients. */
 export function withService(command: Command): Command {
   const port = integer(0, 65_535);
@@ -52,14 +57,14 @@ export function withService(command: Command): Command {
 export const withCertificate = (command: Command): Command =>
   withService(command)
     .option(
-      '--storage-ceiling <MIB>',
-      'Maximum storage that the PoP may report, MiB; 0 for no limit',
-      integer(0),
+      '--storage-ceiling <SIZE>',
+      'Maximum storage that the PoP may report, such as 500GiB, or in MiB; 0 for no limit',
+      amount(parseSize, 2 ** 20),
     )
     .option(
-      '--fill-ceiling <KIBPS>',
-      'Maximum bandwidth that the PoP may report, KiB/s; 0 for no limit',
-      integer(0),
+      '--fill-ceiling <RATE>',
+      'Maximum bandwidth that the PoP may report, such as 50MiB/s, or in KiB/s; 0 for no limit',
+      amount(parseRate, 1024),
     )
     .option('--days <N>', 'Validity of the certificate, days', integer(1, 36_500), 365);
 

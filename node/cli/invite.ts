@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
 import { openOperator } from '../cluster/issue.ts';
-import { parseDuration } from '../config/units.ts';
 import { invite, peerAddress } from '../joining/invitations.ts';
 import { type CommandIo, instant } from '../platform/terminal.ts';
-import { parsed, several } from './certificate-options.ts';
+import { several } from './certificate-options.ts';
+import { duration } from './daemon-options.ts';
 
 const VALID_MS = 3_600_000;
 
@@ -15,7 +15,7 @@ export function inviteCommand(command: Command, io: CommandIo): void {
       'Running PoP, or first machine of a new cluster. May be repeated [as in earlier tokens or certificates]',
       several(peerAddress),
     )
-    .option('--expires <DURATION>', 'Validity of the token [1h]', parsed(parseDuration))
+    .option('--expires <DURATION>', 'Validity of the token [1h]', duration)
     .action(async (options: { dir: string; json?: boolean; bootstrap?: string[]; expires?: number }) => {
       const operator = await openOperator(options.dir);
       const expiry = Date.now() + (options.expires ?? VALID_MS);

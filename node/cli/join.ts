@@ -8,7 +8,6 @@ import { signRequest } from '../../protocol/joining/request.ts';
 import { popIdOf } from '../../protocol/membership/pop-key.ts';
 import { exists, writePrivate } from '../cluster/files.ts';
 import { loadConfig } from '../config/config.ts';
-import { parseDuration } from '../config/units.ts';
 import { peerAddress } from '../joining/invitations.ts';
 import {
   CONFIG_FILE,
@@ -20,12 +19,12 @@ import {
 import { type CommandIo, printable } from '../platform/terminal.ts';
 import {
   changesOf,
-  parsed,
   printCertificate,
   type ServiceOptions,
   several,
   withService,
 } from './certificate-options.ts';
+import { duration } from './daemon-options.ts';
 
 interface JoinOptions extends ServiceOptions {
   readonly name?: string;
@@ -56,7 +55,7 @@ export function joinCommand(command: Command, io: CommandIo): void {
       several(peerAddress),
     )
     .option('--transfer <HOST:PORT>', 'Address from which other PoPs copy content (p2p.transfer)')
-    .option('--timeout <DURATION>', 'Maximum wait [until the token expires]', parsed(parseDuration))
+    .option('--timeout <DURATION>', 'Maximum wait [until the token expires]', duration)
     .option('--json', 'Print the result as JSON')
     .action(async (text: string, options: JoinOptions) => {
       const token = openToken(text === '-' ? await readAll(io.stdin) : text);
@@ -84,11 +83,12 @@ async function run(token: Token, options: JoinOptions, io: CommandIo): Promise<v
   // Imported on demand, because libp2p loads slowly.
   const { requestGrant } = await import('../joining/applicant.ts');
   const grant = await requestGrant({ token, key, request, listen: settings.p2p.listen, timeoutMs, report });
-  const certificate = await installGrant(dir, grant, token);
+  const membership = await installGrant(dir, grant, token);
+  const certificate = membership.own;
 
   const config = join(dir, CONFIG_FILE);
   const dataDir = options.dataDir === undefined ? '.presage' : resolve(io.cwd, options.dataDir);
-  const toml = configurationFor(certificate, { dataDir, p2p: { bootstrap, listen, transfer } });
+  const toml = configurationFor(membership, { dataDir, p2p: { bootstrap, listen, transfer } });
   if (!(await exists(config))) await writePrivate(config, toml);
   else if (!previous)
     io.stderr.write(`${config} exists and was not changed. It needs these settings:\n\n${toml}\n`);

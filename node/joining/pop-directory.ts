@@ -10,6 +10,7 @@ import {
   encodeCertificateFile,
   exists,
   loadMembership,
+  type Membership,
   REVOCATIONS_FILE,
   readCertificate,
   readPrivateKey,
@@ -44,11 +45,7 @@ export async function obtainKey(directory: string): Promise<KeyObject> {
 }
 
 /** Writes the documents of a grant, and verifies them as the daemon will. */
-export async function installGrant(
-  directory: string,
-  grant: Grant,
-  { cluster }: Token,
-): Promise<Certificate> {
+export async function installGrant(directory: string, grant: Grant, { cluster }: Token): Promise<Membership> {
   const paths = {
     key: join(directory, FILES.key),
     certificate: join(directory, FILES.certificate),
@@ -60,7 +57,7 @@ export async function installGrant(
   if (grant.revocations)
     await writePrivate(join(directory, REVOCATIONS_FILE), toPem('REVOCATIONS', grant.revocations));
   await writePrivate(paths.certificate, encodeCertificateFile(cluster, grant.certificate));
-  return (await loadMembership(paths, Date.now())).own;
+  return loadMembership(paths, Date.now());
 }
 
 export interface LocalSettings {
@@ -73,8 +70,10 @@ export interface LocalSettings {
 }
 
 /** Returns a configuration in TOML that serves the addresses and ports of a certificate. */
-export function configurationFor(certificate: Certificate, { dataDir, p2p }: LocalSettings): string {
-  const { addressesV4, addressesV6, ports } = certificate;
+export function configurationFor({ own, founders }: Membership, { dataDir, p2p }: LocalSettings): string {
+  const { addressesV4, addressesV6, ports } = own;
+  // With bootstrap addresses, the first PoP would not be ready until a second one joins.
+  const isFirst = founders?.list.every(({ certificate }) => certificate.pop === own.pop);
   const local = Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
   const hosts = [...addressesV4, ...addressesV6].filter((host) => local.includes(host));
   const wildcard = addressesV6.length > 0 ? '::' : '0.0.0.0';
@@ -85,6 +84,6 @@ export function configurationFor(certificate: Certificate, { dataDir, p2p }: Loc
     cluster: FILES,
     http: { listen: ports.http === 0 ? 'off' : printEndpoint({ host: wildcard, port: ports.http }) },
     dns: { listen: ports.dns === 0 ? 'off' : dns },
-    p2p,
+    p2p: isFirst ? { ...p2p, bootstrap: [] } : p2p,
   });
 }

@@ -23,6 +23,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   forecast: () => import('./forecast.ts'),
   ingest: () => import('./ingest.ts'),
   invalidate: () => import('./invalidate.ts'),
+  join: () => import('./join.ts'),
   plan: () => import('./plan.ts'),
   fronts: () => import('./fronts.ts'),
   agree: () => import('./agree.ts'),

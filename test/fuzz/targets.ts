@@ -1,6 +1,7 @@
 import type { Target } from './target.ts';
 import { agreedTargets } from './targets/agreed.ts';
 import { inputTargets } from './targets/input.ts';
+import { joiningTargets } from './targets/joining.ts';
 import { listenerTargets } from './targets/listeners.ts';
 import { scannerTargets } from './targets/scanners.ts';
 import { servedTargets } from './targets/served.ts';
@@ -13,6 +14,7 @@ import { wireTargets } from './targets/wire.ts';
 export const TARGETS: readonly Target[] = [
   ...wireTargets,
   ...signedTargets,
+  ...joiningTargets,
   ...agreedTargets,
   ...listenerTargets,
   ...inputTargets,

@@ -19,10 +19,9 @@ beforeAll(() => {
     cpSync(join(root, name), join(directory, 'presage', name), { recursive: true });
   symlinkSync(join(root, 'node_modules'), join(directory, 'presage/node_modules'));
   mkdirSync(join(directory, 'bin'));
-  // The packages are here already, or this test would not run. One build is enough for all pages.
+  // The packages are here already, or this test would not run.
   const npm = `#!/bin/sh
 [ "$1" = ci ] && exit
-[ "$2" = build ] && [ -d dist ] && exit
 PATH=\${PATH#*:} exec npm "$@"
 `;
   writeFileSync(join(directory, 'bin/npm'), npm);
@@ -78,11 +77,10 @@ async function run(script: string): Promise<{ code: number | null; output: strin
   return { code, output };
 }
 
-it.each([[['README.md', 'docs/cluster.md']], [['docs/install.md']]])(
-  'runs all commands in %s as written',
-  async (pages) => {
-    const scripts = [DEFAULT_PORTS, ...pages.map((page) => scriptOf(readFileSync(join(root, page), 'utf8')))];
-    const { code, output } = await run(await withFreePorts(scripts.join('\n')));
-    expect(code, output).toBe(0);
-  },
-);
+const PAGES = ['README.md', 'docs/cluster.md', 'docs/install.md'];
+
+it(`runs all commands in ${PAGES.join(', ')} as written`, async () => {
+  const scripts = [DEFAULT_PORTS, ...PAGES.map((page) => scriptOf(readFileSync(join(root, page), 'utf8')))];
+  const { code, output } = await run(await withFreePorts(scripts.join('\n')));
+  expect(code, output).toBe(0);
+});

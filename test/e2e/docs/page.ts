@@ -23,7 +23,7 @@ interface Block {
   readonly skipped: boolean;
 }
 
-const blocksOf = (page: string): Block[] =>
+export const blocksOf = (page: string): Block[] =>
   [...page.matchAll(/(<!-- not run: [^\n]*-->\n+)?^```(\w+)\n(.*?)^```$/gms)].map(
     ([, skipped, language = '', text = '']) => ({ language, text, skipped: skipped !== undefined }),
   );

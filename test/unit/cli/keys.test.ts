@@ -111,7 +111,9 @@ describe('presage keys', () => {
     async (command) => {
       await keys('cluster', '--name', 'demo');
       await keys(
-        ...'pop --name a --region eu --address 2001:db8::1 --http 81 --fill-ceiling 9 --days 1'.split(' '),
+        ...'pop --name a --region eu --address 2001:db8::1 --http 81 --fill-ceiling 2MiB/s --days 1'.split(
+          ' ',
+        ),
       );
       const renew = command === 'renew' ? ['renew', 'a'] : ['pop', '--name', 'a', '--key', at('a.key')];
       expect((await keys(...renew, '--dns', '0')).match(/.*→.*/g)).toEqual([
@@ -119,7 +121,7 @@ describe('presage keys', () => {
         expect.stringMatching(/^valid until/),
       ]);
       const { own } = await loadMembership(paths('a'), Date.now());
-      expect(own).toMatchObject({ region: 'eu', addressesV6: ['2001:db8::1'], fillCeilingKiBps: 9 });
+      expect(own).toMatchObject({ region: 'eu', addressesV6: ['2001:db8::1'], fillCeilingKiBps: 2048 });
       await keys('revoke', own.pop);
       await expect(keys(...renew)).rejects.toMatchObject({ code: 'ADMIT_REVOKED' });
     },

@@ -1,0 +1,224 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, type TestContext } from 'vitest';
+import { VERSION } from '../../node/platform/version.ts';
+import { presage } from '../command.ts';
+import { http, scratch } from '../e2e/daemon.ts';
+import { canCreateMachines, Machines } from '../machines.ts';
+import { execute, install, pack, ROOT } from '../package.ts';
+import { freePort } from '../ports.ts';
+
+const PYTHON = '/usr/bin/python3';
+const SLOW = { timeout: 240_000, interval: 1000 };
+const directory = scratch(afterAll);
+const program = join(directory, 'global/bin/presage');
+const PATH = `${dirname(program)}:${dirname(process.execPath)}:${process.env.PATH}`;
+const example = (path: string) => join(directory, 'global/lib/node_modules/presage/node/examples', path);
+let files: string[];
+
+function folder(name: string): string {
+  mkdirSync(join(directory, name), { recursive: true });
+  return join(directory, name);
+}
+
+function needs({ skip }: TestContext, command: string, ...args: string[]): void {
+  skip(spawnSync(command, args).status !== 0, `\`${command} ${args.join(' ')}\` fails on this machine`);
+}
+
+/** Installs a version of Node from npm, and returns its path. */
+async function nodeOf(version: string): Promise<string> {
+  await install(`node-${process.platform}-${process.arch}@${version}`, folder(version));
+  return join(folder(version), 'bin/node');
+}
+
+beforeAll(async () => {
+  const packed = await pack(folder('context'));
+  files = packed.files;
+  await install(packed.path, folder('global'));
+});
+
+describe('Package', () => {
+  it('contains only the program, its documentation and the examples', () => {
+    const needed =
+      /^(dist\/.*\.(js|json|html|css|svg)|docs\/.*|node\/examples\/.*|[A-Z]+(\.md)?|package\.json)$/;
+    expect(files.filter((file) => !needed.test(file) || file.includes('test/'))).toEqual([]);
+  });
+
+  it.each(['22.19.0', process.versions.node])('runs a PoP on Node %s', async (version) => {
+    const node = version === process.versions.node ? process.execPath : await nodeOf(version);
+    const [edge, rpc] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+    const options = { cwd: folder(`pop-${version}`) };
+    const daemon = spawn(
+      node,
+      [program, 'start', '--http', edge, '--dns', 'off', '--rpc', rpc, '--origin', `http://${rpc}`],
+      options,
+    );
+    onTestFinished(() => void daemon.kill('SIGKILL'));
+    expect(String(await Promise.race([once(daemon.stdout, 'data'), once(daemon, 'exit')]))).toMatch(/^ready/);
+    expect((await http({ url: `http://${rpc}/` })).status).toBe(200);
+    expect((await http({ url: `http://${edge}/` })).headers['cache-status']).toContain('fwd=');
+    expect(await execute(node, [program, 'peers'], options)).toEqual({
+      stdout: expect.stringContaining(VERSION),
+      stderr: '',
+    });
+    daemon.kill();
+    expect(await once(daemon, 'exit')).toEqual([0, null]);
+  });
+
+  it('names the required version in one line on Node 12', async () => {
+    await expect(execute(await nodeOf('12.22.12'), [program, '--help'])).rejects.toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/^Presage needs Node 22\.19 or later, but this is Node 12\.22\.12.*\n$/),
+    });
+  });
+});
+
+describe('systemd unit', () => {
+  it('passes systemd-analyze, with an exposure of at most 2.2', async (context) => {
+    needs(context, 'systemd-analyze', '--version');
+    const unit = join(folder('systemd'), 'presage.service');
+    writeFileSync(
+      unit,
+      readFileSync(example('systemd/presage.service'), 'utf8').replace(
+        'ExecStart=presage',
+        `ExecStart=${program}`,
+      ),
+    );
+    expect((await execute('systemd-analyze', ['verify', unit])).stderr).not.toContain('presage');
+    await execute('systemd-analyze', ['security', '--offline=true', '--threshold=22', unit]);
+  });
+});
+
+describe('Dockerfile', () => {
+  it('builds an image whose user can run Presage and write to its volume', async (context) => {
+    needs(context, 'buildah', '--version');
+    context.skip(!canCreateMachines(), 'needs root and namespaces');
+    const store = ['--root', folder('images'), '--runroot', folder('run'), '--storage-driver', 'vfs'];
+    const env = { ...process.env, BUILDAH_ISOLATION: 'chroot', BUILDAH_FORMAT: 'docker' };
+    const buildah = async (...args: string[]) =>
+      (await execute('buildah', [...store, ...args], { env })).stdout.trim();
+    const npm = async (key: string) => (await execute('npm', ['config', 'get', key])).stdout.trim();
+
+    // The base image borrows the programs of this machine, so that the test needs no image registry.
+    const base = await buildah('from', 'scratch');
+    const root = await buildah('mount', base);
+    for (const name of ['bin', 'lib', 'lib64']) symlinkSync(`usr/${name}`, join(root, name));
+    const settings = ['prefix=/opt', 'cache=/cache', 'offline=true', `registry=${await npm('registry')}`];
+    await buildah(
+      'config',
+      '--env=PATH=/node:/opt/bin:/usr/local/bin:/usr/bin',
+      ...settings.map((one) => `--env=npm_config_${one}`),
+      base,
+    );
+    await buildah('commit', base, 'base');
+    const mounts = [
+      '/usr:/usr:ro',
+      `${dirname(process.execPath)}:/node:ro`,
+      `${await npm('cache')}:/cache`,
+    ].map((one) => `--volume=${one}`);
+
+    const source = [
+      '--file',
+      example('docker/Dockerfile'),
+      '--ignorefile',
+      join(ROOT, '.dockerignore'),
+      folder('context'),
+    ];
+    await buildah('build', ...mounts, '--build-arg=NODE_IMAGE=localhost/base', '--tag=presage', ...source);
+    const script = 'id -u; presage keys cluster --name test; presage config';
+    expect(
+      await buildah('run', ...mounts, await buildah('from', 'presage'), '/bin/sh', '-ec', script),
+    ).toMatch(/^1000\ncluster .*0\.0\.0\.0:8080/s);
+  });
+});
+
+/** Creates machines that know each other's names, and runs the commands of containers on them. */
+async function containers(context: TestContext, names: readonly string[]) {
+  context.skip(!canCreateMachines(), 'needs root and namespaces');
+  const addresses = names.map((name, index) => [name, `192.0.2.${index + 1}`]);
+  const machines = await Machines.create(Object.fromEntries(addresses));
+  onTestFinished(() => machines.close());
+  const hosts = join(directory, 'hosts');
+  writeFileSync(hosts, addresses.map(([name, address]) => `${address} ${name}\n`).join(''));
+  for (const name of names) machines.setUp(name, `mount --bind ${hosts} /etc/hosts`);
+  const mounted = (text: string) =>
+    text.replaceAll('/tokens', folder('tokens')).replace('/charter.toml', example('docker/charter.toml'));
+  return async (name: string, command: readonly string[], env: object = {}) => {
+    const options = { cwd: folder(name), env: { ...env, PATH, NODE_COMPILE_CACHE: folder('compiled') } };
+    const { output, exited } = machines.start(name, command.map(mounted), options);
+    return { code: await exited, ...output };
+  };
+}
+
+describe('Compose file', () => {
+  it('is valid, and its commands form a cluster of three', async (context) => {
+    needs(context, 'docker-compose', '--version');
+    const { stdout: input } = await execute('docker-compose', [
+      '--file',
+      example('docker/compose.yaml'),
+      'config',
+    ]);
+    const json = spawnSync(
+      PYTHON,
+      ['-c', 'import json, sys, yaml; json.dump(yaml.safe_load(sys.stdin), sys.stdout)'],
+      { input },
+    );
+    const services: Record<string, { entrypoint: string[]; environment?: object }> = JSON.parse(
+      String(json.stdout).replaceAll('$$', '$'),
+    ).services;
+    const run = await containers(context, Object.keys(services));
+    const jobs = Object.entries(services).map(([name, { entrypoint, environment }]) =>
+      run(name, entrypoint, environment),
+    );
+    expect(await Promise.race(jobs)).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining('Approved fra1, nyc1, sin1'),
+    });
+    await expect
+      .poll(async () => (await presage(['status'], { cwd: folder('sin1') })).out, SLOW)
+      .toMatch(/agreed.*2 of 2 connected/s);
+    expect((await run('operator', ['curl', 'http://nyc1:8080/a'])).stdout).toBe(
+      'The origin was asked for /a\n',
+    );
+    expect((await run('nyc1', ['presage', 'doctor'])).stdout).toMatch(/^ok +peers +2 of 2 connected/m);
+  });
+});
+
+describe('Kubernetes manifest', () => {
+  it('matches the API, and its container joins and passes all probes', async (context) => {
+    needs(context, PYTHON, '-c', 'import kubernetes');
+    const { stdout } = await execute(PYTHON, [
+      join(import.meta.dirname, 'manifest.py'),
+      example('kubernetes/presage.yaml'),
+    ]);
+    const { written, understood } = JSON.parse(stdout);
+    expect(understood).toEqual(written);
+
+    const run = await containers(context, ['presage-0', 'admin']);
+    const keys = (...args: string[]) => presage(['keys', ...args, '--dir', folder('admin')]);
+    await keys('cluster', '--name', 'test');
+    await keys('charter', example('docker/charter.toml'));
+    writeFileSync(
+      join(folder('tokens'), 'presage-0'),
+      (await keys('invite', '--bootstrap', 'presage-0')).out,
+    );
+    const { command, env, ports, startupProbe, livenessProbe, readinessProbe } =
+      written[0].spec.template.spec.containers[0];
+    void run(
+      'presage-0',
+      command,
+      Object.fromEntries(env.map(({ name, value = 'presage-0' }: Record<string, string>) => [name, value])),
+    );
+    expect(
+      await run('admin', 'presage keys approve presage-0 --via 192.0.2.1 --timeout 2m'.split(' ')),
+    ).toMatchObject({ code: 0 });
+    for (const { httpGet } of [startupProbe, livenessProbe, readinessProbe]) {
+      const { containerPort } = ports.find(({ name }: { name: string }) => name === httpGet.port);
+      const probe = () =>
+        run('admin', ['curl', '--fail-with-body', `http://192.0.2.1:${containerPort}${httpGet.path}`]);
+      await expect.poll(probe, SLOW).toMatchObject({ code: 0 });
+    }
+  });
+});
