@@ -9,7 +9,7 @@ import { checkDaemon, queryDaemon } from './daemon.ts';
 import { checkDelegation } from './delegation.ts';
 import { checkCertificate, checkCharter, checkTls } from './documents.ts';
 import { checkDisk, checkPrivileges } from './files.ts';
-import { type Finding, failure, mapConcurrently, PROBE_MS, skipped } from './finding.ts';
+import { type Finding, failure, mapConcurrently, PROBE_MS, skipped, warning } from './finding.ts';
 import { probeOrigins } from './origins.ts';
 import { checkPeers } from './peers.ts';
 import { checkPorts } from './ports.ts';
@@ -89,8 +89,9 @@ async function checkZones(
 ): Promise<Finding[]> {
   const resolver = new Resolver({ timeout: PROBE_MS / 2, tries: 2 });
   if (options.resolver !== undefined) resolver.setServers([options.resolver]);
-  const { apexes } = await ZoneList.read(config, () => charter ?? { sites: [] });
+  const { apexes, problems } = await ZoneList.read(config, () => charter ?? { sites: [] });
   const zones = apexes.map((apex) => apex.replace(/\.$/, '')).filter((zone) => zone !== '');
   const lookup = { resolver, port: 53, pops: options.addresses };
-  return (await mapConcurrently(zones, (zone) => checkDelegation(zone, lookup))).flat();
+  const delegations = await mapConcurrently(zones, (zone) => checkDelegation(zone, lookup));
+  return [...problems.map((problem) => warning(problem, 'Correct the zone file.')), ...delegations.flat()];
 }

@@ -11,6 +11,8 @@ import { execute, install, pack, ROOT } from '../package.ts';
 import { freePort } from '../ports.ts';
 
 const PYTHON = '/usr/bin/python3';
+/** Tests that build the image or run the commands of containers take a minute: `npm run test:containers`. */
+const long = it.runIf(process.env.TEST_CONTAINERS);
 const SLOW = { timeout: 240_000, interval: 1000 };
 const directory = scratch(afterAll);
 const program = join(directory, 'global/bin/presage');
@@ -92,7 +94,7 @@ describe('systemd unit', () => {
 });
 
 describe('Dockerfile', () => {
-  it('builds an image whose user can run Presage and write to its volume', async (context) => {
+  long('builds an image whose user can run Presage and write to its volume', async (context) => {
     needs(context, 'buildah', '--version');
     context.skip(!canCreateMachines(), 'needs root and namespaces');
     const store = ['--root', folder('images'), '--runroot', folder('run'), '--storage-driver', 'vfs'];
@@ -153,7 +155,7 @@ async function containers(context: TestContext, names: readonly string[]) {
 }
 
 describe('Compose file', () => {
-  it('is valid, and its commands form a cluster of three', async (context) => {
+  async function readServices(context: TestContext) {
     needs(context, 'docker-compose', '--version');
     const { stdout: input } = await execute('docker-compose', [
       '--file',
@@ -168,6 +170,21 @@ describe('Compose file', () => {
     const services: Record<string, { entrypoint: string[]; environment?: object }> = JSON.parse(
       String(json.stdout).replaceAll('$$', '$'),
     ).services;
+    return services;
+  }
+
+  it('passes docker-compose', async (context) => {
+    expect(Object.keys(await readServices(context)).sort()).toEqual([
+      'fra1',
+      'nyc1',
+      'operator',
+      'origin',
+      'sin1',
+    ]);
+  });
+
+  long('has commands that form a cluster of three', async (context) => {
+    const services = await readServices(context);
     const run = await containers(context, Object.keys(services));
     const jobs = Object.entries(services).map(([name, { entrypoint, environment }]) =>
       run(name, entrypoint, environment),
@@ -187,15 +204,22 @@ describe('Compose file', () => {
 });
 
 describe('Kubernetes manifest', () => {
-  it('matches the API, and its container joins and passes all probes', async (context) => {
+  async function readManifest(context: TestContext) {
     needs(context, PYTHON, '-c', 'import kubernetes');
     const { stdout } = await execute(PYTHON, [
       join(import.meta.dirname, 'manifest.py'),
       example('kubernetes/presage.yaml'),
     ]);
-    const { written, understood } = JSON.parse(stdout);
-    expect(understood).toEqual(written);
+    return JSON.parse(stdout);
+  }
 
+  it('matches the models of the API', async (context) => {
+    const { written, understood } = await readManifest(context);
+    expect(understood).toEqual(written);
+  });
+
+  long('has a container that joins and passes all probes', async (context) => {
+    const { written } = await readManifest(context);
     const run = await containers(context, ['presage-0', 'admin']);
     const keys = (...args: string[]) => presage(['keys', ...args, '--dir', folder('admin')]);
     await keys('cluster', '--name', 'test');
