@@ -42,7 +42,7 @@ export const ERRORS = {
   ],
   ADMIT_REVOKED: [
     'The operator has revoked this identity.',
-    'Create a new key and certificate with `presage keys pop`. A revoked identity cannot rejoin.',
+    'Delete the key of the PoP, and create a new one with `presage join` or `presage keys pop`. A revoked identity cannot rejoin.',
   ],
   ADMIT_TIMEOUT: [
     'A peer did not complete admission in time.',
@@ -66,7 +66,7 @@ export const ERRORS = {
   ],
   JOIN_MISSING: [
     'The other side of a join did not respond.',
-    'Run `presage keys approve` while `presage join` waits. Both must reach the same bootstrap address.',
+    'Run `presage keys approve` while `presage join` waits. Both must reach the same bootstrap PoP; start it if it has already joined.',
   ],
   CHARTER_INVALID: [
     'A charter is malformed, inconsistent or was not signed by the operator of this cluster.',

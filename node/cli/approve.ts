@@ -53,6 +53,7 @@ export function approveCommand(command: Command, io: CommandIo): void {
 
 async function list(approval: Approval, { json }: ApproveOptions, io: CommandIo): Promise<void> {
   const { requests: found, failures } = await approval.list();
+  if (found.length === 0 && failures.length > 0) throw new PresageError('JOIN_MISSING', failures.join('\n'));
   const requests = found.map(({ pop, fields }) => ({ pop, ...fields }));
   const rows = requests.map(({ name, region, addresses, pop }) => [name, region, addresses?.join(', '), pop]);
   const text =

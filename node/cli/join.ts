@@ -68,14 +68,15 @@ async function run(token: Token, options: JoinOptions, io: CommandIo): Promise<v
   const { dir, listen, transfer, timeout: timeoutMs = Number.POSITIVE_INFINITY } = options;
   const { bootstrap } = token.invitation;
   const report = (line: string) => void io.stderr.write(`${printable(line)}\n`);
-  const previous = await currentCertificate(dir, token);
+  const current = await currentCertificate(dir, token);
   // Reports invalid options before the token is used, and provides the defaults of the daemon.
   const settings = loadConfig({
-    flags: { name: options.name ?? previous?.name, region: options.region, listen, transfer },
+    flags: { name: options.name ?? current?.name, region: options.region, listen, transfer },
   });
   const name = settings.name.toLowerCase();
-  const addresses = options.address ?? (previous ? undefined : await sourceAddress(bootstrap));
   const key = await obtainKey(dir);
+  const previous = current?.pop === popIdOf(key) && current.name === name ? current : undefined;
+  const addresses = options.address ?? (previous ? undefined : await sourceAddress(bootstrap));
   const request = signRequest({ ...options, name, addresses }, key, token);
   report(`Joining ${token.cluster.name} as ${name}, with the peer id ${popIdOf(key)}.`);
   report(`On the operator's machine, run: presage keys approve ${name}`);

@@ -103,6 +103,12 @@ describe('presage join', () => {
     });
   });
 
+  it('joins as a new PoP after its key was deleted', async () => {
+    rmSync(at('nyc1/pop.key'));
+    await Promise.all([joinAs('nyc1', (await invite()).token), keys('approve', 'nyc1', '--force')]);
+    expect((await membershipOf('nyc1')).own.addressesV4).toEqual(['127.0.0.1']);
+  });
+
   it('creates no key for an expired token', async () => {
     expect(await joinAs('late', (await invite('--expires', '0s')).token)).toMatchObject(failure('expired'));
     expect(existsSync(at('late'))).toBe(false);
@@ -131,6 +137,10 @@ describe('presage keys approve', () => {
     expect(await keys('approve', 'fra1')).toMatchObject(failure('belongs to another PoP'));
     rmSync(path);
     expect(await keys('approve', 'fra1', '--force')).toMatchObject(failure('cancelled'));
+  });
+
+  it('fails instead of listing nothing if the relay is unreachable', async () => {
+    expect(await keys('approve', '--via', '127.0.0.1:1')).toMatchObject(failure('ECONNREFUSED'));
   });
 
   it('waits for confirmation in a terminal', async () => {
