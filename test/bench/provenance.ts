@@ -15,7 +15,7 @@ const SECRET = Buffer.alloc(32, 1);
 const ROUNDS = 3;
 const CONNECTIONS = 64;
 
-/** Processor time of all daemons per request, µs. */
+/** Processor time of all daemons per request, µs. `provenance` is elapsed time, so a busy machine inflates it. */
 interface Cost {
   readonly total: number;
   readonly provenance: number;

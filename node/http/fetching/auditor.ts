@@ -11,10 +11,12 @@ import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
 import { OWN_NETWORK } from '../connections/origin.ts';
 import { backgroundRequest, fieldsSelecting } from './background.ts';
-import type { Fill, FillRequest } from './fill.ts';
+import type { Fill, FillRequest, Outcome } from './fill.ts';
 
 /** Maximum number of concurrent audits. Further ones are skipped. */
 const ACTIVE_MAX = 64;
+/** Statuses that result from the range, the conditions or the rate of requests, and say nothing about the resource. */
+const INCONCLUSIVE = new Set([206, 304, 412, 416, 429]);
 
 /**
  * Compares replicas from peers with the origin. A conditional request cannot do that: a forged body with the true ETag
@@ -116,7 +118,7 @@ export class Auditor {
   async #conclude(fill: Fill, suspect: Replica): Promise<void> {
     const { audits, index, metrics, log } = this.#context.deps;
     const [outcome, original] = await Promise.all([fill.outcome, fill.done]);
-    if (!original && !(outcome.kind === 'uncacheable' && outcome.response.status < 500)) return;
+    if (!original && !provesUncacheable(outcome)) return;
     const verdict = original ? verdictOn(suspect, original) : 'different';
     const { key16, variant, provenance } = suspect;
     const signer = provenance?.sources.at(-1)?.name ?? '';
@@ -127,6 +129,11 @@ export class Auditor {
     // If the write fails, the replica is still removed from memory.
     if (original?.variant !== variant) await index.drop(key16, variant).catch(() => undefined);
   }
+}
+
+function provesUncacheable(outcome: Outcome): boolean {
+  if (outcome.kind !== 'uncacheable' || outcome.why === 'unkeyed' || outcome.why === 'overload') return false;
+  return outcome.response.status < 500 && !INCONCLUSIVE.has(outcome.response.status);
 }
 
 function variantFor({ lines }: FillRequest, headers: Fields): string | undefined {

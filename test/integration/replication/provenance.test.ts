@@ -181,6 +181,13 @@ describe('Audits', () => {
     expect(auditProblems(audits)).toEqual([expect.stringContaining('--fetched-by pop-0')]);
   });
 
+  it('draw no conclusion from the response to a conditional range request', async () => {
+    const cluster = await CompromisedCluster.start({ site: { verify: 'origin' } });
+    await cluster.get(TRAITOR);
+    await cluster.get(VICTIM, ['range', 'bytes=5-9', 'if-none-match', '"v1"']);
+    expect(auditsOf(cluster.running(VICTIM).store).filter(({ different }) => different > 0)).toEqual([]);
+  });
+
   it('raise no alarm if the resource has changed at the origin', async () => {
     const cluster = await CompromisedCluster.start({ audit: 1 });
     await cluster.get(VICTIM, [], cluster.other);
