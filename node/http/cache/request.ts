@@ -5,7 +5,7 @@ import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
 import { escapeBytes } from '../../../protocol/sites/key.ts';
 import { Directives } from '../caching/directives.ts';
 import { endToEnd } from '../caching/fields.ts';
-import { harmlessHeaders, isDropped, withoutOptions } from '../caching/request-fields.ts';
+import { harmlessHeaders, isSuspicious, withoutOptions } from '../caching/request-fields.ts';
 import type { Conditions, Precondition } from '../caching/validators.ts';
 import { SCHEME_FIELD } from '../caching/vary.ts';
 import type { HttpRequest, HttpResponse, RequestHead } from '../connections/messages.ts';
@@ -126,7 +126,7 @@ export class EdgeRequest {
   get unknownHeaders(): readonly string[] {
     return endToEnd(this.raw)
       .map(([name]) => name)
-      .filter((name) => !isDropped(name) && !this.#harmless.test(name));
+      .filter((name) => isSuspicious(name, this.#harmless));
   }
 
   /** Returns all values of a header, and the actual scheme for `SCHEME_FIELD`. `name` must be in lower case. */

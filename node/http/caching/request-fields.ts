@@ -64,41 +64,21 @@ export const NARROWING: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Headers that common clients and proxies send with most requests. An origin that uses them must say so with Vary or
- * `private` (RFC 9110 §12.5.5).
+ * Names of headers that a framework or proxy may act on without the site's author knowing, and thus without Vary. An
+ * origin that uses any other header does so on purpose, and must say so with Vary or `private` (RFC 9110 §12.5.5).
  */
-const COMMON = [
-  'accept',
-  'accept-charset',
-  'accept-encoding',
-  'accept-language',
-  'authorization',
-  'cache-control',
-  'content-type',
-  'cookie',
-  'dnt',
-  'from',
-  'origin',
-  'pragma',
-  'priority',
-  'purpose',
-  'referer',
-  'save-data',
-  'upgrade-insecure-requests',
-  'user-agent',
-  'sec-*',
-  'baggage',
-  'cdn-loop',
-  'traceparent',
-  'tracestate',
+const SUSPICIOUS =
+  /^(?:x|cf|cloudfront|fastly|next)-|^rsc$|forward|original|override|proxy|rewrite|\b(?:base|host|https?|ip|method|path|port|prefix|proto|scheme|ssl|ur[il])\b/;
+/** Headers with such a name that only identify a request. */
+const IDENTIFIERS = [
+  'cf-ray',
   'x-amzn-trace-id',
+  'x-b3-*',
   'x-cloud-trace-context',
+  'x-correlation-id',
+  'x-playback-session-id',
   'x-request-id',
   'x-varnish',
-  'icy-metadata',
-  'npm-*',
-  'pacote-*',
-  'x-playback-session-id',
 ];
 /** Headers that keep their meaning for this connection if Connection names them. */
 const FRAMING = new Set(['host', 'content-length', 'transfer-encoding']);
@@ -106,9 +86,13 @@ const FRAMING = new Set(['host', 'content-length', 'transfer-encoding']);
 /** Whether a header never reaches the origin. CGI and WSGI would read `X_Forwarded_Host` as `X-Forwarded-Host`. */
 export const isDropped = (name: string): boolean => name.includes('_') || DROPPED.has(name);
 
-/** Returns a pattern for the common headers and for `further` ones, in which a final `*` matches a prefix. */
+/** Returns a pattern for the harmless headers and for `further` ones, in which a final `*` matches a prefix. */
 export const harmlessHeaders = (further: readonly string[]): RegExp =>
-  new RegExp(`^(?:${[...COMMON, ...NARROWING, ...further].join('|').replaceAll('*', '.*')})$`);
+  new RegExp(`^(?:${[...IDENTIFIERS, ...further].join('|').replaceAll('*', '.*')})$`);
+
+/** Whether a header is forwarded, and could change a response although Vary does not name it. */
+export const isSuspicious = (name: string, harmless: RegExp): boolean =>
+  SUSPICIOUS.test(name) && !isDropped(name) && !harmless.test(name);
 
 /** Returns those of the `unknown` request headers that may have changed a response without being part of its key. */
 export function unkeyedNames(unknown: readonly string[] | undefined, response: Fields): readonly string[] {

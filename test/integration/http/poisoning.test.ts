@@ -64,12 +64,21 @@ describe('Cache poisoning', () => {
     expect(await victim()).not.toContain(MARK);
   });
 
-  it('prevents poisoning through a header that no list names', async () => {
-    await send('GET /page', 'Host: www.example', 'X-Theme: evil');
-    const answer = await victim();
-    expect(answer).toContain('; hit');
-    expect(answer).not.toContain(MARK);
+  it("fetches only once for a request with an application's own header", async () => {
+    await send('GET /page', 'Host: www.example', 'Client-Version: 3');
+    expect(await victim()).toContain('; hit');
+    expect(origin.seen).toHaveLength(1);
   });
+
+  it.each(['X-Theme', 'Base-URL', 'CF-Visitor'])(
+    'prevents poisoning through %s, which no list names',
+    async (name) => {
+      await send('GET /page', 'Host: www.example', `${name}: evil`);
+      const answer = await victim();
+      expect(answer).toContain('; hit');
+      expect(answer).not.toContain(MARK);
+    },
+  );
 
   it('keeps unknown headers out of a revalidation', async () => {
     await victim();
