@@ -6,13 +6,13 @@ import { get } from 'node:https';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { freePort } from '../../ports.ts';
-import { startCluster } from '../cluster.ts';
-import { type Daemon, scratch, until } from '../daemon.ts';
-import { startOrigin } from '../origin.ts';
+import { startCluster } from '../e2e/cluster.ts';
+import { type Daemon, scratch, until } from '../e2e/daemon.ts';
+import { startOrigin } from '../e2e/origin.ts';
+import { freePort } from '../ports.ts';
 
 const run = promisify(execFile);
-const root = resolve(import.meta.dirname, '../../..');
+const root = resolve(import.meta.dirname, '../..');
 const there = (program: string) =>
   run('which', [program]).then(
     () => true,

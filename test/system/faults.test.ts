@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { startCluster, type TestCluster } from '../cluster.ts';
-import { type Daemon, http, scratch, until } from '../daemon.ts';
-import { Links } from '../links.ts';
-import { bodyOf, startOrigin, type TestOrigin } from '../origin.ts';
+import { startCluster, type TestCluster } from '../e2e/cluster.ts';
+import { type Daemon, http, scratch, until } from '../e2e/daemon.ts';
+import { Links } from '../e2e/links.ts';
+import { bodyOf, startOrigin, type TestOrigin } from '../e2e/origin.ts';
 
 /** Hosts of the sites with `cutOff = "serve-stale"` and `cutOff = "revalidate"`. */
 const STALE = 'files.example';
