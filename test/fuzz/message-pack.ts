@@ -19,16 +19,19 @@ const EDGES: readonly unknown[] = [
 function leaf(random: Random): unknown {
   const kind = below(random, 4);
   if (kind === 0) return below(random, 2 ** below(random, 54));
-  if (kind === 1) return Uint8Array.from({ length: below(random, 70) }, () => random.uint32() & 255);
+  if (kind === 1) return new Uint8Array(below(random, 70)).map(() => random.uint32());
   return copyOf(pick(random, EDGES), 1);
 }
 
 /** Returns a random value, nested up to `depth` levels. */
 export function anything(random: Random, depth = 4): unknown {
   if (depth === 0 || random.float() < 0.4) return leaf(random);
-  const length = below(random, random.float() < 0.05 ? 200 : 8);
-  if (random.float() < 0.9) return Array.from({ length }, () => anything(random, depth - 1));
-  return Object.fromEntries(Array.from({ length }, (_, i) => [`k${i}`, anything(random, depth - 1)]));
+  // Values that are both wide and deep would take most of the fuzzer's time, only to fail the size check.
+  const isWide = random.float() < 0.05;
+  const length = below(random, isWide ? 200 : 8);
+  const child = () => anything(random, isWide ? 0 : depth - 1);
+  if (random.float() < 0.9) return Array.from({ length }, child);
+  return Object.fromEntries(Array.from({ length }, (_, i) => [`k${i}`, child()]));
 }
 
 const isNode = (value: unknown): value is unknown[] => Array.isArray(value);

@@ -4,8 +4,8 @@ import type { Socket } from 'node:net';
 const queues = new WeakMap<Socket, Set<ServerResponse>>();
 
 /**
- * Makes the response to a pipelined request emit `close` with its connection. Node does so only for the response whose
- * turn it is, so the fetches of all others would continue.
+ * Makes the response to a pipelined request emit `close` with its connection. Node 22 does so only for the response
+ * whose turn it is, so the fetches of all others would continue.
  */
 export function closeWithConnection(response: ServerResponse): void {
   if (response.socket) return;

@@ -96,5 +96,5 @@ export const servedTargets: readonly Target[] = [
     run: (input) => exchange(input, RESPONSES[0]!),
   },
   { name: 'served-response', shape: 'text', seeds: RESPONSES, words, share: 0.1, run: serveResponse },
-  { name: 'served-peer', shape: 'bytes', seeds: [bytesOf('seed')], share: 0.2, run: tamper },
+  { name: 'served-peer', shape: 'bytes', seeds: [bytesOf('seed')], share: 0.1, run: tamper },
 ];
