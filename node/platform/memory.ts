@@ -3,15 +3,20 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { TokenBucket } from '../../protocol/token-bucket.ts';
 
 const SAMPLE_MS = 100;
+/** Fast downloads could cross the limit between two samples, so memory is also measured after this many bytes. */
+const SAMPLE_BYTES = 2 * 1024 * 1024;
+/** Rate of all large downloads together while memory is exhausted, bytes per second. */
+const EXHAUSTED_RATE = 4 * 1024 * 1024;
 /** Share of the limit that clients may fill. The rest is for garbage, and for growth between two samples. */
 const USABLE_SHARE = 0.8;
 const EXHAUSTED_SHARE = 0.9;
 /** Bodies are outside the JavaScript heap, so requests need at least this many times more memory than heap. */
 const BYTES_PER_HEAP_BYTE = 16;
 /** Maximum share of time for forced garbage collections. */
-const COLLECTING_SHARE = 0.02;
+const COLLECTING_SHARE = { short: 0.02, exhausted: 0.2 };
 /** Growth since the last forced collection that justifies another one, as a share of the limit. */
 const GROWTH_SHARE = 0.02;
 /** Interval of forced collections while memory is short but does not grow, real ms. */
@@ -23,6 +28,8 @@ export interface Memory {
   readonly spareBytes: number;
   readonly isExhausted: boolean;
   readonly limit: Limit;
+  /** Counts bytes of a large download. Returns a promise if it must pause. */
+  received(bytes: number): Promise<void> | undefined;
 }
 
 /** Compares resident memory with `memory.total`, and the heap with the limit of V8. */
@@ -31,7 +38,9 @@ export class MemoryMonitor implements Memory {
   isExhausted = false;
   readonly limit: Limit;
   readonly #clock: World['clock'];
-  #collected = { resident: 0, nextAt: 0 };
+  #collected = { resident: 0, at: 0, tookMs: 0 };
+  readonly #rate = new TokenBucket({ perSecond: EXHAUSTED_RATE, burst: 0 }, 0);
+  #unmeasuredBytes = 0;
   /** Whether load was shed since the last forced collection. */
   #hasShed = false;
   #cancel: (() => void) | undefined;
@@ -51,6 +60,17 @@ export class MemoryMonitor implements Memory {
     this.#sample();
   }
 
+  received(bytes: number): Promise<void> | undefined {
+    this.#unmeasuredBytes += bytes;
+    if (this.#unmeasuredBytes >= SAMPLE_BYTES) this.#measure();
+    if (!this.isExhausted) return undefined;
+    this.limit.reject();
+    const now = this.#clock.monotonic();
+    this.#rate.spend(now, bytes);
+    const delayMs = (-1000 * this.#rate.available(now)) / EXHAUSTED_RATE;
+    return new Promise((resolve) => this.#clock.after(delayMs, resolve));
+  }
+
   close(): void {
     this.#cancel?.();
   }
@@ -59,15 +79,16 @@ export class MemoryMonitor implements Memory {
     this.#cancel = this.#clock.after(SAMPLE_MS, () => this.#sample());
     const resident = this.#measure();
     const startedAt = this.#clock.monotonic();
-    const { resident: before, nextAt } = this.#collected;
-    const hasGrown = resident > before + GROWTH_SHARE * this.limit.max;
+    const last = this.#collected;
+    const nextAt = last.at + last.tookMs / COLLECTING_SHARE[this.isExhausted ? 'exhausted' : 'short'];
+    const hasGrown = resident > last.resident + GROWTH_SHARE * this.limit.max;
     const isShort = this.spareBytes <= 0 || this.#hasShed;
     if (!isShort || startedAt < nextAt + (hasGrown ? 0 : RETRY_MS)) return;
     // V8 does not know the limit, and would keep garbage for much longer.
     collectGarbage();
     this.#hasShed = false;
     const tookMs = this.#clock.monotonic() - startedAt;
-    this.#collected = { resident: this.#measure(), nextAt: startedAt + tookMs / COLLECTING_SHARE };
+    this.#collected = { resident: this.#measure(), at: startedAt, tookMs };
   }
 
   /** Updates the state, and returns the resident bytes. */
@@ -76,6 +97,7 @@ export class MemoryMonitor implements Memory {
     const resident = residentBytes() ?? heap;
     const below = (share: number) =>
       Math.min(share * this.limit.max - resident, (share * heapMax - heap) * BYTES_PER_HEAP_BYTE);
+    this.#unmeasuredBytes = 0;
     this.spareBytes = below(USABLE_SHARE);
     this.isExhausted = below(EXHAUSTED_SHARE) <= 0;
     return resident;

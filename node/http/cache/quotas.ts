@@ -14,6 +14,8 @@ const DELAY_MAX_MS = 5_000;
 /** Memory of a request in flight, bytes: the window of a streaming body at worst, and a cautious average. */
 const REQUEST_BYTES_MAX = 1024 * 1024;
 const REQUEST_BYTES_USUAL = 256 * 1024;
+/** Size up to which a response never pauses for memory, bytes. */
+const SMALL_BYTES = 64 * 1024;
 /** Requests in flight that are accepted however short memory is, so that a PoP never stops serving. */
 const GUARANTEED = { perNetwork: 4, total: 32 };
 /** Shared reason for aborts, which saves a stack trace per request. */
@@ -36,8 +38,8 @@ export interface Requester {
   readonly hasQuotas?: boolean;
   /** Aborts when it no longer waits. */
   readonly signal?: AbortSignal | undefined;
-  /** Counts bytes from the origin. Returns a promise if the next ones must wait. */
-  received?(bytes: number): Promise<void> | undefined;
+  /** Counts bytes from the origin, which are free if shared with another network. Returns a promise to wait for. */
+  received?(bytes: number, isShared?: boolean): Promise<void> | undefined;
 }
 
 /** The permission to serve one request. */
@@ -95,6 +97,7 @@ export class Quotas {
     }
     this.#checkMemory(own);
     this.#count(network, 1);
+    let receivedBytes = 0;
     // Hits from disk never need the signal.
     let controller: AbortController | undefined;
     const control = () => (controller ??= new AbortController());
@@ -105,8 +108,14 @@ export class Quotas {
         return control().signal;
       },
       beforeFetch: () => (isExempt ? undefined : this.#spend(network, 'misses', 1, control().signal)),
-      received: (bytes) =>
-        isExempt ? undefined : this.#spend(network, 'bandwidth', bytes, control().signal),
+      received: (bytes, isShared) => {
+        receivedBytes += bytes;
+        const pause = receivedBytes > SMALL_BYTES ? this.#deps.memory?.received(bytes) : undefined;
+        return (
+          pause ??
+          (isExempt || isShared ? undefined : this.#spend(network, 'bandwidth', bytes, control().signal))
+        );
+      },
       abandon: () => control().abort(ABANDONED),
       release: () => {
         this.#count(network, -1);

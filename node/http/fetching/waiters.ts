@@ -11,15 +11,16 @@ export class Waiters {
   readonly #clock: Clock;
   readonly #controller = new AbortController();
   readonly #waiting = new Set<Requester>();
-  /** The requester whose bandwidth limits the fill, unless another network waits too. */
-  #payer: Requester | undefined;
+  readonly #leader: Requester;
+  /** Whether another network than the leader's has joined. */
+  #isShared = false;
   #claim: Claim | undefined;
   #arriving: { readonly body: StreamingBody; readonly length: number | undefined } | undefined;
   #isRetained = false;
 
   constructor(clock: Clock, leader: Requester) {
     this.#clock = clock;
-    this.#payer = leader;
+    this.#leader = leader;
     this.add(leader);
   }
 
@@ -32,7 +33,7 @@ export class Waiters {
     this.#waiting.add(requester);
     // A network that has used up its share must not delay others by being the first to request a resource.
     this.#claim?.share(network);
-    if (network !== this.#payer?.network) this.#payer = undefined;
+    this.#isShared ||= network !== this.#leader.network;
     if (signal?.aborted) this.#remove(requester);
     else signal?.addEventListener('abort', () => this.#remove(requester));
   }
@@ -50,7 +51,7 @@ export class Waiters {
 
   /** See `Requester.received`. */
   received(bytes: number): Promise<void> | undefined {
-    return this.#payer?.received?.(bytes);
+    return this.#leader.received?.(bytes, this.#isShared);
   }
 
   /** Prevents the cancellation from now on. */

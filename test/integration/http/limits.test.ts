@@ -3,8 +3,10 @@ import { connect as connectH2 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterEach, describe, expect, it } from 'vitest';
+import { MemoryMonitor } from '../../../node/platform/memory.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { CountingMetrics, StepClock } from '../../step-clock.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
@@ -188,7 +190,7 @@ describe('Quotas', () => {
 
 describe('Memory', () => {
   it('sheds the requests of the busiest network when memory is short', async () => {
-    const memory = { spareBytes: 0, isExhausted: true, limit: { max: 0, reject: () => undefined } };
+    const memory = new MemoryMonitor(MIB, { clock: new StepClock(), metrics: new CountingMetrics() });
     await begin({ deps: { memory } });
     await occupy(4);
     expect(await get('/a', HOSTILE)).toMatchObject({
@@ -196,6 +198,19 @@ describe('Memory', () => {
       body: expect.stringContaining('HTTP_OVERLOADED'),
     });
     expect(await get('/a')).toMatchObject({ status: 200, cache: expect.stringContaining('detail=overload') });
+  });
+
+  it('pauses a large download while memory is exhausted', async () => {
+    const world = { clock: new StepClock(), metrics: new CountingMetrics() };
+    const memory = new MemoryMonitor(MIB, world);
+    memory.close();
+    await begin({ deps: { memory } });
+    origin.handler = (_request, response) => void response.end(Buffer.alloc(100_000));
+    const download = get('/a');
+    await eventually(() => world.metrics.counts.has('limit_rejected_total memory.total')).toBe(true);
+    expect(under.observations).toEqual([]);
+    await eventually(() => world.clock.advance(100).then(() => under.observations.length)).toBe(1);
+    expect((await download).body).toHaveLength(100_000);
   });
 
   it('serves without storing while too many responses wait for the disk', async () => {
