@@ -315,7 +315,7 @@ export class Edge {
     const replica = served.used?.replica;
     let mirrored = false;
     if (replica && replica.source !== 'client' && !this.#used.has(replica)) {
-      // A replica becomes a new object each time that it is read from disk or revalidated.
+      // A replica becomes a new object each time that it is read from disk.
       mirrored = this.#context.deps.isUnusedCopy?.(replica.key16) ?? true;
       this.#used.add(replica);
     }

@@ -18,10 +18,10 @@ import { startCollector } from './trace-collector.ts';
 
 const EXAMPLES = join(import.meta.dirname, '../../node/examples/monitoring');
 const HOST = 'one.example';
-const cacheable: Handler = ({ headers }, response) =>
+const cacheable: Handler = ({ url }, response) =>
   void response
-    .writeHead(headers['if-none-match'] ? 304 : 200, { 'cache-control': 'max-age=3600', etag: '"1"' })
-    .end('x'.repeat(100));
+    .writeHead(200, { 'cache-control': 'max-age=3600' })
+    .end('x'.repeat(/^\/(large|premiere)/.test(url ?? '') ? 30_000 : 100));
 
 const directory = scratch(afterAll);
 const pem = join(directory, 'tls.pem');
@@ -40,7 +40,7 @@ beforeAll(async () => {
     flags: (index) => [
       ...['--metrics', targets[index] ?? '', '--traces-endpoint', collector.url, '--traces-sample', '0'],
       ...(index === 0
-        ? ['--access-log', 'combined', '--http-trusted', '127.0.0.1/32']
+        ? ['--access-log', 'combined', '--http-trusted', '127.0.0.1/32', '--storage-memory', '1MiB']
         : ['--http-tls-certificate', pem, '--http-tls-key', pem, '--dns-threads', '2']),
     ],
   });
@@ -61,10 +61,10 @@ afterAll(async () => {
   await origin.close();
 });
 
-async function get(pop: Daemon, path: string, headers = {}, method = 'GET'): Promise<string> {
+async function get(pop: Daemon, path: string, headers = {}): Promise<string> {
   const response = await clients
     .get(pop)
-    ?.request({ method, path, headers: { host: HOST, 'x-forwarded-proto': 'https', ...headers } });
+    ?.request({ method: 'GET', path, headers: { host: HOST, 'x-forwarded-proto': 'https', ...headers } });
   await response?.body.text();
   return String(response?.headers['cache-status']);
 }
@@ -105,7 +105,7 @@ describe('Metrics', () => {
     }
   });
 
-  it('count only the first hit on a copy as mirrored, even after a revalidation', async () => {
+  it('count only the first hit on a copy as mirrored, even if it is read from disk again', async () => {
     const url = `http://${HOST}/premiere`;
     await plain.rpc('announce', { url, region: 'r0', at: Date.now() + 5_000, expect: 10_000 });
     await until('the copy is stored', async () =>
@@ -116,8 +116,9 @@ describe('Metrics', () => {
       'the use is counted',
       async () => (await metric(plain, 'copied_bytes', 'announcement', 'used')) > 0,
     );
-    await get(plain, '/premiere', { 'cache-control': 'no-cache' }, 'HEAD');
-    await get(plain, '/premiere');
+    // Responses that are used more often push the copy out of memory.
+    for (let sent = 0; sent < 600; sent += 1) await get(plain, `/large/${Math.floor(sent / 4)}`);
+    expect(await get(plain, '/premiere')).toContain('; hit');
     expect(await metric(plain, 'http_mirrored_hits_total', 'main')).toBe(1);
   });
 
