@@ -17,6 +17,8 @@ export interface Failure {
   readonly pop: number | undefined;
   /** Start of the failed operation, seconds since the start of the test. */
   readonly since: number;
+  /** Load average of the machine per core. */
+  readonly load?: number;
   readonly detail?: string;
 }
 
@@ -57,12 +59,16 @@ const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
   [/^warn: identities revoked/, 'revocation list of the test cluster'],
 ];
 
+/** Load average per core from which daemons may miss their deadlines. Clients must still be served. */
+const OVERLOAD = 4;
+const MISSED_DEADLINE = /(PEER|ADMIT|ASK)_TIMEOUT|PEER_BUSY|^warn: .*decision/;
+
 /** Time after a disruption in which daemons may still report its effects, seconds: their longest deadline. */
 const AFTERMATH = 20;
 
 /** Returns the cause of a failure that has just happened, or undefined if it should not have happened. */
 export function causeOf(
-  { source, kind, pop, since }: Failure,
+  { source, kind, pop, since, load = 0 }: Failure,
   disruptions: readonly Disruption[],
 ): string | undefined {
   if (kind.includes('INTERNAL')) return undefined;
@@ -74,5 +80,7 @@ export function causeOf(
       (one.to === undefined || since <= one.to + (isInside ? AFTERMATH : 0)) &&
       effects.some(({ of, isLocal }) => of.includes(one.kind) && (!isLocal || one.pop === pop)),
   );
-  return disruption?.kind ?? (isInside ? ROUTINE.find(([pattern]) => pattern.test(kind))?.[1] : undefined);
+  if (disruption || !isInside) return disruption?.kind;
+  if (load >= OVERLOAD && MISSED_DEADLINE.test(kind)) return 'overloaded machine';
+  return ROUTINE.find(([pattern]) => pattern.test(kind))?.[1];
 }

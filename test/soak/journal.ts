@@ -1,4 +1,5 @@
 import { appendFileSync, mkdirSync } from 'node:fs';
+import { availableParallelism, loadavg } from 'node:os';
 import { join } from 'node:path';
 import { causeOf, type Disruption, type Failure } from './causes.ts';
 
@@ -46,7 +47,8 @@ export class Journal {
     );
   }
 
-  fail(failure: Failure, times = 1): void {
+  fail(observed: Failure, times = 1): void {
+    const failure = { ...observed, load: loadPerCore() };
     const { source, kind } = failure;
     const cause = causeOf(failure, this.disruptions);
     const key = `${source} ${kind} ${cause}`;
@@ -56,6 +58,8 @@ export class Journal {
     this.#failures.set(key, known);
   }
 }
+
+export const loadPerCore = (): number => (loadavg()[0] ?? 0) / availableParallelism();
 
 export const total = (failures: readonly FailureCount[]): number =>
   failures.reduce((sum, { count }) => sum + count, 0);

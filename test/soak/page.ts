@@ -19,6 +19,8 @@ const PLOTS: Record<string, Lines> = {
   'Stored content, MiB': byPop('stored'),
   'Buffers, MiB': byPop('buffers'),
   'Open files and sockets': byPop('openFiles'),
+  'Decided height': byPop('height'),
+  'Load average of the machine per core': { '': ({ load }) => load },
 };
 
 const STYLE = `
@@ -26,6 +28,7 @@ const STYLE = `
 body { max-width: 76rem; margin: 2rem auto; padding: 0 1rem }
 table { border-collapse: collapse; display: block; overflow-x: auto }
 th, td { text-align: left; vertical-align: top; padding: .2rem 1.5rem .2rem 0; border-bottom: 1px solid #8884 }
+td:not(:nth-child(3)) { white-space: nowrap }
 .plots { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(30rem, 100%), 1fr)); gap: 1.5rem }
 figure { margin: 0 } figcaption span { margin-left: .5rem; white-space: nowrap }
 text { font-size: 11px; fill: currentColor } rect { fill: #8883 } line { stroke: #8886 }
@@ -54,7 +57,7 @@ export function page(run: Run, { result, checks }: Verdict, conditions: string):
 <h1 class="${result}">Soak test ${result} after ${clockTime(run.seconds)} minutes</h1>
 <p>${escaped(conditions)}</p>
 <table>${checks.map((check) => row([check.name, check.result, check.evidence], check.result === 'failed')).join('\n')}</table>
-<h2>Course</h2>
+<h2>Over time</h2>
 <p>Time is in minutes. The dashed line ends the warm-up. Gray bands are disruptions: <b>c</b>rash, <b>p</b>artition,
 <b>d</b>rain, <b>r</b>estart and <b>o</b>rigin outage. pop0 is never restarted.</p>
 <div class="plots">${Object.entries(PLOTS)

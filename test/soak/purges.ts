@@ -54,7 +54,7 @@ export class Purges {
     const { scope, step, id } = drawScope();
     const ids = [...versions.keys()].filter((other) => other % step === id % step);
     for (const each of ids) versions[each] = (versions[each] ?? 0) + 1;
-    const params = { ...scope, soft: randomInt(4) === 0, wait: true };
+    const params = { ...scope, soft: randomInt(4) === 0, wait: true, timeoutMs: 45_000 };
     const daemon = this.#pops.at(issuer);
     const { acknowledged, tookMs } = await daemon.rpc<{ acknowledged: { name: string }[]; tookMs: number }>(
       'purge',

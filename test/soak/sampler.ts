@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { Daemon } from '../e2e/daemon.ts';
 import { parseMetrics, scrape } from '../prometheus-text.ts';
 import type { Soak } from './disruptions.ts';
-import { total } from './journal.ts';
+import { loadPerCore, total } from './journal.ts';
 import { POPS } from './pops.ts';
 
 const MIB = 2 ** 20;
@@ -35,6 +35,7 @@ export interface Sample {
   readonly medianMs: number;
   readonly p99Ms: number;
   readonly slowestPurgeMs: number | undefined;
+  readonly load: number;
   readonly pops: readonly (PopSample | undefined)[];
 }
 
@@ -65,6 +66,7 @@ export class Sampler {
       medianMs: clients.latency.percentile(50) / 1000,
       p99Ms: clients.latency.percentile(99) / 1000,
       slowestPurgeMs: purges.durations.length > 0 ? Math.max(...purges.durations.splice(0)) : undefined,
+      load: loadPerCore(),
       pops,
     };
     this.#last = now;

@@ -17,6 +17,8 @@ import { type Sample, Sampler } from './sampler.ts';
 import { RESOURCES, Site } from './site.ts';
 import { judge, whole } from './verdict.ts';
 
+/** Interval between measurements of the heaps. Each costs a full garbage collection. */
+const HEAP_MS = 30_000;
 const EXIT_CODES = { passed: 0, failed: 1, incomplete: 130 };
 
 const options = readOptions();
@@ -76,7 +78,7 @@ async function run(): Promise<void> {
   // The daemons are killed by an earlier listener of this event.
   process.on('exit', () => rmSync(directory, { recursive: true, force: true, maxRetries: 5 }));
   const site = new Site();
-  const pops = await Pops.start({ directory, origin: await site.listen(), heapMs: 3 * sampleMs }, journal);
+  const pops = await Pops.start({ directory, origin: await site.listen(), heapMs: HEAP_MS }, journal);
   journal.begin();
   purges = new Purges(site, pops, journal);
   const clients = new Clients(pops, purges, journal, options.unique);
