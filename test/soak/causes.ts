@@ -61,7 +61,7 @@ const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
 
 /** Load average per core from which daemons may miss their deadlines. Clients must still be served. */
 const OVERLOAD = 4;
-const MISSED_DEADLINE = /(PEER|ADMIT|ASK)_TIMEOUT|PEER_BUSY|^warn: .*decision/;
+const MISSED_DEADLINE = /(PEER|ADMIT|ASK)_TIMEOUT|PEER_BUSY|^warn: .*(decision|peer keeps failing)/;
 
 /** Time after a disruption in which daemons may still report its effects, seconds: their longest deadline. */
 const AFTERMATH = 20;

@@ -50,6 +50,8 @@ beforeAll(async () => {
       pop,
       new Client(pop.ready.http ?? '', { allowH2: true, connect: { rejectUnauthorized: false } }),
     );
+  }
+  for (const pop of cluster.pops) {
     await until('purges are reconciled', async () => (await metric(pop, 'purges_reconciled')) === 1);
   }
   await cluster.meshed();
