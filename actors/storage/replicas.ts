@@ -162,7 +162,7 @@ export class ReplicaStore implements ReplicaIndex {
     for (const hash of nameless) this.#discard(hash);
     if (nameless.length > 0) {
       metrics.count('contents_nameless_total', {}, nameless.length);
-      log.warn('deleting blobs that no replica refers to', {
+      log.info('deleting blobs that no replica refers to', {
         blobs: nameless.length,
       });
     }
@@ -202,11 +202,13 @@ export class ReplicaStore implements ReplicaIndex {
     const replica = replicaOf(entry, this.#blobs);
     if (replica) {
       const held = this.catalogue.restoreReplica(replica, this.#world.demand.now());
+      // The blob of a purged replica may be deleted. Its record would then look damaged.
+      if (!held && !replica.body) this.commit(this.catalogue.drop(entry.key)).catch(() => undefined);
       this.onAnnounce();
       return held;
     }
     this.#world.metrics.count('replicas_lost_total');
-    this.#world.log.warn('replica dropped because its body is damaged or missing');
+    this.#world.log.warn('replica dropped because its body is damaged or missing', { id: entry.key });
     this.commit(this.catalogue.drop(entry.key)).catch(() => undefined);
     return undefined;
   }

@@ -113,6 +113,22 @@ describe('ReplicaStore with large responses', () => {
     });
   });
 
+  it('leaves no record without a blob if replicas were purged while they were not in memory', async () => {
+    const files = Array.from({ length: 120 }, (_, n) =>
+      resource(`a.example/${n}${'x'.repeat(7_900)}`, ['news']),
+    );
+    await restarted(
+      async (pop) => {
+        await Promise.all(files.map((file) => pop.fetched(file, file.key)));
+        await pop.purge(tag('news'));
+      },
+      async ({ replicas, blobs }) => {
+        await replicas.deleteUnused(Number.POSITIVE_INFINITY);
+        expect([blobs.usage().contents, replicas.usage().replicas]).toEqual([0, 0]);
+      },
+    );
+  });
+
   it('keeps the blob of a replica that has left memory, until the replica is dropped', async () => {
     const files = Array.from({ length: 120 }, (_, n) => resource(`a.example/${n}${'x'.repeat(7_900)}`));
     await restarted(
