@@ -240,7 +240,10 @@ function secureServer(
     session.once('close', () => sessions.delete(session));
   });
   // Node closes the session itself, so the error only needs to be counted.
-  server.on('sessionError', () => deps.refused('HTTP_MALFORMED'));
+  server.on('sessionError', ({ syscall }: NodeJS.ErrnoException) => {
+    // A failed read or write only means that the client has left.
+    if (syscall === undefined) deps.refused('HTTP_MALFORMED');
+  });
   return {
     server,
     renew: (next) => {

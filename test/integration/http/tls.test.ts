@@ -54,6 +54,18 @@ describe('TLS listener', () => {
     expect(origin.seen[0]?.headers.host).toBe('www.example');
   });
 
+  it('does not count a reset HTTP/2 connection as malformed input', async () => {
+    const socket = connectTcp(listener.port, '127.0.0.1');
+    const secure = connectTls({ socket, rejectUnauthorized: false, ALPNProtocols: ['h2'] });
+    await once(
+      secure.on('error', () => undefined),
+      'data',
+    );
+    socket.resetAndDestroy();
+    await get();
+    expect(under.metrics.counts.get('edge_refused_total HTTP_MALFORMED')).toBeUndefined();
+  });
+
   it('uses a renewed certificate without a restart', async () => {
     listener.renew(TWO);
     expect((await get()).subject).toBe('two.example');
