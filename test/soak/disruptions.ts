@@ -12,6 +12,9 @@ import type { Site } from './site.ts';
 const INTERVAL_MAX = 120;
 /** Time after a recovery in which the PoPs must learn of the purges that they missed: two comparisons, ms. */
 const RECONCILE_MS = 20_000;
+/** Long enough that the PoPs close their silent connections. */
+const PARTITION_MS = 35_000;
+const OUTAGE_MS = 8_000;
 
 export interface Soak {
   readonly site: Site;
@@ -21,13 +24,13 @@ export interface Soak {
   readonly journal: Journal;
 }
 
-const ACTIONS: Record<Disruption['kind'], (soak: Soak, pop: number, holdMs: number) => Promise<void>> = {
+const ACTIONS: Record<Disruption['kind'], (soak: Soak, pop: number) => Promise<void>> = {
   crash: ({ pops }, pop) => pops.restart(pop, 'SIGKILL'),
   restart: ({ pops }, pop) => pops.restart(pop, 'SIGTERM'),
 
-  async partition({ pops }, pop, holdMs) {
+  async partition({ pops }, pop) {
     pops.links.between([pop], 'hole');
-    await sleep(holdMs);
+    await sleep(PARTITION_MS);
     pops.links.between([pop], 'open');
   },
 
@@ -48,9 +51,9 @@ const ACTIONS: Record<Disruption['kind'], (soak: Soak, pop: number, holdMs: numb
     }
   },
 
-  async 'origin outage'({ site }, _pop, holdMs) {
+  async 'origin outage'({ site }) {
     site.isDown = true;
-    await sleep(holdMs / 4);
+    await sleep(OUTAGE_MS);
     site.isDown = false;
     // Requests can still join a fetch that has failed.
     await sleep(2_000);
@@ -68,13 +71,13 @@ export async function disrupt(soak: Soak, duration: number): Promise<void> {
     await sleepUntil((turn + 1) * interval);
     clearTimeout(reconciling);
     const kind = DISRUPTIONS[turn % DISRUPTIONS.length] ?? 'crash';
-    await perform(soak, kind, 1 + (turn % (POPS.length - 1)), Math.min(40, 0.7 * interval) * 1000);
+    await perform(soak, kind, 1 + (turn % (POPS.length - 1)));
     reconciling = setTimeout(purges.checkpoint(), RECONCILE_MS);
   }
   await sleepUntil(duration);
 }
 
-async function perform(soak: Soak, kind: Disruption['kind'], pop: number, holdMs: number): Promise<void> {
+async function perform(soak: Soak, kind: Disruption['kind'], pop: number): Promise<void> {
   const { journal, pops } = soak;
   const disruption: Disruption = {
     kind,
@@ -83,7 +86,7 @@ async function perform(soak: Soak, kind: Disruption['kind'], pop: number, holdMs
   };
   journal.disruptions.push(disruption);
   try {
-    await ACTIONS[kind](soak, pop, holdMs);
+    await ACTIONS[kind](soak, pop);
     await pops.cluster.meshed();
   } catch (error) {
     journal.fail({
