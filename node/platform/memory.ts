@@ -13,6 +13,8 @@ const EXHAUSTED_RATE = 4 * 1024 * 1024;
 /** Share of the limit that clients may fill. The rest is for garbage, and for growth between two samples. */
 const USABLE_SHARE = 0.8;
 const EXHAUSTED_SHARE = 0.9;
+/** Smaller limits keep the reserves of this one, because V8 grows in steps of tens of megabytes. */
+const RESERVE_BASIS_BYTES = 448 * 1024 * 1024;
 /** Bodies are outside the JavaScript heap, so requests need at least this many times more memory than heap. */
 const BYTES_PER_HEAP_BYTE = 16;
 /** Maximum share of time for forced garbage collections. */
@@ -95,8 +97,10 @@ export class MemoryMonitor implements Memory {
   #measure(): number {
     const { used_heap_size: heap, heap_size_limit: heapMax } = getHeapStatistics();
     const resident = residentBytes() ?? heap;
+    const { max } = this.limit;
+    const basis = Math.max(max, RESERVE_BASIS_BYTES);
     const below = (share: number) =>
-      Math.min(share * this.limit.max - resident, (share * heapMax - heap) * BYTES_PER_HEAP_BYTE);
+      Math.min(max - (1 - share) * basis - resident, (share * heapMax - heap) * BYTES_PER_HEAP_BYTE);
     this.#unmeasuredBytes = 0;
     this.spareBytes = below(USABLE_SHARE);
     this.isExhausted = below(EXHAUSTED_SHARE) <= 0;
