@@ -119,6 +119,8 @@ export const MUTATIONS: readonly Mutation[] = [
       const own = purgesOf(pop);
       if (!index || !own) return;
       const { adopt } = index;
+      const { covers } = own;
+      own.covers = (fence, resource) => (resource.provenance ? 'valid' : covers.call(own, fence, resource));
       index.adopt = (replica) =>
         adopt.call(index, { ...replica, fence: own.fenceAt(own.ordinal, own.handle(replica)) });
     },
@@ -163,7 +165,7 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'stored blobs are served without verification',
-    ...{ seed: 44, by: 'content', pops: 2, faults: ['damage'] },
+    ...{ seed: 4, by: 'content', pops: 2, faults: ['damage'] },
     redraw: ({ resources }) => ({ resources: resources.map((one) => ({ ...one, size: 70_000 + one.size })) }),
     build: (pop) => {
       pop.blobs.verifies = false;
