@@ -59,7 +59,8 @@ describe('Package', () => {
     );
     onTestFinished(() => void daemon.kill('SIGKILL'));
     expect(String(await Promise.race([once(daemon.stdout, 'data'), once(daemon, 'exit')]))).toMatch(/^ready/);
-    expect((await http({ url: `http://${rpc}/` })).status).toBe(200);
+    for (const path of ['/', '/dashboard/main.js', '/dashboard/page.css'])
+      expect((await http({ url: `http://${rpc}${path}` })).status).toBe(200);
     expect((await http({ url: `http://${edge}/` })).headers['cache-status']).toContain('fwd=');
     expect(await execute(node, [program, 'peers'], options)).toEqual({
       stdout: expect.stringContaining(VERSION),
