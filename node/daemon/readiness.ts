@@ -3,7 +3,7 @@ import type { Config } from '../config/config.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { Pop } from './pop.ts';
 
-interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'capacity' | 'puller' | 'nameOf'> {
+interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'puller' | 'nameOf'> {
   readonly identity: Identity;
   readonly config: Config;
   readonly memory: Memory;
@@ -29,7 +29,7 @@ export function whyNotReady(
 
 /** Returns the current readiness problems, with remedies where the operator can act. */
 export function findProblems(pop: Checked, now: number): string[] {
-  const { identity, operator, peers, store, capacity, config, memory } = pop;
+  const { identity, operator, peers, store, config, memory } = pop;
   const problems: string[] = [];
   if (!operator.founders.cluster()) {
     problems.push('no list of founders, so the PoPs cannot agree: sign one with `presage keys founders`');
@@ -50,7 +50,6 @@ export function findProblems(pop: Checked, now: number): string[] {
   }
   if (identity.membership && !store.notices.reconciled)
     problems.push('purges are not reconciled with any peer yet');
-  if (capacity.report().storageFreeMiB === 0) problems.push('no storage is free: raise storage.budget');
   if (memory.spareBytes <= 0)
     problems.push(
       'memory is short, so requests may be rejected: raise memory.total, or lower storage.memory',

@@ -109,8 +109,12 @@ describe('Daemon', () => {
     origin.sizeOf = () => 200_000;
     const daemon = await start();
     for (let n = 0; n < 8; n += 1) expect(await serves(daemon, `/big/${n}`, 200_000)).toBe(true);
-    const { storage } = await daemon.rpc<{ storage: { diskBytes: number } }>('status');
+    const { storage, lacks } = await daemon.rpc<{ storage: { diskBytes: number }; lacks: string[] }>(
+      'status',
+    );
     expect(storage.diskBytes).toBeLessThanOrEqual(300 * 1024);
+    // A full cache is the normal state, and must not alarm the operator.
+    expect(lacks).toEqual([]);
   });
 
   it('serves stale responses while the origin is down', async () => {
