@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import axe, { type AxeResults } from 'axe-core';
 import type { Browser, Page } from 'playwright-core';
 import * as v from 'valibot';
@@ -56,7 +57,7 @@ describe.skipIf(!CHROMIUM)('Dashboard', () => {
 
   beforeAll(async () => {
     origin = await startOrigin();
-    origin.sizeOf = (path) => (path === '/large.bin' ? 16 << 20 : 4_000);
+    origin.sizeOf = (path) => (path.endsWith('/large.bin') ? 16 << 20 : 4_000);
     const port = await freePort();
     cluster = await startCluster(directory, 2, {
       origin: origin.url,
@@ -116,8 +117,23 @@ describe.skipIf(!CHROMIUM)('Dashboard', () => {
   });
 
   it('shows the progress of a transfer at another PoP', async () => {
-    await get(0, '/large.bin');
-    await rpc().call('announce', { url: `${HOST}/large.bin`, at: Date.now() });
+    const receiver = rpcClient(cluster.pops[1]!.dataDir);
+    let attempt = 0;
+    await until(
+      'pop1 receives a file from pop0',
+      async () => {
+        const path = `/${attempt}/large.bin`;
+        const { replication, holders } = await receiver.call('tag', { resource: HOST + path });
+        // If pop0 responds too slowly, pop1 gets the file from the origin, and the test needs a new one.
+        if (replication === 'held') attempt += 1;
+        else if (!origin.asked.has(path)) await get(0, path);
+        else if (holders.length > 0 && replication === 'none')
+          await receiver.call('announce', { url: HOST + path, at: Date.now() });
+        await sleep(1_000);
+        return Boolean((await rpc().call('overview', {})).pops[1]?.report?.transfers[0]?.sources.length);
+      },
+      200_000,
+    );
     await openView(page, '#/pop/pop1');
     await shows('p:has(progress)', /large\.bin\s+[1-9]\d?\s% of 16\sMiB, from pop0/);
   });
