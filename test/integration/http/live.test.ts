@@ -20,7 +20,7 @@ it('serves the new version of a live playlist once its new segment is stored', a
     deps: { clock, prefetch: (parts) => void ordered.push(...parts) },
   });
   onTestFinished(() => close().then(() => void origin.close()));
-  const playlist = async () => (await fetch(`${url}/live.m3u8`)).text();
+  const playlist = async () => (await fetch(`${url}/live.m3u8`, { headers: { connection: 'close' } })).text();
 
   await playlist();
   await expect.poll(() => ordered).toHaveLength(1);
