@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { OfferValidator } from '../../../actors/replication/offer-validator.ts';
 import { Puller } from '../../../actors/replication/puller.ts';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
+import { variantOf } from '../../../node/http/caching/vary.ts';
 import { createOrigin } from '../../../node/http/connections/origin.ts';
 import { Edge } from '../../../node/http/edge.ts';
 import { peerFill } from '../../../node/http/fetching/peers.ts';
@@ -163,8 +164,9 @@ function offersOf(self: Replica['version']['pop']) {
       const { key, key16, site } = resource(HOST + pathOf(what, protocol));
       rows.push({ id: key16, held: { content: CONTENT, size: BODY.length, fence: new Map() } });
       const { status = 200, headers = [] } = metadata;
+      const variant = variantOf([], () => [protocol === 'http2' ? 'https' : 'http']);
       replicas.set(key16, {
-        ...{ key, key16, site, variant: '', status, content: CONTENT, size: BODY.length, tags: [] },
+        ...{ key, key16, site, variant, status, content: CONTENT, size: BODY.length, tags: [] },
         headers: [['cache-control', 'max-age=3600'], ['x-source', 'peer'], ...headers],
         ...{ requestedAt: Date.now(), receivedAt: Date.now(), fence: new Map(), source: 'client' },
         ...{ version: { time: Date.now(), counter: 0, pop: self }, group: 0, rules: 0 },
