@@ -279,7 +279,8 @@ class FileBlobs implements Blobs {
     const name = { hash, size, encrypted: frame.salt !== undefined };
     const before = this.#index.get(hash);
     if (before && (before.encrypted || !name.encrypted)) {
-      await rm(from, { force: true });
+      // No `await`: the stored blob could be evicted meanwhile, before the caller refers to it.
+      this.#serialized(hash, () => rm(from, { force: true })).catch(() => undefined);
       this.#space.release(reserved);
       return;
     }

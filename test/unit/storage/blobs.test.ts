@@ -1,7 +1,9 @@
 import { randomBytes } from 'node:crypto';
+import { readdirSync } from 'node:fs';
 import { mkdir, mkdtemp, open, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { diskError } from '../../../node/storage/blobs/files.ts';
 import { fileBytes, HEADER_BYTES } from '../../../node/storage/blobs/format.ts';
@@ -47,6 +49,24 @@ describe('Blob store', () => {
     await file.write(byte, 0, 1, position);
     await file.close();
   };
+
+  it('has a blob when a second write of it returns, even if the first one is evicted meanwhile', async () => {
+    const blobs = await start();
+    for (let round = 0; round < 10; round += 1) {
+      const bytes = randomBytes(100);
+      const hash = await blobs.put(bytes);
+      let isStored: boolean | undefined;
+      const written = blobs.put(bytes).then(() => {
+        isStored = blobs.has(hash);
+      });
+      // Evict at the moment when the duplicate has been removed.
+      for (const files of [1, 0])
+        while (isStored === undefined && readdirSync(join(directory, 'temp')).length !== files)
+          await nextTurn();
+      await Promise.all([blobs.delete(hash), written]);
+      expect(isStored).toBe(true);
+    }
+  });
 
   it.each([
     ['the magic', 3],
