@@ -4,6 +4,9 @@ import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import { PresageError } from '../../protocol/errors.ts';
 
+/** Space for new objects. By default, V8 lets it grow to 128 MB of resident memory in every busy thread. */
+const YOUNG_MB = 24;
+
 /** The methods of an object in a worker thread: each returns a promise. */
 export type Remote<T> = {
   readonly [K in keyof T as T[K] extends (...args: never[]) => unknown ? K : never]: T[K] extends (
@@ -50,7 +53,7 @@ export function startThread<T extends object>(
   { heapMb, data }: ThreadOptions,
 ): Thread<T> {
   const worker = new Worker(new URL(`${name}${extname(caller)}`, caller), {
-    resourceLimits: { maxOldGenerationSizeMb: heapMb },
+    resourceLimits: { maxOldGenerationSizeMb: heapMb, maxYoungGenerationSizeMb: YOUNG_MB },
     workerData: data,
   });
   // Comlink never settles the calls of a thread that has exited, so this list rejects them. `Promise.race` with `died`
