@@ -1,5 +1,5 @@
 import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
 import type { FetchTimes } from '../../protocol/placement/fetch-times.ts';
 import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
@@ -146,7 +146,9 @@ export class Puller {
       const offered = await this.watchdog.offer(holder, message, request);
       return offered && this.#acceptable(request, offered) ? adjustTimes(offered, demand.now()) : undefined;
     } catch (error) {
-      metrics.count('pull_failures_total', { code: codeOf(error) });
+      const { code, data } = coded(error);
+      // The peer's reason tells an operator more than `PEER_REFUSED`.
+      metrics.count('pull_failures_total', { code: String(data.code ?? code) });
       return undefined;
     }
   }

@@ -44,8 +44,8 @@ const EFFECTS: readonly Effect[] = [
   { source: 'operator', kind: /^purge not acknowledged/, of: ['partition'] },
   { source: 'log', kind: /origin unreachable/, of: ['origin outage'] },
   { source: 'log', kind: /^warn: .*(peer|decision|transfer)/, of: PEER_LOSS },
-  { source: 'metric', kind: /ORIGIN_UNREACHABLE|^pull_failures PEER_REFUSED/, of: ['origin outage'] },
-  { source: 'metric', kind: /PEER_|ADMIT_TIMEOUT|CANCELLED/, of: PEER_LOSS },
+  { source: 'metric', kind: /ORIGIN_UNREACHABLE/, of: ['origin outage'] },
+  { source: 'metric', kind: /PEER_|ADMIT_TIMEOUT|CANCELLED|ACTOR_STOPPED/, of: PEER_LOSS },
 ];
 
 /** Failures inside the daemons that the load itself causes. */
@@ -56,6 +56,11 @@ const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
     'peer does not have the chunk yet, or has evicted it',
   ],
   [/^(pull|chunk|edge_peer)_failures CANCELLED/, 'client left, or another source was faster'],
+  // The load saturates the CPU by design, and a miss waits only for `p2p.patience`.
+  [
+    /^(pull_failures|chunk_failures|warn: a peer keeps failing.*) PEER_(TIMEOUT|BUSY)/,
+    'slow peer was bypassed',
+  ],
   [/^warn: identities revoked/, 'revocation list of the test cluster'],
 ];
 
