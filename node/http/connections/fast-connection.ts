@@ -63,6 +63,11 @@ export class FastConnection implements ResponseHost {
     return !this.#response;
   }
 
+  /** Processes bytes that were read before this object took over the connection. */
+  receive(bytes: Buffer): void {
+    this.#received(bytes, bytes.length);
+  }
+
   /** Makes the next response the last one, with `Connection: close`. */
   retire(): void {
     this.#retired = true;

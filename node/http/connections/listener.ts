@@ -19,6 +19,7 @@ import { FastConnection, type FastConnectionDeps } from './fast-connection.ts';
 import { http2Headers, http2Trailers } from './http2-headers.ts';
 import { type HttpRequest, type HttpResponse, problemDetails } from './messages.ts';
 import { closeWithConnection } from './pipelining.ts';
+import { acceptProxyHeaders } from './proxy-protocol.ts';
 import {
   HEADER_BYTES_MAX,
   HEADERS_TIMEOUT_MS,
@@ -97,6 +98,7 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
   const secure = options.tls && secureServer(limits, options.tls, sessions, connections, deps);
   const server: Server | Http2SecureServer =
     secure?.server ?? plainServer(limits, fastConnections, connections, timeouts, deps);
+  const unidentified = acceptProxyHeaders(server, options.maxConnections, deps);
   server.setTimeout(options.clientTimeoutMs);
   server.on('timeout', (connection: Socket | ServerHttp2Session) => {
     timeouts.idle.reject();
@@ -124,7 +126,7 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
     address: `${host}:${bound.port}`,
     port: bound.port,
     renew: (tls) => secure?.renew(tls),
-    ...ending(server, new Retirement(connections, deps.clock), fastConnections, sessions),
+    ...ending(server, new Retirement(connections, deps.clock), fastConnections, sessions, unidentified),
   };
 }
 
@@ -134,6 +136,7 @@ function ending(
   retirement: Retirement,
   fastConnections: ReadonlySet<FastConnection>,
   sessions: ReadonlySet<ServerHttp2Session>,
+  unidentified: ReadonlySet<Socket>,
 ): Pick<Listening, 'retire' | 'unfinished' | 'close'> {
   server.prependListener('request', ({ httpVersionMajor, socket }: HttpRequest, response: HttpResponse) => {
     if (httpVersionMajor === 1 && retirement.includes('encrypted' in socket ? underlying(socket) : socket))
@@ -150,6 +153,7 @@ function ending(
     async close(graceMs = 0, onCut = ignore) {
       // The `close` of Node's HTTP servers would also destroy connections whose last response is still buffered.
       const closed = new Promise<void>((resolve) => NetServer.prototype.close.call(server, () => resolve()));
+      for (const socket of unidentified) socket.destroy();
       retire();
       await retirement.closeWithin(graceMs, closed, onCut);
       server.close();
@@ -172,6 +176,7 @@ function plainServer(
   const [accept] = server.listeners('connection') as [(this: Server, socket: Socket) => void];
   server.removeAllListeners('connection');
   server.on('connection', (accepted: Socket) => {
+    const early: Buffer | undefined = accepted.readableLength > 0 ? accepted.read() : undefined;
     const connection = new FastConnection(accepted, server, {
       handle: deps.handle,
       serveRepeated: deps.serveRepeated,
@@ -186,6 +191,7 @@ function plainServer(
     if (!connections.add(connection.socket, () => connection.idle && !responseOn(connection.socket))) return;
     fastConnections.add(connection);
     connection.socket.once('close', () => fastConnections.delete(connection));
+    if (early) connection.receive(early);
   });
   return server;
 }
