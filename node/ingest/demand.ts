@@ -3,7 +3,7 @@ import type { Geography } from '../../protocol/charter/geography.ts';
 import { groupOfKey, kindOfPath } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import { codeOf, type ErrorCode } from '../../protocol/errors.ts';
-import { key16Of } from '../../protocol/ids.ts';
+import { key16Of, type RegionId } from '../../protocol/ids.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../protocol/sites/key.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
@@ -42,8 +42,11 @@ export type NoDemand = 'method-not-cached' | 'status-not-success';
 export class LogDemand {
   readonly #parts: DemandParts;
   readonly #secret = randomBytes(32);
+  readonly #home: RegionId | undefined;
 
-  constructor(parts: DemandParts) {
+  /** `home` is the region of clients that cannot be located, instead of the charter's default. */
+  constructor(parts: DemandParts, home?: RegionId) {
+    this.#home = home;
     this.#parts = parts;
   }
 
@@ -62,10 +65,11 @@ export class LogDemand {
       const prefix = createHmac('sha256', this.#secret)
         .update(prefixOf(seen.client) || seen.client)
         .digest();
+      const { by, region } = geography.locateText(seen.client);
       return {
         key16,
         site: site.id,
-        region: geography.locateText(seen.client).region,
+        region: by === 'default' ? (this.#home ?? region) : region,
         bytes: seen.bytes,
         size: seen.bytes,
         clientPrefix: prefix.readUInt32BE(0),

@@ -1,5 +1,6 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
 import { isIPv6 } from 'node:net';
 import { PresageError } from '../../protocol/errors.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
@@ -54,6 +55,13 @@ export function payloadOf(message: string): string {
     .trimEnd();
 }
 
+/** Returns the number of datagrams that Linux has dropped at a local port, or 0 on other systems. */
+async function kernelDrops({ host, port }: Endpoint): Promise<number> {
+  const sockets = await readFile(`/proc/net/udp${isIPv6(host) ? 6 : ''}`, 'latin1').catch(() => '');
+  const row = new RegExp(`^ *\\d+: \\w+:0*${port.toString(16)} .* (\\d+) *$`, 'im');
+  return Number(row.exec(sockets)?.[1] ?? 0);
+}
+
 /**
  * Receives access logs (combined, JSON or Squid) over UDP from caches in front of Presage. Senders are not authenticated and
  * can fake demand, so listen only on loopback or a private network. Throws `CONFIG_INVALID` if it cannot listen.
@@ -66,8 +74,16 @@ export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): 
   let cancel: (() => void) | undefined;
   let complaints = 0;
   let complaintsSince = clock.monotonic();
+  let overflows = 0;
 
+  const countOverflows = async () => {
+    const total = await kernelDrops(address);
+    if (total <= overflows) return;
+    metrics.count('syslog_dropped_total', {}, total - overflows);
+    overflows = total;
+  };
   const deliver = () => {
+    void countOverflows();
     cancel = undefined;
     const batch = waiting;
     waiting = [];
@@ -94,8 +110,9 @@ export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): 
     throw new PresageError('CONFIG_INVALID', message, {}, error);
   });
   socket.on('error', (error) => log.error('syslog socket failed', { error }));
+  const address = { host, port: socket.address().port };
   return {
-    address: { host, port: socket.address().port },
+    address,
     async close() {
       await new Promise<void>((resolve) => socket.close(() => resolve()));
       cancel?.();

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
@@ -40,6 +41,15 @@ describe('listenSyslog', () => {
     await expect.poll(() => received.length).toBe(2);
     expect(received.map(({ host, url }) => host + url)).toEqual(['www.example/a', 'other/b']);
     await expect.poll(() => metrics.counts.get('errors_total INPUT_MALFORMED')).toBe(3);
+  });
+
+  it.runIf(process.platform === 'linux')('counts the datagrams that the kernel drops', async () => {
+    // The listener cannot read while this process waits.
+    execFileSync('bash', [
+      '-c',
+      `for n in {1..2000}; do echo '${LINE}'; done >/dev/udp/127.0.0.1/${listener.address.port}`,
+    ]);
+    await expect.poll(() => received.length + (metrics.counts.get('syslog_dropped_total') ?? 0)).toBe(2000);
   });
 
   it('delivers queued entries when it closes', async () => {
