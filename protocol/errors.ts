@@ -84,6 +84,10 @@ export const ERRORS = {
     'A peer did not respond in time.',
     'Check the load of the peer with `presage status` on its machine, and the round trip to it with `presage peers`.',
   ],
+  FRONT_UNREACHABLE: [
+    'The cache in front of a PoP could not be cleared, and may serve purged content until its leases expire.',
+    'Run `presage front check` on that PoP.',
+  ],
   PURGE_LIMITED: [
     'A PoP has exceeded its purge budget.',
     'Repeat the purge in a second. To purge many URLs, use one prefix or surrogate key.',

@@ -9,6 +9,7 @@ import type { AgreementSetup } from '../../protocol/decision/participant.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Key16, PopId, ResourceKey } from '../../protocol/ids.ts';
+import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/notices/notice.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
@@ -39,6 +40,8 @@ export interface PopParts {
   readonly observations: ObservationBuffer;
   /** Returns the current load, storage space and bandwidth of this PoP. */
   capacities(): Capacities;
+  /** Receives purges that have just taken effect, before they are acknowledged. */
+  purged(purges: readonly PurgeNotice[]): void;
   /** Receives each new routing table. */
   publish(table: RoutingTable): void;
 }

@@ -13,7 +13,7 @@ import type { References } from './references.ts';
 export function superviseStorage(
   system: ActorSystem,
   { catalogue, notices }: References,
-  { self, network, storage, resources }: PopParts,
+  { self, network, storage, resources, purged }: PopParts,
   { demand, events }: World,
 ): Supervisor {
   const { gossip, streams, peers, verify, alone } = network;
@@ -31,6 +31,7 @@ export function superviseStorage(
       sites: () => resources.sites.all.map(({ id }) => id),
       roster: () => network.known(),
       purged: (applied) => {
+        purged(applied);
         catalogue.tell({ type: 'purged', purges: applied });
         for (const { issuer, seq, body } of applied)
           events.emit('purge', { issuer, seq, kind: body.target.kind, soft: body.soft });

@@ -20,6 +20,7 @@ const VIEWS: { readonly [M in MethodName]: MethodView<Call<M>, Result<M>> } = ME
 /** Commands with subcommands: `dns set` calls the method `dns.set`. */
 const GROUPS: Readonly<Record<string, string>> = {
   store: 'Check the stored responses',
+  front: 'Configure and test a cache in front of this PoP',
   token: 'Manage the tokens for remote purges',
   dns: 'Manage short-lived DNS records',
 };

@@ -102,12 +102,34 @@ export const KEYS = {
   'http.trusted': key(
     KINDS.networks,
     [],
-    'Addresses or networks of your own proxies and load balancers. Their X-Forwarded-For and X-Forwarded-Proto count.',
+    'Addresses or networks of your own proxies and load balancers. Their X-Forwarded-For, X-Forwarded-Proto and PROXY headers count.',
   ),
   'http.harmlessHeaders': key(
     KINDS.headers,
     [],
     'Nonstandard request headers that change no cacheable response. A final * matches a prefix.',
+  ),
+  'front.kind': optional(
+    KINDS.front,
+    'Cache in front of this PoP, which purges must clear; lease stands for any other cache. Needs http.trusted.',
+  ),
+  'front.address': key(
+    KINDS.endpoint,
+    '127.0.0.1:80',
+    'Address of the front for checks and recalls, without TLS.',
+  ),
+  'front.lease': optional(
+    KINDS.duration,
+    'Maximum time for which the front reuses a response. By default 60s, or 2s for the kind lease.',
+  ),
+  'front.log': optional(
+    KINDS.path,
+    "Log of the front's hits. By default presage.log in its directory under /var/log, or /var/log/haproxy.log.",
+  ),
+  'front.cache': key(
+    KINDS.path,
+    '/var/cache/presage-nginx',
+    'Cache directory of nginx, from which the daemon deletes files. Use it for nothing else.',
   ),
   'dns.listen': key(
     KINDS.endpoints,

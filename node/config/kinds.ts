@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
 import { isRegionId, type RegionId } from '../../protocol/ids.ts';
+import { FRONT_KINDS } from '../../protocol/invalidation/fronts.ts';
 import {
   type Endpoint,
   parseDuration,
@@ -183,6 +184,7 @@ export const KINDS = {
   logFormat: oneOf('off', 'combined', 'json'),
   logClient: oneOf('address', 'network'),
   level: oneOf('debug', 'info', 'warn', 'error'),
+  front: oneOf(...FRONT_KINDS),
   toggle: oneOf('on', 'off'),
   check: oneOf('off', 'tcp', 'http', 'https'),
 } as const;

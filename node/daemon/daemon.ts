@@ -36,6 +36,7 @@ import { writeCertificate } from '../transfer/certificate.ts';
 import { eventLoopUtilization } from './capacity.ts';
 import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
+import { watchFront } from './front.ts';
 import { sampleCertificates, sampleGauges } from './gauges.ts';
 import { explainListenError } from './listen-error.ts';
 import { openHttp, openSyslog } from './listeners.ts';
@@ -154,6 +155,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     sampleCertificates(metrics, identity, tls),
   );
   if (http) addresses.http = http;
+  watchFront({ ...parts, ...world, logDemand: new LogDemand(pop, identity.region) }, onClose);
   // DNS comes last, because it directs clients to the HTTP listener.
   const dns = await openDns({ ...parts, world }, onClose);
   if (dns) addresses.dns = dns;

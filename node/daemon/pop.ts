@@ -10,7 +10,7 @@ import type { Copying, Planning, PopNetwork, PopParts, PopStorage } from '../../
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
-import type { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { noticeVerifier } from '../../protocol/notices/notice.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
@@ -30,6 +30,9 @@ import { agreementMembership, type Identity } from '../cluster/identity.ts';
 import { standaloneNetwork } from '../cluster/standalone.ts';
 import type { Config } from '../config/config.ts';
 import { ZoneList } from '../dns/zones/list.ts';
+import { ClusterFronts } from '../front/cluster-fronts.ts';
+import { Front } from '../front/front.ts';
+import { frontSettings } from '../front/settings.ts';
 import { edgeOptions } from '../http/cache/context.ts';
 import type { OriginClient } from '../http/connections/origin.ts';
 import { Edge } from '../http/edge.ts';
@@ -98,12 +101,16 @@ export interface Pop {
   readonly observations: ObservationBuffer;
   readonly traffic: Traffic;
   readonly edge: Edge;
+  readonly fronts: ClusterFronts;
   readonly puller: Puller;
   nameOf(pop: PopId): string | undefined;
   table(): RoutingTable;
 }
 
-export type PopConfig = Pick<Config, 'storage' | 'mirror' | 'memory' | 'http' | 'cluster' | 'p2p' | 'dns'>;
+export type PopConfig = Pick<
+  Config,
+  'storage' | 'mirror' | 'memory' | 'http' | 'cluster' | 'p2p' | 'dns' | 'front'
+>;
 
 /** Registers a shutdown phase. Phases run in reverse order of registration. */
 export type OnClose = (name: string, run: () => Promise<void> | void, deadlineMs?: number) => void;
@@ -155,7 +162,13 @@ export async function startPop(
   const traffic = new Traffic(store.replicas.catalogue.worth, world.events);
   const base = { operator, sites, geography, names, store, capacity, observations, traffic, ...connections };
   const puller = createPuller(config, identity, base, world);
-  const edge = createEdge(config, identity, { ...base, puller, platform, actors: () => actors }, world);
+  const fronts = createFronts(config, identity, base, world, onClose);
+  const edge = createEdge(
+    config,
+    identity,
+    { ...base, puller, fronts, platform, actors: () => actors },
+    world,
+  );
   onClose('origin', () => origin.close());
   const zones = await ZoneList.read(config, () => operator.charters.current());
 
@@ -169,8 +182,8 @@ export async function startPop(
     resources: { sites, names },
     planning: planningOf(config, identity, operator, platform, world),
     copying: copyingOf(config, store, edge),
-    observations,
-    capacities: () => capacity.report(),
+    ...{ observations, capacities: () => capacity.report() },
+    purged: (purges) => fronts.own?.purged(purges),
     publish: (next) => {
       table = next;
     },
@@ -179,7 +192,7 @@ export async function startPop(
   onClose('actors', () => actors.stop(), 10_000);
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
 
-  const pop = { ...base, known, puller, edge, zones, actors, table: () => table };
+  const pop = { ...base, known, puller, edge, fronts, zones, actors, table: () => table };
   servePeers(pop, puller, identity, { ...world, yieldTurn });
   followOperator(pop, world);
   const sample = () => {
@@ -241,6 +254,28 @@ function createPuller(
   return puller;
 }
 
+function createFronts(
+  { front, http }: PopConfig,
+  identity: Identity,
+  { store, streams, peers, network }: Pick<Pop, 'store'> & Connections,
+  world: World,
+  onClose: OnClose,
+): ClusterFronts {
+  if (front.kind && http.trusted.length === 0)
+    throw new PresageError(
+      'CONFIG_INVALID',
+      "front.kind is set, but http.trusted is empty: add the front's address, such as 127.0.0.1",
+    );
+  const deps = { ...world, index: store.replicas, purges: store.purges };
+  const own = front.kind && new Front(frontSettings(front.kind, front, identity), deps);
+  if (own) onClose('recalls', () => own.leases.close());
+  const addressOf = (pop: PopId) => {
+    const certificate = network?.certificateOf(pop);
+    return certificate?.addressesV4[0] ?? certificate?.addressesV6[0];
+  };
+  return new ClusterFronts(own, http.listen, { streams, peers, addressOf });
+}
+
 /** The HTTP edge, which fetches misses from other PoPs or from the origin. */
 function createEdge(
   config: PopConfig,
@@ -257,6 +292,7 @@ function createEdge(
     | 'traffic'
     | 'observations'
     | 'drains'
+    | 'fronts'
   > & { readonly puller: Puller; readonly platform: Pick<Platform, 'origin' | 'memory'>; actors(): Actors },
   world: World,
 ): Edge {
@@ -270,6 +306,7 @@ function createEdge(
     ...(memory && { memory }),
     site: (host) => sites.ofHost(host),
     audits: store.audits,
+    lender: pop.fronts.own,
     hostOf: resourceHosts(() => operator.charters.current(), names),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
     fill: peerFill({

@@ -3,7 +3,7 @@ import type { Config } from '../config/config.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { Pop } from './pop.ts';
 
-interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'puller' | 'nameOf'> {
+interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'puller' | 'nameOf' | 'fronts'> {
   readonly identity: Identity;
   readonly config: Config;
   readonly memory: Memory;
@@ -16,7 +16,7 @@ export type Phase = 'starting' | 'running' | 'stopping';
  * correctly do not count: a lost quorum affects all PoPs, and a load balancer would remove them all.
  */
 export function whyNotReady(
-  { drains, peers, operator, store }: Pick<Pop, 'drains' | 'peers' | 'operator' | 'store'>,
+  { drains, peers, operator, store, fronts }: Pick<Pop, 'fronts' | 'drains' | 'peers' | 'operator' | 'store'>,
   phase: Phase,
 ): string | undefined {
   if (phase !== 'running') return phase;
@@ -24,6 +24,7 @@ export function whyNotReady(
   if (operator.charters.current().sites.length === 0) return 'no site';
   if (!store.notices.caughtUp) return 'purges are not reconciled';
   if (store.notices.writeFailure) return 'purges cannot be written';
+  if (fronts.own?.isReset === false) return 'the front is not cleared';
   return undefined;
 }
 
@@ -54,7 +55,7 @@ export function findProblems(pop: Checked, now: number): string[] {
     problems.push(
       'memory is short, so requests may be rejected: raise memory.total, or lower storage.memory',
     );
-  return [...diskProblems(pop), ...problems, ...peerProblems(pop, now)];
+  return [...diskProblems(pop), ...problems, ...frontProblems(pop), ...peerProblems(pop, now)];
 }
 
 function* diskProblems({ store: { notices, replicas }, config }: Checked): Iterable<string> {
@@ -69,6 +70,12 @@ function* diskProblems({ store: { notices, replicas }, config }: Checked): Itera
     yield `purges were lost on a damaged disk, so all responses are revalidated for now: check ${disk}`;
   else if (notices.wasDamaged)
     yield `purges were lost on a damaged disk and have been restored or replaced: check ${disk}, then restart this PoP to clear this message`;
+}
+
+function* frontProblems({ fronts: { own } }: Checked): Iterable<string> {
+  const failure = own?.leases.failure ?? own?.checkFailure ?? own?.logFailure;
+  if (failure)
+    yield `the front does not work correctly (${failure.replaceAll(': ', ', ')}): run \`presage front check\``;
 }
 
 function* peerProblems({ peers, puller, store, nameOf }: Checked, now: number): Iterable<string> {

@@ -47,6 +47,12 @@ const CUT_LOGGED_MAX = 20;
 /** Minimal substitute for the TLS socket of an HTTP/2 stream. */
 const SECURE = { encrypted: true };
 
+/** Returns the requested resource, unless a front must not reuse the response for other requests. */
+const sharedKey = ({ request, resolved }: ResolvedRequest): Key16 | undefined =>
+  request.method !== 'GET' || request.hasAuthorization || resolved.signed || resolved.site.private
+    ? undefined
+    : resolved.key16;
+
 /**
  * The HTTP edge: a shared cache (RFC 9111) in front of the sites' origins.
  *
@@ -204,6 +210,8 @@ export class Edge {
       return;
     }
     const sender = this.#clients.senderOf(message);
+    const lender = sender.isFront ? this.#context.deps.lender : undefined;
+    if (lender?.answerTest(message, response)) return;
     let requested: ResolvedRequest;
     try {
       requested = this.#admit(message, sender);
@@ -212,13 +220,16 @@ export class Edge {
       return;
     }
     const client = this.#clients.behind(sender, message.rawHeaders);
-    if (!message.upgrade && this.#hits.respond(client, requested, response)) {
+    const loan = lender?.lend(message, response, sharedKey(requested));
+    if (!loan && !message.upgrade && this.#hits.respond(client, requested, response)) {
       if (message.text !== undefined) this.#remember(message.text, requested);
       return;
     }
     const startedAt = this.#context.deps.clock.monotonic();
     this.recorder
-      .around(message, () => this.#serveWithinQuota(client, { ...requested, message, response }, startedAt))
+      .around(message, () =>
+        this.#serveWithinQuota(client, { ...requested, message, response, loan }, startedAt),
+      )
       .catch((error) => this.#refuse(message, response, error, startedAt));
   };
 
@@ -246,6 +257,7 @@ export class Edge {
     try {
       const message = { method, url, rawHeaders, httpVersionMajor: 2, socket: SECURE };
       const sender = this.#clients.ofConnection(session);
+      if (sender.isFront && this.#context.deps.lender) return false;
       const requested = this.#admit(message, sender);
       return this.#hits.onStream(stream, this.#clients.behind(sender, rawHeaders), requested);
     } catch (error) {
@@ -290,6 +302,7 @@ export class Edge {
       this.#inProgress.delete(exchange);
       exchange.response.off('close', permit.abandon);
       permit.release();
+      exchange.loan?.end();
     }
   }
 

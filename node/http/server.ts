@@ -348,7 +348,7 @@ export class Server {
 
   /** Sends a stored response. Returns `undefined` if that fails before anything is sent. */
   async #sendStored(
-    { request, response }: Exchange,
+    { request, response, loan }: Exchange,
     stored: StoredResponse,
     now: number,
     status: string,
@@ -361,12 +361,14 @@ export class Server {
       whole: replica.body ?? deps.blobs.peek(replica.content),
       read: (start, end) => this.#context.read(replica, start, end),
     };
+    if (loan) loan.stored = stored;
     try {
       const sent = await send(request, response, this.#draft(stored, now, status, body), deps.clock.now());
       stored.usedAt = now;
       deps.index.touch(replica);
       return { ...sent, hit, size: replica.size, used: stored, setsCookie: stored.setsCookie };
     } catch (error) {
+      if (loan) loan.stored = undefined;
       await this.#context.lost(replica, error);
       return undefined;
     }

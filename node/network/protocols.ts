@@ -4,6 +4,7 @@ import { DOCUMENT_PROTOCOL } from '../../protocol/charter/messages.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
 import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
+import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../protocol/invalidation/fronts.ts';
 import { PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../protocol/notices/messages.ts';
@@ -16,10 +17,12 @@ import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/mess
 export const PROTOCOLS: readonly StreamProtocol[] = [
   AGREEMENT_PROTOCOL,
   CATALOGUE_PROTOCOL,
+  CLEARANCE_PROTOCOL,
   COPIES_PROTOCOL,
   DOCUMENT_PROTOCOL,
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,
+  PARENT_PROTOCOL,
   PURGE_LOG_PROTOCOL,
   REPLICA_PROTOCOL,
 ];

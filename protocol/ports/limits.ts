@@ -127,6 +127,11 @@ export const LIMITS = {
   ),
 
   // Operator interfaces
+  'front.index': limit(
+    'bytes',
+    '32 MiB',
+    'Index of the responses in nginx or Traffic Server. Further responses get a lease of 2 s.',
+  ),
   'purge.rate': limit(
     'per second',
     '50, in bursts of 2,048',

@@ -236,7 +236,19 @@ export const METRICS = {
   ),
   signals_heard_total: counter('Signals received from peers, by outcome (taken or refused).', 'outcome'),
   ingest_refused_total: counter('Logged requests that count for no site, by error code.', 'code'),
-  syslog_dropped_total: counter('Syslog messages dropped because the queue was full.'),
+  syslog_dropped_total: counter(
+    'Syslog messages dropped because the queue or, on Linux, the socket buffer was full.',
+  ),
+  front_log_lines_total: counter(
+    'Lines of front.log, by outcome (counted, ignored, malformed or dropped).',
+    'outcome',
+  ),
+  front_log_gaps_total: counter('Times that front.log was truncated or removed, possibly with unread lines.'),
+  front_leases_total: counter(
+    'Responses that a front may reuse, by kind of lease (recallable or fixed).',
+    'kind',
+  ),
+  front_recalls_total: counter('Recalls sent to the front, by outcome (confirmed or failed).', 'outcome'),
 
   dns_queries_total: counter('DNS queries, by transport (udp or tcp).', 'transport'),
   dns_answers_total: counter(

@@ -25,7 +25,6 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   invalidate: () => import('./invalidate.ts'),
   join: () => import('./join.ts'),
   plan: () => import('./plan.ts'),
-  fronts: () => import('./fronts.ts'),
   agree: () => import('./agree.ts'),
   scale: () => import('./scale.ts'),
   worth: () => import('./worth.ts'),

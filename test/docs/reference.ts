@@ -6,6 +6,7 @@ import { type JsonSchema, jsonSchema } from '../../node/rpc/openrpc.ts';
 import { ERRORS } from '../../protocol/errors.ts';
 import { LIMITS } from '../../protocol/ports/limits.ts';
 import { METRICS } from '../../protocol/ports/metrics.ts';
+import { frontExamples } from './front-examples.ts';
 
 /** The reference pages in `docs/`, generated from the tables in the code. `npm run docs` writes them. */
 
@@ -209,6 +210,7 @@ export const referencePages = (): Readonly<Record<string, string>> => ({
   'docs/metrics.md': metricsPage(),
   'docs/limits.md': limitsPage(),
   'docs/errors.md': errorsPage(),
+  ...frontExamples(),
 });
 
 if (import.meta.main) {

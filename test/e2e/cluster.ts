@@ -34,6 +34,8 @@ export async function startCluster(
     readonly origin: string;
     readonly site?: string;
     readonly epoch?: string;
+    /** Changes the first version of the charter. */
+    readonly charter?: (toml: string) => string;
     readonly addresses?: readonly string[];
     /** HTTP ports for the certificates. DNS health checks use them. */
     readonly httpPorts?: readonly number[];
@@ -58,6 +60,7 @@ export async function startCluster(
     .join('\n');
   let version = 1;
   let toml = `epoch = "${options.epoch ?? '1s'}"\nhorizon = "10m"\nregions = [${regions.map((r) => `"${r}"`).join(', ')}]\n${distances}\n${networks}\n[[sites]]\nid = "main"\nhosts = ["*"]\norigin = "${options.origin}"\nzone = "cdn.test"\n${options.site ?? ''}\n`;
+  toml = options.charter?.(toml) ?? toml;
   const sign = () => createCharter(operator, `version = ${version}\n${toml}`, { force: true });
   const charter = await sign();
   const names = regions.map((_, index) => `pop${index}`);

@@ -17,6 +17,7 @@ import { VARIANT_LENGTH_MAX } from '../caching/vary.ts';
 import type { OriginClient } from '../connections/origin.ts';
 import { HEADER_BYTES_MAX } from '../connections/request-head.ts';
 import { EquivalentUrls } from './equivalent-urls.ts';
+import type { Lender } from './lender.ts';
 import type { ServedRequest } from './observation.ts';
 import { PartialResponses } from './partial-responses.ts';
 import type { QuotaOptions } from './quotas.ts';
@@ -127,6 +128,8 @@ export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log'
   /** If absent, no replica from a peer is audited. */
   readonly audits?: Audits;
   readonly origin: OriginClient;
+  /** Set if the trusted addresses are caches. */
+  readonly lender?: Lender | undefined;
   /** If absent, no load is shed. */
   readonly memory?: Memory;
   /** Records the duration of origin fetches. */

@@ -9,6 +9,7 @@ import { harmlessHeaders, isSuspicious, withoutOptions } from '../caching/reques
 import type { Conditions, Precondition } from '../caching/validators.ts';
 import { SCHEME_FIELD } from '../caching/vary.ts';
 import type { HttpRequest, HttpResponse, RequestHead } from '../connections/messages.ts';
+import type { Loan } from './lender.ts';
 import type { Permit } from './quotas.ts';
 import type { StoredResponse } from './stored-response.ts';
 
@@ -35,6 +36,8 @@ export interface Exchange extends ResolvedRequest {
   readonly message: HttpRequest;
   readonly response: HttpResponse;
   readonly permit: Permit;
+  /** Set if a cache in front has sent the request. */
+  readonly loan?: Loan | undefined;
 }
 
 /** The site and resource that a request is for. */

@@ -7,7 +7,7 @@ const TARGETED = ['cdn-cache-control'] as const;
 /** Directives whose value is a number of seconds. */
 const SECONDS = new Set(['max-age', 's-maxage', 'stale-while-revalidate', 'stale-if-error']);
 /** Fields that could override Cache-Control in a downstream cache. */
-const OTHER_CACHE_CONTROL = /^(?:.+-)?cache-control$|^surrogate-control$/;
+export const OTHER_CACHE_CONTROL = /^(?:.+-)?cache-control$|^surrogate-control$/;
 
 /** The caching directives of a response. A valid targeted field overrides Cache-Control and Expires (RFC 9213 §2.1). */
 export interface Policy {

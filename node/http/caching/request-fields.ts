@@ -50,8 +50,10 @@ const CLIENT_ADDRESS = [
   'x-remote-addr',
   'x-remote-ip',
 ];
+/** Headers between a PoP and the cache in front of it. */
+const FRONT = ['presage-front', 'presage-key', 'presage-recall'];
 /** Request headers that the PoP replaces, or that must not reach the origin. */
-const DROPPED = new Set(['host', 'via', 'expect', 'content-length', ...UNKEYED, ...CLIENT_ADDRESS]);
+const DROPPED = new Set(['host', 'via', 'expect', 'content-length', ...UNKEYED, ...CLIENT_ADDRESS, ...FRONT]);
 
 /** Headers that make a response partial or conditional. */
 export const NARROWING: ReadonlySet<string> = new Set([

@@ -102,7 +102,7 @@ async function invalidate(
   resolved: Resolved,
   headers: Fields,
 ): Promise<void> {
-  const { index } = context.deps;
+  const { index, lender } = context.deps;
   const keys = new Set([resolved.key16]);
   for (const name of ['location', 'content-location']) {
     const related = relatedKey(lookup, resolved, firstOf(headers, name));
@@ -112,7 +112,9 @@ async function invalidate(
   for (const key16 of keys) {
     fills.invalidate(key16);
     context.partialResponses.drop(key16);
-    for (const { variant } of await index.load(key16)) await index.drop(key16, variant);
+    const replicas = [...(await index.load(key16))];
+    for (const { variant } of replicas) await index.drop(key16, variant);
+    if (replicas.length > 0) await lender?.invalidate(key16);
   }
 }
 

@@ -41,7 +41,7 @@ export const delivery = {
   tookMs: number('Duration of the call, real ms'),
 };
 const deliveryObject = v.object(delivery);
-type Delivery = v.InferOutput<typeof deliveryObject>;
+export type Delivery = v.InferOutput<typeof deliveryObject>;
 
 export interface DeliveryNeeds extends DrainNeeds {
   readonly actors: Pick<Actors, 'notices'>;

@@ -7,6 +7,7 @@ import { drain, undrain } from './drain.ts';
 import { epochs } from './epochs.ts';
 import { explain } from './explain.ts';
 import { forecast } from './forecast.ts';
+import { frontCheck, frontConfig } from './front.ts';
 import { history } from './history.ts';
 import { ingest } from './ingest.ts';
 import { link } from './link.ts';
@@ -37,6 +38,7 @@ export const METHODS = {
   ...{ history, spread },
   'store.check': storeCheck,
   'dns.set': dnsSet,
+  ...{ 'front.config': frontConfig, 'front.check': frontCheck },
   ...{ 'token.create': tokenCreate, 'token.list': tokenList, 'token.revoke': tokenRevoke },
   config,
 };

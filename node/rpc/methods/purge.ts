@@ -9,17 +9,10 @@ import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { surrogateKeysIn } from '../../http/caching/surrogate-keys.ts';
 import { printable } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
-import {
-  type DeliveryNeeds,
-  deliver,
-  delivery,
-  deliveryTable,
-  exitCode,
-  WAITING_OPTIONS,
-  waiting,
-} from './delivery.ts';
+import { deliver, delivery, deliveryTable, exitCode, WAITING_OPTIONS, waiting } from './delivery.ts';
 import { type FetchedByNeeds, popsCalled } from './fetched-by.ts';
 import { boolean, count, nullable, text } from './fields.ts';
+import { awaitFronts, type FrontDeliveryNeeds, fronts, frontTable } from './front-delivery.ts';
 import { method } from './method.ts';
 import { type Naming, namedResource, siteOf, splitUrl } from './names.ts';
 
@@ -31,7 +24,7 @@ const target = {
 };
 const targetObject = v.object(target);
 
-export interface PurgeNeeds extends Naming, DeliveryNeeds, FetchedByNeeds {
+export interface PurgeNeeds extends Naming, FrontDeliveryNeeds, FetchedByNeeds {
   readonly purgeLog: PurgeLog;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly store: Pick<Store, 'replicas' | 'purges'>;
@@ -73,6 +66,7 @@ export const purge = method({
       count('Responses deleted on this PoP; null for a surrogate key or prefix, which need no search'),
     ),
     ...delivery,
+    fronts,
     complete: boolean('Whether the call waited and no PoP is missing'),
   }),
   command: {
@@ -102,11 +96,14 @@ export const purge = method({
       scopes.map((one) => ({ kind: store.purges.name, bodies: store.purges.purgesFor(site, one, soft) })),
     );
     const at = Math.floor(daemon.clock.now());
-    const { seqs, delivery: delivered } = await deliver(daemon, requests, params);
+    const { seqs, delivery: applied } = await deliver(daemon, requests, params);
     const removed = met ? countRemoved(soft ? [] : met) : null;
     const kind = params.all ? 'site' : (scopes[0]?.kind ?? 'tag');
     const site = sites.length === 1 ? (sites[0] ?? null) : null;
     await daemon.purgeLog.add({ at, kind, target: name, site, soft, by: caller }, seqs);
+    const delivered = params.wait
+      ? await awaitFronts(daemon, applied, params.timeoutMs)
+      : { ...applied, fronts: [] };
     // A PoP that is unreachable from here may still serve the old content to its clients.
     const complete = params.wait && delivered.missing.length === 0;
     return {
@@ -123,7 +120,8 @@ export const purge = method({
   print(result) {
     const kind = result.soft ? ' (soft)' : '';
     const deleted = result.removed === null ? '' : `; responses deleted on this PoP: ${result.removed}`;
-    return `purge ${result.seq} of ${printable(result.target)}${kind}${deleted}\n${deliveryTable(result)}`;
+    const cleared = result.fronts.length > 0 ? `${frontTable(result.fronts)}\n\n` : '';
+    return `purge ${result.seq} of ${printable(result.target)}${kind}${deleted}\n${cleared}${deliveryTable(result)}`;
   },
 });
 

@@ -302,6 +302,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     labels: ['news'],
   },
   purge: {
+    fronts: [],
     issuer: '12D3KooWx',
     seq: 3,
     target: 'tag news',
@@ -331,6 +332,11 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   'token.create': { ...token, token: 'presage_x' },
   'token.list': { tokens: [token] },
   'token.revoke': { name: 'cms' },
+  'front.config': { files: [{ path: '/etc/varnish/default.vcl', content: 'vcl 4.1;' }] },
+  'front.check': {
+    ok: true,
+    checks: [{ name: 'clearing', status: 'ok', message: 'a recalled response is gone', remedy: null }],
+  },
   'store.check': {
     ...{ replicas: 5, bytes: 5_000, purged: 1, forbidden: 0, damaged: 2 },
     ...{ diskBytes: 4_000, diskBudget: 10_000, tookMs: 3.5 },

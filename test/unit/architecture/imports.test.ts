@@ -59,6 +59,8 @@ const FOLDERS = [
   'node/dns/server',
   'node/ingest/formats',
   'node/ingest',
+  'node/front/kinds',
+  'node/front',
   'node/signals',
   'node/telemetry',
   'node/rpc/methods',

@@ -1,0 +1,45 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, it, onTestFinished } from 'vitest';
+import type { Result } from '../../../node/rpc/methods/methods.ts';
+import { until } from '../../e2e/daemon.ts';
+import { IS_FULL } from './contract.ts';
+import { isInstalled } from './programs.ts';
+import { REGIONS, SPEED, startRig } from './rig.ts';
+
+/** The whole load must fit into one epoch, because `trending` shows only the newest. */
+const EPOCH_MS = 20_000;
+const SENT = [2_500, 1_500, 1_000];
+
+it.runIf(IS_FULL && isInstalled('nginx'))(
+  '`trending` matches a load from three regions behind nginx',
+  async () => {
+    const { site, fronts } = await startRig(
+      'nginx',
+      (cleanup) => onTestFinished(async () => void (await cleanup())),
+      `${EPOCH_MS}ms`,
+    );
+    const trending = () => fronts[0].pop().rpc<Result<'trending'>>('trending');
+    await until(
+      'the usual demand is known',
+      async () => (await sleep(1_000).then(trending)).learningMs === 0,
+    );
+    await sleep(EPOCH_MS - (Date.now() % EPOCH_MS) + 1_000);
+    const page = site.add();
+    // As with DNS, each region uses one PoP.
+    const clients = REGIONS.flatMap((region) =>
+      [1, 2].map(async () => {
+        for (let count = 0; count < SENT[region]! / 2; count++)
+          await fronts[region % 2]!.get(page, { region });
+      }),
+    );
+    await Promise.all(clients);
+    await expect
+      .poll(async () => (await trending()).resources, { interval: 500, timeout: 3 * EPOCH_MS })
+      .toHaveLength(3);
+    const { resources } = await trending();
+    const counted = resources.map(({ perMinute }) => (perMinute * EPOCH_MS * SPEED) / 60_000);
+    console.log(`sent ${SENT}, trending ${counted}`);
+    expect(resources.map(({ region }) => region)).toEqual(['r0', 'r1', 'r2']);
+    for (const at of REGIONS) expect(Math.abs(counted[at]! / SENT[at]! - 1)).toBeLessThan(0.01);
+  },
+);
