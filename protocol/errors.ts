@@ -175,6 +175,10 @@ export const ERRORS = {
     'Too many requests wait for a connection to the origin.',
     'Check the load of the origin. If it can take more, raise `http.originConnections`.',
   ],
+  ORIGIN_CHANGED: [
+    'The origin no longer sends the version of a large file with which a response began.',
+    'Repeat the request. If the file has not changed, give it the same ETag on all servers of the origin.',
+  ],
   ORIGIN_PROTOCOL: [
     'The response of the origin is not valid HTTP.',
     'Request the URL from the origin with `curl -v`, and correct the response.',

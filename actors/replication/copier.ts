@@ -14,6 +14,7 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import { PartBudgets } from '../../protocol/replication/part-budgets.ts';
+import { fileOfHead } from '../../protocol/slices.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { CopyQueue, type CopyQueueDeps, type CopyResult } from './copy-queue.ts';
 
@@ -57,7 +58,7 @@ export interface CopierDeps extends Omit<CopyQueueDeps, 'clock' | 'metrics' | 'f
   readonly demand: DemandClock;
   /** Saves the worth of replicas. */
   save(): Promise<void>;
-  copied(request: CopyRequest, replica: Replica): void;
+  copied(request: CopyRequest, copy: Pick<Replica, 'key' | 'key16' | 'size'>): void;
   /** Whether this PoP takes demand for a site: allowed by the site, not drained, and not overloaded. */
   isTarget(site: SiteId): boolean;
   /** See `Site.originPrice`. */
@@ -165,7 +166,11 @@ class Copier implements Behavior<Message> {
 
   #orderPart(part: Part): CopyRequest[] {
     const { worth, demand, isStored } = this.#deps;
-    if (isStored(part.key16) || worth.isOrdered(part.key16) || this.#queue.isBackingOff(part.key16))
+    if (
+      isStored(part.key16, part.kind) ||
+      worth.isOrdered(part.key16) ||
+      this.#queue.isBackingOff(part.key16)
+    )
       return [];
     if (this.#partBudgets.take(part, this.#clock.monotonic())) return worth.part(part, demand.now());
     this.#metrics.count('prefetches_limited_total');
@@ -185,9 +190,10 @@ class Copier implements Behavior<Message> {
   #finished(request: CopyRequest, replica: Replica | undefined): void {
     const { worth, demand, copied } = this.#deps;
     if (replica) {
-      worth.copied(request.key16, replica.size, demand.now());
-      if (request.part) this.#partBudgets.charge(request.part, replica.size, this.#clock.monotonic());
-      copied(request, replica);
+      const size = Math.max(replica.size, Math.min(fileOfHead(replica)?.size ?? 0, worth.extentOf(request)));
+      worth.copied(request.key16, replica.size, demand.now(), size);
+      if (request.part) this.#partBudgets.charge(request.part, size, this.#clock.monotonic());
+      copied(request, { ...replica, size });
     } else worth.notCopied(request.key16);
   }
 }

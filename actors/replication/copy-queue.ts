@@ -25,7 +25,8 @@ export interface CopyQueueDeps {
   readonly events: Events;
   /** Bandwidth limit for copies. */
   readonly bytesPerSecond: number;
-  isStored(key16: Key16): boolean;
+  /** Whether a copy of this kind has nothing left to fetch. */
+  isStored(key16: Key16, kind: CopyRequest['kind']): boolean;
   /** Looks up the name of a resource, at other PoPs if necessary. */
   nameOf(key16: Key16): Promise<Name | undefined>;
   /** Fetches a resource into the store, as for a client. Awaits `pace` before it receives more. */
@@ -34,6 +35,7 @@ export interface CopyQueueDeps {
     name: Name & Partial<Pick<Part, 'isLocal'>>,
     source: ReplicaSource,
     pace: (bytes: number) => Promise<void>,
+    request: CopyRequest,
   ): Promise<Replica | undefined>;
   /** Called once for each request that was added; without a replica if no copy was made. */
   finished(request: CopyRequest, replica: Replica | undefined): void;
@@ -150,11 +152,11 @@ export class CopyQueue {
   async #fetch(request: CopyRequest): Promise<Replica | CopyResult> {
     const { isStored, nameOf, fetch } = this.#deps;
     const { key16 } = request;
-    if (isStored(key16)) return 'left-to-client';
+    if (isStored(key16, request.kind)) return 'left-to-client';
     const name = request.part ?? (await nameOf(key16));
     if (!name) return 'name-unknown';
     const source = sourceOf(request);
-    const replica = await fetch(key16, name, source, (bytes) => this.#pace(bytes));
+    const replica = await fetch(key16, name, source, (bytes) => this.#pace(bytes), request);
     if (!replica) return 'not-storable';
     return replica.source === source ? replica : 'left-to-client';
   }

@@ -2,7 +2,7 @@ import { type Versions, variantHash, variantId } from '../../protocol/catalogue/
 import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
 import { compareStamps, MAX_DRIFT_MS } from '../../protocol/hybrid-clock.ts';
-import type { Key16, PopId } from '../../protocol/ids.ts';
+import type { BlobHash, Key16, PopId, SiteId } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import { type Blobs, blobHashOf } from '../../protocol/ports/blobs.ts';
 import type { World } from '../../protocol/ports/world.ts';
@@ -17,6 +17,8 @@ export interface OfferValidatorDeps extends Pick<World, 'clock' | 'demand' | 'lo
   readonly purges: Pick<PurgeSet, 'covers' | 'wasIssued'>;
   readonly versions: Pick<Versions, 'get'>;
   readonly blobs: Pick<Blobs, 'has'>;
+  /** Returns a site for which a blob is stored. */
+  siteOfBlob?(content: BlobHash): SiteId | undefined;
   readonly signatures: SignatureVerifier;
   /** This PoP's name. */
   readonly name: string;
@@ -121,10 +123,12 @@ export class OfferValidator {
    * a site that excludes it, by offering one of its blobs under a public URL. Chunk hashes prove that it knows the
    * blob, unless there is only one chunk.
    */
-  #checkPossession({ content, size, provenance }: Vouched, { body, chunks }: OfferedReplica): void {
+  #checkPossession({ content, size, provenance, site: id }: Vouched, { body, chunks }: OfferedReplica): void {
     const { blobs, sites, name: own } = this.#deps;
     if (typeof body !== 'string' || !blobs.has(content)) return;
     if (blobHashOf(size, chunks) !== content) throw new PresageError('CONTENT_MISMATCH');
+    // The signer may read this site, for example the same slice in an earlier version of a file.
+    if (this.#deps.siteOfBlob?.(content) === id) return;
     const isClosed = (site: Site) =>
       siteAllows(site, own) && !provenance.sources.every(({ name }) => siteAllows(site, name));
     if (chunks.length === 1 && sites.all.some(isClosed))

@@ -21,6 +21,7 @@ import {
   type OfferedReplica,
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
+import { sliceOf } from '../../protocol/slices.ts';
 import { ContentTransfer, type OfferedContent, type TransferProgress } from './content-transfer.ts';
 import type { OfferValidator } from './offer-validator.ts';
 import { ReplicaRequests } from './replica-requests.ts';
@@ -53,6 +54,10 @@ export interface Pull extends Waiter {
   readonly maxAgeMs?: number;
   /** Set when the receiver may fetch from the origin on our behalf. */
   readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId };
+  /** Whether a client wants only a range, so that a home PoP must not fetch a large file. */
+  readonly isForRange?: boolean;
+  /** Whether a slice is part of a download or a copy, for which throughput matters more than latency. */
+  readonly isBulk?: boolean;
   /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
   readonly pace?: (bytes: number) => Promise<void>;
 }
@@ -62,6 +67,10 @@ type Holders = readonly [PopId, ...PopId[]];
 
 /** Maximum number of holders from which an offer is requested. */
 const OFFERS_MAX = 4;
+/** Maximum number of PoPs that are asked in turn for the end of a chain. */
+const RELAYS_MAX = 8;
+/** How much more distant than the holder a relay may be, ms of round trip. */
+const DETOUR_MS = 100;
 
 /**
  * Fetches replicas from other PoPs. It requests an offer from the nearest holder, then fetches chunks from several
@@ -72,6 +81,7 @@ export class Puller {
   readonly #deps: PullerDeps;
   readonly #requests: ReplicaRequests;
   readonly #arriving = new Map<Key16, OfferedContent>();
+  readonly #bulkPulls = new Map<Key16, Promise<unknown>>();
   /** Running transfers with their start, monotonic ms. */
   readonly #running = new Map<ContentTransfer, number>();
 
@@ -87,7 +97,22 @@ export class Puller {
   }
 
   /** Returns a replica that may be served, or `undefined` if no holder had one that may be stored here. */
-  async pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
+  pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
+    const { key16, isBulk } = request;
+    const pulling = this.#pull(request, holders);
+    if (isBulk) {
+      const forget = () => this.#bulkPulls.delete(key16);
+      this.#bulkPulls.set(key16, pulling.then((found) => found?.stored).then(forget, forget));
+    }
+    return pulling;
+  }
+
+  /** Resolves when the pull of a slice has ended, if one is running. Never rejects. */
+  pulled(key16: Key16): Promise<unknown> | undefined {
+    return this.#bulkPulls.get(key16);
+  }
+
+  async #pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
     const usable = holders.filter(
       (pop) => !this.watchdog.skips(pop, request.fetchOnBehalf ? 'fetches' : 'offers'),
     );
@@ -140,6 +165,7 @@ export class Puller {
       variant: request.variant,
       fetchOnBehalf: request.fetchOnBehalf,
       maxAgeMs: request.maxAgeMs,
+      purpose: request.isForRange ? 'range' : undefined,
       arriving,
     };
     try {
@@ -178,11 +204,55 @@ export class Puller {
       metrics.count('pulled_bytes_total', { source: request.source }, replica.size);
       return stored && arrived(stored);
     }
-    if (!blobs.has(replica.content)) return this.#receive(request, replica, offered, [holder, ...holders]);
+    if (!blobs.has(replica.content))
+      return sliceOf(replica.key)
+        ? this.#receiveSlice(request, replica, offered, holder)
+        : this.#receive(request, replica, offered, [holder, ...holders]);
     // The blob may have been stored unencrypted for a public site.
     if (this.#isPrivate(replica)) await blobs.encrypt(replica.content);
     const stored = await this.#adopt(replica);
     return stored && arrived(stored);
+  }
+
+  /** Receives a slice from the end of the chain of PoPs that want it, or else from its holder. */
+  async #receiveSlice(
+    request: Pull,
+    replica: Replica,
+    offered: OfferedReplica,
+    holder: PopId,
+  ): Promise<ArrivingReplica | undefined> {
+    const receive = (pop: PopId, body: OfferedReplica['body']) =>
+      this.#receive(request, replica, { ...offered, body, receivers: [] }, [pop]);
+    const relay = request.isBulk ? await this.#lastRelay(request, offered, holder) : undefined;
+    // The transfer counts its failures.
+    const relayed = relay && (await receive(relay.pop, relay.token).catch(() => undefined));
+    if (relayed) return relayed;
+    if (request.signal?.aborted) throw new PresageError('CANCELLED');
+    return receive(holder, offered.body);
+  }
+
+  /**
+   * Waits until the PoP that requested a slice last has received it. PoPs that copy the same file thus form a chain, in
+   * which each one sends every slice once. A relay provides only a token: the accepted offer decides what is stored.
+   */
+  async #lastRelay(request: Pull, offered: OfferedReplica, holder: PopId) {
+    const { peers } = this.#deps;
+    const roundTripMax = (peers.roundTripMs(holder) ?? 0) + DETOUR_MS;
+    const asked = new Set([holder]);
+    const isUsable = (pop: PopId) =>
+      !asked.has(pop) &&
+      peers.connected().includes(pop) &&
+      (peers.roundTripMs(pop) ?? 0) <= roundTripMax &&
+      this.watchdog.skipped(pop).length === 0;
+    let relay: { readonly pop: PopId; readonly token: string } | undefined;
+    for (let pop = offered.receivers.findLast(isUsable); pop && asked.size <= RELAYS_MAX; ) {
+      asked.add(pop);
+      const next = await this.watchdog.relayed(pop, request.key16, request).catch(() => undefined);
+      if (typeof next?.body !== 'string' || next.replica.content !== offered.replica.content) break;
+      relay = { pop, token: next.body };
+      pop = next.receivers.findLast(isUsable);
+    }
+    return relay;
   }
 
   /** Returns when the content is stored, or earlier if a client waits for it and its first chunk has arrived. */

@@ -66,7 +66,7 @@ export class ReplicaRequests {
     const reply = await this.#tracer.call(
       { name: 'peer request', attributes: { 'presage.peer': holder } },
       (traceparent) =>
-        request.fetchOnBehalf
+        request.fetchOnBehalf || request.purpose === 'relay'
           ? this.#obtain(holder, { ...request, traceparent }, signal)
           : this.#join(holder, { ...request, traceparent }, signal),
     );

@@ -22,6 +22,7 @@ import {
 } from '../../protocol/replication/messages.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
+import { fileKeyOf } from '../../protocol/slices.ts';
 import type { OfferedContent } from './content-transfer.ts';
 import { Receivers } from './receivers.ts';
 import type { ReplicaSigner } from './signer.ts';
@@ -54,12 +55,16 @@ export interface ReplicaServerDeps {
   ): Promise<Replica | undefined>;
   /** Returns a replica whose blob is still arriving on this PoP. */
   arriving(key16: Key16): OfferedContent | undefined;
+  /** See `Puller.pulled`. If absent, requests for a relay do not wait. */
+  pulled?(key16: Key16): Promise<unknown> | undefined;
 }
 
 /** A peer that waits for a reply, until `signal` aborts. */
 interface Caller {
   readonly from: PopId;
   readonly signal: AbortSignal;
+  /** See `Pull.isForRange`. */
+  readonly isForRange?: boolean;
 }
 
 type UnsignedOffer = Omit<OfferedReplica, 'signature'> & { readonly replica: Replica };
@@ -127,6 +132,7 @@ async function offerReplica(
 ): Promise<UnsignedOffer | undefined> {
   const { from } = caller;
   if (request.damaged !== undefined) await checkChunk(deps, from, request, request.damaged);
+  if (request.purpose === 'relay') await deps.pulled?.(request.key16);
   const held = newestReplica(deps.index, await deps.index.load(request.key16), request.variant);
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
   if (arriving && deps.index.validity(arriving.replica) === 'valid')
@@ -146,7 +152,7 @@ async function offerReplica(
 function offerContent(deps: Context, from: PopId, { replica, chunks }: OfferedContent): UnsignedOffer {
   allowedSite(deps, from, replica.site);
   const { content } = replica;
-  const receivers = deps.receivers.add(content, from, deps.clock.monotonic());
+  const receivers = deps.receivers.add(replica, from, deps.clock.monotonic());
   return {
     sentAt: deps.demand.now(),
     replica,
@@ -167,18 +173,20 @@ async function fetchForPeer(
   const site = allowedSite(deps, from, id);
   if (key16Of(key, site.secret) !== request.key16)
     throw new PresageError('WIRE_ORIGIN', 'key does not match its key16');
-  if (deps.sites.ofKey(key) !== site || !isCanonicalKey(key, site.normalise))
+  const file = fileKeyOf(key);
+  if (deps.sites.ofKey(key) !== site || !isCanonicalKey(file, site.normalise))
     throw new PresageError('WIRE_ORIGIN', `no client of site ${id} can request this key`);
   allowedSite(deps, deps.self, id);
   // The peer skips PoPs that it cannot reach, so any PoP that ranks above it can be the home PoP.
-  if (site.shield === 'off' || rendezvous(request.key16, [deps.self, from])[0] !== deps.self)
+  if (site.shield === 'off' || rendezvous(key16Of(file, site.secret), [deps.self, from])[0] !== deps.self)
     throw new PresageError('CONTENT_FORBIDDEN', 'this PoP is not the home of the key');
   return deps.fetchOnBehalf(
     key,
     request.key16,
     site,
-    caller,
-    request.maxAgeMs === undefined ? undefined : request.variant,
+    { ...caller, isForRange: request.purpose === 'range' },
+    // Slices are never refreshed.
+    request.maxAgeMs === undefined || file !== key ? undefined : request.variant,
   );
 }
 

@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
-import type { PopId, SiteId } from '../../protocol/ids.ts';
+import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
 import type { FetchTimes } from '../../protocol/placement/fetch-times.ts';
 import { CHUNK_BYTES } from '../../protocol/ports/blobs.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
@@ -73,9 +73,19 @@ export class PeerWatchdog {
 
   /** Waits until a transfer has `begun`. Throws its error, or `PEER_TIMEOUT`. */
   async firstChunk(peer: PopId, begun: Promise<unknown>, { awaited }: Waiter): Promise<void> {
+    await this.#record(peer, 'transfers', this.#within(begun, this.#chunkMs(peer), awaited));
+  }
+
+  /** Requests an offer from a peer that is still receiving a slice. Throws as `offer` does. */
+  relayed(peer: PopId, key16: Key16, { signal, awaited }: Waiter): Offer {
+    const offer = this.#requests.send(peer, { key16, variant: undefined, purpose: 'relay' }, signal);
+    return this.#record(peer, 'relays', this.#within(offer, this.#chunkMs(peer), awaited));
+  }
+
+  /** Returns the deadline for a chunk from a peer, ms. */
+  #chunkMs(peer: PopId): number {
     const usualMs = CHUNK_BYTES * (this.#deps.fetchTimes.of(peer).byteMs ?? 0);
-    const deadlineMs = this.#replyMs(peer) + WORK_MS + 2 * usualMs;
-    await this.#record(peer, 'transfers', this.#within(begun, deadlineMs, awaited));
+    return this.#replyMs(peer) + WORK_MS + 2 * usualMs;
   }
 
   async #stored(peer: PopId, request: ReplicaRequest, { signal, awaited, silent }: Waiter): Offer {
@@ -116,7 +126,7 @@ export class PeerWatchdog {
     const startedAt = clock.monotonic();
     const offered = await this.#requests.send(peer, request, signal);
     // A large body explains a delay, even if the client has gone to the origin by now.
-    if (offered && offered.replica.size > CHUNK_BYTES) {
+    if (offered && offered.replica.size > CHUNK_BYTES / 2) {
       this.#largeFetchMs.set(peer, clock.monotonic() - startedAt);
       this.#breakers.succeeded(peer, 'fetches');
     }

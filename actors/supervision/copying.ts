@@ -5,6 +5,7 @@ import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
+import { fileKeyOf } from '../../protocol/slices.ts';
 import type { CopierDeps } from '../replication/copier.ts';
 import { sourceOf } from '../replication/copy-queue.ts';
 import { findName } from '../replication/name-finder.ts';
@@ -20,11 +21,13 @@ export function copierDeps(
   const { self, charter, network, storage, resources, copying } = parts;
   const { streams, peers } = network;
   const { replicas } = storage;
+  const { worth } = replicas.catalogue;
   const { names, sites } = resources;
   return {
-    ...{ worth: replicas.catalogue.worth, peers, demand, events, bytesPerSecond: copying.bytesPerSecond },
+    ...{ worth, peers, demand, events, bytesPerSecond: copying.bytesPerSecond },
     save: () => replicas.saveWorth(),
-    isStored: (key16) => replicas.catalogue.has(key16),
+    isStored: (key16, kind) =>
+      replicas.catalogue.has(key16) && !(kind === 'announcement' && worth.isPartial(key16)),
     isTarget: (site) => {
       const own = { id: self.pop, name: self.name, region: self.region, capacities: parts.capacities() };
       return exclusionOf(own, { site, region: self.region }, charter.current()) === undefined;
@@ -37,10 +40,17 @@ export function copierDeps(
         nameOf: (known) => names.get(known),
         learn: (wanted, key) => learnName(parts, wanted, key),
       }),
-    fetch: async (key16, { key, site: id, isLocal }, source, pace) => {
+    fetch: async (key16, { key, site: id, isLocal }, source, pace, request) => {
       const site = sites.ofId(id);
       if (!site || !siteAllows(site, self.name)) return undefined;
-      return copying.copy(key, key16, isLocal ? { ...site, shield: 'off' } : site, source, pace);
+      return copying.copy(
+        key,
+        key16,
+        isLocal ? { ...site, shield: 'off' } : site,
+        source,
+        pace,
+        worth.extentOf(request),
+      );
     },
     copied: (request, { key16, key, size }) => {
       const source = sourceOf(request);
@@ -58,7 +68,7 @@ export function learnName(
 ): Name | undefined {
   const site = resources.sites.ofKey(key);
   if (!site || !siteAllows(site, self.name) || key16Of(key, site.secret) !== key16) return undefined;
-  if (!isCanonicalKey(key, site.normalise)) return undefined;
+  if (!isCanonicalKey(fileKeyOf(key), site.normalise)) return undefined;
   const name = { key, site: site.id };
   resources.names.learn(key16, name);
   return name;

@@ -108,6 +108,8 @@ export interface Copying {
     site: Site,
     source: ReplicaSource,
     pace: (bytes: number) => Promise<void>,
+    /** See `ReplicaWorth.extentOf`. */
+    extent: number,
   ): Promise<Replica | undefined>;
 }
 

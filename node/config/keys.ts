@@ -224,7 +224,7 @@ export const KEYS = {
     'Maximum number of stored responses. Each takes 16 bytes of memory, and under 1 KiB more if it is larger than 64 KiB.',
   ),
   'storage.scrub': key(KINDS.rate, '4MiB/s', 'Rate at which stored responses are read to find damage.'),
-  'storage.maxObject': key(KINDS.size, '1GiB', 'Maximum size of a stored response.'),
+  'storage.maxObject': key(KINDS.size, '1GiB', 'Maximum size of a response that is stored in one piece.'),
   'mirror.bandwidth': key(
     KINDS.rate,
     '50MiB/s',

@@ -239,6 +239,7 @@ function createPuller(
   const offers = new OfferValidator({
     ...{ sites, purges, blobs, signatures, name, nameOf, clock, demand, log, metrics },
     versions: index.catalogue.versions,
+    siteOfBlob: (content) => index.catalogue.references.siteOf(content),
   });
   const puller = new Puller({
     offers,
@@ -318,6 +319,7 @@ function createEdge(
       pop.traffic.count(served, clock.monotonic());
       pop.observations.push(demandOfEdge(served, names));
     },
+    observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
     isExpectedWithin: (key16, periodMs) =>
       index.catalogue.worth.isExpectedWithin(key16, periodMs, demand.now()),
     isUnusedCopy: (key16) => index.catalogue.worth.isUnusedCopy(key16),
@@ -375,8 +377,8 @@ function planningOf(
 
 const copyingOf = (config: PopConfig, { replicas }: Store, edge: Edge): Copying => ({
   bytesPerSecond: config.mirror.bandwidth,
-  copy: (key, key16, site, source, pace) =>
-    edge.fetchIntoStore(replicas.begin(key, key16, site.id), site, key, source, pace),
+  copy: (key, key16, site, source, pace, bytes) =>
+    edge.fetchIntoStore(replicas.begin(key, key16, site.id), site, key, source, pace, { bytes }),
 });
 
 /** Answers requests of other PoPs for replicas. */
@@ -393,11 +395,15 @@ function servePeers(
     signer: new ReplicaSigner({ self, privateKey, clock, metrics, yieldTurn }),
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),
-    fetchOnBehalf: (key, key16, site, { from, signal }, variant) => {
+    pulled: (key16) => puller.pulled(key16),
+    fetchOnBehalf: (key, key16, site, { from, signal, isForRange = false }, variant) => {
       names.learn(key16, { key, site: site.id });
       if (variant !== undefined) return edge.refreshOnBehalf(site, { key, key16, variant });
       const ticket = index.begin(key, key16, site.id);
-      return edge.fetchIntoStore(ticket, site, key, 'client', undefined, { network: from, signal });
+      return edge.fetchIntoStore(ticket, site, key, 'client', undefined, {
+        requester: { network: from, signal },
+        isForRange,
+      });
     },
   });
 }

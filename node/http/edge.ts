@@ -1,9 +1,10 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
-import type { Key16, ResourceKey } from '../../protocol/ids.ts';
+import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
+import { SLICE_BYTES, type SlicedFile, sliceOf } from '../../protocol/slices.ts';
 import { admitPrivate } from './access.ts';
 import { type Client, Clients } from './cache/client.ts';
 import { EDGE_DEFAULTS, EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
@@ -11,7 +12,7 @@ import { sendError } from './cache/error-response.ts';
 import { Lookup } from './cache/lookup.ts';
 import type { RequestRecorder } from './cache/observation.ts';
 import { Quotas, type Requester } from './cache/quotas.ts';
-import { EdgeRequest, type Exchange, type ResolvedRequest } from './cache/request.ts';
+import { EdgeRequest, type Exchange, type Resolved, type ResolvedRequest } from './cache/request.ts';
 import { UsualScheme } from './cache/usual-scheme.ts';
 import { harmlessHeaders } from './caching/request-fields.ts';
 import type { EdgeTls } from './connections/certificates.ts';
@@ -24,10 +25,11 @@ import {
   onHead,
   type RequestHead,
 } from './connections/messages.ts';
-import { backgroundRequest, commonFields } from './fetching/background.ts';
-import type { Pace, Uncacheable } from './fetching/fill.ts';
+import { backgroundRequest, commonFields, fieldsSelecting } from './fetching/background.ts';
+import type { FillRequest, Pace, Uncacheable } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
 import { Refresher, type VariantName } from './fetching/refresher.ts';
+import { SliceReader } from './fetching/slice-reader.ts';
 import { Tunnels } from './fetching/tunnels.ts';
 import { forwardUnsafe } from './fetching/unsafe.ts';
 import { MemoryHits, type OnServed } from './memory-hits.ts';
@@ -52,6 +54,14 @@ const sharedKey = ({ request, resolved }: ResolvedRequest): Key16 | undefined =>
   request.method !== 'GET' || request.hasAuthorization || resolved.signed || resolved.site.private
     ? undefined
     : resolved.key16;
+
+interface FetchOptions {
+  readonly requester?: Requester;
+  /** See `Pull.isForRange`. */
+  readonly isForRange?: boolean;
+  /** Number of bytes to store from the start of a sliced file. By default, only its head is stored. */
+  readonly bytes?: number;
+}
 
 /**
  * The HTTP edge: a shared cache (RFC 9111) in front of the sites' origins.
@@ -165,8 +175,16 @@ export class Edge {
     key: ResourceKey,
     source: ReplicaSource,
     pace?: Pace,
-    requester?: Requester,
+    { requester, isForRange, bytes = 0 }: FetchOptions = {},
   ): Promise<Replica | undefined> {
+    const how = {
+      source,
+      askPeers: pace !== undefined,
+      ...(requester && { requester }),
+      ...(pace && { pace }),
+    };
+    const slice = sliceOf(key);
+    if (slice) return this.#readerOf(site, slice.file, how)?.store(slice.index);
     const replicas = await this.#context.deps.index.load(ticket.key16);
     const request = backgroundRequest(
       this.#context.via,
@@ -174,21 +192,35 @@ export class Edge {
       { key, key16: ticket.key16 },
       commonFields(this.#scheme.isHttps),
     );
+    // After a soft purge, revalidation avoids downloading the body again.
+    const stored = this.#lookup.select(request.resolved, request.lines, replicas)?.stored;
     const replica = await this.#fills.complete({
-      ...request,
-      ...(requester && { requester }),
-      // After a soft purge, revalidation avoids downloading the body again.
-      stored: this.#lookup.select(request.resolved, request.lines, replicas)?.stored,
-      source,
-      askPeers: pace !== undefined,
-      ticket,
+      ...{ ...request, ...how, stored, ticket },
       // A copy may be too early, or lack a header that clients send. Its error or redirect must not reach them.
-      ...(pace && { pace, requiredStatus: 200 }),
+      ...((pace || isForRange) && { requiredStatus: 200 }),
+      ...((isForRange || stored?.file) && { extent: 'head' }),
+      // The origin may ignore the range.
+      ...(isForRange && { maxBytes: SLICE_BYTES }),
     });
     if (!replica) return undefined;
+    const { file } = this.#context.stored(replica, site.private);
+    if (file && bytes > replica.size) await this.#readerOf(site, file, how)?.copy(Math.min(bytes, file.size));
     this.#prefetcher.fetched(request.resolved, replica);
     this.#refresher.watch(this.#context.stored(replica, site.private), this.#context.deps.demand.now());
     return replica;
+  }
+
+  /** Returns a reader without a client, or `undefined` if only a client can select the variant. */
+  #readerOf(
+    site: Site,
+    file: SlicedFile,
+    how: Pick<FillRequest, 'source' | 'askPeers'>,
+  ): SliceReader | undefined {
+    const fields = fieldsSelecting(file.variant);
+    if (!fields) return undefined;
+    const name = { key: file.key, key16: key16Of(file.key, site.secret) };
+    const request = { ...backgroundRequest(this.#context.via, site, name, fields), ...how };
+    return new SliceReader(this.#context, this.#fills, file, { ...request, stored: undefined, isBulk: true });
   }
 
   /** See `Refresher.refreshOnBehalf`. */
@@ -289,11 +321,18 @@ export class Edge {
 
   async #serveWithinQuota(
     client: Client,
-    received: Omit<Exchange, 'permit'>,
+    received: Omit<Exchange, 'permit' | 'usedSlice'>,
     startedAt: number,
   ): Promise<void> {
     const permit = this.#quotas.admit(client);
-    const exchange = { ...received, permit };
+    const usedSlice = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
+      this.#context.deps.observeSlice?.({
+        ...{ key, key16, site, size, region: client.region, clientPrefixHash: client.prefixHash },
+        // The request for the file counts all bytes.
+        ...{ bytes: 0, at: this.#context.deps.demand.now(), query: hasQuery },
+        shareable: !received.request.hasAuthorization && !signed,
+      });
+    const exchange = { ...received, permit, usedSlice };
     exchange.response.on('close', permit.abandon);
     this.#inProgress.add(exchange);
     try {

@@ -70,7 +70,7 @@ export class MemoryHits {
     const stored = this.#select(requested, now);
     const verdict =
       stored && requested.request.conditional ? this.#verdict(requested.request, stored) : 'proceed';
-    if (!stored || verdict === 'failed') return false;
+    if (!stored || stored.file || verdict === 'failed') return false;
     const { replica } = stored;
     const short = verdict === 'not-modified';
     const body = short ? undefined : (replica.body ?? deps.blobs.peek(replica.content));

@@ -7,23 +7,22 @@ import type { EdgeContext } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { type Lookup, reuseOf, type Selected } from './cache/lookup.ts';
 import { notFromStore, type Served } from './cache/observation.ts';
-import type { PartialResponse } from './cache/partial-responses.ts';
 import type { EdgeRequest, Exchange } from './cache/request.ts';
 import { type BodySource, type Draft, send } from './cache/response.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
-import { endToEnd, forEachLine } from './caching/fields.ts';
+import { withoutLines } from './caching/fields.ts';
 import { parseRanges } from './caching/ranges.ts';
-import { NARROWING } from './caching/request-fields.ts';
 import { variantOf } from './caching/vary.ts';
 import type { HttpResponse } from './connections/messages.ts';
 import type { OriginResponse } from './connections/origin.ts';
 import type { Fill, FillRequest, Outcome, Streaming } from './fetching/fill.ts';
 import type { Fills } from './fetching/fills.ts';
-import { forwardRange, passPart } from './fetching/forward.ts';
+import { forwardRange } from './fetching/forward.ts';
 import { forwarded, pass, passInterim, proxiedHead } from './fetching/pass.ts';
 import { WINDOW_BYTES } from './fetching/streaming-body.ts';
 import { formatOf } from './scanning/formats.ts';
 import { TEXT_BYTES_MAX } from './scanning/text.ts';
+import { type Head, sendSliced } from './sliced-response.ts';
 
 /** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
 const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
@@ -31,8 +30,8 @@ const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
 const ATTEMPTS_MAX = 3;
 /** Maximum number of uncacheable responses that are held in memory for scanning. */
 const RECORDINGS_MAX = 32;
-/** Maximum number of resources for which a first range request is remembered. */
-const RANGED_MAX = 16_384;
+/** Maximum number of resources that are remembered because they could not be sliced. */
+const UNSLICED_MAX = 16_384;
 
 /** A request that needs a fetch or a revalidation. */
 interface Miss extends Exchange {
@@ -56,6 +55,8 @@ interface Filled {
   readonly whole: boolean;
   /** Whether the response head had already arrived. */
   readonly late: boolean;
+  /** Whether the request wanted only the head of an unknown file. */
+  readonly isFirstRange: boolean;
   /** Whether the stored response may be served if the origin fails. */
   readonly staleIfError: boolean;
 }
@@ -65,7 +66,7 @@ export class Server {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
-  readonly #ranged = new BoundedMap<Key16, true>(RANGED_MAX);
+  readonly #unsliced = new BoundedMap<Key16, true>(UNSLICED_MAX);
   #recordings = 0;
 
   constructor(context: EdgeContext, lookup: Lookup, fills: Fills) {
@@ -75,11 +76,11 @@ export class Server {
   }
 
   async respond(exchange: Exchange, isDelayed = false): Promise<Served> {
-    const { deps, options, partialResponses, pop } = this.#context;
+    const { deps, options, pop } = this.#context;
     const { request, response, resolved } = exchange;
     if (!siteAllows(resolved.site, options.name)) {
       // This PoP may not store the site. DNS sends no clients here, but those that arrive are still served.
-      return forwardRange(this.#context, exchange, `${pop}; fwd=bypass; detail=not-allowed`, false);
+      return forwardRange(this.#context, exchange, `${pop}; fwd=bypass; detail=not-allowed`);
     }
     // `send` enforces this limit.
     if (request.range) exceeds(this.#context.limits.ranges, request.range.split(',').length);
@@ -99,9 +100,6 @@ export class Server {
       if (sent) return sent;
       selected = undefined;
     }
-    const part = selected ? undefined : partialResponses.find(resolved, request, deps.clock.now());
-    if (part && reuseOf({ stored: part.stored, validity: 'valid' }, request, now) === 'fresh')
-      return this.#sendPart(exchange, part, now);
     if (request.directives.has('only-if-cached')) {
       const error = new PresageError(
         'ORIGIN_TIMEOUT',
@@ -113,14 +111,13 @@ export class Server {
     const absent = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
     const why = !selected ? absent : selected.stored.fresh(now) ? 'request' : 'stale';
     if (request.method === 'HEAD')
-      return forwardRange(this.#context, exchange, `${pop}; fwd=${why}`, false, selected?.stored);
+      return forwardRange(this.#context, exchange, `${pop}; fwd=${why}`, selected?.stored);
     return this.#fetch({ ...exchange, why, selected, isDelayed, askPeers: true, uncollapsed: false });
   }
 
   async #fetch(miss: Miss): Promise<Served> {
     const { request, resolved, why, permit } = miss;
     const { key16 } = resolved;
-    const narrowed = this.#narrowFirstRange(miss);
     for (let attempt = 0; ; attempt++) {
       const hitForMiss = this.#fills.hitForMiss(key16);
       const particular = hitForMiss || this.#fills.varies(key16) || !request.directives.empty;
@@ -136,31 +133,20 @@ export class Server {
       // The response may be stored by the end of the delay.
       if (delay) return delay.then(() => this.respond(miss, true));
       if (permit.signal.aborted) throw permit.signal.reason;
-      if (narrowed) this.#ranged.set(key16, true);
+      const isFirstRange = request.range !== undefined && !miss.selected && !this.#unsliced.has(key16);
       const { fill, leader } = this.#fills.join({
         ...wanted,
-        ...narrowed,
+        // One byte must not cost a file. Any other status than 200 may be due to the range.
+        ...(isFirstRange && { extent: 'head', requiredStatus: 200 }),
         askPeers: wanted.askPeers && miss.askPeers,
       });
       const { ending: whole, headReceived: late } = fill;
-      const filled = { fill, leader, whole, late, staleIfError: wanted.staleIfError };
+      const filled = { fill, leader, whole, late, isFirstRange, staleIfError: wanted.staleIfError };
       const served = await this.#use(miss, filled, await fill.outcome);
       // Further ranges will probably follow.
-      if (served?.status === 206 && !narrowed && !permit.signal.aborted) fill.waiters.retain();
+      if (served?.status === 206 && !isFirstRange && !permit.signal.aborted) fill.waiters.retain();
       if (served) return served;
     }
-  }
-
-  /** Restricts the fetch to the client's range if it is the first for a resource, so that a byte cannot cost a file. */
-  #narrowFirstRange({
-    request,
-    resolved,
-    selected,
-  }: Miss): Pick<FillRequest, 'narrowing' | 'requiredStatus'> | undefined {
-    const wantsAll = request.range === undefined || request.range === 'bytes=0-';
-    if (wantsAll || selected || this.#ranged.has(resolved.key16)) return undefined;
-    // Any other status than 200 may be due to the range.
-    return { narrowing: endToEnd(request.raw).filter(([name]) => NARROWING.has(name)), requiredStatus: 200 };
   }
 
   /** Waits for a complete response that is being stored. It may satisfy the request or provide a validator. */
@@ -248,23 +234,41 @@ export class Server {
 
   async #useUncacheable(
     miss: Miss,
-    { leader }: Filled,
+    { leader, isFirstRange }: Filled,
     outcome: Extract<Outcome, { kind: 'uncacheable' }>,
   ): Promise<Served | undefined> {
     if (!leader) return undefined;
     const { response, why } = outcome;
+    if (isFirstRange && response.status < 500) this.#unsliced.set(miss.resolved.key16, true);
+    if (
+      (isFirstRange || miss.selected?.stored.file) &&
+      (response.status === 206 || response.status === 416)
+    ) {
+      response.body.destroy();
+      return this.#withoutSlices(miss);
+    }
     if (miss.request.range !== undefined && wasteful(response)) {
       // The client wants only a range, and the large body cannot be stored. Retry with the range.
       response.body.destroy();
       return undefined;
     }
     const status = `${this.#context.pop}; fwd=${miss.why}; fwd-status=${response.status}; detail=${why}`;
-    if (why === 'partial') return passPart(this.#context, miss, outcome, status);
     const { headers } = response;
     const { site, path } = miss.resolved;
     if (!site.prefetch || !formatOf(path, headers) || this.#recordings >= RECORDINGS_MAX)
       return notFromStore(await pass(this.#context, miss, response, status), 'pass', headers);
     return this.#passRecorded(miss, response, status);
+  }
+
+  /** Continues after the origin has sent no usable head. The whole file is fetched only if the client wants all of it. */
+  async #withoutSlices(miss: Miss): Promise<Served | undefined> {
+    const { deps, pop } = this.#context;
+    const outdated = miss.selected?.stored.replica;
+    miss.selected = undefined;
+    // If the write fails, the replica is still removed from memory.
+    if (outdated) await deps.index.drop(outdated.key16, outdated.variant).catch(() => undefined);
+    if ((miss.request.range ?? 'bytes=0-') === 'bytes=0-') return undefined;
+    return forwardRange(this.#context, miss, `${pop}; fwd=${miss.why}; detail=partial`);
   }
 
   /** Proxies a response and keeps the start of its body, because an uncacheable page may have cacheable parts. */
@@ -312,6 +316,7 @@ export class Server {
       requester: exchange.permit,
       headers: forwarded(this.#context, exchange, true),
       stored: selected?.stored,
+      ...(selected?.stored.file && { extent: 'head' }),
       staleIfError:
         selected?.validity === 'valid' &&
         selected.stored.allowsStaleIfError(deps.demand.now(), options.staleIfErrorSeconds),
@@ -348,24 +353,27 @@ export class Server {
 
   /** Sends a stored response. Returns `undefined` if that fails before anything is sent. */
   async #sendStored(
-    { request, response, loan }: Exchange,
+    exchange: Exchange,
     stored: StoredResponse,
     now: number,
     status: string,
     hit: Served['hit'],
   ): Promise<Served | undefined> {
     const { deps } = this.#context;
-    const { replica } = stored;
+    const { request, response, loan } = exchange;
+    const { replica, file } = stored;
     const body: BodySource = {
       size: replica.size,
       whole: replica.body ?? deps.blobs.peek(replica.content),
       read: (start, end) => this.#context.read(replica, start, end),
     };
+    const draft = (cacheStatus: string) => this.#draft(stored, now, cacheStatus, body);
+    stored.usedAt = now;
+    deps.index.touch(replica);
+    if (file) return this.#sendSliced(exchange, { file, draft, cacheStatus: status, hit, used: stored });
     if (loan) loan.stored = stored;
     try {
-      const sent = await send(request, response, this.#draft(stored, now, status, body), deps.clock.now());
-      stored.usedAt = now;
-      deps.index.touch(replica);
+      const sent = await send(request, response, draft(status), deps.clock.now());
       return { ...sent, hit, size: replica.size, used: stored, setsCookie: stored.setsCookie };
     } catch (error) {
       if (loan) loan.stored = undefined;
@@ -388,35 +396,27 @@ export class Server {
     };
   }
 
-  async #sendPart(
-    { request, response }: Exchange,
-    { stored, read }: PartialResponse,
-    now: number,
-  ): Promise<Served> {
-    const { size } = stored.replica;
-    const draft = this.#draft(stored, now, 'hit; detail=part', { size, whole: undefined, read });
-    const sent = await send(request, response, draft, this.#context.deps.clock.now());
-    return { ...sent, hit: 'hit', size, used: undefined, setsCookie: stored.setsCookie };
+  #sendSliced(exchange: Exchange, head: Head): Promise<Served | undefined> {
+    return sendSliced(
+      this.#context,
+      this.#fills,
+      exchange,
+      this.#fillRequest(exchange, undefined, false),
+      head,
+    );
   }
 
-  /** Sends a body as it arrives. Returns `undefined`, with nothing sent, if its start is no longer available. */
-  async #sendStreaming(
-    { request, response, resolved }: Exchange,
-    streaming: Streaming,
-    leader: boolean,
-    hit: 'hit' | 'miss',
-    status: string,
-  ): Promise<Served | undefined> {
+  #streamingDraft({ resolved }: Exchange, streaming: Streaming, leader: boolean, status: string): Draft {
     const { deps, options, pop } = this.#context;
     const cacheStatus = `${pop}; ${status}`;
     const fields = leader ? streaming.received : streaming.headers;
-    const head = without(
+    const head = withoutLines(
       proxiedHead(this.#context, resolved.site, fields, cacheStatus),
       leader ? ['content-length'] : ['content-length', 'age'],
     );
     if (!leader)
       head.push('age', String(Math.max(0, Math.floor((deps.demand.now() - streaming.bornAt) / 1000))));
-    const draft: Draft = {
+    return {
       status: streaming.status,
       stored: streaming.headers,
       head,
@@ -429,8 +429,23 @@ export class Server {
       },
       timeoutMs: options.clientTimeoutMs,
     };
+  }
+
+  /** Sends a body as it arrives. Returns `undefined`, with nothing sent, if its start is no longer available. */
+  async #sendStreaming(
+    exchange: Exchange,
+    streaming: Streaming,
+    leader: boolean,
+    hit: 'hit' | 'miss',
+    status: string,
+  ): Promise<Served | undefined> {
+    const { deps, pop } = this.#context;
+    const { request, response, resolved } = exchange;
+    const { file } = streaming;
+    const draft = (cacheStatus: string) => this.#streamingDraft(exchange, streaming, leader, cacheStatus);
+    if (file) return this.#sendSliced(exchange, { file, draft, cacheStatus: status, hit, used: undefined });
     try {
-      const sent = await send(request, response, draft, deps.clock.now());
+      const sent = await send(request, response, draft(status), deps.clock.now());
       const size = streaming.length ?? streaming.body.length;
       const { headers, body } = streaming;
       // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
@@ -440,17 +455,9 @@ export class Server {
     } catch (error) {
       const failure = coded(error);
       if (failure.code.startsWith('CONTENT_')) return undefined;
-      return notFromStore(sendError(response, failure, pop, cacheStatus), 'miss');
+      return notFromStore(sendError(response, failure, pop, `${pop}; ${status}`), 'miss');
     }
   }
-}
-
-function without(head: readonly string[], names: readonly string[]): string[] {
-  const kept: string[] = [];
-  forEachLine(head, (name, value) => {
-    if (!names.includes(name)) kept.push(name, value);
-  });
-  return kept;
 }
 
 /** Whether the requested range is more than `AHEAD_MAX_BYTES` ahead of the received bytes. */

@@ -7,7 +7,8 @@ import { key16Of, type RegionId } from '../../protocol/ids.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../protocol/sites/key.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
-import type { ServedRequest } from '../http/cache/observation.ts';
+import { fileKeyOf } from '../../protocol/slices.ts';
+import type { Demand } from '../http/cache/observation.ts';
 import { prefixOf } from '../platform/address.ts';
 import type { LogEntry } from './formats/entry.ts';
 
@@ -18,7 +19,7 @@ export interface DemandParts {
 }
 
 /** Converts a request that the edge served into an observation of demand, and records its key in `names`. */
-export function demandOfEdge(seen: ServedRequest, names: Names): Observation {
+export function demandOfEdge(seen: Demand, names: Names): Observation {
   names.learn(seen.key16, { key: seen.key, site: seen.site.id });
   return {
     key16: seen.key16,
@@ -30,7 +31,7 @@ export function demandOfEdge(seen: ServedRequest, names: Names): Observation {
     at: seen.at,
     shareable: seen.shareable,
     query: seen.query,
-    kind: kindOfPath(seen.key),
+    kind: kindOfPath(fileKeyOf(seen.key)),
     group: groupOfKey(seen.key),
   };
 }

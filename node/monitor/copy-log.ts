@@ -56,7 +56,12 @@ export class CopyLog {
     const worth = replicas.explainWorth(key16);
     return {
       ...(stored.length > 0 ? { state: isAhead ? 'ahead' : 'held', detail: '' } : await this.#absence(key16)),
-      ...{ responses: stored.length, size: stored[0]?.size ?? 0, copied, used },
+      ...{
+        responses: stored.length,
+        size: stored.length > 0 ? (replicas.catalogue.metadataOf(key16).size ?? 0) : 0,
+        copied,
+        used,
+      },
       worth: worth
         ? {
             ...{

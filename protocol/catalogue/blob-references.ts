@@ -1,7 +1,14 @@
-import type { BlobHash, Key16 } from '../ids.ts';
+import type { BlobHash, Key16, SiteId } from '../ids.ts';
 import { EvictableMap } from '../placement/least-worth.ts';
 import type { Random } from '../ports/random.ts';
 import type { VariantId } from './versions.ts';
+
+/** The position of a slice in its file, and when the origin sent it, demand ms. */
+export interface SlicePlace {
+  readonly file: Key16;
+  readonly index: number;
+  readonly receivedAt: number;
+}
 
 /** The part of a large replica that always stays in memory. Its URL and header fields are read from disk on demand. */
 export interface BlobReference {
@@ -10,13 +17,14 @@ export interface BlobReference {
   readonly content: BlobHash;
   readonly size: number;
   readonly metadataBytes: number;
+  readonly slice: SlicePlace | undefined;
 }
 
 /** Tracks which replicas use which blobs. Replicas with equal bodies share a blob. */
 export class BlobReferences {
   readonly #references = new EvictableMap<VariantId, BlobReference>();
   /** For each blob, the number of references and the resource of the newest one. */
-  readonly #blobs = new Map<BlobHash, { count: number; readonly key16: Key16 }>();
+  readonly #blobs = new Map<BlobHash, { count: number; readonly key16: Key16; readonly site: SiteId }>();
   #blobBytes = 0;
   #metadataBytes = 0;
 
@@ -46,18 +54,30 @@ export class BlobReferences {
     return this.#blobs.get(content)?.key16;
   }
 
+  siteOf(content: BlobHash): SiteId | undefined {
+    return this.#blobs.get(content)?.site;
+  }
+
   /** Returns all references to a blob. Searches every reference. */
   to(content: BlobHash): BlobReference[] {
     return this.#references.values().filter((reference) => reference.content === content);
   }
 
   /** Adds the reference of a replica, unless its variant already has one. */
-  add({ id, key16, content, size, metadataBytes }: BlobReference): void {
+  add({
+    id,
+    key16,
+    content,
+    size,
+    metadataBytes,
+    slice,
+    site,
+  }: BlobReference & { readonly site: SiteId }): void {
     if (this.get(id)) return;
-    this.#references.set(id, { id, key16, content, size, metadataBytes });
+    this.#references.set(id, { id, key16, content, size, metadataBytes, slice });
     this.#metadataBytes += metadataBytes;
     const count = this.count(content) + 1;
-    this.#blobs.set(content, { count, key16 });
+    this.#blobs.set(content, { count, key16, site });
     if (count === 1) this.#blobBytes += size;
   }
 

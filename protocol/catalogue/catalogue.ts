@@ -1,5 +1,5 @@
 import type { HybridClock } from '../hybrid-clock.ts';
-import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
+import { type BlobHash, type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../ids.ts';
 import { key16OfPurge, type PurgeNotice } from '../invalidation/purge.ts';
 import type { PurgeSet } from '../invalidation/purge-set.ts';
 import { type Entries, tagOf } from '../ports/entries.ts';
@@ -7,6 +7,7 @@ import type { Random } from '../ports/random.ts';
 import { SOURCES_MAX } from '../provenance/signature.ts';
 import type { Trust } from '../provenance/trust.ts';
 import type { FetchedResponse, FetchTicket, PurgeFence, Replica, Validity } from '../replica.ts';
+import { fileOfHead, sliceCount, sliceKey } from '../slices.ts';
 import { type BlobReference, BlobReferences } from './blob-references.ts';
 import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFences } from './change.ts';
 import { HeldReplica, plainReplica } from './held-replica.ts';
@@ -57,6 +58,8 @@ const LARGE_ENTRIES_SHARE = 0.9;
 const LARGE_METADATA_SHARE = 0.25;
 /** Number of hashed prefixes that ends a step of a sweep, about 2 ms. */
 const SWEEP_HASHES = 400;
+/** Maximum number of slices of a file that are looked up at once, about 30 ms. */
+const LISTED_SLICES_MAX = 8_192;
 const NO_FENCE: PurgeFence = new Map();
 
 const versionOf = ({ content, size, headers, version: stamp }: Replica): Version => ({
@@ -82,7 +85,13 @@ export class Catalogue {
     this.#options = options;
     this.#purges = options.purges;
     const { self, budgetBytes, entries, trackedResources } = options;
-    const stored = { budgetBytes, has: (key16: Key16) => this.has(key16), random: () => entries.random() };
+    const stored = {
+      budgetBytes,
+      has: (key16: Key16) => this.has(key16),
+      random: () => entries.random(),
+      lacksSlices: (key16: Key16, bytes: number) =>
+        this.get(key16).some((head) => this.storedSlices(head, bytes).includes(false)),
+    };
     this.worth = new ReplicaWorth(self, stored, this.peers, trackedResources);
     this.versions = new Versions((id) => this.inventory.find(id) !== undefined, options.maxVersions);
     this.log = new HoldingsLog(options.incarnation, (id) => this.#row(id));
@@ -96,6 +105,18 @@ export class Catalogue {
   /** Whether a resource is stored here, without reading the disk. Hash collisions cause rare false positives. */
   has(key16: Key16): boolean {
     return this.inventory.get(key16).length > 0 || this.#options.entries.countOf(key16) > 0;
+  }
+
+  /** Returns for each slice in the first `bytes` of a file whether it is stored. Empty unless the replica is a head. */
+  storedSlices(head: HeldReplica, bytes = Number.POSITIVE_INFINITY): boolean[] {
+    const file = fileOfHead(head);
+    const { site } = head.handle;
+    if (!file || !site) return [];
+    const length = Math.min(LISTED_SLICES_MAX, sliceCount({ size: Math.min(bytes, file.size) }));
+    return Array.from({ length }, (_, index) => {
+      const key16 = key16Of(sliceKey({ file, index }), site.secret);
+      return this.has(key16) && this.get(key16).every((held) => this.#purged(held) !== 'gone');
+    });
   }
 
   validity(replica: Replica): Validity {
@@ -350,7 +371,7 @@ export class Catalogue {
       updatedAt: held?.receivedAt,
       version: newest?.stamp ?? held?.version,
       content: held?.content ?? newest?.content,
-      size: held?.size ?? newest?.size,
+      size: (held && fileOfHead(held))?.size ?? held?.size ?? newest?.size,
       labels: held?.tags ?? [],
     };
   }

@@ -1,6 +1,7 @@
 import type { BlobHash, Key16, ResourceKey, SiteId } from '../ids.ts';
 import type { PurgeHandle } from '../invalidation/scopes.ts';
 import type { Provenance, PurgeFence, Replica, ReplicaSource, Stamp, Validity } from '../replica.ts';
+import type { SlicePlace } from './blob-references.ts';
 import { type VariantId, variantHash, variantId } from './versions.ts';
 
 /** A replica in memory. It caches its validity, so that a look-up usually costs one comparison. */
@@ -67,6 +68,10 @@ export class HeldReplica implements Replica {
     this.metadataBytes = this.key.length + this.variant.length;
     for (const [name, value] of this.headers) this.metadataBytes += name.length + value.length;
     for (const tag of this.tags) this.metadataBytes += tag.length;
+  }
+
+  get slice(): SlicePlace | undefined {
+    return this.handle.slice && { ...this.handle.slice, receivedAt: this.receivedAt };
   }
 }
 

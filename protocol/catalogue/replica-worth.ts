@@ -8,9 +8,17 @@ import { FetchTimes } from '../placement/fetch-times.ts';
 import { LastRequests } from '../placement/last-requests.ts';
 import { RATES, type RateSums, weightsOf } from '../placement/rate-weights.ts';
 import { ResourceNumbers } from '../placement/resource-numbers.ts';
-import { type CopyExplanation, type CopyOrder, type Source, Worth } from '../placement/worth.ts';
+import {
+  COPY_SHARE_MAX,
+  type CopyExplanation,
+  type CopyOrder,
+  type Source,
+  Worth,
+} from '../placement/worth.ts';
 import { type EntrySummary, tagOf } from '../ports/entries.ts';
 import type { Replica } from '../replica.ts';
+import { SLICE_BYTES } from '../slices.ts';
+import type { SlicePlace } from './blob-references.ts';
 import type { PeerHoldings } from './holdings.ts';
 import { restoreSnapshot, takeSnapshot, type WorthSnapshot, type WorthState } from './worth-snapshot.ts';
 
@@ -85,6 +93,8 @@ interface Requests {
 export interface StoredReplicas {
   readonly budgetBytes: number;
   has(key16: Key16): boolean;
+  /** Whether the head of a file is stored, but not all slices of its first `bytes`. */
+  lacksSlices?(key16: Key16, bytes: number): boolean;
   random(): EntrySummary | undefined;
 }
 
@@ -93,6 +103,8 @@ export interface StoredReplicas {
  * value ranks untracked ones below nearly all of them.
  */
 const UNTRACKED_WORTH = 1e-6;
+/** Half-life of the worth that a slice inherits from its file, ms. Slices of old versions must not keep it. */
+const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
 
 /** Ranks resources by worth, to decide which ones this PoP evicts and copies. Times are demand time, ms. */
 export class ReplicaWorth {
@@ -146,6 +158,10 @@ export class ReplicaWorth {
       cluster: this.#cluster,
       surroundings: {
         isStored: (resource) => this.#isStored(resource),
+        isPartial: (resource) => {
+          const key16 = this.#numbers.keyOf(resource);
+          return key16 !== undefined && this.isPartial(key16);
+        },
         sizeOf: (resource) => this.#sizes[resource] ?? 0,
         nearestPeer: (resource) => this.#nearestPeer(resource),
         originOf: (resource) => this.#originOf(this.#sites[resource]),
@@ -284,13 +300,26 @@ export class ReplicaWorth {
     return (peer ?? this.#originOf(site)).firstByteMs;
   }
 
-  /** Records that an ordered copy was stored. */
-  copied(key16: Key16, size: number, now: number): void {
+  /** Whether the resource is a sliced file that a copy could complete. */
+  isPartial(key16: Key16): boolean {
+    return this.#stored.lacksSlices?.(key16, COPY_SHARE_MAX * this.#stored.budgetBytes) ?? false;
+  }
+
+  /**
+   * Returns how many bytes a copy takes from the start of a sliced file. Demand at an edge has the size of the head,
+   * because slices have their own. Demand from a log has the size of the response.
+   */
+  extentOf({ kind, part, size }: CopyRequest): number {
+    return kind === 'announcement' || part ? Math.floor(COPY_SHARE_MAX * this.#stored.budgetBytes) : size;
+  }
+
+  /** Records that an ordered copy was stored. `copiedBytes` includes the slices that were copied with a head. */
+  copied(key16: Key16, size: number, now: number, copiedBytes = size): void {
     this.#ordered.delete(key16);
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return;
     this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, size);
-    this.#worth.arrived(resource, now / 1000);
+    this.#worth.arrived(resource, now / 1000, copiedBytes);
   }
 
   /** Records that an ordered copy failed. */
@@ -340,10 +369,24 @@ export class ReplicaWorth {
   }
 
   /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
-  of({ key16 }: { readonly key16: Key16 }, now: number): number {
+  of(
+    { key16, slice }: { readonly key16: Key16; readonly slice?: SlicePlace | undefined },
+    now: number,
+  ): number {
     if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
     const resource = this.#numbers.find(key16);
-    return resource === undefined ? 0 : this.#worth.worth(resource, now / 1000);
+    const own = resource === undefined ? 0 : this.#worth.worth(resource, now / 1000);
+    return slice ? own + this.#inherited(slice, now) : own;
+  }
+
+  /** Returns the worth that a slice has from the demand for its file. The later the slice, the fewer clients reach it. */
+  #inherited({ file, index, receivedAt }: SlicePlace, now: number): number {
+    const resource = this.#numbers.find(file);
+    if (resource === undefined) return 0;
+    const perByte = this.#worth.worth(resource, now / 1000);
+    if (perByte === Number.POSITIVE_INFINITY) return perByte;
+    const share = 2 ** (Math.min(0, receivedAt - now) / INHERITED_HALF_LIFE_MS) / (index + 1);
+    return share * perByte * Math.min(1, (this.#sizes[resource] ?? 0) / SLICE_BYTES);
   }
 
   stored({ key16, size, site, source }: Replica, now: number): void {

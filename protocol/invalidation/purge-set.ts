@@ -1,7 +1,8 @@
 import { PresageError } from '../errors.ts';
-import type { PopId, SiteId } from '../ids.ts';
+import { key16Of, type PopId, type SiteId } from '../ids.ts';
 import type { NoticeKind } from '../notices/notice.ts';
 import { fetchersOf, type PurgeFence, type Validity } from '../replica.ts';
+import { sliceOf } from '../slices.ts';
 import { PurgeBudget } from './budget.ts';
 import {
   decodePurge,
@@ -262,7 +263,11 @@ export class PurgeSet implements NoticeKind<Purge> {
     const site = this.#hashesOf(resource.site);
     const tags = site ? resource.tags.map((tag) => site.tag(tag)) : [];
     const fetchers = site ? fetchersOf(resource, this.#options.self).map((pop) => site.fetcher(pop)) : [];
-    return { key: resource.key, site, scopes: [resource.key16, ...tags, ...fetchers] };
+    const slice = sliceOf(resource.key);
+    if (!slice || !site) return { key: resource.key, site, scopes: [resource.key16, ...tags, ...fetchers] };
+    const file = key16Of(slice.file.key, site.secret);
+    const scopes = [resource.key16, file, ...tags, ...fetchers];
+    return { key: resource.key, site, scopes, slice: { file, index: slice.index } };
   }
 
   /**
@@ -275,7 +280,7 @@ export class PurgeSet implements NoticeKind<Purge> {
     for (const [issuer, { hard, soft }] of this.#matching(handle, since)) {
       const covered = fence.get(issuer) ?? -1;
       if (hard && hard.ordinal > since && hard.purge.seq > covered) return 'gone';
-      if (soft && soft.ordinal > since && soft.purge.seq > covered) validity = 'stale';
+      if (soft && !handle.slice && soft.ordinal > since && soft.purge.seq > covered) validity = 'stale';
     }
     return validity;
   }

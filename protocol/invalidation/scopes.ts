@@ -26,6 +26,8 @@ export interface PurgeHandle {
   readonly site: SiteScopes | undefined;
   /** The key16, and the hash of each tag and of each PoP that fetched the response. */
   readonly scopes: readonly string[];
+  /** Set for a slice. Hard purges of its file match it. Soft purges never do: revalidating the head is enough. */
+  readonly slice?: { readonly file: Key16; readonly index: number };
 }
 
 /** The implicit surrogate key of all responses that a PoP fetched. No header can contain it, because of the NUL. */

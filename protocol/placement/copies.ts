@@ -151,7 +151,8 @@ export class Copies {
     const copy = this.#unused.get(resource);
     if (!copy) return undefined;
     this.#unused.delete(resource);
-    this.#resize(copy, size);
+    // The copy of a sliced file is larger than the head that clients request.
+    this.#resize(copy, Math.max(size, copy.size));
     copy.account.usedBytes += copy.size;
     this.#adjustTrust(copy.account, copy.size, STEP / (1 - UNUSED));
     return copy;

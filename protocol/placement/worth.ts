@@ -28,7 +28,7 @@ const OFF_PEAK_UNUSED_BYTE_MS = UNUSED_BYTE_MS / 10;
  * Maximum share of the storage for one copy. The same limit applies to the sum of unused copies of each kind that has a
  * reporter.
  */
-const COPY_SHARE_MAX = 1 / 5;
+export const COPY_SHARE_MAX = 1 / 5;
 /** Maximum requests that one burst report adds to the counts. It only bridges the time until the next summary. */
 const BURST_REQUESTS_MAX = 100;
 /** How long before and after its start an announcement causes copies, s. */
@@ -58,6 +58,8 @@ const priceOf = ({ price = 0 }: Source, size: number): number => (price * size) 
 /** The policy's view of the storage of this PoP and its peers. */
 export interface Surroundings {
   isStored(resource: number): boolean;
+  /** Whether the resource is a sliced file that a copy could complete. */
+  isPartial?(resource: number): boolean;
   /** Size of the response, bytes. */
   sizeOf(resource: number): number;
   /** The nearest other PoP that stores the resource, if there is one. */
@@ -223,7 +225,8 @@ export class Worth {
   announce(announced: readonly AnnouncedDemand[], now: number): CopyOrder[] {
     const open = announced.filter(({ resource, start }) => {
       const requestedAt = now - this.counts.silence(resource, now);
-      return Math.abs(now - start) <= ANNOUNCED_S && requestedAt < start - ANNOUNCED_S;
+      if (Math.abs(now - start) > ANNOUNCED_S) return false;
+      return requestedAt < start - ANNOUNCED_S || this.#options.surroundings.isPartial?.(resource);
     });
     this.#announced = Map.groupBy(open, ({ resource }) => resource);
     return open.map((one) => this.#announcementOrder(one)).filter((order) => !this.#refusal(order));
@@ -256,12 +259,12 @@ export class Worth {
   }
 
   /** Records that a copy has been stored, which may have taken a while. */
-  arrived(resource: number, now: number): void {
+  arrived(resource: number, now: number, copiedBytes = 0): void {
     const copy = this.copies.get(resource);
     if (!copy) return;
     const { surroundings } = this.#options;
     const { kind, reporter } = copy.account;
-    const size = surroundings.sizeOf(resource);
+    const size = Math.max(copiedBytes, surroundings.sizeOf(resource));
     const protectedUntil = kind === 'announcement' ? copy.protectedUntil : protectionOf(kind, now);
     // The size of announced content is not known before the first copy, which may be larger than the gate allows.
     const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind) - copy.size + size;
@@ -338,7 +341,8 @@ export class Worth {
   /** The gate for every copy: the latency that it probably saves must be worth the bytes that may stay unused. */
   #refusal({ resource, kind, reporter, chance }: CopyOrder): CopyRefusal | undefined {
     const { surroundings } = this.#options;
-    if (surroundings.isStored(resource)) return 'stored';
+    const completes = kind === 'announcement' && surroundings.isPartial?.(resource);
+    if (surroundings.isStored(resource) && !completes) return 'stored';
     const size = surroundings.sizeOf(resource);
     const peer = surroundings.nearestPeer(resource);
     if (chance < (peer ? PEER_CHANCE_MIN : ORIGIN_CHANCE_MIN)) return 'unlikely';

@@ -1,4 +1,5 @@
 import type { Replica } from '../replica.ts';
+import { HEAD_STATUS } from '../slices.ts';
 
 /** Fields that differ between two fetches of the same response. `expiresAlike` compares Expires. */
 const PER_REQUEST = new Set([
@@ -60,6 +61,7 @@ export function verdictOn(replica: Response, original: Response): Verdict {
   // A strong ETag identifies the bytes (RFC 9110 §8.8.1), but many origins use one for all content codings.
   const claimsSameBytes =
     etag?.startsWith('"') &&
+    (replica.status === HEAD_STATUS) === (original.status === HEAD_STATUS) &&
     etag === fieldOf(replica, 'etag') &&
     fieldOf(original, 'content-encoding') === fieldOf(replica, 'content-encoding');
   return claimsSameBytes && replica.content !== original.content ? 'forged' : 'different';

@@ -1,8 +1,11 @@
 import { BoundedMap } from '../bounded-map.ts';
 import type { PopId } from '../ids.ts';
 
-/** The work that a PoP does for others: offering stored responses, fetching as the home PoP, and sending large bodies. */
-export const PEER_SERVICES = ['offers', 'fetches', 'transfers'] as const;
+/**
+ * The work that a PoP does for others: offering stored responses, fetching as the home PoP, sending large bodies, and
+ * forwarding slices that it is receiving.
+ */
+export const PEER_SERVICES = ['offers', 'fetches', 'transfers', 'relays'] as const;
 export type PeerService = (typeof PEER_SERVICES)[number];
 
 /** Consecutive failures after which a peer is skipped. */

@@ -14,6 +14,7 @@ import { streamProtocol } from '../ports/streams.ts';
 import { TRACEPARENT_LENGTH } from '../ports/tracer.ts';
 import { packSignature, signatureSchema } from '../provenance/signature.ts';
 import type { Replica, ReplicaSignature, Stamp } from '../replica.ts';
+import { isWellFormed } from '../slices.ts';
 import { messageCodec } from '../wire/codec.ts';
 import { replicaFields, replicaStatus, replicaTags } from '../wire/http-metadata.ts';
 import { within } from '../wire/limits.ts';
@@ -31,7 +32,7 @@ export const RECEIVERS_MAX = 8;
 /** Maximum number of replica requests per call. */
 export const REPLICA_REQUESTS_MAX = 64;
 
-/** `[key16, variant | nil, [key, site] | nil, damaged | nil, arriving, maxAgeMs | nil, traceparent | nil]` */
+/** `[key16, variant | nil, [key, site] | nil, damaged | nil, arriving, maxAgeMs | nil, traceparent | nil, purpose | nil]` */
 const requestSchema = v.strictTuple([
   key16,
   v.nullable(text(2_048)),
@@ -40,6 +41,7 @@ const requestSchema = v.strictTuple([
   v.boolean(),
   v.nullable(uint()),
   v.nullable(text(TRACEPARENT_LENGTH)),
+  v.nullable(v.pipe(text(5), v.picklist(['range', 'relay']))),
 ]);
 
 export interface ReplicaRequest {
@@ -56,6 +58,11 @@ export interface ReplicaRequest {
   readonly maxAgeMs?: number | undefined;
   /** Set if the request is part of a trace. */
   readonly traceparent?: string | undefined;
+  /**
+   * - `range`: a home PoP fetches only the head of a large file.
+   * - `relay`: a PoP that is pulling the replica replies when it has stored it.
+   */
+  readonly purpose?: 'range' | 'relay' | undefined;
 }
 
 /** Whether a replica is older than a request allows. */
@@ -71,7 +78,7 @@ const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequ
   requestsSchema,
   (requests) =>
     requests.map(
-      ({ key16: key, variant, fetchOnBehalf, damaged, arriving = false, maxAgeMs, traceparent }) => [
+      ({ key16: key, variant, fetchOnBehalf, damaged, arriving = false, maxAgeMs, traceparent, purpose }) => [
         idBytes(key),
         variant ?? null,
         fetchOnBehalf ? [fetchOnBehalf.key, fetchOnBehalf.site] : null,
@@ -79,10 +86,11 @@ const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequ
         arriving,
         maxAgeMs ?? null,
         traceparent ?? null,
+        purpose ?? null,
       ],
     ),
   (list) =>
-    list.map(([key, variant, fetchOnBehalf, damaged, arriving, maxAgeMs, traceparent]) => ({
+    list.map(([key, variant, fetchOnBehalf, damaged, arriving, maxAgeMs, traceparent, purpose]) => ({
       key16: key,
       variant: variant ?? undefined,
       fetchOnBehalf: fetchOnBehalf
@@ -92,6 +100,7 @@ const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequ
       arriving,
       maxAgeMs: maxAgeMs ?? undefined,
       traceparent: traceparent ?? undefined,
+      purpose: purpose ?? undefined,
     })),
 );
 
@@ -181,6 +190,8 @@ function offerOf(row: NonNullable<v.InferOutput<typeof offerSchema>>): OfferedRe
   // Check this before allocating, because the peer controls `size` and with it the length of the list.
   if (names.length !== count * 32)
     throw new PresageError('WIRE_SCHEMA', 'replica offer: chunks do not match the size');
+  if (!isWellFormed({ key: key as ResourceKey, variant, status, headers, size }))
+    throw new PresageError('WIRE_SCHEMA', 'replica offer: invalid head or slice');
   const chunks = Array.from({ length: count }, (_, i) =>
     blobHashFromBytes(names.subarray(i * 32, i * 32 + 32)),
   );
@@ -232,7 +243,7 @@ const replicaReplies = messageCodec<typeof repliesSchema, readonly ReplicaReply[
 
 /** Metadata of replicas, and how to fetch their blobs. */
 export const REPLICA_PROTOCOL = streamProtocol({
-  ...{ name: 'replica', id: '/presage/replica/5', concurrency: 32 },
+  ...{ name: 'replica', id: '/presage/replica/6', concurrency: 32 },
   ...{ request: replicaRequests, reply: replicaReplies },
 });
 

@@ -29,11 +29,11 @@ const name = v.pipe(
   v.check((text) => text !== 'content-length' && !HOP_BY_HOP.has(text), 'field that outlives its connection'),
 );
 
-/** Status of a stored response: final, and neither partial nor "not modified". */
+/** Status of a stored response: final, and not "not modified". 206 is that of the head of a sliced file. */
 export const replicaStatus = v.pipe(
   uint(599),
   v.minValue(200),
-  v.check((status) => status !== 206 && status !== 304, 'status of a whole response'),
+  v.check((status) => status !== 304, 'status of a stored response'),
 );
 
 /** Header fields of a stored response, which can be sent to a client as they are. */

@@ -33,6 +33,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   restart: () => import('./restart.ts'),
   provenance: () => import('./provenance.ts'),
   refresh: () => import('./refresh.ts'),
+  slices: () => import('./slices/slices.ts'),
   store: () => import('./store.ts'),
 };
 

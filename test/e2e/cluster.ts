@@ -43,6 +43,8 @@ export async function startCluster(
     readonly founders?: false | ((index: number) => boolean);
     /** Proxies between the PoPs, for tests that break links. */
     readonly links?: Links;
+    /** The command that enters the network namespace of a PoP. Peers then connect to `addresses`. */
+    readonly launcher?: (index: number) => readonly string[];
     /** Additional command-line flags of a PoP. */
     readonly flags?: (index: number) => readonly string[];
   },
@@ -66,6 +68,7 @@ export async function startCluster(
   const names = regions.map((_, index) => `pop${index}`);
   const charterOf = (index: number) => join(directory, names[index] ?? '', 'charter.pem');
   const addressOf = (index: number) => options.addresses?.[index] ?? '127.0.0.1';
+  const peerAddressOf = (index: number) => (options.launcher ? addressOf(index) : '127.0.0.1');
   const files: Awaited<ReturnType<typeof createPop>>[] = [];
   for (const [index, name] of names.entries()) {
     mkdirSync(join(directory, name));
@@ -100,9 +103,11 @@ export async function startCluster(
       config,
       `[cluster]\ncertificate = "${file.certificatePath}"\nkey = "${file.keyPath}"\ncharter = "${charterOf(index)}"\nrevocations = "${revocations.path}"\n${founders && isFounder(index) ? `founders = "${founders.path}"\n` : ''}`,
     );
-    const listen = `/ip4/127.0.0.1/tcp/${ports[index]}`;
+    const listen = `/ip4/${peerAddressOf(index)}/tcp/${ports[index]}`;
     const bootstrap =
-      index === 0 ? [] : ['--bootstrap', `/ip4/127.0.0.1/tcp/${publicPorts[0]}/p2p/${files[0]?.pop}`];
+      index === 0
+        ? []
+        : ['--bootstrap', `/ip4/${peerAddressOf(0)}/tcp/${publicPorts[0]}/p2p/${files[0]?.pop}`];
     const announced = [publicPorts[index], `${publicTransferPorts[index]}/https`];
     const announce = links ? announced.flatMap((port) => ['--announce', `/ip4/127.0.0.1/tcp/${port}`]) : [];
     const host = addressOf(index);
@@ -110,11 +115,12 @@ export async function startCluster(
       join(directory, names[index] ?? '', 'data'),
       [
         ...['--config', config, '--listen', listen, ...bootstrap, ...announce],
-        ...['--transfer', `127.0.0.1:${transferPorts[index]}`],
+        ...['--transfer', `${peerAddressOf(index)}:${transferPorts[index]}`],
         ...['--http', `${host}:0`, '--dns', `${host}:0`],
         ...(options.flags?.(index) ?? []),
       ],
       (pid) => pids.set(index, pid),
+      options.launcher?.(index),
     );
   };
   const started = await Promise.allSettled(names.map((_, index) => start(index)));

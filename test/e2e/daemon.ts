@@ -39,12 +39,15 @@ export async function startDaemon(
   dataDir: string,
   flags: readonly string[] = [],
   spawned: (pid: number | undefined) => void = () => undefined,
+  launcher: readonly string[] = [],
 ): Promise<Daemon> {
+  const [program = '', ...args] = [...launcher, process.execPath];
   const startedAt = performance.now();
   const given = (flag: string) => flags.includes(flag);
   const child = spawn(
-    process.execPath,
+    program,
     [
+      ...args,
       'node/presage.ts',
       'start',
       '--data-dir',

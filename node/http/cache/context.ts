@@ -18,8 +18,7 @@ import type { OriginClient } from '../connections/origin.ts';
 import { HEADER_BYTES_MAX } from '../connections/request-head.ts';
 import { EquivalentUrls } from './equivalent-urls.ts';
 import type { Lender } from './lender.ts';
-import type { ServedRequest } from './observation.ts';
-import { PartialResponses } from './partial-responses.ts';
+import type { Demand, ServedRequest } from './observation.ts';
 import type { QuotaOptions } from './quotas.ts';
 import type { Resolved } from './request.ts';
 import { StoredResponse } from './stored-response.ts';
@@ -35,7 +34,6 @@ export class EdgeContext {
   readonly via: string;
   /** This PoP's name in Cache-Status and Proxy-Status, quoted (RFC 9211 §2). */
   readonly pop: string;
-  readonly partialResponses: PartialResponses;
   readonly equivalentUrls = new EquivalentUrls();
   readonly limits: Readonly<Record<'head' | 'key' | 'variant' | 'variants' | 'ranges', Limit>>;
   readonly #stored = new WeakMap<Replica, StoredResponse>();
@@ -45,7 +43,6 @@ export class EdgeContext {
     this.deps = deps;
     this.via = `1.1 ${/^[\w!#$%&'*+.^`|~-]+$/.test(options.name) ? options.name : 'presage'}`;
     this.pop = `"${options.name.replace(/[^\x20-\x7e]/g, '').replace(/["\\]/g, '')}"`;
-    this.partialResponses = new PartialResponses(deps.index, options.heuristic, this.via);
     this.limits = {
       head: declareLimit(deps.metrics, 'request.head', { max: HEADER_BYTES_MAX }),
       key: declareLimit(deps.metrics, 'request.key', { max: STORED_KEY_MAX }),
@@ -83,7 +80,7 @@ export class EdgeContext {
 export interface EdgeOptions {
   /** Name of this PoP in Via and Cache-Status. */
   readonly name: string;
-  /** Maximum size of a stored body, bytes. Larger responses are only proxied. */
+  /** Maximum size of a stored body, bytes. Larger responses are only proxied, unless they can be sliced. */
   readonly maxObjectBytes: number;
   /**
    * How long a stale response may be served while the origin fails, demand seconds; 0 disables it. Does not apply if
@@ -135,6 +132,8 @@ export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log'
   /** Records the duration of origin fetches. */
   readonly fetchTimes: FetchTimes;
   readonly observe: (observation: ServedRequest) => void;
+  /** Receives the demand for each slice that a client begins to receive. */
+  readonly observeSlice?: (demand: Demand) => void;
   /** Whether a request is expected within `periodMs` of demand time. If absent, nothing is refreshed before expiry. */
   readonly isExpectedWithin?: (key16: Key16, periodMs: number) => boolean;
   /** Whether a resource was copied, and no request for it has been counted yet. */
@@ -166,8 +165,11 @@ export interface PeerFill {
       readonly pace?: (bytes: number) => Promise<void>;
       /** Resolves when a client waits. */
       readonly awaited: Promise<void>;
-      /** Whether to skip the home PoP, which would fetch the whole resource. */
+      /** Whether to skip the home PoP. */
       readonly holdersOnly?: boolean;
+      /** See `Pull.isForRange` and `Pull.isBulk`. */
+      readonly isForRange?: boolean;
+      readonly isBulk?: boolean;
       /** The client's network, if quotas apply to it. */
       readonly network?: string;
     } & Partial<Younger>,

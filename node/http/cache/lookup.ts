@@ -87,7 +87,8 @@ export class Lookup {
         const stored = this.#context.stored(replica, site.private);
         if (stored.variance?.id !== candidate.variance.id || !stored.fresh(now) || !stored.selectedBy(lines))
           continue;
-        if (deps.index.validity(replica) !== 'valid') continue;
+        // Missing slices must be requested under the URL of their head.
+        if (stored.file || deps.index.validity(replica) !== 'valid') continue;
         if (deps.index.validity({ ...replica, key, key16 }) === 'valid') return { stored, validity: 'valid' };
       }
     }

@@ -70,6 +70,9 @@ export interface ServedRequest {
   readonly query: boolean;
 }
 
+/** The part of a report that counts as demand. */
+export type Demand = Omit<ServedRequest, 'status' | 'hit' | 'mirrored' | 'waitMs'>;
+
 /** A response that can be scanned for parts. */
 export interface Content {
   readonly headers: Fields;

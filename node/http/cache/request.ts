@@ -38,6 +38,8 @@ export interface Exchange extends ResolvedRequest {
   readonly permit: Permit;
   /** Set if a cache in front has sent the request. */
   readonly loan?: Loan | undefined;
+  /** Counts the demand for a slice of the response. */
+  readonly usedSlice: (slice: Resolved, size: number) => void;
 }
 
 /** The site and resource that a request is for. */

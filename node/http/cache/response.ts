@@ -64,13 +64,7 @@ export async function send(
   }
   const { size } = draft.body;
   const ranges =
-    request.range !== undefined &&
-    size !== undefined &&
-    draft.status === 200 &&
-    request.method === 'GET' &&
-    ifRangeMatches(request.conditions.ifRange, draft.stored, now)
-      ? parseRanges(request.range, size)
-      : undefined;
+    size !== undefined && draft.status === 200 ? rangesOf(request, draft.stored, size, now) : undefined;
   if (ranges && size !== undefined) {
     const [first] = ranges;
     if (!first) {
@@ -98,6 +92,18 @@ export async function send(
   return sendBody(response, draft, draft.status, head, 0, size);
 }
 
+/** Returns the parts of a body with status 200 that `send` reads. */
+export function rangesToSend(request: EdgeRequest, headers: Fields, size: number, now: number): ByteRange[] {
+  if (request.method === 'HEAD' || evaluate(request.conditions, 200, headers, now) !== 'proceed') return [];
+  return rangesOf(request, headers, size, now) ?? [{ start: 0, end: size }];
+}
+
+/** Returns the requested ranges, or `undefined` if Range does not apply. */
+function rangesOf({ range, method, conditions }: EdgeRequest, headers: Fields, size: number, now: number) {
+  const applies = range !== undefined && method === 'GET' && ifRangeMatches(conditions.ifRange, headers, now);
+  return applies ? parseRanges(range, size) : undefined;
+}
+
 function sendRange(response: HttpResponse, draft: Draft, range: ByteRange, size: number): Promise<Sent> {
   const head = [...draft.head, 'content-range', contentRange(range, size)];
   head.push('content-length', String(range.end - range.start));
@@ -122,8 +128,9 @@ async function sendParts(
   head.push('content-type', `multipart/byteranges; boundary=${BOUNDARY}`, 'content-length', String(length));
   async function* read(): AsyncGenerator<Uint8Array> {
     for (const part of parts) {
-      yield Buffer.from(part.head, 'latin1');
-      yield* draft.body.read(part.start, part.end);
+      // The head of a part waits for its first byte, so that nothing is sent if the source fails.
+      const waiting = [Buffer.from(part.head, 'latin1')];
+      for await (const piece of draft.body.read(part.start, part.end)) yield* [...waiting.splice(0), piece];
     }
     yield Buffer.from(end, 'latin1');
   }
@@ -158,7 +165,8 @@ async function sendBody(
       if (response.destroyed) break;
       bytes += next.value.length;
       if (!response.write(next.value)) await drained(response, timeoutMs);
-      next = await pieces.next();
+      // Reading on could fetch another slice.
+      if (!response.destroyed) next = await pieces.next();
     }
     if (!next.done || (end !== undefined && bytes !== end - start)) response.destroy();
     else {

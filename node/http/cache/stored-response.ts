@@ -1,4 +1,5 @@
 import type { FetchTicket, Replica } from '../../../protocol/replica.ts';
+import { fileOfHead, type SlicedFile } from '../../../protocol/slices.ts';
 import { formatDate, parseDate } from '../caching/date.ts';
 import { type Fields, firstOf, linesOf, membersOf } from '../caching/fields.ts';
 import {
@@ -38,6 +39,8 @@ const WITH_304 = new Set([
 export class StoredResponse {
   readonly replica: Replica;
   readonly isPrivate: boolean;
+  /** Set if the replica is only the head of a file. */
+  readonly file: SlicedFile | undefined;
   readonly names: readonly string[] | '*';
   readonly lifetimeMs: number;
   readonly limits: StaleLimits;
@@ -65,13 +68,14 @@ export class StoredResponse {
   constructor(replica: Replica, heuristic: Heuristic | undefined, via: string, isPrivate: boolean) {
     this.replica = replica;
     this.isPrivate = isPrivate;
+    this.file = fileOfHead(replica);
     const { headers } = replica;
     const policy = policyOf(headers);
     this.names = varyNames(headers);
     const noCache = policy.directives.unqualified('no-cache');
     const explicit = explicitLifetime(policy, headers, replica.receivedAt);
     const seconds =
-      explicit ?? heuristicLifetime(replica.status, policy, headers, heuristic, replica.receivedAt);
+      explicit ?? heuristicLifetime(this.status, policy, headers, heuristic, replica.receivedAt);
     this.lifetimeMs = noCache ? 0 : seconds * 1000;
     this.limits = staleLimits(policy.directives);
     this.bornAt = replica.receivedAt - ageValue(headers) * 1000;
@@ -104,6 +108,11 @@ export class StoredResponse {
       preferredLanguage(lines('accept-language')) === this.language &&
       isHttpsVariant(variant) === isHttpsVariant(this.replica.variant)
     );
+  }
+
+  /** Status of the complete response. */
+  get status(): number {
+    return this.file ? 200 : this.replica.status;
   }
 
   get headers(): Fields {

@@ -51,6 +51,15 @@ function joined(ranges: ByteRange[]): ByteRange[] {
 export const contentRange = (range: ByteRange, size: number): string =>
   `bytes ${range.start}-${range.end - 1}/${size}`;
 
+/** Parses Content-Range. Returns `undefined` if it is invalid or lacks the complete length. */
+export function parseContentRange(
+  text: string | undefined,
+): (ByteRange & { readonly size: number }) | undefined {
+  const [, start = 0, last = 0, size = 0] =
+    /^bytes (\d{1,15})-(\d{1,15})\/(\d{1,15})$/i.exec(text ?? '')?.map(Number) ?? [];
+  return start <= last && last < size ? { start, end: last + 1, size } : undefined;
+}
+
 /** Head of one part of a multipart/byteranges body. */
 export function partHead(
   boundary: string,

@@ -58,7 +58,8 @@ export class Auditor {
         askPeers: false,
         uncollapsed: true,
         staleIfError: true,
-        requiredStatus: replica.status,
+        requiredStatus: stored.status,
+        extent: stored.file ? 'head' : 'whole',
       },
     }).catch(() => undefined);
     this.#active -= 1;
@@ -78,7 +79,7 @@ export class Auditor {
     // The response to a request with credentials may be different for good reasons.
     if (request.hasAuthorization || request.directives.has('no-store')) return undefined;
     void this.#conclude(fill, suspect);
-    if (!statedDigest(suspect)) return undefined;
+    if (!statedDigest(suspect) || this.#context.stored(suspect).file) return undefined;
     const { ticket, response, requestedAt, receivedAt } = await head();
     response.body.resume();
     const verdict = storability(request, response, this.#context.options.heuristic, response.receivedAt);

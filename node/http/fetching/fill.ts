@@ -1,6 +1,7 @@
 import { coded, type PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import type { ArrivingReplica, FetchTicket, Replica, ReplicaSource } from '../../../protocol/replica.ts';
+import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Younger } from '../cache/context.ts';
 import type { Aged } from '../cache/lookup.ts';
 import type { Content } from '../cache/observation.ts';
@@ -9,6 +10,7 @@ import type { Resolved } from '../cache/request.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Directives } from '../caching/directives.ts';
 import type { Fields } from '../caching/fields.ts';
+import { unkeyedNames } from '../caching/request-fields.ts';
 import type { NotStored } from '../caching/storability.ts';
 import type { RequestLines } from '../caching/vary.ts';
 import type { OriginRequest } from '../connections/origin.ts';
@@ -75,8 +77,12 @@ export interface FillRequest {
   readonly lines: RequestLines;
   /** Fields for the origin, without conditions and ranges. */
   readonly headers: Fields;
-  /** The client's range and conditions, if the origin should send only that part. */
-  readonly narrowing?: Fields;
+  /** `head` requests only the start of a large file, and `whole` prevents slicing. By default, the size decides. */
+  readonly extent?: 'head' | 'whole';
+  /** Maximum size of a body that is worth fetching. */
+  readonly maxBytes?: number;
+  /** See `Pull.isBulk`. */
+  readonly isBulk?: boolean;
   /** See `StoringRequest.unknownHeaders`. */
   readonly unknownHeaders?: readonly string[];
   readonly hasAuthorization: boolean;
@@ -121,6 +127,8 @@ export type Outcome =
 /** An origin response that is still arriving. Collapsed requests can use it while it is fresh. */
 export interface Streaming extends Aged {
   readonly kind: 'streaming';
+  /** Set if the body is only the head of a file. */
+  readonly file: SlicedFile | undefined;
   readonly status: number;
   /** Headers as the origin sent them, for the leader. */
   readonly received: Fields;
@@ -132,4 +140,15 @@ export interface Streaming extends Aged {
   readonly length: number | undefined;
   /** The replica, or `undefined` if it could not be stored. Never rejects. */
   readonly stored: Promise<Replica | undefined>;
+}
+
+/** Removes the unknown request headers that Vary of a response does not name. */
+export function withoutUnkeyed(request: FillRequest, response: Fields): FillRequest {
+  const unkeyed = new Set(unkeyedNames(request.unknownHeaders, response));
+  return {
+    ...request,
+    headers: request.headers.filter(([name]) => !unkeyed.has(name)),
+    unknownHeaders: request.unknownHeaders?.filter((name) => !unkeyed.has(name)) ?? [],
+    lines: (name) => (unkeyed.has(name) ? [] : request.lines(name)),
+  };
 }

@@ -3,6 +3,7 @@ import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type ArrivingReplica, arrived, type FetchTicket, type Replica } from '../../../protocol/replica.ts';
+import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Resolved } from '../cache/request.ts';
@@ -19,7 +20,15 @@ import { bodiless } from '../connections/messages.ts';
 import { Auditor } from './auditor.ts';
 import { Backlog } from './backlog.ts';
 import { ContentWriter } from './content-writer.ts';
-import { Fill, type FillRequest, type Outcome, type Streaming, type Uncacheable } from './fill.ts';
+import {
+  Fill,
+  type FillRequest,
+  type Outcome,
+  type Streaming,
+  type Uncacheable,
+  withoutUnkeyed,
+} from './fill.ts';
+import { headFields, Slicer } from './slicer.ts';
 import { StreamingBody } from './streaming-body.ts';
 import { Waiters } from './waiters.ts';
 
@@ -33,9 +42,12 @@ const REPEATS_MAX = 2;
 const PEERS_TIMEOUT_MS = 10_000;
 /** Origin statuses that count as errors for stale-if-error (RFC 5861 §4). */
 const FAILURES = new Set([500, 502, 503, 504]);
+/** Fields without which a head cannot name its slices. */
+const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'vary']);
 
 /** The fills in progress. Collapses requests for the same resource and variant. */
 export class Fills {
+  readonly slicer: Slicer;
   readonly #context: EdgeContext;
   readonly #auditor: Auditor;
   readonly #running = new Map<string, Fill>();
@@ -48,6 +60,7 @@ export class Fills {
 
   constructor(context: EdgeContext) {
     this.#context = context;
+    this.slicer = new Slicer(context);
     this.#auditor = new Auditor(context, (request) => this.complete(request));
     this.#backlog = new Backlog(context.options.backlogBytes, context.deps);
   }
@@ -190,8 +203,8 @@ export class Fills {
       (one) => one && (request.isAudit || !index.isTrusted(one.replica)),
     );
     if (!suspect) return this.#askOrigin(fill, request, request.stored);
-    const plain = { ...withoutUnkeyed(request, suspect.replica.headers), narrowing: [] };
-    const head = () => this.#fetch(plain, undefined, fill, 'HEAD');
+    const plain = withoutUnkeyed(request, suspect.replica.headers);
+    const head = () => this.#send(plain, [], fill, 'HEAD');
     const proven = await this.#auditor.verify(fill, plain, suspect.replica, head);
     return proven
       ? { ...arrived(proven), kind: 'stored', how: 'verified' }
@@ -238,13 +251,22 @@ export class Fills {
   #isTainted(request: FillRequest, { response }: Fetched): boolean {
     if (unkeyedNames(request.unknownHeaders, response.headers).length === 0) return false;
     const { heuristic } = this.#context.options;
-    const verdict = storability({ ...request, unknownHeaders: [] }, response, heuristic, response.receivedAt);
+    const whole = this.slicer.fileOf(request, response) ? { ...response, status: 200 } : response;
+    const verdict = storability({ ...request, unknownHeaders: [] }, whole, heuristic, response.receivedAt);
     return verdict.store && verdict.lifetime > 0;
   }
 
-  async #fetch(
-    { resolved, requester, headers, narrowing = [], interim }: FillRequest,
-    stored: StoredResponse | undefined,
+  #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
+    const slice = sliceOf(request.resolved.key);
+    const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
+    const send = (fields: Fields) => this.#send(request, [...conditions, ...fields], fill);
+    if (slice) return this.slicer.fetchSlice(slice, fill, send);
+    return request.extent === 'head' ? this.slicer.fetchHead(request, send) : send([]);
+  }
+
+  async #send(
+    { resolved, requester, headers, interim }: FillRequest,
+    fields: Fields,
     { ticket, waiters }: Fill,
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
@@ -257,7 +279,7 @@ export class Fills {
       method,
       path,
       host,
-      headers: [...headers, ...(stored ? revalidationFields(stored.headers) : narrowing)],
+      headers: [...headers, ...fields],
       network: requester.network,
       signal: waiters.signal,
       queued: (claim) => waiters.queued(claim),
@@ -274,7 +296,8 @@ export class Fills {
   #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): Outcome {
     const { options, limits } = this.#context;
     const { response } = fetched;
-    const { status, length = 0 } = response;
+    const file = this.slicer.fileOf(request, response);
+    const { status, length = 0 } = file ? { status: 200 } : response;
     const { key16 } = request.resolved;
     if (request.staleIfError && FAILURES.has(status)) {
       response.body.destroy();
@@ -290,7 +313,9 @@ export class Fills {
     this.#uncacheable.delete(key16);
     if (status !== (request.requiredStatus ?? status))
       return uncacheable(status === 206 ? 'partial' : 'status');
-    const verdict = storability(request, response, options.heuristic, response.receivedAt);
+    if (request.maxBytes && (response.length ?? Number.POSITIVE_INFINITY) > request.maxBytes)
+      return uncacheable('partial');
+    const verdict = storability(request, { ...response, status }, options.heuristic, response.receivedAt);
     const framed = response.framed || bodiless(status);
     if (!verdict.store || !framed || length > options.maxObjectBytes) {
       const why = !verdict.store ? verdict.why : framed ? 'size' : 'framing';
@@ -299,7 +324,9 @@ export class Fills {
       if (status < 500 && !clientMade) this.#skipCollapsing(key16);
       return uncacheable(why);
     }
-    const headers = storedFields(response, verdict.omit);
+    const fields = storedFields(response, verdict.omit);
+    const headers = file ? headFields(fields, file.size) : fields;
+    if (file && verdict.omit.some((name) => VERSION_FIELDS.has(name))) return uncacheable('private');
     if (!areStorable(headers) || exceeds(limits.key, request.resolved.key.length)) return uncacheable('size');
     fill.tags = surrogateKeysOf(headers);
     if (!tagsFit(fill.tags)) {
@@ -315,7 +342,7 @@ export class Fills {
     if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
     if (!this.#backlog.accepts()) return uncacheable('overload');
     this.#context.deps.audits?.observeLifetime(request.resolved.site.id, verdict.lifetime * 1000);
-    if (verdict.lifetime === 0) {
+    if (verdict.lifetime === 0 && !sliceOf(request.resolved.key)) {
       // Each request needs its own revalidation, so collapsing would only delay it.
       this.#skipCollapsing(key16);
       this.withdraw(fill);
@@ -323,7 +350,8 @@ export class Fills {
       this.#hitForMiss.delete(key16);
       if (fill.names.size > 0) this.#publish(fill, nameOf(key16, variant));
     }
-    return this.#stream(fill, request, fetched, {
+    return this.#stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {
+      file,
       headers,
       names,
       variant,
@@ -335,7 +363,7 @@ export class Fills {
     fill: Fill,
     request: FillRequest,
     fetched: Fetched,
-    metadata: Pick<Streaming, 'headers' | 'names' | 'variant' | 'lifetimeMs'>,
+    metadata: Pick<Streaming, 'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs'>,
   ): Streaming {
     const { status, headers, length } = fetched.response;
     const body = new StreamingBody(this.#context.deps.blobs);
@@ -433,7 +461,15 @@ export class Fills {
 
   async #askPeers(
     fill: Fill,
-    { resolved, requester, source, younger, narrowing, peersTimeoutMs = PEERS_TIMEOUT_MS }: FillRequest,
+    {
+      resolved,
+      requester,
+      source,
+      younger,
+      extent,
+      isBulk = false,
+      peersTimeoutMs = PEERS_TIMEOUT_MS,
+    }: FillRequest,
   ): Promise<ArrivingReplica | undefined> {
     const { fill: peers, metrics, clock } = this.#context.deps;
     const { pace, awaited } = fill;
@@ -450,7 +486,9 @@ export class Fills {
         source,
         awaited,
         signal: controller.signal,
-        holdersOnly: narrowing !== undefined || resolved.key.length > this.#context.limits.key.max,
+        isBulk,
+        isForRange: extent === 'head',
+        holdersOnly: resolved.key.length > this.#context.limits.key.max,
         ...(requester.hasQuotas && { network: requester.network }),
         ...younger,
         ...(pace && { pace }),
@@ -476,14 +514,3 @@ export class Fills {
 }
 
 const nameOf = (key16: Key16, variant: string): string => `${key16}\n${variant}`;
-
-/** Removes the unknown request headers that Vary of a response does not name. */
-function withoutUnkeyed(request: FillRequest, response: Fields): FillRequest {
-  const unkeyed = new Set(unkeyedNames(request.unknownHeaders, response));
-  return {
-    ...request,
-    headers: request.headers.filter(([name]) => !unkeyed.has(name)),
-    unknownHeaders: request.unknownHeaders?.filter((name) => !unkeyed.has(name)) ?? [],
-    lines: (name) => (unkeyed.has(name) ? [] : request.lines(name)),
-  };
-}

@@ -2,11 +2,12 @@ import type { Puller } from '../../../actors/replication/puller.ts';
 import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { siteAllows } from '../../../protocol/charter/charter.ts';
-import type { Key16, PopId } from '../../../protocol/ids.ts';
+import { type Key16, key16Of, type PopId } from '../../../protocol/ids.ts';
 import { rendezvous } from '../../../protocol/math/rendezvous.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
+import { fileKeyOf } from '../../../protocol/slices.ts';
 import type { PeerFill } from '../cache/context.ts';
 import { ABANDONED } from '../cache/quotas.ts';
 import { HomeCalls } from './home-calls.ts';
@@ -34,7 +35,7 @@ const HOME_ATTEMPTS = 2;
 
 /**
  * Fills a miss from a PoP that stores the resource, or else from its home PoP. The home PoP acts as an origin shield:
- * it fetches once for the whole cluster.
+ * it fetches once for the whole cluster. Slices have the home PoP of their file, which can cut them from one response.
  */
 export function peerFill(deps: PeerFillDeps): PeerFill {
   const { puller, peers, replicas, name, nameOf } = deps;
@@ -66,10 +67,10 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
       if (site.shield === 'off' || (passed.get(key16) ?? 0) > deps.clock.monotonic()) return undefined;
       const isUsable = (pop: PopId) => !silent.has(pop) && !puller.watchdog.skips(pop, 'fetches');
       for (let attempt = 0; attempt < HOME_ATTEMPTS; attempt += 1) {
-        const homes = rendezvous(key16, [peers.self, ...allowed.filter(isUsable)]).slice(
-          0,
-          site.verify === 'two' ? 2 : 1,
-        );
+        const homes = rendezvous(key16Of(fileKeyOf(key), site.secret), [
+          peers.self,
+          ...allowed.filter(isUsable),
+        ]).slice(0, site.verify === 'two' ? 2 : 1);
         if (homes.includes(peers.self)) break;
         const release = calls.reserve(options.network, homes);
         if (!release) break;
@@ -77,7 +78,7 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
           .pull({ ...request, fetchOnBehalf: { key, site: site.id } }, homes)
           .finally(release);
         if (!obtained && homes.some((pop) => silent.has(pop))) continue;
-        if (!obtained && !isRefresh && options.signal.reason !== ABANDONED)
+        if (!obtained && !isRefresh && !options.isForRange && options.signal.reason !== ABANDONED)
           passed.set(key16, deps.clock.monotonic() + PASS_MS);
         return obtained;
       }

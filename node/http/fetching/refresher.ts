@@ -168,7 +168,8 @@ export class Refresher {
     const renewed = await this.#fills.complete({
       ...backgroundRequest(via, site, name, fields),
       ...how,
-      requiredStatus: how.stored?.replica.status ?? 200,
+      requiredStatus: how.stored?.status ?? 200,
+      ...(how.stored?.file && { extent: 'head' }),
     });
     if (renewed) this.watch(this.#context.stored(renewed, site.private), deps.demand.now());
     return renewed;

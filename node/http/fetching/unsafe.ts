@@ -86,7 +86,7 @@ function storePostResponse(
   fills.storeFetched(
     {
       ...{ resolved, lines, headers: [], hasAuthorization, directives, stored: undefined },
-      ...{ staleIfError: false, source: 'client', askPeers: false, uncollapsed: true },
+      ...{ staleIfError: false, source: 'client', askPeers: false, uncollapsed: true, extent: 'whole' },
       requester: { network: permit.network },
     },
     { ...fetched, response: { ...fetched.response, body } },
@@ -111,7 +111,6 @@ async function invalidate(
   for (const other of context.equivalentUrls.of(resolved.key, resolved.key16)) keys.add(other.key16);
   for (const key16 of keys) {
     fills.invalidate(key16);
-    context.partialResponses.drop(key16);
     const replicas = [...(await index.load(key16))];
     for (const { variant } of replicas) await index.drop(key16, variant);
     if (replicas.length > 0) await lender?.invalidate(key16);

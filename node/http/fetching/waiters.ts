@@ -10,7 +10,8 @@ const GRACE_MS = 500;
 export class Waiters {
   readonly #clock: Clock;
   readonly #controller = new AbortController();
-  readonly #waiting = new Set<Requester>();
+  /** Each requester with the listener on its signal. */
+  readonly #waiting = new Map<Requester, () => void>();
   readonly #leader: Requester;
   /** Whether another network than the leader's has joined. */
   #isShared = false;
@@ -30,18 +31,19 @@ export class Waiters {
 
   add(requester: Requester): void {
     const { network, signal } = requester;
-    this.#waiting.add(requester);
+    const leave = this.#waiting.get(requester) ?? (() => this.#remove(requester));
+    this.#waiting.set(requester, leave);
     // A network that has used up its share must not delay others by being the first to request a resource.
     this.#claim?.share(network);
     this.#isShared ||= network !== this.#leader.network;
-    if (signal?.aborted) this.#remove(requester);
-    else signal?.addEventListener('abort', () => this.#remove(requester));
+    if (signal?.aborted) leave();
+    else if (!this.#isRetained) signal?.addEventListener('abort', leave);
   }
 
   /** Reports that the origin request has to wait for a connection. */
   queued(claim: Claim): void {
     this.#claim = claim;
-    for (const { network } of this.#waiting) claim.share(network);
+    for (const { network } of this.#waiting.keys()) claim.share(network);
   }
 
   /** Reports that the response head has arrived. */
@@ -57,6 +59,8 @@ export class Waiters {
   /** Prevents the cancellation from now on. */
   retain(): void {
     this.#isRetained = true;
+    // A request outlives the fills of its slices, and its signal would keep all their bodies in memory.
+    for (const [{ signal }, leave] of this.#waiting) signal?.removeEventListener('abort', leave);
   }
 
   #remove(requester: Requester): void {

@@ -74,7 +74,7 @@ export class Prefetcher {
     const { site, key, path } = resolved;
     if (!site.prefetch || request.method !== 'GET' || request.hasAuthorization) return;
     if (used) used.prefetchAt = at + REPEAT_MS;
-    const content = used ? this.#contentOf(used.replica) : served.content;
+    const content = served.content ?? (used && this.#contentOf(used.replica));
     if (!content || (used?.replica.status ?? status) >= 300) return;
     const { headers } = content;
     const format = formatOf(path, headers);

@@ -79,7 +79,7 @@ export const explain = method({
         ...targetSteps(explanation.targets, identity.self, nameOf),
         ...worthSteps(store.replicas.explainWorth(key16)),
         ...transferSteps(result),
-        ...(held ? [servingStep(held, standing)] : []),
+        ...(held ? [servingStep(held, standing, store.replicas.catalogue.storedSlices(held))] : []),
       ],
     };
   },
@@ -265,8 +265,11 @@ const SERVING = {
 const servingStep = (
   { source, uses, version, content }: HeldReplica,
   standing: keyof typeof SERVING,
+  slices: readonly boolean[],
 ): Step => ({
   step: 'serving',
-  verdict: SERVING[standing],
+  verdict:
+    SERVING[standing] +
+    (slices.length > 0 ? `; ${slices.filter(Boolean).length} of ${slices.length} slices are stored` : ''),
   ...{ code: null, at: null, facts: { source, uses, version: stampText(version), content } },
 });

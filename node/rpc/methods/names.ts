@@ -13,6 +13,7 @@ import type { Stamp } from '../../../protocol/replica.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/sites/key.ts';
 import type { Names } from '../../../protocol/sites/resources.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
+import { shortKey } from '../../../protocol/slices.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Store } from '../../storage/storage.ts';
 
@@ -70,7 +71,7 @@ export function namedResource(
 
 /** Returns the fields `named` of a result. */
 export const keysOf = ({ names, store }: Pick<Naming, 'names' | 'store'>, key16: Key16) => ({
-  key: names.get(key16)?.key ?? store.replicas.get(key16)[0]?.key ?? key16,
+  key: shortKey(names.get(key16)?.key ?? store.replicas.get(key16)[0]?.key ?? key16),
   key16,
 });
 

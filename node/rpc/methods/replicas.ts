@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import type { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { fetchersOf } from '../../../protocol/replica.ts';
+import { shortKey, sliceOf } from '../../../protocol/slices.ts';
 import type { StoredResponse } from '../../http/cache/stored-response.ts';
 import { bytes, instant as formatInstant, printable, table } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
@@ -18,7 +19,7 @@ const source = choice(
 const replica = v.object({
   ...named,
   variant: text('Values of the request headers that `Vary` names'),
-  status: count('Status code'),
+  status: count('Status code; 206 for the head of a sliced file'),
   content: text('SHA-256 of the body'),
   size: count('Size of the body, bytes'),
   tier: choice(['memory', 'disk'], 'Where the body is stored'),
@@ -123,7 +124,7 @@ function rowOf(
 ): Replica {
   const { key, key16, variant, status, content, size, version, receivedAt, tags, uses } = held;
   return {
-    ...{ key, key16, variant, status, content, size, source: held.source },
+    ...{ key: shortKey(key), key16, variant, status, content, size, source: held.source },
     tier: (held.body ? index.get(key16).includes(held) : blobs.peek(content)) ? 'memory' : 'disk',
     standing: index.validity(held),
     version: stampText(version),
@@ -131,7 +132,7 @@ function rowOf(
       (id) => held.provenance?.sources.find(({ pop }) => pop === id)?.name ?? identity.name,
     ),
     receivedAt: Math.floor(receivedAt),
-    freshUntil: lifetimeMs > 0 ? Math.floor(bornAt + lifetimeMs) : null,
+    freshUntil: lifetimeMs > 0 && !sliceOf(key) ? Math.floor(bornAt + lifetimeMs) : null,
     tags: [...tags],
     hits: uses,
   };

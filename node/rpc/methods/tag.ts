@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { fileOfHead, shortKey, sliceCount } from '../../../protocol/slices.ts';
 import { bytes, decimal, fields, instant as formatInstant, table } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
 import { choice, count, instant, list, named, nullable, number, resource, text } from './fields.ts';
@@ -17,6 +18,8 @@ const result = v.object({
   version: nullable(text('Newest known version, as time.counter@PoP')),
   content: nullable(text('SHA-256 of the body of that version')),
   size: nullable(count('Size of the body, bytes')),
+  slices: nullable(count('Number of slices, if this PoP has the head of a sliced file')),
+  storedSlices: nullable(count('How many of them this PoP stores')),
   updatedAt: nullable(instant('When the origin sent the stored response, demand time')),
   holders: list(
     v.object({
@@ -45,13 +48,14 @@ export const tag = method({
     const [held] = await replicas.load(key16);
     const stored = replicas.catalogue.metadataOf(key16);
     const { status, content, size, updatedAt } = stored;
+    const file = held && fileOfHead(held);
     const isOrdered = replicas.catalogue.worth.isOrdered(key16);
     const version = stored.version ? stampText(stored.version) : null;
     const holders = new Map(
       replicas.catalogue.peers.holders(key16).map((holder) => [holder.pop, holder.content]),
     );
     return {
-      key: stored.key ?? key ?? keysOf(daemon, key16).key,
+      key: shortKey(stored.key ?? key ?? keysOf(daemon, key16).key),
       key16,
       site: stored.site ?? site ?? null,
       replication:
@@ -61,6 +65,8 @@ export const tag = method({
       version,
       content: content ?? null,
       size: size ?? null,
+      slices: file ? sliceCount(file) : null,
+      storedSlices: file ? replicas.catalogue.storedSlices(held).filter(Boolean).length : null,
       updatedAt: updatedAt === undefined ? null : Math.floor(updatedAt),
       holders: [...holders].map(([pop, hash]) => ({
         pop,
@@ -73,6 +79,7 @@ export const tag = method({
 
   print(found) {
     const { holders, size, updatedAt, labels } = found;
+    const slices = found.slices === null ? '' : `, ${found.storedSlices} of ${found.slices} slices stored`;
     const head = fields([
       ['resource', found.key],
       ['key16', found.key16],
@@ -83,7 +90,7 @@ export const tag = method({
       ['version', found.version],
       ['updated', formatInstant(updatedAt)],
       ['content', found.content],
-      ['size', size === null ? null : bytes(size)],
+      ['size', size === null ? null : bytes(size) + slices],
       ['labels', labels.join(' ') || null],
     ]);
     if (holders.length === 0) return `${head}\nno other PoP is known to store it`;

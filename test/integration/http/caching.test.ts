@@ -374,7 +374,7 @@ describe('Uncacheable responses', () => {
 });
 
 describe('Origin requests', () => {
-  it('omits unkeyed headers, conditions and ranges from a fill', async () => {
+  it('omits unkeyed headers and conditions from a fill, and replaces the range', async () => {
     await begin(respondWith({ 'cache-control': 'max-age=60', etag: '"a"' }));
     const headers = {
       'x-forwarded-host': 'evil.example',
@@ -386,9 +386,9 @@ describe('Origin requests', () => {
     };
     expect((await get('/a?presage-signature=s', headers)).status).toBe(206);
     const [seen] = origin.seen;
-    expect(seen?.url).toBe('/a');
+    expect([seen?.url, seen?.headers.range]).toEqual(['/a', 'bytes=0-32767']);
     expect(seen?.headers).toMatchObject({ 'x-forwarded-host': `127.0.0.1:${under.port}`, 'x-real': 'kept' });
-    for (const name of ['x-original-url', 'forwarded', 'if-none-match', 'range'])
+    for (const name of ['x-original-url', 'forwarded', 'if-none-match'])
       expect(seen?.headers).not.toHaveProperty(name);
   });
 });

@@ -238,11 +238,11 @@ describe('Memory', () => {
 });
 
 describe('Range amplification', () => {
-  it('fetches only the first range of a resource, and the whole for another one', async () => {
+  it('fetches only the first range of a file that cannot be sliced, and the whole for a second one', async () => {
     await begin();
     const byte = (at: number) => get('/large', HOSTILE, { range: `bytes=${at}-${at}` });
-    expect([(await byte(0)).status, (await byte(0)).status]).toEqual([206, 206]);
-    expect(origin.seen.map(({ headers }) => headers.range)).toEqual(['bytes=0-0']);
+    expect((await byte(0)).status).toBe(206);
+    expect(origin.seen.map(({ headers }) => headers.range)).toEqual(['bytes=0-32767', 'bytes=0-0']);
     expect(under.observations[0]?.size).toBe(4 * MIB);
     expect((await byte(1)).body).toBe('t');
     for (const response of open) response.end(Buffer.alloc(4 * MIB - 'start'.length));

@@ -297,6 +297,8 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     version: '1.0@x',
     content: HASH,
     size: 1234,
+    slices: null,
+    storedSlices: null,
     updatedAt: T,
     holders: [{ ...pop, version: '1.0@x' }],
     labels: ['news'],

@@ -4,7 +4,7 @@ import type { PopEvent } from '../../../protocol/ports/events.ts';
 import { CoalescingClock, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
 import { ClusterNetwork } from '../world/network.ts';
-import { VirtualOrigin } from '../world/origin.ts';
+import { keysOf, VirtualOrigin } from '../world/origin.ts';
 import { SharedWork } from '../world/planner.ts';
 import { SimulatedPop, type SimulatedPopOptions } from '../world/pop.ts';
 import { SeededDraws } from '../world/random.ts';
@@ -132,7 +132,7 @@ export class Scenario {
       [
         this.#agreement,
         this.#plans,
-        new DemandChecker(named.values(), DEMAND_MAX),
+        new DemandChecker(() => resources.flatMap(keysOf).map((key) => key16In(charter, key)), DEMAND_MAX),
         new ContentChecker(),
         new StaleChecker(scene),
         new DurableChecker(scene),

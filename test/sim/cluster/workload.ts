@@ -64,12 +64,16 @@ export class Workload {
     const startedAt = clock.now;
     const { reconciled } = pop.running.store.notices;
     const slash = resource.key.indexOf('/');
+    // Half of the large files are opened as a player does, so they are stored in slices.
+    const isPlayed = resource.size > 100_000 && resource.size % 2 === 0;
     const response = await pop.request({
       ...{ host: resource.key.slice(0, slash), path: resource.key.slice(slash) },
+      headers: isPlayed ? ['Range', 'bytes=0-'] : [],
       address: addressIn(draws.chance(0.8) ? pop.index : draws.between(0, drawn.pops), draws.between(0, 200)),
     });
     if (!response?.whole) return;
-    const { status, body, headers } = response;
+    const { body, headers } = response;
+    const status = isPlayed && response.status === 206 ? 200 : response.status;
     watch.served({
       ...{ pop, resource, startedAt, status, headers, body, reconciled },
       cacheStatus: headers.get('cache-status'),

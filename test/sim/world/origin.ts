@@ -1,9 +1,12 @@
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
+import { contentRange, parseRanges } from '../../../node/http/caching/ranges.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/connections/origin.ts';
 import { PresageError } from '../../../protocol/errors.ts';
+import type { ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
+import { sliceCount, sliceKey } from '../../../protocol/slices.ts';
 
 /** One resource as its origin has it. */
 export interface OriginResource {
@@ -53,12 +56,28 @@ export function versionOf(
   return Buffer.compare(bodyOf(resource, number), body) === 0 ? number : undefined;
 }
 
+/** Returns the key of a resource, and those of the slices of all its versions. */
+export function keysOf({ key, size, version }: OriginResource): string[] {
+  const keys = [key];
+  for (let number = 1; number <= version; number++) {
+    const file = {
+      key: key as ResourceKey,
+      size,
+      validator: `"v${number}"`,
+      coding: 'identity',
+      variant: '',
+    };
+    for (let index = 0; index < sliceCount(file); index++) keys.push(sliceKey({ file, index }));
+  }
+  return keys;
+}
+
 /** The origin of all simulated sites. It can be slow, unreliable or down. */
 export class VirtualOrigin {
   conditions: OriginConditions;
   down = false;
   readonly resources: ReadonlyMap<string, OriginResource>;
-  /** Number of bodies sent with status 200. */
+  /** Number of bodies sent with status 200 or 206. */
   served = 0;
   readonly #random: Random;
 
@@ -112,6 +131,14 @@ export class VirtualOrigin {
     const body = bodyOf(found, found.version);
     if (found.paddingBytes) fields.push(['x-padding', 'x'.repeat(found.paddingBytes)]);
     if (found.hasDigest) fields.push(['repr-digest', `sha-256=:${hash('sha256', body, 'base64')}:`]);
+    const sent = new Map(headers);
+    const [range] = parseRanges(sent.get('range') ?? '', body.length) ?? [];
+    if (range && (sent.get('if-range') ?? etag) === etag)
+      return answer(
+        206,
+        [...fields, ['content-range', contentRange(range, body.length)]],
+        body.subarray(range.start, range.end),
+      );
     return answer(200, [...fields, ['content-length', String(body.length)]], body);
   }
 }

@@ -41,6 +41,15 @@ function saved(
 }
 
 describe('ReplicaWorth', () => {
+  it('ranks early slices above late ones, and those of an old version last', () => {
+    const worth = createWorth();
+    worth.request([1, 2].map((n) => request(n, START)));
+    const of = (index: number, receivedAt = START) =>
+      worth.of({ key16: key(2), slice: { file: key(1), index, receivedAt } }, START);
+    expect(of(0)).toBeGreaterThan(of(9));
+    expect(of(9)).toBeGreaterThan(of(0, START - 48 * 60 * MINUTE_MS));
+  });
+
   it('restores worth after a restart, decayed by the elapsed time', () => {
     const before = createWorth();
     before.request([request(1, START), request(1, START), request(2, START)]);

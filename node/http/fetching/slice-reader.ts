@@ -1,0 +1,209 @@
+import { buffer } from 'node:stream/consumers';
+import { codeOf, PresageError } from '../../../protocol/errors.ts';
+import { key16Of } from '../../../protocol/ids.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import {
+  HEAD_BYTES,
+  rangeOfSlice,
+  SLICE_BYTES,
+  type SlicedFile,
+  sliceKey,
+} from '../../../protocol/slices.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Resolved } from '../cache/request.ts';
+import type { ByteRange } from '../caching/ranges.ts';
+import type { FillRequest, Outcome } from './fill.ts';
+import type { Fills } from './fills.ts';
+import { StreamingBody } from './streaming-body.ts';
+
+/** Maximum number of slices that are fetched ahead: for a player, which may leave at any time, and for a download. */
+const PLAYER_AHEAD_MAX = 1;
+const DOWNLOAD_AHEAD_MAX = 7;
+/** Attempts to get a slice. It may be evicted before its turn, and a connection may break. */
+const ATTEMPTS_MAX = 3;
+/** Errors that another attempt would repeat. */
+const FINAL = new Set(['ORIGIN_CHANGED', 'ORIGIN_TIMEOUT', 'ORIGIN_BUSY', 'HTTP_LIMITED']);
+
+/** A slice that is stored or arriving. */
+interface OpenSlice {
+  readonly resolved: Resolved;
+  content: Replica | StreamingBody;
+  readonly stored: Promise<Replica | undefined>;
+}
+
+/** The client that reads. */
+export interface SliceClient {
+  /** See `Permit.beforeFetch`. */
+  beforeFetch(): Promise<void> | undefined;
+  /** Called when the client begins to receive a slice. */
+  used(slice: Resolved, size: number): void;
+}
+
+/** Reads the slices of one file for one request or copy, and fetches those that are missing. */
+export class SliceReader {
+  /** The most distant source so far; undefined if all slices were stored. */
+  fetched: 'peer' | 'miss' | undefined;
+  readonly #context: EdgeContext;
+  readonly #fills: Fills;
+  readonly #file: SlicedFile;
+  readonly #request: FillRequest;
+  readonly #client: SliceClient | undefined;
+
+  /** `request` is that for the file, without unkeyed headers. */
+  constructor(
+    context: EdgeContext,
+    fills: Fills,
+    file: SlicedFile,
+    request: FillRequest,
+    client?: SliceClient,
+  ) {
+    this.#context = context;
+    this.#fills = fills;
+    this.#file = file;
+    this.#request = request;
+    this.#client = client;
+  }
+
+  /** Whether all slices of a range are stored. */
+  async has(range: ByteRange): Promise<boolean> {
+    const { first, last } = indexesOf(range);
+    for (let index = first; index <= last; index++) {
+      const held = await this.#load(this.#resolve(index));
+      if (!held || !this.#context.deps.index.isTrusted(held)) return false;
+    }
+    return true;
+  }
+
+  /** Yields the bytes of a range, except those in the head. Throws `ORIGIN_CHANGED`, or the error of a fill. */
+  async *read(range: ByteRange): AsyncGenerator<Uint8Array> {
+    for (const [index, opening] of this.#openAhead(range)) {
+      const { start, end } = rangeOfSlice({ file: this.#file, index });
+      let at = Math.max(range.start, start) - start;
+      for (let attempt = 1; ; attempt++) {
+        try {
+          const { content, resolved } = await (attempt === 1 ? opening : this.#open(index, attempt));
+          if (attempt === 1) this.#client?.used(resolved, end - start);
+          for await (const piece of this.#bytesOf(content, at, Math.min(range.end, end) - start)) {
+            at += piece.length;
+            yield piece;
+          }
+          break;
+        } catch (error) {
+          if (attempt === ATTEMPTS_MAX || FINAL.has(codeOf(error))) throw error;
+        }
+      }
+    }
+  }
+
+  /** Stores the slices up to the offset `end`, in order. Throws if one cannot be fetched or stored. */
+  async copy(end: number): Promise<void> {
+    for (const [index, opening] of this.#openAhead({ start: 0, end })) {
+      const stored = (await (await opening).stored) ?? (await this.store(index));
+      if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${index} could not be stored`);
+    }
+  }
+
+  /** Stores one slice. Throws if it cannot be fetched. */
+  async store(index: number): Promise<Replica | undefined> {
+    return (await this.#open(index)).stored;
+  }
+
+  /** Yields the slices of a range. The more of them were consumed, the more are opened in advance. */
+  *#openAhead(range: ByteRange): Generator<[index: number, opening: Promise<OpenSlice>]> {
+    const { first, last } = indexesOf(range);
+    const aheadMax = this.#request.isBulk ? DOWNLOAD_AHEAD_MAX : PLAYER_AHEAD_MAX;
+    const window: Promise<OpenSlice>[] = [];
+    for (let index = first; index <= last; index++) {
+      const current = window.shift() ?? this.#open(index);
+      const ahead = this.#context.deps.memory?.isExhausted ? 0 : Math.min(aheadMax, index - first + 1);
+      while (window.length < Math.min(ahead, last - index)) {
+        const opening = this.#open(index + window.length + 1);
+        // The failure matters only if the reader gets this far.
+        opening.catch(() => undefined);
+        window.push(opening);
+      }
+      yield [index, current];
+    }
+  }
+
+  async #open(index: number, attempt = 1): Promise<OpenSlice> {
+    const resolved = this.#resolve(index);
+    let held = await this.#load(resolved);
+    const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
+    const delay = isUsable(held) ? undefined : this.#client?.beforeFetch();
+    if (delay) held = await delay.then(() => this.#load(resolved));
+    // The last attempt depends on neither the disk nor other PoPs or clients.
+    const isLast = attempt === ATTEMPTS_MAX;
+    if (held && isUsable(held) && !isLast) return { resolved, content: held, stored: Promise.resolve(held) };
+    const { requester, headers, askPeers, uncollapsed, isBulk } = this.#request;
+    requester.signal?.throwIfAborted();
+    const { fill, leader } = this.#fills.join({
+      ...this.#request,
+      ...{ resolved, lines: () => [], unknownHeaders: [], staleIfError: false, extent: 'whole' },
+      headers: [
+        ...headers.filter(([name]) => name !== 'accept-encoding'),
+        ['accept-encoding', this.#file.coding],
+      ],
+      stored: held && this.#context.stored(held),
+      askPeers: askPeers && !held && !isLast && resolved.site.verify !== 'origin',
+      uncollapsed: uncollapsed || isLast,
+    });
+    // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
+    if (this.#client && !isBulk) fill.waiters.retain();
+    const outcome = await fill.outcome;
+    if (outcome.kind === 'stored' && outcome.how === 'peer') this.fetched ??= 'peer';
+    else this.fetched = 'miss';
+    return releasing({ resolved, content: await this.#contentOf(outcome, leader), stored: fill.done });
+  }
+
+  async #contentOf(outcome: Outcome, isLeader: boolean): Promise<OpenSlice['content']> {
+    if (outcome.kind === 'stored') return outcome.replica;
+    if (outcome.kind === 'streaming') return outcome.body;
+    // The headers of another client may have provoked the response.
+    if (!isLeader && (outcome.kind === 'uncacheable' || outcome.error.code === 'ORIGIN_CHANGED'))
+      throw new PresageError('CONTENT_MISSING', 'the response for a slice cannot be shared');
+    if (outcome.kind === 'failed') throw outcome.error;
+    const body = new StreamingBody(this.#context.deps.blobs);
+    body.push(await buffer(outcome.response.body));
+    body.end();
+    await this.#request.requester.received?.(body.length);
+    return body;
+  }
+
+  async *#bytesOf(content: OpenSlice['content'], start: number, end: number): AsyncGenerator<Uint8Array> {
+    if (content instanceof StreamingBody) return yield* content.read(start, end);
+    try {
+      this.#context.deps.index.touch(content);
+      yield* this.#context.read(content, start, end);
+    } catch (error) {
+      await this.#context.lost(content, error);
+      throw error;
+    }
+  }
+
+  #resolve(index: number): Resolved {
+    const { resolved } = this.#request;
+    const key = sliceKey({ file: this.#file, index });
+    return { ...resolved, key, key16: key16Of(key, resolved.site.secret) };
+  }
+
+  /** Returns a stored slice of any age. Its head decides whether the version is current. */
+  async #load({ key16 }: Resolved): Promise<Replica | undefined> {
+    const { index } = this.#context.deps;
+    return (await index.load(key16)).find((replica) => index.validity(replica) !== 'gone');
+  }
+}
+
+/** Returns the first and last slice of a range. If it has none, `last` is less than `first`. */
+const indexesOf = ({ start, end }: ByteRange) => ({
+  first: Math.floor(start / SLICE_BYTES),
+  last: end > HEAD_BYTES ? Math.floor((end - 1) / SLICE_BYTES) : -1,
+});
+
+/** Releases the memory of a slice once it is stored, because a slow client may need it much later. */
+function releasing(slice: OpenSlice): OpenSlice {
+  void slice.stored.then((replica) => {
+    if (replica) slice.content = replica;
+  });
+  return slice;
+}

@@ -1,0 +1,102 @@
+import { coded, codeOf } from '../../protocol/errors.ts';
+import { HEAD_BYTES, SLICE_BYTES, type SlicedFile } from '../../protocol/slices.ts';
+import type { EdgeContext } from './cache/context.ts';
+import { sendError } from './cache/error-response.ts';
+import { notFromStore, type Served } from './cache/observation.ts';
+import type { Exchange } from './cache/request.ts';
+import { type BodySource, type Draft, rangesToSend, send } from './cache/response.ts';
+import { withoutLines } from './caching/fields.ts';
+import type { ByteRange } from './caching/ranges.ts';
+import { type FillRequest, withoutUnkeyed } from './fetching/fill.ts';
+import type { Fills } from './fetching/fills.ts';
+import { forwardRange } from './fetching/forward.ts';
+import { SliceReader } from './fetching/slice-reader.ts';
+
+/** Part of a range that must be stored for `hit` in Cache-Status, bytes. Checking all would delay a long video. */
+const CHECKED_BYTES = 64 * SLICE_BYTES;
+
+/** The head of a sliced file, stored or arriving, and how it would be served by itself. */
+export interface Head extends Pick<Served, 'hit' | 'used'> {
+  readonly file: SlicedFile;
+  readonly cacheStatus: string;
+  draft(cacheStatus: string): Draft;
+}
+
+/**
+ * Serves a request from a head and its slices. Returns `undefined`, with nothing sent, if the file has changed or if
+ * `only-if-cached` forbids a fetch. A change after the first byte aborts the response, so that versions never mix.
+ */
+export async function sendSliced(
+  context: EdgeContext,
+  fills: Fills,
+  exchange: Exchange,
+  wanted: FillRequest,
+  { file, hit, used, ...head }: Head,
+): Promise<Served | undefined> {
+  const { deps, pop } = context;
+  const { request, response, permit, usedSlice } = exchange;
+  if (fills.slicer.isRetired(file)) return undefined;
+  const { stored: headers, body: headBody } = head.draft(head.cacheStatus);
+  // Slices belong to the version, so the interim responses of their requests are not for this client.
+  const { interim: _, ...forSlices } = withoutUnkeyed(wanted, headers);
+  const client = { beforeFetch: permit.beforeFetch, used: usedSlice };
+  const reader = new SliceReader(context, fills, file, { ...forSlices, isBulk: !request.range }, client);
+  const isFromStore = hit === 'hit' || hit === 'stale';
+  const mayFetch = !request.directives.has('only-if-cached');
+  const ranges = isFromStore ? rangesToSend(request, headers, file.size, deps.clock.now()) : [];
+  let isPartial = false;
+  for (const { start, end } of ranges)
+    isPartial ||= !(await reader.has({ start, end: mayFetch ? Math.min(end, start + CHECKED_BYTES) : end }));
+  if (isPartial && !mayFetch) return undefined;
+
+  async function* read(start = 0, end = file.size): AsyncGenerator<Uint8Array> {
+    try {
+      yield* joined(headBody, reader, { start, end }, isPartial);
+    } catch (error) {
+      if (response.headersSent && !response.destroyed)
+        deps.metrics.count('edge_cut_total', { code: codeOf(error) });
+      throw error;
+    }
+  }
+  const draft = wholeOf(head.draft(isPartial ? 'fwd=partial' : head.cacheStatus), {
+    size: file.size,
+    whole: undefined,
+    read,
+  });
+  try {
+    const sent = await send(request, response, draft, deps.clock.now());
+    const how = hit === 'miss' ? hit : (reader.fetched ?? hit);
+    // Slices have their own demand, so that for the resource concerns only the head.
+    return {
+      ...notFromStore(sent, how, headers),
+      used,
+      size: HEAD_BYTES,
+      content: { headers, read: () => [] },
+    };
+  } catch (error) {
+    if (fills.slicer.isRetired(file)) return undefined;
+    // The origin has refused or redirected this client, which should get that response.
+    if (codeOf(error) === 'ORIGIN_CHANGED') return forwardRange(context, exchange, `${pop}; fwd=partial`);
+    return notFromStore(sendError(response, coded(error), pop, `${pop}; fwd=partial`), 'miss');
+  }
+}
+
+/** Turns the draft for a head into that for its file. */
+const wholeOf = (draft: Draft, body: BodySource): Draft => ({
+  ...{ ...draft, status: 200, body },
+  head: withoutLines(draft.head, ['content-range']),
+  shortHead: withoutLines(draft.shortHead, ['content-range']),
+});
+
+/** Yields a range of the file. With `mayBeOutdated`, the head waits for the first slice, which may reveal a change. */
+async function* joined(head: BodySource, reader: SliceReader, range: ByteRange, mayBeOutdated: boolean) {
+  const slices = reader.read(range);
+  try {
+    const first = mayBeOutdated ? await slices.next() : undefined;
+    if (range.start < HEAD_BYTES) yield* head.read(range.start, Math.min(range.end, HEAD_BYTES));
+    if (first && !first.done) yield first.value;
+    yield* slices;
+  } finally {
+    await slices.return(undefined);
+  }
+}

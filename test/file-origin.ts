@@ -1,0 +1,82 @@
+import { once } from 'node:events';
+import { createServer, type IncomingHttpHeaders, type OutgoingHttpHeaders } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+export const MIB = 1 << 20;
+
+/** An origin that serves files with ranges and conditions, as a web server does. */
+export class FileOrigin {
+  readonly requests: IncomingHttpHeaders[] = [];
+  /** The bodies that it began to send. */
+  readonly sent: { path: string; start: number; end: number }[] = [];
+  /** Request headers that it does not support. */
+  readonly ignored = new Set<string>();
+  /** Replaces response headers. `undefined` removes one. */
+  fields: OutgoingHttpHeaders = {};
+  delayMs = 0;
+  onRequest: () => void = () => undefined;
+  readonly #files = new Map<string, { body: Buffer; etag: string }>();
+  #versions = 0;
+  readonly #server = createServer(async ({ url: path = '', headers }, response) => {
+    this.requests.push(headers);
+    this.onRequest();
+    if (this.delayMs > 0) await sleep(this.delayMs);
+    const file = this.#files.get(path);
+    if (!file) return void response.writeHead(404).end();
+    const { body, etag } = file;
+    const fields: OutgoingHttpHeaders = {
+      etag,
+      'cache-control': 'max-age=3600',
+      'accept-ranges': 'bytes',
+      ...this.fields,
+    };
+    const send = (status: number, more: OutgoingHttpHeaders = {}) =>
+      response.writeHead(
+        status,
+        Object.fromEntries(Object.entries({ ...more, ...fields }).filter(([, value]) => value !== undefined)),
+      );
+    const field = (name: string) => (this.ignored.has(name) ? undefined : headers[name]?.toString());
+    if (field('if-none-match') === etag) return void send(304).end();
+    const isCurrent = [undefined, fields.etag, fields['last-modified']].includes(field('if-range'));
+    const [range, first, last] = (isCurrent && /^bytes=(\d*)-(\d*)$/.exec(field('range') ?? '')) || [];
+    const start = first === '' ? Math.max(0, body.length - Number(last)) : Number(first ?? 0);
+    const end = first && last ? Math.min(body.length, Number(last) + 1) : body.length;
+    if (range && start >= end) return void send(416, { 'content-range': `bytes */${body.length}` }).end();
+    this.sent.push({ path, start, end });
+    const place = range && { 'content-range': `bytes ${start}-${end - 1}/${body.length}` };
+    send(range ? 206 : 200, { ...place, 'content-length': end - start }).end(body.subarray(start, end));
+  });
+
+  /** Returns the URL of the origin. */
+  async listen(host = '127.0.0.1'): Promise<string> {
+    await once(this.#server.listen(0, host), 'listening');
+    return `http://${host}:${(this.#server.address() as AddressInfo).port}`;
+  }
+
+  /** Publishes a version of a file. */
+  put(path: string, body: Buffer, etag = `"${++this.#versions}"`): Buffer {
+    this.#files.set(path, { body, etag });
+    return body;
+  }
+
+  get sentBytes(): number {
+    return this.sent.reduce((sum, { start, end }) => sum + end - start, 0);
+  }
+
+  /** Number of bytes that it had already sent before, of any version. */
+  get repeatedBytes(): number {
+    const reached = new Map<string, number>();
+    let repeated = 0;
+    for (const { path, start, end } of this.sent.toSorted((a, b) => a.start - b.start)) {
+      const before = reached.get(path) ?? 0;
+      repeated += Math.max(0, Math.min(end, before) - start);
+      reached.set(path, Math.max(before, end));
+    }
+    return repeated;
+  }
+
+  close(): void {
+    this.#server.close().closeAllConnections();
+  }
+}

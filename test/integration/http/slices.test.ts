@@ -1,0 +1,216 @@
+import { randomBytes } from 'node:crypto';
+import fc from 'fast-check';
+import { request } from 'undici';
+import { afterEach, describe, expect, it } from 'vitest';
+import { HEAD_BYTES, sliceOf } from '../../../protocol/slices.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { FileOrigin, MIB } from '../../file-origin.ts';
+
+const FILM = randomBytes(9 * MIB + 123);
+
+let origin: FileOrigin;
+let under: EdgeUnderTest;
+async function begin(setting: Partial<EdgeSetting> = {}): Promise<void> {
+  origin = new FileOrigin();
+  origin.put('/film', FILM);
+  under = await startEdge({ origin: await origin.listen(), ...setting });
+}
+afterEach(async () => {
+  await under.close();
+  origin.close();
+});
+
+/** Returns the response with the bytes that arrived, even if it was aborted. */
+async function get(range?: string, more: Record<string, string> = {}, path = '/film') {
+  const response = await request(under.url + path, {
+    headers: { ...(range && { range: `bytes=${range}` }), ...more },
+  });
+  const { statusCode: status, headers } = response;
+  const pieces: Buffer[] = [];
+  const isCut = await response.body
+    .forEach((piece) => void pieces.push(piece))
+    .then(
+      () => false,
+      () => true,
+    );
+  return { status, headers, isCut, body: Buffer.concat(pieces), cache: String(headers['cache-status']) };
+}
+
+/** Checks the response to a range, and returns its Cache-Status. */
+async function expectRange(start: number, end: number, file: Buffer = FILM, range = `${start}-${end - 1}`) {
+  const { status, headers, body, cache } = await get(range);
+  expect([status, headers['content-range']]).toEqual([206, `bytes ${start}-${end - 1}/${file.length}`]);
+  expect(body.equals(file.subarray(start, end))).toBe(true);
+  return cache;
+}
+
+const slices = () => [...under.index.replicas.values()].flat().filter(({ key }) => sliceOf(key));
+const stored = (count: number) => expect.poll(() => slices().length, { timeout: 30_000 }).toBe(count);
+
+describe('Sliced files', () => {
+  it('fetches only the missing slices, with If-Range', async () => {
+    await begin();
+    await expectRange(8 * MIB + 5, FILM.length);
+    await stored(2);
+    expect(origin.sentBytes).toBe(HEAD_BYTES + MIB + 123);
+    expect(origin.requests.map((headers) => headers['if-range'])).toEqual([undefined, '"1"', '"1"']);
+    expect(await expectRange(8 * MIB + 10, 8 * MIB + 20)).toContain('hit');
+    expect(await expectRange(9 * MIB - 1, FILM.length, FILM, `${9 * MIB - 1}-`)).toContain('hit');
+    expect(await expectRange(FILM.length - 500, FILM.length, FILM, '-500')).toContain('hit');
+    const whole = await get();
+    expect([whole.status, whole.headers['content-range'], whole.body.equals(FILM)]).toEqual([
+      200,
+      undefined,
+      true,
+    ]);
+    expect(whole.cache).toContain('fwd=partial');
+    expect(origin.sentBytes).toBe(FILM.length);
+  });
+
+  it('cuts a download above storage.maxObject into slices, with one origin request for all clients', async () => {
+    await begin({ options: { maxObjectBytes: 2 * MIB } });
+    for (const { body } of await Promise.all([get(), get()])) expect(body.equals(FILM)).toBe(true);
+    await stored(10);
+    expect(origin.requests).toHaveLength(1);
+  });
+
+  it('answers conditions, HEAD and unsatisfiable ranges from the head alone', async () => {
+    await begin();
+    await expectRange(0, 2);
+    expect((await get(`${MIB}-`, { 'if-none-match': '"1"' })).status).toBe(304);
+    expect((await get(`${MIB}-`, { 'if-match': '"2"' })).status).toBe(412);
+    expect((await get(`${MIB}-`, { 'cache-control': 'only-if-cached' })).status).toBe(504);
+    expect((await get(`${FILM.length}-`)).headers['content-range']).toBe(`bytes */${FILM.length}`);
+    const head = await request(`${under.url}/film`, { method: 'HEAD' });
+    expect([head.statusCode, Number(head.headers['content-length'])]).toEqual([200, FILM.length]);
+    expect(origin.sentBytes).toBe(HEAD_BYTES);
+  });
+
+  it('sends several ranges from stored and missing slices', async () => {
+    await begin();
+    await expectRange(MIB, MIB + 1);
+    const starts = [2 * MIB - 50, HEAD_BYTES - 50];
+    const { body, headers, isCut } = await get(starts.map((start) => `${start}-${start + 99}`).join());
+    expect([isCut, headers['content-range']]).toEqual([false, undefined]);
+    for (const start of starts) expect(body.includes(FILM.subarray(start, start + 100))).toBe(true);
+  });
+
+  it.each([
+    ['an ETag', {}],
+    ['no-cache', { 'cache-control': 'no-cache' }],
+    ['Vary', { vary: 'accept-encoding, origin' }],
+    ['chunked encoding', { 'content-length': undefined }],
+    ['only Last-Modified', { etag: undefined, 'last-modified': new Date(0).toUTCString() }],
+  ])('revalidates only the head of a file with %s', async (_, fields) => {
+    await begin();
+    origin.fields = fields;
+    await expectRange(MIB, MIB + 9);
+    await stored(1);
+    under.demand.push(3_601_000);
+    await expectRange(MIB, MIB + 9);
+    expect(origin.requests.slice(2).map(({ range }) => range)).toEqual([`bytes=0-${HEAD_BYTES - 1}`]);
+  });
+
+  it.each([
+    ['a weak ETag', { etag: 'W/"1"' }],
+    ['no validator', { etag: undefined }],
+    ['private', { 'cache-control': 'private' }],
+    ['a cookie', { 'set-cookie': 'a=b' }],
+    ['Vary: Cookie', { vary: 'cookie' }],
+  ])('forwards the first range of a file with %s', async (_, fields) => {
+    await begin();
+    origin.fields = fields;
+    await expectRange(MIB, MIB + 9);
+    expect([origin.sentBytes, under.index.replicas.size]).toEqual([HEAD_BYTES + 9, 0]);
+  });
+
+  it.each([10, HEAD_BYTES, 100_000])('stores a file of %i bytes in one piece', async (size) => {
+    await begin();
+    await expectRange(4, 9, origin.put('/film', FILM.subarray(0, size)));
+    await expect
+      .poll(() => [...under.index.replicas.values()].flat(), { timeout: 30_000 })
+      .toMatchObject([{ status: 200, size }]);
+  });
+
+  it('switches to a new version before the first byte, and aborts after it', async () => {
+    await begin();
+    await expectRange(0, 2);
+    await expectRange(0, MIB, origin.put('/film', FILM.subarray(1)));
+    await stored(1);
+    const third = origin.put('/film', FILM.subarray(2));
+    expect((await get()).isCut).toBe(true);
+    await expectRange(0, MIB + 1, third);
+  });
+
+  it('completes a response if the origin stops supporting ranges', async () => {
+    await begin();
+    await expectRange(0, 2);
+    origin.ignored.add('range');
+    await expectRange(MIB - 1, 2 * MIB + 1);
+  });
+
+  it('serves ranges when the store is full', async () => {
+    await begin({ blobs: { budgetBytes: 1_000 } });
+    await expectRange(5, 3 * MIB);
+    expect(origin.repeatedBytes).toBe(0);
+  });
+
+  it('fetches a slice again if its blob is lost', async () => {
+    await begin();
+    await expectRange(MIB, MIB + 1);
+    await stored(1);
+    for (const { content } of slices()) await under.blobs.delete(content);
+    await expectRange(5, 2 * MIB);
+  });
+
+  it('never mixes versions, for any ranges, evictions and changes at the origin', async () => {
+    await begin();
+    const size = 2 * MIB + 999;
+    const versionOf = (number: number) => FILM.subarray(number, number + size);
+    const edges = fc.tuple(
+      fc.constantFrom(1, HEAD_BYTES, MIB, 2 * MIB, size - 2),
+      fc.integer({ min: -1, max: 1 }),
+    );
+    const offset = fc.oneof(
+      fc.nat(size - 1),
+      edges.map(([at, by]) => at + by),
+    );
+    const step = fc.record({
+      ranges: fc.array(fc.tuple(offset, offset), { minLength: 1, maxLength: 2 }),
+      event: fc.constantFrom('none', 'expiry', 'eviction'),
+    });
+    const changes = fc.uniqueArray(fc.integer({ min: 1, max: 6 }), { maxLength: 2 });
+    let files = 0;
+    const property = fc.asyncProperty(
+      fc.array(step, { minLength: 1, maxLength: 3 }),
+      changes,
+      fc.boolean(),
+      async (steps, changedAt, hasIfRange) => {
+        const path = `/${files++}`;
+        let requests = 0;
+        origin.put(path, versionOf(0), '"0"');
+        origin.ignored[hasIfRange ? 'delete' : 'add']('if-range');
+        origin.onRequest = () => {
+          if (changedAt.includes(++requests)) origin.put(path, versionOf(requests), `"${requests}"`);
+        };
+        const check = async (ends: number[]) => {
+          const [first, last] = [Math.min(...ends), Math.max(...ends)];
+          const response = await get(`${first}-${last}`, {}, path).catch(() => undefined);
+          if (!response || response.isCut) expect(changedAt).not.toEqual([]);
+          if (!response) return;
+          const { headers, body, isCut } = response;
+          const version = versionOf(Number(String(headers.etag).slice(1, -1)));
+          expect(headers['content-range']).toBe(`bytes ${first}-${last}/${size}`);
+          expect(body.equals(version.subarray(first, isCut ? first + body.length : last + 1))).toBe(true);
+        };
+        for (const { ranges, event } of steps) {
+          await Promise.all(ranges.map(check));
+          if (event === 'expiry') under.demand.push(3_601_000);
+          if (event === 'eviction')
+            for (const { key16 } of slices().slice(-1)) await under.index.drop(key16, '');
+        }
+      },
+    );
+    await fc.assert(property, { numRuns: Number(process.env.TEST_RUNS ?? 25) });
+  }, 300_000);
+});

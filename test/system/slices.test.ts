@@ -1,0 +1,51 @@
+import { randomBytes } from 'node:crypto';
+import { expect, it } from 'vitest';
+import { HEAD_BYTES } from '../../protocol/slices.ts';
+import { download, HOST, pulledBytes, tagOf, untilStored, withCluster } from '../bench/slices/cluster.ts';
+import { MIB } from '../file-origin.ts';
+
+/** A site that excludes a PoP makes the others suspicious of its offers for blobs that they already have. */
+const CLOSED_SITE =
+  '[[sites]]\nid = "closed"\nhosts = ["closed.example"]\norigin = "http://127.0.0.1:1"\nallow = ["pop1"]';
+
+it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000 }, () =>
+  withCluster(3, { epoch: '1s', site: CLOSED_SITE }, async ({ origin, pops, newPath }) => {
+    const [, pop] = pops;
+    const path = newPath();
+    const url = HOST + path;
+    const film = origin.put(path, randomBytes(10 * MIB), '"a"');
+    const start = (at = pop, file = film) =>
+      download(at, path, file.subarray(0, 2 * MIB), `0-${2 * MIB - 1}`);
+
+    // Viewers who leave early cause copies of the start only.
+    for (let viewer = 0; viewer < 10; viewer++) await start();
+    await untilStored(pops, path, 2);
+    for (const each of pops) expect(await start(each)).toContain('hit');
+    expect(origin.sentBytes).toBe(2 * MIB);
+    expect(await tagOf(pop, path)).toMatchObject({ size: film.length, slices: 10, storedSlices: 2 });
+    const { replicas } = await pop.rpc<{ replicas: { key: string }[] }>('replicas', { prefix: url });
+    expect(replicas.map(({ key }) => key).sort()).toEqual([url, `${url}#0`, `${url}#1`]);
+
+    // After a soft purge, slices stay valid, also for other PoPs.
+    await download(pops[0], path, film);
+    await pop.rpc('purge', { url, soft: true, wait: true });
+    await download(pop, path, film);
+    expect(origin.sentBytes).toBe(film.length);
+
+    // A hard purge covers the slices, even if the origin keeps its ETag. Unchanged ones do not travel again.
+    await untilStored([pop], path, 10);
+    const changed = origin.put(path, Buffer.from(film).fill(0, MIB, MIB + 100), '"a"');
+    const before = await pulledBytes(pop);
+    await pop.rpc('purge', { url, wait: true });
+    await start(pop, changed);
+    await download(pop, path, changed);
+    expect((await pulledBytes(pop)) - before).toBeLessThan(MIB + 2 * HEAD_BYTES);
+    expect(origin.sentBytes).toBeLessThan(2 * film.length + MIB);
+
+    // An announcement completes a file of which only a part is stored.
+    const next = newPath();
+    await download(pop, next, origin.put(next, randomBytes(5 * MIB)).subarray(0, 2), '0-1');
+    await pop.rpc('announce', { url: HOST + next, at: Date.now() });
+    await untilStored(pops, next, 5);
+  }),
+);
