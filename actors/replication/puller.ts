@@ -69,7 +69,7 @@ type Holders = readonly [PopId, ...PopId[]];
 const OFFERS_MAX = 4;
 /** Maximum number of PoPs that are asked in turn for the end of a chain. */
 const RELAYS_MAX = 8;
-/** How much more distant than the holder a relay may be, ms of round trip. */
+/** How much more distant than the holder a relay may be while a client waits, ms of round trip. */
 const DETOUR_MS = 100;
 
 /**
@@ -237,7 +237,10 @@ export class Puller {
    */
   async #lastRelay(request: Pull, offered: OfferedReplica, holder: PopId) {
     const { peers } = this.#deps;
-    const roundTripMax = (peers.roundTripMs(holder) ?? 0) + DETOUR_MS;
+    // A busy link lengthens round trips, which must not break the chain of a copy.
+    const roundTripMax = request.pace
+      ? Number.POSITIVE_INFINITY
+      : (peers.roundTripMs(holder) ?? 0) + DETOUR_MS;
     const asked = new Set([holder]);
     const isUsable = (pop: PopId) =>
       !asked.has(pop) &&

@@ -11,7 +11,7 @@ import { player } from './player.ts';
 import { swarm } from './swarm.ts';
 
 const ORIGIN_MS = Number(process.env.BENCH_ORIGIN_MS ?? 50);
-const ROUNDS = 7;
+const ROUNDS = Number(process.env.BENCH_ROUNDS ?? 7);
 
 /** Overwrites 1 % of a file in a number of places. Returns the MiB that a PoP and rsync transfer for the new version. */
 async function change({ origin, pops: [, pop], directory, newPath }: VideoCluster, places: number) {
