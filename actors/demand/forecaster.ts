@@ -317,8 +317,11 @@ class Forecaster implements Behavior<Message> {
     try {
       await this.#planner.forecast({ now, windowMs: epochMs * demand.speed, ...(network && { network }) });
     } catch (error) {
-      metrics.count('errors_total', { code: codeOf(error) });
-      log.warn('forecasts failed for this epoch', { code: codeOf(error) });
+      // Stopping the actor ends its thread, which is no failure. A stopped actor ignores piped results.
+      this.#context.pipe(Promise.resolve(codeOf(error)), (code) => {
+        metrics.count('errors_total', { code });
+        log.warn('forecasts failed for this epoch', { code });
+      });
     }
     return clock.monotonic() - started;
   }

@@ -76,10 +76,11 @@ async function forecaster(options: {
 }) {
   const clock = new StepClock();
   const planned: number[] = [];
+  const metrics = new CountingMetrics();
   const system = new ActorSystem({
     clock,
     log: silentLog,
-    metrics: new CountingMetrics(),
+    metrics,
     yieldTurn: settled,
   });
   const actor = system.run(
@@ -123,7 +124,7 @@ async function forecaster(options: {
       await clock.advance(3_000);
     }
   };
-  return { actor, planned, status, epochs, system, clock };
+  return { actor, planned, status, epochs, system, clock, metrics };
 }
 
 describe('Forecaster', () => {
@@ -150,6 +151,19 @@ describe('Forecaster', () => {
     await epochs(1, 13);
     expect(planned.slice(before)).toEqual([before + 1, 13]);
     expect((await status()).forecasting).toMatchObject({ pending: 0, done: 2, restarts: 0 });
+  });
+
+  it.each([
+    ['counts a failed forecast', false, 1],
+    ['counts no error for a forecast that its own stop has ended', true, undefined],
+  ])('%s', async (_title, isStopped, errors) => {
+    const gate = Promise.withResolvers<void>();
+    const { epochs, system, metrics } = await forecaster({ yieldTurn: () => gate.promise });
+    await epochs(12);
+    if (isStopped) await system.stop(1_000);
+    gate.reject(new Error('the thread has ended'));
+    await settled();
+    expect(metrics.counts.get('errors_total INTERNAL')).toBe(errors);
   });
 
   it('restores its history after a restart', async () => {
