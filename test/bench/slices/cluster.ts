@@ -89,5 +89,6 @@ export async function untilStored(pops: readonly Daemon[], path: string, slices:
     await until(
       `${pop.ready.name} stores ${slices} slices`,
       async () => ((await tagOf(pop, path)).storedSlices ?? 0) >= slices,
+      300_000,
     );
 }

@@ -64,6 +64,7 @@ const cold = () =>
   withCluster(2, {}, async ({ origin, originUrl, pops: [, pop], newPath }) => {
     origin.delayMs = ORIGIN_MS;
     const measure = async (ranges: string) => {
+      say(`cold: Accept-Ranges: ${ranges}`);
       origin.fields = { 'accept-ranges': ranges };
       const path = newPath();
       origin.put(path, randomBytes(32 * MIB));
