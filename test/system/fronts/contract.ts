@@ -143,7 +143,9 @@ function testPurgesUnderLoad(kind: FrontKind): void {
       for (let round = 0; round < (kind === 'lease' ? SIZES.leaseRounds : SIZES.rounds); round++) {
         const page = rig.site.add();
         // In odd rounds, the purge races with the responses that fill the front.
-        await Promise.all(rig.fronts.map((front) => (round % 2 ? front.get(page) : front.warm(page))));
+        for (let count = 0; count < (round % 2 ? 1 : 3); count++)
+          await Promise.all(rig.fronts.map((front) => front.get(page)));
+        if (round === 0) await Promise.all(rig.fronts.map((front) => front.warm(page)));
         let acknowledged = 0;
         const request = async (front: Rig['fronts'][0]) => {
           const least = acknowledged;

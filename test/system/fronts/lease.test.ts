@@ -1,3 +1,5 @@
-import { describeContract } from './contract.ts';
+import { describe } from 'vitest';
+import { describeContract, IS_FULL } from './contract.ts';
 
-describeContract('lease');
+// Each purge waits for a lease to expire, which is too slow for every run.
+describe.runIf(IS_FULL)('Leases without recalls', () => describeContract('lease'));

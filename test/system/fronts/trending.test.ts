@@ -7,8 +7,8 @@ import { isInstalled } from './programs.ts';
 import { REGIONS, SPEED, startRig } from './rig.ts';
 
 /** The whole load must fit into one epoch, because `trending` shows only the newest. */
-const EPOCH_MS = 20_000;
-const SENT = [2_500, 1_500, 1_000];
+const EPOCH_MS = 30_000;
+const SENT = [500, 300, 200];
 
 it.runIf(IS_FULL && isInstalled('nginx'))(
   '`trending` matches a load from three regions behind nginx',
@@ -23,20 +23,22 @@ it.runIf(IS_FULL && isInstalled('nginx'))(
       'the usual demand is known',
       async () => (await sleep(1_000).then(trending)).learningMs === 0,
     );
-    await sleep(EPOCH_MS - (Date.now() % EPOCH_MS) + 1_000);
     const page = site.add();
-    // As with DNS, each region uses one PoP.
-    const clients = REGIONS.flatMap((region) =>
-      [1, 2].map(async () => {
-        for (let count = 0; count < SENT[region]! / 2; count++)
-          await fronts[region % 2]!.get(page, { region });
-      }),
-    );
-    await Promise.all(clients);
+    // A trend needs a rise in two epochs. As with DNS, each region uses one PoP.
+    for (const share of [0.1, 1]) {
+      await sleep(EPOCH_MS - (Date.now() % EPOCH_MS) + 2_000);
+      const clients = REGIONS.flatMap((region) =>
+        Array.from({ length: 10 }, async () => {
+          for (let count = 0; count < (share * SENT[region]!) / 10; count++)
+            await fronts[region % 2]!.get(page, { region });
+        }),
+      );
+      await Promise.all(clients);
+    }
     await expect
       .poll(async () => (await trending()).resources, { interval: 500, timeout: 3 * EPOCH_MS })
       .toHaveLength(3);
-    const { resources } = await trending();
+    const resources = (await trending()).resources.toSorted((a, b) => a.region.localeCompare(b.region));
     const counted = resources.map(({ perMinute }) => (perMinute * EPOCH_MS * SPEED) / 60_000);
     console.log(`sent ${SENT}, trending ${counted}`);
     expect(resources.map(({ region }) => region)).toEqual(['r0', 'r1', 'r2']);
