@@ -47,6 +47,10 @@ export async function withCluster<T>(
   try {
     await cluster.meshed();
     return await use({ origin, originUrl, directory, newPath, pops: cluster.pops as [Daemon, Daemon] });
+  } catch (error) {
+    for (const pop of cluster.pops)
+      console.error(pop.ready.name, pop.process.exitCode, pop.log().slice(-1_000));
+    throw error;
   } finally {
     await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));
     origin.close();
