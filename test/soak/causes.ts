@@ -61,6 +61,8 @@ const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
     /^(pull_failures|chunk_failures|warn: a peer keeps failing.*) PEER_(TIMEOUT|BUSY)/,
     'slow peer was bypassed',
   ],
+  // A file that is really lost also counts as `blobs_lost`.
+  [/^edge_lost_content CONTENT_MISSING/, 'evicted between look-up and read'],
   [/^warn: identities revoked/, 'revocation list of the test cluster'],
 ];
 

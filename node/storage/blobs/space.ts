@@ -1,5 +1,8 @@
 import { PresageError } from '../../../protocol/errors.ts';
 
+/** Maximum rounds of eviction for one reservation. Other writers can take the space that a round frees. */
+const EVICTIONS_MAX = 4;
+
 /** Evicts blobs to free `bytes`. May free less, or nothing. */
 export type FreeSpace = (bytes: number) => Promise<void>;
 
@@ -33,7 +36,7 @@ export class BlobSpace {
   /** Reserves `bytes`, evicting first if they do not fit. Throws `STORE_FULL`. */
   async reserve(bytes: number): Promise<void> {
     const excess = () => this.#used + this.#usedElsewhere() + bytes - this.#budget;
-    if (excess() > 0) await this.freeSpace(excess());
+    for (let round = 0; round < EVICTIONS_MAX && excess() > 0; round += 1) await this.freeSpace(excess());
     if (excess() > 0)
       throw new PresageError('STORE_FULL', `${bytes} bytes do not fit into the storage budget`, {
         used: this.#used,
