@@ -45,6 +45,8 @@ export class CatalogueChecker implements Checker {
         const said = new Set(pop.running?.store.replicas.holders(key16, connected));
         for (const other of members) {
           if (other === pop || !connected.includes(other.id) || stored.has(other)) continue;
+          // Until a PoP has repaired lost purges, its replicas are stale but stay announced.
+          if (other.running?.store.notices.damaged) continue;
           if (holding.has(other) === said.has(other.id)) continue;
           return `PoP ${pop.index} is wrong about ${key} at PoP ${other.index}, which ${holding.has(other) ? 'holds it' : 'does not'}`;
         }
