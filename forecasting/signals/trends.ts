@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, RegionId } from '../../protocol/ids.ts';
+import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
 import type { BurstDetector } from './bursts.ts';
 
 /** A resource with rising demand in a region. */
@@ -35,13 +35,20 @@ export interface TrendBase {
   usualPerMinute(key16: Key16, region: RegionId): number;
 }
 
+interface Rise {
+  readonly trend: Trend;
+  /** The newest rate at each PoP, because several can serve one region. */
+  readonly rates: Map<PopId, { readonly perMinute: number; readonly expiresAt: number }>;
+}
+
+const sumAt = (now: number, rates: Rise['rates']): number =>
+  [...rates.values()].reduce((sum, { perMinute, expiresAt }) => sum + (now <= expiresAt ? perMinute : 0), 0);
+
 /** Finds resources with rising demand by comparing each window with its forecast. */
 export class Trends {
   readonly #bursts: BurstDetector;
   readonly #base: TrendBase;
-  readonly #rising = new BoundedMap<string, { readonly trend: Trend; readonly expiresAt: number }>(
-    TRENDS_MAX,
-  );
+  readonly #rising = new BoundedMap<string, Rise>(TRENDS_MAX);
 
   constructor(bursts: BurstDetector, base: TrendBase) {
     this.#bursts = bursts;
@@ -49,7 +56,7 @@ export class Trends {
   }
 
   /** Adds a window. Returns the resources whose demand has begun to rise. */
-  add({ resources, from, to }: Pick<Summary, 'resources' | 'from' | 'to'>): Trend[] {
+  add({ pop, resources, from, to }: Pick<Summary, 'pop' | 'resources' | 'from' | 'to'>): Trend[] {
     const span = Math.max(1, to - from);
     const risen: Trend[] = [];
     for (const { key16, regions } of resources) {
@@ -60,15 +67,17 @@ export class Trends {
         const known = this.#rising.get(id)?.trend;
         if (change === 'fall') this.#rising.delete(id);
         else if (change === 'rise' || known) {
+          const rates: Rise['rates'] = this.#rising.get(id)?.rates ?? new Map();
+          rates.set(pop, { perMinute: (count * 60_000) / span, expiresAt: to + SILENT_WINDOWS * span });
           const trend: Trend = {
             key16,
             region,
             since: known?.since ?? to,
-            perMinute: (count * 60_000) / span,
+            perMinute: sumAt(to, rates),
             usualPerMinute: known?.usualPerMinute ?? this.#base.usualPerMinute(key16, region),
             expectedPerMinute: (expected * 60_000) / span,
           };
-          this.#rising.set(id, { trend, expiresAt: to + SILENT_WINDOWS * span });
+          this.#rising.set(id, { trend, rates });
           if (change === 'rise') risen.push(trend);
         }
       }
@@ -80,8 +89,8 @@ export class Trends {
   list(now: number, limit: number, region?: RegionId): Trending {
     const rise = (trend: Trend) => trend.perMinute - trend.usualPerMinute;
     const trends = [...this.#rising.values()]
-      .filter(({ expiresAt }) => now <= expiresAt)
-      .map(({ trend }) => trend)
+      .map(({ trend, rates }) => ({ ...trend, perMinute: sumAt(now, rates) }))
+      .filter(({ perMinute }) => perMinute > 0)
       .filter((trend) => region === undefined || trend.region === region)
       .filter((trend) => this.#bursts.active(trend.key16 + trend.region))
       .sort((a, b) => rise(b) - rise(a) || (a.key16 < b.key16 ? -1 : 1))

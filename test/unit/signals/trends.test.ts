@@ -2,18 +2,25 @@ import { expect, it } from 'vitest';
 import { BurstDetector, MINUTE_BURSTS } from '../../../forecasting/signals/bursts.ts';
 import { Trends } from '../../../forecasting/signals/trends.ts';
 import type { SummaryResource } from '../../../protocol/demand/summary.ts';
+import type { PopId } from '../../../protocol/ids.ts';
 
 const MINUTE = 60_000;
 
-it('Trends counts down while it learns, and ends a trend whose requests have stopped', () => {
+it('Trends counts down while it learns, adds up the PoPs of a region, and ends a trend whose requests have stopped', () => {
   const trends = new Trends(new BurstDetector(MINUTE_BURSTS), { expected: () => 5, usualPerMinute: () => 5 });
-  const add = (minute: number, count: number) => {
+  const add = (minute: number, count: number, pop = 'one') => {
     const resource = { key16: 'k', regions: [{ region: 'eu', count }] } as unknown as SummaryResource;
-    trends.add({ from: (minute - 1) * MINUTE, to: minute * MINUTE, resources: [resource] });
+    trends.add({
+      pop: pop as PopId,
+      from: (minute - 1) * MINUTE,
+      to: minute * MINUTE,
+      resources: [resource],
+    });
   };
   add(1, 5);
   expect(trends.list(4 * MINUTE, 10).learningMs).toBe(12 * MINUTE);
   for (let minute = 2; minute <= 24; minute += 1) add(minute, minute > 20 ? 500 : 5);
-  expect(trends.list(24 * MINUTE, 10)).toMatchObject({ learningMs: 0, trends: [{ perMinute: 500 }] });
+  add(24, 300, 'other');
+  expect(trends.list(24 * MINUTE, 10)).toMatchObject({ learningMs: 0, trends: [{ perMinute: 800 }] });
   expect(trends.list(30 * MINUTE, 10).trends).toEqual([]);
 });
