@@ -9,11 +9,11 @@ import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import { typedStreams } from '../../../protocol/ports/streams.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { CountingMetrics, StepClock, silentLog } from '../../step-clock.ts';
-import { popOf, resource, SITE } from '../invalidation/pops.ts';
+import { popOf, resource, SITE, secretOf } from '../invalidation/pops.ts';
 
 const [SLOW, NEXT, SELF] = [popOf(1), popOf(2), popOf(3)];
 const NEVER = Number.POSITIVE_INFINITY;
-const site = { id: SITE, allow: ['*'] } as unknown as Site;
+const site = { id: SITE, secret: secretOf(SITE), allow: ['*'] } as unknown as Site;
 /** Resources whose home is the slow PoP. */
 const RESOURCES = Array.from({ length: 1_000 }, (_, n) => resource(`a.example/${n}`)).filter(
   ({ key16 }) => rendezvous(key16, [SLOW, NEXT, SELF]).join() === [SLOW, NEXT, SELF].join(),
@@ -65,10 +65,13 @@ beforeEach(() => {
     const options = { source: 'client', awaited: Promise.resolve(), signal } as const;
     let endedAt = NEVER;
     called = [];
-    void Promise.all(unused.splice(0, count).map((one) => fill({ ...one, site }, options))).then(() => {
-      endedAt = clock.now();
-    });
+    const misses = Promise.all(unused.splice(0, count).map((one) => fill({ ...one, site }, options))).finally(
+      () => {
+        endedAt = clock.now();
+      },
+    );
     while (endedAt === NEVER) await clock.advance(500);
+    await misses;
     return endedAt - startedAt;
   };
 });
