@@ -444,7 +444,9 @@ export class Catalogue {
     version: Version | undefined,
   ): Pick<CatalogueRow, 'held'> {
     if (held) {
-      const { content, size, fence } = held;
+      const { size, fence } = held;
+      // A whole file and the head of its slices are one version with two hashes. Peers compare with the version's.
+      const { content } = version && !held.outdated ? version : held;
       return this.#purged(held) === 'valid' && this.isTrusted(held) ? { held: { content, size, fence } } : {};
     }
     if (!version || this.#options.entries.countOf(key16OfVariant(id)) === 0) return {};
@@ -459,8 +461,11 @@ export class Catalogue {
 
   #merge(id: VariantId, version: Version, draft: Draft): void {
     // Peers that know a version of the resource should also learn that this PoP stores it.
-    const isFirst = !this.versions.get(id) && this.has(key16OfVariant(id));
-    if (this.versions.merge(id, version)) this.#versionChanged(id, version, draft, isFirst);
+    const known = this.versions.get(id);
+    const isFirst = !known && this.has(key16OfVariant(id));
+    const held = this.inventory.find(id);
+    const hasNewHash = held !== undefined && known?.content !== version.content && !isOutdated(held, version);
+    if (this.versions.merge(id, version)) this.#versionChanged(id, version, draft, isFirst || hasNewHash);
   }
 
   #versionChanged(id: VariantId, version: Version, draft: Draft, announce = true): void {
