@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
-import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import { coded, codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
@@ -262,7 +262,9 @@ export class Edge {
       .around(message, () =>
         this.#serveWithinQuota(client, { ...requested, message, response, loan }, startedAt),
       )
-      .catch((error) => this.#refuse(message, response, error, startedAt));
+      .catch((error) =>
+        this.#quotas.refuse(codeOf(error), () => this.#refuse(message, response, error, startedAt)),
+      );
   };
 
   /** Memoizes a parsed request by its exact text, unless it has credentials, which must be checked every time. */

@@ -1,5 +1,5 @@
 import { totalmem } from 'node:os';
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
@@ -23,6 +23,8 @@ const COLLECTING_SHARE = { short: 0.02, exhausted: 0.2 };
 const GROWTH_SHARE = 0.02;
 /** Interval of forced collections while memory is short but does not grow, real ms. */
 const RETRY_MS = 10_000;
+/** Share of the limit from which V8's young generation no longer grows. Under load, it would take 128 MiB. */
+const YOUNG_SHARE = 1 / 32;
 
 /** The memory of the process, as far as load shedding needs to know it. */
 export interface Memory {
@@ -45,6 +47,7 @@ export class MemoryMonitor implements Memory {
   #unmeasuredBytes = 0;
   /** Whether load was shed since the last forced collection. */
   #hasShed = false;
+  #youngGrowth = 2;
   #cancel: (() => void) | undefined;
 
   /** Without `totalBytes`, the limit is the memory of the container or the machine. */
@@ -79,6 +82,7 @@ export class MemoryMonitor implements Memory {
 
   #sample(): void {
     this.#cancel = this.#clock.after(SAMPLE_MS, () => this.#sample());
+    this.#limitYoungGeneration();
     const resident = this.#measure();
     const startedAt = this.#clock.monotonic();
     const last = this.#collected;
@@ -91,6 +95,14 @@ export class MemoryMonitor implements Memory {
     this.#hasShed = false;
     const tookMs = this.#clock.monotonic() - startedAt;
     this.#collected = { resident: this.#measure(), at: startedAt, tookMs };
+  }
+
+  /** V8 reads the maximum size only at its start, but the growth factor each time. */
+  #limitYoungGeneration(): void {
+    const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+    const growth = (young?.space_size ?? 0) < YOUNG_SHARE * this.limit.max ? 2 : 1;
+    if (growth !== this.#youngGrowth) setFlagsFromString(`--semi-space-growth-factor=${growth}`);
+    this.#youngGrowth = growth;
   }
 
   /** Updates the state, and returns the resident bytes. */

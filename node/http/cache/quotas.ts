@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { PresageError } from '../../../protocol/errors.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
@@ -18,6 +18,9 @@ const REQUEST_BYTES_USUAL = 256 * 1024;
 const SMALL_BYTES = 64 * 1024;
 /** Requests in flight that are accepted however short memory is, so that a PoP never stops serving. */
 const GUARANTEED = { perNetwork: 4, total: 32 };
+/** Delay of a rejection, real ms, and the maximum number of delayed ones. */
+const REJECTION_MS = 500;
+const REJECTIONS_MAX = 2_048;
 /** Shared reason for aborts, which saves a stack trace per request. */
 export const ABANDONED = new PresageError('CANCELLED', 'no client waits for the response');
 
@@ -66,6 +69,7 @@ export class Quotas {
   readonly #inFlight = new Map<string, number>();
   readonly #buckets = new BoundedMap<string, Readonly<Record<RateName, TokenBucket>>>(NETWORKS_MAX);
   #total = 0;
+  #rejections = 0;
 
   constructor(options: QuotaOptions, deps: QuotaDeps) {
     const { metrics, clock } = deps;
@@ -122,6 +126,18 @@ export class Quotas {
         controller?.abort(ABANDONED);
       },
     };
+  }
+
+  /** Calls `send` for a failed request. Delays rejections, so that immediate retries cannot fill the event loop. */
+  refuse(code: ErrorCode, send: () => void): void {
+    const isRejection = code === 'HTTP_LIMITED' || code === 'HTTP_OVERLOADED';
+    if (isRejection && this.#rejections < REJECTIONS_MAX) {
+      this.#rejections += 1;
+      this.#deps.clock.after(REJECTION_MS, () => {
+        this.#rejections -= 1;
+        send();
+      });
+    } else send();
   }
 
   /** The less memory is left, the fewer requests a network may have. The busiest networks are rejected first. */

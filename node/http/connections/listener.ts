@@ -83,6 +83,8 @@ export async function openListener(options: ListenerOptions, deps: ListenerDeps)
     keepAliveTimeout: options.clientTimeoutMs,
     // Skips stream events for requests without a body, which saves about 15% of the cost of a hit.
     optimizeEmptyRequests: true,
+    // Node's HTTP/2 server leaves Nagle's algorithm on for HTTP/1.1, which delays streamed responses by 40 ms.
+    noDelay: true,
     // The edge rejects a missing Host itself, with an error code.
     requireHostHeader: false,
     IncomingMessage: UpgradableMessage,

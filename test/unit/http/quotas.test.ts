@@ -1,0 +1,20 @@
+import { expect, it } from 'vitest';
+import { Quotas } from '../../../node/http/cache/quotas.ts';
+import { CountingMetrics, StepClock } from '../../step-clock.ts';
+
+it('Quotas delays a bounded number of rejections, and no other errors', async () => {
+  const clock = new StepClock();
+  const quotas = new Quotas(
+    { requests: 1, misses: 1, bandwidth: 1 },
+    { clock, metrics: new CountingMetrics() },
+  );
+  let sent = 0;
+  const send = () => void sent++;
+  quotas.refuse('ORIGIN_UNREACHABLE', send);
+  quotas.refuse('HTTP_LIMITED', send);
+  expect(sent).toBe(1);
+  await clock.advance(500);
+  expect(sent).toBe(2);
+  for (let count = 0; count < 2_049; count += 1) quotas.refuse('HTTP_OVERLOADED', send);
+  expect(sent).toBe(3);
+});
