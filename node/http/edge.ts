@@ -338,6 +338,10 @@ export class Edge {
     exchange.response.on('close', permit.abandon);
     this.#inProgress.add(exchange);
     try {
+      if (permit.turn) {
+        await permit.turn;
+        if (permit.signal.aborted) return;
+      }
       await this.#serve(client, exchange, startedAt);
     } finally {
       this.#inProgress.delete(exchange);

@@ -21,6 +21,8 @@ const GUARANTEED = { perNetwork: 4, total: 32 };
 /** Delay of a rejection, real ms, and the maximum number of delayed ones. */
 const REJECTION_MS = 500;
 const REJECTIONS_MAX = 2_048;
+/** Requests of a network that start together, and the rate of further ones, which grows with its quota of misses. */
+const STARTS = { burst: 8, perSecond: 1_000, perMiss: 5 };
 /** Shared reason for aborts, which saves a stack trace per request. */
 export const ABANDONED = new PresageError('CANCELLED', 'no client waits for the response');
 
@@ -48,6 +50,8 @@ export interface Requester {
 /** The permission to serve one request. */
 export interface Permit extends Required<Requester> {
   readonly signal: AbortSignal;
+  /** Set if the request must wait briefly, so that other networks are served in the middle of a burst. */
+  readonly turn: Promise<void> | undefined;
   /** Counts a fetch. Returns a promise if it must wait. Throws `HTTP_LIMITED` if that would take too long. */
   beforeFetch(): Promise<void> | undefined;
   /** Aborts `signal`. */
@@ -67,7 +71,10 @@ export class Quotas {
   readonly #deps: QuotaDeps;
   readonly #limits: Readonly<Record<keyof QuotaOptions, Limit>>;
   readonly #inFlight = new Map<string, number>();
-  readonly #buckets = new BoundedMap<string, Readonly<Record<RateName, TokenBucket>>>(NETWORKS_MAX);
+  readonly #buckets = new BoundedMap<string, Readonly<Record<RateName | 'starts', TokenBucket>>>(
+    NETWORKS_MAX,
+  );
+  readonly #startsPerSecond: number;
   #total = 0;
   #rejections = 0;
 
@@ -82,6 +89,7 @@ export class Quotas {
           ),
       });
     this.#deps = deps;
+    this.#startsPerSecond = Math.max(STARTS.perSecond, STARTS.perMiss * options.misses);
     this.#limits = {
       requests: declareLimit(metrics, 'client.requests', {
         max: options.requests,
@@ -108,6 +116,7 @@ export class Quotas {
     return {
       network,
       hasQuotas: !isExempt,
+      turn: isExempt ? undefined : this.#turnOf(network),
       get signal() {
         return control().signal;
       },
@@ -155,6 +164,15 @@ export class Quotas {
     throw new PresageError('HTTP_OVERLOADED');
   }
 
+  #turnOf(network: string): Promise<void> | undefined {
+    const { clock } = this.#deps;
+    const now = clock.monotonic();
+    const { starts } = this.#bucketsOf(network, now);
+    starts.spend(now, 1);
+    const delayMs = (-1000 * starts.available(now)) / this.#startsPerSecond;
+    return delayMs > 0 ? new Promise((resolve) => clock.after(Math.ceil(delayMs), resolve)) : undefined;
+  }
+
   #count(network: string, change: number): void {
     const requests = (this.#inFlight.get(network) ?? 0) + change;
     if (requests > 0) this.#inFlight.set(network, requests);
@@ -191,7 +209,12 @@ export class Quotas {
     const known = this.#buckets.get(network);
     if (known) return known;
     const bucket = ({ max }: Limit) => new TokenBucket({ perSecond: max, burst: max }, now);
-    const created = { misses: bucket(this.#limits.misses), bandwidth: bucket(this.#limits.bandwidth) };
+    const starts = new TokenBucket({ perSecond: this.#startsPerSecond, burst: STARTS.burst }, now);
+    const created = {
+      starts,
+      misses: bucket(this.#limits.misses),
+      bandwidth: bucket(this.#limits.bandwidth),
+    };
     this.#buckets.set(network, created);
     return created;
   }

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import type { Client } from '../../../node/http/cache/client.ts';
 import { Quotas } from '../../../node/http/cache/quotas.ts';
 import { CountingMetrics, StepClock } from '../../step-clock.ts';
 
@@ -17,4 +18,14 @@ it('Quotas delays a bounded number of rejections, and no other errors', async ()
   expect(sent).toBe(2);
   for (let count = 0; count < 2_049; count += 1) quotas.refuse('HTTP_OVERLOADED', send);
   expect(sent).toBe(3);
+});
+
+it('Quotas spreads the burst of one network, and lets another one start immediately', () => {
+  const quotas = new Quotas(
+    { requests: 99, misses: 1, bandwidth: 1 },
+    { clock: new StepClock(), metrics: new CountingMetrics() },
+  );
+  const waits = (prefixHash: string) => quotas.admit({ prefixHash } as Client).turn !== undefined;
+  expect(Array(50).fill('busy').filter(waits)).toHaveLength(42);
+  expect(waits('other')).toBe(false);
 });
