@@ -58,7 +58,9 @@ export async function serve({ status, headers }: Pick<Replica, 'status' | 'heade
     ...{ requestedAt: START, receivedAt: START },
   });
   const message = {
-    ...{ method: 'GET', url: '/a', rawHeaders: ['Host', 'shop.example'], headers: {}, socket: {} },
+    ...{ method: 'GET', url: '/a', rawHeaders: ['Host', 'shop.example'], headers: {} },
+    // Loopback has no quotas, which would never refill with a clock that stands still.
+    socket: { remoteAddress: '127.0.0.1' },
     ...{ httpVersionMajor: 1, httpVersionMinor: 1, complete: true, readableEnded: true },
   } as unknown as IncomingMessage;
   const response = new ServerResponse(message);

@@ -1,3 +1,4 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { request as ask } from 'node:https';
@@ -52,6 +53,14 @@ describe('TLS listener', () => {
     expect(await get({ host: 'www.example' })).toEqual({ subject: 'one.example', body: 'https' });
     expect(origin.seen).toHaveLength(1);
     expect(origin.seen[0]?.headers.host).toBe('www.example');
+  });
+
+  it("turns off Nagle's algorithm for HTTP/1.1", async () => {
+    const accepted = Promise.withResolvers<{ socket: { server: object } }>();
+    const onSocket = accepted.resolve as (message: unknown) => void;
+    subscribe('net.server.socket', onSocket);
+    await get().finally(() => unsubscribe('net.server.socket', onSocket));
+    expect((await accepted.promise).socket.server).toHaveProperty('noDelay', true);
   });
 
   it('does not count a reset HTTP/2 connection as malformed input', async () => {
