@@ -183,7 +183,7 @@ function normalisePercent(text: string): string {
     if (found.length === 1) return percentEncoded(found);
     const char = String.fromCharCode(Number.parseInt(found.slice(1), 16));
     // A query may have a stray percent sign. Decoding right after it could make a new escape: `%%341` is not `%41`.
-    const followsStray = text[at - 1] === '%' || text[at - 2] === '%';
+    const followsStray = /%[0-9a-f]?$/i.test(text.slice(Math.max(0, at - 2), at));
     return UNRESERVED.test(char) && !followsStray ? char : found.toUpperCase();
   });
 }

@@ -34,6 +34,7 @@ describe('canonicalTarget', () => {
     ['/a?', '/a?'],
     ['/café au lait?é', '/caf%C3%A9%20au%20lait?%C3%A9'],
     ['/a?d=50%&q=%zz&p=a\\b', '/a?d=50%&q=%zz&p=a\\b'],
+    ['/a?%"%41', '/a?%%22A'],
     ['/a?%%34%31', '/a?%%341'],
     ['/a?presage-signature=abc&presage-expires=1&x=1', '/a?x=1'],
     ['//double//slash', '//double//slash'],
