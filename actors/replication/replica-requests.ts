@@ -72,7 +72,7 @@ export class ReplicaRequests {
     );
     if (signal?.aborted) throw new PresageError('CANCELLED');
     if (typeof reply !== 'string') return REPLICA_OFFER.decode(reply);
-    const code = reply in ERRORS ? (reply as ErrorCode) : 'INTERNAL';
+    const code = Object.hasOwn(ERRORS, reply) ? (reply as ErrorCode) : 'WIRE_SCHEMA';
     throw new PresageError('PEER_REFUSED', `the peer refused: ${code}`, { code });
   }
 
@@ -86,7 +86,7 @@ export class ReplicaRequests {
     try {
       const options = { deadlineMs: deadline - this.#clock.monotonic(), ...(signal && { signal }) };
       const [reply] = await this.#streams.call(holder, REPLICA_PROTOCOL, [request], options);
-      return reply ?? 'INTERNAL';
+      return reply ?? 'WIRE_SCHEMA';
     } finally {
       const [next] = fetches.queued;
       if (next) next();
