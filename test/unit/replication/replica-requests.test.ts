@@ -86,7 +86,7 @@ describe('ReplicaRequests', () => {
     expect(await outcomes).toEqual([
       { status: 'fulfilled', value: undefined },
       refusal('CONTENT_FORBIDDEN'),
-      refusal('INTERNAL'),
+      refusal('WIRE_SCHEMA'),
       { status: 'rejected', reason: new PresageError('CANCELLED') },
       { status: 'fulfilled', value: keyOf(4) },
     ]);
