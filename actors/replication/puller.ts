@@ -233,7 +233,7 @@ export class Puller {
 
   /**
    * Waits until the PoP that requested a slice last has received it. PoPs that copy the same file thus form a chain, in
-   * which each one sends every slice once. A relay provides only a token: the accepted offer decides what is stored.
+   * which each one sends every slice once. A relay provides only a token; metadata and hash come from the offer.
    */
   async #lastRelay(request: Pull, offered: OfferedReplica, holder: PopId) {
     const { peers } = this.#deps;

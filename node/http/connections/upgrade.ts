@@ -105,7 +105,7 @@ export function requestUpgrade(
   });
 }
 
-/** Copies bytes in both directions, with backpressure. When one side closes, the other still gets what is buffered. */
+/** Copies bytes in both directions, with backpressure. When one side closes, the other still gets the buffered bytes. */
 export function splice(client: Socket, origin: Socket, idleMs: number): void {
   for (const [from, to] of [
     [client, origin],

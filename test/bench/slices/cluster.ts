@@ -21,7 +21,7 @@ export interface VideoCluster {
   newPath(): string;
 }
 
-/** Runs `use` with a cluster. By default, its epoch is so long that demand causes no copies. */
+/** Runs `use` with a cluster. By default, a long epoch prevents copies because of demand. */
 export async function withCluster<T>(
   count: number,
   {
