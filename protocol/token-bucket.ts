@@ -37,6 +37,11 @@ export class TokenBucket {
     this.#tokens = this.available(now) - tokens;
   }
 
+  /** Returns the time until the bucket has `tokens`, ms. Zero or less if it has them now. */
+  delayMs(now: number, tokens = 0): number {
+    return (1_000 * (tokens - this.available(now))) / this.#rate.perSecond;
+  }
+
   setRate(rate: Rate, now: number): void {
     this.available(now);
     this.#rate = rate;

@@ -72,7 +72,7 @@ export class MemoryMonitor implements Memory {
     this.limit.reject();
     const now = this.#clock.monotonic();
     this.#rate.spend(now, bytes);
-    const delayMs = (-1000 * this.#rate.available(now)) / EXHAUSTED_RATE;
+    const delayMs = this.#rate.delayMs(now);
     return new Promise((resolve) => this.#clock.after(delayMs, resolve));
   }
 

@@ -169,7 +169,7 @@ export class Quotas {
     const now = clock.monotonic();
     const { starts } = this.#bucketsOf(network, now);
     starts.spend(now, 1);
-    const delayMs = (-1000 * starts.available(now)) / this.#startsPerSecond;
+    const delayMs = starts.delayMs(now);
     return delayMs > 0 ? new Promise((resolve) => clock.after(Math.ceil(delayMs), resolve)) : undefined;
   }
 
@@ -188,7 +188,7 @@ export class Quotas {
     const bucket = this.#bucketsOf(network, now)[name];
     if (bucket.take(now, tokens)) return undefined;
     limit.reject();
-    const delayMs = (1000 * (tokens - bucket.available(now))) / limit.max;
+    const delayMs = bucket.delayMs(now, tokens);
     if (name === 'misses' && (signal.aborted || delayMs > DELAY_MAX_MS))
       throw new PresageError('HTTP_LIMITED', 'this network requests too much content that is not cached');
     bucket.spend(now, tokens);
