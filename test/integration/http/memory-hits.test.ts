@@ -142,7 +142,7 @@ describe('Memory hits', () => {
     for (const [pushed, age] of [
       [10_000, 10],
       [20_000, 30],
-      [29_000, 59],
+      [15_000, 45],
     ] as const) {
       under.demand.push(pushed);
       for (let time = 0; time < 3; time += 1) {
@@ -152,7 +152,7 @@ describe('Memory hits', () => {
         expect(head).toContain(`hit; ttl=${60 - stated}`);
       }
     }
-    under.demand.push(2_000);
+    under.demand.push(16_000);
     version = 'b';
     expect((await client.get('/small')).body.equals(content('/small', 'b'))).toBe(true);
   });
