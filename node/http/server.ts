@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { siteAllows } from '../../protocol/charter/charter.ts';
-import { coded, PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/errors.ts';
 import type { Key16 } from '../../protocol/ids.ts';
 import { exceeds } from '../../protocol/ports/metrics.ts';
 import type { EdgeContext } from './cache/context.ts';
@@ -8,28 +8,21 @@ import { sendError } from './cache/error-response.ts';
 import { type Lookup, reuseOf, type Selected } from './cache/lookup.ts';
 import { notFromStore, type Served } from './cache/observation.ts';
 import type { EdgeRequest, Exchange } from './cache/request.ts';
-import { type BodySource, type Draft, send } from './cache/response.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
-import { withoutLines } from './caching/fields.ts';
 import { parseRanges } from './caching/ranges.ts';
 import { variantOf } from './caching/vary.ts';
-import type { HttpResponse } from './connections/messages.ts';
 import type { OriginResponse } from './connections/origin.ts';
-import type { Fill, FillRequest, Outcome, Streaming } from './fetching/fill.ts';
+import { clientFill } from './fetching/client-fill.ts';
+import type { Fill, Outcome, Streaming } from './fetching/fill.ts';
 import type { Fills } from './fetching/fills.ts';
 import { forwardRange } from './fetching/forward.ts';
-import { forwarded, pass, passInterim, proxiedHead } from './fetching/pass.ts';
 import { WINDOW_BYTES } from './fetching/streaming-body.ts';
-import { formatOf } from './scanning/formats.ts';
-import { TEXT_BYTES_MAX } from './scanning/text.ts';
-import { type Head, sendSliced } from './sliced-response.ts';
+import { Sender } from './sender.ts';
 
 /** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
 const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
 /** Maximum number of fills that a request tries before it is proxied. */
 const ATTEMPTS_MAX = 3;
-/** Maximum number of uncacheable responses that are held in memory for scanning. */
-const RECORDINGS_MAX = 32;
 /** Maximum number of resources that are remembered because they could not be sliced. */
 const UNSLICED_MAX = 16_384;
 
@@ -66,13 +59,14 @@ export class Server {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
+  readonly #sender: Sender;
   readonly #unsliced = new BoundedMap<Key16, true>(UNSLICED_MAX);
-  #recordings = 0;
 
   constructor(context: EdgeContext, lookup: Lookup, fills: Fills) {
     this.#context = context;
     this.#lookup = lookup;
     this.#fills = fills;
+    this.#sender = new Sender(context, fills);
   }
 
   async respond(exchange: Exchange, isDelayed = false): Promise<Served> {
@@ -96,7 +90,13 @@ export class Server {
       if (use === 'while-revalidating') this.#refresh(exchange, selected);
       const fresh = selected.stored.fresh(now);
       const status = fresh ? 'hit' : 'hit; detail=stale';
-      const sent = await this.#sendStored(exchange, selected.stored, now, status, fresh ? 'hit' : 'stale');
+      const sent = await this.#sender.sendStored(
+        exchange,
+        selected.stored,
+        now,
+        status,
+        fresh ? 'hit' : 'stale',
+      );
       if (sent) return sent;
       selected = undefined;
     }
@@ -128,7 +128,13 @@ export class Server {
       const partial = request.conditional || request.range !== undefined;
       if ((hitForMiss && partial && !miss.selected) || attempt === ATTEMPTS_MAX)
         return forwardRange(this.#context, miss, `${this.#context.pop}; fwd=${why}`);
-      const wanted = this.#fillRequest(miss, miss.selected, hitForMiss || miss.uncollapsed, miss.response);
+      const wanted = clientFill(
+        this.#context,
+        miss,
+        miss.selected,
+        hitForMiss || miss.uncollapsed,
+        miss.response,
+      );
       const delay = miss.isDelayed || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
       // The response may be stored by the end of the delay.
       if (delay) return delay.then(() => this.respond(miss, true));
@@ -226,7 +232,7 @@ export class Server {
     const status = whole
       ? 'hit; detail=storing'
       : `fwd=${why}${leader ? '' : '; collapsed'}; fwd-status=${streaming.status}; stored`;
-    const served = await this.#sendStreaming(miss, streaming, leader, whole ? 'hit' : 'miss', status);
+    const served = await this.#sender.sendStreaming(miss, streaming, leader, whole ? 'hit' : 'miss', status);
     // The bytes that this request needs were discarded before it could read them.
     if (!served) this.#fills.withdraw(fill);
     return served;
@@ -253,11 +259,7 @@ export class Server {
       return undefined;
     }
     const status = `${this.#context.pop}; fwd=${miss.why}; fwd-status=${response.status}; detail=${why}`;
-    const { headers } = response;
-    const { site, path } = miss.resolved;
-    if (!site.prefetch || !formatOf(path, headers) || this.#recordings >= RECORDINGS_MAX)
-      return notFromStore(await pass(this.#context, miss, response, status), 'pass', headers);
-    return this.#passRecorded(miss, response, status);
+    return this.#sender.sendUncacheable(miss, response, status);
   }
 
   /** Continues after the origin has sent no usable head. The whole file is fetched only if the client wants all of it. */
@@ -269,22 +271,6 @@ export class Server {
     if (outdated) await deps.index.drop(outdated.key16, outdated.variant).catch(() => undefined);
     if ((miss.request.range ?? 'bytes=0-') === 'bytes=0-') return undefined;
     return forwardRange(this.#context, miss, `${pop}; fwd=${miss.why}; detail=partial`);
-  }
-
-  /** Proxies a response and keeps the start of its body, because an uncacheable page may have cacheable parts. */
-  async #passRecorded(miss: Miss, response: OriginResponse, status: string): Promise<Served> {
-    const { headers } = response;
-    const pieces: Buffer[] = [];
-    let length = 0;
-    this.#recordings += 1;
-    const sent = await pass(this.#context, miss, response, status, (piece) => {
-      if (length < TEXT_BYTES_MAX) pieces.push(piece);
-      length += piece.length;
-    }).finally(() => {
-      this.#recordings -= 1;
-    });
-    const served = notFromStore(sent, 'pass', headers);
-    return sent.whole ? { ...served, content: { headers, read: () => pieces } } : served;
   }
 
   async #useFailure(miss: Miss, { staleIfError }: Filled, error: PresageError): Promise<Served | undefined> {
@@ -299,46 +285,16 @@ export class Server {
     return this.#sendSelected(miss, selected.stored, deps.demand.now(), status, 'stale');
   }
 
-  /** Builds the parameters of a fill. Interim responses are forwarded to `response`. */
-  #fillRequest(
-    exchange: Exchange,
-    selected: Selected | undefined,
-    separate: boolean,
-    response?: HttpResponse,
-  ): FillRequest {
-    const { deps, options } = this.#context;
-    const { request, resolved } = exchange;
-    const { hasAuthorization, directives, lines, unknownHeaders } = request;
-    const uncollapsed = hasAuthorization || separate || directives.has('no-store');
-    return {
-      ...{ resolved, lines, hasAuthorization, directives, uncollapsed, source: 'client' },
-      unknownHeaders,
-      requester: exchange.permit,
-      headers: forwarded(this.#context, exchange, true),
-      stored: selected?.stored,
-      ...(selected?.stored.file && { extent: 'head' }),
-      staleIfError:
-        selected?.validity === 'valid' &&
-        selected.stored.allowsStaleIfError(deps.demand.now(), options.staleIfErrorSeconds),
-      askPeers: !selected && !uncollapsed,
-      ...(response && {
-        interim: (status, headers) => {
-          if (!response.headersSent && !response.destroyed) passInterim(response, status, headers);
-        },
-      }),
-    };
-  }
-
   /** Revalidates a stale response in the background. */
   #refresh(exchange: Exchange, selected: Selected): void {
     // Without a signal, the fill outlives the request.
     const requester = { network: exchange.permit.network };
-    const request = { ...this.#fillRequest(exchange, selected, false), requester };
+    const request = { ...clientFill(this.#context, exchange, selected, false), requester };
     // The origin client counts failures, and the next request tries again.
     this.#fills.complete(request).catch(() => undefined);
   }
 
-  /** Like `#sendStored`, but also clears the selection of the miss if the response cannot be sent. */
+  /** Like `Sender.sendStored`, but also clears the selection of the miss if the response cannot be sent. */
   async #sendSelected(
     miss: Miss,
     stored: StoredResponse,
@@ -346,117 +302,9 @@ export class Server {
     status: string,
     hit: Served['hit'],
   ): Promise<Served | undefined> {
-    const served = await this.#sendStored(miss, stored, now, status, hit);
+    const served = await this.#sender.sendStored(miss, stored, now, status, hit);
     if (!served) miss.selected = undefined;
     return served;
-  }
-
-  /** Sends a stored response. Returns `undefined` if that fails before anything is sent. */
-  async #sendStored(
-    exchange: Exchange,
-    stored: StoredResponse,
-    now: number,
-    status: string,
-    hit: Served['hit'],
-  ): Promise<Served | undefined> {
-    const { deps } = this.#context;
-    const { request, response, loan } = exchange;
-    const { replica, file } = stored;
-    const body: BodySource = {
-      size: replica.size,
-      whole: replica.body ?? deps.blobs.peek(replica.content),
-      read: (start, end) => this.#context.read(replica, start, end),
-    };
-    const draft = (cacheStatus: string) => this.#draft(stored, now, cacheStatus, body);
-    stored.usedAt = now;
-    deps.index.touch(replica);
-    if (file) return this.#sendSliced(exchange, { file, draft, cacheStatus: status, hit, used: stored });
-    if (loan) loan.stored = stored;
-    try {
-      const sent = await send(request, response, draft(status), deps.clock.now());
-      return { ...sent, hit, size: replica.size, used: stored, setsCookie: stored.setsCookie };
-    } catch (error) {
-      if (loan) loan.stored = undefined;
-      await this.#context.lost(replica, error);
-      return undefined;
-    }
-  }
-
-  #draft(stored: StoredResponse, now: number, status: string, body: BodySource): Draft {
-    const age = Math.floor(stored.ageMs(now) / 1000);
-    const ttl = Math.floor(stored.lifetimeMs / 1000) - age;
-    const cacheStatus = `${this.#context.pop}; ${status}; ttl=${ttl}`;
-    return {
-      status: stored.replica.status,
-      stored: stored.headers,
-      head: stored.head(age, cacheStatus),
-      shortHead: stored.shortHead(age, cacheStatus),
-      body,
-      timeoutMs: this.#context.options.clientTimeoutMs,
-    };
-  }
-
-  #sendSliced(exchange: Exchange, head: Head): Promise<Served | undefined> {
-    return sendSliced(
-      this.#context,
-      this.#fills,
-      exchange,
-      this.#fillRequest(exchange, undefined, false),
-      head,
-    );
-  }
-
-  #streamingDraft({ resolved }: Exchange, streaming: Streaming, leader: boolean, status: string): Draft {
-    const { deps, options, pop } = this.#context;
-    const cacheStatus = `${pop}; ${status}`;
-    const fields = leader ? streaming.received : streaming.headers;
-    const head = withoutLines(
-      proxiedHead(this.#context, resolved.site, fields, cacheStatus),
-      leader ? ['content-length'] : ['content-length', 'age'],
-    );
-    if (!leader)
-      head.push('age', String(Math.max(0, Math.floor((deps.demand.now() - streaming.bornAt) / 1000))));
-    return {
-      status: streaming.status,
-      stored: streaming.headers,
-      head,
-      shortHead: head,
-      body: {
-        size: streaming.length,
-        whole: undefined,
-        read: (start, end) => streaming.body.read(start, end),
-        trailers: () => streaming.body.trailers,
-      },
-      timeoutMs: options.clientTimeoutMs,
-    };
-  }
-
-  /** Sends a body as it arrives. Returns `undefined`, with nothing sent, if its start is no longer available. */
-  async #sendStreaming(
-    exchange: Exchange,
-    streaming: Streaming,
-    leader: boolean,
-    hit: 'hit' | 'miss',
-    status: string,
-  ): Promise<Served | undefined> {
-    const { deps, pop } = this.#context;
-    const { request, response, resolved } = exchange;
-    const { file } = streaming;
-    const draft = (cacheStatus: string) => this.#streamingDraft(exchange, streaming, leader, cacheStatus);
-    if (file) return this.#sendSliced(exchange, { file, draft, cacheStatus: status, hit, used: undefined });
-    try {
-      const sent = await send(request, response, draft(status), deps.clock.now());
-      const size = streaming.length ?? streaming.body.length;
-      const { headers, body } = streaming;
-      // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
-      const isScanned = sent.bytes === size && (leader || !formatOf(resolved.path, headers));
-      const served = { ...notFromStore(sent, hit, headers), size };
-      return isScanned ? { ...served, content: { headers, read: () => body.read() } } : served;
-    } catch (error) {
-      const failure = coded(error);
-      if (failure.code.startsWith('CONTENT_')) return undefined;
-      return notFromStore(sendError(response, failure, pop, `${pop}; ${status}`), 'miss');
-    }
   }
 }
 
