@@ -1,47 +1,27 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { coded, PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
-import { type ArrivingReplica, arrived, type FetchTicket, type Replica } from '../../../protocol/replica.ts';
+import type { FetchTicket, Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { Resolved } from '../cache/request.ts';
-import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
-import type { Fields } from '../caching/fields.ts';
-import { freshen } from '../caching/freshening.ts';
-import { ageValue } from '../caching/freshness.ts';
-import { unkeyedNames } from '../caching/request-fields.ts';
+import { type Fetched, storedFields } from '../cache/stored-response.ts';
 import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
-import { revalidationFields } from '../caching/validators.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
 import { bodiless } from '../connections/messages.ts';
 import { Auditor } from './auditor.ts';
-import { Backlog } from './backlog.ts';
-import { ContentWriter } from './content-writer.ts';
-import {
-  Fill,
-  type FillRequest,
-  type Outcome,
-  type Streaming,
-  type Uncacheable,
-  withoutUnkeyed,
-} from './fill.ts';
+import { Fill, type FillRequest, type Outcome, type Uncacheable } from './fill.ts';
+import { FillWriter } from './fill-writer.ts';
 import { headFields, Slicer } from './slicer.ts';
-import { StreamingBody } from './streaming-body.ts';
+import { FAILURES, Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
 
 /** Maximum number of resources whose Vary names or hit-for-miss state are remembered. */
 const REMEMBERED_MAX = 16_384;
 /** How long requests for an uncacheable resource skip request collapsing, real ms (hit-for-miss in Varnish). */
 const HIT_FOR_MISS_MS = 60_000;
-/** Maximum number of retries after a purge during a fetch, so that continuous purges cannot stall clients. */
-const REPEATS_MAX = 2;
-/** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */
-const PEERS_TIMEOUT_MS = 10_000;
-/** Origin statuses that count as errors for stale-if-error (RFC 5861 §4). */
-const FAILURES = new Set([500, 502, 503, 504]);
 /** Fields without which a head cannot name its slices. */
 const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'vary']);
 
@@ -49,9 +29,9 @@ const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'va
 export class Fills {
   readonly slicer: Slicer;
   readonly #context: EdgeContext;
-  readonly #auditor: Auditor;
+  readonly #upstream: Upstream;
+  readonly #writer: FillWriter;
   readonly #running = new Map<string, Fill>();
-  readonly #backlog: Backlog;
   readonly #all = new Set<Fill>();
   /** Resources whose last response could not be stored, until this monotonic time, ms. */
   readonly #hitForMiss = new BoundedMap<Key16, number>(REMEMBERED_MAX);
@@ -61,8 +41,9 @@ export class Fills {
   constructor(context: EdgeContext) {
     this.#context = context;
     this.slicer = new Slicer(context);
-    this.#auditor = new Auditor(context, (request) => this.complete(request));
-    this.#backlog = new Backlog(context.options.backlogBytes, context.deps);
+    const auditor = new Auditor(context, (request) => this.complete(request));
+    this.#upstream = new Upstream(context, this.slicer, auditor);
+    this.#writer = new FillWriter(context, (fill) => this.withdraw(fill));
   }
 
   /** Whether the last storable response for this resource had a Vary header. */
@@ -106,7 +87,7 @@ export class Fills {
       }
       this.withdraw(running);
     }
-    const ticket = request.ticket ?? this.#ticket(request.resolved);
+    const ticket = request.ticket ?? this.#upstream.ticket(request.resolved);
     const fill = this.#begin(request, ticket, (begun) => this.#run(begun, request));
     if (!request.pace) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
@@ -183,110 +164,9 @@ export class Fills {
     return fill;
   }
 
-  #ticket({ key, key16, site }: Resolved): FetchTicket {
-    return this.#context.deps.index.begin(key, key16, site.id);
-  }
-
   async #run(fill: Fill, request: FillRequest): Promise<Outcome> {
-    const { index } = this.#context.deps;
-    const found = request.askPeers ? await this.#askPeers(fill, request) : undefined;
-    if (found && index.isTrusted(found.replica)) {
-      void found.stored.then((replica) => this.#auditor.sample(request, replica));
-      if (this.#context.stored(found.replica).fresh(this.#context.deps.demand.now()))
-        return { ...found, kind: 'stored', how: 'peer' };
-      // A stale replica must be stored before it can be revalidated.
-      const stored = await found.stored;
-      if (stored) return { ...arrived(stored), kind: 'stored', how: 'peer' };
-    }
-    if (request.askPeers) fill.ticket = this.#ticket(request.resolved);
-    const suspect = [request.stored, found].find(
-      (one) => one && (request.isAudit || !index.isTrusted(one.replica)),
-    );
-    if (!suspect) return this.#askOrigin(fill, request, request.stored);
-    const plain = withoutUnkeyed(request, suspect.replica.headers);
-    const head = () => this.#send(plain, [], fill, 'HEAD');
-    const proven = await this.#auditor.verify(fill, plain, suspect.replica, head);
-    return proven
-      ? { ...arrived(proven), kind: 'stored', how: 'verified' }
-      : this.#askOrigin(fill, request, undefined);
-  }
-
-  /** Fetches a resource, or revalidates `held`. */
-  async #askOrigin(fill: Fill, original: FillRequest, held: StoredResponse | undefined): Promise<Outcome> {
-    const { index } = this.#context.deps;
-    let request = original;
-    let stored = held;
-    // Unkeyed headers must not change a stored response through a 304.
-    if (stored && unkeyedNames(request.unknownHeaders, stored.headers).length > 0) {
-      if (stored.lifetimeMs > 0) request = withoutUnkeyed(request, stored.headers);
-      else stored = undefined;
-    }
-    for (let repeated = 0; ; ) {
-      const fetched = await this.#fetch(request, stored, fill);
-      const { response, ticket, requestedAt, receivedAt } = fetched;
-      if (response.status === 304 && stored) {
-        response.body.destroy();
-        const headers = freshen(stored.headers, storedFields(response, []), response.receivedAt);
-        const replica =
-          fill.invalidated || !headers
-            ? undefined
-            : await index.refresh(ticket, stored.replica, headers, requestedAt, receivedAt);
-        if (replica) return { ...arrived(replica), kind: 'stored', how: 'revalidated' };
-        // The resource was invalidated during revalidation, or the 304 cannot be used. Fetch it unconditionally.
-      } else if (repeated < REPEATS_MAX && index.purgedSince(ticket, surrogateKeysOf(response.headers))) {
-        // The response was requested before a purge. No client has received any of it, so it can be fetched again.
-        response.body.destroy();
-        repeated++;
-      } else if (this.#isTainted(request, fetched)) {
-        response.body.destroy();
-        this.#context.deps.metrics.count('edge_refetched_total');
-        request = withoutUnkeyed(request, response.headers);
-      } else return this.#evaluate(fill, request, fetched);
-      stored = undefined;
-      fill.ticket = this.#ticket(request.resolved);
-    }
-  }
-
-  /** Whether a response could be reused, except that a header outside its key may have changed it. */
-  #isTainted(request: FillRequest, { response }: Fetched): boolean {
-    if (unkeyedNames(request.unknownHeaders, response.headers).length === 0) return false;
-    const { heuristic } = this.#context.options;
-    const whole = this.slicer.fileOf(request, response) ? { ...response, status: 200 } : response;
-    const verdict = storability({ ...request, unknownHeaders: [] }, whole, heuristic, response.receivedAt);
-    return verdict.store && verdict.lifetime > 0;
-  }
-
-  #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
-    const slice = sliceOf(request.resolved.key);
-    const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
-    const send = (fields: Fields) => this.#send(request, [...conditions, ...fields], fill);
-    if (slice) return this.slicer.fetchSlice(slice, fill, send);
-    return request.extent === 'head' ? this.slicer.fetchHead(request, send) : send([]);
-  }
-
-  async #send(
-    { resolved, requester, headers, interim }: FillRequest,
-    fields: Fields,
-    { ticket, waiters }: Fill,
-    method: 'GET' | 'HEAD' = 'GET',
-  ): Promise<Fetched> {
-    const { demand, origin, clock, fetchTimes } = this.#context.deps;
-    const { site, path, host } = resolved;
-    const requestedAt = demand.now();
-    const startedAt = clock.monotonic();
-    const response = await origin.fetch({
-      site,
-      method,
-      path,
-      host,
-      headers: [...headers, ...fields],
-      network: requester.network,
-      signal: waiters.signal,
-      queued: (claim) => waiters.queued(claim),
-      ...(interim && { interim }),
-    });
-    if (!FAILURES.has(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-    return { ticket, response, requestedAt, receivedAt: demand.now() };
+    const obtained = await this.#upstream.obtain(fill, request);
+    return obtained.kind === 'stored' ? obtained : this.#evaluate(fill, obtained.request, obtained.fetched);
   }
 
   #skipCollapsing(key16: Key16): void {
@@ -331,7 +211,7 @@ export class Fills {
     fill.tags = surrogateKeysOf(headers);
     if (!tagsFit(fill.tags)) {
       const reason = `its surrogate keys have more than ${TAGS_LENGTH_MAX} characters`;
-      this.#notStored(request.resolved, new PresageError('ORIGIN_PROTOCOL', reason));
+      this.#writer.notStored(request.resolved, new PresageError('ORIGIN_PROTOCOL', reason));
       this.#skipCollapsing(key16);
       return uncacheable('size');
     }
@@ -340,7 +220,7 @@ export class Fills {
     if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
     const variant = variantOf(names, request.lines);
     if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
-    if (!this.#backlog.accepts()) return uncacheable('overload');
+    if (!this.#writer.accepts()) return uncacheable('overload');
     this.#context.deps.audits?.observeLifetime(request.resolved.site.id, verdict.lifetime * 1000);
     if (verdict.lifetime === 0 && !sliceOf(request.resolved.key)) {
       // Each request needs its own revalidation, so collapsing would only delay it.
@@ -350,165 +230,12 @@ export class Fills {
       this.#hitForMiss.delete(key16);
       if (fill.names.size > 0) this.#publish(fill, nameOf(key16, variant));
     }
-    return this.#stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {
+    return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {
       file,
       headers,
       names,
       variant,
       lifetimeMs: verdict.lifetime * 1000,
-    });
-  }
-
-  #stream(
-    fill: Fill,
-    request: FillRequest,
-    fetched: Fetched,
-    metadata: Pick<Streaming, 'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs'>,
-  ): Streaming {
-    const { status, headers, length } = fetched.response;
-    const body = new StreamingBody(this.#context.deps.blobs);
-    fill.headReceived = true;
-    fill.waiters.streaming(body, length);
-    return {
-      ...metadata,
-      kind: 'streaming',
-      bornAt: fetched.receivedAt - ageValue(metadata.headers) * 1000,
-      // A response cannot be served stale before it is stored.
-      limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
-      status,
-      received: headers,
-      length,
-      body,
-      stored: this.#pump(fill, request, fetched, metadata, body).catch(() => undefined),
-    };
-  }
-
-  /** Streams the body from the origin to both the clients and the store. */
-  async #pump(
-    fill: Fill,
-    { resolved, source, beforeStore }: FillRequest,
-    { response, ticket, requestedAt, receivedAt }: Fetched,
-    { headers, variant }: Pick<Streaming, 'headers' | 'variant'>,
-    body: StreamingBody,
-  ): Promise<Replica | undefined> {
-    const { blobs, index, clock, fetchTimes } = this.#context.deps;
-    const startedAt = clock.monotonic();
-    let writer: ContentWriter | undefined = new ContentWriter(blobs, { encrypted: resolved.site.private });
-    const stopStoring = async (error: unknown): Promise<void> => {
-      this.#notStored(resolved, error);
-      await writer?.abort().catch(() => undefined);
-      writer = undefined;
-      this.withdraw(fill);
-      body.stored(undefined);
-    };
-    try {
-      for await (const chunk of response.body as AsyncIterable<Buffer>) {
-        if (fill.pace) await fill.pace(chunk.length);
-        await fill.waiters.received(chunk.length);
-        body.push(chunk);
-        // With a known length, clients are served before the last write has returned.
-        if (body.length === response.length) this.#backlog.add(body.length, fill.done);
-        if (writer) await writer.write(chunk).catch(stopStoring);
-        if (!writer && !(await body.room()))
-          throw new PresageError('CANCELLED', 'no client is reading the body');
-      }
-    } catch (error) {
-      await writer?.abort().catch(() => undefined);
-      body.fail(coded(error, 'ORIGIN_UNREACHABLE'));
-      return undefined;
-    }
-    body.end(response.trailers());
-    fill.waiters.retain();
-    if (!response.length) this.#backlog.add(body.length, fill.done);
-    if (!writer) return undefined;
-    if (!fill.pace) fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
-    if (beforeStore && body.inMemory) await beforeStore({ headers, read: () => body.read() });
-    if (fill.invalidated && body.inMemory) {
-      await stopStoring(new PresageError('CONTENT_FENCED'));
-      return undefined;
-    }
-    fill.ending = true;
-    try {
-      const content = await writer.finish();
-      body.stored(content.content);
-      const { status } = response;
-      const stored = await index.store(ticket, {
-        ...{ ...content, variant, status, headers, requestedAt, receivedAt, source },
-        tags: surrogateKeysOf(headers),
-      });
-      // Index its No-Vary-Search rule now, so that equivalent URLs hit immediately.
-      if (stored) this.#context.stored(stored, resolved.site.private);
-      await this.#limitVariants(resolved.key16);
-      // The invalidated response was stored only for readers that had fallen behind the memory window.
-      if (fill.invalidated && stored) await index.drop(stored.key16, stored.variant);
-      return fill.invalidated ? undefined : stored;
-    } catch (error) {
-      await stopStoring(error);
-      return undefined;
-    }
-  }
-
-  async #limitVariants(key16: Key16): Promise<void> {
-    const { index } = this.#context.deps;
-    const held = await index.load(key16);
-    const { variants } = this.#context.limits;
-    if (!exceeds(variants, held.length)) return;
-    const usedAt = (replica: Replica): number =>
-      Math.max(this.#context.stored(replica).usedAt, replica.receivedAt);
-    const least = [...held].sort((a, b) => usedAt(b) - usedAt(a)).slice(variants.max);
-    for (const { variant } of least) await index.drop(key16, variant);
-  }
-
-  async #askPeers(
-    fill: Fill,
-    {
-      resolved,
-      requester,
-      source,
-      younger,
-      extent,
-      isBulk = false,
-      peersTimeoutMs = PEERS_TIMEOUT_MS,
-    }: FillRequest,
-  ): Promise<ArrivingReplica | undefined> {
-    const { fill: peers, metrics, clock } = this.#context.deps;
-    const { pace, awaited } = fill;
-    const controller = new AbortController();
-    const { signal } = fill.waiters;
-    signal.addEventListener('abort', () => controller.abort(signal.reason));
-    let isOver = false;
-    let cancelTimeout: (() => void) | undefined;
-    void awaited.then(() => {
-      if (!isOver) cancelTimeout = clock.after(peersTimeoutMs, () => controller.abort());
-    });
-    try {
-      return await peers.fill(resolved, {
-        source,
-        awaited,
-        signal: controller.signal,
-        isBulk,
-        isForRange: extent === 'head',
-        holdersOnly: resolved.key.length > this.#context.limits.key.max,
-        ...(requester.hasQuotas && { network: requester.network }),
-        ...younger,
-        ...(pace && { pace }),
-      });
-    } catch (error) {
-      if (!signal.aborted) metrics.count('edge_peer_failures_total', { code: coded(error).code });
-      return undefined;
-    } finally {
-      isOver = true;
-      cancelTimeout?.();
-    }
-  }
-
-  #notStored({ key16 }: Resolved, error: unknown): void {
-    const failure = coded(error, 'STORE_IO');
-    this.#context.deps.metrics.count('edge_not_stored_total', { code: failure.code });
-    this.#context.deps.log.warn('response could not be stored', {
-      key16,
-      code: failure.code,
-      reason: failure.message,
     });
   }
 }

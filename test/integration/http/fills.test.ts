@@ -1,0 +1,242 @@
+import { randomBytes } from 'node:crypto';
+import { open } from 'node:fs/promises';
+import { setTimeout as pause } from 'node:timers/promises';
+import { request } from 'undici';
+import { afterEach, describe, expect, it } from 'vitest';
+import type { ResourceKey } from '../../../protocol/ids.ts';
+import { begin, digest, end, get, held, keyOf, origin, slowClient, under } from './fill-fixture.ts';
+
+afterEach(end);
+
+describe('Fills', () => {
+  it.each([
+    ['with Content-Length', { 'content-length': '1000' }],
+    ['with chunked encoding', {}],
+  ] as [string, Record<string, string>][])(
+    'aborts the response and stores nothing if a body %s is truncated',
+    async (_how, headers) => {
+      await begin(async (_message, response) => {
+        response.writeHead(200, { 'cache-control': 'max-age=60', ...headers });
+        response.write('half');
+        await pause(30);
+        response.destroy();
+      });
+      await expect(get('/a')).rejects.toThrow();
+      await expect.poll(() => under.blobs.usage()).toMatchObject({ contents: 0, diskBytes: 0 });
+      expect(held('/a')).toEqual([]);
+      origin.handler = (_message, response) =>
+        void response.writeHead(200, { 'cache-control': 'max-age=60' }).end('whole');
+      expect((await get('/a')).bytes.toString()).toBe('whole');
+    },
+  );
+
+  it('does not store a response that was requested before a purge', async () => {
+    const purged = Promise.withResolvers<void>();
+    await begin(async (_message, response) => {
+      response.writeHead(200, { 'cache-control': 'max-age=60' }).write('o');
+      await purged.promise;
+      response.end('ld');
+    });
+    const answer = await fetch(`${under.url}/a`);
+    under.index.purge(keyOf('/a'));
+    purged.resolve();
+    expect(await answer.text()).toBe('old');
+    await pause(50);
+    expect(held('/a')).toEqual([]);
+  });
+
+  it('does not store a response that was requested before an unsafe request', async () => {
+    const done = Promise.withResolvers<void>();
+    await begin(async (message, response) => {
+      if (message.method === 'GET') await done.promise;
+      response.writeHead(200, { 'cache-control': 'max-age=60' }).end('old');
+    });
+    const answer = get('/a');
+    await expect.poll(() => origin.seen.length).toBe(1);
+    await (await request(`${under.url}/a`, { method: 'POST', body: 'x' })).body.dump();
+    done.resolve();
+    expect((await answer).bytes.toString()).toBe('old');
+    await pause(50);
+    expect(held('/a')).toEqual([]);
+  });
+});
+
+describe('Edge.close', () => {
+  it('waits until served responses are stored', async () => {
+    const body = randomBytes(200_000);
+    await begin(
+      (_message, response) =>
+        void response
+          .writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length })
+          .end(body),
+    );
+    const paths = Array.from({ length: 20 }, (_, n) => `/${n}`);
+    await Promise.all(paths.map((path) => get(path)));
+    await under.edge.close();
+    expect(paths.filter((path) => held(path).length === 0)).toEqual([]);
+  });
+});
+
+describe('Storage failures', () => {
+  it('serves complete bodies to fast and slow clients when the store is full', async () => {
+    const body = randomBytes(6_000_000);
+    await begin(
+      (_message, response) =>
+        void response
+          .writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length })
+          .end(body),
+      { blobs: { budgetBytes: 1_000_000 } },
+    );
+    const slow = slowClient('/a');
+    await pause(30);
+    const quick = get('/a');
+    await pause(100);
+    expect(digest(await slow.rest())).toBe(digest(body));
+    expect(digest((await quick).bytes)).toBe(digest(body));
+    expect(held('/a')).toEqual([]);
+    expect([...under.metrics.counts.keys()].some((name) => name.includes('STORE_FULL'))).toBe(true);
+  });
+
+  it('refetches a corrupted blob instead of serving it', async () => {
+    const body = randomBytes(300_000);
+    await begin(
+      (_message, response) =>
+        void response
+          .writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length })
+          .end(body),
+      { blobs: { memoryBytes: 0 } },
+    );
+    await get('/a');
+    await expect.poll(() => held('/a').length).toBe(1);
+    const { content, size } = held('/a')[0]!;
+    const path = `${under.directory}/${content.slice(0, 2)}/${content}.${size.toString(36)}`;
+    const file = await open(path, 'r+');
+    await file.write(Buffer.from('damaged'), 0, 7, 1000);
+    await file.close();
+    const again = await get('/a');
+    expect(digest(again.bytes)).toBe(digest(body));
+    expect(origin.seen).toHaveLength(2);
+  });
+});
+
+describe('Edge.fetchIntoStore', () => {
+  it('aborts when the body does not fit into the store', async () => {
+    await begin(
+      (_message, response) =>
+        void response.writeHead(200, { 'cache-control': 'max-age=60' }).end(randomBytes(5_000_000)),
+      { blobs: { budgetBytes: 500_000 } },
+    );
+    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
+    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
+    expect(await under.edge.fetchIntoStore(ticket, under.site, key, 'plan')).toBeUndefined();
+    expect(under.blobs.usage().diskBytes).toBe(0);
+  });
+
+  it('revalidates a soft-purged response instead of refetching it', async () => {
+    await begin((message, response) => {
+      const known = message.headers['if-none-match'] === '"v1"';
+      response.writeHead(known ? 304 : 200, { 'cache-control': 'max-age=60', etag: '"v1"' });
+      response.end(known ? undefined : 'body');
+    });
+    await get('/a');
+    await expect.poll(() => held('/a').length).toBe(1);
+    // After this hit, the fill has finished.
+    await get('/a');
+    under.index.purge(keyOf('/a'), true);
+    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
+    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
+    const replica = await under.edge.fetchIntoStore(ticket, under.site, key, 'plan');
+    expect(under.index.validity(replica!)).toBe('valid');
+    expect(replica).toMatchObject({ source: 'client', size: 4 });
+    expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, '"v1"']);
+  });
+
+  it('fetches the compressed variant that browsers request', async () => {
+    await begin((message, response) => {
+      const coded = String(message.headers['accept-encoding']);
+      response.writeHead(200, { 'cache-control': 'max-age=60', vary: 'Accept-Encoding' }).end(coded);
+    });
+    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
+    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
+    await under.edge.fetchIntoStore(ticket, under.site, key, 'plan');
+    const browser = await get('/a', { 'accept-encoding': 'gzip, deflate, br, zstd' });
+    expect(browser.bytes.toString()).toBe('br, gzip');
+    expect(origin.seen).toHaveLength(1);
+    expect((await get('/a')).bytes.toString()).toBe('undefined');
+  });
+
+  it('stops pacing a copy when a client requests the resource', async () => {
+    await begin((_message, response) => {
+      response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 4 }).end('body');
+    });
+    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
+    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
+    const paced = Promise.withResolvers<void>();
+    const copying = under.edge.fetchIntoStore(ticket, under.site, key, 'plan', () => {
+      paced.resolve();
+      return new Promise(() => undefined);
+    });
+    await paced.promise;
+    expect((await get('/a')).bytes.toString()).toBe('body');
+    expect(await copying).toMatchObject({ source: 'plan', size: 4 });
+    expect(origin.seen).toHaveLength(1);
+  });
+
+  it('joins the peer fill of a client instead of starting a copy', async () => {
+    const arrived = Promise.withResolvers<void>();
+    const sources: string[] = [];
+    await begin(
+      (_message, response) => void response.writeHead(200, { 'cache-control': 'max-age=60' }).end('x'),
+      {
+        fill: () => ({
+          fill: async (_resource, { source }) => {
+            sources.push(source);
+            await arrived.promise;
+            return undefined;
+          },
+        }),
+      },
+    );
+    const client = get('/a');
+    await expect.poll(() => sources).toEqual(['client']);
+    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
+    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
+    const copying = under.edge.fetchIntoStore(ticket, under.site, key, 'plan', async () => undefined);
+    arrived.resolve();
+    expect(await copying).toMatchObject({ source: 'client' });
+    await client;
+    expect([sources, origin.seen.length]).toEqual([['client'], 1]);
+  });
+
+  it('shares its fetch with clients and reports only the first hit as mirrored', async () => {
+    const joined = Promise.withResolvers<void>();
+    await begin(async (_message, response) => {
+      await joined.promise;
+      response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 4 }).end('body');
+    });
+    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
+    const ticket = () => under.index.begin(key, keyOf('/a'), under.site.id);
+    const fetching = under.edge.fetchIntoStore(ticket(), under.site, key, 'plan');
+    await expect.poll(() => origin.seen.length).toBe(1);
+    const client = get('/a');
+    // Joining a fill is not observable, so allow ample time for it.
+    await pause(300);
+    joined.resolve();
+    const replica = await fetching;
+    expect(replica).toMatchObject({ source: 'plan', size: 4, variant: '' });
+    expect((await client).bytes.toString()).toBe('body');
+    expect(origin.seen).toHaveLength(1);
+    await get('/a');
+    await get('/a');
+    expect(under.observations.map(({ mirrored }) => mirrored)).toEqual([false, true, false]);
+    origin.handler = (_message, response) =>
+      void response.writeHead(200, { 'cache-control': 'no-store' }).end('x');
+    const other = `127.0.0.1:${under.port}/b` as ResourceKey;
+    const none = under.index.begin(other, keyOf('/b'), under.site.id);
+    expect(await under.edge.fetchIntoStore(none, under.site, other, 'speculative')).toBeUndefined();
+    origin.handler = (_message, response) => void response.destroy();
+    await expect(under.edge.fetchIntoStore(none, under.site, other, 'plan')).rejects.toMatchObject({
+      code: 'ORIGIN_UNREACHABLE',
+    });
+  });
+});
