@@ -11,16 +11,28 @@ export const ignore = (): void => undefined;
 export const get = (path: string, ...fields: string[]): string =>
   [`GET ${path} HTTP/1.1`, `Host: ${HOST}`, ...fields, '', ''].join('\r\n');
 
+export interface Effort {
+  /** Number of requests, connections or batches. */
+  readonly sent: number;
+  /** Share of the intended rate that was reached. */
+  readonly pace: number;
+}
+
 /** The means of an attack. They work until the process ends. */
 export class Attacker {
   /** Number of requests, connections or batches so far. */
   sent = 0;
+  #due = 0;
   readonly #port: number;
   readonly #dnsPort: number;
 
   constructor(port: number, dnsPort: number) {
     this.#port = port;
     this.#dnsPort = dnsPort;
+  }
+
+  get effort(): Effort {
+    return { sent: this.sent, pace: Math.min(1, this.sent / this.#due) };
   }
 
   /** Opens a connection and sends `bytes`, without reading the response. */
@@ -50,9 +62,9 @@ export class Attacker {
   repeat(perSecond: number, act: (n: number) => unknown): void {
     const startedAt = performance.now();
     setInterval(() => {
-      const due = ((performance.now() - startedAt) * perSecond) / 1000;
+      this.#due = ((performance.now() - startedAt) * perSecond) / 1000;
       // Catch up in steps, so that a slow machine still runs the event loop.
-      for (let step = 0; step < 100 && this.sent < due; step += 1) act(this.sent++);
+      for (let step = 0; step < 100 && this.sent < this.#due; step += 1) act(this.sent++);
     }, 1);
   }
 

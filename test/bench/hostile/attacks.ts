@@ -1,5 +1,5 @@
+import { execFileSync } from 'node:child_process';
 import { constants } from 'node:http2';
-import { setPriority } from 'node:os';
 import { encode } from 'dns-packet';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { httpGarbage } from '../../http-garbage.ts';
@@ -10,8 +10,10 @@ import { Attacker, get, HOST, ignore } from './attacker.ts';
 export interface Attack {
   readonly what: string;
   readonly scheme?: 'https';
-  /** Set if many networks attack. Their fair share is then most of the PoP, so only memory is judged. */
+  /** Set if many networks attack. Their fair share is then most of the PoP, so only memory and failures are judged. */
   readonly isDistributed?: true;
+  /** Set if the attack runs only when it is named. */
+  readonly isOptional?: true;
   run(attacker: Attacker): unknown;
 }
 
@@ -82,6 +84,12 @@ const trickle = (start: Buffer | string) => (attacker: Attacker) =>
     setInterval(() => socket.write('a'), 1_000);
   });
 
+const slowReaders = (kind: string, path: (n: number) => string): Attack => ({
+  what: `200 downloads per second of ${kind} of 64 MiB that are never read, from 64 networks`,
+  isDistributed: true,
+  run: (attacker) => attacker.repeat(200, (n) => attacker.open(get(path(n)), `127.67.${n % 64}.1`)),
+});
+
 export const ATTACKS: Readonly<Record<string, Attack>> = {
   'long-urls': distinctUrls(16, 7_900),
   'short-urls': distinctUrls(16, 20),
@@ -123,12 +131,12 @@ export const ATTACKS: Readonly<Record<string, Attack>> = {
     what: '20,000 DNS queries per second from one address',
     run: (attacker) => attacker.floodDns(20_000, encode({ questions: [{ name: HOST, type: 'SOA' }] })),
   },
-  'slow-readers': {
-    what: '200 downloads of 64 MiB per second that are never read, from 64 networks',
-    isDistributed: true,
-    run: (attacker) =>
-      attacker.repeat(200, (n) => attacker.open(get(`/large?${unique(n)}`), `127.67.${n % 64}.1`)),
+  'slow-readers': slowReaders('distinct files', (n) => `/large?${unique(n)}`),
+  'slow-readers-sliced': {
+    ...slowReaders('distinct sliced files', (n) => `/video?${unique(n)}`),
+    isOptional: true,
   },
+  'slow-readers-hits': { ...slowReaders('one sliced file', () => '/video'), isOptional: true },
   'slow-handshakes': {
     what: '137 TLS handshakes per second that send one byte per second',
     scheme: 'https',
@@ -148,10 +156,10 @@ if (import.meta.main) {
   const attacker = new Attacker(Number(port), Number(dnsPort));
   process.on('disconnect', () => process.exit());
   process.once('message', () => {
-    // A real attacker has its own machine, so it should not take the processor from the PoP.
-    setPriority(10);
     ATTACKS[name]?.run(attacker);
-    process.once('message', () => process.send?.(attacker.sent));
+    process.once('message', () => process.send?.(attacker.effort));
   });
+  // A real attacker has its own machine, so this one runs only while the ordinary clients and the origin do not.
+  execFileSync('chrt', ['--idle', '--all-tasks', '--pid', '0', String(process.pid)]);
   process.send?.('ready');
 }

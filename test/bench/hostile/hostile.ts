@@ -1,55 +1,50 @@
-import { type ChildProcess, fork } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Daemon, scratch, startDaemon } from '../../e2e/daemon.ts';
-import { ONE } from '../../integration/http/certificates.ts';
 import type { BenchResult } from '../bench.ts';
-import { cpuSeconds, say } from '../processes.ts';
-import { HOST } from './attacker.ts';
+import { median, say, spread } from '../processes.ts';
+import type { Effort } from './attacker.ts';
 import { ATTACKS, type Attack } from './attacks.ts';
 import type { OriginWork } from './origin.ts';
-import { rounded, Visitors } from './visitors.ts';
+import { Stage } from './stage.ts';
+import { rounded } from './visitors.ts';
 
 /**
- * Measures ordinary clients of a real daemon with default limits, before and during each attack.
+ * Measures ordinary clients of a real daemon in rounds, each without and then with an attack. Ratios are medians of the
+ * rounds, but a failed request or too much memory in any round misses the goal.
  * `npm run bench -- hostile long-vary dns-flood` selects attacks.
  */
 
 const MEMORY_MIB = Number(process.env.BENCH_MEMORY_MIB ?? 512);
-const ATTACK_MS = 1000 * Number(process.env.BENCH_SECONDS ?? 7.4);
-const QUIET_MS = 3_000;
+/** Duration of the attack in each round. The long round lets connections and queues build up. */
+const ROUNDS_MS = (process.env.BENCH_SECONDS ?? '1.8,1.8,7.4').split(',').map((text) => 1000 * Number(text));
+const QUIET_MS = 1_000;
 const WARM_MS = 5_000;
 /** Time after an attack by which the origin should no longer work for it. */
 const AFTER_MS = 1_000;
-const GOAL = { rateRatio: 0.8, p99Ratio: 3 };
-
-interface Stage {
-  readonly daemon: Daemon;
-  readonly origin: ChildProcess;
-  readonly visitors: Visitors;
-}
+/** An attacker that falls behind its rate proves nothing, so it must reach `pace`. */
+const GOAL = { rateRatio: 0.8, p99Ratio: 3, pace: 0.95 };
 
 export async function run({ cases }: { readonly cases: readonly string[] }): Promise<BenchResult> {
   const unknown = cases.find((name) => !ATTACKS[name]);
   if (unknown) throw new Error(`unknown attack ${unknown}; choose from ${Object.keys(ATTACKS).join(', ')}`);
-  const chosen = Object.entries(ATTACKS).filter(([name]) => cases.length === 0 || cases.includes(name));
+  const chosen = Object.entries(ATTACKS).filter(([name, { isOptional }]) =>
+    cases.length === 0 ? !isOptional : cases.includes(name),
+  );
   const attacks: Awaited<ReturnType<typeof measure>>[] = [];
   // Attacks share a daemon, so whatever one leaves in memory counts against the later ones.
   for (const [scheme, group] of Map.groupBy(chosen, ([, attack]) => attack.scheme ?? 'http')) {
-    const stage = await open(scheme);
+    const stage = await Stage.open(scheme, MEMORY_MIB);
     try {
-      await stage.visitors.visit(WARM_MS);
+      await stage.visit(WARM_MS);
       for (const [name, attack] of group) attacks.push(await measure(stage, name, attack));
     } finally {
-      await stage.visitors.close();
-      await stage.daemon.stop('SIGKILL');
-      stage.origin.kill();
+      await stage.close();
     }
   }
   const judged = attacks.filter(({ isDistributed }) => !isDistributed);
   const worst = (judged.length > 0 ? judged : attacks).reduce((a, b) => (b.rateRatio < a.rateRatio ? b : a));
+  const typical = worst.rounds.find(({ rateRatio }) => rateRatio === worst.rateRatio)!;
   const details = {
     p99Ratio: Math.max(worst.p99Ratio, ...judged.map(({ p99Ratio }) => p99Ratio)),
     peakMiB: Math.max(...attacks.map(({ peakMiB }) => peakMiB)),
@@ -60,71 +55,59 @@ export async function run({ cases }: { readonly cases: readonly string[] }): Pro
   return {
     name: 'hostile',
     unit: 'requests/s during the worst attack',
-    ...{ ours: worst.attacked.rate, peer: worst.quiet.rate, ratio: worst.rateRatio },
+    ...{ ours: typical.attacked.rate, peer: typical.quiet.rate, ratio: worst.rateRatio },
     runs: judged.map(({ rateRatio }) => rateRatio),
     ...details,
   };
 }
 
-async function open(scheme: string): Promise<Stage> {
-  const directory = scratch((remove) => process.on('exit', remove));
-  const origin = fork(join(import.meta.dirname, 'origin.ts'), [scheme]);
-  const [port] = await once(origin, 'message');
-  const flags = ['--origin', `http://127.0.0.1:${port}`, '--dns', '127.0.0.1:0', '--dns-zones', HOST];
-  flags.push('--memory-total', `${MEMORY_MIB}MiB`, '--storage-budget', '2GiB');
-  for (const part of scheme === 'https' ? (['certificate', 'key'] as const) : []) {
-    writeFileSync(join(directory, part), ONE[part]);
-    flags.push(`--http-tls-${part}`, join(directory, part));
-  }
-  const daemon = await startDaemon(join(directory, 'data'), flags);
-  return { daemon, origin, visitors: new Visitors(daemon.ready.http ?? '') };
-}
-
-async function measure({ daemon, origin, visitors }: Stage, name: string, { what, isDistributed }: Attack) {
-  const ports = [daemon.ready.http, daemon.ready.dns].map((address) => address?.split(':').at(-1) ?? '');
-  const attacker = fork(join(import.meta.dirname, 'attacks.ts'), [name, ...ports]);
-  await once(attacker, 'message');
-  const before = await rejections(daemon);
-  const visit = async (ms: number) => {
-    const cpu = await cpuSeconds(daemon.process.pid);
-    const experience = await visitors.visit(ms);
-    return { ...experience, cores: rounded((1000 * ((await cpuSeconds(daemon.process.pid)) - cpu)) / ms) };
-  };
-  const quiet = await visit(QUIET_MS);
-  // Resets the kernel's record of the peak resident memory.
-  writeFileSync(`/proc/${daemon.process.pid}/clear_refs`, '5');
-  attacker.send('start');
-  const attacked = await visit(ATTACK_MS);
-  const sent = await ask<number>(attacker);
-  attacker.kill();
-  await once(attacker, 'exit');
+async function measure(stage: Stage, name: string, { what, isDistributed }: Attack) {
+  const before = await stage.rejections();
+  const rounds: Awaited<ReturnType<typeof round>>[] = [];
+  for (const ms of ROUNDS_MS) rounds.push(await round(stage, name, ms));
   await sleep(AFTER_MS);
-  const originWork = await ask<OriginWork>(origin);
-  const enforced = [...(await rejections(daemon))]
+  const origin = await ask<OriginWork>(stage.origin);
+  const enforced = [...(await stage.rejections())]
     .map(([limit, count]) => [limit, count - (before.get(limit) ?? 0)] as const)
     .filter(([, count]) => count > 0);
-  const status = readFileSync(`/proc/${daemon.process.pid}/status`, 'utf8');
-  const peakMiB = Math.ceil(Number(/^VmHWM:\s+(\d+)/m.exec(status)?.[1]) / 1024);
-  const rateRatio = rounded(attacked.rate / quiet.rate);
-  const p99Ratio = rounded(attacked.p99Ms / quiet.p99Ms);
-  const isFair = rateRatio >= GOAL.rateRatio && p99Ratio <= GOAL.p99Ratio && attacked.failed === 0;
-  const meetsGoal = peakMiB < MEMORY_MIB && (isDistributed ?? isFair);
+  const peakMiB = stage.takePeakMiB();
+  const all = (field: keyof typeof GOAL) => rounds.map((each) => each[field]);
+  const [rateRatio, p99Ratio, pace] = [
+    median(all('rateRatio')),
+    median(all('p99Ratio')),
+    median(all('pace')),
+  ];
+  const [rateSpread, p99Spread] = [spread(all('rateRatio')), spread(all('p99Ratio'))];
+  const failed = rounds.reduce((sum, { quiet, attacked }) => sum + quiet.failed + attacked.failed, 0);
+  const isFair = rateRatio >= GOAL.rateRatio && p99Ratio <= GOAL.p99Ratio;
+  const meetsGoal = peakMiB < MEMORY_MIB && failed === 0 && pace >= GOAL.pace && (isDistributed ?? isFair);
   say(
-    `${name.padEnd(20)} rate ×${rateRatio}, p99 ${quiet.p99Ms} → ${attacked.p99Ms} ms, ${attacked.failed} failed, ` +
-      `${peakMiB} of ${MEMORY_MIB} MiB${meetsGoal ? '' : ': misses the goal'}`,
+    `${name.padEnd(20)} rate ×${rateRatio} (${rateSpread.join('–')}), p99 ×${p99Ratio} (${p99Spread.join('–')}), ` +
+      `${failed} failed, ${peakMiB} of ${MEMORY_MIB} MiB` +
+      `${pace < GOAL.pace ? `, attacker at ×${pace} of its rate` : ''}${meetsGoal ? '' : ': misses the goal'}`,
   );
   return {
-    ...{ name, what, isDistributed, sent, quiet, attacked, rateRatio, p99Ratio, peakMiB, meetsGoal },
-    ...{ origin: originWork, limits: Object.fromEntries(enforced) },
+    ...{ name, what, isDistributed, rateRatio, rateSpread, p99Ratio, p99Spread, failed, peakMiB, meetsGoal },
+    ...{ rounds, origin, limits: Object.fromEntries(enforced) },
+  };
+}
+
+async function round(stage: Stage, name: string, attackMs: number) {
+  const attacker = await stage.attacker(name);
+  const quiet = await stage.visit(QUIET_MS);
+  attacker.send('start');
+  const attacked = await stage.visit(attackMs);
+  const { sent, pace } = await ask<Effort>(attacker);
+  attacker.kill();
+  await once(attacker, 'exit');
+  return {
+    ...{ attackMs, sent, pace: rounded(pace), quiet, attacked },
+    rateRatio: rounded(attacked.rate / quiet.rate),
+    p99Ratio: rounded(attacked.p99Ms / quiet.p99Ms),
   };
 }
 
 async function ask<T>(child: ChildProcess): Promise<T> {
   child.send('report');
   return (await once(child, 'message'))[0];
-}
-
-async function rejections(daemon: Daemon): Promise<Map<string, number>> {
-  const { limits } = await daemon.rpc<{ limits: { name: string; rejected: number }[] }>('status');
-  return new Map(limits.map(({ name, rejected }) => [name, rejected]));
 }

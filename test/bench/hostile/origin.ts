@@ -13,16 +13,20 @@ export interface OriginWork {
 
 export const PAGE = 'presage '.repeat(1_280);
 const FRESH = { 'cache-control': 'max-age=86400' };
+const SLICEABLE = { ...FRESH, etag: '"1"', 'accept-ranges': 'bytes' };
 const LARGE_BYTES = 64 << 20;
 const PIECE = Buffer.alloc(256 << 10);
 const work = { requests: 0, bytes: 0, open: 0 };
 
-/** Sends 64 MiB at 32 MiB/s. */
-async function sendLarge(response: ServerResponse): Promise<void> {
-  response.writeHead(200, { ...FRESH, 'content-length': LARGE_BYTES });
-  for (let sent = 0; sent < LARGE_BYTES && !response.destroyed; sent += PIECE.length) {
-    work.bytes += PIECE.length;
-    await Promise.all([sleep(8), new Promise((written) => response.write(PIECE, written))]);
+/** Sends 64 MiB, or a range of them, at 32 MiB/s. */
+async function sendLarge(response: ServerResponse, fields: object, range = ''): Promise<void> {
+  const [first = 0, last = LARGE_BYTES - 1] = range.match(/\d+/g)?.map(Number) ?? [];
+  if (range) response.setHeader('content-range', `bytes ${first}-${last}/${LARGE_BYTES}`);
+  response.writeHead(range ? 206 : 200, { ...fields, 'content-length': last + 1 - first });
+  for (let at = first; at <= last && !response.destroyed; at += PIECE.length) {
+    const piece = PIECE.subarray(0, last + 1 - at);
+    work.bytes += piece.length;
+    await Promise.all([sleep(8), new Promise((written) => response.write(piece, written))]);
   }
   response.end();
 }
@@ -41,8 +45,8 @@ const server = createServer(({ url = '', headers, rawHeaders }, response) => {
     response.writeHead(status, fields).end(body);
   };
   if (url.startsWith('/search')) setTimeout(reply, 2_000, 200, { 'cache-control': 'no-store' }, '');
-  else if (headers.range) reply(206, { ...FRESH, 'content-range': `bytes 0-0/${LARGE_BYTES}` }, '\0');
-  else if (url.startsWith('/large')) void sendLarge(response);
+  else if (url.startsWith('/large')) void sendLarge(response, FRESH, headers.range);
+  else if (url.startsWith('/video')) void sendLarge(response, SLICEABLE, headers.range);
   else reply(200, { ...FRESH, ...(url.startsWith('/vary/') && { vary: url.slice(6) }) }, 'hello world');
 });
 
