@@ -4,6 +4,10 @@ import type { Provenance, PurgeFence, Replica, ReplicaSource, Stamp, Validity } 
 import type { SlicePlace } from './blob-references.ts';
 import { type VariantId, variantHash, variantId } from './versions.ts';
 
+/** Copies a view of a much larger buffer, which it would keep in memory. Node cuts small buffers from pools of 64 KiB. */
+const compact = (bytes: Uint8Array): Uint8Array =>
+  bytes.buffer.byteLength > 1.125 * bytes.length ? new Uint8Array(bytes) : bytes;
+
 /** A replica in memory. It caches its validity, so that a look-up usually costs one comparison. */
 export class HeldReplica implements Replica {
   readonly key: ResourceKey;
@@ -53,7 +57,7 @@ export class HeldReplica implements Replica {
     this.headers = replica.headers;
     this.content = replica.content;
     this.size = replica.size;
-    this.body = replica.body;
+    this.body = replica.body && compact(replica.body);
     this.requestedAt = replica.requestedAt;
     this.receivedAt = replica.receivedAt;
     this.fence = replica.fence;

@@ -71,6 +71,13 @@ class Fixture {
   }
 }
 
+it('Catalogue does not keep the buffer from which a small body was cut', () => {
+  const body = new Uint8Array(65_536).fill(7).subarray(8, 19);
+  const replica = { ...new Fixture().fetch(page, 'hello world')!, body };
+  const held = new Fixture().catalogue.adopt(replica, at(1_000))?.replica?.body;
+  expect([held, held?.buffer.byteLength]).toEqual([body, 11]);
+});
+
 describe('Catalogue versions', () => {
   it('change only if both the content and the validator differ', () => {
     const { catalogue, fetch } = bound(new Fixture());
