@@ -25,6 +25,11 @@ export class TokenBucket {
     return this.#tokens;
   }
 
+  /** Number of tokens that are missing from a full bucket. */
+  used(now: number): number {
+    return this.#rate.burst - this.available(now);
+  }
+
   /** Takes tokens. Returns false, and takes none, if there are too few. */
   take(now: number, tokens = 1): boolean {
     if (this.available(now) < tokens) return false;

@@ -90,7 +90,10 @@ class NoticesActor implements Behavior<Message> {
     this.#deps = deps;
     this.#context = context;
     const { store, gossip, streams, peers, verify, alone } = deps;
-    this.#purgeBudget = declareLimit(context.metrics, 'purge.budget', { max: PURGE_RATES.all.perSecond });
+    this.#purgeBudget = declareLimit(context.metrics, 'purge.budget', {
+      max: PURGE_RATES.all.burst,
+      used: () => deps.purges.budgetUse(context.clock.now()),
+    });
     this.#repair = new LedgerRepair(alone);
     this.#machine = new Notices({
       ledger: store.ledger,

@@ -58,7 +58,7 @@ export class MemoryMonitor implements Memory {
       this.#hasShed = true;
       limit.reject();
     };
-    this.limit = { max, reject };
+    this.limit = { ...limit, reject };
     // V8 would let the heap grow to four times its live size between collections.
     if (totalBytes !== undefined) setFlagsFromString('--heap-growing-percent=50');
     this.#clock = clock;

@@ -11,6 +11,7 @@ import {
   type Metrics,
 } from '../../protocol/ports/metrics.ts';
 import { Histogram } from './histogram.ts';
+import { RecentPeak } from './recent-peak.ts';
 
 /** Maximum label combinations per metric. Further ones count as `other`, so external input cannot exhaust memory. */
 const SERIES_MAX = 256;
@@ -44,6 +45,7 @@ export class MetricsRegistry implements Metrics {
   /** Combinations of label values seen so far, by metric. */
   readonly #series = new Map<MetricName, Set<string>>();
   readonly #limits = new Map<LimitName, LimitGauge>();
+  readonly #peaks = new Map<LimitName, RecentPeak>();
 
   /** With `process`, also reports the memory, CPU and event loop of the process. */
   constructor({ process = true }: { readonly process?: boolean } = {}) {
@@ -101,13 +103,24 @@ export class MetricsRegistry implements Metrics {
     this.count('limit_rejected_total', { limit }, 0);
   }
 
+  recordUse(limit: LimitName, value: number): void {
+    if (!this.#peaks.has(limit)) this.#peaks.set(limit, new RecentPeak());
+    this.#peaks.get(limit)?.add(value, performance.now());
+  }
+
+  #useOf(limit: LimitName): number {
+    return Math.round(
+      this.#limits.get(limit)?.used?.() ?? this.#peaks.get(limit)?.value(performance.now()) ?? 0,
+    );
+  }
+
   /** The state of all declared limits, sorted by name. */
   limits() {
     const sorted = [...this.#limits].sort(([a], [b]) => (a < b ? -1 : 1));
     return Promise.all(
-      sorted.map(async ([name, { max, used }]) => {
+      sorted.map(async ([name, { max }]) => {
         const rejected = await this.value('limit_rejected_total', { limit: name });
-        return { name, unit: LIMITS[name].unit, max, used: used?.() ?? null, rejected };
+        return { name, unit: LIMITS[name].unit, max, used: this.#useOf(name), rejected };
       }),
     );
   }
@@ -116,7 +129,7 @@ export class MetricsRegistry implements Metrics {
   async text(): Promise<string> {
     await Promise.all([...this.#samplers.keys()].map((name) => this.#resample(name)));
     for (const update of this.#updates) update();
-    for (const [limit, { used }] of this.#limits) if (used) this.gauge('limit_used', used(), { limit });
+    for (const limit of this.#limits.keys()) this.gauge('limit_used', this.#useOf(limit), { limit });
     let text = await this.#registry.metrics();
     for (const [name, series] of this.#histograms) {
       text += `\n# HELP ${PREFIX}${name} ${METRICS[name].help}\n# TYPE ${PREFIX}${name} histogram\n`;

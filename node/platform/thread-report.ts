@@ -1,3 +1,4 @@
+import type { LimitGauge, LimitName } from '../../protocol/ports/limits.ts';
 import type { Fields, Log } from '../../protocol/ports/log.ts';
 import type { CounterName, HistogramName, Labels, Metrics } from '../../protocol/ports/metrics.ts';
 
@@ -12,6 +13,8 @@ type Line = readonly [level: 'debug' | 'info' | 'warn' | 'error', message: strin
 export interface ThreadReport {
   readonly counts: readonly Count[];
   readonly observations: readonly Observation[];
+  /** The highest use of each limit. */
+  readonly uses: ReadonlyMap<LimitName, number>;
   readonly lines: readonly Line[];
 }
 
@@ -19,6 +22,8 @@ export interface ThreadReport {
 export class ThreadRecords {
   readonly #counts = new Map<string, Count>();
   readonly #observations: Observation[] = [];
+  readonly #limits = new Map<LimitName, LimitGauge>();
+  #uses = new Map<LimitName, number>();
   #lines: Line[] = [];
 
   /** Ignores gauges. Durations are kept one by one, so hot paths should use `RequestCounts`. */
@@ -28,6 +33,8 @@ export class ThreadRecords {
       const entry = this.#counts.get(key);
       this.#counts.set(key, [name, labels, by + (entry?.[2] ?? 0)] as Count);
     },
+    track: (name, gauge) => void this.#limits.set(name, gauge),
+    recordUse: (name, value) => void this.#uses.set(name, Math.max(value, this.#uses.get(name) ?? 0)),
     gauge: () => undefined,
     observe: (name: HistogramName, seconds: number, labels: Labels = {}, times = 1) => {
       this.#observations.push([name, seconds, labels, times] as Observation);
@@ -44,12 +51,15 @@ export class ThreadRecords {
 
   /** Returns and clears the recorded counts and lines. */
   take(): ThreadReport {
+    for (const [name, { used }] of this.#limits) if (used) this.#uses.set(name, used());
     const report = {
+      uses: this.#uses,
       counts: [...this.#counts.values()],
       observations: this.#observations.splice(0),
       lines: this.#lines,
     };
     this.#counts.clear();
+    this.#uses = new Map();
     this.#lines = [];
     return report;
   }
@@ -66,11 +76,12 @@ export class ThreadRecords {
 
 /** Adds a thread's report to the metrics and the log of the process. */
 export function publishReport(
-  { counts, observations, lines }: ThreadReport,
+  { counts, observations, uses, lines }: ThreadReport,
   metrics: Metrics,
   log: Log,
 ): void {
   for (const [name, labels, by] of counts) metrics.count(name, labels, by);
   for (const observation of observations) metrics.observe(...observation);
+  for (const [name, value] of uses) metrics.recordUse?.(name, value);
   for (const [level, message, fields] of lines) log[level](message, fields);
 }

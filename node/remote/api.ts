@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
+import { highest } from '../../protocol/ports/limits.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import { declareLimit, type Metrics } from '../../protocol/ports/metrics.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
@@ -54,7 +55,10 @@ export class PurgeApi {
 
   constructor(deps: PurgeApiDeps) {
     this.#deps = deps;
-    this.#limit = declareLimit(deps.metrics, 'purge.rate', { max: RATE.perSecond });
+    this.#limit = declareLimit(deps.metrics, 'purge.rate', {
+      max: RATE.burst,
+      used: () => highest(this.#buckets.values(), (bucket) => bucket.used(deps.clock.monotonic())),
+    });
   }
 
   readonly handle = (message: IncomingMessage, response: ServerResponse): void => {

@@ -55,6 +55,11 @@ export class PurgeBudget {
     if (kind !== 'url') this.#recent.set(scope, { at: now, ...(bucket && { bucket }) });
   }
 
+  /** Number of purges that count against the burst. */
+  used(now: number): number {
+    return this.#all.used(now);
+  }
+
   #bucket({ perSecond, burst }: Rate, now: number): TokenBucket {
     return new TokenBucket({ perSecond, burst: burst * this.#burstFactor }, now);
   }

@@ -1,6 +1,7 @@
 import { PresageError } from '../errors.ts';
 import { key16Of, type PopId, type SiteId } from '../ids.ts';
 import type { NoticeKind } from '../notices/notice.ts';
+import { highest } from '../ports/limits.ts';
 import { fetchersOf, type PurgeFence, type Validity } from '../replica.ts';
 import { sliceOf } from '../slices.ts';
 import { PurgeBudget } from './budget.ts';
@@ -159,6 +160,11 @@ export class PurgeSet implements NoticeKind<Purge> {
       throw new PresageError('MAILBOX_FULL', `${issuer} keeps too many purges`);
     const create = () => new PurgeBudget(issuer === this.#options.self ? 1 : PEER_BURST_FACTOR, now);
     getOrCreate(this.#budgets, isCertified ? issuer : undefined, create).spend(purge.body.target, now);
+  }
+
+  /** Returns the highest use of an issuer's budget. */
+  budgetUse(now: number): number {
+    return highest(this.#budgets.values(), (budget) => budget.used(now));
   }
 
   /** Returns the issuers that have recently exceeded their budget; `undefined` stands for those without a certificate. */

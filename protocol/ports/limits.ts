@@ -111,9 +111,9 @@ export const LIMITS = {
 
   // Other PoPs
   'purge.budget': limit(
-    'per second',
-    '200',
-    'Purges of one PoP after a burst of 50,000; fewer for [repetitions](operating.md#purge-budget). Further ones fail with `PURGE_LIMITED`.',
+    'count',
+    '50,000',
+    'Purges of one PoP in a burst, and then 200 per second; fewer for [repetitions](operating.md#purge-budget). Further ones fail with `PURGE_LIMITED`.',
   ),
   'peer.handshakes': limit(
     'count',
@@ -133,9 +133,9 @@ export const LIMITS = {
     'Index of the responses in nginx or Traffic Server. Further responses get a lease of 2 s.',
   ),
   'purge.rate': limit(
-    'per second',
-    '50, in bursts of 2,048',
-    'Purges by one token. Further requests get 429.',
+    'count',
+    '2,048',
+    'Purges by one token in a burst, and then 50 per second. Further requests get 429.',
   ),
   'purge.connections': limit('count', '512', 'Connections to `purge.listen`. A new one replaces the oldest.'),
 } as const satisfies Readonly<Record<string, LimitSpec>>;
@@ -145,7 +145,7 @@ export type LimitName = keyof typeof LIMITS;
 /** The state of a limit, which is read only when an operator requests it. */
 export interface LimitGauge {
   readonly max: number;
-  /** Current use; for a limit per client or peer, the highest. Absent if nothing accumulates, as with a timeout. */
+  /** Current use; for a limit per client or peer, the highest. Without it, call `Limit.record`. */
   readonly used?: () => number;
 }
 

@@ -31,7 +31,10 @@ export const METRICS = {
   errors_total: counter('Errors that no other metric counts, by error code.', 'code'),
 
   limit_max: gauge('Maximum of a limit, in the unit that `status` shows.', 'limit'),
-  limit_used: gauge('Current use of a limit; for a limit per client or peer, the highest.', 'limit'),
+  limit_used: gauge(
+    'Use of a limit by the busiest client or peer; for a size or a time, the highest recent one.',
+    'limit',
+  ),
   limit_rejected_total: counter(
     'Requests, connections or messages that a limit rejected or delayed.',
     'limit',
@@ -289,8 +292,10 @@ export type Labels = Readonly<Record<string, string>>;
 export type LabelsOf<N extends MetricName> = Readonly<Record<(typeof METRICS)[N]['labels'][number], string>>;
 
 export interface Metrics {
-  /** See `declareLimit`. Absent where no operator reads gauges, as in worker threads. */
+  /** See `declareLimit`. Absent where no operator reads gauges. */
   track?(name: LimitName, gauge: LimitGauge): void;
+  /** See `Limit.record`. */
+  recordUse?(name: LimitName, value: number): void;
   count(name: CounterName & Unlabelled, labels?: Readonly<Record<string, never>>, by?: number): void;
   count<N extends Exclude<CounterName, Unlabelled>>(name: N, labels: LabelsOf<N>, by?: number): void;
   gauge(name: GaugeName & Unlabelled, value: number): void;
@@ -309,6 +314,8 @@ export interface Limit {
   readonly max: number;
   /** Counts that the limit was enforced. */
   reject(times?: number): void;
+  /** Reports one use, such as the size of a request. Operators see the highest recent one. */
+  record(value: number): void;
 }
 
 /** Shows a limit in `status` and in the metrics. The caller enforces it. A later declaration replaces this one. */
@@ -317,11 +324,13 @@ export function declareLimit(metrics: Metrics, name: LimitName, gauge: LimitGaug
   return {
     max: gauge.max,
     reject: (times = 1) => metrics.count('limit_rejected_total', { limit: name }, times),
+    record: (value) => metrics.recordUse?.(name, value),
   };
 }
 
-/** Whether `value` is above a limit. If so, counts a rejection. */
+/** Whether `value` is above a limit. Records the use, and counts a rejection if so. */
 export function exceeds(limit: Limit, value: number): boolean {
+  limit.record(Math.min(value, limit.max));
   if (value > limit.max) limit.reject();
   return value > limit.max;
 }

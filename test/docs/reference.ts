@@ -83,6 +83,9 @@ const LIMITS_INTRO = `# Limits
 Limits keep one client or peer from stopping a PoP, or from slowing down the others. \`presage status\` shows each
 active limit with its use. The [metrics](metrics.md) \`presage_limit_max\`, \`presage_limit_used\` and
 \`presage_limit_rejected_total\` have its name in the label \`limit\`. [overload.md](overload.md) explains those for clients.
+
+The use is that of the busiest client, peer or thread. For sizes and times, it is the highest of the last one to two
+minutes.
 `;
 
 const ERRORS_INTRO = `# Errors

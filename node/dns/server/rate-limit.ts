@@ -30,11 +30,19 @@ export class RateLimit {
   readonly #tokens = new Float32Array(BUCKETS);
   readonly #filledAtMs = new Float64Array(BUCKETS);
   #refused = 0;
+  #highestUse = 0;
 
   /** `seed` is 32 random bits. */
   constructor(options: RateLimitOptions, seed: number) {
     this.#options = options;
     this.#seed = seed;
+  }
+
+  /** Returns the most tokens that a bucket has lacked since the last call. */
+  takeHighestUse(): number {
+    const use = this.#highestUse;
+    this.#highestUse = 0;
+    return use;
   }
 
   /** Counts a response to `client` and decides whether to send it. This machine is never limited. */
@@ -52,6 +60,7 @@ export class RateLimit {
     this.#filledAtMs[at] = nowMs;
     if (tokens >= 1) {
       this.#tokens[at] = tokens - 1;
+      this.#highestUse = Math.max(this.#highestUse, rate - tokens + 1);
       return 'send';
     }
     this.#tokens[at] = tokens;

@@ -105,7 +105,10 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
     }
   };
 
-  const flush = () => flushMetrics(deps.metrics, responder.tally, counts, responses);
+  const flush = () => {
+    flushMetrics(deps.metrics, responder.tally, counts, responses);
+    deps.metrics.recordUse?.('dns.responses', rateLimit.takeHighestUse());
+  };
   let cancelFlush: (() => void) | undefined;
   const scheduleFlush = () => {
     cancelFlush = deps.clock.after(FLUSH_MS, () => {

@@ -83,10 +83,7 @@ export class Quotas {
     const rate = (name: RateName) =>
       declareLimit(metrics, `client.${name}`, {
         max: options[name],
-        used: () =>
-          highest(this.#buckets.values(), (buckets) =>
-            Math.round(options[name] - buckets[name].available(clock.monotonic())),
-          ),
+        used: () => highest(this.#buckets.values(), (buckets) => buckets[name].used(clock.monotonic())),
       });
     this.#deps = deps;
     this.#startsPerSecond = Math.max(STARTS.perSecond, STARTS.perMiss * options.misses);

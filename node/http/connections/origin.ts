@@ -169,6 +169,7 @@ class PooledOrigin implements OriginClient {
     if (hasSlot) return claim;
     const { connections, wait } = this.#limits;
     connections.reject();
+    const queuedAt = this.#deps.clock.monotonic();
     const cancelDeadline = this.#deps.clock.after(wait.max, () => reject(busy(wait)));
     const leave = () => reject(new PresageError('CANCELLED'));
     signal?.addEventListener('abort', leave);
@@ -180,6 +181,7 @@ class PooledOrigin implements OriginClient {
       claim.release();
       throw error;
     } finally {
+      wait.record(this.#deps.clock.monotonic() - queuedAt);
       cancelDeadline();
       signal?.removeEventListener('abort', leave);
     }

@@ -1,13 +1,13 @@
 import * as v from 'valibot';
 import { bytes, span, table } from '../../platform/terminal.ts';
-import { choice, count, nullable, number, text } from './fields.ts';
+import { choice, count, number, text } from './fields.ts';
 
 export const limitRow = v.object({
   name: text('Name in [limits.md](limits.md)'),
   unit: choice(['count', 'bytes', 'ms', 'per second'], 'Unit of `max` and `used`'),
   max: number('Maximum'),
-  used: nullable(
-    number('Current use; the highest for a limit per client or peer; null if nothing accumulates'),
+  used: number(
+    'Use by the busiest client or peer; for a size or a time, the highest of the last one to two minutes',
   ),
   rejected: count('How often the limit was enforced since the start'),
 });
@@ -20,6 +20,6 @@ export const limitsTable = (rows: readonly LimitRow[]): string =>
     ['limit', '>used', '>maximum', '>rejected'],
     rows.map(({ name, unit, max, used, rejected }) => {
       const format = FORMATS[unit];
-      return [name, used === null ? null : format(used), format(max), rejected];
+      return [name, format(used), format(max), rejected];
     }),
   );
