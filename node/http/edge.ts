@@ -1,30 +1,21 @@
-import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
-import { coded, codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import { coded, codeOf, type ErrorCode } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
 import { SLICE_BYTES, type SlicedFile, sliceOf } from '../../protocol/slices.ts';
-import { admitPrivate } from './access.ts';
+import { Admission } from './admission.ts';
 import { type Client, Clients } from './cache/client.ts';
 import { EDGE_DEFAULTS, EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { Lookup } from './cache/lookup.ts';
 import type { RequestRecorder } from './cache/observation.ts';
 import { Quotas, type Requester } from './cache/quotas.ts';
-import { EdgeRequest, type Exchange, type Resolved, type ResolvedRequest } from './cache/request.ts';
+import type { Exchange, Resolved, ResolvedRequest } from './cache/request.ts';
 import { UsualScheme } from './cache/usual-scheme.ts';
-import { harmlessHeaders } from './caching/request-fields.ts';
 import type { EdgeTls } from './connections/certificates.ts';
-import type { ResponseHost } from './connections/fast-response.ts';
-import { type ListenerDeps, type Listening, openListener } from './connections/listener.ts';
-import {
-  type HttpRequest,
-  type HttpResponse,
-  hostOf,
-  onHead,
-  type RequestHead,
-} from './connections/messages.ts';
+import { type Listening, openListener } from './connections/listener.ts';
+import { type HttpRequest, type HttpResponse, hostOf, onHead } from './connections/messages.ts';
 import { backgroundRequest, commonFields, fieldsSelecting } from './fetching/background.ts';
 import type { FillRequest, Pace, Uncacheable } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
@@ -37,17 +28,8 @@ import { Prefetcher } from './prefetch/prefetcher.ts';
 import { answerProbe, HEALTH_PATH } from './probes.ts';
 import { Server } from './server.ts';
 
-/** Methods that clients must not use, because they echo requests, open tunnels or purge. */
-const REFUSED_METHODS = new Set(['TRACE', 'TRACK', 'CONNECT', 'PURGE']);
-
-/** Maximum number of memoized requests, about 2 KB each. */
-const REQUESTS_MAX = 2_048;
-
 /** Maximum number of aborted responses that are named in the log. */
 const CUT_LOGGED_MAX = 20;
-
-/** Minimal substitute for the TLS socket of an HTTP/2 stream. */
-const SECURE = { encrypted: true };
 
 /** Returns the requested resource, unless a front must not reuse the response for other requests. */
 const sharedKey = ({ request, resolved }: ResolvedRequest): Key16 | undefined =>
@@ -82,16 +64,14 @@ export class Edge {
   readonly #tunnels: Tunnels;
   readonly #clients: Clients;
   readonly #quotas: Quotas;
-  readonly #harmless: RegExp;
+  readonly #admission: Admission;
   readonly #scheme = new UsualScheme();
   readonly #prefetcher: Prefetcher;
   readonly #used = new WeakSet<Replica>();
   readonly #hits: MemoryHits;
-  readonly #requests = new BoundedMap<string, ResolvedRequest>(REQUESTS_MAX);
   readonly #listeners = new Set<Listening>();
   /** Requests that were not served from memory, until their response has ended. */
   readonly #inProgress = new Set<Exchange>();
-  readonly #ownVia: RegExp;
 
   constructor(options: EdgeSettings, deps: EdgeDependencies) {
     const context = new EdgeContext({ ...EDGE_DEFAULTS, ...options }, deps);
@@ -101,13 +81,11 @@ export class Edge {
     this.#refresher = new Refresher(context, this.#fills);
     this.#server = new Server(context, this.#lookup, this.#fills);
     this.#tunnels = new Tunnels(context);
-    this.#hits = new MemoryHits(context, this.#lookup, this.#observe);
     this.#prefetcher = new Prefetcher(context, this.#lookup, this.#refresher);
     this.#clients = new Clients(deps.regionOf, context.options.trusted, deps.clientKey);
+    this.#admission = new Admission(context, this.#lookup);
+    this.#hits = new MemoryHits(context, this.#lookup, this.#clients, this.#observe);
     this.#quotas = new Quotas(context.options.quotas, deps);
-    this.#harmless = harmlessHeaders(context.options.harmlessHeaders);
-    const name = context.via.slice(4).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
-    this.#ownVia = new RegExp(`(?:^|,)\\s*[\\w./]+ ${name}\\s*(?:,|$)`);
   }
 
   /** Listens for HTTP/1.1, or with `tls` for HTTP/2 and HTTP/1.1 over TLS. Port 0 selects a free port. */
@@ -122,8 +100,7 @@ export class Edge {
         memory: deps.memory,
         isFront: (address) => this.#clients.isFront(address),
         handle: this.handle,
-        serveRepeated: this.#serveRepeated,
-        onStream: this.#onStream,
+        hit: this.#hits.find,
         refused: (code) => this.#countRefusal(code),
       },
     );
@@ -246,15 +223,16 @@ export class Edge {
     if (lender?.answerTest(message, response)) return;
     let requested: ResolvedRequest;
     try {
-      requested = this.#admit(message, sender);
+      requested = this.#admission.admit(message, sender);
     } catch (error) {
       this.#refuse(message, response, error);
       return;
     }
     const client = this.#clients.behind(sender, message.rawHeaders);
     const loan = lender?.lend(message, response, sharedKey(requested));
-    if (!loan && !message.upgrade && this.#hits.respond(client, requested, response)) {
-      if (message.text !== undefined) this.#remember(message.text, requested);
+    const hit = !loan && !message.upgrade && this.#hits.take(client, requested);
+    if (hit) {
+      response.writeHead(hit.status, [...hit.fields]).end(hit.body);
       return;
     }
     const startedAt = this.#context.deps.clock.monotonic();
@@ -266,60 +244,6 @@ export class Edge {
         this.#quotas.refuse(codeOf(error), () => this.#refuse(message, response, error, startedAt)),
       );
   };
-
-  /** Memoizes a parsed request by its exact text, unless it has credentials, which must be checked every time. */
-  #remember(text: string, requested: ResolvedRequest): void {
-    const { request, resolved } = requested;
-    if (!resolved.site.private && !request.hasAuthorization && !resolved.signed)
-      this.#requests.set(text, requested);
-  }
-
-  readonly #serveRepeated = (text: string, host: ResponseHost): boolean => {
-    const known = this.#requests.get(text);
-    const sender = this.#clients.ofConnection(host.socket);
-    if (known?.request.isFromFront !== sender.isFront) return false;
-    if (!this.#lookup.isCurrent(known.resolved)) {
-      this.#requests.delete(text);
-      return false;
-    }
-    return this.#hits.serveRepeated(host, this.#clients.behind(sender, known.request.raw), known);
-  };
-
-  readonly #onStream: ListenerDeps['onStream'] = (stream, method, url, rawHeaders) => {
-    const { session } = stream;
-    if (!session || stream.destroyed) return false;
-    try {
-      const message = { method, url, rawHeaders, httpVersionMajor: 2, socket: SECURE };
-      const sender = this.#clients.ofConnection(session);
-      if (sender.isFront && this.#context.deps.lender) return false;
-      const requested = this.#admit(message, sender);
-      return this.#hits.onStream(stream, this.#clients.behind(sender, rawHeaders), requested);
-    } catch (error) {
-      // The regular handler runs into the same error and sends the error response.
-      if (!stream.headersSent) return false;
-      const failure = coded(error);
-      this.#context.deps.metrics.count('edge_refused_total', { code: failure.code });
-      this.#context.deps.log.error('request failed', { reason: failure.stack ?? failure.message });
-      stream.destroy();
-      return true;
-    }
-  };
-
-  /** Parses a request, finds its site and key, and checks access. Throws `HTTP_*` if the request is rejected. */
-  #admit(message: RequestHead, sender: Client): ResolvedRequest {
-    const request = new EdgeRequest(message, sender.isFront, this.#harmless);
-    if (REFUSED_METHODS.has(request.method))
-      throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
-    const resolved = this.#lookup.resolve(request.host, request.target, request.secure);
-    if (request.via !== undefined && this.#ownVia.test(request.via))
-      throw new PresageError('HTTP_MALFORMED', 'forwarding loop: Via already names this PoP', {
-        status: 508,
-      });
-    const requested = { request, resolved };
-    if (resolved.site.private)
-      admitPrivate(requested, this.#context.options.name, this.#context.deps.clock.now());
-    return requested;
-  }
 
   async #serveWithinQuota(
     client: Client,

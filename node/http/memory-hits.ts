@@ -1,18 +1,17 @@
-import type { ServerHttp2Stream } from 'node:http2';
 import { PIECE_BYTES } from '../../protocol/ports/blobs.ts';
-import type { Client } from './cache/client.ts';
+import { Admission } from './admission.ts';
+import type { Client, Clients } from './cache/client.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { Lookup } from './cache/lookup.ts';
 import type { Served } from './cache/observation.ts';
 import type { EdgeRequest, ResolvedRequest } from './cache/request.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { evaluate, type Precondition } from './caching/validators.ts';
-import { FastResponse, type ResponseHost } from './connections/fast-response.ts';
-import { http2Headers } from './connections/http2-headers.ts';
-import type { HttpResponse } from './connections/messages.ts';
+import type { FindHit } from './connections/known-requests.ts';
+import type { PreparedResponse } from './connections/prepared-response.ts';
 import { PreparedResponses } from './prepared-responses.ts';
 
-/** Called after the last write of a response. The request arrived `at` demand ms and `startedAt` monotonic ms. */
+/** Reports a response. The request arrived `at` demand ms and `startedAt` monotonic ms. */
 export type OnServed = (
   client: Client,
   requested: ResolvedRequest,
@@ -21,83 +20,68 @@ export type OnServed = (
   served: Served,
 ) => void;
 
-/** Writes a response; a 304 has no body. */
-type Write = (status: number, head: string[], body: Uint8Array | undefined) => void;
-
-/** Fast path for cache hits: sends fresh responses from memory without creating a promise. */
+/** Finds fresh responses in memory without creating a promise. */
 export class MemoryHits {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
+  readonly #clients: Clients;
+  readonly #admission: Admission;
   readonly #prepared: PreparedResponses;
   readonly #onServed: OnServed;
 
-  constructor(context: EdgeContext, lookup: Lookup, onServed: OnServed) {
+  constructor(context: EdgeContext, lookup: Lookup, clients: Clients, onServed: OnServed) {
     this.#context = context;
     this.#lookup = lookup;
+    this.#clients = clients;
+    this.#admission = new Admission(context, lookup);
     this.#prepared = new PreparedResponses(context.pop);
     this.#onServed = onServed;
   }
 
-  /** Tries to serve a request from memory. Returns false if nothing was sent. */
-  respond(client: Client, requested: ResolvedRequest, response: HttpResponse): boolean {
-    const host = response instanceof FastResponse && response.shouldKeepAlive ? response.host : undefined;
-    return this.#send(client, requested, host, (status, head, body) =>
-      response.writeHead(status, head).end(body),
-    );
-  }
-
-  /** Serves a memoized request if its response is prepared. */
-  serveRepeated(host: ResponseHost, client: Client, requested: ResolvedRequest): boolean {
-    return this.#send(client, requested, host);
-  }
-
-  /** Like `respond`, but directly on an HTTP/2 stream. Node's request and response objects would double the cost. */
-  onStream(stream: ServerHttp2Stream, client: Client, requested: ResolvedRequest): boolean {
-    return this.#send(client, requested, undefined, (status, head, body) => {
-      stream.respond(Object.assign(http2Headers(head), { ':status': status }), { endStream: !body });
-      if (body) stream.end(body);
-    });
-  }
+  /** The entry point of the fast path. */
+  readonly find: FindHit = (head, socket) => {
+    const sender = this.#clients.ofConnection(socket);
+    if (sender.isFront && this.#context.deps.lender) return undefined;
+    const requested = this.#admission.admitOnce(head, sender, 'encrypted' in socket);
+    return requested && this.take(this.#clients.behind(sender, head.rawHeaders), requested);
+  };
 
   /**
-   * Sends the stored response that matches the request: as a prepared buffer to `host` if possible, otherwise with
-   * `write`. If the head cannot be written, drops the replica, and the request continues as a miss.
+   * Returns the stored response that matches the request, and reports it as served. If its head is invalid, drops the
+   * replica, and the request continues as a miss.
    */
-  #send(client: Client, requested: ResolvedRequest, host: ResponseHost | undefined, write?: Write): boolean {
-    const { deps, pop } = this.#context;
+  take(client: Client, requested: ResolvedRequest): PreparedResponse | undefined {
+    const { deps } = this.#context;
     const now = deps.demand.now();
     const startedAt = deps.clock.monotonic();
     const stored = this.#select(requested, now);
     const verdict =
       stored && requested.request.conditional ? this.#verdict(requested.request, stored) : 'proceed';
-    if (!stored || stored.file || verdict === 'failed') return false;
+    if (!stored || stored.file || verdict === 'failed') return undefined;
     const { replica } = stored;
     const short = verdict === 'not-modified';
     const body = short ? undefined : (replica.body ?? deps.blobs.peek(replica.content));
-    if (!short && !body) return false;
-    const status = short ? 304 : replica.status;
+    if (!short && (!body || body.length > PIECE_BYTES)) return undefined;
+    let response: PreparedResponse;
     try {
-      const ready = host && this.#prepared.of(stored, now, host.persistence, body);
-      if (ready) host.sendWhole(ready);
-      else if (!write || (body && body.length > PIECE_BYTES)) return false;
-      else write(status, short ? stored.freshShortHead(now, pop) : stored.freshHead(now, pop), body);
+      response = this.#prepared.of(stored, now, body);
     } catch (error) {
       void this.#context.lost(replica, error);
-      return false;
+      return undefined;
     }
     stored.usedAt = now;
     deps.index.touch(replica);
     const { setsCookie } = stored;
     const bytes = body?.length ?? 0;
     this.#onServed(client, requested, now, startedAt, {
-      status,
+      status: response.status,
       bytes,
       hit: 'hit',
       size: replica.size,
       used: stored,
       setsCookie,
     });
-    return true;
+    return response;
   }
 
   #select({ request, resolved }: ResolvedRequest, now: number): StoredResponse | undefined {

@@ -1,19 +1,17 @@
 import { LRUCache } from 'lru-cache';
 import type { StoredResponse } from './cache/stored-response.ts';
-import { headText } from './connections/fast-response.ts';
+import { PreparedResponse } from './connections/prepared-response.ts';
 
 /** Maximum total size of prepared responses with a body, bytes, in addition to the memory cache of the store. */
 const BYTES_MAX = 16 * 1024 * 1024;
-/** Maximum body size of a prepared response, bytes. */
-const BODY_MAX = 64 * 1024;
-/** Maximum total size of prepared 304 responses, bytes. Each takes a few hundred. */
-const SHORT_BYTES_MAX = 1024 * 1024;
+/** Maximum total size of prepared 304 responses, bytes. */
+const SHORT_BYTES_MAX = 2 * 1024 * 1024;
 
-interface PreparedResponse {
+interface Entry {
   /** Value of Age in the head, seconds. */
   readonly age: number;
-  /** The serialized response. Set on the second request with the same age. */
-  readonly bytes: Buffer | undefined;
+  /** Set on the second request with the same age, so that cold resources do not evict others. */
+  readonly response: PreparedResponse | undefined;
 }
 
 /**
@@ -29,42 +27,20 @@ export class PreparedResponses {
     this.#pop = pop;
   }
 
-  /** Returns the serialized response, or a 304 without `body`. Returns `undefined` if it is not worth preparing. */
-  of(
-    stored: StoredResponse,
-    now: number,
-    persistence: string,
-    body: Uint8Array | undefined,
-  ): Buffer | undefined {
-    if (!body)
-      return prepared(this.#short, stored, now, () =>
-        dated(headText(304, stored.freshShortHead(now, this.#pop), persistence), stored),
-      );
-    if (body.length > BODY_MAX) return undefined;
-    return prepared(this.#whole, stored, now, () => {
-      const head = headText(stored.replica.status, stored.freshHead(now, this.#pop), persistence);
-      return Buffer.concat([dated(head, stored), body]);
-    });
+  /** Returns the response, or a 304 without `body`. Throws if a stored header is invalid. */
+  of(stored: StoredResponse, now: number, body: Uint8Array | undefined): PreparedResponse {
+    const cache = body ? this.#whole : this.#short;
+    const age = Math.floor(stored.ageMs(now) / 1000);
+    const known = cache.get(stored);
+    if (known?.age === age && known.response) return known.response;
+    const head = body ? stored.freshHead(now, this.#pop) : stored.freshShortHead(now, this.#pop);
+    const isDated = stored.headers.some(([name]) => name === 'date');
+    const fields = isDated ? head : [...head, 'date', new Date().toUTCString()];
+    const response = new PreparedResponse(body ? stored.replica.status : 304, fields, body);
+    cache.set(stored, { age, response: known?.age === age ? response : undefined });
+    return response;
   }
 }
 
-type Cache = LRUCache<StoredResponse, PreparedResponse>;
-
-const bounded = (maxSize: number): Cache =>
-  new LRUCache({ maxSize, sizeCalculation: ({ bytes }) => 64 + (bytes?.length ?? 0) });
-
-/** Returns the bytes for the current age. They are built on the second request, so cold resources cost no copy. */
-function prepared(cache: Cache, stored: StoredResponse, now: number, make: () => Buffer): Buffer | undefined {
-  const age = Math.floor(stored.ageMs(now) / 1000);
-  const known = cache.get(stored);
-  if (known?.age === age && known.bytes) return known.bytes;
-  const bytes = known?.age === age ? make() : undefined;
-  cache.set(stored, { age, bytes });
-  return bytes;
-}
-
-/** Terminates a head, and adds Date if the stored response has none. */
-function dated(head: string, stored: StoredResponse): Buffer {
-  const has = stored.headers.some(([name]) => name === 'date');
-  return Buffer.from(`${head}${has ? '' : `Date: ${new Date().toUTCString()}\r\n`}\r\n`, 'latin1');
-}
+const bounded = (maxSize: number): LRUCache<StoredResponse, Entry> =>
+  new LRUCache({ maxSize, sizeCalculation: ({ response }) => 64 + (response?.size ?? 0) });

@@ -1,11 +1,11 @@
-import type { Server, Socket } from 'node:net';
-import { FastResponse, type ResponseHost } from './fast-response.ts';
-import type { HttpRequest, HttpResponse } from './messages.ts';
-import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, readHead } from './request-head.ts';
-import { readIntoSharedBuffer, type SocketReader } from './shared-buffer.ts';
+import type { Socket } from 'node:net';
+import { CLOSE, type ResponseHost } from './fast-response.ts';
+import { type FastRequest, KNOWN_BYTES_MAX, type KnownRequests } from './known-requests.ts';
+import { HEADER_BYTES_MAX, readHead } from './request-head.ts';
+import { readIntoSharedBuffer } from './shared-buffer.ts';
+import type { ServedConnection, SlowPath } from './slow-path.ts';
+import type { Timeouts } from './timeouts.ts';
 
-/** Maximum size of a memoized request, bytes. Longer requests are parsed each time. */
-const KNOWN_BYTES_MAX = 1024;
 /**
  * Idle timeout after the client has closed its side, real ms. A few clients still read the response, but most have
  * left, which only a write would reveal.
@@ -13,15 +13,11 @@ const KNOWN_BYTES_MAX = 1024;
 const HALF_CLOSED_MS = 750;
 
 export interface FastConnectionDeps {
-  readonly handle: (message: HttpRequest, response: HttpResponse) => void;
-  /** Sends the prepared response for a memoized request with exactly this text. Returns false if there is none. */
-  readonly serveRepeated: (text: string, host: ResponseHost) => boolean;
-  /** Hands the connection to Node's server permanently, with the bytes that are not processed yet. */
-  readonly handOver: (bytes: Buffer) => void;
-  /** Reports that the client sent no first request in time, or was idle later. */
-  readonly timedOut: (phase: 'head' | 'idle') => void;
-  /** Idle timeout, real ms. */
-  readonly clientTimeoutMs: number;
+  readonly requests: KnownRequests;
+  readonly slowPath: SlowPath;
+  readonly timeouts: Timeouts;
+  /** The `persistence` of a connection that stays open. */
+  readonly keepAlive: string;
 }
 
 /**
@@ -29,95 +25,80 @@ export interface FastConnectionDeps {
  * more than the rest of a hit. The first request of any other kind moves the connection to Node's server. Pipelined
  * requests are served one at a time.
  */
-export class FastConnection implements ResponseHost {
+export class FastConnection implements ResponseHost, ServedConnection {
   readonly socket: Socket;
-  readonly persistence: string;
+  persistence: string;
   readonly #deps: FastConnectionDeps;
-  readonly #reader: SocketReader;
-  /** The response in progress. */
-  #response: FastResponse | undefined;
+  readonly #stopReading: () => void;
+  /** Set once Node's server has the connection. */
+  #successor: ServedConnection | undefined;
   /** Bytes that are received but not parsed yet. */
   #rest: Buffer | undefined;
+  #responding = false;
   #reading = false;
   #halfClosed = false;
-  #retired = false;
   #begun = false;
 
-  constructor(accepted: Socket, server: Server, deps: FastConnectionDeps) {
-    this.#deps = deps;
-    this.#reader = readIntoSharedBuffer(accepted, server, this.#received);
-    const { socket } = this.#reader;
+  constructor(socket: Socket, deps: FastConnectionDeps) {
     this.socket = socket;
-    this.persistence = `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(deps.clientTimeoutMs / 1000)}\r\n`;
-    socket.setTimeout(Math.min(HEADERS_TIMEOUT_MS, deps.clientTimeoutMs));
+    this.persistence = deps.keepAlive;
+    this.#deps = deps;
+    // These bytes have arrived together with a PROXY header.
+    this.#rest = socket.readableLength > 0 ? socket.read() : undefined;
+    this.#stopReading = readIntoSharedBuffer(socket, this.#received);
+    socket.allowHalfOpen = true;
+    socket.setTimeout(deps.timeouts.head.max);
     socket.on('end', this.#ended);
-    socket.on('drain', this.#drained);
+    socket.on('drain', this.#resume);
     socket.on('timeout', this.#timedOut);
-    socket.on('error', ignore);
-    socket.on('close', this.#closed);
+    socket.on('error', this.#failed);
     socket.resume();
+    this.#read();
   }
 
-  /** Whether no response is in progress here; Node's server may have one, once it has the connection. */
   get idle(): boolean {
-    return !this.#response;
+    return this.socket.writableLength === 0 && (this.#successor?.idle ?? !this.#responding);
   }
 
-  /** Processes bytes that were read before this object took over the connection. */
-  receive(bytes: Buffer): void {
-    this.#received(bytes, bytes.length);
-  }
-
-  /** Makes the next response the last one, with `Connection: close`. */
   retire(): void {
-    this.#retired = true;
+    this.persistence = CLOSE;
+    this.#successor?.retire();
   }
 
-  sendWhole(bytes: Buffer): void {
-    this.socket.write(bytes);
-    this.finished();
+  finished(keepAlive: boolean): void {
+    this.#responding = false;
+    if (!keepAlive) this.socket.destroySoon();
+    else if (this.#halfClosed && !this.#rest) this.socket.end();
+    else if (!this.#reading) this.#resume();
   }
 
-  finished(): void {
-    const { socket } = this;
-    const last = this.#response?.shouldKeepAlive === false;
-    this.#response = undefined;
-    if (last) socket.destroySoon();
-    else if (this.#halfClosed && !this.#rest) socket.end();
-    // Backpressure: read no further requests while the client is not reading its responses.
-    else if (!this.#reading && !socket.writableNeedDrain) this.#resume();
+  /** Whether the next request may be served. It must wait while the client is not reading its responses. */
+  get #isReady(): boolean {
+    return !this.#responding && !this.socket.writableNeedDrain && this.socket.writable;
   }
 
   readonly #received = (inbox: Buffer, length: number): void => {
-    if (!this.#rest && !this.#response && !this.socket.writableNeedDrain) {
-      const known = this.#begun && length <= KNOWN_BYTES_MAX && !this.socket.writableEnded;
-      if (known && !this.#retired && this.#serveRepeated(inbox.toString('latin1', 0, length))) return;
-      this.#rest = Buffer.from(inbox.subarray(0, length));
-      this.#read();
+    const mayBeKnown = !this.#rest && length <= KNOWN_BYTES_MAX && this.#isReady;
+    const known = mayBeKnown && this.#deps.requests.get(inbox.toString('latin1', 0, length));
+    if (known) {
+      this.#serve(known);
       return;
     }
     const chunk = inbox.subarray(0, length);
     this.#rest = this.#rest ? Buffer.concat([this.#rest, chunk]) : Buffer.from(chunk);
-    if (!this.#response && !this.socket.writableNeedDrain) this.#read();
+    if (this.#isReady) this.#read();
     else if (this.#rest.length > HEADER_BYTES_MAX) this.socket.pause();
   };
 
-  #serveRepeated(text: string): boolean {
-    this.#reading = true;
-    const served = this.#deps.serveRepeated(text, this);
-    this.#reading = false;
-    return served;
-  }
-
-  #resume(): void {
-    if (this.socket.isPaused()) this.socket.resume();
+  readonly #resume = (): void => {
     if (this.#rest) this.#read();
-  }
+    if (!this.#rest && !this.#successor && this.socket.isPaused()) this.socket.resume();
+  };
 
   /** Serves buffered requests until a response has to wait or Node's server takes over. */
   #read(): void {
     this.#reading = true;
-    while (this.#rest && !this.#response && !this.socket.writableNeedDrain && !this.socket.writableEnded) {
+    while (this.#rest && this.#isReady) {
       const bytes = this.#rest;
       const head = readHead(bytes);
       if (!head) {
@@ -126,64 +107,59 @@ export class FastConnection implements ResponseHost {
       }
       const whole = head.length === bytes.length;
       this.#rest = whole ? undefined : bytes.subarray(head.length);
-      if (!this.#begun) {
-        this.#begun = true;
-        this.socket.setTimeout(this.#deps.clientTimeoutMs);
-      }
-      const response = new FastResponse(this, head.method === 'HEAD');
-      response.shouldKeepAlive = !this.#retired;
-      this.#response = response;
-      const message: HttpRequest = {
+      this.#serve({
         method: head.method,
         url: head.target,
         rawHeaders: head.raw,
         httpVersionMajor: 1,
-        complete: true,
-        readableEnded: true,
-        socket: this.socket,
         text: whole && bytes.length <= KNOWN_BYTES_MAX ? bytes.toString('latin1') : undefined,
-      };
-      this.#deps.handle(message, response);
+        memo: undefined,
+      });
     }
     this.#reading = false;
+  }
+
+  #serve(request: FastRequest): void {
+    const { socket, persistence } = this;
+    const { requests, slowPath, timeouts } = this.#deps;
+    if (!this.#begun) {
+      this.#begun = true;
+      socket.setTimeout(timeouts.idle.max);
+    }
+    const hit = requests.hit(request, socket);
+    if (hit) {
+      for (const piece of hit.http1(persistence)) socket.write(piece);
+      this.finished(persistence !== CLOSE);
+    } else {
+      this.#responding = true;
+      slowPath.respond(request, this);
+    }
   }
 
   #handOver(bytes: Buffer): void {
     const { socket } = this;
     this.#rest = undefined;
-    this.#reader.leave();
+    this.#stopReading();
     socket.off('end', this.#ended);
-    socket.off('drain', this.#drained);
+    socket.off('drain', this.#resume);
     socket.off('timeout', this.#timedOut);
-    socket.off('error', ignore);
-    socket.off('close', this.#closed);
+    socket.resume();
     // The `end` event has already fired, so Node's server would wait for it forever.
     if (this.#halfClosed) socket.destroy();
-    else this.#deps.handOver(bytes);
+    else this.#successor = this.#deps.slowPath.takeOver(socket, bytes, this.persistence === CLOSE);
   }
 
   readonly #ended = (): void => {
     this.#halfClosed = true;
-    if (!this.#response && !this.#rest) this.socket.end();
+    if (!this.#responding && !this.#rest) this.socket.end();
     else if (!this.socket.writableNeedDrain) this.socket.setTimeout(HALF_CLOSED_MS);
   };
 
-  readonly #drained = (): void => {
-    if (this.#response) this.#response.emit('drain');
-    else this.#resume();
-  };
-
   readonly #timedOut = (): void => {
-    if (!this.#halfClosed) this.#deps.timedOut(this.#begun ? 'idle' : 'head');
+    if (!this.#halfClosed) this.#deps.timeouts[this.#begun ? 'idle' : 'head'].reject();
     this.socket.destroy();
   };
 
-  readonly #closed = (): void => {
-    const response = this.#response;
-    this.#response = undefined;
-    this.#rest = undefined;
-    response?.emit('close');
-  };
+  /** Node leaves a socket open after a TLS error. */
+  readonly #failed = (): void => void this.socket.destroy();
 }
-
-const ignore = (): void => undefined;

@@ -5,7 +5,9 @@ import { forEachLine } from '../caching/fields.ts';
 import { bodiless, type HttpResponse } from './messages.ts';
 
 /** Maximum size of a body that is copied into one buffer with its head to save a write, bytes. */
-const JOINED_MAX = 64 * 1024;
+export const JOINED_MAX = 64 * 1024;
+/** The `persistence` of the last response on a connection. */
+export const CLOSE = 'Connection: close\r\n';
 
 /** Serializes a response head without the final empty line. Throws if a header name or value is invalid. */
 export function headText(status: number, fields: readonly string[], persistence: string): string {
@@ -30,19 +32,18 @@ export interface ResponseHost {
   readonly socket: Socket;
   /** The serialized Connection and Keep-Alive headers. */
   readonly persistence: string;
-  /** Sends a serialized response, head and body. */
-  sendWhole(bytes: Buffer): void;
-  /** Marks the response as complete, so that the next request can be read. */
-  finished(): void;
+  /** Marks the response as complete. The connection then reads the next request, or closes. */
+  finished(keepAlive: boolean): void;
 }
 
 /** A response on a `FastConnection`. The body is chunked unless Content-Length is given (RFC 9112 §6). */
 export class FastResponse implements HttpResponse {
   headersSent = false;
   writableFinished = false;
-  shouldKeepAlive = true;
-  readonly host: ResponseHost;
+  shouldKeepAlive: boolean;
+  readonly #host: ResponseHost;
   readonly #isHead: boolean;
+  readonly #persistence: string;
   /** The serialized head, buffered until the first write of the body. */
   #head = '';
   #omitsBody = false;
@@ -53,15 +54,17 @@ export class FastResponse implements HttpResponse {
   #events: EventEmitter | undefined;
 
   constructor(host: ResponseHost, isHead: boolean) {
-    this.host = host;
+    this.#host = host;
     this.#isHead = isHead;
+    this.#persistence = host.persistence;
+    this.shouldKeepAlive = host.persistence !== CLOSE;
   }
 
   get destroyed(): boolean {
-    return this.host.socket.destroyed;
+    return this.#host.socket.destroyed;
   }
   get writableNeedDrain(): boolean {
-    return this.host.socket.writableNeedDrain;
+    return this.#host.socket.writableNeedDrain;
   }
 
   writeHead(status: number, fields: readonly string[] = []): this {
@@ -74,7 +77,7 @@ export class FastResponse implements HttpResponse {
     });
     this.#omitsBody = this.#isHead || bodiless(status);
     this.#chunked = !this.#omitsBody && this.#left === undefined;
-    const persistence = this.shouldKeepAlive ? this.host.persistence : 'Connection: close\r\n';
+    const persistence = this.shouldKeepAlive ? this.#persistence : CLOSE;
     const date = dated ? '' : `Date: ${new Date().toUTCString()}\r\n`;
     const framing = this.#chunked ? 'Transfer-Encoding: chunked\r\n' : '';
     this.#head = `${headText(status, fields, persistence)}${date}${framing}\r\n`;
@@ -83,7 +86,7 @@ export class FastResponse implements HttpResponse {
   }
 
   write(bytes: Uint8Array): boolean {
-    const { socket } = this.host;
+    const { socket } = this.#host;
     if (socket.destroyed || this.writableFinished) return false;
     if (this.#omitsBody || bytes.length === 0) return this.#flush();
     if (this.#left !== undefined) {
@@ -99,7 +102,7 @@ export class FastResponse implements HttpResponse {
       if (bytes.length <= JOINED_MAX) {
         const head = Buffer.from(this.#head, 'latin1');
         this.#head = '';
-        return this.host.socket.write(Buffer.concat([head, bytes]));
+        return this.#host.socket.write(Buffer.concat([head, bytes]));
       }
     }
     socket.cork();
@@ -112,7 +115,7 @@ export class FastResponse implements HttpResponse {
   }
 
   end(body?: Uint8Array | string): void {
-    const { socket } = this.host;
+    const { socket } = this.#host;
     if (this.writableFinished) return;
     if (!this.headersSent)
       this.writeHead(200, ['content-length', String(body === undefined ? 0 : Buffer.byteLength(body))]);
@@ -130,7 +133,7 @@ export class FastResponse implements HttpResponse {
     this.writableFinished = true;
     // A body shorter than Content-Length would leave the client waiting for the rest.
     if (!this.#omitsBody && this.#left !== undefined && this.#left > 0) socket.destroy();
-    else this.host.finished();
+    else this.#finish();
   }
 
   /** Sets the trailers. As in Node, they are sent only with a chunked body. */
@@ -140,41 +143,52 @@ export class FastResponse implements HttpResponse {
 
   /** Closes the connection, so that the client can detect a truncated body. */
   destroy(): void {
-    this.host.socket.destroy();
+    this.#host.socket.destroy();
   }
 
   writeProcessing(): void {
-    if (!this.headersSent) this.host.socket.write('HTTP/1.1 102 Processing\r\n\r\n', 'latin1');
+    if (!this.headersSent) this.#host.socket.write('HTTP/1.1 102 Processing\r\n\r\n', 'latin1');
   }
 
   writeEarlyHints(hints: Readonly<Record<string, string | readonly string[]>>): void {
     if (this.headersSent) return;
-    this.host.socket.write(`${headText(103, flat(hints), '')}\r\n`, 'latin1');
+    this.#host.socket.write(`${headText(103, flat(hints), '')}\r\n`, 'latin1');
   }
 
   on(event: 'drain' | 'close', listener: () => void): this {
-    this.#events ??= new EventEmitter();
-    this.#events.on(event, listener);
+    this.#emitter().on(event, listener);
     return this;
   }
   once(event: 'drain' | 'close', listener: () => void): this {
-    this.#events ??= new EventEmitter();
-    this.#events.once(event, listener);
+    this.#emitter().once(event, listener);
     return this;
   }
   off(event: 'drain' | 'close', listener: () => void): this {
     this.#events?.off(event, listener);
     return this;
   }
-  emit(event: 'drain' | 'close'): void {
-    this.#events?.emit(event);
+
+  /** Returns an emitter that repeats the events of the socket until the response is complete. */
+  #emitter(): EventEmitter {
+    if (this.#events) return this.#events;
+    this.#events = new EventEmitter();
+    if (!this.writableFinished) this.#host.socket.on('drain', this.#drained).on('close', this.#closed);
+    return this.#events;
+  }
+
+  readonly #drained = () => this.#events?.emit('drain');
+  readonly #closed = () => this.#events?.emit('close');
+
+  #finish(): void {
+    this.#host.socket.off('drain', this.#drained).off('close', this.#closed);
+    this.#host.finished(this.shouldKeepAlive);
   }
 
   #flush(): boolean {
-    if (this.#head === '') return !this.host.socket.writableNeedDrain;
+    if (this.#head === '') return !this.#host.socket.writableNeedDrain;
     const head = this.#head;
     this.#head = '';
-    if (this.#chunked) return this.host.socket.write(head, 'latin1');
-    return this.host.socket.write(Buffer.from(head, 'latin1'));
+    if (this.#chunked) return this.#host.socket.write(head, 'latin1');
+    return this.#host.socket.write(Buffer.from(head, 'latin1'));
   }
 }

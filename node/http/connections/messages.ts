@@ -26,8 +26,6 @@ export interface HttpRequest extends RequestHead {
   readonly upgrade?: boolean;
   /** Set only for HTTP/2. */
   readonly stream?: ServerHttp2Stream;
-  /** The exact text of the request. A `FastConnection` sets it for short requests with no bytes after them. */
-  readonly text?: string | undefined;
 }
 
 /** The members of Node's `ServerResponse` that the edge uses. */

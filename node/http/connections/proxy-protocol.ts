@@ -97,7 +97,7 @@ interface SocketInternals extends Socket {
   _handle?: { getpeername(out: object): number };
 }
 
-/** Changes the handle, which Node does not document, because TLS and `FastConnection` wrap it in new sockets. */
+/** Changes the handle, which Node does not document, because TLS wraps it in a new socket. */
 function setRemoteAddress(socket: SocketInternals, address: string): void {
   const peer = { address, family: `IPv${isIP(address)}`, port: socket.remotePort };
   socket._peername = peer;

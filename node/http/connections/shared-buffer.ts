@@ -1,57 +1,36 @@
-import { type Server, Socket, type SocketConstructorOpts } from 'node:net';
+import { Socket } from 'node:net';
 
 /** Read buffer for all connections of a thread. Sharing is safe because each read is processed synchronously. */
 const SHARED_BUFFER = Buffer.alloc(64 * 1024);
 
-/** A socket whose incoming bytes go to a callback. */
-export interface SocketReader {
-  readonly socket: Socket;
-  /** Stops the callbacks. The socket emits further bytes as ordinary `data` events. */
-  leave(): void;
-}
+/** The private members behind the option `onread`, which Node offers only for outgoing connections. */
+const SYMBOLS = Object.getOwnPropertySymbols(new Socket());
+const BUFFER = SYMBOLS.find(({ description }) => description === 'kBuffer');
+const CALLBACK = SYMBOLS.find(({ description }) => description === 'kBufferCb');
 
-/** The private members of a socket that are needed to move its handle. Node offers `onread` only for new sockets. */
 interface SocketInternals extends Socket {
-  _handle?: (SocketConstructorOpts['handle'] & { readonly useUserBuffer?: unknown }) | null;
-  _server?: Server | null;
-  server?: Server | null;
+  readonly _handle?: { useUserBuffer?(buffer: Buffer): void } | null;
 }
 
 /**
- * Reads an accepted connection into the shared buffer, if Node supports it. Allocating a buffer for each read would
- * cost a fifth of a hit. The bytes are valid only until `received` returns. Use the returned socket instead of
- * `accepted`.
+ * Reads a plain or TLS connection into the shared buffer, if Node supports it. Allocating a buffer for each read would
+ * cost a fifth of a hit. The bytes are valid only until `received` returns. Returns a function that stops the callbacks,
+ * after which the socket emits ordinary `data` events.
  */
 export function readIntoSharedBuffer(
-  accepted: SocketInternals,
-  server: Server,
+  socket: SocketInternals,
   received: (bytes: Buffer, length: number) => void,
-): SocketReader {
-  const handle = accepted._handle;
-  if (!handle || typeof handle.useUserBuffer !== 'function') return readDataEvents(accepted, received);
-  let left = false;
-  const callback = (length: number): boolean => {
-    if (left) return socket.push(Buffer.from(SHARED_BUFFER.subarray(0, length)));
-    received(SHARED_BUFFER, length);
-    return true;
-  };
-  accepted._handle = null;
-  const options = { handle, allowHalfOpen: true, onread: { buffer: SHARED_BUFFER, callback } };
-  const socket: SocketInternals = new Socket(options);
-  // The server needs these references to count its connections.
-  socket.server = server;
-  socket._server = server;
-  accepted._server = null;
-  return {
-    socket,
-    leave: () => {
-      left = true;
-    },
-  };
-}
-
-function readDataEvents(socket: Socket, received: (bytes: Buffer, length: number) => void): SocketReader {
-  const listener = (bytes: Buffer) => received(bytes, bytes.length);
-  socket.on('data', listener);
-  return { socket, leave: () => void socket.off('data', listener) };
+): () => void {
+  if (!BUFFER || !CALLBACK || !socket._handle?.useUserBuffer) {
+    const listener = (bytes: Buffer) => received(bytes, bytes.length);
+    socket.on('data', listener);
+    return () => socket.off('data', listener);
+  }
+  Reflect.set(socket, BUFFER, SHARED_BUFFER);
+  Reflect.set(socket, CALLBACK, (length: number) => void received(SHARED_BUFFER, length));
+  socket._handle.useUserBuffer(SHARED_BUFFER);
+  return () =>
+    Reflect.set(socket, CALLBACK, (length: number) =>
+      socket.push(Buffer.from(SHARED_BUFFER.subarray(0, length))),
+    );
 }

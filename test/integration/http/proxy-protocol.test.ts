@@ -31,7 +31,7 @@ async function exchange(header: Buffer, { isSecure = false, isTrusted = true }):
     },
     {
       ...{ clock: systemClock, metrics: new CountingMetrics(), isFront: () => isTrusted },
-      ...{ onStream: () => false, serveRepeated: () => false, refused: () => undefined },
+      ...{ hit: () => undefined, refused: () => undefined },
       handle: ({ socket }, response) => response.end(socket.remoteAddress),
     },
   );

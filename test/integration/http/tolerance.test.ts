@@ -71,8 +71,14 @@ describe('Requests that other caches serve', () => {
     const request = `GET ${target} HTTP/1.1\nHost: a\n\n`;
     expect(await get(target)).toContain('; hit');
     await expect.poll(send(connect(port, '127.0.0.1'), request)).toContain('; hit');
-    await expect.poll(send(await overTls(), request)).toContain('location: /caf%C3%A9?%C3%A0\r\n');
-    await expect.poll(send(await overTls(), request.replace('/', '//evil/'))).toContain(' 400 ');
+    await expect.poll(send(await overTls(), request)).toContain('200 OK');
+    const inNodesParser = async (text: string) => {
+      const socket = await overTls();
+      await expect.poll(send(socket, 'OPTIONS * HTTP/1.1\r\nHost: a.test\r\n\r\n')).toContain('200 OK');
+      return send(socket, text);
+    };
+    await expect.poll(await inNodesParser(request)).toContain('location: /caf%C3%A9?%C3%A0\r\n');
+    await expect.poll(await inNodesParser(request.replace('/', '//evil/'))).toContain(' 400 ');
   });
 
   it('explains a refusal by the parser with problem details', async () => {

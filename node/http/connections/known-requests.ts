@@ -1,0 +1,47 @@
+import type { Socket } from 'node:net';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import type { PreparedResponse } from './prepared-response.ts';
+
+/** Maximum size of a memoized request, bytes. Longer requests are parsed each time. */
+export const KNOWN_BYTES_MAX = 1024;
+/** Maximum number of memoized requests, about 2 KB each. */
+const REQUESTS_MAX = 2_048;
+
+/** A well-formed GET or HEAD without a body. */
+export interface FastRequest {
+  readonly method: string;
+  readonly url: string;
+  /** `[name, value, …]`, over HTTP/2 with the pseudo-headers. */
+  readonly rawHeaders: readonly string[];
+  readonly httpVersionMajor: number;
+  /** The complete head as one string, unless it is too long to memoize. */
+  readonly text: string | undefined;
+  /** Belongs to `FindHit`. If a hit sets it, this object also represents later requests with the same text. */
+  memo: unknown;
+}
+
+/** Returns the response if the request is a hit in memory, and counts it as served. Must not throw. */
+export type FindHit = (request: FastRequest, socket: Socket) => PreparedResponse | undefined;
+
+/** Memoizes the requests that were hits, because many clients send exactly the same ones. */
+export class KnownRequests {
+  readonly #byText = new BoundedMap<string, FastRequest>(REQUESTS_MAX);
+  readonly #findHit: FindHit;
+
+  constructor(findHit: FindHit) {
+    this.#findHit = findHit;
+  }
+
+  get(text: string): FastRequest | undefined {
+    return this.#byText.get(text);
+  }
+
+  /** See `FindHit`. */
+  hit(request: FastRequest, socket: Socket): PreparedResponse | undefined {
+    const isNew = request.memo === undefined;
+    const response = this.#findHit(request, socket);
+    if (response && isNew && request.memo !== undefined && request.text !== undefined)
+      this.#byText.set(request.text, request);
+    return response;
+  }
+}

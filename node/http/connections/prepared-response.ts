@@ -1,0 +1,36 @@
+import { headText, JOINED_MAX } from './fast-response.ts';
+
+/** A complete response that is serialized once and sent many times. */
+export class PreparedResponse {
+  readonly status: number;
+  /** `[name, value, …]` with lower-case names, including Date and Content-Length. */
+  readonly fields: readonly string[];
+  readonly body: Uint8Array | undefined;
+  readonly #head: string;
+  #persistence = '';
+  #http1: readonly Uint8Array[] = [];
+
+  /** Throws if a header name or value is invalid. */
+  constructor(status: number, fields: readonly string[], body: Uint8Array | undefined) {
+    this.status = status;
+    this.fields = fields;
+    this.body = body;
+    this.#head = headText(status, fields, '');
+  }
+
+  /** Approximate memory of the serialized forms, bytes. */
+  get size(): number {
+    return 3 * this.#head.length + (this.body?.length ?? 0);
+  }
+
+  /** Returns the bytes for HTTP/1.1 with the given Connection header, in one piece unless the body is large. */
+  http1(persistence: string): readonly Uint8Array[] {
+    if (persistence === this.#persistence) return this.#http1;
+    const { body } = this;
+    const head = Buffer.from(`${this.#head}${persistence}\r\n`, 'latin1');
+    this.#persistence = persistence;
+    if (!body) this.#http1 = [head];
+    else this.#http1 = body.length > JOINED_MAX ? [head, body] : [Buffer.concat([head, body])];
+    return this.#http1;
+  }
+}

@@ -1,0 +1,282 @@
+import { createServer, type IncomingMessage, type Server, STATUS_CODES } from 'node:http';
+import {
+  createServer as createHttp2Server,
+  type Http2Server,
+  type Http2ServerRequest,
+  type Http2ServerResponse,
+  type ServerHttp2Session,
+} from 'node:http2';
+import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
+import { highest } from '../../../protocol/ports/limits.ts';
+import { declareLimit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { FastResponse, type ResponseHost } from './fast-response.ts';
+import { http2Headers, http2Trailers } from './http2-headers.ts';
+import type { FastRequest } from './known-requests.ts';
+import { type HttpRequest, type HttpResponse, problemDetails } from './messages.ts';
+import { closeWithConnection } from './pipelining.ts';
+import {
+  HEADER_BYTES_MAX,
+  HEADERS_TIMEOUT_MS,
+  REQUEST_TIMEOUT_MS,
+  withEscapedTarget,
+} from './request-head.ts';
+import { declareTimeouts, type Timeouts } from './timeouts.ts';
+import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
+
+/** Interval at which Node checks the header and request timeouts, real ms. */
+const CHECKING_INTERVAL_MS = 2_000;
+/** Maximum number of concurrent streams per HTTP/2 connection. */
+const STREAMS_MAX = 128;
+/** Maximum memory for headers and buffered frames per HTTP/2 connection, MB. */
+const SESSION_MEMORY_MB = 4;
+
+export interface ServedConnection {
+  /** Whether no response is in progress. */
+  readonly idle: boolean;
+  /** Asks the client to reconnect: by GOAWAY, or by `Connection: close` in its next response. */
+  retire(): void;
+}
+
+/** The other end of a connection. */
+export interface Peer {
+  readonly remoteAddress?: string | undefined;
+  readonly encrypted?: boolean;
+}
+
+/** Serves everything that the fast path does not answer. */
+export interface SlowPath {
+  /** Serves one HTTP/1.1 request. The connection stays on the fast path. */
+  respond(request: FastRequest, host: ResponseHost): void;
+  /** Takes over an HTTP/1.1 connection permanently, with the bytes that are not processed yet. */
+  takeOver(socket: Socket, bytes: Buffer, isRetired: boolean): ServedConnection;
+  /** Runs an HTTP/2 server session on `frames` until that closes. */
+  serveHttp2(frames: Duplex, peer: Peer): ServedConnection;
+}
+
+/** Reports input that was rejected before it could be parsed as a request. */
+export type Refused = (code: 'HTTP_MALFORMED' | 'HTTP_TOO_LARGE') => void;
+
+export interface NodeServersDeps {
+  readonly metrics: Metrics;
+  /** Handles a request over HTTP/1.1 or HTTP/2. */
+  readonly handle: (message: HttpRequest, response: HttpResponse) => void;
+  readonly refused: Refused;
+}
+
+/** The slow path, built on Node's HTTP/1.1 and HTTP/2 servers. They do not listen themselves. */
+export class NodeServers implements SlowPath {
+  readonly #handle: NodeServersDeps['handle'];
+  readonly #retired = new WeakSet<Socket>();
+  readonly #http1: Server;
+  readonly #http2: Http2Server;
+  readonly #watchStreams: ReturnType<typeof streamWatcher>;
+
+  /** @param clientTimeoutMs idle timeout of connections, real ms */
+  constructor(clientTimeoutMs: number, deps: NodeServersDeps) {
+    const timeouts = declareTimeouts(deps.metrics, clientTimeoutMs);
+    this.#handle = deps.handle;
+    this.#http1 = http1Server(timeouts, this.#retired, deps);
+    this.#http2 = http2Server(deps);
+    this.#http2.setTimeout(clientTimeoutMs).on('timeout', (session?: ServerHttp2Session) => {
+      timeouts.idle.reject();
+      session?.destroy();
+    });
+    this.#watchStreams = streamWatcher(deps);
+  }
+
+  respond({ method, url, rawHeaders }: FastRequest, host: ResponseHost): void {
+    const { socket } = host;
+    this.#handle(
+      { method, url, rawHeaders, httpVersionMajor: 1, complete: true, readableEnded: true, socket },
+      new FastResponse(host, method === 'HEAD'),
+    );
+  }
+
+  takeOver(socket: Socket, bytes: Buffer, isRetired: boolean): ServedConnection {
+    if (isRetired) this.#retired.add(socket);
+    this.#http1.emit('connection', socket);
+    socket.emit('data', withEscapedTarget(bytes));
+    return {
+      get idle() {
+        return !responseOn(socket);
+      },
+      retire: () => this.#retired.add(socket),
+    };
+  }
+
+  serveHttp2(frames: Duplex): ServedConnection {
+    let session: ServerHttp2Session | undefined;
+    this.#http2.once('session', (created) => {
+      session = created;
+    });
+    this.#http2.emit('connection', frames);
+    const isBusy = session && this.#watchStreams(session);
+    return {
+      get idle() {
+        return !isBusy?.();
+      },
+      retire: () => session?.close(),
+    };
+  }
+
+  /** Stops the timer that checks timeouts. Call it after the last connection has closed. */
+  close(): void {
+    this.#http1.close();
+  }
+}
+
+function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeServersDeps): Server {
+  const options = {
+    maxHeaderSize: HEADER_BYTES_MAX,
+    headersTimeout: HEADERS_TIMEOUT_MS,
+    requestTimeout: REQUEST_TIMEOUT_MS,
+    connectionsCheckingInterval: CHECKING_INTERVAL_MS,
+    keepAliveTimeout: timeouts.idle.max,
+    // Skips stream events for requests without a body, which saves about 15% of the cost of a hit.
+    optimizeEmptyRequests: true,
+    // The edge rejects a missing Host itself, with an error code.
+    requireHostHeader: false,
+    IncomingMessage: UpgradableMessage as typeof IncomingMessage,
+  };
+  const server = createServer(options, (message, response) => {
+    if (retired.has(message.socket)) response.shouldKeepAlive = false;
+    closeWithConnection(response);
+    deps.handle(message, response);
+  });
+  server.setTimeout(timeouts.idle.max, (socket) => {
+    timeouts.idle.reject();
+    socket.destroy();
+  });
+  server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => {
+    if (error.code?.endsWith('_TIMEOUT')) timeouts.head.reject();
+    onClientError(error, socket, deps);
+  });
+  server.on('upgrade', (message: IncomingMessage, socket: Socket, early: Buffer) => {
+    // A handshake cannot be pipelined behind a response in progress.
+    if (responseOn(socket)) socket.destroy();
+    else acceptUpgrade(message, early, deps.handle);
+  });
+  // This event makes Node start to check the header and request timeouts.
+  server.emit('listening');
+  return server;
+}
+
+function http2Server(deps: NodeServersDeps): Http2Server {
+  const options = {
+    maxSessionMemory: SESSION_MEMORY_MB,
+    settings: { maxConcurrentStreams: STREAMS_MAX, maxHeaderListSize: HEADER_BYTES_MAX, enablePush: false },
+  };
+  const server = createHttp2Server(options, (message, response) => {
+    adapt(response);
+    // Node's types omit that `writeHead` accepts a flat list.
+    deps.handle(message, response as Http2ServerResponse & HttpResponse);
+  });
+  // Node closes the session itself, so the error only needs to be counted.
+  server.on('sessionError', ({ syscall }: NodeJS.ErrnoException) => {
+    // A failed read or write only means that the client has left.
+    if (syscall === undefined) deps.refused('HTTP_MALFORMED');
+  });
+  return server;
+}
+
+/** Returns a function that starts to count the streams of a session, and returns a test whether it is busy. */
+function streamWatcher({ metrics }: NodeServersDeps): (session: ServerHttp2Session) => () => boolean {
+  const all = new Set<{ streams: number }>();
+  const limit = declareLimit(metrics, 'connection.streams', {
+    max: STREAMS_MAX,
+    used: () => highest(all, ({ streams }) => streams),
+  });
+  return (session) => {
+    const open = { streams: 0 };
+    // After its last stream, the client must close first. Otherwise its next frame would reset the unread data.
+    let flushing = false;
+    all.add(open);
+    session.once('close', () => all.delete(open));
+    session.on('stream', (stream) => {
+      if (++open.streams === limit.max) limit.reject();
+      stream.once('close', () => {
+        open.streams--;
+        flushing = session.closed;
+      });
+    });
+    return () => open.streams > 0 || flushing;
+  };
+}
+
+/** The response that Node's HTTP/1.1 server is sending on a connection. Node does not document it. */
+const responseOn = (socket: Socket): HttpResponse | undefined =>
+  (socket as Socket & { _httpMessage?: HttpResponse | null })._httpMessage ?? undefined;
+
+/** Adds the parts of `HttpResponse` that Node's HTTP/2 responses lack. */
+function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
+  const { stream } = response;
+  const writeHead = response.writeHead.bind(response);
+  const addTrailers = response.addTrailers.bind(response);
+  stream.on('error', () => undefined);
+  Object.defineProperties(response, {
+    destroyed: { get: () => stream.destroyed },
+    // Node 22 lacks this member. Without it, a stalled client would make the edge buffer the complete body.
+    writableNeedDrain: { get: () => stream.writableNeedDrain },
+    writeProcessing: { value: () => undefined },
+    addTrailers: {
+      value: (trailers: Record<string, string | string[]>) => addTrailers(http2Trailers(trailers)),
+    },
+    writeHead: {
+      writable: true,
+      value: (status: number, fields: string[] = []) => {
+        try {
+          return writeHead(status, http2Headers(fields));
+        } catch (error) {
+          // Otherwise, the invalid headers would also break the next response head.
+          for (const name of response.getHeaderNames()) response.removeHeader(name);
+          throw error;
+        }
+      },
+    },
+  });
+}
+
+/** Responds to input that could not be parsed, or closes the connection if a response would be unsafe. */
+function onClientError(error: NodeJS.ErrnoException, socket: Socket, deps: NodeServersDeps): void {
+  // An error response would corrupt a response in progress. Node's default handler makes the same check.
+  const begun = responseOn(socket)?.headersSent === true;
+  if (begun || !socket.writable || error.code === 'ECONNRESET') {
+    socket.destroy();
+    return;
+  }
+  const respond = (status: number, field: string, body = '') => {
+    const head = [
+      `HTTP/1.1 ${status} ${STATUS_CODES[status]}`,
+      field,
+      'cache-control: no-store',
+      'connection: close',
+      `content-length: ${Buffer.byteLength(body)}`,
+    ];
+    socket.end(`${head.join('\r\n')}\r\n\r\n${body}`);
+  };
+  const location = responseOn(socket) ? undefined : escapedLocation(error);
+  if (location) {
+    respond(308, `location: ${location}`);
+    return;
+  }
+  const tooLarge = error.code === 'HPE_HEADER_OVERFLOW';
+  const code = tooLarge ? 'HTTP_TOO_LARGE' : 'HTTP_MALFORMED';
+  const status = tooLarge ? 431 : error.code === 'ERR_HTTP_REQUEST_TIMEOUT' ? 408 : 400;
+  deps.refused(code);
+  respond(status, 'content-type: application/problem+json', problemDetails(status, code, error.message));
+}
+
+/**
+ * If Node's parser has stopped at a byte beyond ASCII in a target, returns the escaped target for a redirect (RFC 9112
+ * §3). The parser reads such a connection directly, and cannot continue after an error.
+ */
+function escapedLocation({
+  code,
+  rawPacket,
+}: NodeJS.ErrnoException & { rawPacket?: Buffer }): string | undefined {
+  const escaped = code === 'HPE_INVALID_URL' && rawPacket && withEscapedTarget(rawPacket);
+  if (!escaped || escaped === rawPacket) return undefined;
+  // A second slash would name another host.
+  return /^\S+ (\/(?![/\\])[!-~]*) /.exec(escaped.toString('latin1'))?.[1];
+}

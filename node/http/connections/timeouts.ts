@@ -1,0 +1,10 @@
+import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { HEADERS_TIMEOUT_MS } from './request-head.ts';
+
+/** The time limits of client connections, real ms. */
+export type Timeouts = Readonly<Record<'head' | 'idle', Limit>>;
+
+export const declareTimeouts = (metrics: Metrics, idleMs: number): Timeouts => ({
+  head: declareLimit(metrics, 'connection.head', { max: Math.min(HEADERS_TIMEOUT_MS, idleMs) }),
+  idle: declareLimit(metrics, 'connection.idle', { max: idleMs }),
+});
