@@ -1,4 +1,4 @@
-import { createPrivateKey, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
+import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { AgreementMembership } from '../../actors/supervision/parts.ts';
@@ -6,6 +6,7 @@ import type { Charter } from '../../protocol/charter/charter.ts';
 import { type CharterTerms, NO_CHARTER } from '../../protocol/charter/terms.ts';
 import type { Decision } from '../../protocol/decision/decision.ts';
 import { encodeOperation, leaveStatement } from '../../protocol/decision/roster.ts';
+import { sign } from '../../protocol/ed25519.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
 import { inspectCertificate, issueCertificate } from '../../protocol/membership/certificate.ts';
@@ -174,7 +175,7 @@ export function agreementMembership(
     },
     joining: membership && encodeOperation({ kind: 'join', certificate: membership.certificate }),
     leave(from, to) {
-      const signature = new Uint8Array(sign(null, leaveStatement(genesis, from, to), privateKey));
+      const signature = sign(leaveStatement(genesis, from, to), privateKey);
       return encodeOperation({ kind: 'leave', pop: self, from, to, signature });
     },
     decided,

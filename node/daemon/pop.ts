@@ -12,7 +12,7 @@ import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
-import { noticeVerifier } from '../../protocol/notices/notice.ts';
+import { verifyByPop } from '../../protocol/membership/pop-key.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Database } from '../../protocol/ports/database.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
@@ -343,7 +343,7 @@ const networkOf = (
   { gossip, streams, peers, network, drains }: Connections,
   alone: boolean,
 ): PopNetwork => ({
-  ...{ gossip, streams, peers, alone, verify: noticeVerifier() },
+  ...{ gossip, streams, peers, alone, verify: verifyByPop },
   certificateOf: (pop) => (pop === self.pop ? self : network?.certificateOf(pop)),
   known: () => network?.known() ?? [],
   isAvoided: (pop) => drains.isAvoided(pop),

@@ -1,4 +1,4 @@
-import { createPrivateKey, type KeyObject, sign, verify } from 'node:crypto';
+import { createPrivateKey } from 'node:crypto';
 import { Agreement } from '../agreement/agreement.ts';
 import type {
   AgreementEffect,
@@ -8,10 +8,11 @@ import type {
   Decided,
   Included,
 } from '../agreement/steps.ts';
+import { sign } from '../ed25519.ts';
 import type { Key16, PopId, RegionId } from '../ids.ts';
 import type { Founder } from '../membership/founders.ts';
 import type { Genesis } from '../membership/genesis.ts';
-import { publicKeyFromRaw, publicKeyOf } from '../membership/pop-key.ts';
+import { verifyByPop } from '../membership/pop-key.ts';
 import type { Verdict } from '../ports/gossip.ts';
 import { seededRandom } from '../ports/random.ts';
 import { ForecastApplication, type LocalForecast } from './application.ts';
@@ -20,9 +21,6 @@ import { type Decision, decisionOf } from './decision.ts';
 import type { Proposal, ProposedRegion } from './proposal.ts';
 import { committeesOf, type DecidedState, genesisState, knowsRules, nextCommitteesOf } from './state.ts';
 import { encodeState } from './state-codec.ts';
-
-/** Maximum number of cached public keys: twice the largest roster. */
-const KEYS_MAX = 1_024;
 
 /** Settings and stored state with which a PoP takes part in the agreement. */
 export interface AgreementSetup {
@@ -113,21 +111,10 @@ export class Participant {
     const { genesis, operatorKey, founders, epochMs, records, seed } = setup;
     this.#self = self;
     const key = createPrivateKey({ key: Buffer.from(setup.privateKey), format: 'der', type: 'pkcs8' });
-    const keys = new Map<PopId, KeyObject>();
-    const check = (pop: PopId, message: Uint8Array, signature: Uint8Array): boolean => {
-      try {
-        const known = keys.get(pop) ?? publicKeyFromRaw(publicKeyOf(pop));
-        // A full cache stays as it is: operations can name PoPs that do not exist, which must not evict members.
-        if (keys.size < KEYS_MAX) keys.set(pop, known);
-        return verify(null, message, known, signature);
-      } catch {
-        return false;
-      }
-    };
-    const verified = seams.verify ?? check;
+    const verify = seams.verify ?? verifyByPop;
     this.#application = new ForecastApplication({
       self,
-      trust: { genesis, operatorKey, verify: verified },
+      trust: { genesis, operatorKey, verify },
       view,
     });
     // The charter is decided later, by an operation, so that PoPs with different versions start from the same state.
@@ -140,8 +127,8 @@ export class Participant {
       founders: founders.map(({ certificate }) => certificate.pop),
       genesisState: encodeState(this.#state),
       application: this.#application,
-      sign: (message) => new Uint8Array(sign(null, message, key)),
-      verify: verified,
+      sign: (message) => sign(message, key),
+      verify,
       random: seededRandom(seed),
       epochMs,
       records,

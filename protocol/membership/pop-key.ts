@@ -1,5 +1,6 @@
-import { createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
+import { createPublicKey, type KeyObject } from 'node:crypto';
 import { base58btc } from 'multiformats/bases/base58';
+import { PUBLIC_KEY_BYTES, sign, verify } from '../ed25519.ts';
 import { PresageError } from '../errors.ts';
 import type { PopId } from '../ids.ts';
 
@@ -7,30 +8,22 @@ import type { PopId } from '../ids.ts';
 
 /** Identity multihash (0x00) of 36 bytes (0x24): protobuf `{ Type: Ed25519 (1), Data: 32 bytes }`. */
 const PREFIX = Uint8Array.of(0x00, 0x24, 0x08, 0x01, 0x12, 0x20);
-const KEY_BYTES = 32;
 const POP_ID = /^12D3KooW[1-9A-HJ-NP-Za-km-z]{44}$/;
 
 /** The 32 raw bytes of an Ed25519 public key. `key` may be the private key. */
 export function rawPublicKey(key: KeyObject): Uint8Array {
   const { x } = (key.type === 'private' ? createPublicKey(key) : key).export({ format: 'jwk' });
   const raw = Buffer.from(x ?? '', 'base64url');
-  if (key.asymmetricKeyType !== 'ed25519' || raw.length !== KEY_BYTES) {
+  if (key.asymmetricKeyType !== 'ed25519' || raw.length !== PUBLIC_KEY_BYTES) {
     throw new PresageError('ADMIT_CERTIFICATE', 'the key is not an Ed25519 key');
   }
   return new Uint8Array(raw);
 }
 
-/** The public key object of 32 raw bytes. */
-export function publicKeyFromRaw(raw: Uint8Array): KeyObject {
-  if (raw.length !== KEY_BYTES) throw new PresageError('ADMIT_CERTIFICATE', 'a public key has 32 bytes');
-  const x = Buffer.from(raw).toString('base64url');
-  return createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' });
-}
-
 /** The peer id of a key. */
 export function popIdOf(key: KeyObject | Uint8Array): PopId {
   const raw = key instanceof Uint8Array ? key : rawPublicKey(key);
-  const multihash = new Uint8Array(PREFIX.length + KEY_BYTES);
+  const multihash = new Uint8Array(PREFIX.length + PUBLIC_KEY_BYTES);
   multihash.set(PREFIX);
   multihash.set(raw, PREFIX.length);
   return base58btc.baseEncode(multihash) as PopId;
@@ -40,7 +33,10 @@ export function popIdOf(key: KeyObject | Uint8Array): PopId {
 export function publicKeyOf(pop: PopId): Uint8Array {
   if (!POP_ID.test(pop)) throw new PresageError('ADMIT_IDENTITY', 'not the peer id of an Ed25519 key');
   const multihash = base58btc.baseDecode(pop);
-  if (multihash.length !== PREFIX.length + KEY_BYTES || PREFIX.some((byte, i) => multihash[i] !== byte)) {
+  if (
+    multihash.length !== PREFIX.length + PUBLIC_KEY_BYTES ||
+    PREFIX.some((byte, i) => multihash[i] !== byte)
+  ) {
     throw new PresageError('ADMIT_IDENTITY', 'not the peer id of an Ed25519 key');
   }
   return multihash.slice(PREFIX.length);
@@ -53,7 +49,7 @@ export function signedMessage(domain: string, body: Uint8Array): Uint8Array {
 
 /** Ed25519 signature of `body` under a domain, 64 bytes. */
 export function signBody(domain: string, body: Uint8Array, key: KeyObject): Uint8Array {
-  return new Uint8Array(sign(null, signedMessage(domain, body), key));
+  return sign(signedMessage(domain, body), key);
 }
 
 /** Whether `publicKey` (32 raw bytes) signed `body`. Never throws. */
@@ -63,9 +59,13 @@ export function verifyBody(
   signature: Uint8Array,
   publicKey: Uint8Array,
 ): boolean {
-  if (signature.length !== 64) return false;
+  return verify(signedMessage(domain, body), signature, publicKey);
+}
+
+/** Whether a PoP signed `message`, by the public key that its id contains. Never throws. */
+export function verifyByPop(pop: PopId, message: Uint8Array, signature: Uint8Array): boolean {
   try {
-    return verify(null, signedMessage(domain, body), publicKeyFromRaw(publicKey), signature);
+    return verify(message, signature, publicKeyOf(pop));
   } catch {
     return false;
   }

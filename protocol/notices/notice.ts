@@ -1,9 +1,8 @@
-import { createHash, sign as ed25519Sign, verify as ed25519Verify, type KeyObject } from 'node:crypto';
+import { createHash, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
-import { BoundedMap } from '../bounded-map.ts';
+import * as ed25519 from '../ed25519.ts';
 import { PresageError } from '../errors.ts';
 import type { PopId } from '../ids.ts';
-import { publicKeyFromRaw, publicKeyOf } from '../membership/pop-key.ts';
 import { decode, encode, type MessageSpec } from '../wire/codec.ts';
 import { bytes, popId, text, uint } from '../wire/schemas.ts';
 
@@ -79,27 +78,7 @@ const NOTICE = {
 export const noticeSigner =
   (key: KeyObject): Sign =>
   (message) =>
-    new Uint8Array(ed25519Sign(null, message, key));
-
-/** Maximum number of decoded public keys that are kept. Decoding one costs as much as a verification. */
-const MAX_KEYS = 1_024;
-
-/** Verifies with the public key that a PoP's id contains. */
-export function noticeVerifier(): Verify {
-  const keys = new BoundedMap<PopId, KeyObject>(MAX_KEYS);
-  return (pop, message, signature) => {
-    try {
-      let key = keys.get(pop);
-      if (!key) {
-        key = publicKeyFromRaw(publicKeyOf(pop));
-        keys.set(pop, key);
-      }
-      return ed25519Verify(null, message, key, signature);
-    } catch {
-      return false;
-    }
-  };
-}
+    ed25519.sign(message, key);
 
 const signedPart = (message: Uint8Array) => Buffer.concat([DOMAIN, message]);
 const idOf = (message: Uint8Array) => createHash('sha256').update(message).digest('hex').slice(0, 16);

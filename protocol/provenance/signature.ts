@@ -1,8 +1,7 @@
 import { hash, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { BoundedMap } from '../bounded-map.ts';
-import { signBody, signedMessage } from '../membership/pop-key.ts';
-import { noticeVerifier } from '../notices/notice.ts';
+import { signBody, signedMessage, verifyByPop } from '../membership/pop-key.ts';
 import type { Replica, ReplicaSignature } from '../replica.ts';
 import { bytes, popId, rows, uint } from '../wire/schemas.ts';
 
@@ -89,7 +88,6 @@ export function signBatch(statements: readonly Statement[], key: KeyObject): Rep
 
 /** Verifies the signatures of replicas, with one Ed25519 operation per batch. */
 export class SignatureVerifier {
-  readonly #verify = noticeVerifier();
   /** Signatures by signer and root. */
   readonly #verified = new BoundedMap<string, Uint8Array>(ROOTS_MAX);
 
@@ -101,7 +99,7 @@ export class SignatureVerifier {
       root = parentOf(root, path.slice(at, at + HASH_DIGITS));
     const known = this.#verified.get(`${signer}${root}`);
     if (known && Buffer.compare(known, signature.bytes) === 0) return true;
-    if (!this.#verify(signer, signedMessage(DOMAIN, Buffer.from(root)), signature.bytes)) return false;
+    if (!verifyByPop(signer, signedMessage(DOMAIN, Buffer.from(root)), signature.bytes)) return false;
     this.#verified.set(`${signer}${root}`, signature.bytes);
     return true;
   }

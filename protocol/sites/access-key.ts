@@ -1,11 +1,10 @@
-import { createHmac, hash, type KeyObject, sign, timingSafeEqual, verify } from 'node:crypto';
+import { createHmac, hash, type KeyObject, timingSafeEqual } from 'node:crypto';
 import { BoundedMap } from '../bounded-map.ts';
 import type { AccessKey, SharedAccessKey } from '../charter/charter.ts';
-import { publicKeyFromRaw } from '../membership/pop-key.ts';
+import { SIGNATURE_BYTES, sign, verify } from '../ed25519.ts';
 
 /** Number of valid Ed25519 signatures that are remembered. A player repeats its signature with every segment. */
 const VERIFIED_MAX = 16_384;
-const ED25519_BYTES = 64;
 const verified = new BoundedMap<string, true>(VERIFIED_MAX);
 
 /** A key that creates access to a private site. */
@@ -19,18 +18,18 @@ export const algorithmOf = (key: AccessKey | SigningKey): 'HS256' | 'EdDSA' =>
 export const signText = (key: SigningKey, text: string): Buffer =>
   'secret' in key
     ? createHmac('sha256', key.secret).update(text).digest()
-    : sign(null, Buffer.from(text), key.privateKey);
+    : Buffer.from(sign(Buffer.from(text), key.privateKey));
 
 export function isSignedBy(key: AccessKey, text: string, signature: Buffer): boolean {
   if ('secret' in key) {
     const expected = signText(key, text);
     return signature.length === expected.length && timingSafeEqual(expected, signature);
   }
-  if (signature.length !== ED25519_BYTES) return false;
+  if (signature.length !== SIGNATURE_BYTES) return false;
   const message = Buffer.from(text);
   const id = hash('sha256', Buffer.concat([key.publicKey, signature, message]));
   if (verified.has(id)) return true;
-  if (!verify(null, message, publicKeyFromRaw(key.publicKey), signature)) return false;
+  if (!verify(message, signature, key.publicKey)) return false;
   verified.set(id, true);
   return true;
 }

@@ -12,15 +12,9 @@ import { type EnvelopeKind, openEnvelope, signEnvelope } from '../../../protocol
 import { issueFounders, verifyFounders } from '../../../protocol/membership/founders.ts';
 import { decodeCluster, encodeCluster } from '../../../protocol/membership/genesis.ts';
 import { signPeerRecord, verifyPeerRecord } from '../../../protocol/membership/peer-record.ts';
-import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
+import { rawPublicKey, verifyByPop } from '../../../protocol/membership/pop-key.ts';
 import { issueRevocations, verifyRevocations } from '../../../protocol/membership/revocation.ts';
-import {
-  noticeSigner,
-  noticeVerifier,
-  readNotice,
-  signNotice,
-  verifyNotice,
-} from '../../../protocol/notices/notice.ts';
+import { noticeSigner, readNotice, signNotice, verifyNotice } from '../../../protocol/notices/notice.ts';
 import { TextRecords } from '../../../protocol/routing/text-record.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { decode, encode } from '../../../protocol/wire/codec.ts';
@@ -132,7 +126,6 @@ const pair = (input: Uint8Array): [Uint8Array, Uint8Array] => {
   return [input.subarray(0, cut), input.subarray(cut)];
 };
 const joined = (body: Uint8Array, signature: Uint8Array) => new Uint8Array(Buffer.concat([body, signature]));
-const verifySigner = noticeVerifier();
 
 /** Opens an arbitrary charter body with correctly signed terms. */
 function openResigned(body: Uint8Array): unknown {
@@ -174,7 +167,7 @@ export const signedTargets: readonly Target[] = [
     seeds: notices.map((notice) => joined(notice.bytes, notice.signature)),
     run: (input) => {
       const notice = readNotice(pair(input), noticeKinds);
-      verifyNotice(notice, verifySigner);
+      verifyNotice(notice, verifyByPop);
       return notice.seq;
     },
   },

@@ -20,8 +20,9 @@ import type { PopId } from '../../../protocol/ids.ts';
 import type { PurgeNotice } from '../../../protocol/invalidation/purge.ts';
 import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
 import type { Purgeable, PurgeScope } from '../../../protocol/invalidation/scopes.ts';
+import { verifyByPop } from '../../../protocol/membership/pop-key.ts';
 import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts';
-import { noticeSigner, noticeVerifier } from '../../../protocol/notices/notice.ts';
+import { noticeSigner } from '../../../protocol/notices/notice.ts';
 import { type Blobs, chunkHashOf } from '../../../protocol/ports/blobs.ts';
 import type { Database } from '../../../protocol/ports/database.ts';
 import type { Gossip } from '../../../protocol/ports/gossip.ts';
@@ -152,7 +153,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const actor: ActorRef<NoticesMessage> = system.run(
     system.reference<NoticesMessage>('notices', MAILBOX),
     createNotices({
-      ...{ ...network, store: notices, purges, texts, alone, verify: noticeVerifier() },
+      ...{ ...network, store: notices, purges, texts, alone, verify: verifyByPop },
       sites: () => [SITE],
       certified: () => true,
       roster: options.roster ?? (() => []),

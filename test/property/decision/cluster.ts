@@ -1,16 +1,11 @@
-import { createHash, createPrivateKey, type KeyObject, sign, verify as verifyRaw } from 'node:crypto';
+import { createHash, createPrivateKey, type KeyObject, sign } from 'node:crypto';
 import type { Proposal, ProposedRegion, ProposedResource } from '../../../protocol/decision/proposal.ts';
 import type { ClusterTrust } from '../../../protocol/decision/roster.ts';
 import { type DecidedState, genesisState } from '../../../protocol/decision/state.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 import { type Certificate, issueCertificate } from '../../../protocol/membership/certificate.ts';
 import { type Genesis, genesisOf } from '../../../protocol/membership/genesis.ts';
-import {
-  popIdOf,
-  publicKeyFromRaw,
-  publicKeyOf,
-  rawPublicKey,
-} from '../../../protocol/membership/pop-key.ts';
+import { popIdOf, rawPublicKey, verifyByPop } from '../../../protocol/membership/pop-key.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 
 /** ASN.1 of a PKCS #8 Ed25519 private key up to its 32 bytes (RFC 8410). */
@@ -30,8 +25,7 @@ export const genesis: Genesis = genesisOf({
 export const trust: ClusterTrust = {
   genesis,
   operatorKey: rawPublicKey(operator),
-  verify: (pop, message, signature) =>
-    verifyRaw(null, message, publicKeyFromRaw(publicKeyOf(pop)), signature),
+  verify: verifyByPop,
 };
 export const REGIONS = ['east', 'north', 'south', 'west'] as RegionId[];
 export const SITES = ['shop', 'video'] as SiteId[];

@@ -1,4 +1,3 @@
-import { type KeyObject, verify as verifySignature } from 'node:crypto';
 import { Planner, type PlannerOptions } from '../../../forecasting/planner/planner.ts';
 import type { PlannerHandle, PlannerThread } from '../../../forecasting/planner/thread.ts';
 import { type AgreementMessage, decodeAgreement } from '../../../protocol/agreement/messages.ts';
@@ -11,7 +10,7 @@ import {
 import type { DecidedState } from '../../../protocol/decision/state.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
-import { publicKeyFromRaw, publicKeyOf } from '../../../protocol/membership/pop-key.ts';
+import { verifyByPop } from '../../../protocol/membership/pop-key.ts';
 import type { ProcessLife } from './clock.ts';
 
 /** Changes the forecast that a PoP proposes. */
@@ -62,7 +61,6 @@ class SimulatedPlanner {
 export class SharedWork {
   readonly #decoded = new WeakMap<Uint8Array, AgreementMessage | PresageError>();
   readonly #checked = new WeakMap<Uint8Array, Map<string, boolean>>();
-  readonly #keys = new Map<PopId, KeyObject>();
 
   readonly decode = (bytes: Uint8Array): AgreementMessage => {
     let known = this.#decoded.get(bytes);
@@ -85,20 +83,10 @@ export class SharedWork {
     this.#checked.set(signature, checked);
     const known = checked.get(name);
     if (known !== undefined) return known;
-    const holds = this.#isValid(pop, message, signature);
+    const holds = verifyByPop(pop, message, signature);
     checked.set(name, holds);
     return holds;
   };
-
-  #isValid(pop: PopId, message: Uint8Array, signature: Uint8Array): boolean {
-    try {
-      const key = this.#keys.get(pop) ?? publicKeyFromRaw(publicKeyOf(pop));
-      this.#keys.set(pop, key);
-      return verifySignature(null, message, key, signature);
-    } catch {
-      return false;
-    }
-  }
 }
 
 /** A planner for one run of a PoP. It has no thread: calls return when the current event is over. */

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { noticeVerifier, unverifiedOf, verifyNotice } from '../../../protocol/notices/notice.ts';
+import { verifyByPop } from '../../../protocol/membership/pop-key.ts';
+import { unverifiedOf, verifyNotice } from '../../../protocol/notices/notice.ts';
 import { purgeAt, purgesOf, tag, url } from '../invalidation/pops.ts';
 
 describe('Ledger', () => {
@@ -28,17 +29,16 @@ describe('Ledger', () => {
 
 describe('verifyNotice', () => {
   it('rejects a notice that was altered or signed by another PoP', () => {
-    const verify = noticeVerifier();
     const { ledger } = purgesOf(3);
     const notice = purgeAt(purgesOf(1), tag('x'), { soft: true });
     expect(ledger.read(unverifiedOf(notice))).toEqual(notice);
-    expect(() => verifyNotice(notice, verify)).not.toThrow();
+    expect(() => verifyNotice(notice, verifyByPop)).not.toThrow();
     const { signature } = purgeAt(purgesOf(2), tag('x'), { soft: true });
-    expect(() => verifyNotice({ ...notice, signature }, verify)).toThrow(/not signed/);
+    expect(() => verifyNotice({ ...notice, signature }, verifyByPop)).toThrow(/not signed/);
     for (let at = 0; at < notice.bytes.length; at += 1) {
       const changed = notice.bytes.slice();
       changed[at] = changed[at]! ^ 1;
-      expect(() => verifyNotice(ledger.read([changed, notice.signature]), verify)).toThrow();
+      expect(() => verifyNotice(ledger.read([changed, notice.signature]), verifyByPop)).toThrow();
     }
   });
 });

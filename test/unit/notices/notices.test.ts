@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import type { PopId } from '../../../protocol/ids.ts';
+import { verifyByPop } from '../../../protocol/membership/pop-key.ts';
 import { Topology } from '../../../protocol/membership/topology.ts';
 import type { NoticesCall, NoticesReply } from '../../../protocol/notices/messages.ts';
-import { noticeVerifier, signNotice, unverifiedOf } from '../../../protocol/notices/notice.ts';
+import { signNotice, unverifiedOf } from '../../../protocol/notices/notice.ts';
 import { Notices, WAIT_MS } from '../../../protocol/notices/notices.ts';
 import type { NoticesEffect, NoticesInput, NoticesOptions } from '../../../protocol/notices/steps.ts';
 import { popOf, purgeAt, purgesOf, resource, SITE, url } from '../invalidation/pops.ts';
 
 const [A, B, C] = [popOf(1), popOf(2), popOf(3)];
 const page = resource('a/page');
-const verify = noticeVerifier();
 const request = {
   ...{ kind: 'purge', wait: true },
   bodies: purgesOf(1).purgesFor(SITE, url('a/page'), false),
@@ -17,7 +17,7 @@ const request = {
 
 /** Options of a PoP in a cluster whose PoPs all have valid certificates. */
 const defaults: Omit<NoticesOptions, 'ledger'> = {
-  ...{ standalone: false, unwritten: [], verify },
+  ...{ standalone: false, unwritten: [], verify: verifyByPop },
   certified: () => true,
   roster: () => [],
 };

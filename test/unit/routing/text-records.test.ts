@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
+import { verifyByPop } from '../../../protocol/membership/pop-key.ts';
 import { Ledger } from '../../../protocol/notices/ledger.ts';
-import { type Notice, noticeSigner, noticeVerifier, unverifiedOf } from '../../../protocol/notices/notice.ts';
+import { type Notice, noticeSigner, unverifiedOf } from '../../../protocol/notices/notice.ts';
 import { Notices } from '../../../protocol/notices/notices.ts';
 import {
   isInZone,
@@ -119,7 +120,7 @@ describe('Notices with text records', () => {
   it('accepts a record only if its issuer has a valid certificate', () => {
     const pop = new Pop(1);
     const machine = new Notices({
-      ...{ ledger: pop.ledger, standalone: false, unwritten: [], verify: noticeVerifier() },
+      ...{ ledger: pop.ledger, standalone: false, unwritten: [], verify: verifyByPop },
       ...{ certified: (one) => one === A || one === B, roster: () => [] },
     });
     const notices = [new Pop(2).set('certified'), new Pop(3).set('uncertified')].map(unverifiedOf);
