@@ -204,6 +204,10 @@ export const ERRORS = {
     'The PoP has too little memory for this request.',
     'Raise `memory.total`, or lower `storage.memory` or `memory.history`.',
   ],
+  HTTP_INSECURE: [
+    'A request without TLS was redirected, because its site has `httpsRedirect`.',
+    'If clients are redirected in a loop, add your proxy to `http.trusted`, and let it send `X-Forwarded-Proto`.',
+  ],
   HTTP_FORBIDDEN: [
     'The client has no valid access to a private site.',
     'Check the expiry and path of the signed URL or token. `presage sign` creates a new one.',

@@ -53,6 +53,7 @@ const site = v.strictObject({
   normalise: v.optional(normalise, {}),
   allow: v.optional(texts, ['*']),
   verify: v.exactOptional(v.picklist(VERIFY_RULES)),
+  httpsRedirect: v.exactOptional(v.boolean()),
   private: v.optional(v.boolean(), false),
   accessKeys: v.optional(
     v.array(

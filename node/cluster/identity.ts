@@ -104,6 +104,7 @@ async function standaloneIdentity(config: Config, now: number): Promise<Identity
     region: config.region,
     origin: config.origin,
     prefetch: config.http.prefetch === 'on',
+    httpsRedirect: config.http.httpsRedirect === 'on',
     epochMs: config.epoch.length,
     key: raw,
   });

@@ -20,6 +20,7 @@ export function standaloneCharter(options: {
   readonly origin: string | undefined;
   /** Default: true. */
   readonly prefetch?: boolean;
+  readonly httpsRedirect?: boolean;
   readonly epochMs: number;
   readonly key: Uint8Array;
 }): Charter {
@@ -50,6 +51,7 @@ export function standaloneCharter(options: {
               private: false,
               shield: 'off',
               prefetch: options.prefetch ?? true,
+              httpsRedirect: options.httpsRedirect ?? false,
               cutOff: 'serve-stale',
             },
           ],

@@ -3,9 +3,10 @@ import { dirname, resolve } from 'node:path';
 import { parse, TomlError } from 'smol-toml';
 import { PresageError } from '../../protocol/errors.ts';
 import { type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
+import { hasCertificates, printListener } from './listeners.ts';
 import { nearest } from './spelling.ts';
 import type { Endpoint } from './units.ts';
-import { printSize } from './units.ts';
+import { printEndpoint, printSize } from './units.ts';
 
 export type { Config, ConfigPath } from './keys.ts';
 export type { Endpoint } from './units.ts';
@@ -40,7 +41,9 @@ export interface ConfigEntry {
 /** The effective configuration and where each value came from. */
 export interface Explained {
   readonly config: Config;
-  readonly entries: readonly ConfigEntry[];
+  /** A running daemon replaces the entries that it reloads. */
+  entries: readonly ConfigEntry[];
+  readonly sources: ConfigSources;
   readonly file: string | undefined;
 }
 
@@ -100,7 +103,7 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   const config = nest(values);
   const wrong = contradictions(config);
   if (wrong.length > 0) throw invalid(wrong);
-  return { config, entries, file };
+  return { config, entries, sources, file };
 }
 
 interface Problem {
@@ -241,7 +244,15 @@ function contradictions(config: Config): readonly Problem[] {
       `set ${section}.tls.certificate and ${section}.tls.key together`,
     );
   }
-  const isEncrypted = (purge.tls.certificate ?? http.tls.certificate ?? http.tls.directory) !== undefined;
+  const secure = http.listen.find((entry) => entry.secure);
+  if (secure && !hasCertificates(http))
+    report('http.listen', printListener(secure), 'set http.tls.certificate and http.tls.key for HTTPS');
+  const addresses = http.listen.flatMap((entry) =>
+    'path' in entry ? entry.path : entry.port === 0 ? [] : printEndpoint(entry),
+  );
+  const repeated = addresses.find((address, at) => addresses.indexOf(address) < at);
+  if (repeated) report('http.listen', repeated, 'list each address only once');
+  const isEncrypted = purge.tls.certificate !== undefined || hasCertificates(http);
   if (purge.listen !== undefined && !isLoopback(purge.listen) && !isEncrypted) {
     report(
       'purge.listen',

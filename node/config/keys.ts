@@ -53,12 +53,25 @@ export const KEYS = {
     KINDS.url,
     'Origin for all host names, such as https://origin.example.net. Only without a charter.',
   ),
-  'http.listen': key(KINDS.endpoint, '127.0.0.1:8080', 'Address for HTTP clients; "off" for none.', 'http'),
-  'http.tls.certificate': optional(KINDS.path, 'Certificate file (PEM). If set, http.listen serves HTTPS.'),
+  'http.listen': key(
+    KINDS.listeners,
+    '127.0.0.1:8080',
+    'Addresses for HTTP clients, such as http://:80, https://:443 or unix:PATH; "off" for none. SIGHUP reloads them.',
+    'http',
+  ),
+  'http.tls.certificate': optional(
+    KINDS.path,
+    'Certificate file (PEM) for the https addresses in http.listen, or else for those without a scheme.',
+  ),
   'http.tls.key': optional(KINDS.path, 'Private key of http.tls.certificate (PEM).'),
   'http.tls.directory': optional(
     KINDS.path,
     'Directory of certificates for further host names: NAME.pem and NAME.key, chosen by SNI. SIGHUP reloads them.',
+  ),
+  'http.httpsRedirect': key(
+    KINDS.toggle,
+    'off',
+    'Whether to redirect requests without TLS to HTTPS. Only without a charter.',
   ),
   'http.heuristic': key(
     KINDS.share,

@@ -2,6 +2,7 @@ import { isIP } from 'node:net';
 import { resolve } from 'node:path';
 import { isRegionId, type RegionId } from '../../protocol/ids.ts';
 import { FRONT_KINDS } from '../../protocol/invalidation/fronts.ts';
+import { parseListener, printListener } from './listeners.ts';
 import {
   type Endpoint,
   parseDuration,
@@ -91,16 +92,20 @@ const listOf = (placeholder: string, item: (raw: unknown) => string): Kind<reado
   print: (value) => value.join(','),
 });
 
-/** A list of endpoints, for example one for IPv4 and one for IPv6. "off" is the empty list. */
-const endpoints: Kind<readonly Endpoint[]> = {
+/** Returns the kind of a list of addresses, for example one for IPv4 and one for IPv6. "off" is the empty list. */
+const addressesOf = <T>(
+  parse: Kind<T | undefined>['parse'],
+  print: (address: T) => string,
+): Kind<readonly T[]> => ({
   placeholder: 'HOST:PORT',
   list: true,
-  parse: (raw) =>
-    (Array.isArray(raw) ? raw.flatMap((part) => split(part)) : split(raw)).flatMap(
-      (part) => parseEndpoint(part) ?? [],
-    ),
-  print: (value) => value.map(printEndpoint).join(',') || 'off',
-};
+  parse: (raw, base) =>
+    [raw]
+      .flat()
+      .flatMap(split)
+      .flatMap((part) => parse(part, base) ?? []),
+  print: (value) => value.map(print).join(',') || 'off',
+});
 
 const split = (raw: unknown): unknown[] =>
   typeof raw === 'string'
@@ -148,7 +153,8 @@ export const KINDS = {
   webSocket: kind<string>('URL', parseWebSocket, plain),
   path: kind<string>('PATH', (raw, base) => resolve(base, text(raw)), plain),
   endpoint: kind<Endpoint | undefined>('HOST:PORT', parseEndpoint, printEndpoint),
-  endpoints,
+  endpoints: addressesOf<Endpoint>(parseEndpoint, printEndpoint),
+  listeners: addressesOf(parseListener, printListener),
   size: kind('SIZE', parseSize, printSize),
   rate: kind('RATE', parseRate, (value: number) => `${printSize(value)}/s`),
   duration: kind('DURATION', parseDuration, printDuration),

@@ -37,18 +37,19 @@ import { eventLoopUtilization } from './capacity.ts';
 import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
 import { watchFront } from './front.ts';
-import { sampleCertificates, sampleGauges } from './gauges.ts';
+import { sampleGauges } from './gauges.ts';
+import { openHttp } from './http.ts';
 import { explainListenError } from './listen-error.ts';
-import { openHttp, openSyslog } from './listeners.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { findProblems, type Phase, whyNotReady } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
+import { openSyslog } from './syslog.ts';
 import { openTelemetry, type Telemetry } from './telemetry.ts';
 
 /** The addresses on which the daemon listens, with the ports that were actually bound. */
 interface Listeners {
-  /** URL, if HTTP is served. */
+  /** Comma-separated URLs, if HTTP is served. */
   readonly http: string | undefined;
   /** `HOST:PORT`, if DNS is served. */
   readonly dns: string | undefined;
@@ -131,7 +132,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
   };
-  const addresses: { http?: string; dns?: string; rpc: string[] } = { rpc: [] };
+  const addresses: { http?: string | undefined; dns?: string; rpc: string[] } = { rpc: [] };
   let phase: Phase = 'starting';
   const unready = () => whyNotReady(parts, phase);
   const health = () => ({
@@ -151,10 +152,8 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   sampleGauges(metrics, parts, telemetry);
   await openSyslog(config, parts, world, onClose);
   const purge = await openPurgeApi({ ...parts, ...world }, onClose);
-  const http = await openHttp(config, pop.edge, unready, world, onClose, (tls) =>
-    sampleCertificates(metrics, identity, tls),
-  );
-  if (http) addresses.http = http;
+  pop.edge.whyNotReady = unready;
+  await openHttp({ ...parts, ...world }, (http) => Object.assign(addresses, { http }), onClose);
   watchFront({ ...parts, ...world, logDemand: new LogDemand(pop, identity.region) }, onClose);
   // DNS comes last, because it directs clients to the HTTP listener.
   const dns = await openDns({ ...parts, world }, onClose);
@@ -166,7 +165,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   });
   if (pop.operator.charters.current().sites.length === 0)
     log.warn('no site is configured: start with --origin URL, or give a charter');
-  return { pop, identity, listeners: { http, dns, rpc, purge } };
+  return { pop, identity, listeners: { http: addresses.http, dns, rpc, purge } };
 }
 
 /** Starts the monitor, and binds the RPC methods to it and to the other parts. */

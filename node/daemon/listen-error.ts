@@ -18,7 +18,7 @@ export const isPortTaken = (error: unknown): boolean => parse(error)[1] === 'EAD
 /** Adds the configuration key, the flag and a remedy to the error of a listener. Returns other errors unchanged. */
 export function explainListenError(error: unknown, entries: readonly ConfigEntry[]): unknown {
   const [, code, host, port] = parse(error);
-  if (code === undefined) return error;
+  if (code === undefined) return explainSocketError(error, entries);
   const settings = entries
     .filter(({ key }) => key === 'p2p.listen' || specOf(key).kind.placeholder === 'HOST:PORT')
     .filter(({ value }) => new RegExp(`(?::|/tcp/)${port}(?:$|[,/ ])`).test(value ?? ''))
@@ -31,4 +31,12 @@ export function explainListenError(error: unknown, entries: readonly ConfigEntry
     {},
     error,
   );
+}
+
+function explainSocketError(error: unknown, entries: readonly ConfigEntry[]): unknown {
+  const [, path] = /listen E[A-Z]+\b.*? (\/.*)$/m.exec(String(error)) ?? [];
+  const setting = path && entries.find(({ value }) => value?.includes(`unix:${path}`));
+  if (!setting) return error;
+  const message = `cannot create the socket ${path} of ${setting.key}: its directory must exist and be writable`;
+  return new PresageError('CONFIG_INVALID', message, {}, error);
 }

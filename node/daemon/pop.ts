@@ -29,6 +29,7 @@ import { ClusterDocuments } from '../cluster/documents.ts';
 import { agreementMembership, type Identity } from '../cluster/identity.ts';
 import { standaloneNetwork } from '../cluster/standalone.ts';
 import type { Config } from '../config/config.ts';
+import { plainEndpoint, tcpListeners } from '../config/listeners.ts';
 import { ZoneList } from '../dns/zones/list.ts';
 import { ClusterFronts } from '../front/cluster-fronts.ts';
 import { Front } from '../front/front.ts';
@@ -274,7 +275,7 @@ function createFronts(
     const certificate = network?.certificateOf(pop);
     return certificate?.addressesV4[0] ?? certificate?.addressesV6[0];
   };
-  return new ClusterFronts(own, http.listen, { streams, peers, addressOf });
+  return new ClusterFronts(own, plainEndpoint(http), { streams, peers, addressOf });
 }
 
 /** The HTTP edge, which fetches misses from other PoPs or from the origin. */
@@ -454,9 +455,9 @@ function sampling(clock: Clock, sample: () => void): () => void {
   return () => cancel();
 }
 
-/** Returns the addresses that DNS gives for a standalone PoP: the one on which it serves HTTP. */
+/** Returns the addresses that DNS gives for a standalone PoP: those on which it serves HTTP. */
 function standaloneAddresses(config: Pick<Config, 'http'>, family: 4 | 6): readonly string[] {
-  const host = config.http.listen?.host;
+  const hosts = new Set(tcpListeners(config.http).map(({ host }) => host));
   // Clients cannot connect to a wildcard address.
-  return host !== undefined && isIP(host) === family && !/^(0\.0\.0\.0|::)$/.test(host) ? [host] : [];
+  return [...hosts].filter((host) => isIP(host) === family && !/^(0\.0\.0\.0|::)$/.test(host));
 }

@@ -4,6 +4,7 @@ import { coded } from '../../protocol/errors.ts';
 import type { Certificate } from '../../protocol/membership/certificate.ts';
 import { loadIdentity } from '../cluster/identity.ts';
 import { type Config, isLoopback } from '../config/config.ts';
+import { tcpListeners } from '../config/listeners.ts';
 import { readTls } from '../http/connections/certificates.ts';
 import { instant, span } from '../platform/terminal.ts';
 import type { DaemonReport } from './daemon.ts';
@@ -35,7 +36,7 @@ export function checkCertificate(
   const outside = [...addressesV4, ...addressesV6].find((host) => !isLoopback({ host, port: 0 }));
   if (
     outside &&
-    (!http.listen || isLoopback(http.listen) || ![ports.http, ports.https].includes(http.listen.port))
+    !tcpListeners(http).some((own) => !isLoopback(own) && [ports.http, ports.https].includes(own.port))
   ) {
     findings.push(
       warning(

@@ -4,6 +4,7 @@ import { createServer, isIPv6 } from 'node:net';
 import type { Config, Endpoint } from '../config/config.ts';
 import { type ConfigPath, PATHS, specOf } from '../config/keys.ts';
 import { KINDS } from '../config/kinds.ts';
+import { isIpv6Only, tcpListeners } from '../config/listeners.ts';
 import { printEndpoint } from '../config/units.ts';
 import { type Finding, failure, ok, reasonOf, skipped, warning } from './finding.ts';
 
@@ -27,7 +28,7 @@ export async function checkPorts(config: Config, running: boolean): Promise<Find
   setMaxListeners(0, bound.signal);
   for (const listener of listenersOf(config)) {
     findings.push(
-      findingOf(listener, await bind(listener, bound.signal).then(() => 'free', reasonOf), running),
+      findingOf(listener, await bind(listener, config, bound.signal).then(() => 'free', reasonOf), running),
     );
   }
   bound.abort();
@@ -44,6 +45,7 @@ function listenersOf(config: Config): Listener[] {
   const endpointsOf = (key: ConfigPath): readonly Endpoint[] => {
     if (key.startsWith('p2p.') && config.cluster.certificate === undefined) return [];
     if (key === 'p2p.listen') return config.p2p.listen.map(endpointOf);
+    if (key === 'http.listen') return tcpListeners(config.http);
     if (![KINDS.endpoint, KINDS.endpoints].some((kind) => kind === specOf(key).kind)) return [];
     const value = key.split('.').reduce<unknown>((section, name) => Object(section)[name], config);
     return [value ?? []].flat() as Endpoint[];
@@ -55,9 +57,16 @@ function listenersOf(config: Config): Listener[] {
   );
 }
 
-async function bind({ key, host, port, protocol }: Listener, signal: AbortSignal): Promise<void> {
-  // Settings that take lists have an entry for each address family.
-  const ipv6Only = isIPv6(host) && specOf(key).kind.list === true;
+async function bind(
+  { key, host, port, protocol }: Listener,
+  { http }: Config,
+  signal: AbortSignal,
+): Promise<void> {
+  // Other settings that take lists have an entry for each address family.
+  const ipv6Only =
+    key === 'http.listen'
+      ? isIpv6Only({ host, port }, http.listen)
+      : isIPv6(host) && specOf(key).kind.list === true;
   const socket =
     protocol === 'TCP'
       ? createServer((client) => client.destroy()).listen({ host, port, ipv6Only, signal })

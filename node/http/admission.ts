@@ -7,6 +7,7 @@ import { EdgeRequest, type ResolvedRequest } from './cache/request.ts';
 import { harmlessHeaders } from './caching/request-fields.ts';
 import type { FastRequest } from './connections/known-requests.ts';
 import type { RequestHead } from './connections/messages.ts';
+import { requireHttps } from './https-redirect.ts';
 import { HEALTH_PATH } from './probes.ts';
 
 /** Methods that clients must not use, because they echo requests, open tunnels or purge. */
@@ -43,6 +44,7 @@ export class Admission {
         status: 508,
       });
     const requested = { request, resolved };
+    requireHttps(requested);
     if (resolved.site.private)
       admitPrivate(requested, this.#context.options.name, this.#context.deps.clock.now());
     return requested;

@@ -4,6 +4,8 @@ import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
 import { SLICE_BYTES, type SlicedFile, sliceOf } from '../../protocol/slices.ts';
+import type { ListenerSpec } from '../config/listeners.ts';
+import type { Endpoint } from '../config/units.ts';
 import { Admission } from './admission.ts';
 import { type Client, Clients } from './cache/client.ts';
 import { EDGE_DEFAULTS, EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
@@ -14,7 +16,7 @@ import { Quotas, type Requester } from './cache/quotas.ts';
 import type { Exchange, Resolved, ResolvedRequest } from './cache/request.ts';
 import { UsualScheme } from './cache/usual-scheme.ts';
 import type { EdgeTls } from './connections/certificates.ts';
-import { type Listening, openListener } from './connections/listener.ts';
+import { Listeners } from './connections/listeners.ts';
 import { type HttpRequest, type HttpResponse, hostOf, onHead } from './connections/messages.ts';
 import { backgroundRequest, commonFields, fieldsSelecting } from './fetching/background.ts';
 import type { FillRequest, Pace, Uncacheable } from './fetching/fill.ts';
@@ -23,6 +25,7 @@ import { Refresher, type VariantName } from './fetching/refresher.ts';
 import { SliceReader } from './fetching/slice-reader.ts';
 import { Tunnels } from './fetching/tunnels.ts';
 import { forwardUnsafe } from './fetching/unsafe.ts';
+import { redirectToHttps } from './https-redirect.ts';
 import { MemoryHits, type OnServed } from './memory-hits.ts';
 import { Prefetcher } from './prefetch/prefetcher.ts';
 import { answerProbe, HEALTH_PATH } from './probes.ts';
@@ -50,12 +53,13 @@ interface FetchOptions {
  *
  * @example
  * const edge = new Edge(edgeOptions(config, 'fra1'), { index, blobs, site, fill, origin, … });
- * const { address, close } = await edge.listen('::', 8080);
+ * await edge.listen('::', 8080);
  */
 export class Edge {
   /** Tells probes why this PoP should get no new clients. */
   whyNotReady: () => string | undefined = () => undefined;
   recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
+  readonly listeners: Listeners;
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
@@ -69,9 +73,9 @@ export class Edge {
   readonly #prefetcher: Prefetcher;
   readonly #used = new WeakSet<Replica>();
   readonly #hits: MemoryHits;
-  readonly #listeners = new Set<Listening>();
   /** Requests that were not served from memory, until their response has ended. */
   readonly #inProgress = new Set<Exchange>();
+  #tlsPort: number | undefined;
 
   constructor(options: EdgeSettings, deps: EdgeDependencies) {
     const context = new EdgeContext({ ...EDGE_DEFAULTS, ...options }, deps);
@@ -86,37 +90,41 @@ export class Edge {
     this.#admission = new Admission(context, this.#lookup);
     this.#hits = new MemoryHits(context, this.#lookup, this.#clients, this.#observe);
     this.#quotas = new Quotas(context.options.quotas, deps);
+    this.listeners = new Listeners(context.options, {
+      clock: deps.clock,
+      metrics: deps.metrics,
+      memory: deps.memory,
+      isFront: (address) => this.#clients.isFront(address),
+      handle: this.handle,
+      hit: this.#hits.find,
+      refused: (code) => this.#countRefusal(code),
+    });
   }
 
-  /** Listens for HTTP/1.1, or with `tls` for HTTP/2 and HTTP/1.1 over TLS. Port 0 selects a free port. */
-  async listen(host: string, port: number, tls?: EdgeTls): Promise<Listening> {
-    const { options, deps } = this.#context;
-    const { clientTimeoutMs, maxConnections } = options;
-    const listener = await openListener(
-      { host, port, tls, clientTimeoutMs, maxConnections },
-      {
-        clock: deps.clock,
-        metrics: deps.metrics,
-        memory: deps.memory,
-        isFront: (address) => this.#clients.isFront(address),
-        handle: this.handle,
-        hit: this.#hits.find,
-        refused: (code) => this.#countRefusal(code),
-      },
-    );
-    if (tls) this.#scheme.count(true);
-    this.#listeners.add(listener);
-    return listener;
+  /** Adds one TCP listener. `tls` replaces the certificates of all listeners. Port 0 selects a free port. */
+  async listen(host: string, port: number, tls?: EdgeTls): Promise<Endpoint> {
+    const { plan } = this.listeners;
+    const listeners = [...plan.listeners, { host, port, secure: tls !== undefined }];
+    const bound = await this.listeners.apply({ listeners, tls: tls ?? plan.tls });
+    this.servesOn(bound);
+    return bound.at(-1) as Endpoint;
+  }
+
+  /** Reports the open listeners. They determine the port in redirects, and the scheme of the first copies. */
+  servesOn(listeners: readonly ListenerSpec[]): void {
+    const secure = listeners.filter((listener) => listener.secure);
+    this.#tlsPort = secure.find((listener) => 'port' in listener)?.port;
+    if (secure.length > 0) this.#scheme.count(true);
   }
 
   /** Asks the connected clients to reconnect, so that they query DNS again. Responses in progress continue. */
   retireConnections(): void {
-    for (const listener of this.#listeners) listener.retire();
+    this.listeners.retire();
   }
 
   /** Returns the number of retired connections with a response in progress. */
   unfinished(): number {
-    return [...this.#listeners].reduce((sum, listener) => sum + listener.unfinished(), 0);
+    return this.listeners.unfinished();
   }
 
   /** Stops listening. Aborts and logs the responses that do not finish within `graceMs`. */
@@ -136,8 +144,7 @@ export class Edge {
       log.info('waiting for responses to finish', { responses: this.#inProgress.size, graceMs });
     this.#refresher.close();
     this.#prefetcher.close();
-    await Promise.all([...this.#listeners].map((listener) => listener.close(graceMs, onCut)));
-    this.#listeners.clear();
+    await this.listeners.close(graceMs, onCut);
     await this.#fills.stored();
   }
 
@@ -167,7 +174,7 @@ export class Edge {
       this.#context.via,
       site,
       { key, key16: ticket.key16 },
-      commonFields(this.#scheme.isHttps),
+      commonFields(site.httpsRedirect || this.#scheme.isHttps),
     );
     // After a soft purge, revalidation avoids downloading the body again.
     const stored = this.#lookup.select(request.resolved, request.lines, replicas)?.stored;
@@ -346,13 +353,10 @@ export class Edge {
       response.shouldKeepAlive = false;
     try {
       const client = this.#clients.behind(this.#clients.senderOf(message), message.rawHeaders);
-      const sent = sendError(
-        response,
-        failure,
-        pop,
-        undefined,
-        typeof status === 'number' ? status : undefined,
-      );
+      const sent =
+        failure.code === 'HTTP_INSECURE'
+          ? redirectToHttps(response, failure, this.#tlsPort)
+          : sendError(response, failure, pop, undefined, typeof status === 'number' ? status : undefined);
       const site = deps.site(hostName(hostOf(message).toLowerCase()))?.id;
       const durationMs = startedAt === undefined ? 0 : deps.clock.monotonic() - startedAt;
       this.recorder.finished({

@@ -8,13 +8,14 @@ import { type Endpoint, printEndpoint } from '../config/units.ts';
 import { ASSET_HEADERS, findAsset } from '../dashboard/assets.ts';
 import { answerProbe } from '../http/probes.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
+import { clearSocket } from '../platform/unix-socket.ts';
 import { authorised, openToken, refuseForeign } from './auth.ts';
 import { readBody } from './body.ts';
 import { createDispatcher, type Dispatcher } from './dispatch.ts';
 import { type EventHub, STREAMS_MAX, streamEvents } from './events.ts';
 import type { RpcMethod } from './methods/method.ts';
 import { openRpc } from './openrpc.ts';
-import { clearSocket, socketPath } from './socket.ts';
+import { socketPath } from './socket.ts';
 
 /** Maximum size of a request body, enough for one call of `ingest`. */
 const BODY_BYTES_MAX = 8 << 20;
@@ -90,7 +91,7 @@ export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<R
 
   mkdirSync(options.dataDir, { recursive: true, mode: 0o700 });
   const socket = socketPath(options.dataDir);
-  await clearSocket(socket);
+  await clearSocket(socket, 'STORE_LOCKED');
   const local = serve((request, response) => {
     refuseForeign(request, undefined);
     return routes.handle(request, response);

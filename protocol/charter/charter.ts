@@ -55,6 +55,8 @@ export interface Site {
   readonly allow: readonly string[];
   /** Evidence that a replica from a peer needs besides its signature: none (default), the origin, or a second PoP. */
   readonly verify?: (typeof VERIFY_RULES)[number];
+  /** Whether requests without TLS are redirected to HTTPS. */
+  readonly httpsRedirect?: boolean;
   /** Whether clients must present a signed URL or a bearer token. */
   readonly private: boolean;
   /** Keys for URLs and bearer tokens of a private site. The first one signs; all are accepted. */

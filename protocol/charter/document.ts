@@ -70,6 +70,7 @@ const site = v.strictTuple([
   v.nullable(name),
   rows(accessKey, ACCESS_KEYS),
   v.nullable(uint()),
+  v.nullable(v.boolean()),
 ]);
 const regionHours = v.pipe(
   v.strictTuple([
@@ -88,7 +89,7 @@ const regionHours = v.pipe(
   })),
 );
 const schema = v.strictTuple([
-  v.literal(3),
+  v.literal(4),
   genesisSchema,
   uint(),
   text(64, 1),
@@ -112,7 +113,7 @@ const CUT_OFFS = ['serve-stale', 'revalidate'] as const;
 /** Signs a charter with the operator's private key. Throws `CHARTER_INVALID` if it is inconsistent. */
 export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyObject): Uint8Array {
   const body = encode([
-    3,
+    4,
     genesisBytes(genesis),
     charter.version,
     charter.cluster,
@@ -187,6 +188,7 @@ function siteRow(s: Site): unknown[] {
       'secret' in key ? [key.id, false, key.secret] : [key.id, true, key.publicKey],
     ),
     s.originPrice ?? null,
+    s.httpsRedirect ?? null,
   ];
 }
 
@@ -207,6 +209,7 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     zone,
     accessKeys,
     originPrice,
+    httpsRedirect,
   ] = row;
   const normalise: Normalization = {
     dropParameters: drop,
@@ -219,6 +222,7 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     origin,
     ...(originHost !== null && { originHost }),
     ...(originPrice !== null && { originPrice }),
+    ...(httpsRedirect !== null && { httpsRedirect }),
     secret,
     normalise,
     allow,

@@ -52,7 +52,7 @@ export async function startDaemon(
       'start',
       '--data-dir',
       dataDir,
-      ...(given('--http') ? [] : ['--http', '127.0.0.1:0']),
+      ...(given('--http') || process.env.PRESAGE_CONFIG ? [] : ['--http', '127.0.0.1:0']),
       ...flags,
     ],
     // Random audits, or peers that are late on a loaded machine, would change the numbers of origin requests that tests expect.

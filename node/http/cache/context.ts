@@ -91,7 +91,7 @@ export interface EdgeOptions {
   readonly heuristic?: Heuristic;
   /** Idle timeout of client connections, real ms. */
   readonly clientTimeoutMs: number;
-  /** Maximum number of concurrent connections per listener. */
+  /** Maximum number of concurrent client connections. */
   readonly maxConnections: number;
   readonly quotas: QuotaOptions;
   /** Maximum memory of responses that wait for the disk. */

@@ -25,7 +25,7 @@ export interface Connection {
 type Connected = Set<Connection>;
 
 /**
- * Open connections of a listener, limited in total and per client (a /24 or /48 network). At a limit, a new
+ * Open connections of all listeners, limited in total and per client (a /24 or /48 network). At a limit, a new
  * connection replaces an idle one of the same client, or else of the client with the most connections.
  */
 export class Connections {

@@ -1,4 +1,4 @@
-import { isIP, type Server, type Socket } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import { addressText } from '../../platform/address.ts';
 import { HEADERS_TIMEOUT_MS } from './request-head.ts';
 
@@ -49,29 +49,40 @@ interface ProxyDeps {
   readonly refused: (code: 'HTTP_MALFORMED') => void;
 }
 
-/**
- * Lets trusted addresses start a connection with a PROXY header. The server then sees a connection of the client that
- * the header names. Returns the connections that the server has not seen yet, at most `maxWaiting`.
- */
-export function acceptProxyHeaders(server: Server, maxWaiting: number, deps: ProxyDeps): ReadonlySet<Socket> {
-  const waiting = new Set<Socket>();
-  const listeners = server.listeners('connection');
-  const accept = (socket: Socket) => {
-    waiting.delete(socket);
-    for (const listener of listeners) listener.call(server, socket);
-  };
-  server.removeAllListeners('connection');
-  server.on('connection', (socket) => {
-    if (!deps.isFront(socket.remoteAddress ?? '')) return accept(socket);
-    if (waiting.size >= maxWaiting) waiting.values().next().value?.destroy();
+/** Lets trusted addresses start a connection with a PROXY header, which then determines its remote address. */
+export class ProxyHeaders {
+  readonly #waiting = new Set<Socket>();
+  readonly #maxWaiting: number;
+  readonly #deps: ProxyDeps;
+
+  constructor(maxWaiting: number, deps: ProxyDeps) {
+    this.#maxWaiting = maxWaiting;
+    this.#deps = deps;
+  }
+
+  /** Calls `identified` as soon as the client of a new connection is known. */
+  read(socket: Socket, identified: () => void): void {
+    if (!this.#deps.isFront(socket.remoteAddress ?? '')) {
+      identified();
+      return;
+    }
+    const waiting = this.#waiting;
+    if (waiting.size >= this.#maxWaiting) waiting.values().next().value?.destroy();
     waiting.add(socket);
     socket.once('close', () => waiting.delete(socket));
-    readHeader(socket, accept, deps);
-  });
-  return waiting;
+    readHeader(socket, this.#deps, () => {
+      waiting.delete(socket);
+      identified();
+    });
+  }
+
+  /** Closes the connections that are not identified yet. */
+  close(): void {
+    for (const socket of this.#waiting) socket.destroy();
+  }
 }
 
-function readHeader(socket: Socket, accept: (socket: Socket) => void, { refused }: ProxyDeps): void {
+function readHeader(socket: Socket, { refused }: ProxyDeps, done: () => void): void {
   const destroy = () => void socket.destroy();
   const late = setTimeout(destroy, HEADERS_TIMEOUT_MS).unref();
   let bytes = Buffer.alloc(0);
@@ -87,7 +98,7 @@ function readHeader(socket: Socket, accept: (socket: Socket) => void, { refused 
     socket.pause().off('data', receive).off('end', destroy);
     socket.unshift(bytes.subarray(header.length));
     if (header.source) setRemoteAddress(socket, header.source);
-    accept(socket);
+    done();
   };
   socket.on('data', receive).on('end', destroy).on('error', destroy);
 }
@@ -98,7 +109,7 @@ interface SocketInternals extends Socket {
 }
 
 /** Changes the handle, which Node does not document, because TLS wraps it in a new socket. */
-function setRemoteAddress(socket: SocketInternals, address: string): void {
+export function setRemoteAddress(socket: SocketInternals, address: string): void {
   const peer = { address, family: `IPv${isIP(address)}`, port: socket.remotePort };
   socket._peername = peer;
   if (!socket._handle) return;

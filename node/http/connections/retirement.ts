@@ -30,12 +30,8 @@ export class Retirement {
     return this.#connections.all().filter((one) => this.includes(one.socket) && !isQuiet(one)).length;
   }
 
-  /** Closes connections as they become idle, and all after `graceMs`, until `closed` resolves. */
-  async closeWithin(
-    graceMs: number,
-    closed: Promise<void>,
-    onCut: (connections: number) => void,
-  ): Promise<void> {
+  /** Closes connections as they become idle, and all after `graceMs`. No new ones may arrive. */
+  async closeWithin(graceMs: number, onCut: (connections: number) => void): Promise<void> {
     let cancelSweep: (() => void) | undefined;
     const sweep = (quietBefore: readonly Connection[]) => {
       for (const { socket } of quietBefore.filter(isQuiet)) socket.destroy();
@@ -48,7 +44,7 @@ export class Retirement {
       if (cut > 0) onCut(cut);
       for (const { socket } of this.#connections.all()) socket.destroy();
     });
-    await closed;
+    await Promise.all(this.#connections.all().map(closed));
     cancelSweep?.();
     cancelCut();
   }
@@ -56,3 +52,5 @@ export class Retirement {
 
 /** The end of a complete response may still wait in the socket's buffer. */
 const isQuiet = ({ socket, idle }: Connection): boolean => idle() && socket.writableLength === 0;
+
+const closed = ({ socket }: Connection) => new Promise((resolve) => socket.once('close', resolve));

@@ -4,6 +4,7 @@ import { FRONT_KINDS } from '../../../protocol/invalidation/fronts.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Config } from '../../config/config.ts';
+import { plainEndpoint } from '../../config/listeners.ts';
 import { FrontCheck } from '../../front/check.ts';
 import { type ClusterFronts, isWildcard } from '../../front/cluster-fronts.ts';
 import { ADAPTERS, frontSettings } from '../../front/settings.ts';
@@ -35,12 +36,12 @@ export const frontConfig = method({
   command: { usage: '<KIND>' },
 
   async run({ kind }, { config, identity, sites, fronts }: Needs) {
-    const { listen, tls } = config.http;
+    const listen = plainEndpoint(config.http);
     if (config.front.kind !== kind) throw notConfigured(kind);
-    if (!listen?.port || tls.certificate !== undefined)
+    if (!listen?.port)
       throw new PresageError(
         'CONFIG_INVALID',
-        'a front needs http.listen with a fixed port, and without http.tls',
+        'a front needs an address in http.listen with a fixed port and without TLS, such as http://127.0.0.1:8080',
       );
     const files = ADAPTERS[kind].configure({
       ...frontSettings(kind, config.front, identity),

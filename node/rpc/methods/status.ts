@@ -73,7 +73,7 @@ const requests = v.object({
 });
 
 const addresses = v.object({
-  http: nullable(text('URL of the HTTP listener')),
+  http: nullable(text('URLs of the HTTP listeners, separated by commas')),
   dns: nullable(text('Addresses of the DNS listeners')),
   p2p: list(v.string(), 'Multiaddresses for other PoPs'),
   rpc: list(v.string(), 'Socket and loopback URL of this RPC'),
@@ -157,7 +157,7 @@ export interface Health {
   /** Unix ms. */
   readonly startedAt: number;
   readonly addresses: {
-    readonly http?: string;
+    readonly http?: string | undefined;
     readonly dns?: string;
     readonly rpc: readonly string[];
   };

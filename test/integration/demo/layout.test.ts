@@ -26,7 +26,7 @@ describe('layOut', () => {
     const founders = new Set<string | undefined>();
     for (const pop of pops) {
       const config = loadConfig({ file: join(pop.directory, 'presage.toml'), env: {} });
-      expect(config.http.listen).toEqual({ host: pop.address, port: 8001 });
+      expect(config.http.listen).toEqual([{ host: pop.address, port: 8001 }]);
       expect(config.clock).toEqual(time);
       founders.add(config.cluster.founders);
       expect(config.dataDir).toBe(join(pop.directory, 'data'));

@@ -3,7 +3,7 @@ import { Duplex, PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { openListener } from '../../../node/http/connections/listener.ts';
+import { Listeners } from '../../../node/http/connections/listeners.ts';
 import { parseProxyHeader } from '../../../node/http/connections/proxy-protocol.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { CountingMetrics } from '../../step-clock.ts';
@@ -21,22 +21,20 @@ const HEADERS: [string, Buffer, string][] = [
 
 /** Sends a header in one packet with the next bytes. The body of the response is the address of the client. */
 async function exchange(header: Buffer, { isSecure = false, isTrusted = true }): Promise<string> {
-  const listener = await openListener(
-    {
-      host: '127.0.0.1',
-      port: 0,
-      tls: isSecure ? ONE : undefined,
-      clientTimeoutMs: 60_000,
-      maxConnections: 8,
-    },
+  const listeners = new Listeners(
+    { clientTimeoutMs: 60_000, maxConnections: 8 },
     {
       ...{ clock: systemClock, metrics: new CountingMetrics(), isFront: () => isTrusted },
       ...{ hit: () => undefined, refused: () => undefined },
       handle: ({ socket }, response) => response.end(socket.remoteAddress),
     },
   );
-  onTestFinished(() => listener.close());
-  const socket = connect(listener.port, '127.0.0.1').on('error', () => undefined);
+  onTestFinished(() => listeners.close());
+  const [bound] = await listeners.apply({
+    listeners: [{ host: '127.0.0.1', port: 0, secure: isSecure }],
+    tls: ONE,
+  });
+  const socket = connect(bound as { host: string; port: number }).on('error', () => undefined);
   const writable = new PassThrough();
   writable.once('data', (first: Buffer) => {
     socket.write(Buffer.concat([header, first]));

@@ -7,7 +7,6 @@ import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { Agent, request } from 'undici';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { EdgeOptions } from '../../../node/http/cache/context.ts';
-import type { Listening } from '../../../node/http/connections/listener.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
 import { ONE, TWO } from './certificates.ts';
@@ -15,7 +14,8 @@ import { type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;
 let under: EdgeUnderTest;
-let listener: Listening;
+let listener: { port: number };
+const renew = (tls: typeof ONE) => under.edge.listeners.apply({ ...under.edge.listeners.plan, tls });
 beforeEach(async () => {
   origin = await startOrigin((message, response) => {
     const proto = String(message.headers['x-forwarded-proto']);
@@ -76,16 +76,16 @@ describe('TLS listener', () => {
   });
 
   it('uses a renewed certificate without a restart', async () => {
-    listener.renew(TWO);
+    await renew(TWO);
     expect((await get()).subject).toBe('two.example');
   });
 
   it('selects the certificate by SNI', async () => {
-    listener.renew({ ...ONE, others: [TWO] });
+    await renew({ ...ONE, others: [TWO] });
     expect((await get({ host: 'two.example' })).subject).toBe('two.example');
     expect((await get({ host: 'one.example' })).subject).toBe('one.example');
     expect((await get({ host: 'none.example' })).subject).toBe('one.example');
-    listener.renew(TWO);
+    await renew(TWO);
     expect((await get({ host: 'one.example' })).subject).toBe('two.example');
   });
 

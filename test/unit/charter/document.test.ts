@@ -47,6 +47,7 @@ originHost = "shop.internal"
 originPrice = "1s"
 secret = "${'ab'.repeat(32)}"
 allow = ["fra1"]
+httpsRedirect = true
 private = true
 shield = "off"
 cutOff = "revalidate"
@@ -72,6 +73,7 @@ describe('Charter document', () => {
     });
     expect(charter.sites[0]).toMatchObject({
       originPrice: 1_000,
+      httpsRedirect: true,
       private: true,
       shield: 'off',
       prefetch: true,

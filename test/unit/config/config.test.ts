@@ -31,7 +31,7 @@ const failure = (run: () => unknown): PresageError => {
 describe('configuration', () => {
   it('provides working defaults', () => {
     const config = loadConfig({ cwd: '/srv' });
-    expect(config.http.listen).toEqual({ host: '127.0.0.1', port: 8080 });
+    expect(config.http.listen).toEqual([{ host: '127.0.0.1', port: 8080 }]);
     expect(config.dns.listen).toEqual([{ host: '127.0.0.1', port: 5353 }]);
     expect(config.dataDir).toBe('/srv/.presage');
     expect(config.storage.budget).toBe(10 * 2 ** 30);
@@ -99,6 +99,10 @@ describe('configuration', () => {
     [{ region: 'Nord/West' }, 'region'],
     [{ listen: ['/ip4/1.2.3.4/udp/1'] }, 'p2p.listen'],
     [{ http: '[::1]' }, 'http.listen'],
+    [{ http: 'https://:443' }, 'http.listen'],
+    [{ http: 'ftp://:21' }, 'http.listen'],
+    [{ http: ':80,http://[::]:80' }, 'http.listen'],
+    [{ http: `unix:/${'x'.repeat(103)}` }, 'http.listen'],
     [{ http: '256.1.1.1:80' }, 'http.listen'],
     [{ http: 'a:65536' }, 'http.listen'],
     [{ 'clock-speed': '0' }, 'clock.speed'],

@@ -1,0 +1,77 @@
+import { codeOf } from '../../protocol/errors.ts';
+import type { Log } from '../../protocol/ports/log.ts';
+import type { Identity } from '../cluster/identity.ts';
+import { type Config, type ConfigEntry, type Explained, explainConfig } from '../config/config.ts';
+import { httpListeners, printListener } from '../config/listeners.ts';
+import { readTls } from '../http/connections/certificates.ts';
+import type { Edge } from '../http/edge.ts';
+import type { MetricsRegistry } from '../platform/metrics.ts';
+import { sampleCertificates } from './gauges.ts';
+import { explainListenError } from './listen-error.ts';
+import type { OnClose } from './pop.ts';
+
+/** Time after `http.grace` for storing the last responses, real ms. */
+const STORE_MS = 5_000;
+
+interface HttpParts {
+  readonly config: Config;
+  readonly explained: Explained;
+  readonly identity: Identity;
+  readonly edge: Edge;
+  readonly log: Log;
+  readonly metrics: MetricsRegistry;
+}
+
+/** Serves HTTP, and reloads listeners and certificates on SIGHUP. `onListening` receives the comma-separated URLs. */
+export async function openHttp(
+  parts: HttpParts,
+  onListening: (urls: string | undefined) => void,
+  onClose: OnClose,
+): Promise<void> {
+  const { edge, identity, log, metrics } = parts;
+  let active = parts.config;
+  const apply = async (config: Config) => {
+    const listeners = httpListeners(config.http);
+    const tls = listeners.some(({ secure }) => secure) ? await readTls(config) : undefined;
+    const bound = await edge.listeners.apply({ listeners, tls });
+    active = config;
+    edge.servesOn(bound);
+    sampleCertificates(metrics, identity, tls);
+    onListening(bound.map(printListener).join(',') || undefined);
+  };
+  const reload = () =>
+    reloadConfig(parts, apply).catch(async (error) => {
+      metrics.count('errors_total', { code: codeOf(error) });
+      log.error('listeners or TLS certificates could not be reloaded; keeping the previous ones', { error });
+      // A mistake elsewhere in the file must not block the renewal of a certificate.
+      await apply(active).catch(() => undefined);
+    });
+  const { grace } = active.http;
+  onClose('http', () => edge.close(grace), grace + STORE_MS);
+  await apply(active);
+  let reloading = Promise.resolve();
+  const enqueue = () => {
+    reloading = reloading.then(reload);
+  };
+  process.on('SIGHUP', enqueue);
+  onClose('reloading of listeners', () => {
+    process.off('SIGHUP', enqueue);
+    return reloading;
+  });
+}
+
+const isReloadable = ({ key }: ConfigEntry): boolean => key === 'http.listen' || key.startsWith('http.tls.');
+
+/** Reads the configuration again and applies it. Warns of changes that need a restart. */
+async function reloadConfig({ explained, log }: HttpParts, apply: (config: Config) => Promise<void>) {
+  const { config, entries } = explainConfig(explained.sources);
+  await apply(config).catch((error) => {
+    throw explainListenError(error, entries);
+  });
+  explained.entries = explained.entries.map((entry, at) => (isReloadable(entry) && entries[at]) || entry);
+  const keys = entries
+    .filter(({ value }, at) => value !== explained.entries[at]?.value)
+    .map(({ key }) => key);
+  if (keys.length > 0) log.warn('changed settings take effect only after a restart', { keys });
+  log.info('listeners and TLS certificates reloaded');
+}

@@ -1,0 +1,107 @@
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type ListenOptions, type Server, type Socket } from 'node:net';
+import { isDeepStrictEqual } from 'node:util';
+import { isIpv6Only, type ListenerSpec } from '../../config/listeners.ts';
+import { clearSocket } from '../../platform/unix-socket.ts';
+import { setRemoteAddress } from './proxy-protocol.ts';
+
+/** Stands for the clients of Unix sockets in quotas, logs and `http.trusted`. */
+const LOCAL_ADDRESS = '127.0.0.1';
+
+interface Acceptor {
+  readonly options: ListenOptions;
+  readonly server: Server;
+  secure: boolean;
+}
+
+interface AcceptorDeps {
+  readonly accept: (socket: Socket, secure: boolean) => void;
+  /** Reports a connection that could not be accepted, for example for lack of file descriptors. */
+  readonly failed: (error: Error) => void;
+}
+
+/** The listening sockets. Closing one does not affect the connections that it has accepted. */
+export class Acceptors {
+  readonly #deps: AcceptorDeps;
+  #open: readonly Acceptor[] = [];
+
+  constructor(deps: AcceptorDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Listens on exactly these addresses, and returns them as bound. Sockets whose address remains stay open. If an
+   * address cannot be bound, restores the previous state and throws the system error. Calls must not overlap.
+   */
+  async replace(specs: readonly ListenerSpec[], reusePort = false): Promise<ListenerSpec[]> {
+    const removed = new Set(this.#open);
+    const next = specs.map((spec) => {
+      const options = listenOptions(spec, specs, reusePort);
+      const acceptor =
+        [...removed].find((open) => matches(open, options, spec.secure)) ??
+        this.#create(options, spec.secure);
+      removed.delete(acceptor);
+      return { acceptor, spec };
+    });
+    const acceptors = next.map(({ acceptor }) => acceptor);
+    await exchange(
+      [...removed],
+      acceptors.filter(({ server }) => !server.listening),
+    );
+    for (const { acceptor, spec } of next) acceptor.secure = spec.secure;
+    this.#open = acceptors;
+    return acceptors.map(boundSpec);
+  }
+
+  #create(options: ListenOptions, secure: boolean): Acceptor {
+    // Nagle's algorithm would delay streamed responses by 40 ms.
+    const server = createServer({ noDelay: true });
+    const acceptor = { options, server, secure };
+    server.on('connection', (socket) => {
+      if (options.path !== undefined) setRemoteAddress(socket, LOCAL_ADDRESS);
+      this.#deps.accept(socket, acceptor.secure);
+    });
+    server.on('error', (error) => {
+      if (server.listening) this.#deps.failed(error);
+    });
+    return acceptor;
+  }
+}
+
+function listenOptions(spec: ListenerSpec, all: readonly ListenerSpec[], reusePort: boolean): ListenOptions {
+  // Like a loopback port, the socket is open to all users. The permissions of its directory can restrict it.
+  if ('path' in spec) return { path: spec.path, readableAll: true, writableAll: true };
+  return { host: spec.host, port: spec.port, ipv6Only: isIpv6Only(spec, all), reusePort };
+}
+
+/** Whether an open socket can stay. With port 0, only the scheme tells the listeners of one host apart. */
+const matches = (open: Acceptor, options: ListenOptions, secure: boolean): boolean =>
+  isDeepStrictEqual(open.options, options) && (options.port !== 0 || open.secure === secure);
+
+/** Opens `added` and closes `removed`, or does neither. */
+async function exchange(removed: readonly Acceptor[], added: readonly Acceptor[]): Promise<void> {
+  // A wildcard and a specific address cannot share a port, so such a move needs a gap. It comes last.
+  const ports = new Set(removed.map(boundSpec).flatMap((spec) => ('port' in spec ? spec.port : [])));
+  const moved = added.filter(({ options }) => ports.has(options.port ?? 0));
+  try {
+    for (const acceptor of added) if (!moved.includes(acceptor)) await listen(acceptor);
+    for (const { server } of removed) server.close();
+    for (const acceptor of moved) await listen(acceptor);
+  } catch (error) {
+    for (const { server } of added) server.close();
+    await Promise.all(removed.filter(({ server }) => !server.listening).map(listen));
+    throw error;
+  }
+}
+
+async function listen({ server, options }: Acceptor): Promise<void> {
+  if (options.path !== undefined) await clearSocket(options.path, 'CONFIG_INVALID');
+  // Node changes the options that it gets.
+  await once(server.listen({ ...options }), 'listening');
+}
+
+function boundSpec({ server, options: { path }, secure }: Acceptor): ListenerSpec {
+  if (path !== undefined) return { path, secure };
+  const { address: host, port } = server.address() as AddressInfo;
+  return { host, port, secure };
+}
