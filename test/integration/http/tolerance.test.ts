@@ -74,7 +74,7 @@ describe('Requests that other caches serve', () => {
     await expect.poll(send(await overTls(), request)).toContain('200 OK');
     const inNodesParser = async (text: string) => {
       const socket = await overTls();
-      await expect.poll(send(socket, 'OPTIONS * HTTP/1.1\r\nHost: a.test\r\n\r\n')).toContain('200 OK');
+      await expect.poll(send(socket, 'OPTIONS * HTTP/1.1\nHost: a\n\n')).toContain('200 OK');
       return send(socket, text);
     };
     await expect.poll(await inNodesParser(request)).toContain('location: /caf%C3%A9?%C3%A0\r\n');
