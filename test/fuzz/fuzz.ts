@@ -1,9 +1,10 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { Finding, Report } from './engine.ts';
+import type { Target } from './target.ts';
 import { TARGETS } from './targets.ts';
 import type { WorkerReport, WorkerRequest } from './worker.ts';
 
@@ -19,6 +20,7 @@ const { values } = parseArgs({
     inputs: { type: 'string', default: '200000' },
     seed: { type: 'string', default: String(Date.now() % 2 ** 31) },
     target: { type: 'string', multiple: true },
+    workers: { type: 'string', default: String(availableParallelism()) },
     json: { type: 'boolean', default: false },
   },
 });
@@ -29,8 +31,10 @@ if (chosen.length === 0) {
   process.exit(2);
 }
 
-let worker: ChildProcess | undefined;
-process.on('exit', () => worker?.kill('SIGKILL'));
+const workers = new Set<ChildProcess>();
+process.on('exit', () => {
+  for (const worker of workers) worker.kill('SIGKILL');
+});
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => process.exit(130));
 
 /** Runs a request in a worker process. Returns its report or, if it died, its progress and the cause. */
@@ -43,7 +47,7 @@ function run(order: WorkerRequest): Promise<Report | { readonly from: number; re
     },
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
   });
-  worker = child;
+  workers.add(child);
   child.send(order);
   return new Promise((resolve) => {
     let from = 0;
@@ -63,6 +67,7 @@ function run(order: WorkerRequest): Promise<Report | { readonly from: number; re
       }
     });
     child.on('close', (code, signal) => {
+      workers.delete(child);
       clearTimeout(watch);
       resolve(report ?? { from, how: hung ? 'hangs' : `kills its process (${signal ?? code})` });
     });
@@ -89,7 +94,8 @@ async function part(target: string, inputs: number, seed: number): Promise<Repor
 const startedAt = performance.now();
 const shares = chosen.reduce((sum, { share = 1 }) => sum + share, 0);
 const totals = { inputs: 0, accepted: 0, findings: [] as Finding[] };
-for (const { name, share = 1 } of chosen) {
+
+async function fuzzTarget({ name, share = 1 }: Target): Promise<void> {
   const perTarget = Math.ceil((Number(values.inputs) * share) / shares);
   const began = performance.now();
   const sum = { inputs: 0, accepted: 0, outcomes: 0, slowestMs: 0 };
@@ -114,6 +120,13 @@ for (const { name, share = 1 } of chosen) {
   const seconds = ((performance.now() - began) / 1000).toFixed(1);
   process.stderr.write(`${name.padEnd(22)} ${line}, ${seconds} s\n`);
 }
+
+const queue = chosen.values();
+await Promise.all(
+  Array.from({ length: Math.max(1, Number(values.workers) || 1) }, async () => {
+    for (const target of queue) await fuzzTarget(target);
+  }),
+);
 const seconds = Math.round((performance.now() - startedAt) / 1000);
 const { inputs, findings } = totals;
 const result = { seed: firstSeed, seconds, targets: chosen.length, ...totals };
