@@ -8,6 +8,8 @@ import type { Memory } from '../../platform/memory.ts';
 const CLIENT_SHARE = 1 / 8;
 /** Connections that are accepted however short memory is. */
 const GUARANTEED = 256;
+/** A busy connection is closed only for a client that will have less than half as many. */
+const BUSY_FACTOR = 2;
 
 export interface ConnectionsDeps {
   readonly metrics: Metrics;
@@ -44,7 +46,7 @@ export class Connections {
     });
   }
 
-  /** Registers a connection. At a limit with no idle connection to replace, closes the socket and returns false. */
+  /** Registers a connection. At a limit with no connection to replace, closes the socket and returns false. */
   add(socket: Socket, idle: () => boolean): boolean {
     const address = socket.remoteAddress ?? '';
     const isFront = this.#deps.isFront(address);
@@ -53,7 +55,9 @@ export class Connections {
     const reached = this.#reachedLimit(isFront ? 0 : own.size);
     if (reached) {
       reached.reject();
-      if (!this.#closeIdle(reached === this.#perClient ? [own] : this.#clients.values())) {
+      if (
+        !(reached === this.#perClient ? this.#closeIdle([own]) : this.#displace(own, isFront ? 0 : own.size))
+      ) {
         socket.destroy();
         return false;
       }
@@ -78,6 +82,19 @@ export class Connections {
     if (ofClient >= this.#perClient.max) return this.#perClient;
     if (this.#size >= this.#total.max) return this.#total;
     return memory && memory.spareBytes <= 0 && this.#size >= GUARANTEED ? memory.limit : undefined;
+  }
+
+  /** Closes a connection for a client that has `size`. Other clients lose one only if they have more. */
+  #displace(own: Connected, size: number): boolean {
+    const larger = [...this.#clients.values()].filter((other) => other.size > size);
+    if (this.#closeIdle([...larger, own])) return true;
+    // Otherwise, a few networks could lock out all others with responses that they never read.
+    const largest = larger.reduce((a, b) => (b.size > a.size ? b : a), own);
+    const newest = largest.size > BUSY_FACTOR * (size + 1) ? [...largest].at(-1) : undefined;
+    if (!newest || this.#deps.isFront(newest.socket.remoteAddress ?? '')) return false;
+    this.#remove(largest, newest);
+    newest.socket.destroy();
+    return true;
   }
 
   /** Closes the oldest idle connection of the client that has the most connections, if any is idle. */

@@ -81,6 +81,19 @@ describe('Connections', () => {
     expect(states([...busy, ...single])).not.toContain(true);
   });
 
+  it('does not let networks with busy connections displace or lock out smaller ones', () => {
+    const connections = new Connections(32, deps);
+    const [small] = open(connections, ['10.0.0.1']);
+    const busy = open(
+      connections,
+      Array.from({ length: 32 }, (_, n) => `10.1.${n % 8}.1!`),
+    );
+    expect(states([small!, busy.pop()!])).toEqual([false, true]);
+    expect(states([small!, ...open(connections, ['10.0.0.2!'])])).toEqual([true, false]);
+    expect(states(open(connections, ['10.0.9.1']))).toEqual([false]);
+    expect(states(busy).filter(Boolean)).toHaveLength(1);
+  });
+
   it('frees a slot when a connection closes', () => {
     const connections = new Connections(8, deps);
     const [first] = open(connections, ['10.0.1.1!']);
