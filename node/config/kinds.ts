@@ -172,8 +172,8 @@ export const KINDS = {
   networks: listOf('CIDR', parseCidr),
   headers: listOf('HEADER', (raw) =>
     matching(
-      /^([a-z\d-]+\*?|\*)$/i,
-      'expected a header name such as "x-api-key", or a prefix such as "x-app-*"',
+      /^!?([a-z\d-]+\*?|\*)$/i,
+      'expected a header name such as "x-api-key", a prefix such as "x-app-*", or an exception such as "!cookie"',
     )(raw).toLowerCase(),
   ),
   positive: number('a whole number above 0', (value) => Number.isSafeInteger(value) && value > 0),

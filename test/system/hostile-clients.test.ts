@@ -1,6 +1,8 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
+import { get } from 'node:http';
 import { connect } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { encode } from 'dns-packet';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
@@ -19,9 +21,21 @@ beforeAll(async () => {
   origin = await startOrigin(({ url }, response) => {
     open += 1;
     response.once('close', () => open--);
-    if (!url?.startsWith('/slow')) response.writeHead(200, { 'cache-control': 'max-age=600' }).end('fast');
+    if (url?.startsWith('/file'))
+      response.writeHead(200, { 'cache-control': 'max-age=600' }).end(url.padEnd(110_000));
+    else if (!url?.startsWith('/slow'))
+      response.writeHead(200, { 'cache-control': 'max-age=600' }).end('fast');
   });
-  const flags = () => ['--http-origin-timeout', '10m', '--memory-total', '1GiB', '--dns', '127.0.0.1:0'];
+  const flags = () => [
+    '--http-origin-timeout',
+    '10m',
+    '--memory-total',
+    '1GiB',
+    '--dns',
+    '127.0.0.1:0',
+    '--http-client-bandwidth',
+    '100KiB/s',
+  ];
   cluster = await startCluster(directory, 2, { origin: origin.url, flags });
   pop = cluster.pops[0]!;
   await cluster.meshed();
@@ -59,6 +73,23 @@ describe('A cluster with a hostile client', () => {
     expect([(await limit('client.requests')).used, (await limit('client.shield')).used]).toEqual([0, 0]);
   });
 
+  it('charges it for the bytes that the home PoP fetches', async () => {
+    let files = 0;
+    await until('a file from the home PoP exceeds the bandwidth', async () => {
+      const before = (await limit('client.bandwidth')).rejected;
+      const request = get(`${pop.ready.http}/file${++files}`, {
+        localAddress: `127.66.${files % 256}.1`,
+        agent: false,
+      });
+      const [response] = await once(request, 'response');
+      await text(response);
+      return (
+        response.headers['cache-status'].includes('detail=peer') &&
+        (await limit('client.bandwidth')).rejected > before
+      );
+    });
+  });
+
   it('limits its DNS responses by default', async () => {
     const socket = createSocket('udp4');
     onTestFinished(() => void socket.close());
@@ -68,6 +99,7 @@ describe('A cluster with a hostile client', () => {
       for (let n = 0; n < 250; n += 1) socket.send(query, portOf(pop.ready.dns), '127.0.0.1');
       return (await limit('dns.responses')).rejected > 0;
     });
+    expect((await limit('dns.responses')).used).toBeGreaterThan(190);
   });
 
   it('shows memory.total with its use', async () => {

@@ -129,6 +129,8 @@ export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log'
   readonly lender?: Lender | undefined;
   /** If absent, no load is shed. */
   readonly memory?: Memory;
+  /** Resolves in the next turn of the event loop. If absent, large downloads do not take turns. */
+  readonly yieldTurn?: () => Promise<void>;
   /** Records the duration of origin fetches. */
   readonly fetchTimes: FetchTimes;
   readonly observe: (observation: ServedRequest) => void;
@@ -172,6 +174,8 @@ export interface PeerFill {
       readonly isBulk?: boolean;
       /** The client's network, if quotas apply to it. */
       readonly network?: string;
+      /** Charges the client for bytes that the home PoP has fetched. See `Requester.received`. */
+      readonly charge?: (bytes: number) => Promise<void> | undefined;
     } & Partial<Younger>,
   ): Promise<ArrivingReplica | undefined>;
 }

@@ -130,8 +130,8 @@ export class EdgeRequest {
   /** See `StoringRequest.unknownHeaders`. */
   get unknownHeaders(): readonly string[] {
     return endToEnd(this.raw)
-      .map(([name]) => name)
-      .filter((name) => isSuspicious(name, this.#harmless));
+      .filter((field) => isSuspicious(field, this.#harmless))
+      .map(([name]) => name);
   }
 
   /** Returns all values of a header, and the actual scheme for `SCHEME_FIELD`. `name` must be in lower case. */

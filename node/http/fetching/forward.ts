@@ -50,6 +50,8 @@ async function freshenByHead(
   const { headers } = response;
   if (hasUnkeyedCoding(headers, request.lines) || unkeyedNames(request.unknownHeaders, headers).length > 0)
     return;
+  // The CORS headers may be only for this client.
+  if (request.lines('origin').length > 0 && unkeyedNames(['origin'], headers).length > 0) return;
   const received = (['etag', 'last-modified'] as const)
     .map((name) => [firstOf(headers, name), firstOf(stored.headers, name)] as const)
     .filter(([value]) => value !== undefined);

@@ -1,9 +1,21 @@
 import type { PopId } from '../../../protocol/ids.ts';
+import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import type { ArrivingReplica } from '../../../protocol/replica.ts';
 import { REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import type { PeerFill } from '../cache/context.ts';
 
-/** Keeps the slow misses of one client network from taking all calls to a home PoP. */
+/** Part of a body that is charged before the client gets any of it, bytes. It covers slices and most other bodies. */
+const PREPAID_BYTES = 8 * 1024 * 1024;
+
+type Caller = Pick<Parameters<PeerFill['fill']>[1], 'network' | 'charge'>;
+type Pull = () => Promise<ArrivingReplica | undefined>;
+
+/**
+ * Applies the quotas of a client network to its calls to a home PoP, which does not know the client. A call keeps its
+ * place until the body is charged, so a network above its bandwidth ends up at the origin, where it is slowed down.
+ */
 export class HomeCalls {
   readonly #limit: Limit;
   readonly #calls = new Map<string, number>();
@@ -15,17 +27,35 @@ export class HomeCalls {
     });
   }
 
-  /** Reserves a call. Returns a function that releases it, or `undefined` at the limit. */
-  reserve(network: string | undefined, homes: readonly PopId[]): (() => void) | undefined {
-    if (network === undefined) return () => undefined;
+  /** Runs `pull`. Returns `undefined` instead if the network has too many calls. */
+  start({ network, charge }: Caller, homes: readonly PopId[], pull: Pull): ReturnType<Pull> | undefined {
+    if (network === undefined) return pull();
     const name = `${network} ${homes}`;
-    const calls = (this.#calls.get(name) ?? 0) + 1;
-    if (exceeds(this.#limit, calls)) return undefined;
-    this.#calls.set(name, calls);
-    return () => {
-      const left = (this.#calls.get(name) ?? 1) - 1;
-      if (left > 0) this.#calls.set(name, left);
-      else this.#calls.delete(name);
-    };
+    if (exceeds(this.#limit, (this.#calls.get(name) ?? 0) + 1)) return undefined;
+    return this.#run(name, charge, pull);
   }
+
+  async #run(name: string, charge: Caller['charge'], pull: Pull): ReturnType<Pull> {
+    let size = 0;
+    this.#count(name, 1);
+    try {
+      const obtained = await pull();
+      size = obtained?.replica.size ?? 0;
+      await chargeInPieces(Math.min(size, PREPAID_BYTES), charge);
+      return obtained;
+    } finally {
+      void chargeInPieces(size - PREPAID_BYTES, charge).then(() => this.#count(name, -1));
+    }
+  }
+
+  #count(name: string, change: number): void {
+    const calls = (this.#calls.get(name) ?? 0) + change;
+    if (calls > 0) this.#calls.set(name, calls);
+    else this.#calls.delete(name);
+  }
+}
+
+/** One large debt would stop all other downloads of the network until it is paid. */
+async function chargeInPieces(bytes: number, charge: Caller['charge']): Promise<void> {
+  for (let left = bytes; left > 0; left -= PIECE_BYTES) await charge?.(Math.min(left, PIECE_BYTES));
 }

@@ -72,11 +72,10 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
           ...allowed.filter(isUsable),
         ]).slice(0, site.verify === 'two' ? 2 : 1);
         if (homes.includes(peers.self)) break;
-        const release = calls.reserve(options.network, homes);
-        if (!release) break;
-        const obtained = await puller
-          .pull({ ...request, fetchOnBehalf: { key, site: site.id } }, homes)
-          .finally(release);
+        const pull = () => puller.pull({ ...request, fetchOnBehalf: { key, site: site.id } }, homes);
+        const call = calls.start(options, homes, pull);
+        if (!call) break;
+        const obtained = await call;
         if (!obtained && homes.some((pop) => silent.has(pop))) continue;
         if (!obtained && !isRefresh && !options.isForRange && options.signal.reason !== ABANDONED)
           passed.set(key16, deps.clock.monotonic() + PASS_MS);

@@ -6,7 +6,7 @@ import type { Resolved } from '../cache/request.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import type { Fields } from '../caching/fields.ts';
 import { freshen } from '../caching/freshening.ts';
-import { unkeyedNames } from '../caching/request-fields.ts';
+import { unkeyedNames, withImpliedVary } from '../caching/request-fields.ts';
 import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { revalidationFields } from '../caching/validators.ts';
@@ -122,7 +122,7 @@ export class Upstream {
   }
 
   async #send(
-    { resolved, requester, headers, interim }: FillRequest,
+    { resolved, requester, headers, interim, stored }: FillRequest,
     fields: Fields,
     { ticket, waiters }: Fill,
     method: 'GET' | 'HEAD' = 'GET',
@@ -143,7 +143,8 @@ export class Upstream {
       ...(interim && { interim }),
     });
     if (!FAILURES.has(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-    return { ticket, response, requestedAt, receivedAt: demand.now() };
+    const keyed = { ...response, headers: withImpliedVary(response.headers, headers, stored?.headers) };
+    return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
   }
 
   async #askPeers(
@@ -176,7 +177,10 @@ export class Upstream {
         isBulk,
         isForRange: extent === 'head',
         holdersOnly: resolved.key.length > this.#context.limits.key.max,
-        ...(requester.hasQuotas && { network: requester.network }),
+        ...(requester.hasQuotas && {
+          network: requester.network,
+          charge: (bytes) => fill.waiters.received(bytes),
+        }),
         ...younger,
         ...(pace && { pace }),
       });

@@ -64,13 +64,20 @@ describe('Cache poisoning', () => {
     expect(await victim()).not.toContain(MARK);
   });
 
-  it("fetches only once for a request with an application's own header", async () => {
-    await send('GET /page', 'Host: www.example', 'Client-Version: 3');
+  it('fetches only once for the headers of a browser', async () => {
+    const fields = [
+      'Accept: */*',
+      'Cookie: a=1',
+      'Referer: http://a/',
+      'Sec-Fetch-Mode: cors',
+      'Priority: u=1',
+    ];
+    await send('GET /page', 'Host: www.example', ...fields);
     expect(await victim()).toContain('; hit');
     expect(origin.seen).toHaveLength(1);
   });
 
-  it.each(['X-Theme', 'Base-URL', 'CF-Visitor'])(
+  it.each(['X-Theme', 'Base-URL', 'CF-Visitor', 'Theme', 'Accept-Version'])(
     'prevents poisoning through %s, which no list names',
     async (name) => {
       await send('GET /page', 'Host: www.example', `${name}: evil`);
@@ -79,6 +86,31 @@ describe('Cache poisoning', () => {
       expect(answer).not.toContain(MARK);
     },
   );
+
+  it.each(['Cookie', 'Referer', 'Via'])('prevents poisoning through markup in %s', async (name) => {
+    await send('GET /page', 'Host: www.example', `${name}: <script>evil`);
+    expect(await victim()).not.toContain(MARK);
+  });
+
+  it.each(['!cookie', '!*'])(
+    'prevents poisoning through any cookie with the exception %s',
+    async (exception) => {
+      await under.close();
+      under = await startEdge({ origin: origin.url, options: { harmlessHeaders: [exception] } });
+      await send('GET /page', 'Host: www.example', 'Cookie: evil');
+      expect(await victim()).not.toContain(MARK);
+    },
+  );
+
+  it('makes Origin part of the key if the response repeats it without Vary', async () => {
+    origin.handler = ({ headers }, response) =>
+      void response
+        .writeHead(200, { 'cache-control': 'max-age=60', 'access-control-allow-origin': headers.origin })
+        .end();
+    for (const site of ['https://evil.example', 'https://app.example', 'https://app.example'])
+      expect(await send('GET /page', 'Host: www.example', `Origin: ${site}`)).toContain(site);
+    expect(origin.seen).toHaveLength(2);
+  });
 
   it('keeps unknown headers out of a revalidation', async () => {
     await victim();
