@@ -4,6 +4,7 @@ import { parse, TomlError } from 'smol-toml';
 import { PresageError } from '../../protocol/errors.ts';
 import { type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
 import { hasCertificates, printListener } from './listeners.ts';
+import { CACHE_KEYS, fittedCacheBytes, LEAST_CACHE_BYTES, leastMemory } from './memory.ts';
 import { nearest } from './spelling.ts';
 import type { Endpoint } from './units.ts';
 import { printEndpoint, printSize } from './units.ts';
@@ -100,10 +101,25 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
     });
   }
   if (problems.length > 0) throw invalid(problems);
+  const fitted = fitCaches(values, entries);
   const config = nest(values);
   const wrong = contradictions(config);
   if (wrong.length > 0) throw invalid(wrong);
-  return { config, entries, sources, file };
+  return { config, entries: fitted, sources, file };
+}
+
+/** Shrinks the default sizes of caches in `values` to fit `memory.total`. Returns the updated entries. */
+function fitCaches(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
+  const unset = entries.filter(
+    ({ key, source }) => source === 'default' && CACHE_KEYS.some((one) => one === key),
+  );
+  const smallest = new Map([...values, ...unset.map(({ key }) => [key, LEAST_CACHE_BYTES] as const)]);
+  const bytes = fittedCacheBytes(nest(smallest));
+  return entries.map((entry) => {
+    if (!unset.includes(entry) || Number(values.get(entry.key)) <= bytes) return entry;
+    values.set(entry.key, bytes);
+    return { ...entry, value: printSize(bytes) };
+  });
 }
 
 interface Problem {
@@ -207,9 +223,6 @@ function nest(values: ReadonlyMap<ConfigPath, unknown>): Config {
   return root as Config;
 }
 
-/** Memory that a PoP needs without any content. */
-const BASE_MEMORY_BYTES = 192 * 1024 * 1024;
-
 /** Whether the host is a loopback address or `localhost`. */
 export const isLoopback = ({ host }: Endpoint): boolean =>
   host === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host);
@@ -260,12 +273,11 @@ function contradictions(config: Config): readonly Problem[] {
       'tokens need HTTPS: set purge.tls.certificate and purge.tls.key, or use a loopback address',
     );
   }
-  const leastMemory = storage.memory + BASE_MEMORY_BYTES;
-  if (config.memory.total !== undefined && config.memory.total < leastMemory)
+  if (config.memory.total !== undefined && config.memory.total < leastMemory(config))
     report(
       'memory.total',
       printSize(config.memory.total),
-      `raise it to at least ${printSize(leastMemory)}, or lower storage.memory`,
+      `raise it to at least ${printSize(leastMemory(config))}; storage.memory, memory.history, storage.objects and threads count toward this`,
     );
   if (http.client.bandwidth === 0) report('http.client.bandwidth', 0, 'expected a rate above 0');
   if (rpc.listen !== undefined && !isLoopback(rpc.listen)) {

@@ -120,7 +120,7 @@ export const KEYS = {
   'http.harmlessHeaders': key(
     KINDS.headers,
     [],
-    'Nonstandard request headers that change no cacheable response. A final * matches a prefix.',
+    'Nonstandard request headers that change no cacheable response. A final * matches a prefix, and a leading ! distrusts a standard header.',
   ),
   'front.kind': optional(
     KINDS.front,
@@ -229,7 +229,7 @@ export const KEYS = {
   'storage.memory': key(
     KINDS.size,
     '64MiB',
-    'Memory for frequently requested content, in addition to the disk.',
+    'Memory for frequently requested content, in addition to the disk. The default shrinks to fit memory.total.',
   ),
   'storage.objects': key(
     KINDS.objects,
@@ -247,7 +247,11 @@ export const KEYS = {
     KINDS.size,
     'Maximum resident memory. Near it, the PoP sheds load. By default, the memory of the container or machine.',
   ),
-  'memory.history': key(KINDS.size, '128MiB', 'Memory for the demand history.'),
+  'memory.history': key(
+    KINDS.size,
+    '128MiB',
+    'Memory for the demand history. The default shrinks to fit memory.total.',
+  ),
   'epoch.length': key(
     KINDS.duration,
     '30s',

@@ -295,16 +295,20 @@ function createEdge(
     | 'observations'
     | 'drains'
     | 'fronts'
-  > & { readonly puller: Puller; readonly platform: Pick<Platform, 'origin' | 'memory'>; actors(): Actors },
+  > & {
+    readonly puller: Puller;
+    readonly platform: Pick<Platform, 'origin' | 'memory' | 'yieldTurn'>;
+    actors(): Actors;
+  },
   world: World,
 ): Edge {
   const { clock, demand, random, log, metrics } = world;
   const { store, sites, names, operator, geography, peers, puller, nameOf } = pop;
-  const { origin, memory } = pop.platform;
+  const { origin, memory, yieldTurn } = pop.platform;
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
   return new Edge(edgeOptions(config, name), {
-    ...{ index, blobs, origin, demand, clock, log, metrics, fetchTimes },
+    ...{ index, blobs, origin, demand, clock, log, metrics, fetchTimes, yieldTurn },
     ...(memory && { memory }),
     site: (host) => sites.ofHost(host),
     audits: store.audits,

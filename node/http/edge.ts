@@ -14,6 +14,7 @@ import { Lookup } from './cache/lookup.ts';
 import type { RequestRecorder } from './cache/observation.ts';
 import { Quotas, type Requester } from './cache/quotas.ts';
 import type { Exchange, Resolved, ResolvedRequest } from './cache/request.ts';
+import { abortStalled } from './cache/stalled-responses.ts';
 import { UsualScheme } from './cache/usual-scheme.ts';
 import type { EdgeTls } from './connections/certificates.ts';
 import { Listeners } from './connections/listeners.ts';
@@ -99,6 +100,8 @@ export class Edge {
       hit: this.#hits.find,
       refused: (code) => this.#countRefusal(code),
     });
+    const { memory } = deps;
+    memory?.onExhausted(() => abortStalled(this.#inProgress, memory.limit));
   }
 
   /** Adds one TCP listener. `tls` replaces the certificates of all listeners. Port 0 selects a free port. */

@@ -4,17 +4,20 @@ import { runInNewContext } from 'node:vm';
 import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
+import { reserveOf } from '../config/memory.ts';
+import { FreedBuffers } from './freed-buffers.ts';
 
 const SAMPLE_MS = 100;
 /** Fast downloads could cross the limit between two samples, so memory is also measured after this many bytes. */
 const SAMPLE_BYTES = 2 * 1024 * 1024;
 /** Rate of all large downloads together while memory is exhausted, bytes per second. */
 const EXHAUSTED_RATE = 4 * 1024 * 1024;
-/** Share of the limit that clients may fill. The rest is for garbage, and for growth between two samples. */
-const USABLE_SHARE = 0.8;
-const EXHAUSTED_SHARE = 0.9;
-/** Smaller limits keep the reserves of this one, because V8 grows in steps of tens of megabytes. */
-const RESERVE_BASIS_BYTES = 448 * 1024 * 1024;
+/** Share of the heap limit of V8 that clients must not fill. */
+const HEAP_RESERVE_SHARE = 0.2;
+/** Share of the reserves that is left when memory counts as exhausted. */
+const EXHAUSTED_SHARE = 2 / 3;
+/** The same, however much of the resident memory seems reusable. */
+const LAST_SHARE = 0.4;
 /** Bodies are outside the JavaScript heap, so requests need at least this many times more memory than heap. */
 const BYTES_PER_HEAP_BYTE = 16;
 /** Maximum share of time for forced garbage collections. */
@@ -34,6 +37,8 @@ export interface Memory {
   readonly limit: Limit;
   /** Counts bytes of a large download. Returns a promise if it must pause. */
   received(bytes: number): Promise<void> | undefined;
+  /** Sets the function that frees memory. It is called ten times per second while memory is exhausted. */
+  onExhausted(shed: () => void): void;
 }
 
 /** Compares resident memory with `memory.total`, and the heap with the limit of V8. */
@@ -44,9 +49,11 @@ export class MemoryMonitor implements Memory {
   readonly #clock: World['clock'];
   #collected = { resident: 0, at: 0, tookMs: 0 };
   readonly #rate = new TokenBucket({ perSecond: EXHAUSTED_RATE, burst: 0 }, 0);
+  readonly #freed = new FreedBuffers();
   #unmeasuredBytes = 0;
   /** Whether load was shed since the last forced collection. */
   #hasShed = false;
+  #shed: (() => void) | undefined;
   #youngGrowth = 2;
   #cancel: (() => void) | undefined;
 
@@ -59,8 +66,7 @@ export class MemoryMonitor implements Memory {
       limit.reject();
     };
     this.limit = { ...limit, reject };
-    // V8 would let the heap grow to four times its live size between collections.
-    if (totalBytes !== undefined) setFlagsFromString('--heap-growing-percent=50');
+    if (totalBytes !== undefined) limitGarbage();
     this.#clock = clock;
     this.#sample();
   }
@@ -76,6 +82,10 @@ export class MemoryMonitor implements Memory {
     return new Promise((resolve) => this.#clock.after(delayMs, resolve));
   }
 
+  onExhausted(shed: () => void): void {
+    this.#shed = shed;
+  }
+
   close(): void {
     this.#cancel?.();
   }
@@ -84,6 +94,7 @@ export class MemoryMonitor implements Memory {
     this.#cancel = this.#clock.after(SAMPLE_MS, () => this.#sample());
     this.#limitYoungGeneration();
     const resident = this.#measure();
+    if (this.isExhausted) this.#shed?.();
     const startedAt = this.#clock.monotonic();
     const last = this.#collected;
     const nextAt = last.at + last.tookMs / COLLECTING_SHARE[this.isExhausted ? 'exhausted' : 'short'];
@@ -107,17 +118,28 @@ export class MemoryMonitor implements Memory {
 
   /** Updates the state, and returns the resident bytes. */
   #measure(): number {
-    const { used_heap_size: heap, heap_size_limit: heapMax } = getHeapStatistics();
+    const { used_heap_size: heap, heap_size_limit: heapMax, ...sizes } = getHeapStatistics();
     const resident = residentBytes() ?? heap;
+    const reusable = this.#freed.estimate(sizes.external_memory, resident - sizes.total_physical_size);
     const { max } = this.limit;
-    const basis = Math.max(max, RESERVE_BASIS_BYTES);
-    const below = (share: number) =>
-      Math.min(max - (1 - share) * basis - resident, (share * heapMax - heap) * BYTES_PER_HEAP_BYTE);
+    const below = (share: number, used = resident - reusable) =>
+      Math.min(
+        max - share * reserveOf(max) - used,
+        ((1 - share * HEAP_RESERVE_SHARE) * heapMax - heap) * BYTES_PER_HEAP_BYTE,
+      );
     this.#unmeasuredBytes = 0;
-    this.spareBytes = below(USABLE_SHARE);
-    this.isExhausted = below(EXHAUSTED_SHARE) <= 0;
+    this.isExhausted = below(EXHAUSTED_SHARE) <= 0 || below(LAST_SHARE, resident) <= 0;
+    this.spareBytes = this.isExhausted ? 0 : below(1);
     return resident;
   }
+}
+
+function limitGarbage(): void {
+  // V8 would let the heap grow to four times its live size between collections.
+  setFlagsFromString('--heap-growing-percent=50');
+  // Otherwise, buffers count against that small allowance, and downloads spend two thirds of their time in collections.
+  if (process.versions.v8.startsWith('13.'))
+    setFlagsFromString('--external-memory-accounted-in-global-limit');
 }
 
 /** Returns `undefined` if the process has no free file descriptor, which Linux needs for the measurement. */

@@ -45,7 +45,7 @@ export const LIMITS = {
   'http.connections': limit(
     'count',
     '`http.connections`',
-    'Open connections. A new one replaces an idle one of the network that has the most, or is closed.',
+    'Open connections. A new one replaces an idle one of a network that has more, or a busy one of a network that has over twice as many. Otherwise it is closed.',
   ),
   'http.tunnels': limit(
     'count',
@@ -70,12 +70,12 @@ export const LIMITS = {
   'client.bandwidth': limit(
     'bytes',
     '`http.client.bandwidth`',
-    'Bytes per second from origins for one client network. Its downloads slow down, unless another network waits for them too.',
+    'Bytes per second from origins for one client network, also through a home PoP. Its downloads slow down, unless another network waits for them too.',
   ),
   'client.shield': limit(
     'count',
     '16',
-    'Misses of one client network that wait for one home PoP. Further ones go directly to the origin.',
+    'Misses of one client network that wait for one home PoP, or for `client.bandwidth` afterwards. Further ones go directly to the origin.',
   ),
   'origin.connections': limit(
     'count',

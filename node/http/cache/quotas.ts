@@ -6,6 +6,7 @@ import type { World } from '../../../protocol/ports/world.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Memory } from '../../platform/memory.ts';
 import type { Client } from './client.ts';
+import { Turns } from './turns.ts';
 
 /** Maximum number of networks whose rates are remembered. */
 const NETWORKS_MAX = 16_384;
@@ -14,10 +15,10 @@ const DELAY_MAX_MS = 5_000;
 /** Memory of a request in flight, bytes: the window of a streaming body at worst, and a cautious average. */
 const REQUEST_BYTES_MAX = 1024 * 1024;
 const REQUEST_BYTES_USUAL = 256 * 1024;
-/** Size up to which a response never pauses for memory, bytes. */
+/** Size up to which a response never pauses for memory or for its turn, bytes. */
 const SMALL_BYTES = 64 * 1024;
-/** Requests in flight that are accepted however short memory is, so that a PoP never stops serving. */
-const GUARANTEED = { perNetwork: 4, total: 32 };
+/** Requests in flight that are accepted however short memory is, including one each for many networks. */
+const GUARANTEED = { perNetwork: 4, total: 32, networks: 128 };
 /** Delay of a rejection, real ms, and the maximum number of delayed ones. */
 const REJECTION_MS = 500;
 const REJECTIONS_MAX = 2_048;
@@ -61,7 +62,10 @@ export interface Permit extends Required<Requester> {
 }
 
 type RateName = 'misses' | 'bandwidth';
-type QuotaDeps = Pick<World, 'clock' | 'metrics'> & { readonly memory?: Memory };
+type QuotaDeps = Pick<World, 'clock' | 'metrics'> & {
+  readonly memory?: Memory;
+  readonly yieldTurn?: () => Promise<void>;
+};
 
 /**
  * Limits the requests that cannot be served from memory, for each client network. Rates delay requests instead of
@@ -75,6 +79,7 @@ export class Quotas {
     NETWORKS_MAX,
   );
   readonly #startsPerSecond: number;
+  readonly #turns: Turns | undefined;
   #total = 0;
   #rejections = 0;
 
@@ -86,6 +91,7 @@ export class Quotas {
         used: () => highest(this.#buckets.values(), (buckets) => buckets[name].used(clock.monotonic())),
       });
     this.#deps = deps;
+    this.#turns = deps.yieldTurn && new Turns(clock, deps.yieldTurn);
     this.#startsPerSecond = Math.max(STARTS.perSecond, STARTS.perMiss * options.misses);
     this.#limits = {
       requests: declareLimit(metrics, 'client.requests', {
@@ -120,11 +126,11 @@ export class Quotas {
       beforeFetch: () => (isExempt ? undefined : this.#spend(network, 'misses', 1, control().signal)),
       received: (bytes, isShared) => {
         receivedBytes += bytes;
-        const pause = receivedBytes > SMALL_BYTES ? this.#deps.memory?.received(bytes) : undefined;
-        return (
-          pause ??
-          (isExempt || isShared ? undefined : this.#spend(network, 'bandwidth', bytes, control().signal))
-        );
+        const isLarge = receivedBytes > SMALL_BYTES;
+        const pause = isLarge ? this.#deps.memory?.received(bytes) : undefined;
+        if (pause || isExempt) return pause;
+        const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, control().signal);
+        return delay ?? (isLarge ? this.#turns?.take(bytes) : undefined);
       },
       abandon: () => control().abort(ABANDONED),
       release: () => {
@@ -155,7 +161,7 @@ export class Quotas {
       (this.#total >= GUARANTEED.total &&
         own > 0 &&
         this.#total * REQUEST_BYTES_USUAL >= memory.spareBytes) ||
-      (this.#total >= GUARANTEED.total && memory.isExhausted);
+      (this.#inFlight.size >= GUARANTEED.networks && memory.isExhausted);
     if (!isShort) return;
     memory.limit.reject();
     throw new PresageError('HTTP_OVERLOADED');

@@ -12,6 +12,9 @@ import { ContentWriter } from './content-writer.ts';
 import type { Fill, FillRequest, Streaming } from './fill.ts';
 import { StreamingBody } from './streaming-body.ts';
 
+/** Size up to which a body is fetched at full speed, bytes. Larger ones follow their fastest client, as slices do. */
+const EAGER_BYTES_MAX = 8 * 1024 * 1024;
+
 /** Writes the origin responses of fills to the store. */
 export class FillWriter {
   readonly #context: EdgeContext;
@@ -26,8 +29,8 @@ export class FillWriter {
   }
 
   /** See `Backlog.accepts`. */
-  accepts(): boolean {
-    return this.#backlog.accepts();
+  accepts(length: number | undefined): boolean {
+    return this.#backlog.accepts(length);
   }
 
   /** Starts to store a response, which clients can read in the meantime. */
@@ -40,6 +43,7 @@ export class FillWriter {
     const { status, headers, length } = fetched.response;
     const body = new StreamingBody(this.#context.deps.blobs);
     fill.headReceived = true;
+    this.#backlog.reserve(length, fill.done);
     fill.waiters.streaming(body, length);
     return {
       ...metadata,
@@ -65,6 +69,7 @@ export class FillWriter {
   ): Promise<Replica | undefined> {
     const { blobs, index, clock, fetchTimes } = this.#context.deps;
     const startedAt = clock.monotonic();
+    let isPaced = fill.pace !== undefined;
     let writer: ContentWriter | undefined = new ContentWriter(blobs, { encrypted: resolved.site.private });
     const stopStoring = async (error: unknown): Promise<void> => {
       this.notStored(resolved, error);
@@ -75,6 +80,9 @@ export class FillWriter {
     };
     try {
       for await (const chunk of response.body as AsyncIterable<Buffer>) {
+        const stall = (response.length ?? body.length) > EAGER_BYTES_MAX ? body.stalled() : undefined;
+        isPaced ||= stall !== undefined;
+        if (stall) await stall;
         if (fill.pace) await fill.pace(chunk.length);
         await fill.waiters.received(chunk.length);
         body.push(chunk);
@@ -93,7 +101,7 @@ export class FillWriter {
     fill.waiters.retain();
     if (!response.length) this.#backlog.add(body.length, fill.done);
     if (!writer) return undefined;
-    if (!fill.pace) fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
+    if (!isPaced) fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
     if (beforeStore && body.inMemory) await beforeStore({ headers, read: () => body.read() });
     if (fill.invalidated && body.inMemory) {
       await stopStoring(new PresageError('CONTENT_FENCED'));

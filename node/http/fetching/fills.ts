@@ -100,6 +100,7 @@ export class Fills {
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed') throw outcome.error;
     if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
+    if (outcome.kind === 'streaming') outcome.body.hurry();
     return fill.done;
   }
 
@@ -220,7 +221,8 @@ export class Fills {
     if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
     const variant = variantOf(names, request.lines);
     if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
-    if (!this.#writer.accepts()) return uncacheable('overload');
+    if (!this.#writer.accepts(file || sliceOf(request.resolved.key) ? 0 : response.length))
+      return uncacheable('overload');
     this.#context.deps.audits?.observeLifetime(request.resolved.site.id, verdict.lifetime * 1000);
     if (verdict.lifetime === 0 && !sliceOf(request.resolved.key)) {
       // Each request needs its own revalidation, so collapsing would only delay it.

@@ -9,7 +9,7 @@ export const WINDOW_BYTES = 1024 * 1024;
 /**
  * A response body that any number of clients can read while it is being stored.
  *
- * Slow clients do not delay the origin: a reader that falls behind the memory window waits until the blob is stored and
+ * Slow clients do not delay others: a reader that falls behind the memory window waits until the blob is stored and
  * continues from there. If storing fails, the slowest reader applies backpressure to the origin.
  */
 export class StreamingBody {
@@ -21,6 +21,8 @@ export class StreamingBody {
   #state: 'open' | 'done' | 'failed' = 'open';
   #failure: PresageError | undefined;
   #storing = true;
+  /** Whether a reader, a copy or a peer waits for the stored blob. */
+  #isAwaited = false;
   /** Whether any reader has started. */
   #attached = false;
   /** Trailer fields that came after the last byte; they are not stored (RFC 9110 §6.5.1). */
@@ -73,6 +75,19 @@ export class StreamingBody {
     return true;
   }
 
+  /** Returns a promise while even the fastest reader is half a window behind, and nothing waits for the stored blob. */
+  stalled(): Promise<void> | undefined {
+    if (this.#isAwaited || this.#readers.size === 0) return undefined;
+    for (const { at } of this.#readers) if (this.#end - at < WINDOW_BYTES / 2) return undefined;
+    return new Promise<void>((resolve) => this.#draining.push(resolve)).then(() => this.stalled());
+  }
+
+  /** Reports that the stored blob is needed, however slow the readers are. */
+  hurry(): void {
+    this.#isAwaited = true;
+    this.#drained();
+  }
+
   /** Marks the body as complete. */
   end(trailers: Fields = []): void {
     this.trailers = trailers;
@@ -101,9 +116,11 @@ export class StreamingBody {
     const reader = { at: start };
     this.#attached = true;
     this.#readers.add(reader);
+    this.#drained();
     try {
       while (reader.at < end) {
         if (reader.at < this.#from) {
+          this.hurry();
           const hash = await this.#stored.promise;
           if (hash === undefined)
             throw this.#failure ?? new PresageError('CONTENT_MISSING', 'the start of the body was not kept');

@@ -2,7 +2,8 @@ import { type OutgoingHttpHeaders, request, type ServerResponse } from 'node:htt
 import { connect as connectH2 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { StreamingBody } from '../../../node/http/fetching/streaming-body.ts';
 import { MemoryMonitor } from '../../../node/platform/memory.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
@@ -234,6 +235,25 @@ describe('Memory', () => {
       status: 200,
       cache: expect.stringContaining('detail=size'),
     });
+  });
+});
+
+describe('Unread downloads', () => {
+  const SIZE = 12 * MIB;
+
+  it.each([
+    ['another client', async () => (await get('/file')).body.length],
+    ['a copy', async () => (await fetchWithoutClient('/file'))?.size],
+  ])('pauses the fetch of a large body until %s needs it', async (_, need) => {
+    await begin({ options: { maxObjectBytes: SIZE, quotas: QUOTAS } });
+    const stalled = vi.spyOn(StreamingBody.prototype, 'stalled');
+    onTestFinished(() => stalled.mockRestore());
+    origin.handler = (_request, response) =>
+      void response.writeHead(200, { ...FRESH, 'content-length': SIZE }).end(Buffer.alloc(SIZE));
+    const socket = attack(head('/file')).pause();
+    await eventually(() => stalled.mock.settledResults.at(-1)?.type).toBe('incomplete');
+    expect([await need(), origin.seen.length]).toEqual([SIZE, 1]);
+    socket.destroy();
   });
 });
 

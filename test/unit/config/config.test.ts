@@ -39,6 +39,19 @@ describe('configuration', () => {
     expect(config.origin).toBeUndefined();
   });
 
+  it('fits the caches into memory.total, and rejects a total that cannot be kept', () => {
+    const caches = (total: string, more = {}) => {
+      const { storage, memory } = loadConfig({ env: { PRESAGE_MEMORY_TOTAL: total, ...more } });
+      return [storage.memory / 2 ** 20, memory.history / 2 ** 20];
+    };
+    expect([caches('320MiB'), caches('4GiB')]).toEqual([
+      [16, 16],
+      [64, 128],
+    ]);
+    expect(() => caches('280MiB')).toThrow('at least 320MiB');
+    expect(() => caches('512MiB', { PRESAGE_MEMORY_HISTORY: '256MiB' })).toThrow('at least');
+  });
+
   it('applies the precedence flag, variable, file, default', () => {
     const path = file(
       'name = "from-file"\nregion = "file"\n[storage]\nbudget = "1GiB"\nmaxObject = "1MiB"\n',

@@ -1,0 +1,78 @@
+import { describe, expect, it } from 'vitest';
+import type { Client } from '../../../node/http/cache/client.ts';
+import { Quotas } from '../../../node/http/cache/quotas.ts';
+import type { Exchange } from '../../../node/http/cache/request.ts';
+import { abortStalled } from '../../../node/http/cache/stalled-responses.ts';
+import { Backlog } from '../../../node/http/fetching/backlog.ts';
+import { FreedBuffers } from '../../../node/platform/freed-buffers.ts';
+import type { Memory } from '../../../node/platform/memory.ts';
+import { declareLimit } from '../../../protocol/ports/metrics.ts';
+import { CountingMetrics, StepClock, settled } from '../../step-clock.ts';
+
+const MIB = 1024 * 1024;
+const QUOTAS = { requests: 99, misses: 99, bandwidth: 99 * MIB };
+const world = { clock: new StepClock(), metrics: new CountingMetrics() };
+const limit = declareLimit(world.metrics, 'memory.total', { max: 0 });
+const clientOf = (network: number) => ({ prefixHash: String(network) }) as Client;
+
+it('large downloads take turns, and small responses never wait for one', async () => {
+  const turns: (() => void)[] = [];
+  const quotas = new Quotas(QUOTAS, {
+    ...world,
+    yieldTurn: () => new Promise((resolve) => turns.push(resolve)),
+  });
+  const served: number[] = [];
+  for (const network of [1, 2, 3])
+    void quotas
+      .admit(clientOf(network))
+      .received(70_000)
+      ?.then(() => served.push(network));
+  expect(quotas.admit(clientOf(4)).received(10_000)).toBeUndefined();
+  for (const expected of [[1], [1, 2], [1, 2, 3]]) {
+    turns.shift()?.();
+    await settled();
+    expect(served).toEqual(expected);
+  }
+  expect(turns).toEqual([]);
+});
+
+describe('When memory runs short', () => {
+  it('64 busy networks do not lock out another one', () => {
+    const quotas = new Quotas(QUOTAS, {
+      ...world,
+      memory: { limit, spareBytes: 0, isExhausted: true } as Memory,
+    });
+    for (let network = 0; network <= 64; network++) quotas.admit(clientOf(network));
+    expect(() => quotas.admit(clientOf(0))).toThrow(expect.objectContaining({ code: 'HTTP_OVERLOADED' }));
+  });
+
+  it('large bodies reserve memory before they arrive', async () => {
+    const backlog = new Backlog(MIB, { ...world, memory: { limit, spareBytes: 20 * MIB } as Memory });
+    for (let count = 0; count < 10; count++) backlog.reserve(64 * MIB, Promise.resolve());
+    expect([backlog.accepts(64 * MIB), backlog.accepts(10_000)]).toEqual([false, true]);
+    await settled();
+    expect(backlog.accepts(64 * MIB)).toBe(true);
+  });
+
+  it('only stalled responses are aborted, first in the network with the most', () => {
+    const aborted: string[] = [];
+    const networks = ['few', ...Array(22).fill('many'), 'few', ...Array(50).fill('reading')];
+    const exchanges = networks.map((network) => ({
+      permit: { network },
+      response: { writableNeedDrain: network !== 'reading', destroy: (): void => void aborted.push(network) },
+    }));
+    abortStalled(exchanges as Exchange[], limit);
+    expect(aborted).toEqual(['many', 'many']);
+  });
+
+  it('freed buffers count as reusable while the allocator keeps them', () => {
+    const freed = new FreedBuffers();
+    const estimates = [
+      freed.estimate(200, 300),
+      freed.estimate(50, 300),
+      freed.estimate(50, 200),
+      freed.estimate(120, 220),
+    ];
+    expect(estimates).toEqual([0, 150, 50, 0]);
+  });
+});
