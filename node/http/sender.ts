@@ -1,9 +1,10 @@
 import { coded } from '../../protocol/errors.ts';
 import type { EdgeContext } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
+import { reuseOf } from './cache/lookup.ts';
 import { notFromStore, type Served } from './cache/observation.ts';
 import type { Exchange } from './cache/request.ts';
-import { type BodySource, type Draft, send } from './cache/response.ts';
+import { type BodySource, type Draft, rangesToSend, send } from './cache/response.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { withoutLines } from './caching/fields.ts';
 import type { OriginResponse } from './connections/origin.ts';
@@ -82,6 +83,40 @@ export class Sender {
       clientFill(this.#context, exchange, undefined, false),
       head,
     );
+  }
+
+  /** Serves a request from a partial response. Returns `undefined` unless that is fresh and contains all ranges. */
+  async sendPartial(
+    { request, response, resolved }: Exchange,
+    status: string,
+    hit: 'hit' | 'miss',
+  ): Promise<Served | undefined> {
+    const { deps, options, partials, pop } = this.#context;
+    const now = deps.demand.now();
+    const stored = partials.select(resolved, request.lines);
+    if (!stored || reuseOf({ stored, validity: 'valid' }, request, now) !== 'fresh') return undefined;
+    const { headers, range, body: bytes } = stored;
+    const { size } = range;
+    const wanted = rangesToSend(request, headers, size, deps.clock.now());
+    if (wanted.length === 0 || wanted.some(({ start, end }) => start < range.start || end > range.end))
+      return undefined;
+    const head = withoutLines(proxiedHead(this.#context, resolved.site, headers, `${pop}; ${status}`), [
+      'age',
+    ]);
+    head.push('age', String(Math.max(0, Math.floor((now - stored.bornAt) / 1000))));
+    async function* read(start = 0, end = size) {
+      yield bytes.subarray(start - range.start, end - range.start);
+    }
+    const body = { size, whole: undefined, read };
+    const draft = {
+      status: 200,
+      stored: headers,
+      head,
+      shortHead: head,
+      body,
+      timeoutMs: options.clientTimeoutMs,
+    };
+    return { ...notFromStore(await send(request, response, draft, deps.clock.now()), hit, headers), size };
   }
 
   #streamingDraft({ resolved }: Exchange, streaming: Streaming, leader: boolean, status: string): Draft {

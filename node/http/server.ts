@@ -100,6 +100,8 @@ export class Server {
       if (sent) return sent;
       selected = undefined;
     }
+    const partial = !selected && request.range && (await this.#sender.sendPartial(exchange, 'hit', 'hit'));
+    if (partial) return partial;
     if (request.directives.has('only-if-cached')) {
       const error = new PresageError(
         'ORIGIN_TIMEOUT',
@@ -250,7 +252,8 @@ export class Server {
       (isFirstRange || miss.selected?.stored.file) &&
       (response.status === 206 || response.status === 416)
     ) {
-      response.body.destroy();
+      // If the body fails, the range is requested again.
+      await this.#context.partials.keep(miss, outcome).catch(() => undefined);
       return this.#withoutSlices(miss);
     }
     if (miss.request.range !== undefined && wasteful(response)) {
@@ -270,7 +273,9 @@ export class Server {
     // If the write fails, the replica is still removed from memory.
     if (outdated) await deps.index.drop(outdated.key16, outdated.variant).catch(() => undefined);
     if ((miss.request.range ?? 'bytes=0-') === 'bytes=0-') return undefined;
-    return forwardRange(this.#context, miss, `${pop}; fwd=${miss.why}; detail=partial`);
+    const status = `fwd=${miss.why}; detail=partial`;
+    const served = await this.#sender.sendPartial(miss, status, 'miss');
+    return served ?? forwardRange(this.#context, miss, `${pop}; ${status}`);
   }
 
   async #useFailure(miss: Miss, { staleIfError }: Filled, error: PresageError): Promise<Served | undefined> {

@@ -19,6 +19,7 @@ import { HEADER_BYTES_MAX } from '../connections/request-head.ts';
 import { EquivalentUrls } from './equivalent-urls.ts';
 import type { Lender } from './lender.ts';
 import type { Demand, ServedRequest } from './observation.ts';
+import { PartialResponses } from './partial-responses.ts';
 import type { QuotaOptions } from './quotas.ts';
 import type { Resolved } from './request.ts';
 import { StoredResponse } from './stored-response.ts';
@@ -35,6 +36,7 @@ export class EdgeContext {
   /** This PoP's name in Cache-Status and Proxy-Status, quoted (RFC 9211 §2). */
   readonly pop: string;
   readonly equivalentUrls = new EquivalentUrls();
+  readonly partials = new PartialResponses(this);
   readonly limits: Readonly<Record<'head' | 'key' | 'variant' | 'variants' | 'ranges', Limit>>;
   readonly #stored = new WeakMap<Replica, StoredResponse>();
 

@@ -1,3 +1,5 @@
+import { type Fields, firstOf } from './fields.ts';
+
 /** Maximum number of ranges per request. With more, Range is ignored to prevent denial of service (RFC 9110 §17.15). */
 export const RANGES_MAX = 16;
 
@@ -6,6 +8,14 @@ export interface ByteRange {
   readonly start: number;
   readonly end: number;
 }
+
+/** A range with the size of the complete body. */
+export interface ContentRange extends ByteRange {
+  readonly size: number;
+}
+
+/** Fields that describe the bytes of one message, and are wrong for other ranges. */
+export const OF_MESSAGE = /^content-(?:range|length|md5|digest)$/;
 
 /**
  * Parses Range for a body of `size` bytes (RFC 9110 §14.1.2). Returns `undefined` if the field must be ignored
@@ -52,12 +62,22 @@ export const contentRange = (range: ByteRange, size: number): string =>
   `bytes ${range.start}-${range.end - 1}/${size}`;
 
 /** Parses Content-Range. Returns `undefined` if it is invalid or lacks the complete length. */
-export function parseContentRange(
-  text: string | undefined,
-): (ByteRange & { readonly size: number }) | undefined {
+export function parseContentRange(text: string | undefined): ContentRange | undefined {
   const [, start = 0, last = 0, size = 0] =
     /^bytes (\d{1,15})-(\d{1,15})\/(\d{1,15})$/i.exec(text ?? '')?.map(Number) ?? [];
   return start <= last && last < size ? { start, end: last + 1, size } : undefined;
+}
+
+/** Returns the range that a response contains, if its fields agree on it. */
+export function rangeIn(response: {
+  readonly status: number;
+  readonly headers: Fields;
+  readonly length: number | undefined;
+}): ContentRange | undefined {
+  const { status, headers, length } = response;
+  if (status === 200) return length === undefined ? undefined : { start: 0, end: length, size: length };
+  const range = status === 206 ? parseContentRange(firstOf(headers, 'content-range')) : undefined;
+  return range && (length === undefined || length === range.end - range.start) ? range : undefined;
 }
 
 /** Head of one part of a multipart/byteranges body. */

@@ -115,6 +115,7 @@ export class Fills {
 
   /** Marks the fills of a changed resource as outdated. They still serve their waiting clients, but store nothing. */
   invalidate(key16: Key16): void {
+    this.#context.partials.invalidate(key16);
     for (const fill of this.#all) {
       if (fill.key16 !== key16) continue;
       fill.invalidated = true;
@@ -232,6 +233,7 @@ export class Fills {
       this.#hitForMiss.delete(key16);
       if (fill.names.size > 0) this.#publish(fill, nameOf(key16, variant));
     }
+    this.#context.partials.drop(key16);
     return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {
       file,
       headers,

@@ -1,5 +1,6 @@
 import type { EdgeContext } from '../cache/context.ts';
 import { notFromStore, type Served } from '../cache/observation.ts';
+import type { Recording } from '../cache/partial-responses.ts';
 import type { EdgeRequest, Exchange } from '../cache/request.ts';
 import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import { firstOf } from '../caching/fields.ts';
@@ -8,9 +9,10 @@ import { parseContentRange } from '../caching/ranges.ts';
 import { unkeyedNames } from '../caching/request-fields.ts';
 import { storability } from '../caching/storability.ts';
 import { hasUnkeyedCoding } from '../caching/vary.ts';
+import type { OriginResponse } from '../connections/origin.ts';
 import { forward } from './pass.ts';
 
-/** Proxies a GET or HEAD with its conditions and range. A response to HEAD updates the stored response `held`. */
+/** Proxies a GET or HEAD with its conditions and range. A 206 may be kept, and a response to HEAD updates `held`. */
 export async function forwardRange(
   context: EdgeContext,
   exchange: Exchange,
@@ -21,15 +23,14 @@ export async function forwardRange(
   const { request, resolved } = exchange;
   const ticket = deps.index.begin(resolved.key, resolved.key16, resolved.site.id);
   const requestedAt = deps.demand.now();
-  const sent = await forward(context, exchange, status, async (response) => {
-    if (held && request.method === 'HEAD')
-      await freshenByHead(context, request, held, {
-        ticket,
-        requestedAt,
-        receivedAt: deps.demand.now(),
-        response,
-      });
-  });
+  let recording: Recording | undefined;
+  const received = async (response: OriginResponse) => {
+    const fetched = { ticket, requestedAt, receivedAt: deps.demand.now(), response };
+    if (request.method === 'GET') recording = context.partials.record(exchange, fetched);
+    else if (held) await freshenByHead(context, request, held, fetched);
+  };
+  const sent = await forward(context, exchange, status, received, (piece) => recording?.add(piece));
+  if (sent.whole) recording?.finish();
   const { headers } = sent.upstream;
   // With the size of the range, a large resource would look cheap to copy.
   const size = parseContentRange(firstOf(headers, 'content-range'))?.size ?? sent.bytes;

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
-import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { PresageError } from '../../../protocol/errors.ts';
+import { coded, PresageError } from '../../../protocol/errors.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import { statedDigest } from '../../../protocol/provenance/comparison.ts';
 import {
@@ -18,7 +18,7 @@ import {
 import type { EdgeContext } from '../cache/context.ts';
 import type { Fetched } from '../cache/stored-response.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
-import { type ByteRange, contentRange, parseContentRange } from '../caching/ranges.ts';
+import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../caching/ranges.ts';
 import { ifRangeMatches } from '../caching/validators.ts';
 import { variantOf, varyNames } from '../caching/vary.ts';
 import type { OriginResponse } from '../connections/origin.ts';
@@ -26,6 +26,7 @@ import { formatOf } from '../scanning/formats.ts';
 import { fieldsSelecting } from './background.ts';
 import { Download } from './download.ts';
 import type { Fill, FillRequest } from './fill.ts';
+import { fetchRest, isVersion, type Send, sized } from './origin-ranges.ts';
 
 /** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
 const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
@@ -35,16 +36,12 @@ const RETIRED_MAX = 16_384;
 const HEAD_RANGE = { start: 0, end: HEAD_BYTES };
 /** Statuses with which an origin shows its current version, or that it has none. Others may be temporary or personal. */
 const CONCLUSIVE = new Set([200, 206, 404, 410, 412, 416]);
-/** Fields that describe the bytes of one message, and are wrong for other ranges. */
-const OF_MESSAGE = /^(?:content-(?:range|length|md5|digest)|accept-ranges)$/;
 /** Fields that only the head keeps. */
 const OF_HEAD =
   /^(?:content-.*|(?:repr-)?digest|accept-ranges|last-modified|vary|no-vary-search|set-cookie|link)$/;
 
-/** Sends the request of a fill to the origin, with additional fields. */
-type Send = (fields: Fields) => Promise<Fetched>;
-
 const idOf = (file: SlicedFile): string => hash('sha256', sliceKey({ file, index: 0 }));
+const isHead = ({ start, end }: ByteRange): boolean => start === 0 && end === HEAD_BYTES;
 const rangeField = ({ start, end }: ByteRange) => ['range', `bytes=${start}-${end - 1}`] as const;
 
 /** Requests heads and slices from origins, and turns them into responses that a fill stores like any other. */
@@ -80,9 +77,12 @@ export class Slicer {
     }
     // Only a response in one piece can be sent in one write, or scanned for its parts.
     const wholeMax = formatOf(resolved.path, response.headers) ? SLICE_BYTES : PIECE_BYTES;
-    if (range.size > wholeMax) return { ...fetched, response: sized(response, range) };
-    response.body.destroy();
-    return send([]);
+    const part = sized(response, range);
+    if (range.size > wholeMax || !isHead(range)) return { ...fetched, response: part };
+    const body = await buffer(part.body).catch((error) => {
+      throw coded(error, 'ORIGIN_UNREACHABLE');
+    });
+    return fetchRest({ range, headers: response.headers, body }, send, response.receivedAt);
   }
 
   /** Returns the file whose head should be stored in place of a response, if any. */
@@ -153,7 +153,7 @@ export class Slicer {
 
 /** Returns the fields of a head, given those of a response with any part of the file. */
 export const headFields = (headers: Fields, size: number): Fields => [
-  ...headers.filter(([name]) => !OF_MESSAGE.test(name)),
+  ...headers.filter(([name]) => name !== 'accept-ranges' && !OF_MESSAGE.test(name)),
   ['accept-ranges', 'bytes'],
   ['content-range', contentRange(HEAD_RANGE, size)],
 ];
@@ -163,7 +163,7 @@ function sizeToSlice({ extent, resolved }: FillRequest, response: OriginResponse
   const { status, headers, length = 0 } = response;
   if (extent === 'head' && status === 206) {
     const range = rangeIn(response);
-    return range?.start === 0 && range.end === HEAD_BYTES ? range.size : undefined;
+    return range && isHead(range) ? range.size : undefined;
   }
   if (extent || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
   // A token for the origin may expire before a slow client needs the last slice.
@@ -171,43 +171,6 @@ function sizeToSlice({ extent, resolved }: FillRequest, response: OriginResponse
   // A digest proves a copy of the whole file, but not a slice.
   if (resolved.site.verify === 'origin' && statedDigest(response)) return undefined;
   return firstOf(headers, 'accept-ranges')?.toLowerCase() === 'bytes' ? length : undefined;
-}
-
-/** Returns the part of the file that a response contains, and the size of the file, if its fields agree on them. */
-function rangeIn({ status, headers, length }: OriginResponse): ReturnType<typeof parseContentRange> {
-  if (status === 200) return length === undefined ? undefined : { start: 0, end: length, size: length };
-  const range = status === 206 ? parseContentRange(firstOf(headers, 'content-range')) : undefined;
-  return range && (length === undefined || length === range.end - range.start) ? range : undefined;
-}
-
-/** Whether a response has bytes of this version. Some origins ignore If-Range, so its status alone proves nothing. */
-function isVersion(response: OriginResponse, { size, validator, coding }: SlicedFile): boolean {
-  const field = (name: string) => firstOf(response.headers, name);
-  // A 206 must repeat ETag, but may omit the other fields (RFC 9110 §15.3.7).
-  const mayOmit = response.status === 206;
-  const stated = validator.startsWith('"')
-    ? field('etag')
-    : (field('last-modified') ?? (mayOmit && validator));
-  const statedCoding = field('content-encoding') ?? (mayOmit ? coding : 'identity');
-  return stated === validator && statedCoding === coding && rangeIn(response)?.size === size;
-}
-
-/** Gives a 206 without Content-Length the length of its range. The body fails if it has another length. */
-function sized(response: OriginResponse, { start, end }: ByteRange): OriginResponse {
-  if (response.length !== undefined) return response;
-  const length = end - start;
-  async function* counted(): AsyncGenerator<Buffer> {
-    let received = 0;
-    for await (const piece of response.body) {
-      received += piece.length;
-      if (received > length) break;
-      yield piece;
-    }
-    if (received !== length)
-      throw new PresageError('ORIGIN_PROTOCOL', 'the body does not match Content-Range');
-  }
-  const body = Readable.from(counted()).once('close', () => response.body.destroy());
-  return { ...response, body, length, framed: true };
 }
 
 function cutSlice(download: Download, range: ByteRange, { ticket, waiters }: Fill): Fetched {

@@ -12,6 +12,7 @@ import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { revalidationFields } from '../caching/validators.ts';
 import type { Auditor } from './auditor.ts';
 import { type Fill, type FillRequest, type Outcome, withoutUnkeyed } from './fill.ts';
+import { fetchRest } from './origin-ranges.ts';
 import type { Slicer } from './slicer.ts';
 
 /** Maximum number of retries after a purge during a fetch, so that continuous purges cannot stall clients. */
@@ -118,7 +119,12 @@ export class Upstream {
     const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
     const send = (fields: Fields) => this.#send(request, [...conditions, ...fields], fill);
     if (slice) return this.#slicer.fetchSlice(slice, fill, send);
-    return request.extent === 'head' ? this.#slicer.fetchHead(request, send) : send([]);
+    if (request.extent === 'head') return this.#slicer.fetchHead(request, send);
+    const { partials, deps } = this.#context;
+    // The fields of a shared response must not make a personal one look cacheable.
+    const known =
+      stored || request.uncollapsed ? undefined : partials.select(request.resolved, request.lines);
+    return known ? fetchRest(known, send, deps.clock.now()) : send([]);
   }
 
   async #send(

@@ -130,6 +130,7 @@ describe('Sliced files', () => {
     await expect
       .poll(() => [...under.index.replicas.values()].flat(), { timeout: 30_000 })
       .toMatchObject([{ status: 200, size }]);
+    expect(origin.sentBytes).toBe(size);
   });
 
   it('switches to a new version before the first byte, and aborts after it', async () => {

@@ -1,0 +1,134 @@
+import { LRUCache } from 'lru-cache';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { siteAllows } from '../../../protocol/charter/charter.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import type { FetchTicket } from '../../../protocol/replica.ts';
+import { SLICE_BYTES } from '../../../protocol/slices.ts';
+import { areStorable, tagsFit } from '../../../protocol/wire/http-metadata.ts';
+import { type Fields, firstOf } from '../caching/fields.ts';
+import { ageValue } from '../caching/freshness.ts';
+import { type ContentRange, OF_MESSAGE, rangeIn } from '../caching/ranges.ts';
+import { storability } from '../caching/storability.ts';
+import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
+import { hasUnkeyedCoding, type RequestLines, variantOf, varyNames } from '../caching/vary.ts';
+import type { EdgeContext } from './context.ts';
+import type { Aged } from './lookup.ts';
+import type { Resolved, ResolvedRequest } from './request.ts';
+import { type Fetched, storedFields } from './stored-response.ts';
+
+/** Maximum memory of all partial responses, bytes. */
+const BYTES_MAX = 16 * SLICE_BYTES;
+/** Allowance for the key, variant and fields of a response, bytes. */
+const ENTRY_BYTES = 64 * 1024;
+const INVALIDATED_MAX = 16_384;
+
+/** One range of a file. */
+export interface Fragment {
+  readonly range: ContentRange;
+  readonly headers: Fields;
+  readonly body: Buffer;
+}
+
+export interface PartialResponse extends Fragment, Aged {
+  readonly ticket: FetchTicket;
+  readonly names: readonly string[];
+  readonly variant: string;
+}
+
+/** Collects a body. `finish` keeps the response if the body has exactly the length of its range. */
+export interface Recording {
+  /** Returns false if the body is too long. */
+  add(piece: Buffer): boolean;
+  finish(): void;
+}
+
+/**
+ * The last 206 of each file that cannot be sliced (RFC 9111 §3.3). It stays in the memory of this PoP, because a request
+ * for any other part replaces it with the whole file.
+ */
+export class PartialResponses {
+  readonly #context: Pick<EdgeContext, 'deps' | 'options'>;
+  readonly #kept = new LRUCache<Key16, PartialResponse>({
+    maxSize: BYTES_MAX,
+    sizeCalculation: ({ body }) => ENTRY_BYTES + body.length,
+  });
+  /** Time of the last unsafe request for each resource, demand ms. */
+  readonly #invalidatedAt = new BoundedMap<Key16, number>(INVALIDATED_MAX);
+
+  constructor(context: Pick<EdgeContext, 'deps' | 'options'>) {
+    this.#context = context;
+  }
+
+  /** Returns the partial response that matches a request, of any age, unless it is purged. */
+  select({ key16, site }: Resolved, lines: RequestLines): PartialResponse | undefined {
+    const kept = this.#kept.get(key16);
+    if (!kept || kept.variant !== variantOf(kept.names, lines)) return undefined;
+    // Only replicas become stale while purges may be missing.
+    if (site.cutOff === 'revalidate') return undefined;
+    return this.#context.deps.index.purgedSince(kept.ticket, surrogateKeysOf(kept.headers))
+      ? undefined
+      : kept;
+  }
+
+  /** Starts to keep a response. Returns `undefined` unless it is a storable 206 that is no larger than a slice. */
+  record(requested: ResolvedRequest, fetched: Fetched): Recording | undefined {
+    const range = fetched.response.status === 206 ? rangeIn(fetched.response) : undefined;
+    if (!range || range.end - range.start > SLICE_BYTES) return undefined;
+    const metadata = this.#metadataOf(requested, fetched);
+    if (!metadata) return undefined;
+    const { key16 } = requested.resolved;
+    const body = Buffer.alloc(range.end - range.start);
+    let length = 0;
+    return {
+      add: (piece) => {
+        piece.copy(body, length);
+        length += piece.length;
+        return length <= body.length;
+      },
+      finish: () => {
+        if (length === body.length && fetched.requestedAt > (this.#invalidatedAt.get(key16) ?? 0))
+          this.#kept.set(key16, { ...metadata, range, body });
+      },
+    };
+  }
+
+  /** Consumes a response that no client reads, and keeps it if possible. Throws if its body fails. */
+  async keep(requested: ResolvedRequest, fetched: Fetched): Promise<void> {
+    const { body } = fetched.response;
+    const recording = this.record(requested, fetched);
+    if (!recording) return void body.destroy();
+    for await (const piece of body) if (!recording.add(piece)) break;
+    recording.finish();
+  }
+
+  drop(key16: Key16): void {
+    this.#kept.delete(key16);
+  }
+
+  /** Drops the response of a changed resource, and refuses those that are still arriving. */
+  invalidate(key16: Key16): void {
+    this.drop(key16);
+    this.#invalidatedAt.set(key16, this.#context.deps.demand.now());
+  }
+
+  #metadataOf(
+    { request, resolved }: ResolvedRequest,
+    { response, ticket, receivedAt }: Fetched,
+  ): Omit<PartialResponse, 'range' | 'body'> | undefined {
+    const { heuristic, name } = this.#context.options;
+    // After If-Range, a 206 may lack fields of the complete response (RFC 9110 §15.3.7).
+    if (request.conditions.ifRange !== undefined || !siteAllows(resolved.site, name)) return undefined;
+    const verdict = storability(request, { ...response, status: 200 }, heuristic, response.receivedAt);
+    if (!verdict.store || hasUnkeyedCoding(response.headers, request.lines)) return undefined;
+    const headers = storedFields(response, verdict.omit).filter(([field]) => !OF_MESSAGE.test(field));
+    const names = varyNames(response.headers);
+    if (names === '*' || firstOf(headers, 'set-cookie') !== undefined) return undefined;
+    if (!areStorable(headers) || !tagsFit(surrogateKeysOf(headers))) return undefined;
+    return {
+      ...{ ticket, headers, names, variant: variantOf(names, request.lines) },
+      bornAt: receivedAt - ageValue(headers) * 1000,
+      lifetimeMs: verdict.lifetime * 1000,
+      limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
+    };
+  }
+}

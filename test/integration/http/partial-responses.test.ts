@@ -1,0 +1,105 @@
+import { afterEach, describe, expect, it } from 'vitest';
+import { begin, end, get, keyOf, origin, under } from './fill-fixture.ts';
+import type { Handler } from './origin.ts';
+
+afterEach(end);
+
+type Headers = Record<string, string>;
+const FRESH = { 'cache-control': 'max-age=60' };
+const TAGGED = { etag: '"1"' };
+
+/** An origin that answers every range request with the same part of a text. */
+const sends =
+  (first: number, last: number, fields: Headers = {}, text = '0123456789'): Handler =>
+  ({ headers }, response) => {
+    if (!headers.range) return void response.writeHead(200, { ...FRESH, ...fields }).end(text);
+    response.writeHead(206, { ...FRESH, 'content-range': `bytes ${first}-${last}/10`, ...fields });
+    response.end(text.slice(first, last + 1));
+  };
+
+const read = async (range?: string, more: Headers = {}) =>
+  (await get('/a', { ...(range && { range: `bytes=${range}` }), ...more })).bytes.toString();
+const isKept = async (range: string, more: Headers = {}) =>
+  (await get('/a', { range: `bytes=${range}`, 'cache-control': 'only-if-cached', ...more })).status !== 504;
+
+describe('Partial responses', () => {
+  it('answers the same range, a smaller one, an open-ended one and a suffix without a validator', async () => {
+    await begin(sends(5, 9));
+    expect(await read('-5')).toBe('56789');
+    expect(await Promise.all(['-5', '6-8', '6-', '-1'].map((range) => read(range)))).toEqual([
+      '56789',
+      '678',
+      '6789',
+      '9',
+    ]);
+    expect(await get('/a', { range: 'bytes=7-20' })).toMatchObject({
+      status: 206,
+      headers: { 'content-range': 'bytes 7-9/10' },
+    });
+    expect(origin.seen).toHaveLength(1);
+    expect([await isKept('4-6'), await isKept('-5', { 'if-range': '"2"' })]).toEqual([false, false]);
+  });
+
+  it.each([
+    ['start', [0, 4], [5, 9], 'bytes=5-'],
+    ['end', [5, 9], [0, 4], 'bytes=0-4'],
+  ] as const)('requests only the rest to complete the %s of a file', async (_, known, rest, range) => {
+    await begin(sends(known[0], known[1], { ...TAGGED, 'content-type': 'text/plain', label: 'old' }));
+    await read(known.join('-'));
+    origin.handler = sends(rest[0], rest[1], { ...TAGGED, label: 'new' });
+    const { status, headers, bytes } = await get('/a');
+    expect([status, headers['content-range'], String(bytes)]).toEqual([200, undefined, '0123456789']);
+    expect(headers).toMatchObject({ 'content-type': 'text/plain', label: 'new' });
+    expect(await read('3-6')).toBe('3456');
+    expect(origin.seen.slice(1)).toMatchObject([{ headers: { range, 'if-range': '"1"' } }]);
+  });
+
+  it.each([
+    ['no validator', {}, {}],
+    ['a weak ETag', { etag: 'W/"1"' }, { etag: 'W/"1"' }],
+    ['different ETags', TAGGED, { etag: '"2"' }],
+    ['an unexpected range', TAGGED, { ...TAGGED, 'content-range': 'bytes 4-8/10' }],
+  ])('does not combine parts with %s', async (_, before, after) => {
+    await begin(sends(0, 4, before));
+    await read('0-4');
+    origin.handler = sends(5, 9, after, 'abcdefghij');
+    expect(await read()).toBe('abcdefghij');
+  });
+
+  it.each<Headers>([
+    { 'cache-control': 'private, max-age=60' },
+    { 'cache-control': 'public, max-age=60', 'set-cookie': 'a=b' },
+    { 'content-encoding': 'zstd' },
+    { 'content-range': 'bytes 4-9/10' },
+    { 'content-range': 'bytes 6-9/10' },
+  ])('does not reuse five bytes with %o', async (fields) => {
+    await begin(sends(5, 9, fields));
+    await read('-5');
+    expect(await isKept('6-8')).toBe(false);
+  });
+
+  it('respects Vary', async () => {
+    await begin(sends(5, 9, { vary: 'cookie' }));
+    await read('-5', { cookie: 'a' });
+    expect([await isKept('-5', { cookie: 'a' }), await isKept('-5', { cookie: 'b' })]).toEqual([true, false]);
+  });
+
+  it.each([
+    ['expiry', () => under.demand.push(61_000)],
+    ['a purge', () => under.index.purge(keyOf('/a'))],
+    ['an unsafe request', () => fetch(`${under.url}/a`, { method: 'DELETE' })],
+  ])('stops serving a part after %s', async (_, event) => {
+    await begin(sends(5, 9));
+    await read('-5');
+    await event();
+    expect(await isKept('-5')).toBe(false);
+  });
+
+  it('does not keep a part that was requested before an unsafe request', async () => {
+    await begin(async (message, response, seen) => {
+      if (message.method === 'GET') await fetch(`${under.url}/a`, { method: 'DELETE' });
+      await sends(5, 9)(message, response, seen);
+    });
+    expect([await read('-5'), await isKept('-5')]).toEqual(['56789', false]);
+  });
+});
