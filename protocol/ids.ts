@@ -39,10 +39,19 @@ export function secretKeyOf(secret: Uint8Array): KeyObject {
   return key;
 }
 
+/** End of the key16 of every slice. One in four billion other resources has it too, so use it only for display. */
+const SLICE_MARK = '511ce511';
+
 /** The anonymous name of a resource in messages and decisions. */
 export function key16Of(key: ResourceKey, siteSecret: Uint8Array): Key16 {
-  return createHmac('sha256', secretKeyOf(siteSecret)).update(key).digest('hex').slice(0, 32) as Key16;
+  const digest = createHmac('sha256', secretKeyOf(siteSecret)).update(key).digest('hex');
+  return (
+    key.includes('#') ? digest.slice(0, 32 - SLICE_MARK.length) + SLICE_MARK : digest.slice(0, 32)
+  ) as Key16;
 }
+
+/** Whether a resource is a slice of a file. This needs no key, which most PoPs do not know. */
+export const isSlice = (key16: Key16): boolean => key16.endsWith(SLICE_MARK);
 
 export const isKey16 = (text: string): text is Key16 => KEY16.test(text);
 export const isBlobHash = (text: string): text is BlobHash => BLOB_HASH.test(text);

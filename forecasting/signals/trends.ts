@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
+import { isSlice, type Key16, type PopId, type RegionId } from '../../protocol/ids.ts';
 import type { BurstDetector } from './bursts.ts';
 
 /** A resource with rising demand in a region. */
@@ -85,12 +85,12 @@ export class Trends {
     return risen;
   }
 
-  /** Returns the trends at the demand time `now`. */
+  /** Returns the trends at the demand time `now`, without slices, which rise together with their file. */
   list(now: number, limit: number, region?: RegionId): Trending {
     const rise = (trend: Trend) => trend.perMinute - trend.usualPerMinute;
     const trends = [...this.#rising.values()]
       .map(({ trend, rates }) => ({ ...trend, perMinute: sumAt(now, rates) }))
-      .filter(({ perMinute }) => perMinute > 0)
+      .filter(({ key16, perMinute }) => perMinute > 0 && !isSlice(key16))
       .filter((trend) => region === undefined || trend.region === region)
       .filter((trend) => this.#bursts.active(trend.key16 + trend.region))
       .sort((a, b) => rise(b) - rise(a) || (a.key16 < b.key16 ? -1 : 1))

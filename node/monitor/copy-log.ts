@@ -1,6 +1,6 @@
 import type { CopierStatus } from '../../actors/replication/copier.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { Key16 } from '../../protocol/ids.ts';
+import { isSlice, type Key16 } from '../../protocol/ids.ts';
 import { AMOUNT_MAX, type CopyReport, type PopReport, ROWS_MAX } from '../../protocol/monitoring/messages.ts';
 import type { PopEvent } from '../../protocol/ports/events.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
@@ -27,7 +27,7 @@ export class CopyLog {
   record({ type, data }: PopEvent): void {
     const { clock, store } = this.#parts;
     const at = Math.floor(clock.now());
-    if (type === 'rising') {
+    if (type === 'rising' && !isSlice(data.key16)) {
       const { key16, count } = data;
       const first = this.bursts().find((burst) => burst.key16 === key16) ?? { key16, at, count };
       this.#bursts.set(key16, { first, lastAt: at });

@@ -1,15 +1,11 @@
 import * as v from 'valibot';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { Trending } from '../../../forecasting/signals/trends.ts';
-import { sliceOf } from '../../../protocol/slices.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { decimal, instant as formatInstant, table } from '../../platform/terminal.ts';
 import { boolean, choice, count, instant, limit, list, named, number, text } from './fields.ts';
 import { ASK_MS, method } from './method.ts';
 import { keysOf, type Naming, regionOf } from './names.ts';
-
-/** Allowance for slices, which rise together with their file and are not listed. */
-const SLICES_MAX = 1_000;
 
 const trend = v.object({
   ...named,
@@ -42,20 +38,17 @@ export const trending = method({
   async run({ limit: rows, region: name }, daemon: Needs) {
     const region = regionOf(daemon, name);
     const { trends, learningMs } = await daemon.actors.forecaster.ask<Trending>(
-      (reply) => ({ type: 'trending', limit: rows + SLICES_MAX, region, reply }),
+      (reply) => ({ type: 'trending', limit: rows, region, reply }),
       ASK_MS,
     );
     return {
       learningMs,
-      resources: trends
-        .filter(({ key16 }) => !sliceOf(daemon.names.get(key16)?.key ?? ''))
-        .slice(0, rows)
-        .map(({ key16, ...rates }) => ({
-          ...keysOf(daemon, key16),
-          ...rates,
-          noticedBy: 'minutes' as const,
-          held: daemon.store.replicas.catalogue.has(key16),
-        })),
+      resources: trends.map(({ key16, ...rates }) => ({
+        ...keysOf(daemon, key16),
+        ...rates,
+        noticedBy: 'minutes' as const,
+        held: daemon.store.replicas.catalogue.has(key16),
+      })),
     };
   },
 
