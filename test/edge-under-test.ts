@@ -132,7 +132,8 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
       await edge.close();
       await origin.close();
       await blobs.close();
-      await rm(directory, { recursive: true, force: true });
+      // A slice may still be written after its client has left.
+      await rm(directory, { recursive: true, force: true, maxRetries: 5 });
     },
   };
 }
