@@ -1,4 +1,4 @@
-import { type FileHandle, open, rm } from 'node:fs/promises';
+import { constants, type FileHandle, open, rm } from 'node:fs/promises';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
 import { isBlobHash } from '../../../protocol/ids.ts';
 import {
@@ -77,10 +77,7 @@ export class ChunkAssembler implements BlobAssembler {
       await host.space.reserve(Math.max(0, reserved - alreadyCounted));
       if (alreadyCounted > reserved) host.space.release(alreadyCounted - reserved);
       counted = reserved;
-      const file = await open(host.path, 'a+', 0o600).then(async (created) => {
-        await created.close();
-        return open(host.path, 'r+');
-      });
+      const file = await open(host.path, constants.O_RDWR | constants.O_CREAT, 0o600);
       const present = (await file.stat()).size;
       const cipher = host.cipherOf && (await cipherOf(file, present, host.cipherOf));
       const assembler = new ChunkAssembler(host, manifest, file, cipher, reserved);
