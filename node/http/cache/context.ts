@@ -36,7 +36,7 @@ export class EdgeContext {
   /** This PoP's name in Cache-Status and Proxy-Status, quoted (RFC 9211 §2). */
   readonly pop: string;
   readonly equivalentUrls = new EquivalentUrls();
-  readonly partials = new PartialResponses(this);
+  readonly partials: PartialResponses = new PartialResponses(this);
   readonly limits: Readonly<Record<'head' | 'key' | 'variant' | 'variants' | 'ranges', Limit>>;
   readonly #stored = new WeakMap<Replica, StoredResponse>();
 

@@ -8,7 +8,7 @@ import { INVALID } from '../caching/directives.ts';
 import type { RequestLines } from '../caching/vary.ts';
 import type { EdgeContext } from './context.ts';
 import type { EdgeRequest, Resolved } from './request.ts';
-import type { StoredResponse } from './stored-response.ts';
+import type { Aged, StoredResponse } from './stored-response.ts';
 
 /** Maximum number of memoized request targets. */
 const ALIASES_MAX = 16_384;
@@ -98,9 +98,6 @@ export class Lookup {
 
 /** How a stored response may be reused for a request. */
 export type Reuse = 'fresh' | 'while-revalidating' | 'revalidate';
-
-/** The age of a response and the limits on its reuse. */
-export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;
 
 /** Decides whether a selected response can be served without revalidation (RFC 9111 §4). */
 export function reuseOf(

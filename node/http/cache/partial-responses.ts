@@ -2,25 +2,29 @@ import { LRUCache } from 'lru-cache';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { siteAllows } from '../../../protocol/charter/charter.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
-import type { FetchTicket } from '../../../protocol/replica.ts';
+import type { DemandClock } from '../../../protocol/ports/clock.ts';
+import type { FetchTicket, ReplicaIndex } from '../../../protocol/replica.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { areStorable, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
-import { ageValue } from '../caching/freshness.ts';
+import { ageValue, type Heuristic } from '../caching/freshness.ts';
 import { type ContentRange, OF_MESSAGE, rangeIn } from '../caching/ranges.ts';
 import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { hasUnkeyedCoding, type RequestLines, variantOf, varyNames } from '../caching/vary.ts';
-import type { EdgeContext } from './context.ts';
-import type { Aged } from './lookup.ts';
 import type { Resolved, ResolvedRequest } from './request.ts';
-import { type Fetched, storedFields } from './stored-response.ts';
+import { type Aged, type Fetched, storedFields } from './stored-response.ts';
 
 /** Maximum memory of all partial responses, bytes. */
 const BYTES_MAX = 16 * SLICE_BYTES;
 /** Allowance for the key, variant and fields of a response, bytes. */
 const ENTRY_BYTES = 64 * 1024;
 const INVALIDATED_MAX = 16_384;
+
+interface Context {
+  readonly options: { readonly name: string; readonly heuristic?: Heuristic };
+  readonly deps: { readonly index: Pick<ReplicaIndex, 'purgedSince'>; readonly demand: DemandClock };
+}
 
 /** One range of a file. */
 export interface Fragment {
@@ -47,7 +51,7 @@ export interface Recording {
  * for any other part replaces it with the whole file.
  */
 export class PartialResponses {
-  readonly #context: Pick<EdgeContext, 'deps' | 'options'>;
+  readonly #context: Context;
   readonly #kept = new LRUCache<Key16, PartialResponse>({
     maxSize: BYTES_MAX,
     sizeCalculation: ({ body }) => ENTRY_BYTES + body.length,
@@ -55,7 +59,7 @@ export class PartialResponses {
   /** Time of the last unsafe request for each resource, demand ms. */
   readonly #invalidatedAt = new BoundedMap<Key16, number>(INVALIDATED_MAX);
 
-  constructor(context: Pick<EdgeContext, 'deps' | 'options'>) {
+  constructor(context: Context) {
     this.#context = context;
   }
 

@@ -169,6 +169,9 @@ export class StoredResponse {
   }
 }
 
+/** The age of a response and the limits on its reuse. */
+export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;
+
 /** An origin response with the ticket and times of its request. */
 export interface Fetched {
   readonly ticket: FetchTicket;

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type ListenOptions, type Server, type Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { isIpv6Only, type ListenerSpec } from '../../config/listeners.ts';
+import { limitUnsentBytes } from '../../platform/send-buffer.ts';
 import { clearSocket } from '../../platform/unix-socket.ts';
 import { setRemoteAddress } from './proxy-protocol.ts';
 
@@ -98,6 +99,7 @@ async function listen({ server, options }: Acceptor): Promise<void> {
   if (options.path !== undefined) await clearSocket(options.path, 'CONFIG_INVALID');
   // Node changes the options that it gets.
   await once(server.listen({ ...options }), 'listening');
+  if (options.path === undefined) await limitUnsentBytes(server);
 }
 
 function boundSpec({ server, options: { path }, secure }: Acceptor): ListenerSpec {

@@ -14,11 +14,11 @@ import type { Resolved } from '../cache/request.ts';
 import type { ByteRange } from '../caching/ranges.ts';
 import type { FillRequest, Outcome } from './fill.ts';
 import type { Fills } from './fills.ts';
+import { ReadAhead } from './read-ahead.ts';
 import { StreamingBody } from './streaming-body.ts';
 
-/** Maximum number of slices that are fetched ahead: for a player, which may leave at any time, and for a download. */
-const PLAYER_AHEAD_MAX = 1;
-const DOWNLOAD_AHEAD_MAX = 7;
+/** Length up to which a range is probably read to its end, like a segment of a stream. */
+const SEGMENT_BYTES_MAX = 2 * SLICE_BYTES;
 /** Attempts to get a slice. It may be evicted before its turn, and a connection may break. */
 const ATTEMPTS_MAX = 3;
 /** Errors that another attempt would repeat. */
@@ -29,6 +29,12 @@ interface OpenSlice {
   readonly resolved: Resolved;
   content: Replica | StreamingBody;
   readonly stored: Promise<Replica | undefined>;
+}
+
+/** The slices that are open ahead of a reader, with their numbers. */
+interface SliceWindow extends Iterable<[index: number, opening: Promise<OpenSlice>]> {
+  /** Opens further slices after the reader has taken `ms` for more bytes. */
+  advance(bytes: number, ms: number): void;
 }
 
 /** The client that reads. */
@@ -76,7 +82,9 @@ export class SliceReader {
 
   /** Yields the bytes of a range, except those in the head. Throws `ORIGIN_CHANGED`, or the error of a fill. */
   async *read(range: ByteRange): AsyncGenerator<Uint8Array> {
-    for (const [index, opening] of this.#openAhead(range)) {
+    const { clock } = this.#context.deps;
+    const window = this.#windowOver(range);
+    for (const [index, opening] of window) {
       const { start, end } = rangeOfSlice({ file: this.#file, index });
       let at = Math.max(range.start, start) - start;
       for (let attempt = 1; ; attempt++) {
@@ -85,7 +93,9 @@ export class SliceReader {
           if (attempt === 1) this.#client?.used(resolved, end - start);
           for await (const piece of this.#bytesOf(content, at, Math.min(range.end, end) - start)) {
             at += piece.length;
+            const offeredAt = clock.monotonic();
             yield piece;
+            window.advance(piece.length, clock.monotonic() - offeredAt);
           }
           break;
         } catch (error) {
@@ -97,9 +107,11 @@ export class SliceReader {
 
   /** Stores the slices up to the offset `end`, in order. Throws if one cannot be fetched or stored. */
   async copy(end: number): Promise<void> {
-    for (const [index, opening] of this.#openAhead({ start: 0, end })) {
+    const window = this.#windowOver({ start: 0, end });
+    for (const [index, opening] of window) {
       const stored = (await (await opening).stored) ?? (await this.store(index));
       if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${index} could not be stored`);
+      window.advance(stored.size, 0);
     }
   }
 
@@ -108,22 +120,39 @@ export class SliceReader {
     return (await this.#open(index)).stored;
   }
 
-  /** Yields the slices of a range. The more of them were consumed, the more are opened in advance. */
-  *#openAhead(range: ByteRange): Generator<[index: number, opening: Promise<OpenSlice>]> {
+  /** Returns the slices of a range for one pass in ascending order. */
+  #windowOver(range: ByteRange): SliceWindow {
+    const { clock, memory } = this.#context.deps;
     const { first, last } = indexesOf(range);
-    const aheadMax = this.#request.isBulk ? DOWNLOAD_AHEAD_MAX : PLAYER_AHEAD_MAX;
-    const window: Promise<OpenSlice>[] = [];
-    for (let index = first; index <= last; index++) {
-      const current = window.shift() ?? this.#open(index);
-      const ahead = this.#context.deps.memory?.isExhausted ? 0 : Math.min(aheadMax, index - first + 1);
-      while (window.length < Math.min(ahead, last - index)) {
-        const opening = this.#open(index + window.length + 1);
-        // The failure matters only if the reader gets this far.
-        opening.catch(() => undefined);
-        window.push(opening);
+    const isDownload = this.#request.isBulk || range.end - range.start <= SEGMENT_BYTES_MAX;
+    const ahead = new ReadAhead(isDownload ? 'download' : 'player');
+    const opened: [number, Promise<OpenSlice>][] = [];
+    let position = Math.max(range.start, HEAD_BYTES);
+    let next = first;
+    const open = () => {
+      const horizon = position + (memory?.isExhausted ? 0 : ahead.bytes);
+      for (; next <= last && next * SLICE_BYTES <= horizon; next++) {
+        const startedAt = clock.monotonic();
+        const opening = this.#open(next);
+        // A failure matters only if the reader gets this far.
+        opening.then(
+          () => ahead.opened(clock.monotonic() - startedAt),
+          () => undefined,
+        );
+        opened.push([next, opening]);
       }
-      yield [index, current];
-    }
+    };
+    return {
+      *[Symbol.iterator]() {
+        open();
+        for (let slice = opened.shift(); slice; slice = opened.shift()) yield slice;
+      },
+      advance(bytes, ms) {
+        position += bytes;
+        ahead.read(bytes, ms);
+        open();
+      },
+    };
   }
 
   async #open(index: number, attempt = 1): Promise<OpenSlice> {

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Client } from 'undici';
 import type { Daemon } from '../../e2e/daemon.ts';
 import { MIB } from '../../file-origin.ts';
-import { download, HOST, open, pulledBytes, untilStored, type VideoCluster, withCluster } from './cluster.ts';
+import { download, HOST, pulledBytes, untilStored, type VideoCluster, withCluster } from './cluster.ts';
 
 const SEGMENT_BYTES = 750_000;
 const SEGMENTS = 64;
@@ -17,24 +17,38 @@ const PLAYED_BYTES_PER_MS = 5_000;
 const INDEX_BYTES = 200_000;
 /** Time in which a PoP finishes its fetches after a client has left, ms. */
 const SETTLE_MS = 500;
-const UNSENT_LIMIT = '/proc/sys/net/ipv4/tcp_notsent_lowat';
 
 /** Plays a scene, and returns the bytes that were played. */
 type Opening = (pop: Daemon) => Promise<number>;
 
-/** Opens a file at an offset, reads `bytes` at the speed of a player, and disconnects. */
-async function watch(pop: Daemon, path: string, film: Buffer, start: number, bytes: number): Promise<number> {
+/** Opens a file at an offset, reads `bytes` at the speed of a player if `isPaced`, and disconnects. */
+async function watch(
+  pop: Daemon,
+  path: string,
+  film: Buffer,
+  start: number,
+  bytes: number,
+  isPaced = true,
+): Promise<number> {
+  // A pool replaces an aborted connection with an unused one. Its next request can cross the PoP's timeout and be reset.
+  const client = new Client(String(pop.ready.http));
+  const { body } = await client.request({
+    method: 'GET',
+    path,
+    headers: { host: HOST, range: `bytes=${start}-` },
+  });
   let at = start;
-  for await (const piece of (await open(pop, path, `${start}-`)).body) {
+  for await (const piece of body) {
     if (!film.subarray(at, at + piece.length).equals(piece)) throw new Error(`wrong bytes at ${at}`);
     at += piece.length;
     if (at - start >= bytes) break;
-    await sleep(piece.length / PLAYED_BYTES_PER_MS);
+    if (isPaced) await sleep(piece.length / PLAYED_BYTES_PER_MS);
   }
+  await client.destroy();
   return bytes;
 }
 
-function progressive({ origin, newPath }: VideoCluster): Opening[] {
+function progressive({ origin, newPath }: VideoCluster, isPaced = true): Opening[] {
   const path = newPath();
   const film = origin.put(path, randomBytes(SEGMENTS * SEGMENT_BYTES));
   return [
@@ -43,7 +57,7 @@ function progressive({ origin, newPath }: VideoCluster): Opening[] {
     ...SCENES.map(
       ([first, count]) =>
         (pop: Daemon) =>
-          watch(pop, path, film, first * SEGMENT_BYTES, count * SEGMENT_BYTES),
+          watch(pop, path, film, first * SEGMENT_BYTES, count * SEGMENT_BYTES, isPaced),
     ),
   ];
 }
@@ -111,18 +125,14 @@ async function mirroredStart({ origin, pops, newPath }: VideoCluster): Promise<n
   return (await moved()) - before;
 }
 
-/** Scripted players on five PoPs. Changes a setting of the network namespace while it runs. */
+/** Scripted players on five PoPs. */
 export const player = () =>
   withCluster(5, {}, async (cluster) => {
-    const usual = readFileSync(UNSENT_LIMIT);
-    writeFileSync(UNSENT_LIMIT, '131072');
-    const limited = await excessOf(cluster, progressive(cluster));
-    writeFileSync(UNSENT_LIMIT, usual);
     return {
       unit: 'MiB per opening beyond what was played',
       ours: await excessOf(cluster, progressive(cluster)),
       peer: 3,
-      withNotsentLowat: limited,
+      atFullSpeed: await excessOf(cluster, progressive(cluster, false)),
       hlsRanges: await excessOf(cluster, stream(cluster, 'm3u8', true)),
       hlsFiles: await excessOf(cluster, stream(cluster, 'm3u8', false)),
       dashRanges: await excessOf(cluster, stream(cluster, 'mpd', true)),

@@ -12,6 +12,7 @@ import { download, HOST, tagOf, untilStored, type VideoCluster, withCluster } fr
 
 const SLICES = Number(process.env.BENCH_MIB ?? 128);
 const MBITS = Number(process.env.BENCH_MBITS ?? 40);
+const MINIMUM_S = (8 * SLICES * MIB) / (MBITS * 1e6);
 const BRIDGE = '10.99.0.100';
 const ADDRESSES = Array.from({ length: 9 }, (_, index) => `10.99.0.${index + 1}`);
 const TORRENT_PORT = 6881;
@@ -48,6 +49,8 @@ async function announce({ pops: [seed, ...others] }: VideoCluster, path: string)
     ),
   );
   const startedAt = performance.now();
+  // Polling would slow down one PoP, and with it all that follow in the chain.
+  await sleep(1000 * MINIMUM_S);
   await untilStored(others, path, SLICES);
   return (performance.now() - startedAt) / 1000;
 }
@@ -125,7 +128,7 @@ export async function swarm() {
     return {
       unit: 's until eight PoPs have the file',
       ours: await announce(cluster, path),
-      peer: (8 * film.length) / (MBITS * 1e6),
+      peer: MINIMUM_S,
       filesSent: before
         .map((bytes, index) => ((sentBytes(index) - bytes) / film.length).toFixed(2))
         .join(' '),

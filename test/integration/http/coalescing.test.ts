@@ -136,16 +136,10 @@ describe('Client timeout', () => {
     );
     for (let n = 0; n < 3; n++) expect((await get('/a')).bytes.length).toBe(body.length);
     const drip = slowClient('/a');
-    let taken = 0;
-    drip.socket.on('data', (part: Buffer) => {
-      taken += part.length;
-      drip.socket.pause();
-    });
-    drip.socket.on('error', () => undefined);
-    const reading = setInterval(() => drip.socket.resume(), 100);
-    await new Promise((resolve) => drip.socket.once('close', resolve));
+    const reading = setInterval(() => drip.socket.read(4_096), 100);
+    await expect.poll(() => under.observations.length, { timeout: 30_000 }).toBe(4);
     clearInterval(reading);
-    expect(taken).toBeLessThan(body.length);
+    expect((await drip.rest()).length).toBeLessThan(body.length / 2);
     expect((await get('/a')).bytes.length).toBe(body.length);
   });
 });

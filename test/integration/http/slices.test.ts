@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
@@ -65,6 +66,15 @@ describe('Sliced files', () => {
     ]);
     expect(whole.cache).toContain('fwd=partial');
     expect(origin.sentBytes).toBe(FILM.length);
+  });
+
+  it.runIf(process.platform === 'linux')('fetches little for a player that stops reading', async () => {
+    await begin();
+    const { body } = await request(`${under.url}/film`, { headers: { range: 'bytes=0-' } });
+    await expect.poll(() => slices().length, { timeout: 30_000 }).toBeGreaterThan(0);
+    await sleep(300);
+    body.on('error', () => undefined).destroy();
+    expect(origin.sentBytes).toBeLessThanOrEqual(2 * MIB);
   });
 
   it('cuts a download above storage.maxObject into slices, with one origin request for all clients', async () => {

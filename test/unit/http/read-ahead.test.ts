@@ -1,0 +1,36 @@
+import { describe, expect, it } from 'vitest';
+import { ReadAhead } from '../../../node/http/fetching/read-ahead.ts';
+import { SLICE_BYTES } from '../../../protocol/slices.ts';
+
+/** Returns the distance in slices after a reader has taken these ms for one slice each. A fetch takes 100 ms. */
+function distance(reader: 'player' | 'download', ...times: number[]): number {
+  const ahead = new ReadAhead(reader);
+  ahead.opened(100);
+  for (const ms of times) ahead.read(SLICE_BYTES, ms);
+  return ahead.bytes / SLICE_BYTES;
+}
+const steady = (ms: number) => Array<number>(30).fill(ms);
+
+describe('ReadAhead', () => {
+  it('grows from one to seven slices for a download', () => {
+    expect([distance('download'), distance('download', 0), distance('download', ...steady(0))]).toEqual([
+      1, 2, 7,
+    ]);
+  });
+
+  it('grows from nothing to one slice for a fast player', () => {
+    expect([distance('player'), distance('player', 0), distance('player', ...steady(0))]).toEqual([
+      0,
+      1 / 8,
+      1,
+    ]);
+  });
+
+  it('covers the time of one fetch when a player slows down', () => {
+    expect(distance('player', ...steady(0), ...steady(1_000))).toBeCloseTo(0.1);
+  });
+
+  it('recovers after a pause', () => {
+    expect(distance('player', 60_000, ...steady(10))).toBe(1);
+  });
+});
