@@ -1,11 +1,8 @@
-import { LRUCache } from 'lru-cache';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { PreparedResponse } from './connections/prepared-response.ts';
 
-/** Maximum total size of prepared responses with a body, bytes, in addition to the memory cache of the store. */
+/** Maximum total size of prepared responses, bytes, in addition to the memory cache of the store. */
 const BYTES_MAX = 16 * 1024 * 1024;
-/** Maximum total size of prepared 304 responses, bytes. */
-const SHORT_BYTES_MAX = 2 * 1024 * 1024;
 
 interface Entry {
   /** Value of Age in the head, seconds. */
@@ -20,8 +17,10 @@ interface Entry {
  */
 export class PreparedResponses {
   readonly #pop: string;
-  readonly #whole = bounded(BYTES_MAX);
-  readonly #short = bounded(SHORT_BYTES_MAX);
+  #whole = new WeakMap<StoredResponse, Entry>();
+  #short = new WeakMap<StoredResponse, Entry>();
+  /** Size of the responses that were added to these maps, bytes. */
+  #bytes = 0;
 
   constructor(pop: string) {
     this.#pop = pop;
@@ -37,10 +36,18 @@ export class PreparedResponses {
     const isDated = stored.headers.some(([name]) => name === 'date');
     const fields = isDated ? head : [...head, 'date', new Date().toUTCString()];
     const response = new PreparedResponse(body ? stored.replica.status : 304, fields, body);
-    cache.set(stored, { age, response: known?.age === age ? response : undefined });
+    const isRepeated = known?.age === age;
+    cache.set(stored, { age, response: isRepeated ? response : undefined });
+    if (isRepeated) this.#count(response.size);
     return response;
   }
-}
 
-const bounded = (maxSize: number): LRUCache<StoredResponse, Entry> =>
-  new LRUCache({ maxSize, sizeCalculation: ({ response }) => 64 + (response?.size ?? 0) });
+  /** Starts afresh at the limit. Entries expire so soon that tracking their use would cost more. */
+  #count(bytes: number): void {
+    this.#bytes += bytes;
+    if (this.#bytes <= BYTES_MAX) return;
+    this.#whole = new WeakMap();
+    this.#short = new WeakMap();
+    this.#bytes = 0;
+  }
+}

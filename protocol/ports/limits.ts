@@ -42,6 +42,11 @@ export const LIMITS = {
     '128',
     'Concurrent HTTP/2 requests on one connection. The client must delay further ones; the metric counts how often it reached the limit.',
   ),
+  'connection.frames': limit(
+    'count',
+    '1,000, then 30 per second',
+    'Resets, and control frames that no response explains, on one HTTP/2 connection. It is then closed.',
+  ),
   'http.connections': limit(
     'count',
     '`http.connections`',
@@ -66,6 +71,11 @@ export const LIMITS = {
     'per second',
     '`http.client.misses`',
     'Fetches that one client network starts. Further ones wait, or get 429 if that would take over 5 s.',
+  ),
+  'client.resets': limit(
+    'count',
+    '128, then 50 per second',
+    'HTTP/2 requests that one client network cancels on one thread. Its further requests wait up to 250 ms. Hits from memory neither count nor wait.',
   ),
   'client.bandwidth': limit(
     'bytes',

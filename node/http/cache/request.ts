@@ -15,8 +15,6 @@ import type { StoredResponse } from './stored-response.ts';
 
 /** Maximum number of header lines per request. */
 const LINES_MAX = 128;
-/** Maximum size of a header section over HTTP/2, bytes. Node enforces this limit only for HTTP/1.1. */
-const HEADER_LENGTH_MAX = 16 * 1024;
 const NO_CACHE = new Directives(['no-cache']);
 const HARMLESS = harmlessHeaders([]);
 const HTTP = ['http'];
@@ -81,8 +79,6 @@ export class EdgeRequest {
   constructor(message: RequestHead, isFromFront = false, harmless = HARMLESS) {
     const raw = message.rawHeaders;
     if (raw.length > 2 * LINES_MAX) throw new PresageError('HTTP_TOO_LARGE', 'too many header lines');
-    if (message.httpVersionMajor === 2 && lengthOf(raw) > HEADER_LENGTH_MAX)
-      throw new PresageError('HTTP_TOO_LARGE', 'the header section is too long');
     const { method, url, httpVersion, httpVersionMajor } = message;
     this.head = { method, url, httpVersion, httpVersionMajor, rawHeaders: raw };
     this.raw = raw;
@@ -165,10 +161,4 @@ export class EdgeRequest {
       throw new PresageError('HTTP_MALFORMED', 'Host and :authority differ');
     return host ?? authority ?? '';
   }
-}
-
-function lengthOf(raw: readonly string[]): number {
-  let length = 0;
-  for (const text of raw) length += text.length;
-  return length;
 }

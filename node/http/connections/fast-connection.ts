@@ -18,6 +18,8 @@ export interface FastConnectionDeps {
   readonly timeouts: Timeouts;
   /** The `persistence` of a connection that stays open. */
   readonly keepAlive: string;
+  /** Takes over a plain connection that starts with the preface of HTTP/2 (RFC 9113 §3.3). */
+  readonly serveHttp2: (socket: Socket, bytes: Buffer) => ServedConnection;
 }
 
 /**
@@ -30,7 +32,7 @@ export class FastConnection implements ResponseHost, ServedConnection {
   persistence: string;
   readonly #deps: FastConnectionDeps;
   readonly #stopReading: () => void;
-  /** Set once Node's server has the connection. */
+  /** Set once the connection is handed over. */
   #successor: ServedConnection | undefined;
   /** Bytes that are received but not parsed yet. */
   #rest: Buffer | undefined;
@@ -144,9 +146,13 @@ export class FastConnection implements ResponseHost, ServedConnection {
     socket.off('drain', this.#resume);
     socket.off('timeout', this.#timedOut);
     socket.resume();
-    // The `end` event has already fired, so Node's server would wait for it forever.
+    const isRetired = this.persistence === CLOSE;
+    const isHttp2 = !this.#begun && !('encrypted' in socket) && bytes.toString('latin1', 0, 4) === 'PRI ';
+    // The `end` event has already fired, so the successor would wait for it forever.
     if (this.#halfClosed) socket.destroy();
-    else this.#successor = this.#deps.slowPath.takeOver(socket, bytes, this.persistence === CLOSE);
+    else if (isHttp2) this.#successor = this.#deps.serveHttp2(socket, bytes);
+    else this.#successor = this.#deps.slowPath.takeOver(socket, bytes, isRetired);
+    if (isRetired) this.#successor?.retire();
   }
 
   readonly #ended = (): void => {

@@ -1,7 +1,11 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import { isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
+import { declareHttp2Limits, NetworkResets } from '../http2/floods.ts';
 import { FastConnection, type FastConnectionDeps } from './fast-connection.ts';
+import { Http2Connection } from './http2-connection.ts';
+import type { Http2Deps } from './http2-streams.ts';
 import { type FindHit, KnownRequests } from './known-requests.ts';
 import type { Refused, ServedConnection, SlowPath } from './slow-path.ts';
 import { declareTimeouts } from './timeouts.ts';
@@ -18,18 +22,32 @@ export interface FastPathDeps {
 /** Serves connections: answers hits with prepared responses, and passes everything else to the slow path. */
 export class FastPath {
   readonly #http1: FastConnectionDeps;
+  readonly #http2: Http2Deps;
 
   /** @param clientTimeoutMs idle timeout of connections, real ms */
-  constructor(clientTimeoutMs: number, deps: FastPathDeps) {
-    const timeouts = declareTimeouts(deps.metrics, clientTimeoutMs);
-    const keepAlive = `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(clientTimeoutMs / 1000)}\r\n`;
-    this.#http1 = { slowPath: deps.slowPath, timeouts, keepAlive, requests: new KnownRequests(deps.hit) };
+  constructor(clientTimeoutMs: number, { hit, slowPath, clock, metrics, isFront, refused }: FastPathDeps) {
+    const timeouts = declareTimeouts(metrics, clientTimeoutMs);
+    const limits = declareHttp2Limits(metrics);
+    this.#http1 = {
+      slowPath,
+      timeouts,
+      requests: new KnownRequests(hit),
+      keepAlive: `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(clientTimeoutMs / 1000)}\r\n`,
+      serveHttp2: (socket, bytes) => new Http2Connection(socket, this.#http2, bytes),
+    };
+    this.#http2 = {
+      ...{ slowPath, timeouts, limits, clock, refused },
+      requests: new KnownRequests(hit),
+      resets: new NetworkResets(clock, limits.resets),
+      networkOf: (address) =>
+        isFront(address) || isLocalhost(senderAddress(address)) ? undefined : prefixOf(address),
+    };
   }
 
   /** Serves a plain connection, or a TLS connection after its handshake. */
   serve(socket: Socket): ServedConnection {
     if ('alpnProtocol' in socket && socket.alpnProtocol === 'h2')
-      return this.#http1.slowPath.serveHttp2(socket, socket);
+      return new Http2Connection(socket, this.#http2);
     return new FastConnection(socket, this.#http1);
   }
 }

@@ -10,6 +10,16 @@ const FIRST_ONLY = new Set(
   retry-after tk upgrade-insecure-requests user-agent x-content-type-options`.split(/\s+/),
 );
 
+/** Fields that HTTP/2 forbids (RFC 9113 §8.2.2). */
+export const CONNECTION_SPECIFIC: ReadonlySet<string> = new Set([
+  'connection',
+  'keep-alive',
+  'proxy-connection',
+  'te',
+  'transfer-encoding',
+  'upgrade',
+]);
+
 type Headers = Record<string, string | string[]>;
 
 /**
@@ -32,3 +42,14 @@ export const http2Trailers = (trailers: Headers): Headers =>
   http2Headers(
     Object.entries(trailers).flatMap(([name, values]) => [values].flat().flatMap((value) => [name, value])),
   );
+
+/** Returns the fields of a prepared response, the same that Node's server would send. */
+export function http2Fields(status: number, fields: readonly string[]): string[] {
+  const lines = [':status', String(status)];
+  for (const [name, values] of Object.entries(http2Headers(fields))) {
+    if (CONNECTION_SPECIFIC.has(name)) continue;
+    if (typeof values === 'string') lines.push(name, values);
+    else for (const value of values) lines.push(name, value);
+  }
+  return lines;
+}

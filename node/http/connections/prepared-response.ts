@@ -1,4 +1,6 @@
+import { encodeFields } from '../http2/hpack.ts';
 import { headText, JOINED_MAX } from './fast-response.ts';
+import { http2Fields } from './http2-headers.ts';
 
 /** A complete response that is serialized once and sent many times. */
 export class PreparedResponse {
@@ -7,6 +9,7 @@ export class PreparedResponse {
   readonly fields: readonly string[];
   readonly body: Uint8Array | undefined;
   readonly #head: string;
+  #headerBlock: Uint8Array | undefined;
   #persistence = '';
   #http1: readonly Uint8Array[] = [];
 
@@ -23,14 +26,27 @@ export class PreparedResponse {
     return 3 * this.#head.length + (this.body?.length ?? 0);
   }
 
+  /** The head for HTTP/2. */
+  get headerBlock(): Uint8Array {
+    this.#headerBlock ??= unpooled(encodeFields(http2Fields(this.status, this.fields)));
+    return this.#headerBlock;
+  }
+
   /** Returns the bytes for HTTP/1.1 with the given Connection header, in one piece unless the body is large. */
   http1(persistence: string): readonly Uint8Array[] {
     if (persistence === this.#persistence) return this.#http1;
     const { body } = this;
     const head = Buffer.from(`${this.#head}${persistence}\r\n`, 'latin1');
     this.#persistence = persistence;
-    if (!body) this.#http1 = [head];
-    else this.#http1 = body.length > JOINED_MAX ? [head, body] : [Buffer.concat([head, body])];
+    this.#http1 = body && body.length > JOINED_MAX ? [unpooled(head), body] : [unpooled(head, body)];
     return this.#http1;
   }
+}
+
+/** Copies bytes into a buffer of their own. A part of Node's pool would keep the whole pool in memory. */
+function unpooled(head: Uint8Array, body?: Uint8Array): Buffer {
+  const bytes = Buffer.allocUnsafeSlow(head.length + (body?.length ?? 0));
+  bytes.set(head);
+  if (body) bytes.set(body, head.length);
+  return bytes;
 }

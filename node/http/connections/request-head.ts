@@ -1,6 +1,6 @@
 import { escapeBytes } from '../../../protocol/sites/key.ts';
 
-/** Maximum size of a request's header section, bytes. Longer ones get 431, or a stream reset over HTTP/2. */
+/** Maximum size of a request's header section, bytes. Longer ones get 431. */
 export const HEADER_BYTES_MAX = 16 * 1024;
 /** Maximum time for a client to send the header section, real ms. */
 export const HEADERS_TIMEOUT_MS = 10_000;

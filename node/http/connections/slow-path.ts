@@ -4,12 +4,10 @@ import {
   type Http2Server,
   type Http2ServerRequest,
   type Http2ServerResponse,
-  type ServerHttp2Session,
 } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { highest } from '../../../protocol/ports/limits.ts';
-import { declareLimit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import { FastResponse, type ResponseHost } from './fast-response.ts';
 import { http2Headers, http2Trailers } from './http2-headers.ts';
 import type { FastRequest } from './known-requests.ts';
@@ -26,10 +24,10 @@ import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
 
 /** Interval at which Node checks the header and request timeouts, real ms. */
 const CHECKING_INTERVAL_MS = 2_000;
-/** Maximum number of concurrent streams per HTTP/2 connection. */
-const STREAMS_MAX = 128;
-/** Maximum memory for headers and buffered frames per HTTP/2 connection, MB. */
-const SESSION_MEMORY_MB = 4;
+/** Memory above which an HTTP/2 session refuses streams, MB. Each of its streams may buffer a piece of a body. */
+const SESSION_MEMORY_MB = 64;
+/** An HTTP/2 session's window for request bodies, bytes. It must never be the limit, because clients do not see it. */
+const SESSION_WINDOW = 2 ** 30;
 
 export interface ServedConnection {
   /** Whether no response is in progress. */
@@ -51,11 +49,11 @@ export interface SlowPath {
   /** Takes over an HTTP/1.1 connection permanently, with the bytes that are not processed yet. */
   takeOver(socket: Socket, bytes: Buffer, isRetired: boolean): ServedConnection;
   /** Runs an HTTP/2 server session on `frames` until that closes. */
-  serveHttp2(frames: Duplex, peer: Peer): ServedConnection;
+  serveHttp2(frames: Duplex, peer: Peer): void;
 }
 
 /** Reports input that was rejected before it could be parsed as a request. */
-export type Refused = (code: 'HTTP_MALFORMED' | 'HTTP_TOO_LARGE') => void;
+export type Refused = (code: 'HTTP_MALFORMED' | 'HTTP_TOO_LARGE' | 'INTERNAL') => void;
 
 export interface NodeServersDeps {
   readonly metrics: Metrics;
@@ -70,7 +68,6 @@ export class NodeServers implements SlowPath {
   readonly #retired = new WeakSet<Socket>();
   readonly #http1: Server;
   readonly #http2: Http2Server;
-  readonly #watchStreams: ReturnType<typeof streamWatcher>;
 
   /** @param clientTimeoutMs idle timeout of connections, real ms */
   constructor(clientTimeoutMs: number, deps: NodeServersDeps) {
@@ -78,11 +75,6 @@ export class NodeServers implements SlowPath {
     this.#handle = deps.handle;
     this.#http1 = http1Server(timeouts, this.#retired, deps);
     this.#http2 = http2Server(deps);
-    this.#http2.setTimeout(clientTimeoutMs).on('timeout', (session?: ServerHttp2Session) => {
-      timeouts.idle.reject();
-      session?.destroy();
-    });
-    this.#watchStreams = streamWatcher(deps);
   }
 
   respond({ method, url, rawHeaders }: FastRequest, host: ResponseHost): void {
@@ -105,19 +97,14 @@ export class NodeServers implements SlowPath {
     };
   }
 
-  serveHttp2(frames: Duplex): ServedConnection {
-    let session: ServerHttp2Session | undefined;
-    this.#http2.once('session', (created) => {
-      session = created;
+  serveHttp2(frames: Duplex, { remoteAddress, encrypted }: Peer): void {
+    this.#http2.once('session', (session) => {
+      // Node wraps `frames` in a socket without an address, and has no documented way to set one.
+      Reflect.set(session.socket, '_peername', { address: remoteAddress });
+      if (encrypted) Reflect.set(session.socket, 'encrypted', true);
+      session.setLocalWindowSize(SESSION_WINDOW);
     });
     this.#http2.emit('connection', frames);
-    const isBusy = session && this.#watchStreams(session);
-    return {
-      get idle() {
-        return !isBusy?.();
-      },
-      retire: () => session?.close(),
-    };
   }
 
   /** Stops the timer that checks timeouts. Call it after the last connection has closed. */
@@ -163,45 +150,11 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
 }
 
 function http2Server(deps: NodeServersDeps): Http2Server {
-  const options = {
-    maxSessionMemory: SESSION_MEMORY_MB,
-    settings: { maxConcurrentStreams: STREAMS_MAX, maxHeaderListSize: HEADER_BYTES_MAX, enablePush: false },
-  };
-  const server = createHttp2Server(options, (message, response) => {
+  return createHttp2Server({ maxSessionMemory: SESSION_MEMORY_MB }, (message, response) => {
     adapt(response);
     // Node's types omit that `writeHead` accepts a flat list.
     deps.handle(message, response as Http2ServerResponse & HttpResponse);
   });
-  // Node closes the session itself, so the error only needs to be counted.
-  server.on('sessionError', ({ syscall }: NodeJS.ErrnoException) => {
-    // A failed read or write only means that the client has left.
-    if (syscall === undefined) deps.refused('HTTP_MALFORMED');
-  });
-  return server;
-}
-
-/** Returns a function that starts to count the streams of a session, and returns a test whether it is busy. */
-function streamWatcher({ metrics }: NodeServersDeps): (session: ServerHttp2Session) => () => boolean {
-  const all = new Set<{ streams: number }>();
-  const limit = declareLimit(metrics, 'connection.streams', {
-    max: STREAMS_MAX,
-    used: () => highest(all, ({ streams }) => streams),
-  });
-  return (session) => {
-    const open = { streams: 0 };
-    // After its last stream, the client must close first. Otherwise its next frame would reset the unread data.
-    let flushing = false;
-    all.add(open);
-    session.once('close', () => all.delete(open));
-    session.on('stream', (stream) => {
-      if (++open.streams === limit.max) limit.reject();
-      stream.once('close', () => {
-        open.streams--;
-        flushing = session.closed;
-      });
-    });
-    return () => open.streams > 0 || flushing;
-  };
 }
 
 /** The response that Node's HTTP/1.1 server is sending on a connection. Node does not document it. */

@@ -47,6 +47,7 @@ const FOLDERS = [
   'node/joining',
   'node/http/caching',
   'node/http/scanning',
+  'node/http/http2',
   'node/http/connections',
   'node/http/cache',
   'node/http/fetching',

@@ -1,0 +1,30 @@
+/** Maximum total size of the unused buffers of a thread, bytes. */
+const SPARE_BYTES_MAX = 4 * 1024 * 1024;
+const SIZE_MIN = 1024;
+
+/** Recycles the buffers of finished writes. A new buffer for each write would keep the garbage collector busy. */
+export class WriteBuffers {
+  /** By their size, which is a power of two. */
+  readonly #spare = new Map<number, Buffer[]>();
+  #spareBytes = 0;
+
+  /** Returns a buffer of at least `size` bytes. It contains old data. */
+  take(size: number): Buffer {
+    const rounded = Math.max(SIZE_MIN, 1 << (32 - Math.clz32(size - 1)));
+    const spare = this.#spare.get(rounded)?.pop();
+    if (spare) this.#spareBytes -= rounded;
+    return spare ?? Buffer.allocUnsafeSlow(rounded);
+  }
+
+  release(buffer: Buffer): void {
+    if (this.#spareBytes + buffer.length > SPARE_BYTES_MAX) {
+      // Otherwise, sizes that are no longer needed could occupy all the space.
+      this.#spare.clear();
+      this.#spareBytes = 0;
+    }
+    const spare = this.#spare.get(buffer.length);
+    if (spare) spare.push(buffer);
+    else this.#spare.set(buffer.length, [buffer]);
+    this.#spareBytes += buffer.length;
+  }
+}

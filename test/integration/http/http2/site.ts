@@ -1,0 +1,55 @@
+import { PassThrough } from 'node:stream';
+import { FastPath } from '../../../../node/http/connections/fast-path.ts';
+import type { HttpRequest, HttpResponse } from '../../../../node/http/connections/messages.ts';
+import { PreparedResponse } from '../../../../node/http/connections/prepared-response.ts';
+import { NodeServers } from '../../../../node/http/connections/slow-path.ts';
+import { CountingMetrics, StepClock } from '../../../step-clock.ts';
+
+export const IDLE_MS = 60_000;
+
+/** Returns the body of `/hit/SIZE` or `/miss/SIZE`. */
+export const bodyOf = (path: string): Buffer =>
+  Buffer.alloc(Number(/^\/\w+\/(\d{1,7})$/.exec(path)?.[1] ?? 5), `${path} `);
+
+/** The fast and the slow path in front of a small site. `/echo` returns the request body, and `/never` does not respond. */
+export class Site {
+  readonly clock = new StepClock();
+  readonly metrics = new CountingMetrics();
+  readonly fastPath: FastPath;
+  readonly slowPath: NodeServers;
+  /** The requests that have reached the slow path. */
+  readonly passed: HttpRequest[] = [];
+  /** Number of those whose response is still open. */
+  open = 0;
+
+  constructor() {
+    const { clock, metrics } = this;
+    const refused = (code: string) => metrics.count(code);
+    this.slowPath = new NodeServers(IDLE_MS, { metrics, refused, handle: this.#handle });
+    this.fastPath = new FastPath(IDLE_MS, {
+      ...{ clock, metrics, refused, slowPath: this.slowPath, isFront: () => false },
+      hit: (request) => {
+        request.memo = true;
+        return request.url.startsWith('/hit')
+          ? new PreparedResponse(200, [], bodyOf(request.url))
+          : undefined;
+      },
+    });
+  }
+
+  readonly #handle = (message: HttpRequest, response: HttpResponse): void => {
+    this.passed.push(message);
+    this.open++;
+    response.once('close', () => this.open--);
+    if (message.url === '/never') return;
+    response.writeHead(200, []);
+    if (message.url !== '/echo') {
+      response.end(bodyOf(message.url ?? ''));
+      return;
+    }
+    response.addTrailers({ 'grpc-status': '0' });
+    message.pipe!(new PassThrough())
+      .on('data', (bytes) => response.write(bytes))
+      .on('end', () => response.end());
+  };
+}
