@@ -12,6 +12,8 @@ const CERTIFICATES_MAX = 4096;
 export interface KeyPair {
   readonly certificate: string;
   readonly key: string;
+  /** The DNS names in the certificate, if it was parsed before. */
+  readonly names?: readonly string[];
 }
 
 /** The certificates of a TLS listener: the default one, and others that SNI can select. */
@@ -21,13 +23,15 @@ export interface EdgeTls extends KeyPair {
 
 /** Selects a certificate by the requested server name (SNI, RFC 6066 §3). */
 export class Certificates {
-  readonly #byName = new Map<string, SecureContext>();
+  readonly #byName = new Map<string, () => SecureContext>();
 
-  /** Throws OpenSSL's error for an invalid pair. If certificates share a name, the first one wins. */
+  /** The pairs must be valid. If certificates share a name, the first one wins. */
   constructor({ certificate, key, others = [] }: EdgeTls) {
     for (const pair of [{ certificate, key }, ...others]) {
-      const context = createSecureContext(contextOptions(pair));
-      for (const name of namesOf(pair.certificate)) {
+      // Creating thousands of contexts at once would stall all connections during a reload.
+      let created: SecureContext | undefined;
+      const context = () => (created ??= createSecureContext(contextOptions(pair)));
+      for (const name of pair.names ?? namesOf(pair.certificate)) {
         if (!this.#byName.has(name)) this.#byName.set(name, context);
       }
     }
@@ -37,7 +41,8 @@ export class Certificates {
   of(servername: string): SecureContext | undefined {
     const name = servername.toLowerCase().replace(/\.$/, '');
     const dot = name.indexOf('.');
-    return this.#byName.get(name) ?? (dot < 0 ? undefined : this.#byName.get(`*${name.slice(dot)}`));
+    const context = this.#byName.get(name) ?? (dot < 0 ? undefined : this.#byName.get(`*${name.slice(dot)}`));
+    return context?.();
   }
 }
 
@@ -61,10 +66,7 @@ export async function readTls(
       if (tls.directory === undefined) return undefined;
       throw new Error(`${tls.directory} contains no certificate`);
     }
-    const read = { ...first, others };
-    // Detect mismatched pairs now, before a client connects.
-    new Certificates(read);
-    return read;
+    return { ...first, others };
   } catch (error) {
     throw new PresageError('CONFIG_INVALID', `${section}: ${(error as Error).message}`, {}, error);
   }
@@ -84,7 +86,10 @@ function namesOf(certificate: string): string[] {
 
 async function readPair(certificate: string, key: string): Promise<KeyPair> {
   const [chain, secret] = await Promise.all([readFile(certificate, 'utf8'), readFile(key, 'utf8')]);
-  return { certificate: chain, key: secret };
+  const pair = { certificate: chain, key: secret };
+  // Detect a mismatched pair now, before a client connects.
+  createSecureContext(contextOptions(pair));
+  return { ...pair, names: namesOf(chain) };
 }
 
 async function readDirectory(directory: string): Promise<KeyPair[]> {
@@ -92,12 +97,13 @@ async function readDirectory(directory: string): Promise<KeyPair[]> {
   const keys = [...names].filter((name) => name.endsWith('.key')).sort();
   if (keys.length > CERTIFICATES_MAX)
     throw new Error(`${directory} has more than ${CERTIFICATES_MAX} certificates`);
-  return Promise.all(
-    keys.map(async (key) => {
-      const base = key.slice(0, -'.key'.length);
-      const certificate = [`${base}.pem`, `${base}.crt`].find((name) => names.has(name));
-      if (certificate === undefined) throw new Error(`${join(directory, key)} has no matching ${base}.pem`);
-      return readPair(join(directory, certificate), join(directory, key));
-    }),
-  );
+  const pairs: KeyPair[] = [];
+  // One at a time, so that clients are served in between.
+  for (const key of keys) {
+    const base = key.slice(0, -'.key'.length);
+    const certificate = [`${base}.pem`, `${base}.crt`].find((name) => names.has(name));
+    if (certificate === undefined) throw new Error(`${join(directory, key)} has no matching ${base}.pem`);
+    pairs.push(await readPair(join(directory, certificate), join(directory, key)));
+  }
+  return pairs;
 }
