@@ -196,13 +196,17 @@ export const ERRORS = {
     'A request is larger than its limit.',
     'Correct the client. The response names the limit.',
   ],
+  HTTP_BODY_LIMIT: [
+    'The body of a request is too large, or arrives too slowly.',
+    'For larger bodies, raise `http.maxBody`.',
+  ],
   HTTP_LIMITED: [
     'A client network has exceeded its quota.',
     'If the address is your own proxy, add it to `http.trusted`. Otherwise, `presage status` shows which limit under `http.client` to raise.',
   ],
   HTTP_OVERLOADED: [
-    'The PoP has too little memory for this request.',
-    'Raise `memory.total`, or lower `storage.memory` or `memory.history`.',
+    'The PoP has too little memory for this request, or too many streams of its kind.',
+    'Raise `memory.total`, or lower `storage.memory` or `memory.history`. For more streams, raise `http.connections`.',
   ],
   HTTP_INSECURE: [
     'A request without TLS was redirected, because its site has `httpsRedirect`.',

@@ -7,7 +7,7 @@ import { hasCertificates, printListener } from './listeners.ts';
 import { CACHE_KEYS, fittedCacheBytes, LEAST_CACHE_BYTES, leastMemory } from './memory.ts';
 import { nearest } from './spelling.ts';
 import type { Endpoint } from './units.ts';
-import { printEndpoint, printSize } from './units.ts';
+import { printDuration, printEndpoint, printSize } from './units.ts';
 
 export type { Config, ConfigPath } from './keys.ts';
 export type { Endpoint } from './units.ts';
@@ -279,6 +279,8 @@ function contradictions(config: Config): readonly Problem[] {
       printSize(config.memory.total),
       `raise it to at least ${printSize(leastMemory(config))}; storage.memory, memory.history, storage.objects and threads count toward this`,
     );
+  if (http.idleTimeout < 1_000 || http.idleTimeout > 86_400_000)
+    report('http.idleTimeout', printDuration(http.idleTimeout), 'expected a duration from 1s to 1d');
   if (http.client.bandwidth === 0) report('http.client.bandwidth', 0, 'expected a rate above 0');
   if (rpc.listen !== undefined && !isLoopback(rpc.listen)) {
     report(

@@ -94,6 +94,16 @@ export const KEYS = {
     'Whether to prefetch the parts of pages and streams. Only without a charter.',
   ),
   'http.originTimeout': key(KINDS.duration, '15s', 'Maximum time until the origin starts its response.'),
+  'http.idleTimeout': key(
+    KINDS.duration,
+    '60s',
+    'Maximum time without traffic on a client connection, in a tunnel, or between server-sent events.',
+  ),
+  'http.maxBody': key(
+    KINDS.size,
+    '1TiB',
+    'Maximum size of a request body. Bodies are streamed, whatever their size.',
+  ),
   'http.grace': key(
     KINDS.duration,
     '30s',
@@ -102,7 +112,7 @@ export const KEYS = {
   'http.originConnections': key(
     KINDS.positive,
     256,
-    'Maximum connections to one origin. One client network gets at most half.',
+    'Maximum connections to one origin, besides tunnels, event streams and gRPC. One client network gets at most half.',
   ),
   'http.connections': key(
     KINDS.positive,

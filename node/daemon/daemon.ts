@@ -191,7 +191,11 @@ async function openPlatform(
     database,
     origin: origins.watch(
       createOrigin(
-        { responseTimeoutMs: config.http.originTimeout, connections: config.http.originConnections },
+        {
+          responseTimeoutMs: config.http.originTimeout,
+          eventTimeoutMs: config.http.idleTimeout,
+          connections: config.http.originConnections,
+        },
         { clock, log, metrics },
       ),
     ),

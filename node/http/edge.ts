@@ -24,7 +24,6 @@ import type { FillRequest, Pace, Uncacheable } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
 import { Refresher, type VariantName } from './fetching/refresher.ts';
 import { SliceReader } from './fetching/slice-reader.ts';
-import { Tunnels } from './fetching/tunnels.ts';
 import { forwardUnsafe } from './fetching/unsafe.ts';
 import { redirectToHttps } from './https-redirect.ts';
 import { MemoryHits, type OnServed } from './memory-hits.ts';
@@ -66,7 +65,6 @@ export class Edge {
   readonly #fills: Fills;
   readonly #refresher: Refresher;
   readonly #server: Server;
-  readonly #tunnels: Tunnels;
   readonly #clients: Clients;
   readonly #quotas: Quotas;
   readonly #admission: Admission;
@@ -85,7 +83,6 @@ export class Edge {
     this.#fills = new Fills(context);
     this.#refresher = new Refresher(context, this.#fills);
     this.#server = new Server(context, this.#lookup, this.#fills);
-    this.#tunnels = new Tunnels(context);
     this.#prefetcher = new Prefetcher(context, this.#lookup, this.#refresher);
     this.#clients = new Clients(deps.regionOf, context.options.trusted, deps.clientKey);
     this.#admission = new Admission(context, this.#lookup);
@@ -293,8 +290,8 @@ export class Edge {
       waitMs = this.#context.deps.clock.monotonic() - startedAt;
     });
     const served =
-      method === 'GET' || method === 'HEAD'
-        ? await (exchange.message.upgrade ? this.#tunnels.open(exchange) : this.#server.respond(exchange))
+      (method === 'GET' || method === 'HEAD') && !exchange.message.upgrade
+        ? await this.#server.respond(exchange)
         : await forwardUnsafe(this.#context, this.#lookup, this.#fills, exchange);
     this.#observe(client, exchange, at, startedAt, { ...served, waitMs });
   }

@@ -9,6 +9,7 @@ import { type Lookup, reuseOf, type Selected } from './cache/lookup.ts';
 import { notFromStore, type Served } from './cache/observation.ts';
 import type { EdgeRequest, Exchange } from './cache/request.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
+import { isEventStream } from './caching/media-types.ts';
 import { parseRanges } from './caching/ranges.ts';
 import { variantOf } from './caching/vary.ts';
 import type { OriginResponse } from './connections/origin.ts';
@@ -112,7 +113,8 @@ export class Server {
     }
     const absent = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
     const why = !selected ? absent : selected.stored.fresh(now) ? 'request' : 'stale';
-    if (request.method === 'HEAD')
+    // A fill for an event stream would make the home PoP subscribe too.
+    if (request.method === 'HEAD' || isEventStream(request.lines('accept')[0]))
       return forwardRange(this.#context, exchange, `${pop}; fwd=${why}`, selected?.stored);
     return this.#fetch({ ...exchange, why, selected, isDelayed, askPeers: true, uncollapsed: false });
   }

@@ -53,8 +53,11 @@ export class OriginWatch {
       this.#responded(origin, state);
       return response;
     } catch (error) {
+      const failure = coded(error);
+      // Any client can send a gRPC call to a healthy origin that does not speak HTTP/2.
+      if (request.isGrpc && failure.data.proxyStatus !== 'connection_refused') throw error;
       // If other requests got a response in the meantime, the origin is reachable.
-      if (state.responses === responses) this.#failed(origin, state, coded(error));
+      if (state.responses === responses) this.#failed(origin, state, failure);
       throw error;
     }
   }

@@ -22,6 +22,16 @@ export const LIMITS = {
     'Request headers that `Vary` names. Longer ones are not parsed, and the response is not stored.',
   ),
   'request.ranges': limit('count', '16', 'Ranges in one request. With more, the client gets the whole body.'),
+  'request.body': limit(
+    'bytes',
+    '`http.maxBody`',
+    'Body of a request, except for gRPC. Larger ones get 413.',
+  ),
+  'request.progress': limit(
+    'ms',
+    '5 min',
+    'Time for the next 64 KiB of a request body, except for gRPC. The request then gets 408.',
+  ),
   'resource.variants': limit(
     'count',
     '32',
@@ -34,7 +44,7 @@ export const LIMITS = {
   ),
   'connection.idle': limit(
     'ms',
-    '60 s',
+    '`http.idleTimeout`',
     'Time in which a client neither sends nor reads. The connection is then closed.',
   ),
   'connection.streams': limit(
@@ -55,7 +65,22 @@ export const LIMITS = {
   'http.tunnels': limit(
     'count',
     'half of `http.connections`',
-    'WebSocket connections. Further handshakes get 503.',
+    'WebSocket connections and other upgrades. Further handshakes get 503.',
+  ),
+  'http.events': limit(
+    'count',
+    'a quarter of `http.connections`',
+    'Streams of server-sent events. Further ones get 503.',
+  ),
+  'http.grpc': limit(
+    'count',
+    'a quarter of `http.connections`',
+    'gRPC calls in progress. Further ones get 503, which clients report as UNAVAILABLE.',
+  ),
+  'http.uploads': limit(
+    'count',
+    'a quarter of `http.connections`',
+    'Request bodies on their way to origins. Further requests get 503.',
   ),
   'client.connections': limit(
     'count',

@@ -98,6 +98,19 @@ export const METRICS = {
     'site',
   ),
   http_mirrored_bytes_total: counter('Body bytes sent in first hits on copies.', 'site'),
+  http_streams_total: counter(
+    'Streams that were passed through, by kind: tunnels, events, grpc or uploads.',
+    'kind',
+  ),
+  http_stream_bytes_total: counter(
+    'Bytes of streams that are passed through, from clients (in) and to clients (out).',
+    'kind',
+    'direction',
+  ),
+  grpc_calls_total: counter(
+    'Finished gRPC calls, by the number in grpc-status; none if the client received no status.',
+    'status',
+  ),
   edge_refused_total: counter('Client requests answered with an error of the PoP, by error code.', 'code'),
   edge_cut_total: counter(
     'Proxied responses that broke off before the end of the body, by error code.',

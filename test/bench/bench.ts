@@ -34,6 +34,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   provenance: () => import('./provenance.ts'),
   refresh: () => import('./refresh.ts'),
   slices: () => import('./slices/slices.ts'),
+  upload: () => import('./upload.ts'),
   store: () => import('./store.ts'),
 };
 

@@ -10,6 +10,7 @@ import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, scratch, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
 import { freePort } from '../ports.ts';
+import { selfSigned } from '../self-signed.ts';
 
 const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');
@@ -22,12 +23,7 @@ const installed = (await Promise.all(['pebble', 'dehydrated', 'openssl'].map(the
 
 /** Starts Pebble, the test CA of Let's Encrypt, with one PoP as its DNS server. */
 async function startAuthority(directory: string, dns: string): Promise<{ url: string; root: string }> {
-  const [key, certificate] = [join(directory, 'ca.key'), join(directory, 'ca.pem')];
-  await run('openssl', [
-    ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-days', '2'],
-    ...['-keyout', key, '-out', certificate, '-subj', '/CN=localhost'],
-    ...['-addext', 'subjectAltName=DNS:localhost,IP:127.0.0.1'],
-  ]);
+  const { certificate, key } = selfSigned(directory);
   const [listen, management] = [await freePort(), await freePort()];
   const config = {
     listenAddress: `127.0.0.1:${listen}`,

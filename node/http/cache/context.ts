@@ -20,12 +20,15 @@ import { EquivalentUrls } from './equivalent-urls.ts';
 import type { Lender } from './lender.ts';
 import type { Demand, ServedRequest } from './observation.ts';
 import { PartialResponses } from './partial-responses.ts';
+import { ProxiedStreams } from './proxied-streams.ts';
 import type { QuotaOptions } from './quotas.ts';
 import type { Resolved } from './request.ts';
 import { StoredResponse } from './stored-response.ts';
 
 /** Maximum number of variants per resource, since clients can create them. */
 const VARIANTS_MAX = 32;
+/** Time within which an upload must make progress, real ms. */
+const PROGRESS_MS = 300_000;
 
 /** Options, dependencies and state that all parts of the edge share. */
 export class EdgeContext {
@@ -37,7 +40,10 @@ export class EdgeContext {
   readonly pop: string;
   readonly equivalentUrls = new EquivalentUrls();
   readonly partials: PartialResponses = new PartialResponses(this);
-  readonly limits: Readonly<Record<'head' | 'key' | 'variant' | 'variants' | 'ranges', Limit>>;
+  readonly limits: Readonly<
+    Record<'head' | 'key' | 'variant' | 'variants' | 'ranges' | 'body' | 'progress', Limit>
+  >;
+  readonly streams: ProxiedStreams;
   readonly #stored = new WeakMap<Replica, StoredResponse>();
 
   constructor(options: EdgeOptions, deps: EdgeDependencies) {
@@ -51,7 +57,10 @@ export class EdgeContext {
       variant: declareLimit(deps.metrics, 'request.variant', { max: VARIANT_LENGTH_MAX }),
       variants: declareLimit(deps.metrics, 'resource.variants', { max: VARIANTS_MAX }),
       ranges: declareLimit(deps.metrics, 'request.ranges', { max: RANGES_MAX }),
+      body: declareLimit(deps.metrics, 'request.body', { max: options.maxBodyBytes }),
+      progress: declareLimit(deps.metrics, 'request.progress', { max: PROGRESS_MS }),
     };
+    this.streams = new ProxiedStreams(options.maxConnections, deps.metrics);
   }
 
   /** Returns the parsed form of a replica, memoized. `isPrivate` describes its site and defaults to the last value. */
@@ -95,6 +104,8 @@ export interface EdgeOptions {
   readonly clientTimeoutMs: number;
   /** Maximum number of concurrent client connections. */
   readonly maxConnections: number;
+  /** Maximum size of a request body. */
+  readonly maxBodyBytes: number;
   readonly quotas: QuotaOptions;
   /** Maximum memory of responses that wait for the disk. */
   readonly backlogBytes: number;
@@ -107,6 +118,7 @@ export interface EdgeOptions {
 export const EDGE_DEFAULTS = {
   clientTimeoutMs: 60_000,
   maxConnections: 16_384,
+  maxBodyBytes: 1024 ** 4,
   quotas: { requests: 1_024, misses: 200, bandwidth: 100 * 1024 * 1024 },
   backlogBytes: 64 * 1024 * 1024,
   trusted: [],
@@ -190,6 +202,8 @@ export function edgeOptions({ http, storage }: Pick<Config, 'http' | 'storage'>,
     name,
     maxObjectBytes: storage.maxObject,
     maxConnections: http.connections,
+    maxBodyBytes: http.maxBody,
+    clientTimeoutMs: http.idleTimeout,
     quotas: http.client,
     trusted: http.trusted,
     harmlessHeaders: http.harmlessHeaders,

@@ -1,6 +1,7 @@
 import type { Directives } from './directives.ts';
 import { type Fields, firstOf } from './fields.ts';
 import { explicitLifetime, type Heuristic, heuristicLifetime } from './freshness.ts';
+import { hasEvents } from './media-types.ts';
 import { policyOf } from './policy.ts';
 import { unkeyedNames } from './request-fields.ts';
 import { varyNames } from './vary.ts';
@@ -16,6 +17,7 @@ const PARTIAL = new Set([206, 304]);
 export type NotStored =
   | 'status'
   | 'partial'
+  | 'event-stream'
   | 'no-store'
   | 'private'
   | 'authorization'
@@ -59,6 +61,7 @@ export function storability(
   const { directives } = policy;
   if (PARTIAL.has(status)) return no('partial');
   if (status < 200 || status > 599) return no('status');
+  if (hasEvents(headers)) return no('event-stream');
   if (directives.has('must-understand')) {
     if (!UNDERSTOOD.has(status)) return no('must-understand');
   } else if (directives.has('no-store')) return no('no-store');

@@ -22,7 +22,7 @@ export interface HttpRequest extends RequestHead {
   readonly readableEnded: boolean;
   /** Absent on a `FastConnection`, whose requests have no body. */
   readonly pipe?: Readable['pipe'];
-  /** Whether this is a WebSocket handshake. */
+  /** Whether the client asks for a tunnel, such as a WebSocket. */
   readonly upgrade?: boolean;
   /** Set only for HTTP/2. */
   readonly stream?: ServerHttp2Stream;
@@ -40,6 +40,7 @@ export interface HttpResponse {
   writeProcessing(): void;
   writeEarlyHints(hints: Record<string, string | string[]>): void;
   writeHead(status: number, fields: string[]): this;
+  /** Also sends the head, even if `bytes` is empty. */
   write(bytes: Uint8Array): boolean;
   addTrailers(trailers: Record<string, string | string[]>): void;
   end(body?: Uint8Array | string): void;

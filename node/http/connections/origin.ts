@@ -1,4 +1,3 @@
-import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
 import { Pool } from 'undici';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
@@ -10,7 +9,10 @@ import type { Log } from '../../../protocol/ports/log.ts';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import { endToEnd, type Fields, forEachLine, trailingFields } from '../caching/fields.ts';
+import { hasEvents } from '../caching/media-types.ts';
 import { type Claim, FairQueue } from './fair-queue.ts';
+import { GrpcSessions } from './grpc-sessions.ts';
+import type { Tunnel } from './origin-call.ts';
 import { repairingConnector } from './response-head.ts';
 import { requestUpgrade } from './upgrade.ts';
 
@@ -24,7 +26,7 @@ const POOLS_MAX = 256;
 const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: string]>> = {
   UND_ERR_CONNECT_TIMEOUT: ['ORIGIN_TIMEOUT', 'connection_timeout'],
   UND_ERR_HEADERS_TIMEOUT: ['ORIGIN_TIMEOUT', 'http_response_timeout'],
-  UND_ERR_BODY_TIMEOUT: ['ORIGIN_TIMEOUT', 'connection_read_timeout'],
+  ERR_HTTP2_ERROR: ['ORIGIN_PROTOCOL', 'http_protocol_error'],
   UND_ERR_HEADERS_OVERFLOW: ['ORIGIN_PROTOCOL', 'http_response_header_section_size'],
   UND_ERR_RES_CONTENT_LENGTH_MISMATCH: ['ORIGIN_PROTOCOL', 'http_response_incomplete'],
   UND_ERR_SOCKET: ['ORIGIN_UNREACHABLE', 'connection_terminated'],
@@ -39,7 +41,7 @@ const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: st
 };
 
 export interface OriginOptions {
-  /** Maximum number of concurrent connections per origin. */
+  /** Maximum number of concurrent requests per origin, without tunnels, event streams and gRPC calls. */
   readonly connections: number;
   /** Maximum number of queued requests per origin. Further requests throw `ORIGIN_BUSY`. */
   readonly queue: number;
@@ -49,6 +51,8 @@ export interface OriginOptions {
   readonly responseTimeoutMs: number;
   /** Maximum pause within a body, real ms. */
   readonly bodyTimeoutMs: number;
+  /** Maximum pause between server-sent events, real ms. */
+  readonly eventTimeoutMs: number;
 }
 
 const ORIGIN_DEFAULTS: OriginOptions = {
@@ -57,6 +61,7 @@ const ORIGIN_DEFAULTS: OriginOptions = {
   connectTimeoutMs: 5_000,
   responseTimeoutMs: 30_000,
   bodyTimeoutMs: 30_000,
+  eventTimeoutMs: 60_000,
 };
 
 export interface OriginRequest {
@@ -68,7 +73,10 @@ export interface OriginRequest {
   readonly host: string;
   readonly headers: Fields;
   readonly body?: Readable;
-  readonly isWebSocket?: boolean;
+  /** Protocols to which the origin may switch. */
+  readonly upgrade?: readonly string[];
+  /** Whether to use HTTP/2 without timeouts. The caller must limit such requests, and end them with `signal`. */
+  readonly isGrpc?: boolean;
   readonly signal?: AbortSignal;
   /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
   readonly network?: string;
@@ -84,8 +92,8 @@ export interface OriginResponse {
   readonly headers: Fields;
   /** Occupies a connection until it is read or destroyed. */
   readonly body: Readable;
-  /** The connection, if the origin has accepted a WebSocket handshake. */
-  readonly tunnel?: Socket;
+  /** Set if the origin has switched protocols. */
+  readonly tunnel?: Tunnel;
   /** Returns the trailers that may be forwarded. Call it after reading the complete body. */
   readonly trailers: () => Fields;
   /** Content-Length, if the origin sent it. */
@@ -119,6 +127,7 @@ export function createOrigin(
 
 interface OriginPool {
   readonly pool: Pool;
+  readonly grpc: GrpcSessions;
   readonly basePath: string;
   readonly servername: string;
   readonly queue: FairQueue;
@@ -147,10 +156,14 @@ class PooledOrigin implements OriginClient {
 
   async fetch(request: OriginRequest): Promise<OriginResponse> {
     const pool = this.#poolOf(request.site.origin);
+    if (request.isGrpc) return this.#attempt(pool, request);
     const { release } = await this.#claim(pool.queue, request);
     try {
       const response = await this.#send(pool, request);
-      if (response.body.destroyed) release();
+      const isEndless = hasEvents(response.headers);
+      abortIfSilent(response.body, isEndless ? this.#options.eventTimeoutMs : this.#options.bodyTimeoutMs);
+      // Event streams have their own limit. Otherwise, a few hundred subscribers would block all misses.
+      if (isEndless || response.body.destroyed) release();
       else response.body.once('close', release);
       return response;
     } catch (error) {
@@ -203,6 +216,7 @@ class PooledOrigin implements OriginClient {
   async close(): Promise<void> {
     const pools = [...this.#pools.values()];
     this.#pools.clear();
+    for (const { grpc } of pools) grpc.destroy();
     await Promise.all(pools.map(({ pool }) => pool.destroy()));
   }
 
@@ -223,9 +237,9 @@ class PooledOrigin implements OriginClient {
       ...(request.interim && { onInfo: forwardInterim(request.interim) }),
     };
     try {
-      const response = request.isWebSocket
-        ? await requestUpgrade(request.site.origin, call, this.#options.responseTimeoutMs)
-        : await pool.pool.request(call);
+      const response = request.upgrade
+        ? await requestUpgrade(request.site.origin, call, request.upgrade, this.#options.responseTimeoutMs)
+        : await (request.isGrpc ? pool.grpc : pool.pool).request(call);
       // undici's types ignore `responseHeaders: 'raw'`.
       const raw = response.headers as unknown as string[];
       const { length, chunked } = framing(raw);
@@ -267,14 +281,17 @@ class PooledOrigin implements OriginClient {
     const url = new URL(base);
     const created: OriginPool = {
       pool: new Pool(url.origin, {
-        connections: this.#options.connections,
+        // The queue limits the connections, and `abortIfSilent` the pauses.
+        connections: null,
+        bodyTimeout: 0,
         pipelining: 1,
+        allowH2: false,
         keepAliveTimeout: KEEP_ALIVE_MS,
         headersTimeout: this.#options.responseTimeoutMs,
-        bodyTimeout: this.#options.bodyTimeoutMs,
         maxHeaderSize: FIELDS_BYTES_MAX,
         connect: repairingConnector(this.#options.connectTimeoutMs),
       }),
+      grpc: new GrpcSessions(url.origin, this.#options.connectTimeoutMs),
       basePath: url.pathname === '/' ? '' : url.pathname.replace(/\/$/, ''),
       servername: url.hostname,
       queue: new FairQueue(this.#options.connections, this.#options.queue),
@@ -282,6 +299,17 @@ class PooledOrigin implements OriginClient {
     for (const [, { pool }] of this.#pools.set(base, created)) void pool.close().catch(ignore);
     return created;
   }
+}
+
+/** Destroys a body if its reader waits for `timeoutMs`. The timeout of undici cannot depend on the response. */
+function abortIfSilent(body: Readable, timeoutMs: number): void {
+  if (body.destroyed) return;
+  const timer = setTimeout(() => {
+    if (body.readableLength > 0) timer.refresh();
+    else
+      body.destroy(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_read_timeout' }));
+  }, timeoutMs).unref();
+  body.on('data', () => timer.refresh()).once('close', () => clearTimeout(timer));
 }
 
 /** Counts a rejection, and returns its error. */

@@ -4,8 +4,6 @@ import { escapeBytes } from '../../../protocol/sites/key.ts';
 export const HEADER_BYTES_MAX = 16 * 1024;
 /** Maximum time for a client to send the header section, real ms. */
 export const HEADERS_TIMEOUT_MS = 10_000;
-/** Maximum time for a client to send a complete request, including the body, real ms. */
-export const REQUEST_TIMEOUT_MS = 300_000;
 const FRAMING = new Set([
   'content-length',
   'expect',

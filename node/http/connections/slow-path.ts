@@ -8,21 +8,17 @@ import {
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import { isGrpc } from '../caching/media-types.ts';
 import { FastResponse, type ResponseHost } from './fast-response.ts';
 import { http2Headers, http2Trailers } from './http2-headers.ts';
 import type { FastRequest } from './known-requests.ts';
 import { type HttpRequest, type HttpResponse, problemDetails } from './messages.ts';
 import { closeWithConnection } from './pipelining.ts';
-import {
-  HEADER_BYTES_MAX,
-  HEADERS_TIMEOUT_MS,
-  REQUEST_TIMEOUT_MS,
-  withEscapedTarget,
-} from './request-head.ts';
+import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, withEscapedTarget } from './request-head.ts';
 import { declareTimeouts, type Timeouts } from './timeouts.ts';
 import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
 
-/** Interval at which Node checks the header and request timeouts, real ms. */
+/** Interval at which Node checks the header timeout, real ms. */
 const CHECKING_INTERVAL_MS = 2_000;
 /** Memory above which an HTTP/2 session refuses streams, MB. Each of its streams may buffer a piece of a body. */
 const SESSION_MEMORY_MB = 64;
@@ -117,7 +113,8 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
   const options = {
     maxHeaderSize: HEADER_BYTES_MAX,
     headersTimeout: HEADERS_TIMEOUT_MS,
-    requestTimeout: REQUEST_TIMEOUT_MS,
+    // A large body may take any time. `Upload` checks its progress.
+    requestTimeout: 0,
     connectionsCheckingInterval: CHECKING_INTERVAL_MS,
     keepAliveTimeout: timeouts.idle.max,
     // Skips stream events for requests without a body, which saves about 15% of the cost of a hit.
@@ -144,7 +141,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
     if (responseOn(socket)) socket.destroy();
     else acceptUpgrade(message, early, deps.handle);
   });
-  // This event makes Node start to check the header and request timeouts.
+  // This event makes Node start to check the header timeout.
   server.emit('listening');
   return server;
 }
@@ -179,7 +176,12 @@ function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
       writable: true,
       value: (status: number, fields: string[] = []) => {
         try {
-          return writeHead(status, http2Headers(fields));
+          const headers = http2Headers(fields);
+          if (!('grpc-status' in headers && isGrpc(String(headers['content-type']))))
+            return writeHead(status, headers);
+          // gRPC clients accept a status in the head only if the same frame ends the stream ("trailers-only").
+          stream.respond({ ...headers, ':status': status }, { endStream: true });
+          return response;
         } catch (error) {
           // Otherwise, the invalid headers would also break the next response head.
           for (const name of response.getHeaderNames()) response.removeHeader(name);

@@ -4,13 +4,29 @@ import { isIP, type Socket } from 'node:net';
 import { Readable } from 'node:stream';
 import { urlToHttpOptions } from 'node:url';
 import { PresageError } from '../../../protocol/errors.ts';
+import { forEachLine, membersOf } from '../caching/fields.ts';
 import type { HttpRequest, HttpResponse } from './messages.ts';
+import type { OriginCall, RawResponse } from './origin-call.ts';
 
-export const UPGRADE_FIELDS = ['connection', 'Upgrade', 'upgrade', 'websocket'];
+/** A protocol with an optional version (RFC 9110 §7.8). */
+const PROTOCOL = /^[\w!#$%&'*+.^`|~-]+(?:\/[\w.-]+)?$/;
+/** Protocols that would carry further requests past all checks of the edge. */
+const CARRIES_HTTP = /^(?:h2c?|http2?|tls)\b/i;
+
+export const upgradeFields = (protocols: string) => ['connection', 'Upgrade', 'upgrade', protocols];
+
+/** Returns the protocols in Upgrade for which the edge opens a tunnel. */
+export function tunnelProtocols({ rawHeaders }: Pick<HttpRequest, 'rawHeaders'>): string[] {
+  const lines: string[] = [];
+  forEachLine(rawHeaders, (name, value) => {
+    if (name.toLowerCase() === 'upgrade') lines.push(value);
+  });
+  return membersOf(lines).filter((name) => PROTOCOL.test(name) && !CARRIES_HTTP.test(name));
+}
 
 /**
- * Lets Node's server hand over a connection only for a WebSocket handshake. Other upgrades are served as ordinary
- * requests, because a tunnel with h2c would bypass all checks of the edge. Node 22.19 has no `shouldUpgradeCallback`.
+ * Lets Node's server hand over a connection only if a tunnel may follow. Other requests with Upgrade are served as
+ * ordinary ones. Node 22.19 has no `shouldUpgradeCallback`.
  */
 export class UpgradableMessage extends IncomingMessage {
   /** Set by Node's parser, and first by the constructor of the base class. */
@@ -25,14 +41,10 @@ export class UpgradableMessage extends IncomingMessage {
   }
 }
 
-/** RFC 6455 §4.1. */
-function isHandshake({ method, httpVersion, headers }: IncomingMessage): boolean {
+function isHandshake({ httpVersion, headers, rawHeaders }: IncomingMessage): boolean {
   const hasBody = 'transfer-encoding' in headers || (headers['content-length'] ?? '0') !== '0';
-  return method === 'GET' && httpVersion === '1.1' && !hasBody && namesWebSocket(headers.upgrade);
+  return httpVersion === '1.1' && !hasBody && tunnelProtocols({ rawHeaders }).length > 0;
 }
-
-const namesWebSocket = (protocols = ''): boolean =>
-  protocols.split(',').some((name) => name.trim().toLowerCase() === 'websocket');
 
 /** Passes a handshake to `handle` like any other request. The connection closes if the response ends. */
 export function acceptUpgrade(
@@ -51,32 +63,23 @@ export function acceptUpgrade(
   handle(message, response);
 }
 
-interface Handshake {
-  readonly path: string;
-  /** `[name, value, …]`. */
-  readonly headers: readonly string[];
-  readonly signal: AbortSignal | null;
-}
-
-interface HandshakeResponse {
-  readonly statusCode: number;
-  readonly headers: string[];
-  readonly body: Readable;
-  readonly trailers: Record<string, string>;
-  readonly tunnel?: Socket;
-}
-
-/** Sends a WebSocket handshake on a connection of its own. undici would discard any response other than 101. */
+/** Sends a handshake on a connection of its own. undici would discard any response other than 101. */
 export function requestUpgrade(
   origin: string,
-  { path, headers, signal }: Handshake,
+  { method, path, headers, signal }: OriginCall,
+  protocols: readonly string[],
   timeoutMs: number,
-): Promise<HandshakeResponse> {
+): Promise<RawResponse> {
   const url = urlToHttpOptions(new URL(origin));
   const name = url.hostname ?? '';
   const request = (url.protocol === 'https:' ? httpsRequest : httpRequest)({
-    ...{ ...url, path, agent: false, timeout: timeoutMs },
-    headers: [...headers, ...UPGRADE_FIELDS],
+    ...{ ...url, method, path, agent: false, timeout: timeoutMs },
+    // Without a length, Node would send an empty chunked body.
+    headers: [
+      ...headers,
+      ...upgradeFields(protocols.join(', ')),
+      ...(method === 'GET' ? [] : ['content-length', '0']),
+    ],
     // Verify the certificate against the origin's host name, which may differ from Host.
     servername: isIP(name) ? '' : name,
   });
@@ -88,17 +91,20 @@ export function requestUpgrade(
   return new Promise((resolve, reject) => {
     const refuse = (socket: Socket) => {
       socket.destroy();
-      reject(new PresageError('ORIGIN_PROTOCOL', 'the origin switched to another protocol than WebSocket'));
+      reject(new PresageError('ORIGIN_PROTOCOL', 'the origin switched to a protocol that was not offered'));
     };
     request.on('error', reject);
     request.once('response', (body) => {
       if (body.statusCode === 101) return refuse(body.socket);
       resolve({ statusCode: body.statusCode ?? 0, headers: body.rawHeaders, body, trailers: {} });
     });
-    request.once('upgrade', (head, tunnel, early) => {
-      if (!namesWebSocket(head.headers.upgrade)) return refuse(tunnel);
-      tunnel.setNoDelay();
-      tunnel.on('error', () => tunnel.destroy()).unshift(early);
+    request.once('upgrade', (head, socket, early) => {
+      const { upgrade: protocol = '' } = head.headers;
+      if (!protocols.some((offered) => offered.toLowerCase() === protocol.toLowerCase()))
+        return refuse(socket);
+      socket.setNoDelay();
+      socket.on('error', () => socket.destroy()).unshift(early);
+      const tunnel = { socket, protocol };
       resolve({ statusCode: 101, headers: head.rawHeaders, body: Readable.from([]), trailers: {}, tunnel });
     });
     request.end();

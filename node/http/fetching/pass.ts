@@ -1,15 +1,18 @@
-import { PassThrough } from 'node:stream';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { coded } from '../../../protocol/errors.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Exchange, ResolvedRequest } from '../cache/request.ts';
 import { addTrailers, drained, type Sent } from '../cache/response.ts';
 import { endToEnd, type Fields, groupByName } from '../caching/fields.ts';
+import { hasEvents } from '../caching/media-types.ts';
 import { markPrivate } from '../caching/policy.ts';
 import { isDropped, NARROWING } from '../caching/request-fields.ts';
 import { canonicalEncodings } from '../caching/vary.ts';
 import { bodiless, type HttpResponse } from '../connections/messages.ts';
-import type { OriginResponse } from '../connections/origin.ts';
+import type { OriginRequest, OriginResponse } from '../connections/origin.ts';
+import { hasBody, Upload } from './request-body.ts';
+
+const NO_BYTES = new Uint8Array();
 
 /**
  * Returns the headers for an origin request. `whole` requests a complete, storable response: it omits conditions and
@@ -40,6 +43,14 @@ export function forwarded(
   return fields;
 }
 
+/** Returns the origin request for a client's request that is proxied, without its body. */
+export function originRequest(context: EdgeContext, exchange: Exchange): OriginRequest {
+  const { site, host, path } = exchange.resolved;
+  const { network, signal } = exchange.permit;
+  const headers = forwarded(context, exchange, false);
+  return { site, host, path, method: exchange.request.method, headers, network, signal };
+}
+
 /** Returns the headers of a proxied response as `[name, value, …]`, with this PoP added to Via and Cache-Status. */
 export function proxiedHead(
   context: EdgeContext,
@@ -64,7 +75,7 @@ interface Proxied extends Sent {
   readonly whole: boolean;
 }
 
-/** Streams an origin response to the client, with backpressure. */
+/** Streams an origin response to the client, with backpressure. Throws `HTTP_OVERLOADED` for too many event streams. */
 export async function pass(
   context: EdgeContext,
   { request, response, resolved, permit }: Exchange,
@@ -78,6 +89,7 @@ export async function pass(
     return { status: upstream.status, bytes: 0, whole: false };
   }
   permit.signal.addEventListener('abort', gone);
+  const events = hasEvents(upstream.headers) ? context.streams.open('events', permit.signal) : undefined;
   response.writeHead(upstream.status, proxiedHead(context, resolved.site, upstream.headers, cacheStatus));
   let bytes = 0;
   let whole = false;
@@ -85,9 +97,12 @@ export async function pass(
     if (request.method === 'HEAD' || bodiless(upstream.status)) {
       for await (const _nothing of upstream.body) break;
     } else {
+      // The client must not have to wait for the first event to get the head.
+      if (events) response.write(NO_BYTES);
       for await (const chunk of upstream.body as AsyncIterable<Buffer>) {
         await permit.received(chunk.length);
         bytes += chunk.length;
+        events?.count('out', chunk.length);
         tap?.(chunk);
         if (!response.write(chunk)) await drained(response, context.options.clientTimeoutMs);
         if (response.destroyed) break;
@@ -115,31 +130,17 @@ export async function forward(
   before: (upstream: OriginResponse) => Promise<void> | undefined = () => undefined,
   tap?: (chunk: Buffer) => void,
 ): Promise<Proxied & { readonly upstream: OriginResponse }> {
-  const { message, request, resolved, permit } = exchange;
-  const { site, host, path } = resolved;
-  const { method } = request;
-  const length = request.lines('content-length')[0];
-  // A body of GET or HEAD is not part of the key, but could change a response that is stored.
-  const hasBody =
-    method !== 'GET' && method !== 'HEAD' && (length === undefined ? unsizedBody(exchange) : length !== '0');
-  const headers = [...forwarded(context, exchange, false)];
-  if (length !== undefined && hasBody) headers.push(['content-length', length]);
-  await permit.beforeFetch();
-  const upstream = await context.deps.origin.fetch({
-    ...{ site, method, path, host, headers },
-    network: permit.network,
-    signal: permit.signal,
-    // undici destroys the body stream when it finishes. Passing the message itself would close the client connection.
-    ...(hasBody && message.pipe && { body: message.pipe(new PassThrough()) }),
-  });
+  await exchange.permit.beforeFetch();
+  const request = originRequest(context, exchange);
+  const upload = hasBody(exchange) ? new Upload(context, exchange) : undefined;
+  const [length] = exchange.request.lines('content-length');
+  const headers: Fields = length ? [...request.headers, ['content-length', length]] : request.headers;
+  const upstream = await context.deps.origin
+    .fetch(upload ? { ...request, headers, body: upload.body } : request)
+    .catch((error) => Promise.reject(upload?.failure ?? error));
   await before(upstream);
   const sent = await pass(context, exchange, upstream, cacheStatus, tap);
   return { ...sent, upstream };
-}
-
-/** Whether a request without Content-Length has a body: Transfer-Encoding in HTTP/1.1, an open stream in HTTP/2. */
-function unsizedBody({ message: { stream }, request }: Exchange): boolean {
-  return stream ? !stream.endAfterHeaders : request.lines('transfer-encoding').length > 0;
 }
 
 /** Forwards the interim responses 102 and 103, and drops all others. HTTP/1.0 has none (RFC 9110 §15.2). */

@@ -1,67 +1,45 @@
-import type { Socket } from 'node:net';
-import { PresageError } from '../../../protocol/errors.ts';
-import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { notFromStore, type Served } from '../cache/observation.ts';
 import type { Exchange } from '../cache/request.ts';
-import { forEachLine } from '../caching/fields.ts';
-import { splice, UPGRADE_FIELDS } from '../connections/upgrade.ts';
-import { forwarded, pass, proxiedHead } from './pass.ts';
+import { headText } from '../connections/fast-response.ts';
+import type { OriginResponse } from '../connections/origin.ts';
+import { splice, tunnelProtocols, upgradeFields } from '../connections/upgrade.ts';
+import { originRequest, pass, proxiedHead } from './pass.ts';
 
-/** Tunnels are never closed to make room, so they get only this share of the connections. */
-const CONNECTION_SHARE = 1 / 2;
-
-/** Connects WebSocket clients to the origin (RFC 9110 §7.8). The idle timeout of the client's connection applies. */
-export class Tunnels {
-  readonly #context: EdgeContext;
-  readonly #limit: Limit;
-  #open = 0;
-
-  constructor(context: EdgeContext) {
-    this.#context = context;
-    this.#limit = declareLimit(context.deps.metrics, 'http.tunnels', {
-      max: Math.ceil(context.options.maxConnections * CONNECTION_SHARE),
-      used: () => this.#open,
-    });
+/**
+ * Proxies a request to switch protocols (RFC 9110 §7.8). The tunnel continues after this returns. `declined` runs before
+ * the client receives an ordinary response instead. Throws `HTTP_*` or `ORIGIN_*`.
+ */
+export async function openTunnel(
+  context: EdgeContext,
+  exchange: Exchange,
+  declined: (upstream: OriginResponse) => Promise<void>,
+): Promise<Served> {
+  const { deps, options, pop } = context;
+  const { message, resolved, permit } = exchange;
+  const client = message.socket;
+  const stream = context.streams.open('tunnels');
+  client.once('close', stream.close);
+  await permit.beforeFetch();
+  const upgrade = tunnelProtocols(message);
+  const upstream = await deps.origin.fetch({ ...originRequest(context, exchange), upgrade });
+  const { tunnel, headers, status } = upstream;
+  const cacheStatus = `${pop}; fwd=bypass; detail=upgrade`;
+  if (!tunnel) {
+    await declined(upstream);
+    return notFromStore(await pass(context, exchange, upstream, cacheStatus), 'pass', headers);
   }
-
-  /** Proxies a handshake. The tunnel continues after this returns. Throws `HTTP_OVERLOADED` or `ORIGIN_*`. */
-  async open(exchange: Exchange): Promise<Served> {
-    const context = this.#context;
-    const { message, resolved, permit } = exchange;
-    const { site, host, path } = resolved;
-    this.#admit(message.socket);
-    await permit.beforeFetch();
-    const upstream = await context.deps.origin.fetch({
-      ...{ site, host, path, method: 'GET', isWebSocket: true },
-      headers: forwarded(context, exchange, false),
-      network: permit.network,
-      signal: permit.signal,
-    });
-    const { tunnel, headers, status } = upstream;
-    const cacheStatus = `${context.pop}; fwd=bypass; detail=websocket`;
-    if (!tunnel) return notFromStore(await pass(context, exchange, upstream, cacheStatus), 'pass', headers);
-    upstream.body.destroy();
-    let head = 'HTTP/1.1 101 Switching Protocols\r\n';
-    forEachLine([...UPGRADE_FIELDS, ...proxiedHead(context, site, headers, cacheStatus)], (name, value) => {
-      head += `${name}: ${value}\r\n`;
-    });
-    message.socket.write(`${head}\r\n`, 'latin1');
-    splice(message.socket, tunnel, context.options.clientTimeoutMs);
-    tunnel.on('data', ({ length }) =>
-      context.deps.metrics.count('origin_bytes_total', { site: site.id }, length),
-    );
-    return notFromStore({ status, bytes: 0 }, 'pass', headers);
-  }
-
-  #admit(client: Socket): void {
-    if (this.#open >= this.#limit.max) {
-      this.#limit.reject();
-      throw new PresageError('HTTP_OVERLOADED', 'too many WebSocket connections');
-    }
-    this.#open += 1;
-    client.once('close', () => {
-      this.#open -= 1;
-    });
-  }
+  upstream.body.destroy();
+  const fields = [
+    ...upgradeFields(tunnel.protocol),
+    ...proxiedHead(context, resolved.site, headers, cacheStatus),
+  ];
+  client.write(`${headText(status, fields, '')}\r\n`, 'latin1');
+  splice(client, tunnel.socket, options.clientTimeoutMs);
+  client.on('data', ({ length }) => stream.count('in', length));
+  tunnel.socket.on('data', ({ length }) => {
+    stream.count('out', length);
+    deps.metrics.count('origin_bytes_total', { site: resolved.site.id }, length);
+  });
+  return notFromStore({ status, bytes: 0 }, 'pass', headers);
 }

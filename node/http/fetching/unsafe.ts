@@ -11,16 +11,19 @@ import { explicitLifetime } from '../caching/freshness.ts';
 import { policyOf } from '../caching/policy.ts';
 import { storability } from '../caching/storability.ts';
 import { hasUnkeyedCoding } from '../caching/vary.ts';
+import type { OriginResponse } from '../connections/origin.ts';
 import type { Fills } from './fills.ts';
+import { forwardGrpc, isGrpcCall } from './grpc.ts';
 import { forward } from './pass.ts';
+import { openTunnel } from './tunnels.ts';
 
-/** Safe methods (RFC 9110 §9.2.1) other than GET and HEAD. */
-const SAFE = new Set(['OPTIONS', 'PROPFIND', 'REPORT', 'SEARCH']);
+/** Safe methods (RFC 9110 §9.2.1). */
+const SAFE = new Set(['GET', 'HEAD', 'OPTIONS', 'PROPFIND', 'REPORT', 'SEARCH']);
 /** Maximum write backlog of a POST response, bytes. Beyond it, the response is not stored. */
 const WAITING_MAX = 4 * 1024 * 1024;
 
 /**
- * Proxies a request with a method other than GET or HEAD, without retries. A successful unsafe request invalidates its
+ * Proxies an upgrade, or a request with a method other than GET or HEAD. A successful unsafe request invalidates its
  * target, and the URLs on the same host in Location and Content-Location (RFC 9111 §4.4).
  */
 export async function forwardUnsafe(
@@ -31,6 +34,12 @@ export async function forwardUnsafe(
 ): Promise<Served> {
   const { deps, pop } = context;
   const { request, resolved } = exchange;
+  const invalidateAfter = async ({ status, headers }: OriginResponse) => {
+    if (!SAFE.has(request.method) && status < 400)
+      await invalidate(context, lookup, fills, resolved, headers);
+  };
+  if (exchange.message.upgrade) return openTunnel(context, exchange, invalidateAfter);
+  if (isGrpcCall(request)) return forwardGrpc(context, exchange);
   const ticket = deps.index.begin(resolved.key, resolved.key16, resolved.site.id);
   const requestedAt = deps.demand.now();
   let copy: PassThrough | undefined;
@@ -39,8 +48,7 @@ export async function forwardUnsafe(
     exchange,
     `${pop}; fwd=method`,
     async (response) => {
-      if (!SAFE.has(request.method) && response.status < 400)
-        await invalidate(context, lookup, fills, resolved, response.headers);
+      await invalidateAfter(response);
       if (request.method !== 'POST' || !siteAllows(resolved.site, context.options.name)) return;
       const target = relatedKey(lookup, resolved, firstOf(response.headers, 'content-location') || undefined);
       if (target === resolved.key16)

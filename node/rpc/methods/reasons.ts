@@ -28,6 +28,7 @@ const UNCACHEABLE: Readonly<Record<Uncacheable, string>> = {
   authorization: "the request has Authorization, and the origin's Cache-Control does not say public",
   vary: 'Vary is *, or names request headers that are too long',
   status: "the status of the origin's response cannot be stored",
+  'event-stream': 'the response is a stream of server-sent events',
   'must-understand': 'Cache-Control says must-understand, and the status is unknown',
   partial: 'the origin sent only a part of it',
   size: 'its body exceeds storage.maxObject, or its URL or headers are too long',

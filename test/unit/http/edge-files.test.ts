@@ -59,7 +59,7 @@ describe('readTls', () => {
 
 describe('edgeOptions', () => {
   it('enables heuristic freshness only if it is configured', () => {
-    const { clientTimeoutMs: _timeout, backlogBytes: _backlog, ...configurable } = EDGE_DEFAULTS;
+    const { backlogBytes: _backlog, ...configurable } = EDGE_DEFAULTS;
     expect(edgeOptions(config(''), 'a')).toEqual({
       ...configurable,
       name: 'a',

@@ -12,14 +12,16 @@ function setUp() {
   const clock = { ...systemClock, monotonic: () => 0 };
   const origins = new OriginWatch({ clock, tracer, log: { ...silentLog, info: note, error: note } });
   /** Sends a request that fails with `code`, or succeeds without one. */
-  const send = (code?: ErrorCode, after?: Promise<unknown>) => {
+  const send = (code?: ErrorCode, after?: Promise<unknown>, isGrpc = false) => {
     const fetch = async () => {
       await after;
       if (code) throw new PresageError(code);
       return { status: 200 } as OriginResponse;
     };
     const client = origins.watch({ fetch, close: async () => undefined });
-    return client.fetch({ site: { origin: 'http://a.example' } } as OriginRequest).catch(() => undefined);
+    return client
+      .fetch({ site: { origin: 'http://a.example' }, isGrpc } as OriginRequest)
+      .catch(() => undefined);
   };
   return { lines, send };
 }
@@ -35,6 +37,12 @@ describe('OriginWatch', () => {
   it('ignores a timeout while other requests succeed', async () => {
     const { lines, send } = setUp();
     await send('ORIGIN_TIMEOUT', send());
+    expect(lines).toEqual([]);
+  });
+
+  it('ignores an origin that only drops gRPC calls', async () => {
+    const { lines, send } = setUp();
+    await send('ORIGIN_UNREACHABLE', undefined, true);
     expect(lines).toEqual([]);
   });
 
