@@ -52,11 +52,13 @@ subscribe('undici:client:sendHeaders', (message) => {
 
 /** Returns a connector for undici whose HTTP/1.1 connections pass through a `HeadRepair`. */
 export function repairingConnector(timeoutMs: number): buildConnector.connector {
-  const connect = buildConnector({ timeout: timeoutMs });
+  // Over HTTP/2, undici would count a pause in an upload against the origin. It also hides the version, so a body without
+  // a length could not be told from one that only the end of the connection delimits.
+  const connect = buildConnector({ timeout: timeoutMs, allowH2: false });
   return (options, callback) =>
     connect(options, (...result) => {
       const [, socket] = result;
-      if (socket && !('alpnProtocol' in socket && socket.alpnProtocol === 'h2')) attach(socket);
+      if (socket) attach(socket);
       callback(...result);
     });
 }

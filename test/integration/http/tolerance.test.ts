@@ -1,7 +1,8 @@
 import { once } from 'node:events';
+import { createSecureServer } from 'node:http2';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { HeadRepair } from '../../../node/http/connections/response-head.ts';
 import { type EdgeSetting, startEdge } from '../../edge-under-test.ts';
 import { ONE } from './certificates.ts';
@@ -160,7 +161,28 @@ describe('Responses of origins', () => {
   });
 });
 
-describe('WebSocket', () => {
+describe('An origin that offers HTTP/2', () => {
+  it('has its responses stored without Content-Length', async () => {
+    const origin = createSecureServer(
+      { cert: ONE.certificate, key: ONE.key, allowHTTP1: true },
+      (_request, response) => {
+        response.writeHead(200, { 'cache-control': 'max-age=600' }).end('ok');
+      },
+    );
+    await once(origin.listen(0, '127.0.0.1'), 'listening');
+    vi.stubEnv('NODE_TLS_REJECT_UNAUTHORIZED', '0');
+    onTestFinished(() => {
+      vi.unstubAllEnvs();
+      origin.close();
+    });
+    const { get } = await start([], {
+      origin: `https://localhost:${(origin.address() as AddressInfo).port}`,
+    });
+    expect(await get()).toContain('; stored');
+  });
+});
+
+describe('Upgrades', () => {
   const HANDSHAKE =
     'GET / HTTP/1.1\nHost: a\nConnection: keep-alive, Upgrade\nUpgrade: WebSocket\nSec-WebSocket-Key: k\n\n';
   const ACCEPTED = crlf(
@@ -175,7 +197,7 @@ describe('WebSocket', () => {
       const client = transport === 'TLS' ? await overTls() : connect(port, '127.0.0.1');
       const received = send(client, `${HANDSHAKE}early`);
       await expect.poll(received).toMatch(/^HTTP\/1.1 101 .*accept: v.*\r\n\r\nhello early$/s);
-      expect(seen[1]).toMatch(/sec-websocket-key: k.*upgrade: websocket/s);
+      expect(seen[1]).toMatch(/sec-websocket-key: k.*upgrade: WebSocket/s);
       const frames = '\x00\xff\r\n'.repeat(500_000);
       client.write(frames, 'latin1');
       await expect.poll(() => received().endsWith(`early${frames}`)).toBe(true);
@@ -190,7 +212,23 @@ describe('WebSocket', () => {
     expect(seen.join()).not.toContain('smuggled');
   });
 
-  it('serves other upgrades as ordinary requests', async () => {
+  it('tunnels other protocols, and counts their bytes', async () => {
+    const { port, seen, metrics } = await start([ACCEPTED.replace('websocket', 'SPDY/3.1')]);
+    const handshake = HANDSHAKE.replace('GET', 'POST').replace('WebSocket', 'h2c, SPDY/3.1');
+    await expect
+      .poll(send(connect(port, '127.0.0.1'), `${handshake}early`))
+      .toMatch(/upgrade: SPDY.*hello early$/s);
+    expect(seen[0]).toMatch(/^POST .*upgrade: SPDY\/3.1\r\n/s);
+    expect(metrics.counts.get('http_stream_bytes_total tunnels in')).toBe(5);
+    expect(metrics.counts.get('http_stream_bytes_total tunnels out')).toBe(11);
+  });
+
+  it('refuses a switch to a protocol that was not offered', async () => {
+    const { ask } = await start([ACCEPTED.replace('websocket', 'h2c')]);
+    expect(await ask(HANDSHAKE.replace('WebSocket', 'h2c, WebSocket'))).toMatch(/^HTTP\/1.1 502 /);
+  });
+
+  it('serves an upgrade to h2c as an ordinary request', async () => {
     const { port, overTls, seen } = await start([ok()]);
     for (const client of [connect(port, '127.0.0.1'), await overTls()])
       await expect.poll(send(client, HANDSHAKE.replace('WebSocket', 'h2c'))).toContain('; stored');
