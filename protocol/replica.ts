@@ -128,6 +128,14 @@ export interface FetchTicket {
  */
 export type Validity = 'valid' | 'stale' | 'gone';
 
+/** The changes after which a copy of a valid replica must no longer be served. */
+export interface Invalidations {
+  /** Returns the scopes whose changes affect a replica: its key16, and the hashes of its surrogate keys. */
+  scopesOf(replica: Replica): readonly string[];
+  /** Sets the one listener, which is called during each change. Without a scope, all replicas are affected. */
+  watch(listener: (scope?: string) => void): void;
+}
+
 /** The catalogue as the HTTP edge and the mirror use it. Synchronous methods never touch the disk. */
 export interface ReplicaIndex {
   /** Variants of a resource that are in memory. */

@@ -56,6 +56,8 @@ export interface EdgeUnderTest {
 
 export interface EdgeSetting {
   readonly origin: string;
+  /** Number of HTTP threads. They do not follow `demand.push`. */
+  readonly threads?: number;
   readonly site?: Partial<Site>;
   readonly options?: Partial<EdgeOptions>;
   readonly deps?: Partial<EdgeDependencies>;
@@ -116,6 +118,11 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
       ...setting.deps,
     },
   );
+  if (setting.threads) {
+    const { HttpThreads } = await import('../node/http/threads/threads.ts');
+    const options = { threads: setting.threads, keepsHeads: false, copyBytes: 1 << 20, unsentBytes: 4 << 20 };
+    edge.listeners = (await HttpThreads.start(options, edge.core, index)) ?? edge.listeners;
+  }
   const { port } = await edge.listen('127.0.0.1', 0);
   return {
     edge,

@@ -1,17 +1,33 @@
 import type { Key16, PopId, ResourceKey, SiteId } from '../protocol/ids.ts';
-import type { FetchedResponse, FetchTicket, Replica, ReplicaIndex, Validity } from '../protocol/replica.ts';
+import type {
+  FetchedResponse,
+  FetchTicket,
+  Invalidations,
+  Replica,
+  ReplicaIndex,
+  Validity,
+} from '../protocol/replica.ts';
 
 /**
  * A replica index in memory. Like the real one, it does not store a response that was requested before a purge. Tickets
  * record a position in its log of purges.
  */
-export class MemoryIndex implements ReplicaIndex {
+export class MemoryIndex implements ReplicaIndex, Invalidations {
   readonly replicas = new Map<Key16, Replica[]>();
   readonly touched: Replica[] = [];
   readonly #pop = 'pop-under-test' as PopId;
   readonly #purges: { key16: Key16; soft: boolean }[] = [];
   readonly #standings = new WeakMap<Replica, Validity>();
   #counter = 0;
+  #invalidated: (scope: string) => void = () => undefined;
+
+  scopesOf({ key16 }: Replica): string[] {
+    return [key16];
+  }
+
+  watch(listener: (scope: string) => void): void {
+    this.#invalidated = listener;
+  }
 
   get(key16: Key16): readonly Replica[] {
     return this.replicas.get(key16) ?? [];
@@ -67,6 +83,7 @@ export class MemoryIndex implements ReplicaIndex {
   }
 
   async drop(key16: Key16, variant: string): Promise<void> {
+    this.#invalidated(key16);
     const rest = this.get(key16).filter((replica) => replica.variant !== variant);
     if (rest.length === 0) this.replicas.delete(key16);
     else this.replicas.set(key16, rest);
@@ -78,6 +95,7 @@ export class MemoryIndex implements ReplicaIndex {
 
   /** Applies a purge; a soft one leaves the replicas stale until they are revalidated. */
   purge(key16: Key16, soft = false): void {
+    this.#invalidated(key16);
     this.#purges.push({ key16, soft });
     for (const replica of this.get(key16)) this.#standings.set(replica, soft ? 'stale' : 'gone');
   }
@@ -87,6 +105,7 @@ export class MemoryIndex implements ReplicaIndex {
   }
 
   #put(replica: Replica): Replica {
+    this.#invalidated(replica.key16);
     const others = this.get(replica.key16).filter((other) => other.variant !== replica.variant);
     this.replicas.set(replica.key16, [...others, replica]);
     return replica;

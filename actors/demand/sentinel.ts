@@ -76,19 +76,19 @@ class Sentinel implements Behavior<Message> {
   receive(message: Message): void | Promise<void> {
     switch (message.type) {
       case 'seen':
-        for (const { key16, region, shareable, query } of message.batch)
-          if (shareable && query !== true) this.#count(key16, region);
+        for (const { key16, region, shareable, query, count = 1 } of message.batch)
+          if (shareable && query !== true) this.#count(key16, region, count);
         return;
       case 'second':
         return this.#second();
     }
   }
 
-  #count(key16: Key16, region: RegionId): void {
+  #count(key16: Key16, region: RegionId, count: number): void {
     const id = key16 + region;
     const hot = this.#hot.get(id);
-    if (hot) hot.count += 1;
-    else if (this.#hot.size < PAIRS_MAX) this.#hot.set(id, { key16, region, count: 1 });
+    if (hot) hot.count += count;
+    else if (this.#hot.size < PAIRS_MAX) this.#hot.set(id, { key16, region, count });
   }
 
   async #second(): Promise<void> {

@@ -99,8 +99,8 @@ export class NoticeStore {
   damaged = false;
   /** Whether the store was damaged when this PoP started. */
   wasDamaged = false;
-  /** Whether this PoP has all notices of at least one peer. Maintained by the actor. */
-  reconciled = false;
+  /** Called when `reconciled` becomes false. */
+  onPartition: () => void = () => undefined;
   /** Whether this PoP started without peers, or has reconciled with one since. */
   caughtUp = false;
   readonly #deps: NoticeStoreDeps;
@@ -108,6 +108,7 @@ export class NoticeStore {
   readonly #witness: Witness;
   /** Ids on disk. */
   readonly #stored = new Set<string>();
+  #reconciled = false;
   #sum = 0n;
   #ownSum = 0n;
   /** `Checkpoint.ownSum` when this PoP started. */
@@ -178,6 +179,16 @@ export class NoticeStore {
     }
     // After a crash between the two writes, the last notices would be acknowledged without a witness.
     if (witnessed < generation) await this.#writeCheckpoint();
+  }
+
+  /** Whether this PoP has all notices of at least one peer. Maintained by the actor. */
+  get reconciled(): boolean {
+    return this.#reconciled;
+  }
+
+  set reconciled(reconciled: boolean) {
+    this.#reconciled = reconciled;
+    if (!reconciled) this.onPartition();
   }
 
   /** Whether the disk has exactly the purges of this PoP that it had before the loss. */

@@ -1,5 +1,5 @@
 import { extname } from 'node:path';
-import { Worker } from 'node:worker_threads';
+import { type Transferable, Worker } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import { PresageError } from '../../protocol/errors.ts';
@@ -41,6 +41,8 @@ export interface ThreadOptions {
   readonly heapMb: number;
   /** The worker's `workerData`. */
   readonly data?: unknown;
+  /** The ports in `data`. */
+  readonly transfer?: Transferable[];
 }
 
 /**
@@ -50,11 +52,12 @@ export interface ThreadOptions {
 export function startThread<T extends object>(
   caller: string,
   name: string,
-  { heapMb, data }: ThreadOptions,
+  { heapMb, data, transfer = [] }: ThreadOptions,
 ): Thread<T> {
   const worker = new Worker(new URL(`${name}${extname(caller)}`, caller), {
     resourceLimits: { maxOldGenerationSizeMb: heapMb, maxYoungGenerationSizeMb: YOUNG_MB },
     workerData: data,
+    transferList: transfer,
   });
   // Comlink never settles the calls of a thread that has exited, so this list rejects them. `Promise.race` with `died`
   // would leak the result of every call.

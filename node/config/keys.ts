@@ -59,6 +59,10 @@ export const KEYS = {
     'Addresses for HTTP clients, such as http://:80, https://:443 or unix:PATH; "off" for none. SIGHUP reloads them.',
     'http',
   ),
+  'http.threads': optional(
+    KINDS.workers,
+    'Number of threads for client connections. With 1, the main thread serves them. By default, the cores less one, as far as memory allows.',
+  ),
   'http.tls.certificate': optional(
     KINDS.path,
     'Certificate file (PEM) for the https addresses in http.listen, or else for those without a scheme.',

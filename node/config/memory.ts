@@ -2,6 +2,7 @@
 interface Sizes {
   readonly storage: { readonly memory: number; readonly objects: number };
   readonly memory: { readonly history: number; readonly total?: number | undefined };
+  readonly http: { readonly threads?: number | undefined };
   readonly dns: { readonly threads: number };
 }
 
@@ -10,6 +11,9 @@ const MIB = 1024 * 1024;
 const BASE_BYTES = 176 * MIB;
 const THREAD_BYTES = 48 * MIB;
 const OBJECT_BYTES = 16;
+/** An HTTP thread also holds prepared responses and copies. */
+const HTTP_THREAD_BYTES = 96 * MIB;
+const THREADS_MAX = 64;
 /** Memory for garbage, and for growth between two measurements. V8 grows in steps of tens of megabytes. */
 const RESERVE = { share: 0.2, leastBytes: 96 * MIB };
 /** Size of a cache that the operator has not set: at least `leastBytes`, plus a share of the remaining memory. */
@@ -24,11 +28,20 @@ export const reserveOf = (totalBytes: number): number =>
   Math.max(RESERVE.leastBytes, RESERVE.share * totalBytes);
 
 /** Returns the lowest `memory.total` that the PoP can keep, in whole MiB. */
-export function leastMemory({ storage, memory, dns }: Sizes): number {
-  const threads = dns.threads > 1 ? dns.threads : 0;
+export function leastMemory({ storage, memory, http, dns }: Sizes): number {
+  const threadBytes = workersOf(dns) * THREAD_BYTES + workersOf(http) * HTTP_THREAD_BYTES;
   const needed =
-    BASE_BYTES + threads * THREAD_BYTES + storage.objects * OBJECT_BYTES + storage.memory + memory.history;
+    BASE_BYTES + threadBytes + storage.objects * OBJECT_BYTES + storage.memory + memory.history;
   return MIB * Math.ceil(Math.max(needed + RESERVE.leastBytes, needed / (1 - RESERVE.share)) / MIB);
+}
+
+/** A single thread is the main thread. */
+const workersOf = ({ threads = 1 }: Sizes['http']): number => (threads > 1 ? threads : 0);
+
+/** Returns the default of `http.threads`: the cores less one, as far as they fit into half of the spare memory. */
+export function defaultHttpThreads(sizes: Sizes, cores: number, totalBytes: number): number {
+  const fitting = Math.floor((totalBytes - leastMemory(sizes)) / 2 / HTTP_THREAD_BYTES);
+  return Math.max(1, Math.min(cores - 1, fitting, THREADS_MAX));
 }
 
 /** Returns the maximum size of a cache that is not set. In `smallest`, these caches have `LEAST_CACHE_BYTES`. */

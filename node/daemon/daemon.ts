@@ -39,6 +39,7 @@ import { announceService, followDrains } from './draining.ts';
 import { watchFront } from './front.ts';
 import { sampleGauges } from './gauges.ts';
 import { openHttp } from './http.ts';
+import { startHttpThreads } from './http-threads.ts';
 import { explainListenError } from './listen-error.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
@@ -153,6 +154,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   await openSyslog(config, parts, world, onClose);
   const purge = await openPurgeApi({ ...parts, ...world }, onClose);
   pop.edge.whyNotReady = unready;
+  await startHttpThreads({ ...parts, ...world });
   await openHttp({ ...parts, ...world }, (http) => Object.assign(addresses, { http }), onClose);
   watchFront({ ...parts, ...world, logDemand: new LogDemand(pop, identity.region) }, onClose);
   // DNS comes last, because it directs clients to the HTTP listener.

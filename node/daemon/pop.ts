@@ -156,7 +156,7 @@ export async function startPop(
   const capacity = new Capacity(
     { budgetBytes: config.storage.budget, bytesPerSecond: config.mirror.bandwidth },
     store.replicas,
-    () => platform.utilization(),
+    () => Math.max(platform.utilization(), edge.listeners.busy ?? 0),
     () => connections.drains.isAvoided(identity.self),
   );
   const observations = new ObservationBuffer(metrics);
@@ -164,7 +164,7 @@ export async function startPop(
   const base = { operator, sites, geography, names, store, capacity, observations, traffic, ...connections };
   const puller = createPuller(config, identity, base, world);
   const fronts = createFronts(config, identity, base, world, onClose);
-  const edge = createEdge(
+  const edge: Edge = createEdge(
     config,
     identity,
     { ...base, puller, fronts, platform, actors: () => actors },

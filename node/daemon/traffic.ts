@@ -30,15 +30,15 @@ export class Traffic {
   }
 
   /** @param nowMs monotonic */
-  count({ hit, mirrored, bytes, waitMs, key16, site }: ServedRequest, nowMs: number): void {
+  count({ hit, mirrored, bytes, waitMs, key16, site, count = 1 }: ServedRequest, nowMs: number): void {
     this.#advance(nowMs);
     const slot = this.#second % RATE_SECONDS;
-    this.#perSecond[slot] = (this.#perSecond[slot] ?? 0) + 1;
-    this.total += 1;
-    this.bytes += bytes;
-    this.waitMs += waitMs;
+    this.#perSecond[slot] = (this.#perSecond[slot] ?? 0) + count;
+    this.total += count;
+    this.bytes += count * bytes;
+    this.waitMs += count * waitMs;
     const isHit = hit === 'hit' || hit === 'stale' || hit === 'revalidated';
-    if (isHit) this.hits += 1;
+    if (isHit) this.hits += count;
     else if (hit === 'peer') this.peerFills += 1;
     else this.originFills += 1;
     if (mirrored || !isHit) this.plainOriginBytes += bytes;

@@ -1,6 +1,6 @@
-import type { Socket } from 'node:net';
 import { PresageError } from '../../protocol/errors.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
+import type { ClientSocket } from '../http/connections/messages.ts';
 
 /** Idle time before a connection is closed, ms. Closing a busy one could collide with its next request. */
 const IDLE_MS = 20;
@@ -19,21 +19,21 @@ interface Delivery {
  */
 export class Deliveries {
   readonly #clock: Clock;
-  readonly #last = new Map<Socket, Delivery | undefined>();
+  readonly #last = new Map<ClientSocket, Delivery | undefined>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   /** Records that the front has processed the last response on a connection. */
-  confirm(socket: Socket): void {
+  confirm(socket: ClientSocket): void {
     const delivery = this.#last.get(socket);
     if (!delivery) return;
     delivery.received.resolve();
     this.#last.set(socket, undefined);
   }
 
-  add(socket: Socket, tokens: readonly string[], written: Promise<number>): void {
+  add(socket: ClientSocket, tokens: readonly string[], written: Promise<number>): void {
     if (socket.destroyed) return;
     if (!this.#last.has(socket))
       socket.once('close', () => {
@@ -56,7 +56,7 @@ export class Deliveries {
   }
 
   /** Closes this side of an idle connection, which makes the front close the other. */
-  async #receipt(socket: Socket, delivery: Delivery): Promise<void> {
+  async #receipt(socket: ClientSocket, delivery: Delivery): Promise<void> {
     const idleAt = (await delivery.written) + IDLE_MS;
     this.#clock.after(Math.max(0, idleAt - this.#clock.monotonic()), () => {
       if (this.#last.get(socket) === delivery) socket.end();

@@ -1,7 +1,7 @@
 import { PresageError } from '../../protocol/errors.ts';
 import { admitPrivate } from './access.ts';
 import type { Client } from './cache/client.ts';
-import type { EdgeContext } from './cache/context.ts';
+import type { HitContext } from './cache/context.ts';
 import type { Lookup } from './cache/lookup.ts';
 import { EdgeRequest, type ResolvedRequest } from './cache/request.ts';
 import { harmlessHeaders } from './caching/request-fields.ts';
@@ -20,12 +20,12 @@ interface Admitted extends ResolvedRequest {
 
 /** Decides which requests the edge serves. */
 export class Admission {
-  readonly #context: EdgeContext;
+  readonly #context: HitContext;
   readonly #lookup: Lookup;
   readonly #harmless: RegExp;
   readonly #ownVia: RegExp;
 
-  constructor(context: EdgeContext, lookup: Lookup) {
+  constructor(context: HitContext, lookup: Lookup) {
     this.#context = context;
     this.#lookup = lookup;
     this.#harmless = harmlessHeaders(context.options.harmlessHeaders);
@@ -50,22 +50,28 @@ export class Admission {
     return requested;
   }
 
-  /** Like `admit`, but memoized. Returns `undefined` for probes and rejected requests. */
+  /** Like `admit`, but returns `undefined` for probes and rejected requests. */
+  tryAdmit(message: RequestHead, sender: Client): ResolvedRequest | undefined {
+    try {
+      return message.url?.startsWith(HEALTH_PATH) ? undefined : this.admit(message, sender);
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** Like `tryAdmit`, but memoized. */
   admitOnce(head: FastRequest, sender: Client, isEncrypted: boolean): ResolvedRequest | undefined {
     const known = head.memo as Admitted | undefined;
     const isAlike = known?.isEncrypted === isEncrypted && known.request.isFromFront === sender.isFront;
     if (isAlike && this.#lookup.isCurrent(known.resolved)) return known;
     const { method, url, rawHeaders, httpVersionMajor } = head;
-    if (url.startsWith(HEALTH_PATH)) return undefined;
-    try {
-      const socket = { encrypted: isEncrypted };
-      const { request, resolved } = this.admit({ method, url, rawHeaders, httpVersionMajor, socket }, sender);
-      const admitted: Admitted = { request, resolved, isEncrypted };
-      // Credentials must be checked every time.
-      if (!resolved.site.private && !request.hasAuthorization && !resolved.signed) head.memo = admitted;
-      return admitted;
-    } catch {
-      return undefined;
-    }
+    const socket = { encrypted: isEncrypted };
+    const requested = this.tryAdmit({ method, url, rawHeaders, httpVersionMajor, socket }, sender);
+    if (!requested) return undefined;
+    const { request, resolved } = requested;
+    const admitted: Admitted = { request, resolved, isEncrypted };
+    // Credentials must be checked every time.
+    if (!resolved.site.private && !request.hasAuthorization && !resolved.signed) head.memo = admitted;
+    return admitted;
   }
 }

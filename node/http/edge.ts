@@ -17,7 +17,7 @@ import type { Exchange, Resolved, ResolvedRequest } from './cache/request.ts';
 import { abortStalled } from './cache/stalled-responses.ts';
 import { UsualScheme } from './cache/usual-scheme.ts';
 import type { EdgeTls } from './connections/certificates.ts';
-import { Listeners } from './connections/listeners.ts';
+import { type ListenerGroup, Listeners } from './connections/listeners.ts';
 import { type HttpRequest, type HttpResponse, hostOf, onHead } from './connections/messages.ts';
 import { backgroundRequest, commonFields, fieldsSelecting } from './fetching/background.ts';
 import type { FillRequest, Pace, Uncacheable } from './fetching/fill.ts';
@@ -48,6 +48,15 @@ interface FetchOptions {
   readonly bytes?: number;
 }
 
+/** The parts of an edge that serve its threads. */
+export interface EdgeCore {
+  readonly context: EdgeContext;
+  readonly lookup: Lookup;
+  readonly clients: Clients;
+  readonly handle: Edge['handle'];
+  readonly observe: OnServed;
+}
+
 /**
  * The HTTP edge: a shared cache (RFC 9111) in front of the sites' origins.
  *
@@ -59,7 +68,8 @@ export class Edge {
   /** Tells probes why this PoP should get no new clients. */
   whyNotReady: () => string | undefined = () => undefined;
   recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
-  readonly listeners: Listeners;
+  /** Can be replaced by threads before the first address is opened. */
+  listeners: ListenerGroup;
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
@@ -101,6 +111,17 @@ export class Edge {
     memory?.onExhausted(() => abortStalled(this.#inProgress, memory.limit));
   }
 
+  get core(): EdgeCore {
+    const { handle } = this;
+    return {
+      context: this.#context,
+      lookup: this.#lookup,
+      clients: this.#clients,
+      handle,
+      observe: this.#observe,
+    };
+  }
+
   /** Adds one TCP listener. `tls` replaces the certificates of all listeners. Port 0 selects a free port. */
   async listen(host: string, port: number, tls?: EdgeTls): Promise<Endpoint> {
     const { plan } = this.listeners;
@@ -123,7 +144,7 @@ export class Edge {
   }
 
   /** Returns the number of retired connections with a response in progress. */
-  unfinished(): number {
+  async unfinished(): Promise<number> {
     return this.listeners.unfinished();
   }
 
@@ -217,8 +238,12 @@ export class Edge {
     return this.#fills.whyUncacheable(key16);
   }
 
-  /** Serves one request from any kind of connection. */
-  readonly handle = (message: HttpRequest, response: HttpResponse): void => {
+  /** Serves one request from any kind of connection. Calls `onHit` before it sends a response from memory. */
+  readonly handle = (
+    message: HttpRequest,
+    response: HttpResponse,
+    onHit?: (requested: ResolvedRequest) => void,
+  ): void => {
     if (message.url?.startsWith(HEALTH_PATH) && answerProbe(message, response, this.whyNotReady)) return;
     if (message.url === '*' && message.method === 'OPTIONS') {
       // This asks about the server, not about a resource (RFC 9110 §9.3.7). Load balancers use it as a check.
@@ -239,6 +264,7 @@ export class Edge {
     const loan = lender?.lend(message, response, sharedKey(requested));
     const hit = !loan && !message.upgrade && this.#hits.take(client, requested);
     if (hit) {
+      onHit?.(requested);
       response.writeHead(hit.status, [...hit.fields]).end(hit.body);
       return;
     }
@@ -298,7 +324,7 @@ export class Edge {
 
   readonly #observe: OnServed = (client, requested, at, startedAt, served) => {
     const durationMs = this.#context.deps.clock.monotonic() - startedAt;
-    this.#scheme.count(requested.request.secure);
+    this.#scheme.count(requested.request.secure, served.count);
     this.#prefetcher.served(client, requested, at, served);
     const { request, resolved } = requested;
     const replica = served.used?.replica;
@@ -330,10 +356,21 @@ export class Edge {
       waitMs: served.waitMs ?? durationMs,
       shareable,
       query: resolved.hasQuery,
+      count: served.count,
     });
-    const { status, bytes, hit: cache } = served;
+    const { status, bytes, hit: cache, count } = served;
     const site = resolved.site.id;
-    this.recorder.finished({ head: request.head, client, site, status, bytes, cache, durationMs, mirrored });
+    this.recorder.finished({
+      head: request.head,
+      client,
+      site,
+      status,
+      bytes,
+      cache,
+      durationMs,
+      mirrored,
+      count,
+    });
   };
 
   #countRefusal(code: ErrorCode): void {

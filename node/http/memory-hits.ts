@@ -1,20 +1,21 @@
 import { PIECE_BYTES } from '../../protocol/ports/blobs.ts';
 import { Admission } from './admission.ts';
 import type { Client, Clients } from './cache/client.ts';
-import type { EdgeContext } from './cache/context.ts';
+import type { HitContext } from './cache/context.ts';
 import type { Lookup } from './cache/lookup.ts';
 import type { Served } from './cache/observation.ts';
-import type { EdgeRequest, ResolvedRequest } from './cache/request.ts';
+import type { CountedRequest, EdgeRequest, ResolvedRequest } from './cache/request.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { evaluate, type Precondition } from './caching/validators.ts';
 import type { FindHit } from './connections/known-requests.ts';
+import type { HttpRequest } from './connections/messages.ts';
 import type { PreparedResponse } from './connections/prepared-response.ts';
 import { PreparedResponses } from './prepared-responses.ts';
 
 /** Reports a response. The request arrived `at` demand ms and `startedAt` monotonic ms. */
 export type OnServed = (
   client: Client,
-  requested: ResolvedRequest,
+  requested: CountedRequest,
   at: number,
   startedAt: number,
   served: Served,
@@ -22,14 +23,14 @@ export type OnServed = (
 
 /** Finds fresh responses in memory without creating a promise. */
 export class MemoryHits {
-  readonly #context: EdgeContext;
+  readonly #context: HitContext;
   readonly #lookup: Lookup;
   readonly #clients: Clients;
   readonly #admission: Admission;
   readonly #prepared: PreparedResponses;
   readonly #onServed: OnServed;
 
-  constructor(context: EdgeContext, lookup: Lookup, clients: Clients, onServed: OnServed) {
+  constructor(context: HitContext, lookup: Lookup, clients: Clients, onServed: OnServed) {
     this.#context = context;
     this.#lookup = lookup;
     this.#clients = clients;
@@ -45,6 +46,14 @@ export class MemoryHits {
     const requested = this.#admission.admitOnce(head, sender, 'encrypted' in socket);
     return requested && this.take(this.#clients.behind(sender, head.rawHeaders), requested);
   };
+
+  /** Like `find`, for a request from Node's servers. */
+  findFor(message: HttpRequest): PreparedResponse | undefined {
+    const sender = this.#clients.senderOf(message);
+    if (message.upgrade || (sender.isFront && this.#context.deps.lender)) return undefined;
+    const requested = this.#admission.tryAdmit(message, sender);
+    return requested && this.take(this.#clients.behind(sender, message.rawHeaders), requested);
+  }
 
   /**
    * Returns the stored response that matches the request, and reports it as served. If its head is invalid, drops the

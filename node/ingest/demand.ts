@@ -33,6 +33,7 @@ export function demandOfEdge(seen: Demand, names: Names): Observation {
     query: seen.query,
     kind: kindOfPath(fileKeyOf(seen.key)),
     group: groupOfKey(seen.key),
+    count: seen.count ?? 1,
   };
 }
 

@@ -109,8 +109,9 @@ export class MetricsRegistry implements Metrics {
   }
 
   #useOf(limit: LimitName): number {
+    // A limit that this thread does not use may be in use in others, which report peaks.
     return Math.round(
-      this.#limits.get(limit)?.used?.() ?? this.#peaks.get(limit)?.value(performance.now()) ?? 0,
+      this.#limits.get(limit)?.used?.() || (this.#peaks.get(limit)?.value(performance.now()) ?? 0),
     );
   }
 

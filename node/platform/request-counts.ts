@@ -16,11 +16,11 @@ export interface RequestCount {
 export class RequestCounts {
   readonly #sites = new Map<string, RequestCount[]>();
 
-  add(site: string, outcome: number, bytes: number, durationMs: number): void {
+  add(site: string, outcome: number, bytes: number, durationMs: number, times = 1): void {
     const count = this.#sites.get(site)?.[outcome] ?? this.#begin(site, outcome);
-    count.requests += 1;
-    count.bytes += bytes;
-    count.durations.add(durationMs / 1000);
+    count.requests += times;
+    count.bytes += times * bytes;
+    count.durations.add(durationMs / 1000, times);
   }
 
   /** Returns and clears the counts. */

@@ -18,8 +18,9 @@ export function httpMetrics(metrics: MetricsRegistry): (request: FinishedRequest
         metrics.observe('http_request_duration_seconds', seconds, labels, times);
     }
   });
-  return ({ site = '', status, cache, bytes, durationMs, mirrored }) => {
-    counts.add(site, CACHE_RESULTS.indexOf(cache) * CLASSES + Math.floor(status / 100), bytes, durationMs);
+  return ({ site = '', status, cache, bytes, durationMs, mirrored, count }) => {
+    const outcome = CACHE_RESULTS.indexOf(cache) * CLASSES + Math.floor(status / 100);
+    counts.add(site, outcome, bytes, durationMs, count);
     if (!mirrored || cache !== 'hit') return;
     metrics.count('http_mirrored_hits_total', { site });
     metrics.count('http_mirrored_bytes_total', { site }, bytes);

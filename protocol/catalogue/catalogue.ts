@@ -80,6 +80,8 @@ export class Catalogue {
   readonly references = new BlobReferences();
   /** Decides which replicas are evicted first and which resources are copied to this PoP. */
   readonly worth: ReplicaWorth;
+  /** Called when a variant of a resource is stored, deleted, outdated or removed from memory. */
+  onChange: (key16: Key16) => void = () => undefined;
 
   constructor(options: CatalogueOptions) {
     this.#options = options;
@@ -474,6 +476,7 @@ export class Catalogue {
     if (announce) draft.addAnnouncement(id);
     const held = this.inventory.find(id);
     if (held) held.outdated = isOutdated(held, version);
+    if (held?.outdated) this.onChange(held.key16);
   }
 
   #put(held: HeldReplica, demandNow: number, draft: Draft): void {
@@ -503,6 +506,7 @@ export class Catalogue {
   #release(id: VariantId, draft: Draft): HeldReplica | undefined {
     const unused = this.references.remove(id);
     if (unused) draft.unused.push(unused);
+    this.onChange(key16OfVariant(id));
     return this.inventory.remove(id);
   }
 
@@ -556,6 +560,7 @@ export class Catalogue {
       );
       if (!victim) return;
       this.inventory.remove(victim.id);
+      this.onChange(victim.key16);
       if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
       // The store had already evicted the entry, so this PoP no longer holds the replica at all.
       else if (!this.has(victim.key16)) this.log.append(victim.id);

@@ -193,11 +193,11 @@ export class ReplicaWorth {
     this.#uncounted.clear();
     // Busy PoPs receive many requests for few resources, so each resource and client is handled once.
     const resources = new Map<Key16, Requests>();
-    for (const { key16, site, size, clientPrefix, shareable } of requests) {
+    for (const { key16, site, size, clientPrefix, shareable, count = 1 } of requests) {
       const known = resources.get(key16) ?? { site, size: 0, count: 0, clients: new Set() };
       resources.set(key16, known);
       known.size = Math.max(known.size, size);
-      known.count += 1;
+      known.count += count;
       // A private response must not become a companion, because other clients cannot use it.
       if (shareable) known.clients.add(clientPrefix);
     }

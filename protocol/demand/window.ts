@@ -36,6 +36,8 @@ export interface Observation {
   readonly kind?: number;
   /** See `groupOfKey`; 0 if unknown. */
   readonly group?: number;
+  /** Number of equal requests that this stands for; 1 by default. */
+  readonly count?: number;
 }
 
 interface PairData {
@@ -91,11 +93,12 @@ export class DemandWindow {
   }
 
   observe(seen: Observation): void {
-    this.#requests += 1;
-    this.#bytes += seen.bytes;
+    const { count: requests = 1 } = seen;
+    this.#requests += requests;
+    this.#bytes += requests * seen.bytes;
     if (!seen.shareable || (seen.query === true && !this.#queryShared(seen.key16, seen.clientPrefix))) return;
-    const { data } = this.#pairs.add(seen.key16 + seen.region);
-    data.bytes += seen.bytes;
+    const { data } = this.#pairs.add(seen.key16 + seen.region, requests);
+    data.bytes += requests * seen.bytes;
     // Responses to HEAD, and those with status 206 or 304, do not contain the whole representation.
     data.size = Math.max(data.size, seen.size);
     data.site = seen.site;

@@ -75,6 +75,8 @@ export class PurgeSet implements NoticeKind<Purge> {
   readonly outlivesCertificate = true;
   readonly encode = encodePurge;
   readonly decode = decodePurge;
+  /** Called as soon as a purge is in effect, and so before it is acknowledged. */
+  onApply: (target: PurgeTarget) => void = () => undefined;
   readonly #options: PurgeSetOptions;
   readonly #issuers = new Map<PopId, Issuer>();
   readonly #scopes = new Map<string, Map<PopId, ScopePurges>>();
@@ -196,6 +198,7 @@ export class PurgeSet implements NoticeKind<Purge> {
     );
     for (const entry of replaced) this.#remove(issuer, entry);
     this.#insert(issuer, purge);
+    this.onApply(target);
     return replaced.map((entry) => entry.purge);
   }
 

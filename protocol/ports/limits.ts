@@ -82,6 +82,16 @@ export const LIMITS = {
     'a quarter of `http.connections`',
     'Request bodies on their way to origins. Further requests get 503.',
   ),
+  'thread.backlog': limit(
+    'count',
+    '8,192',
+    'Messages of one HTTP thread that wait for the main thread. Further requests that need it get 503.',
+  ),
+  'thread.unsent': limit(
+    'bytes',
+    'a 32nd of `memory.total` for all threads',
+    'Complete HTTP/2 responses from the main thread that clients have not read. The oldest are aborted.',
+  ),
   'client.connections': limit(
     'count',
     'an eighth of `http.connections`',

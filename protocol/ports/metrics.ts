@@ -84,6 +84,7 @@ export const METRICS = {
     'code',
   ),
 
+  http_thread_busy_ratio: gauge('Share of time that an HTTP thread has been busy lately.', 'thread'),
   http_requests_total: counter(
     'Client requests, by site, class of the status code and cache result: hit, stale, revalidated, peer, miss, pass, or none if refused.',
     ...HTTP_LABELS,

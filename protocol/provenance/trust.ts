@@ -5,6 +5,7 @@ import type { NamedPop, Replica } from '../replica.ts';
 
 /** Decides whether the PoPs that vouch for a replica suffice, under the current charter and revocations. */
 export class Trust {
+  onUpdate: () => void = () => undefined;
   readonly #siteOf: (id: SiteId) => Site | undefined;
   #revokedSince: ReadonlyMap<PopId, number> = new Map();
   #generation = 0;
@@ -22,6 +23,7 @@ export class Trust {
   update(revoked: readonly Revocation[]): void {
     this.#revokedSince = new Map(revoked.map(({ pop, since = 0 }) => [pop, since]));
     this.#generation += 1;
+    this.onUpdate();
   }
 
   isRevoked(pop: PopId): boolean {

@@ -61,6 +61,7 @@ export async function startDaemon(
       stdio: ['ignore', 'pipe', 'pipe'],
       env: {
         PRESAGE_CLUSTER_AUDIT: '0',
+        PRESAGE_HTTP_THREADS: '1',
         PRESAGE_P2P_PATIENCE: '10s',
         PRESAGE_DNS_LISTEN: '127.0.0.1:0',
         ...process.env,

@@ -82,7 +82,7 @@ function configOf(
     name: pop.name,
     region: placeAt(pop.region).region,
     dataDir: join(pop.directory, 'data'),
-    http: { listen: `${pop.address}:${ports.http}` },
+    http: { listen: `${pop.address}:${ports.http}`, threads: 1 },
     dns: { listen: `${pop.address}:${ports.dns}` },
     rpc: { listen: '127.0.0.1:0' },
     p2p: {

@@ -1,12 +1,12 @@
 import { createHmac, createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
 import type { Http2Session } from 'node:http2';
-import { BlockList, isIP, type Socket } from 'node:net';
+import { BlockList, isIP } from 'node:net';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { parseNetwork } from '../../../protocol/charter/geography.ts';
 import type { RegionId } from '../../../protocol/ids.ts';
 import { addressText, isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
 import { forEachLine } from '../caching/fields.ts';
-import type { HttpRequest } from '../connections/messages.ts';
+import type { ClientSocket, HttpRequest } from '../connections/messages.ts';
 
 /** Maximum number of memoized clients behind fronts. */
 const FORWARDED_MAX = 16_384;
@@ -67,13 +67,18 @@ export class Clients {
     return this.ofConnection(message.stream?.session ?? message.socket);
   }
 
-  ofConnection(connection: Socket | Http2Session): Client {
+  ofConnection(connection: ClientSocket | Http2Session): Client {
     const known = this.#connected.get(connection);
     if (known) return known;
     const socket = 'socket' in connection ? connection.socket : connection;
     const client = this.#identify(socket.remoteAddress ?? '');
     this.#connected.set(connection, client);
     return client;
+  }
+
+  /** Returns a client whose connection is in another thread. */
+  ofAddress(address: string): Client {
+    return this.#ofHop(address) ?? this.#identify(address);
   }
 
   /** Returns the last address in X-Forwarded-For that a front has written, or `sender` if that is not a front. */

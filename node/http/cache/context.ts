@@ -88,6 +88,16 @@ export class EdgeContext {
   }
 }
 
+/** The part of the context that hits in memory need. Each HTTP thread has its own. */
+export interface HitContext
+  extends Pick<EdgeContext, 'options' | 'via' | 'pop' | 'equivalentUrls' | 'stored' | 'lost'> {
+  readonly deps: Pick<EdgeDependencies, 'clock' | 'demand' | 'site' | 'hostOf'> & {
+    readonly index: Pick<ReplicaIndex, 'get' | 'validity' | 'touch'>;
+    readonly blobs: Pick<Blobs, 'peek'>;
+    readonly lender?: Lender | boolean | undefined;
+  };
+}
+
 export interface EdgeOptions {
   /** Name of this PoP in Via and Cache-Status. */
   readonly name: string;

@@ -6,7 +6,7 @@ import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/site
 import { SIGNATURE } from '../../../protocol/sites/signed-url.ts';
 import { INVALID } from '../caching/directives.ts';
 import type { RequestLines } from '../caching/vary.ts';
-import type { EdgeContext } from './context.ts';
+import type { HitContext } from './context.ts';
 import type { EdgeRequest, Resolved } from './request.ts';
 import type { Aged, StoredResponse } from './stored-response.ts';
 
@@ -23,10 +23,10 @@ export interface Selected {
 
 /** Finds the site, cache key and stored response for a request. */
 export class Lookup {
-  readonly #context: EdgeContext;
+  readonly #context: HitContext;
   readonly #aliases = new BoundedMap<string, Resolved>(ALIASES_MAX);
 
-  constructor(context: EdgeContext) {
+  constructor(context: HitContext) {
     this.#context = context;
   }
 

@@ -22,7 +22,7 @@ type CacheResult = (typeof CACHE_RESULTS)[number];
 export type HitKind = Exclude<CacheResult, 'none'>;
 
 /** A request that was served or refused, for metrics and the access log. */
-export interface FinishedRequest extends Pick<ServedRequest, 'status' | 'bytes' | 'mirrored'> {
+export interface FinishedRequest extends Pick<ServedRequest, 'status' | 'bytes' | 'mirrored' | 'count'> {
   readonly head: Omit<RequestHead, 'socket'>;
   readonly client: Client;
   readonly site: SiteId | undefined;
@@ -68,6 +68,8 @@ export interface ServedRequest {
    */
   readonly shareable: boolean;
   readonly query: boolean;
+  /** Number of equal hits that this report stands for; 1 by default. `mirrored` applies only to the first. */
+  readonly count?: number | undefined;
 }
 
 /** The part of a report that counts as demand. */
@@ -82,7 +84,7 @@ export interface Content {
 }
 
 /** The result of serving a request. */
-export interface Served extends Sent {
+export interface Served extends Sent, Pick<ServedRequest, 'count'> {
   readonly hit: HitKind;
   readonly size: number;
   readonly used: StoredResponse | undefined;

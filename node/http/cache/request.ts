@@ -29,6 +29,12 @@ export interface ResolvedRequest {
   readonly resolved: Resolved;
 }
 
+/** The part of a request that is needed to count it. */
+export interface CountedRequest {
+  readonly request: Pick<EdgeRequest, 'head' | 'method' | 'host' | 'target' | 'secure' | 'hasAuthorization'>;
+  readonly resolved: Resolved;
+}
+
 /** A resolved request with the objects that read its body and write its response. */
 export interface Exchange extends ResolvedRequest {
   readonly message: HttpRequest;

@@ -9,7 +9,7 @@ export class UsualScheme {
     return this.#httpsLead > 0;
   }
 
-  count(isHttps: boolean): void {
-    this.#httpsLead = Math.max(-LEAD_MAX, Math.min(LEAD_MAX, this.#httpsLead + (isHttps ? 1 : -1)));
+  count(isHttps: boolean, times = 1): void {
+    this.#httpsLead = Math.max(-LEAD_MAX, Math.min(LEAD_MAX, this.#httpsLead + (isHttps ? times : -times)));
   }
 }

@@ -19,6 +19,8 @@ export interface KeyPair {
 /** The certificates of a TLS listener: the default one, and others that SNI can select. */
 export interface EdgeTls extends KeyPair {
   readonly others?: readonly KeyPair[];
+  /** Keys for session tickets, 48 bytes; random by default. */
+  readonly ticketKeys?: Uint8Array;
 }
 
 /** Selects a certificate by the requested server name (SNI, RFC 6066 §3). */

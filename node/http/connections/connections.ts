@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
 import { prefixOf } from '../../platform/address.ts';
 import type { Memory } from '../../platform/memory.ts';
@@ -11,15 +10,26 @@ const GUARANTEED = 256;
 /** A busy connection is closed only for a client that will have less than half as many. */
 const BUSY_FACTOR = 2;
 
+/** The numbers of connections in all threads. */
+export interface SharedCounts {
+  add(client: string, connections: number): void;
+  /** Returns the connections in other threads: those of one client, or all. */
+  elsewhere(client?: string): number;
+}
+
+const UNSHARED: SharedCounts = { add: () => undefined, elsewhere: () => 0 };
+
 export interface ConnectionsDeps {
   readonly metrics: Metrics;
-  readonly memory?: Memory | undefined;
+  readonly memory?: Pick<Memory, 'spareBytes' | 'limit'> | undefined;
+  readonly shared?: SharedCounts;
   /** Whether an address is a trusted front, which may use all connections. */
   readonly isFront: (address: string) => boolean;
 }
 
 export interface Connection {
   readonly socket: Socket;
+  readonly client: string;
   readonly idle: () => boolean;
 }
 
@@ -32,6 +42,7 @@ type Connected = Set<Connection>;
  */
 export class Connections {
   readonly #deps: ConnectionsDeps;
+  readonly #shared: SharedCounts;
   readonly #total: Limit;
   readonly #perClient: Limit;
   readonly #clients = new Map<string, Connected>();
@@ -39,10 +50,11 @@ export class Connections {
 
   constructor(max: number, deps: ConnectionsDeps) {
     this.#deps = deps;
+    this.#shared = deps.shared ?? UNSHARED;
     this.#total = declareLimit(deps.metrics, 'http.connections', { max, used: () => this.#size });
     this.#perClient = declareLimit(deps.metrics, 'client.connections', {
       max: Math.ceil(max * CLIENT_SHARE),
-      used: () => highest(this.#clients.values(), ({ size }) => size),
+      used: () => this.#mostOfOneClient(),
     });
   }
 
@@ -52,7 +64,7 @@ export class Connections {
     const isFront = this.#deps.isFront(address);
     const client = isFront ? address : prefixOf(address);
     const own: Connected = this.#clients.get(client) ?? new Set();
-    const reached = this.#reachedLimit(isFront ? 0 : own.size);
+    const reached = this.#reachedLimit(isFront ? 0 : own.size + this.#shared.elsewhere(client));
     if (reached) {
       reached.reject();
       if (
@@ -62,10 +74,11 @@ export class Connections {
         return false;
       }
     }
-    const connection = { socket, idle };
+    const connection = { socket, client, idle };
     own.add(connection);
     this.#clients.set(client, own);
     this.#size++;
+    this.#shared.add(client, 1);
     socket.once('close', () => {
       this.#remove(own, connection);
       if (own.size === 0 && this.#clients.get(client) === own) this.#clients.delete(client);
@@ -77,11 +90,18 @@ export class Connections {
     return [...this.#clients.values()].flatMap((own) => [...own]);
   }
 
+  #mostOfOneClient(): number {
+    let [largest, most] = ['', 0];
+    for (const [client, { size }] of this.#clients) if (size > most) [largest, most] = [client, size];
+    return most + this.#shared.elsewhere(largest);
+  }
+
   #reachedLimit(ofClient: number): Limit | undefined {
     const { memory } = this.#deps;
     if (ofClient >= this.#perClient.max) return this.#perClient;
-    if (this.#size >= this.#total.max) return this.#total;
-    return memory && memory.spareBytes <= 0 && this.#size >= GUARANTEED ? memory.limit : undefined;
+    const size = this.#size + this.#shared.elsewhere();
+    if (size >= this.#total.max) return this.#total;
+    return memory && memory.spareBytes <= 0 && size >= GUARANTEED ? memory.limit : undefined;
   }
 
   /** Closes a connection for a client that has `size`. Other clients lose one only if they have more. */
@@ -113,6 +133,8 @@ export class Connections {
   }
 
   #remove(own: Connected, connection: Connection): void {
-    if (own.delete(connection)) this.#size--;
+    if (!own.delete(connection)) return;
+    this.#size--;
+    this.#shared.add(connection.client, -1);
   }
 }

@@ -20,6 +20,7 @@ export function tlsHandshake(tls: EdgeTls, { timeout, established }: HandshakeDe
     SNICallback: (name, chosen) => chosen(null, certificates.of(name)),
     ALPNProtocols: ['h2', 'http/1.1'],
     handshakeTimeout: timeout.max,
+    ticketKeys: tls.ticketKeys && Buffer.from(tls.ticketKeys),
   });
   server.on('secureConnection', (socket) => established(socket, underlying(socket)));
   server.on('tlsClientError', ({ code }: NodeJS.ErrnoException, socket) => {

@@ -28,6 +28,26 @@ export interface ListenerPlan {
   readonly reusePort?: boolean;
 }
 
+export interface ThreadState {
+  readonly running: boolean;
+  readonly connections: number;
+  /** Requests that the thread answered itself, and those that it passed to the main thread. */
+  readonly hits: number;
+  readonly relayed: number;
+  readonly restarts: number;
+  /** Share of time that the thread has been busy lately, 0 … 1. */
+  readonly busy: number;
+}
+
+/** The `Listeners` of this thread, or those of several worker threads. */
+export interface ListenerGroup extends Pick<Listeners, 'plan' | 'apply' | 'retire' | 'close'> {
+  /** Mean of `ThreadState.busy`. */
+  readonly busy?: number;
+  unfinished(): number | Promise<number>;
+  /** Counts the latest hits of the threads, and returns their states. */
+  threads?(): Promise<ThreadState[]>;
+}
+
 /**
  * Takes client connections through their stages: accept, PROXY header, limits, TLS, HTTP. All addresses share the
  * stages after the first, so a connection does not depend on the listener or the certificate that it began with.

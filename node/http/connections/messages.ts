@@ -1,8 +1,16 @@
 import { STATUS_CODES } from 'node:http';
 import type { ServerHttp2Stream } from 'node:http2';
-import type { Socket } from 'node:net';
-import type { Readable } from 'node:stream';
+import type { Duplex, Readable } from 'node:stream';
 import type { ErrorCode } from '../../../protocol/errors.ts';
+
+/** The socket of a client, or a stream that represents it outside its thread. */
+export interface ClientSocket extends Duplex {
+  readonly remoteAddress?: string | undefined;
+  readonly encrypted?: boolean;
+  destroySoon(): void;
+  /** Absent outside the socket's thread, which enforces the idle timeout. */
+  setTimeout?(idleMs: number, onIdle: () => void): void;
+}
 
 /** The members of Node's `IncomingMessage` that are needed to parse a request. */
 export interface RequestHead {
@@ -12,20 +20,20 @@ export interface RequestHead {
   readonly httpVersionMajor: number;
   /** Absent on the fast paths, which serve only 1.1 and 2.0. */
   readonly httpVersion?: string | undefined;
-  readonly socket: Socket | { readonly encrypted: boolean };
+  readonly socket: ClientSocket | { readonly encrypted: boolean };
 }
 
 /** A request from Node's HTTP/1.1 or HTTP/2 server, or from a `FastConnection`. */
 export interface HttpRequest extends RequestHead {
-  readonly socket: Socket;
+  readonly socket: ClientSocket;
   readonly complete: boolean;
   readonly readableEnded: boolean;
   /** Absent on a `FastConnection`, whose requests have no body. */
   readonly pipe?: Readable['pipe'];
   /** Whether the client asks for a tunnel, such as a WebSocket. */
   readonly upgrade?: boolean;
-  /** Set only for HTTP/2. */
-  readonly stream?: ServerHttp2Stream;
+  /** Set only for HTTP/2. It has no session outside the thread of the connection. */
+  readonly stream?: Partial<Pick<ServerHttp2Stream, 'session' | 'endAfterHeaders'>> | undefined;
 }
 
 /** The members of Node's `ServerResponse` that the edge uses. */

@@ -5,7 +5,7 @@ import { Readable } from 'node:stream';
 import { urlToHttpOptions } from 'node:url';
 import { PresageError } from '../../../protocol/errors.ts';
 import { forEachLine, membersOf } from '../caching/fields.ts';
-import type { HttpRequest, HttpResponse } from './messages.ts';
+import type { ClientSocket, HttpRequest, HttpResponse } from './messages.ts';
 import type { OriginCall, RawResponse } from './origin-call.ts';
 
 /** A protocol with an optional version (RFC 9110 §7.8). */
@@ -112,12 +112,12 @@ export function requestUpgrade(
 }
 
 /** Copies bytes in both directions, with backpressure. When one side closes, the other still gets the buffered bytes. */
-export function splice(client: Socket, origin: Socket, idleMs: number): void {
+export function splice(client: ClientSocket, origin: Socket, idleMs: number): void {
   for (const [from, to] of [
     [client, origin],
     [origin, client],
   ] as const) {
-    from.setTimeout(idleMs, () => from.destroy());
+    from.setTimeout?.(idleMs, () => from.destroy());
     if (from.destroyed) to.destroy();
     else from.once('close', () => to.destroySoon()).pipe(to);
   }

@@ -8,7 +8,7 @@ import type { Client } from '../cache/client.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup } from '../cache/lookup.ts';
 import type { Content, Served } from '../cache/observation.ts';
-import type { Resolved, ResolvedRequest } from '../cache/request.ts';
+import type { CountedRequest, Resolved } from '../cache/request.ts';
 import { parseDate } from '../caching/date.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
 import type { Refresher } from '../fetching/refresher.ts';
@@ -68,7 +68,7 @@ export class Prefetcher {
   }
 
   /** Handles a response that a client received. Most hits return after one comparison. */
-  served(client: Client, { request, resolved }: ResolvedRequest, at: number, served: Served): void {
+  served(client: Client, { request, resolved }: CountedRequest, at: number, served: Served): void {
     const { used, status } = served;
     if (used && at < used.prefetchAt) return;
     const { site, key, path } = resolved;

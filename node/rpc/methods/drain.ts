@@ -182,7 +182,7 @@ async function finish(
       ASK_MS,
     );
     const transfers = copier.active + (await daemon.transfers.receivers());
-    const responses = edge.unfinished();
+    const responses = await edge.unfinished();
     const finished = responses + transfers === 0;
     if (finished || !(await keepWaiting())) return { finished, responses, transfers };
   }

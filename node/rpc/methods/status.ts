@@ -9,6 +9,7 @@ import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Config } from '../../config/config.ts';
 import type { ZoneList } from '../../dns/zones/list.ts';
+import type { Edge } from '../../http/edge.ts';
 import type { Network } from '../../network/network.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
 import {
@@ -28,6 +29,7 @@ import type { Store } from '../../storage/storage.ts';
 import { auditProblems, auditRows, audits, auditsOf } from './audits.ts';
 import { type DrainNeeds, drainLines, drainState, drainStateOf } from './drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
+import { httpThreads, httpThreadsTable } from './http-threads.ts';
 import { limitRow, limitsTable } from './limits.ts';
 import { ASK_MS, method } from './method.ts';
 
@@ -103,6 +105,7 @@ const result = v.object({
   }),
   peers: v.object({ connected: count('Connected PoPs'), known: count('PoPs with a known certificate') }),
   requests,
+  httpThreads,
   storage: v.object({
     replicas: count('Stored responses'),
     contents: count('Large bodies, stored as files; equal bodies are stored once'),
@@ -168,6 +171,7 @@ interface Needs extends DrainNeeds {
   readonly clock: Clock;
   readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
   readonly demand: DemandClock;
+  readonly edge: Pick<Edge, 'listeners'>;
   readonly identity: Identity;
   readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits'>;
   readonly network: Network | undefined;
@@ -188,11 +192,12 @@ export const status = method({
 
   async run(_params, daemon: Needs): Promise<Status> {
     const { actors, network, metrics, clock, demand, store, trainer } = daemon;
-    const [forecaster, copier, notices, errors] = await Promise.all([
+    const [forecaster, copier, notices, errors, threads = []] = await Promise.all([
       actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       actors.copier.ask<CopierStatus>((reply) => ({ type: 'status', key16: undefined, reply }), ASK_MS),
       actors.notices.ask<NoticesStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       metrics.errors(),
+      daemon.edge.listeners.threads?.(),
     ]);
     const { ready, lacks, startedAt, addresses: opened } = daemon.health();
     return {
@@ -214,6 +219,7 @@ export const status = method({
       epoch: epochOf(daemon, forecaster),
       peers: { connected: network?.peers.connected().length ?? 0, known: network?.known().length ?? 0 },
       requests: requestsOf(daemon),
+      httpThreads: threads,
       ...storageOf(daemon, copier),
       demand: {
         series: forecaster.resources,
@@ -243,6 +249,7 @@ export const status = method({
     const errors = found.errors.map(({ code, count: times }) => [code, times]);
     return [
       fields([...identityRows(found), ...activityRows(found)]),
+      ...(found.httpThreads.length === 0 ? [] : ['', httpThreadsTable(found.httpThreads)]),
       '',
       limitsTable(found.limits),
       ...(problems.length === 0 ? [] : ['', ...problems]),

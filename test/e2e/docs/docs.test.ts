@@ -53,6 +53,7 @@ async function run(script: string): Promise<{ code: number | null; output: strin
     // A process group, which also contains the daemons that the script leaves running.
     detached: true,
     env: {
+      PRESAGE_HTTP_THREADS: '1',
       ...{ HOME, PATH: `${directory}/bin:${directory}/global/bin:${PATH}` },
       NODE_COMPILE_CACHE: join(directory, 'cache'),
       ...{ npm_config_prefix: join(directory, 'global'), npm_config_offline: 'true' },

@@ -53,6 +53,7 @@ const FOLDERS = [
   'node/http/fetching',
   'node/http/prefetch',
   'node/http',
+  'node/http/threads',
   'node/transfer',
   'node/dns/records',
   'node/dns/zones',

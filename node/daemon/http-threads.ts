@@ -1,0 +1,48 @@
+import { availableParallelism } from 'node:os';
+import type { Log } from '../../protocol/ports/log.ts';
+import type { Config } from '../config/config.ts';
+import { defaultHttpThreads } from '../config/memory.ts';
+import type { Memory } from '../platform/memory.ts';
+import type { MetricsRegistry } from '../platform/metrics.ts';
+import { invalidationsOf } from '../storage/invalidations.ts';
+import type { Pop } from './pop.ts';
+
+/** Share of `memory.total` for the copies of all threads, and the same for their unsent responses. */
+const MEMORY_SHARE = 1 / 32;
+/** Maximum memory for the copies of one thread. Small ones are mostly objects, which must fit into its heap. */
+const COPY_BYTES_MAX = 256 * 1024 * 1024;
+
+interface Parts extends Pick<Pop, 'edge' | 'store'> {
+  readonly config: Config;
+  readonly memory: Memory;
+  readonly log: Log;
+  readonly metrics: MetricsRegistry;
+}
+
+/** Moves the listeners of the edge to threads, if there is more than one. Closing the edge ends them. */
+export async function startHttpThreads({ config, edge, store, memory, log, metrics }: Parts): Promise<void> {
+  const threads = config.http.threads ?? defaultHttpThreads(config, availableParallelism(), memory.limit.max);
+  if (threads === 1) return;
+  const { HttpThreads } = await import('../http/threads/threads.ts');
+  const unsentBytes = Math.ceil((MEMORY_SHARE * memory.limit.max) / threads);
+  const copyBytes = Math.min(unsentBytes, COPY_BYTES_MAX);
+  const keepsHeads = config.accessLog.format !== 'off' || config.traces.endpoint !== undefined;
+  const started = await HttpThreads.start(
+    { threads, keepsHeads, copyBytes, unsentBytes },
+    edge.core,
+    invalidationsOf(store),
+  );
+  if (!started) {
+    if (config.http.threads)
+      log.warn('http.threads is ignored, because this system cannot share a port among threads');
+    return;
+  }
+  await edge.listeners.close();
+  edge.listeners = started;
+  metrics.sample('http_thread_busy_ratio', async () =>
+    (await started.threads()).map(({ busy }, thread) => ({
+      labels: { thread: String(thread) },
+      value: busy,
+    })),
+  );
+}

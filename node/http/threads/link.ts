@@ -1,0 +1,107 @@
+import { MessageChannel, type MessagePort } from 'node:worker_threads';
+import type { RequestHead } from '../connections/messages.ts';
+import type { Copy } from './copies.ts';
+
+/** A batch leaves before the end of the turn if it has this many frames or bytes, so that both threads have work. */
+const BATCH_FRAMES = 128;
+const BATCH_BYTES = 1024 * 1024;
+
+export type NamedFields = Record<string, string | string[]>;
+
+export interface RelayedRequest extends Omit<RequestHead, 'socket'> {
+  /** Channel of the connection. */
+  readonly connection: number;
+  readonly complete: boolean;
+  readonly upgrade: boolean;
+  readonly shouldKeepAlive: boolean;
+  /** Set only for HTTP/2. */
+  readonly endAfterHeaders: boolean | undefined;
+}
+
+/** A message between threads. A channel is a connection, a response, or the body of a request. */
+export type Frame =
+  | readonly [type: 'copy', channel: 0, copy: Copy]
+  | readonly [type: 'connection', channel: number, address: string | undefined, encrypted: boolean]
+  | readonly [type: 'request', channel: number, request: RelayedRequest]
+  | readonly [type: 'read', channel: number, bodyChannel: number]
+  | readonly [type: 'processing', channel: number]
+  | readonly [type: 'hints' | 'trailers', channel: number, fields: NamedFields]
+  | readonly [type: 'head', channel: number, status: number, fields: string[], shouldKeepAlive: boolean]
+  | readonly [type: 'data', channel: number, bytes: Uint8Array]
+  | readonly [type: 'end', channel: number, bytes?: Uint8Array | string | undefined]
+  // The sender of `wait` writes no more until it receives `drain`.
+  | readonly [type: 'wait' | 'drain' | 'close', channel: number];
+
+export type Receiver = (frame: Frame) => void;
+
+/** One end of a link. It can be transferred to a thread. */
+export interface LinkEnd {
+  readonly port: MessagePort;
+  /** Number of frames on their way in each direction, in shared memory. */
+  readonly outgoing: Int32Array;
+  readonly incoming: Int32Array;
+}
+
+export function linkEnds(): [LinkEnd, LinkEnd] {
+  const { port1, port2 } = new MessageChannel();
+  const counter = () => new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  const [there, back] = [counter(), counter()];
+  return [
+    { port: port1, outgoing: there, incoming: back },
+    { port: port2, outgoing: back, incoming: there },
+  ];
+}
+
+/** Ordered channels between two threads. The frames of one turn of the event loop travel as one message. */
+export class Link {
+  readonly channels = new Map<number, Receiver>();
+  readonly #end: LinkEnd;
+  #frames: Frame[] = [];
+  #buffers: ArrayBuffer[] = [];
+  #bytes = 0;
+
+  /** `otherwise` receives the frames of channels that are not open. If the other thread exits, all channels close. */
+  constructor(end: LinkEnd, otherwise: Receiver) {
+    this.#end = end;
+    end.port.on('message', (frames: readonly Frame[]) => {
+      Atomics.sub(end.incoming, 0, frames.length);
+      for (const frame of frames) (this.channels.get(frame[1]) ?? otherwise)(frame);
+    });
+    end.port.once('close', () => {
+      for (const [channel, receive] of this.channels) receive(['close', channel]);
+    });
+  }
+
+  /** Number of frames that the other thread has not received yet. */
+  get backlog(): number {
+    return Atomics.load(this.#end.outgoing, 0);
+  }
+
+  /** Copies bytes for the next frame. Sending a view directly would clone the whole buffer behind it. */
+  copy(bytes: Uint8Array): Uint8Array {
+    const copy = new Uint8Array(bytes);
+    if (copy.length > 0) this.#buffers.push(copy.buffer);
+    this.#bytes += copy.length;
+    return copy;
+  }
+
+  send(frame: Frame): void {
+    const frames = this.#frames.push(frame);
+    if (frames >= BATCH_FRAMES || this.#bytes >= BATCH_BYTES) this.#flush();
+    else if (frames === 1) setImmediate(() => this.#flush());
+  }
+
+  /** Closes a channel at both ends, unless it is already closed. */
+  close(channel: number): void {
+    if (this.channels.delete(channel)) this.send(['close', channel]);
+  }
+
+  #flush(): void {
+    if (this.#frames.length === 0) return;
+    Atomics.add(this.#end.outgoing, 0, this.#frames.length);
+    this.#end.port.postMessage(this.#frames, this.#buffers);
+    this.#frames = [];
+    this.#buffers = [];
+    this.#bytes = 0;
+  }
+}

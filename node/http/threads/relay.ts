@@ -1,0 +1,198 @@
+import { ServerResponse } from 'node:http';
+import { LRUCache } from 'lru-cache';
+import { codeOf, PresageError } from '../../../protocol/errors.ts';
+import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { sendError } from '../cache/error-response.ts';
+import type { HttpRequest, HttpResponse } from '../connections/messages.ts';
+import { ChannelStream } from './channel-stream.ts';
+import type { Copy } from './copies.ts';
+import { type Frame, Link, type LinkEnd } from './link.ts';
+
+const BACKLOG_MAX = 8_192;
+/** Maximum number of pipelined requests that wait for their turn. */
+const PIPELINED_MAX = 2_048;
+
+export interface RelayOptions {
+  /** See `EdgeContext.pop`. */
+  readonly pop: string;
+  /** The limit `thread.unsent`. */
+  readonly unsentBytes: number;
+}
+
+export const declareRelayLimits = (metrics: Metrics, { unsentBytes }: RelayOptions) => ({
+  backlog: declareLimit(metrics, 'thread.backlog', { max: BACKLOG_MAX }),
+  unsent: declareLimit(metrics, 'thread.unsent', { max: unsentBytes }),
+});
+
+/** A request that the main thread is answering. */
+interface Relayed {
+  readonly message: HttpRequest;
+  readonly response: HttpResponse;
+  readonly connection: ChannelStream;
+}
+
+/** Passes the requests that a thread cannot answer to the main thread, and writes its responses to the clients. */
+export class Relay {
+  /** Number of relayed requests. The owner may reset it. */
+  requests = 0;
+  readonly #pop: string;
+  readonly #link: Link;
+  readonly #metrics: Metrics;
+  readonly #limits: Record<'backlog' | 'unsent', Limit>;
+  /** By socket or HTTP/2 session. */
+  readonly #connections = new WeakMap<object, ChannelStream>();
+  readonly #pipelined = new Set<HttpResponse>();
+  /** Complete HTTP/2 responses that wait for their client. Each has its own bytes, which no quota counts any more. */
+  readonly #unsent: LRUCache<number, HttpResponse>;
+  #lastChannel = 0;
+
+  constructor(end: LinkEnd, options: RelayOptions, metrics: Metrics, onCopy: (copy: Copy) => void) {
+    this.#pop = options.pop;
+    this.#metrics = metrics;
+    this.#limits = declareRelayLimits(metrics, options);
+    this.#link = new Link(end, (frame) => {
+      if (frame[0] === 'copy') onCopy(frame[2]);
+      // The client has left before its body was needed.
+      else if (frame[0] === 'read') this.#link.send(['close', frame[2]]);
+    });
+    this.#unsent = new LRUCache({
+      maxSize: options.unsentBytes,
+      disposeAfter: (response, _channel, reason) => {
+        if (reason !== 'evict') return;
+        this.#limits.unsent.reject();
+        response.destroy();
+      },
+    });
+  }
+
+  forward(message: HttpRequest, response: HttpResponse): void {
+    if (response.destroyed || message.socket.destroyed) return;
+    if (response instanceof ServerResponse && !response.socket) this.#awaitTurn(message, response);
+    else if (exceeds(this.#limits.backlog, this.#link.backlog)) this.#refuse(response);
+    else this.#send({ message, response, connection: this.#connectionOf(message) });
+  }
+
+  /** Delays a pipelined request. Otherwise, a client that never reads could get any number of bodies buffered. */
+  #awaitTurn(message: HttpRequest, response: ServerResponse): void {
+    if (this.#pipelined.size >= PIPELINED_MAX) {
+      this.#refuse(response);
+      return;
+    }
+    this.#pipelined.add(response);
+    response.once('close', () => this.#pipelined.delete(response));
+    response.once('socket', () => process.nextTick(() => this.forward(message, response)));
+  }
+
+  #refuse(response: HttpResponse): void {
+    const error = new PresageError('HTTP_OVERLOADED', 'too many requests are waiting');
+    this.#metrics.count('edge_refused_total', { code: error.code });
+    sendError(response, error, this.#pop);
+  }
+
+  /** Returns the stream that represents the connection in the main thread. It has bytes only in a tunnel. */
+  #connectionOf({ socket, stream }: HttpRequest): ChannelStream {
+    const session = stream?.session;
+    const known = this.#connections.get(session ?? socket);
+    if (known) return known;
+    const connection = new ChannelStream(this.#link, ++this.#lastChannel).setMaxListeners(0);
+    this.#connections.set(session ?? socket, connection);
+    this.#link.send(['connection', connection.channel, socket.remoteAddress, socket.encrypted === true]);
+    if (session) session.once('close', () => connection.destroy());
+    else {
+      socket.once('close', () => connection.destroySoon());
+      connection.once('close', () => socket.destroySoon()).pipe(socket);
+    }
+    return connection;
+  }
+
+  #send(relayed: Relayed): void {
+    const { message, response, connection } = relayed;
+    const { method, url, rawHeaders, httpVersion, httpVersionMajor, upgrade = false } = message;
+    const channel = ++this.#lastChannel;
+    this.requests += 1;
+    this.#link.channels.set(channel, (frame) => {
+      try {
+        this.#apply(frame, relayed);
+      } catch (error) {
+        // Hints are optional, so those that Node rejects must not fail the request.
+        if (frame[0] === 'hints') return;
+        this.#metrics.count('edge_cut_total', { code: codeOf(error) });
+        this.#link.close(channel);
+        response.destroy();
+      }
+    });
+    response.once('close', () => {
+      this.#link.close(channel);
+      this.#unsent.delete(channel);
+    });
+    const request = {
+      method,
+      url,
+      rawHeaders,
+      httpVersion,
+      httpVersionMajor,
+      upgrade,
+      connection: connection.channel,
+      complete: message.complete || message.readableEnded,
+      shouldKeepAlive: response.shouldKeepAlive,
+      endAfterHeaders: message.stream?.endAfterHeaders,
+    };
+    this.#link.send(['request', channel, request]);
+    if (upgrade) message.socket.pipe(connection);
+  }
+
+  #apply(frame: Frame, relayed: Relayed): void {
+    const { response } = relayed;
+    const channel = frame[1];
+    switch (frame[0]) {
+      case 'read':
+        this.#sendBody(frame[2], relayed);
+        return;
+      case 'processing':
+        response.writeProcessing();
+        return;
+      case 'hints':
+        response.writeEarlyHints(frame[2]);
+        return;
+      case 'head':
+        response.shouldKeepAlive &&= frame[4];
+        response.writeHead(frame[2], frame[3]);
+        return;
+      case 'data':
+        response.write(frame[2]);
+        return;
+      case 'wait':
+        if (response.writableNeedDrain) response.once('drain', () => this.#link.send(['drain', channel]));
+        else this.#link.send(['drain', channel]);
+        return;
+      case 'trailers':
+        response.addTrailers(frame[2]);
+        return;
+      case 'end':
+        this.#end(channel, frame[2], relayed);
+        return;
+      case 'close':
+        this.#link.channels.delete(channel);
+        // Node writes at the end of the tick, and the client should get the bytes before the abort.
+        setImmediate(() => response.destroy());
+    }
+  }
+
+  #sendBody(channel: number, { message, connection }: Relayed): void {
+    const body = new ChannelStream(this.#link, channel);
+    const abort = () => body.destroy();
+    connection.once('close', abort);
+    body.once('close', () => connection.off('close', abort));
+    if (message.pipe) message.pipe(body);
+    else body.end();
+  }
+
+  #end(channel: number, body: Uint8Array | string | undefined, { message, response }: Relayed): void {
+    this.#link.channels.delete(channel);
+    if (message.stream && body?.length) {
+      this.#unsent.set(channel, response, { size: body.length });
+      this.#limits.unsent.record(this.#unsent.calculatedSize);
+    }
+    response.end(body);
+  }
+}

@@ -1,0 +1,148 @@
+import { randomBytes } from 'node:crypto';
+import { declareLimit } from '../../../protocol/ports/metrics.ts';
+import type { Invalidations } from '../../../protocol/replica.ts';
+import type { ListenerSpec } from '../../config/listeners.ts';
+import type { ListenerGroup, ListenerPlan, ThreadState } from '../connections/listeners.ts';
+import type { EdgeCore } from '../edge.ts';
+import { type Binding, canSharePorts, chooseAddresses } from './addresses.ts';
+import { ChangeCounters } from './change-counters.ts';
+import { connectionTable, totalsOf } from './connection-counts.ts';
+import { declareRelayLimits } from './relay.ts';
+import { Supervisor } from './supervisor.ts';
+import type { WorkerSettings } from './worker.ts';
+
+const TICKET_KEYS_BYTES = 48;
+/** Longest wait of `status`, the metrics and a shutdown for a thread that may be stuck, real ms. */
+const REPLY_MS = 1_000;
+
+export interface HttpThreadsOptions extends Pick<WorkerSettings, 'keepsHeads' | 'copyBytes' | 'unsentBytes'> {
+  readonly threads: number;
+}
+
+/**
+ * Serves the clients of an edge in worker threads, among which the system distributes connections (SO_REUSEPORT). The
+ * threads do TLS, HTTP and popular hits. The main thread keeps the cache, so fetches and quotas stay in one place.
+ */
+export class HttpThreads implements ListenerGroup {
+  readonly #edge: EdgeCore;
+  readonly #supervisors: readonly Supervisor[];
+  #plan: ListenerPlan = { listeners: [], tls: undefined };
+  #bindings: readonly Binding[] = [];
+
+  private constructor(
+    { threads, ...rest }: HttpThreadsOptions,
+    edge: EdgeCore,
+    invalidations: Invalidations,
+  ) {
+    const { options, via, pop, deps } = edge.context;
+    const changes = new ChangeCounters();
+    const settings: WorkerSettings = {
+      ...{ ...rest, options, via, pop },
+      demand: { offsetMs: deps.demand.at(0), speed: deps.demand.speed },
+      hasLender: deps.lender !== undefined,
+      changes: changes.memory,
+      connections: connectionTable(threads),
+    };
+    invalidations.watch((scope) => changes.increment(scope));
+    declareRelayLimits(deps.metrics, settings);
+    declareLimit(deps.metrics, 'http.connections', {
+      max: options.maxConnections,
+      used: () => sum(totalsOf(settings.connections)),
+    });
+    this.#edge = edge;
+    this.#supervisors = Array.from(
+      { length: threads },
+      (_, number) => new Supervisor(number, settings, { edge, changes, invalidations }),
+    );
+  }
+
+  /** Starts threads without listeners. Returns `undefined` if the system cannot share ports. Throws `WORKER_FAILED`. */
+  static async start(
+    options: HttpThreadsOptions,
+    edge: EdgeCore,
+    invalidations: Invalidations,
+  ): Promise<HttpThreads | undefined> {
+    if (!(await canSharePorts())) return undefined;
+    const threads = new HttpThreads(options, edge, invalidations);
+    try {
+      await threads.#each((supervisor) => supervisor.started());
+      return threads;
+    } catch (error) {
+      await threads.close();
+      throw error;
+    }
+  }
+
+  get plan(): ListenerPlan {
+    return this.#plan;
+  }
+
+  get busy(): number {
+    return sum(this.#supervisors.map(({ state }) => state.busy)) / this.#supervisors.length;
+  }
+
+  async apply({ listeners, tls }: ListenerPlan): Promise<ListenerSpec[]> {
+    const bindings = await chooseAddresses(listeners, this.#bindings);
+    // With common keys, a client can resume its TLS session in any thread.
+    const plan = { listeners, tls: tls && { ...tls, ticketKeys: randomBytes(TICKET_KEYS_BYTES) } };
+    try {
+      await this.#distribute(plan, bindings);
+    } catch (error) {
+      await this.#distribute(this.#plan, this.#bindings);
+      throw error;
+    }
+    this.#plan = plan;
+    this.#bindings = bindings;
+    return bindings.map(({ bound }) => bound);
+  }
+
+  retire(): void {
+    for (const supervisor of this.#supervisors) void supervisor.call((worker) => worker.retire());
+  }
+
+  async unfinished(): Promise<number> {
+    return sum(await this.#each((supervisor) => supervisor.call((worker) => worker.unfinished())));
+  }
+
+  async threads(): Promise<ThreadState[]> {
+    await this.#within(
+      REPLY_MS,
+      this.#each((supervisor) => supervisor.collect()),
+    );
+    return this.#supervisors.map(({ state }) => state);
+  }
+
+  async close(graceMs = 0, onCut?: (connections: number) => void): Promise<void> {
+    await this.#within(
+      graceMs,
+      this.#each((supervisor) => supervisor.close()),
+    );
+    const cut = await this.#within(REPLY_MS, this.unfinished());
+    if (cut) onCut?.(cut);
+    await this.threads();
+    await this.#each((supervisor) => supervisor.terminate());
+  }
+
+  #each<T>(run: (supervisor: Supervisor, number: number) => Promise<T>): Promise<T[]> {
+    return Promise.all(this.#supervisors.map(run));
+  }
+
+  /** Returns `undefined` if the result takes longer than `timeoutMs`. */
+  #within<T>(timeoutMs: number, result: Promise<T>): Promise<T | undefined> {
+    const late = Promise.withResolvers<undefined>();
+    const cancel = this.#edge.context.deps.clock.after(timeoutMs, () => late.resolve(undefined));
+    return Promise.race([result, late.promise]).finally(cancel);
+  }
+
+  /** Gives every thread the TCP addresses. Unix sockets cannot be shared, so the first thread gets them. */
+  async #distribute({ tls }: ListenerPlan, bindings: readonly Binding[]): Promise<void> {
+    const all = bindings.map(({ bound }) => bound);
+    const tcp = all.filter((spec) => 'port' in spec);
+    await this.#each((supervisor, number) =>
+      supervisor.apply({ listeners: number === 0 ? all : tcp, tls, reusePort: true }),
+    );
+  }
+}
+
+const sum = (numbers: readonly (number | undefined)[]): number =>
+  numbers.reduce<number>((total, one = 0) => total + one, 0);

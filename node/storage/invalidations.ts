@@ -1,0 +1,20 @@
+import type { Invalidations } from '../../protocol/replica.ts';
+import type { Store } from './storage.ts';
+
+type Parts = Pick<Store, 'replicas' | 'purges' | 'trust' | 'notices'>;
+
+/** Watches every input of `Catalogue.validity`. A new charter counts as an update of the trust. */
+export const invalidationsOf = ({
+  replicas: { catalogue },
+  purges,
+  trust,
+  notices,
+}: Parts): Invalidations => ({
+  scopesOf: (replica) => purges.handle(replica).scopes,
+  watch(listener) {
+    catalogue.onChange = listener;
+    purges.onApply = ({ kind, scope }) => listener(kind === 'prefix' ? undefined : scope);
+    trust.onUpdate = listener;
+    notices.onPartition = listener;
+  },
+});
