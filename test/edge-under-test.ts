@@ -120,7 +120,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
   );
   if (setting.threads) {
     const { HttpThreads } = await import('../node/http/threads/threads.ts');
-    const options = { threads: setting.threads, keepsHeads: false, copyBytes: 1 << 20, unsentBytes: 4 << 20 };
+    const options = { threads: setting.threads, keepsHeads: false, copyBytes: 1 << 20, unsentBytes: 1 << 20 };
     edge.listeners = (await HttpThreads.start(options, edge.core, index)) ?? edge.listeners;
   }
   const { port } = await edge.listen('127.0.0.1', 0);

@@ -30,8 +30,7 @@ export const reserveOf = (totalBytes: number): number =>
 /** Returns the lowest `memory.total` that the PoP can keep, in whole MiB. */
 export function leastMemory({ storage, memory, http, dns }: Sizes): number {
   const threadBytes = workersOf(dns) * THREAD_BYTES + workersOf(http) * HTTP_THREAD_BYTES;
-  const needed =
-    BASE_BYTES + threadBytes + storage.objects * OBJECT_BYTES + storage.memory + memory.history;
+  const needed = BASE_BYTES + threadBytes + storage.objects * OBJECT_BYTES + storage.memory + memory.history;
   return MIB * Math.ceil(Math.max(needed + RESERVE.leastBytes, needed / (1 - RESERVE.share)) / MIB);
 }
 

@@ -35,6 +35,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   refresh: () => import('./refresh.ts'),
   slices: () => import('./slices/slices.ts'),
   upload: () => import('./upload.ts'),
+  threads: () => import('./threads/threads.ts'),
   store: () => import('./store.ts'),
 };
 

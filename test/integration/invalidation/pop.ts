@@ -65,6 +65,7 @@ export interface Pop {
   readonly blobs: Blobs;
   readonly notices: NoticeStore;
   readonly purges: PurgeSet;
+  readonly trust: Trust;
   readonly replicas: ReplicaStore;
   purge(
     scope: PurgeScope,
@@ -101,6 +102,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   );
   const hybrid = new HybridClock(self);
   const purges = new PurgeSet({ self, secretOf });
+  const trust = new Trust(() => options.site);
   const texts = new TextRecords();
   const notices = await NoticeStore.open(
     { self, sign: noticeSigner(keyOf(n)), kinds: [purges, texts], alone },
@@ -125,7 +127,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
     {
       ...{ self, database, blobs, purges, hybrid },
       reconciled: () => notices.reconciled && !notices.damaged,
-      trust: new Trust(() => options.site),
+      trust,
       openEntries: async (policy) =>
         SegmentStore.open({
           ...{
@@ -179,6 +181,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
       ...{ requestedAt: clock.now(), receivedAt: clock.now(), source: 'client' },
     });
   return {
+    trust,
     ...{ self, database, blobs, notices, purges, replicas: index },
     purge: (scope, { soft = false, wait = true, waitMs = 60_000 } = {}) => {
       const request = { kind: purges.name, bodies: purges.purgesFor(SITE, scope, soft), wait, waitMs };

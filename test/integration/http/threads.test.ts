@@ -1,0 +1,182 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import type { ServerResponse } from 'node:http';
+import { connect as connectHttp2 } from 'node:http2';
+import { connect, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
+import type { Worker } from 'node:worker_threads';
+import type { Client } from 'undici';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
+import { chooseAddresses } from '../../../node/http/threads/addresses.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { connectToEachThread, get } from '../../thread-clients.ts';
+import { ONE } from './certificates.ts';
+import { type OriginUnderTest, startOrigin } from './origin.ts';
+
+const PER_CLIENT = 64;
+const FRESH = { 'cache-control': 'max-age=3600' };
+const INSECURE = { rejectUnauthorized: false };
+
+describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => {
+  const workers: Worker[] = [];
+  let origin: OriginUnderTest;
+  let under: EdgeUnderTest;
+  let securePort: number;
+  let clients: [Client, Client];
+  let version = 0;
+
+  const states = async () => (await under.edge.listeners.threads?.()) ?? [];
+  const total = async (field: 'connections' | 'hits' | 'relayed') =>
+    (await states()).reduce((sum, state) => sum + state[field], 0);
+  const fromEach = (path: string, headers = {}) =>
+    Promise.all(clients.map(async (client) => String((await get(client, path, headers)).body)));
+
+  /** Requests a path until every thread has answered it itself. Returns the number of requests. */
+  async function makePopular(path: string, headers = {}): Promise<number> {
+    const before = await states();
+    let requests = 0;
+    while ((await states()).some(({ hits }, at) => hits === before[at]?.hits))
+      requests += (await fromEach(path, headers)).length;
+    return requests;
+  }
+
+  /** Makes the origin wait, and returns its next response. */
+  const nextOriginResponse = () =>
+    new Promise<ServerResponse>((resolve) => {
+      origin.handler = (_request, response) => resolve(response);
+    });
+
+  beforeAll(async () => {
+    process.on('worker', (worker) => workers.push(worker));
+    origin = await startOrigin(() => undefined);
+    under = await startEdge({ origin: origin.url, threads: 2, options: { maxConnections: 8 * PER_CLIENT } });
+    ({ port: securePort } = await under.edge.listen('127.0.0.1', 0, ONE));
+  });
+  beforeEach(async () => {
+    origin.handler = ({ headers }, response) =>
+      void response.writeHead(200, { ...FRESH, vary: 'accept' }).end(`${headers.accept ?? version}`);
+    clients = (await connectToEachThread(under.url, states)) as [Client, Client];
+  });
+  afterEach(async () => {
+    await Promise.all(clients.map((client) => client.destroy()));
+    await expect.poll(() => total('connections')).toBe(0);
+  });
+  afterAll(async () => {
+    await under.close();
+    await origin.close();
+  });
+
+  it('collapses the misses of both threads', async () => {
+    const [relayed, fetched] = [await total('relayed'), nextOriginResponse()];
+    const bodies = fromEach('/collapsed');
+    await expect.poll(() => total('relayed')).toBe(relayed + 2);
+    (await fetched).writeHead(200, FRESH).end('once');
+    expect(await bodies).toEqual(['once', 'once']);
+    expect(origin.seen.filter(({ url }) => url === '/collapsed')).toHaveLength(1);
+  });
+
+  it('counts the hits of the threads', async () => {
+    let requests = await makePopular('/counted');
+    for (let round = 0; round < 10; round += 1) requests += (await fromEach('/counted')).length;
+    const counted = () =>
+      under.observations
+        .filter(({ key }) => key.endsWith('/counted'))
+        .reduce((sum, { count = 1 }) => sum + count, 0);
+    await expect.poll(counted).toBe(requests);
+  });
+
+  it('serves no copy after a purge', async () => {
+    await makePopular('/purged');
+    version += 1;
+    under.index.purge(key16Of(`127.0.0.1:${under.port}/purged` as ResourceKey, under.site.secret));
+    expect(await fromEach('/purged')).toEqual([`${version}`, `${version}`]);
+  });
+
+  it('selects among the copies of variants', async () => {
+    for (const accept of ['a/a', 'b/b']) await makePopular('/varies', { accept });
+    for (const accept of ['a/a', 'b/b', 'c/c'])
+      expect(await fromEach('/varies', { accept })).toEqual([accept, accept]);
+  });
+
+  it('relays large bodies in both directions, and then serves hits on the same connections', async () => {
+    await makePopular('/after');
+    const body = randomBytes(512 * 1024).toString('hex');
+    origin.handler = (_request, response, seen) => void response.end(seen.body);
+    for (const client of clients) {
+      const response = await client.request({ method: 'POST', path: '/echo', body });
+      expect((await response.body.text()) === body).toBe(true);
+    }
+    await makePopular('/after');
+  });
+
+  it('aborts the oldest responses that an HTTP/2 client does not read', async () => {
+    origin.handler = (_request, response) => void response.writeHead(200, FRESH).end(Buffer.alloc(200_000));
+    const session = connectHttp2(`https://127.0.0.1:${securePort}`, INSECURE);
+    const request = (headers = {}) =>
+      session.request({ ':path': '/unread', ...headers }).on('error', () => undefined);
+    const rejections = vi.spyOn(under.metrics, 'count');
+    const hits = await total('hits');
+    while ((await total('hits')) === hits) await once(request().resume(), 'close');
+    for (let stream = 0; stream < 12; stream += 1) request({ range: 'bytes=1-' });
+    await expect
+      .poll(() => rejections)
+      .toHaveBeenCalledWith('limit_rejected_total', { limit: 'thread.unsent' }, expect.anything());
+    session.destroy();
+  });
+
+  it('limits the connections of a client in all threads together', async () => {
+    const open = new Set<Socket>();
+    for (let count = 0; count < PER_CLIENT + 8; count += 1) {
+      const socket = connect({ port: under.port, host: '127.0.0.1', localAddress: '127.0.9.1' });
+      open.add(socket.on('error', () => undefined).on('close', () => open.delete(socket)));
+      socket.write('OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n');
+      await once(socket, 'data');
+    }
+    await expect.poll(() => open.size).toBe(PER_CLIENT);
+    for (const socket of open) socket.destroy();
+  });
+
+  it('resumes a TLS session in any thread', async () => {
+    const first = connectTls(securePort, '127.0.0.1', INSECURE).resume();
+    const [session] = await once(first, 'session');
+    first.destroy();
+    for (let count = 0; count < 12; count += 1) {
+      const socket = connectTls(securePort, '127.0.0.1', { ...INSECURE, session });
+      await once(socket, 'secureConnect');
+      expect(socket.isSessionReused()).toBe(true);
+      socket.destroy();
+    }
+  });
+
+  it('does not share its port with the threads of another daemon', async () => {
+    await expect(
+      chooseAddresses([{ host: '127.0.0.1', port: under.port, secure: false }], []),
+    ).rejects.toThrow('EADDRINUSE');
+  });
+
+  it('retires the connections of all threads', async () => {
+    await makePopular('/retired');
+    under.edge.retireConnections();
+    await under.edge.unfinished();
+    for (const client of clients) expect((await get(client, '/retired')).headers.connection).toBe('close');
+  });
+
+  it('replaces a thread that dies, and loses only its connections', async () => {
+    let fetched = nextOriginResponse();
+    const lost = get(clients[0], '/lost').catch(() => 'lost');
+    const cancelled = once(await fetched, 'close');
+    fetched = nextOriginResponse();
+    const kept = get(clients[1], '/kept');
+    await workers[0]?.terminate();
+    expect(await lost).toBe('lost');
+    await cancelled;
+    (await fetched).end('kept');
+    expect(String((await kept).body)).toBe('kept');
+    await expect
+      .poll(states, { timeout: 120_000 })
+      .toMatchObject([{ running: true, restarts: 1 }, { restarts: 0 }]);
+    for (const client of await connectToEachThread(`https://127.0.0.1:${securePort}`, states))
+      await client.destroy();
+  });
+});
