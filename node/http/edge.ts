@@ -283,6 +283,8 @@ export class Edge {
     received: Omit<Exchange, 'permit' | 'usedSlice'>,
     startedAt: number,
   ): Promise<void> {
+    const { raw, target } = received.request;
+    this.#context.limits.head.record(raw.reduce((sum, { length }) => sum + length, target.length));
     const permit = this.#quotas.admit(client);
     const usedSlice = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
       this.#context.deps.observeSlice?.({

@@ -337,7 +337,10 @@ export function declareLimit(metrics: Metrics, name: LimitName, gauge: LimitGaug
   metrics.track?.(name, gauge);
   return {
     max: gauge.max,
-    reject: (times = 1) => metrics.count('limit_rejected_total', { limit: name }, times),
+    reject: (times = 1) => {
+      metrics.count('limit_rejected_total', { limit: name }, times);
+      if (!gauge.used) metrics.recordUse?.(name, gauge.max);
+    },
     record: (value) => metrics.recordUse?.(name, value),
   };
 }

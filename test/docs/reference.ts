@@ -85,7 +85,7 @@ active limit with its use. The [metrics](metrics.md) \`presage_limit_max\`, \`pr
 \`presage_limit_rejected_total\` have its name in the label \`limit\`. [overload.md](overload.md) explains those for clients.
 
 The use is that of the busiest client, peer or thread. For sizes and times, it is the highest of the last one to two
-minutes.
+minutes, and hits from memory are not measured.
 `;
 
 const ERRORS_INTRO = `# Errors

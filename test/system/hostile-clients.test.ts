@@ -102,6 +102,12 @@ describe('A cluster with a hostile client', () => {
     expect((await limit('dns.responses')).used).toBeGreaterThan(190);
   });
 
+  it('shows the use of limits on single requests', async () => {
+    await http({ url: `${pop.ready.http}/${'x'.repeat(3_000)}` });
+    expect((await limit('request.head')).used).toBeGreaterThan(3_000);
+    expect((await limit('request.key')).used).toBe(2_048);
+  });
+
   it('shows memory.total with its use', async () => {
     expect(await limit('memory.total')).toMatchObject({ max: 2 ** 30, used: expect.any(Number) });
   });

@@ -40,6 +40,8 @@ export class FastConnection implements ResponseHost, ServedConnection {
   #reading = false;
   #halfClosed = false;
   #begun = false;
+  /** Start of a measured wait for the next request: the first one, or one after a miss. Hits save the clock reading. */
+  #waitingSince: number | undefined = performance.now();
 
   constructor(socket: Socket, deps: FastConnectionDeps) {
     this.socket = socket;
@@ -68,6 +70,7 @@ export class FastConnection implements ResponseHost, ServedConnection {
   }
 
   finished(keepAlive: boolean): void {
+    if (this.#responding) this.#waitingSince = performance.now();
     this.#responding = false;
     if (!keepAlive) this.socket.destroySoon();
     else if (this.#halfClosed && !this.#rest) this.socket.end();
@@ -124,6 +127,10 @@ export class FastConnection implements ResponseHost, ServedConnection {
   #serve(request: FastRequest): void {
     const { socket, persistence } = this;
     const { requests, slowPath, timeouts } = this.#deps;
+    if (this.#waitingSince !== undefined) {
+      timeouts[this.#begun ? 'idle' : 'head'].record(performance.now() - this.#waitingSince);
+      this.#waitingSince = undefined;
+    }
     if (!this.#begun) {
       this.#begun = true;
       socket.setTimeout(timeouts.idle.max);
