@@ -24,6 +24,8 @@ const REJECTION_MS = 500;
 const REJECTIONS_MAX = 2_048;
 /** Requests of a network that start together, and the rate of further ones, which grows with its quota of misses. */
 const STARTS = { burst: 8, perSecond: 1_000, perMiss: 5 };
+/** A fetch counts as this many further starts. At the full rate of starts, fetches would fill the event loop. */
+const STARTS_PER_FETCH = 2;
 /** Shared reason for aborts, which saves a stack trace per request. */
 export const ABANDONED = new PresageError('CANCELLED', 'no client waits for the response');
 
@@ -123,14 +125,22 @@ export class Quotas {
       get signal() {
         return control().signal;
       },
-      beforeFetch: () => (isExempt ? undefined : this.#spend(network, 'misses', 1, control().signal)),
+      beforeFetch: () => {
+        if (isExempt) return undefined;
+        const now = this.#deps.clock.monotonic();
+        const delay = this.#spend(network, 'misses', 1, control().signal);
+        if (!delay) this.#bucketsOf(network, now).starts.spend(now, STARTS_PER_FETCH);
+        return delay;
+      },
       received: (bytes, isShared) => {
         receivedBytes += bytes;
         const isLarge = receivedBytes > SMALL_BYTES;
         const pause = isLarge ? this.#deps.memory?.received(bytes) : undefined;
-        if (pause || isExempt) return pause;
+        if (isExempt) return pause;
         const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, control().signal);
-        return delay ?? (isLarge ? this.#turns?.take(bytes) : undefined);
+        if (!isLarge) return delay;
+        const turn = () => this.#turns?.take(bytes);
+        return pause || delay ? Promise.all([pause, delay]).then(turn) : turn();
       },
       abandon: () => control().abort(ABANDONED),
       release: () => {

@@ -29,3 +29,13 @@ it('Quotas spreads the burst of one network, and lets another one start immediat
   expect(Array(50).fill('busy').filter(waits)).toHaveLength(42);
   expect(waits('other')).toBe(false);
 });
+
+it('Quotas starts fetches more slowly than other requests', () => {
+  const quotas = new Quotas(
+    { requests: 99, misses: 99, bandwidth: 1 },
+    { clock: new StepClock(), metrics: new CountingMetrics() },
+  );
+  const admit = () => quotas.admit({ prefixHash: 'busy' } as Client);
+  for (let count = 0; count < 3; count += 1) void admit().beforeFetch();
+  expect(admit().turn).toBeDefined();
+});
