@@ -7,8 +7,8 @@ interface Sizes {
 }
 
 const MIB = 1024 * 1024;
-/** Resident memory of a busy PoP without its caches, of each further thread, and of each place in the index. */
-const BASE_BYTES = 176 * MIB;
+/** Resident memory of a PoP with full tables but without caches, of each further thread, and of each place in the index. */
+const BASE_BYTES = 256 * MIB;
 const THREAD_BYTES = 48 * MIB;
 const OBJECT_BYTES = 16;
 /** An HTTP thread also holds prepared responses and copies. */

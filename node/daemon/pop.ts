@@ -10,6 +10,7 @@ import type { Copying, Planning, PopNetwork, PopParts, PopStorage } from '../../
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
+import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { verifyByPop } from '../../protocol/membership/pop-key.ts';
@@ -134,7 +135,7 @@ export async function startPop(
   const charter = operator.charters.current();
   const sites = new Sites(charter);
   const geography = new Geography(charter, platform.countries);
-  const names = new Names();
+  const names = new Names(config.memory.history / HISTORY_BYTES);
 
   const known = await KnownPeers.open(database, { log });
   // The first PoP of a cluster has no peer to compare purges with until another one has joined.

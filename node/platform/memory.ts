@@ -5,19 +5,22 @@ import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
 import { reserveOf } from '../config/memory.ts';
-import { FreedBuffers } from './freed-buffers.ts';
+import { libcFunction } from './libc.ts';
 
 const SAMPLE_MS = 100;
 /** Fast downloads could cross the limit between two samples, so memory is also measured after this many bytes. */
 const SAMPLE_BYTES = 2 * 1024 * 1024;
-/** Rate of all large downloads together while memory is exhausted, bytes per second. */
-const EXHAUSTED_RATE = 4 * 1024 * 1024;
+/**
+ * Rate of all large downloads together, per second: a multiple of the spare memory, and at least some bytes. At full
+ * speed they would overshoot.
+ */
+const DOWNLOAD_RATE = { perSpareByte: 2, least: 4 * 1024 * 1024 };
 /** Share of the heap limit of V8 that clients must not fill. */
 const HEAP_RESERVE_SHARE = 0.2;
 /** Share of the reserves that is left when memory counts as exhausted. */
 const EXHAUSTED_SHARE = 2 / 3;
-/** The same, however much of the resident memory seems reusable. */
-const LAST_SHARE = 0.4;
+/** Interval at which free memory is returned to the operating system while little is spare, real ms. */
+const TRIM_MS = 1_000;
 /** Bodies are outside the JavaScript heap, so requests need at least this many times more memory than heap. */
 const BYTES_PER_HEAP_BYTE = 16;
 /** Maximum share of time for forced garbage collections. */
@@ -46,10 +49,11 @@ export class MemoryMonitor implements Memory {
   spareBytes = 0;
   isExhausted = false;
   readonly limit: Limit;
+  readonly #countPause: () => void;
   readonly #clock: World['clock'];
   #collected = { resident: 0, at: 0, tookMs: 0 };
-  readonly #rate = new TokenBucket({ perSecond: EXHAUSTED_RATE, burst: 0 }, 0);
-  readonly #freed = new FreedBuffers();
+  readonly #rate = new TokenBucket({ perSecond: DOWNLOAD_RATE.least, burst: 0 }, 0);
+  #trimmedAt = 0;
   #unmeasuredBytes = 0;
   /** Whether load was shed since the last forced collection. */
   #hasShed = false;
@@ -65,6 +69,7 @@ export class MemoryMonitor implements Memory {
       this.#hasShed = true;
       limit.reject();
     };
+    this.#countPause = limit.reject;
     this.limit = { ...limit, reject };
     if (totalBytes !== undefined) limitGarbage();
     this.#clock = clock;
@@ -74,9 +79,10 @@ export class MemoryMonitor implements Memory {
   received(bytes: number): Promise<void> | undefined {
     this.#unmeasuredBytes += bytes;
     if (this.#unmeasuredBytes >= SAMPLE_BYTES) this.#measure();
-    if (!this.isExhausted) return undefined;
-    this.limit.reject();
     const now = this.#clock.monotonic();
+    if (this.#rate.take(now, bytes)) return undefined;
+    // A count alone, because a forced collection would cost more than this pause.
+    this.#countPause();
     this.#rate.spend(now, bytes);
     const delayMs = this.#rate.delayMs(now);
     return new Promise((resolve) => this.#clock.after(delayMs, resolve));
@@ -96,6 +102,10 @@ export class MemoryMonitor implements Memory {
     const resident = this.#measure();
     if (this.isExhausted) this.#shed?.();
     const startedAt = this.#clock.monotonic();
+    if (this.spareBytes < reserveOf(this.limit.max) && startedAt >= this.#trimmedAt + TRIM_MS) {
+      this.#trimmedAt = startedAt;
+      void trimAllocator();
+    }
     const last = this.#collected;
     const nextAt = last.at + last.tookMs / COLLECTING_SHARE[this.isExhausted ? 'exhausted' : 'short'];
     const hasGrown = resident > last.resident + GROWTH_SHARE * this.limit.max;
@@ -118,18 +128,20 @@ export class MemoryMonitor implements Memory {
 
   /** Updates the state, and returns the resident bytes. */
   #measure(): number {
-    const { used_heap_size: heap, heap_size_limit: heapMax, ...sizes } = getHeapStatistics();
+    const { used_heap_size: heap, heap_size_limit: heapMax } = getHeapStatistics();
     const resident = residentBytes() ?? heap;
-    const reusable = this.#freed.estimate(sizes.external_memory, resident - sizes.total_physical_size);
     const { max } = this.limit;
-    const below = (share: number, used = resident - reusable) =>
+    const below = (share: number) =>
       Math.min(
-        max - share * reserveOf(max) - used,
+        max - share * reserveOf(max) - resident,
         ((1 - share * HEAP_RESERVE_SHARE) * heapMax - heap) * BYTES_PER_HEAP_BYTE,
       );
     this.#unmeasuredBytes = 0;
-    this.isExhausted = below(EXHAUSTED_SHARE) <= 0 || below(LAST_SHARE, resident) <= 0;
-    this.spareBytes = this.isExhausted ? 0 : below(1);
+    this.isExhausted = below(EXHAUSTED_SHARE) <= 0;
+    this.spareBytes = below(1);
+    const spare = Math.max(0, this.spareBytes);
+    const perSecond = Math.max(DOWNLOAD_RATE.least, DOWNLOAD_RATE.perSpareByte * spare);
+    this.#rate.setRate({ perSecond, burst: spare / 8 }, this.#clock.monotonic());
     return resident;
   }
 }
@@ -149,6 +161,14 @@ function residentBytes(): number | undefined {
   } catch {
     return undefined;
   }
+}
+
+let mallocTrim: ReturnType<typeof libcFunction> | undefined;
+
+/** Returns the memory of freed buffers. glibc would keep it, and the PoP would still shed load long after an attack. */
+async function trimAllocator(): Promise<void> {
+  mallocTrim ??= libcFunction('int malloc_trim(size_t)');
+  (await mallocTrim)?.(0);
 }
 
 let collect: ((options: { type: 'major'; flavor: 'last-resort' }) => void) | undefined;

@@ -1,4 +1,5 @@
 import type { Server } from 'node:net';
+import { libcFunction } from './libc.ts';
 
 const IPPROTO_TCP = 6;
 const TCP_NOTSENT_LOWAT = 25;
@@ -12,11 +13,7 @@ const UNSENT_BYTES_MAX = 128 * 1024;
  * Node does not expose the option, so this calls the C library. It does nothing where that is impossible.
  */
 export async function limitUnsentBytes(server: Server): Promise<void> {
-  if (process.platform !== 'linux') return;
-  // The package is optional, because it has no binary for some architectures.
-  const setsockopt = await import('koffi')
-    .then(({ load }) => load(null).func('int setsockopt(int, int, int, const void *, unsigned int)'))
-    .catch(() => undefined);
+  const setsockopt = await libcFunction('int setsockopt(int, int, int, const void *, unsigned int)');
   const fd: unknown = Reflect.get(server, '_handle')?.fd;
   const value = Int32Array.of(UNSENT_BYTES_MAX);
   if (typeof fd === 'number') setsockopt?.(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, value, value.byteLength);

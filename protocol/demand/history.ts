@@ -4,7 +4,7 @@ import { type Counts, RING_BYTES, type RingName, Rings } from './rings.ts';
 import { type ClientBits, clientsOf, type Summary } from './summary.ts';
 
 /** Default of `memory.history`. */
-const HISTORY_BYTES = 128 << 20;
+export const HISTORY_BYTES = 128 << 20;
 /** Measured heap size of each kind of record, without rings. */
 const RESOURCE_BYTES = 600;
 const REGION_BYTES = 240;

@@ -4,8 +4,10 @@ import type { Key16, ResourceKey, SiteId } from '../ids.ts';
 import { hostName, STORED_KEY_MAX } from './key.ts';
 import { key16OfHost } from './label.ts';
 
-/** Maximum number of names, some 200 bytes each. */
+/** Maximum number of names, some 200 bytes each, with the default of `memory.history`. */
 const NAMES_MAX = 100_000;
+/** Share of these numbers that remains with the smallest history. */
+const SHARE_MIN = 1 / 8;
 /** Long names have a smaller table, so that clients cannot fill the memory with them. */
 const LONG_NAMES_MAX = 8_192;
 const SHORT_LENGTH_MAX = 256;
@@ -20,8 +22,15 @@ export interface Name {
  * Evicts the oldest.
  */
 export class Names {
-  readonly #names = new BoundedMap<Key16, Name>(NAMES_MAX);
-  readonly #longNames = new BoundedMap<Key16, Name>(LONG_NAMES_MAX);
+  readonly #names: BoundedMap<Key16, Name>;
+  readonly #longNames: BoundedMap<Key16, Name>;
+
+  /** @param share size of the demand history relative to its default. A smaller history needs fewer names. */
+  constructor(share = 1) {
+    const scaled = (max: number) => Math.ceil(max * Math.min(1, Math.max(SHARE_MIN, share)));
+    this.#names = new BoundedMap(scaled(NAMES_MAX));
+    this.#longNames = new BoundedMap(scaled(LONG_NAMES_MAX));
+  }
 
   learn(key16: Key16, name: Name): void {
     if (name.key.length <= SHORT_LENGTH_MAX) this.#names.set(key16, name);

@@ -12,6 +12,9 @@ import type { Aged, StoredResponse } from './stored-response.ts';
 
 /** Maximum number of memoized request targets. */
 const ALIASES_MAX = 16_384;
+/** Long targets have a smaller table, so that clients cannot fill the memory with them. */
+const LONG_ALIASES_MAX = 2_048;
+const SHORT_LENGTH_MAX = 160;
 /** Maximum length of a memoized host and target, characters. */
 const ALIAS_LENGTH_MAX = 512;
 
@@ -25,6 +28,7 @@ export interface Selected {
 export class Lookup {
   readonly #context: HitContext;
   readonly #aliases = new BoundedMap<string, Resolved>(ALIASES_MAX);
+  readonly #longAliases = new BoundedMap<string, Resolved>(LONG_ALIASES_MAX);
 
   constructor(context: HitContext) {
     this.#context = context;
@@ -33,7 +37,8 @@ export class Lookup {
   /** Throws `HTTP_MALFORMED`, `HTTP_TOO_LARGE` or `HTTP_UNKNOWN_SITE`. */
   resolve(authority: string, target: string, secure = false): Resolved {
     const alias = `${secure ? 's' : 'p'}${authority}\n${target}`;
-    const known = this.#aliases.get(alias);
+    const aliases = alias.length > SHORT_LENGTH_MAX ? this.#longAliases : this.#aliases;
+    const known = aliases.get(alias);
     if (known && this.isCurrent(known)) return known;
     // The arguments may be substrings that keep a whole request head in memory. The alias is a copy.
     const targetAt = alias.length - target.length;
@@ -45,7 +50,7 @@ export class Lookup {
     const { path, key, hasQuery, signed } = canonicalTarget(host, alias.slice(targetAt), site.normalise);
     const resolved = { site, host, name, key, key16: key16Of(key, site.secret), path, hasQuery, signed };
     // Signed URLs differ for each client, so they would evict the targets that recur.
-    if (alias.length <= ALIAS_LENGTH_MAX && !target.includes(SIGNATURE)) this.#aliases.set(alias, resolved);
+    if (alias.length <= ALIAS_LENGTH_MAX && !target.includes(SIGNATURE)) aliases.set(alias, resolved);
     return resolved;
   }
 

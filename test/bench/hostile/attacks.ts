@@ -94,6 +94,13 @@ export const ATTACKS: Readonly<Record<string, Attack>> = {
   'long-urls': distinctUrls(16, 7_900),
   'short-urls': distinctUrls(16, 20),
   'disk-backlog': distinctUrls(40, 1_900),
+  // Needs a long run, or a higher `http.client.misses`.
+  'full-tables': {
+    what: 'distinct URLs of the lengths that take the most memory in each table',
+    isOptional: true,
+    run: (attacker) =>
+      attacker.saturate(4, (n) => get(`/p/${unique(n)}${'x'.repeat(pick([120, 220, 470, 1_900], n))}`)),
+  },
   'abandoned-misses': {
     what: '581 slow misses per second, each reset after 40 ms',
     run: (attacker) => attacker.repeat(581, (n) => attacker.abandon(get(`/search?${unique(n)}`), 40)),
@@ -137,6 +144,11 @@ export const ATTACKS: Readonly<Record<string, Attack>> = {
     isOptional: true,
   },
   'slow-readers-hits': { ...slowReaders('one sliced file', () => '/video'), isOptional: true },
+  'fast-readers': {
+    what: 'four connections that download distinct files of 64 MiB as fast as possible',
+    isOptional: true,
+    run: (attacker) => attacker.saturate(4, (n) => get(`/large?${unique(n)}`)),
+  },
   'slow-handshakes': {
     what: '137 TLS handshakes per second that send one byte per second',
     scheme: 'https',

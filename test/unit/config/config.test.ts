@@ -44,11 +44,11 @@ describe('configuration', () => {
       const { storage, memory } = loadConfig({ env: { PRESAGE_MEMORY_TOTAL: total, ...more } });
       return [storage.memory / 2 ** 20, memory.history / 2 ** 20];
     };
-    expect([caches('320MiB'), caches('4GiB')]).toEqual([
+    expect([caches('400MiB'), caches('4GiB')]).toEqual([
       [16, 16],
       [64, 128],
     ]);
-    expect(() => caches('280MiB')).toThrow('at least 320MiB');
+    expect(() => caches('280MiB')).toThrow('at least 400MiB');
     expect(() => caches('512MiB', { PRESAGE_MEMORY_HISTORY: '256MiB' })).toThrow('at least');
   });
 

@@ -4,8 +4,7 @@ import { Quotas } from '../../../node/http/cache/quotas.ts';
 import type { Exchange } from '../../../node/http/cache/request.ts';
 import { abortStalled } from '../../../node/http/cache/stalled-responses.ts';
 import { Backlog } from '../../../node/http/fetching/backlog.ts';
-import { FreedBuffers } from '../../../node/platform/freed-buffers.ts';
-import type { Memory } from '../../../node/platform/memory.ts';
+import { type Memory, MemoryMonitor } from '../../../node/platform/memory.ts';
 import { declareLimit } from '../../../protocol/ports/metrics.ts';
 import { CountingMetrics, StepClock, settled } from '../../step-clock.ts';
 
@@ -65,14 +64,9 @@ describe('When memory runs short', () => {
     expect(aborted).toEqual(['many', 'many']);
   });
 
-  it('freed buffers count as reusable while the allocator keeps them', () => {
-    const freed = new FreedBuffers();
-    const estimates = [
-      freed.estimate(200, 300),
-      freed.estimate(50, 300),
-      freed.estimate(50, 200),
-      freed.estimate(120, 220),
-    ];
-    expect(estimates).toEqual([0, 150, 50, 0]);
+  it('downloads slow down before it is exhausted', () => {
+    const memory = new MemoryMonitor(undefined, world);
+    memory.close();
+    expect(memory.received(memory.limit.max)).toBeInstanceOf(Promise);
   });
 });

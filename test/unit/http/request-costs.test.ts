@@ -21,6 +21,13 @@ describe('Cost of Vary', () => {
 });
 
 describe('Names', () => {
+  it('keeps fewer names with a smaller demand history', () => {
+    const names = new Names(1 / 8);
+    for (let n = 0; n < 13_000; n += 1)
+      names.learn(`${n}` as Key16, { key: 'x' as ResourceKey, site: 'a' as SiteId });
+    expect(['0', '12999'].filter((id) => names.get(id as Key16))).toEqual(['12999']);
+  });
+
   it('evicts long names early, and keeps the short ones', () => {
     const names = new Names();
     const learn = (id: string, length: number) =>
