@@ -1,6 +1,8 @@
 import { execFile } from 'node:child_process';
+import { readFile, rm } from 'node:fs/promises';
 import { request as plain } from 'node:http';
 import { request as secure } from 'node:https';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { pinned, type Served } from './http-servers.ts';
 import { cpuSeconds, residentMiB } from './processes.ts';
@@ -8,9 +10,9 @@ import { cpuSeconds, residentMiB } from './processes.ts';
 const SECONDS = 2;
 /** Number of wrk connections, each with one request in flight. */
 export const CONNECTIONS = 64;
-/** HTTP/2 connections of h2load, and the streams on each. */
-const H2_CONNECTIONS = 16;
-const H2_STREAMS = 4;
+/** Options of h2load that keep as many requests in flight. */
+export const HTTP1 = ['-c', `${CONNECTIONS}`, '--h1'];
+export const HTTP2 = ['-c', '16', '-m', '4'];
 
 const execute = promisify(execFile);
 
@@ -50,19 +52,57 @@ export function byWrk(
   });
 }
 
-/** Generates HTTP/2 load over TLS with h2load. */
-export function byH2load(server: Served, path: string): Promise<Loaded> {
+/** Generates load with h2load. Each connection requests the paths in turn. */
+export function byH2load(
+  server: Served,
+  paths: string | readonly string[],
+  options: readonly string[] = HTTP2,
+): Promise<Loaded> {
   return loaded(server, async () => {
-    const limits = ['-t1', `-c${H2_CONNECTIONS}`, `-m${H2_STREAMS}`, `-D${SECONDS}`];
-    const stdout = await run(['h2load', ...limits, `${server.url}${path}`]);
+    const urls = [paths].flat().map((path) => `${server.url}${path}`);
+    const stdout = await run(['h2load', '-t1', `-D${SECONDS}`, ...options, ...urls]);
+    const protocol = options.includes('--h1') ? 'http/1.1' : 'h2';
     const counted = /(\d+) succeeded, (\d+) failed, (\d+) errored/.exec(stdout);
-    if (!/Application protocol: h2/.test(stdout) || counted?.[2] !== '0' || counted[3] !== '0')
+    if (!stdout.includes(`Application protocol: ${protocol}`) || counted?.[2] !== '0' || counted[3] !== '0')
       throw new Error(`h2load reports ${stdout}`);
     return {
       requests: Number(counted[1]),
       rate: Number(/, ([\d.]+) req\/s/.exec(stdout)?.[1]),
       p99Ms: undefined,
     };
+  });
+}
+
+/** Returns the 99th percentile of the latency at `rate` requests per second, ms. h2load sends them in bursts of 10 ms. */
+export async function p99At(
+  rate: number,
+  server: Served,
+  path: string,
+  options: readonly string[],
+  directory: string,
+): Promise<number> {
+  const log = join(directory, 'latencies.tsv');
+  const connections = Number(options[options.indexOf('-c') + 1]);
+  await byH2load(server, path, [
+    ...options,
+    `--rps=${rate / connections}`,
+    `--log-file=${log}`,
+    '--warm-up-time=500ms',
+  ]);
+  const lines = (await readFile(log, 'utf8')).trimEnd().split('\n');
+  await rm(log);
+  const microseconds = Float64Array.from(lines, (line) => Number(line.split('\t')[2])).sort();
+  return microseconds[Math.floor(0.99 * lines.length)]! / 1_000;
+}
+
+/** Opens a TLS connection for each request. */
+export function byConnector(server: Served, path: string, kind: 'full' | 'resumed'): Promise<Loaded> {
+  return loaded(server, async () => {
+    const program = join(import.meta.dirname, 'http-connector.ts');
+    const requests = Number(
+      await run([process.execPath, program, `${server.url}${path}`, `${SECONDS}`, kind]),
+    );
+    return { requests, rate: requests / SECONDS, p99Ms: undefined };
   });
 }
 

@@ -3,14 +3,15 @@ import type { AddressInfo } from 'node:net';
 
 /**
  * The origin of the HTTP benchmark, which prints its port. `/BYTES` returns a body of that size, `/BYTES/…` does so
- * after `THINKING_MS`, and `/requests` returns the number of requests so far.
+ * after `THINKING_MS`, and `/requests` returns the number of requests so far. `?private` forbids caching.
  */
 const THINKING_MS = 10;
 
 let requests = 0;
 const bodies = new Map<number, Buffer>();
 const server = createServer((request, response) => {
-  const [, first = '', ...rest] = (request.url ?? '').split('/');
+  const [path = '', query] = (request.url ?? '').split('?');
+  const [, first = '', ...rest] = path.split('/');
   if (first === 'requests') {
     response.end(String(requests));
     return;
@@ -25,7 +26,7 @@ const server = createServer((request, response) => {
   bodies.set(size, body);
   response.writeHead(200, {
     'content-type': 'application/octet-stream',
-    'cache-control': 'max-age=86400',
+    'cache-control': query === 'private' ? query : 'max-age=86400',
     etag: '"bench"',
     'content-length': body.length,
   });

@@ -104,6 +104,7 @@ http {
   server {
     listen 127.0.0.1:${port};
     listen 127.0.0.1:${securePort} ssl http2;
+    ssl_protocols TLSv1.2 TLSv1.3;
     ssl_certificate ${certificate};
     ssl_certificate_key ${key};
     location / {
@@ -112,6 +113,8 @@ http {
       proxy_set_header Connection "";
       proxy_cache bench;
       proxy_cache_lock on;
+      # Otherwise, uncacheable requests would wait for the lock.
+      proxy_cache_bypass $args;
     }
   }
 }

@@ -1,8 +1,9 @@
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { CASES, type Case } from './http-cases.ts';
 import { underFlood } from './http-flood.ts';
-import { byH2load, byWrk, CONNECTIONS, type Loaded, warm } from './http-load.ts';
+import { CONNECTIONS, type Loaded, p99At, warm } from './http-load.ts';
 import {
   type Served,
   startBare,
@@ -18,23 +19,6 @@ import { median, say, spread } from './processes.ts';
 /** Number of runs per server and case. Servers alternate, so that other load affects all of them alike. */
 const ROUNDS = Number(process.env.HTTP_ROUNDS ?? 5);
 
-interface Case {
-  readonly name: string;
-  readonly bytes: number;
-  /** Hits, conditional hits (304), hits over HTTP/2 with TLS, or concurrent misses for the same resource. */
-  readonly kind: 'hit' | 'revalidation' | 'h2' | 'miss';
-}
-/** The first case provides the headline result. */
-const CASES: readonly Case[] = [
-  { name: '10 KB hits', bytes: 10 * 1024, kind: 'hit' },
-  { name: '1 KB hits', bytes: 1024, kind: 'hit' },
-  { name: '1 MB hits', bytes: 1024 * 1024, kind: 'hit' },
-  { name: 'revalidations', bytes: 10 * 1024, kind: 'revalidation' },
-  { name: 'coalesced misses', bytes: 10 * 1024, kind: 'miss' },
-  { name: '1 KB hits, HTTP/2', bytes: 1024, kind: 'h2' },
-  { name: '10 KB hits, HTTP/2', bytes: 10 * 1024, kind: 'h2' },
-];
-
 /** `ours` is the daemon, `edge` its HTTP edge alone, `peer` nginx, `bare` Node's own server with nothing behind it. */
 type Name = 'ours' | 'peer' | 'varnish' | 'edge' | 'bare';
 type ByName<T> = Partial<Record<Name, T>>;
@@ -43,6 +27,7 @@ type ByName<T> = Partial<Record<Name, T>>;
 interface Measured {
   readonly name: string;
   readonly rate: ByName<number>;
+  readonly ratePerCpu: ByName<number>;
   /** Rate of Presage divided by that of nginx. */
   readonly ratio: number;
   /** Like `ratio`, but per CPU second of each server. */
@@ -50,6 +35,8 @@ interface Measured {
   readonly varnishRatio?: number;
   readonly varnishRatioPerCpu?: number;
   readonly p99Ms: ByName<number | undefined>;
+  /** Each server runs at half of its own `rate`. */
+  readonly p99AtHalfLoadMs?: { readonly ours: number; readonly peer: number; readonly ratio: number };
   readonly spread: ByName<[low: number, high: number]>;
   readonly runs: ByName<number[]>;
   readonly rssMiB: ByName<[low: number, high: number]>;
@@ -76,29 +63,29 @@ export async function run(_options: { json: boolean }) {
   try {
     const origin = await begin(startOrigin());
     const nginx = await begin(startNginx(directory, origin.url));
-    const varnish = await begin(startVarnish(directory, origin.url));
-    const ours = await begin(startPresage(directory, origin.url));
-    const edge = await begin(startEdge(origin.url));
-    const script = join(directory, 'miss.lua');
-    await writeFile(script, MISS_SCRIPT);
+    const plain = lazy(async () => ({
+      peer: nginx,
+      varnish: await begin(startVarnish(directory, origin.url)),
+      ours: await begin(startPresage(directory, origin.url)),
+      edge: await begin(startEdge(origin.url)),
+    }));
+    const secure = lazy(async () => ({
+      peer: { ...nginx, url: nginx.secure },
+      ours: await begin(startPresage(directory, origin.url, true)),
+    }));
     const cases: Measured[] = [];
     const wanted = process.env.HTTP_CASES?.split(',');
     for (const each of CASES) {
       if (wanted && !wanted.some((word) => each.name.includes(word))) continue;
-      const own: Served[] = [];
-      let servers: ByName<Served>;
-      if (each.kind === 'h2') {
-        own.push(await startPresage(directory, origin.url, true));
-        servers = { peer: { ...nginx, url: nginx.secure }, ours: own[0]! };
-      } else if (each.kind === 'miss') servers = { peer: nginx, varnish, ours, edge };
-      else {
-        own.push(await startBare(each.bytes));
-        servers = { peer: nginx, varnish, ours, edge, bare: own[0]! };
-      }
-      cases.push(await measure(each, servers, origin.url, script));
-      for (const server of own) await stop(server);
+      const bare = each.kind === 'hit' && (await begin(startBare(each.bytes)));
+      const servers = { ...(await (each.kind === 'tls' ? secure() : plain())), ...(bare && { bare }) };
+      const measured = await measure(each, servers, origin.url, directory);
+      say(`${each.name}: ${measured.ratioPerCpu.toFixed(2)} times nginx per CPU second`);
+      cases.push({ ...measured, ...(await atHalfLoad(each, servers, measured.rate, directory)) });
+      if (bare) await stop(bare);
     }
-    const flood = !wanted || wanted.includes('flood') ? await underFlood(ours.url) : undefined;
+    const flood =
+      !wanted || wanted.includes('flood') ? await underFlood((await plain()).ours.url) : undefined;
     const [first] = cases;
     if (!first) throw new Error(`no case is named ${wanted}`);
     return {
@@ -121,26 +108,23 @@ export async function run(_options: { json: boolean }) {
 }
 
 async function measure(
-  { name, bytes, kind }: Case,
+  { name, bytes, kind, load }: Case,
   servers: ByName<Served>,
   origin: string,
-  script: string,
+  directory: string,
 ): Promise<Measured> {
   const names = Object.keys(servers) as Name[];
   const lists = <T>(): ByName<T[]> => Object.fromEntries(names.map((server) => [server, []]));
   const runs = lists<Loaded>();
   const originRequests = lists<number>();
   for (const server of names) await warm(`${servers[server]!.url}/${bytes}`, bytes);
+  // This run fills the caches, and lets V8 compile the code.
+  for (const server of ['peer', 'ours'] as const) await load(servers[server]!, directory, -1);
   for (let round = 0; round < ROUNDS; round += 1) {
     for (const server of names) {
       const at = servers[server]!;
       const before = kind === 'miss' ? await asked(origin) : 0;
-      const loaded =
-        kind === 'h2'
-          ? await byH2load(at, `/${bytes}`)
-          : kind === 'miss'
-            ? await byWrk(at, `/${bytes}/${round}`, [], script)
-            : await byWrk(at, `/${bytes}`, kind === 'revalidation' ? ['If-None-Match: "bench"'] : []);
+      const loaded = await load(at, directory, round);
       runs[server]?.push(loaded);
       if (kind === 'miss')
         originRequests[server]?.push((CONNECTIONS * ((await asked(origin)) - before)) / loaded.requests);
@@ -159,6 +143,7 @@ async function measure(
   return {
     name,
     rate,
+    ratePerCpu: perCpu,
     ratio: against(rate, 'peer'),
     ratioPerCpu: against(perCpu, 'peer'),
     ...(servers.varnish && {
@@ -182,12 +167,23 @@ async function measure(
 const asked = async (origin: string): Promise<number> =>
   Number(await (await fetch(`${origin}/requests`)).text());
 
-/** A wrk script in which all connections request the same new resource, then the next one. */
-const MISS_SCRIPT = `
-local count = 0
-request = function()
-  local name = math.floor(count / ${CONNECTIONS})
-  count = count + 1
-  return wrk.format("GET", wrk.path .. "/" .. name)
-end
-`;
+async function atHalfLoad(
+  { name, bytes, paced }: Case,
+  servers: ByName<Served>,
+  rate: ByName<number>,
+  directory: string,
+): Promise<Pick<Measured, 'p99AtHalfLoadMs'>> {
+  if (!paced) return {};
+  const runs = { peer: [] as number[], ours: [] as number[] };
+  for (let round = 0; round < ROUNDS; round += 1)
+    for (const server of ['peer', 'ours'] as const)
+      runs[server].push(await p99At(rate[server]! / 2, servers[server]!, `/${bytes}`, paced, directory));
+  const [ours, peer] = [median(runs.ours), median(runs.peer)];
+  say(`${name}: p99 at half load ${ours} ms, nginx ${peer} ms`);
+  return { p99AtHalfLoadMs: { ours, peer, ratio: ours / peer } };
+}
+
+function lazy<T>(create: () => T): () => T {
+  let value: T | undefined;
+  return () => (value ??= create());
+}
