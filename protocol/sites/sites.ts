@@ -23,7 +23,8 @@ export class Sites<S extends Pick<Site, 'id' | 'hosts'> = Site> {
 
   /** The site that serves a host name. Ignores the port. With `listed`, a catch-all does not count. */
   ofHost(host: string, listed = false): S | undefined {
-    const bare = host.startsWith('[') ? host.slice(0, host.indexOf(']') + 1) : (host.split(':', 1)[0] ?? '');
+    const end = host.startsWith('[') ? host.indexOf(']') + 1 : host.indexOf(':');
+    const bare = end < 0 ? host : host.slice(0, end);
     return this.#byHost.get(bare.toLowerCase()) ?? (listed ? undefined : this.#fallback);
   }
 

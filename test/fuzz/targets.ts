@@ -1,5 +1,6 @@
 import type { Target } from './target.ts';
 import { agreedTargets } from './targets/agreed.ts';
+import { http2Targets } from './targets/http2.ts';
 import { inputTargets } from './targets/input.ts';
 import { joiningTargets } from './targets/joining.ts';
 import { listenerTargets } from './targets/listeners.ts';
@@ -17,6 +18,7 @@ export const TARGETS: readonly Target[] = [
   ...joiningTargets,
   ...agreedTargets,
   ...listenerTargets,
+  ...http2Targets,
   ...inputTargets,
   ...storedTargets,
   ...signalTargets,

@@ -1,5 +1,4 @@
 import { createHmac, createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
-import type { Http2Session } from 'node:http2';
 import { BlockList, isIP } from 'node:net';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { parseNetwork } from '../../../protocol/charter/geography.ts';
@@ -63,15 +62,13 @@ export class Clients {
 
   /** Returns the other end of the request's connection, which may be a front. */
   senderOf(message: HttpRequest): Client {
-    // Over HTTP/2, each request has its own proxy for the socket, so the session identifies the connection.
-    return this.ofConnection(message.stream?.session ?? message.socket);
+    return this.ofConnection(message.socket);
   }
 
-  ofConnection(connection: ClientSocket | Http2Session): Client {
+  ofConnection(connection: ClientSocket): Client {
     const known = this.#connected.get(connection);
     if (known) return known;
-    const socket = 'socket' in connection ? connection.socket : connection;
-    const client = this.#identify(socket.remoteAddress ?? '');
+    const client = this.#identify(connection.remoteAddress ?? '');
     this.#connected.set(connection, client);
     return client;
   }

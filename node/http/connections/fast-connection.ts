@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { CLOSE, type ResponseHost } from './fast-response.ts';
+import { CLOSE, FastResponse, type ResponseHost } from './fast-response.ts';
 import { type FastRequest, KNOWN_BYTES_MAX, type KnownRequests } from './known-requests.ts';
 import { HEADER_BYTES_MAX, readHead } from './request-head.ts';
 import { readIntoSharedBuffer } from './shared-buffer.ts';
@@ -141,7 +141,11 @@ export class FastConnection implements ResponseHost, ServedConnection {
       this.finished(persistence !== CLOSE);
     } else {
       this.#responding = true;
-      slowPath.respond(request, this);
+      const { method, url, rawHeaders } = request;
+      slowPath.handle(
+        { method, url, rawHeaders, httpVersionMajor: 1, complete: true, readableEnded: true, socket },
+        new FastResponse(this, method === 'HEAD'),
+      );
     }
   }
 

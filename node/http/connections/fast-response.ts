@@ -24,7 +24,8 @@ function fieldLines(fields: readonly string[]): string {
   return text;
 }
 
-const flat = (fields: Readonly<Record<string, string | readonly string[]>>): string[] =>
+/** Converts fields to `[name, value, …]`. */
+export const flat = (fields: Readonly<Record<string, string | readonly string[]>>): string[] =>
   Object.entries(fields).flatMap(([name, value]) => [value].flat().flatMap((each) => [name, each]));
 
 /** The connection that sends a response. */

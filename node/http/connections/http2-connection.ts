@@ -38,8 +38,8 @@ const GREETING = [
 ];
 
 /**
- * An HTTP/2 connection (RFC 9113) that serves hits without Node's session and stream objects, which cost more than the
- * rest of a hit. It handles the frames that concern the whole connection, and leaves the others to `Streams`.
+ * An HTTP/2 connection (RFC 9113) without Node's session and stream objects, which cost more than the rest of a
+ * hit. It handles the frames that concern the whole connection, and leaves the others to `Streams`.
  */
 export class Http2Connection implements ServedConnection, StreamHost {
   readonly socket: Socket;

@@ -1,6 +1,6 @@
 import { forEachLine } from '../caching/fields.ts';
 
-/** Fields that Node's HTTP/2 server refuses to send twice. Clients read these as lists, so the values are joined. */
+/** Fields that Node's HTTP/2 client refuses to send twice. These are lists, so the values are joined. */
 const JOINED = new Set(['content-encoding', 'content-language', 'content-type']);
 /** The other fields that Node refuses to send twice. The first value counts, as it does for caches (RFC 9111 §4.2.1). */
 const FIRST_ONLY = new Set(
@@ -10,20 +10,10 @@ const FIRST_ONLY = new Set(
   retry-after tk upgrade-insecure-requests user-agent x-content-type-options`.split(/\s+/),
 );
 
-/** Fields that HTTP/2 forbids (RFC 9113 §8.2.2). */
-export const CONNECTION_SPECIFIC: ReadonlySet<string> = new Set([
-  'connection',
-  'keep-alive',
-  'proxy-connection',
-  'te',
-  'transfer-encoding',
-  'upgrade',
-]);
-
 type Headers = Record<string, string | string[]>;
 
 /**
- * Converts `[name, value, …]` with lower-case names to headers for an HTTP/2 stream. Origins may repeat any field, and
+ * Converts `[name, value, …]` with lower-case names to headers for an HTTP/2 stream. Clients may repeat any field, and
  * Node 22 lacks the option `strictSingleValueFields` that would allow it.
  */
 export function http2Headers(fields: readonly string[]): Headers {
@@ -35,21 +25,4 @@ export function http2Headers(fields: readonly string[]): Headers {
     else if (!FIRST_ONLY.has(name)) headers[name] = [before, value].flat();
   });
   return headers;
-}
-
-/** Applies the rules of `http2Headers` to trailers. */
-export const http2Trailers = (trailers: Headers): Headers =>
-  http2Headers(
-    Object.entries(trailers).flatMap(([name, values]) => [values].flat().flatMap((value) => [name, value])),
-  );
-
-/** Returns the fields of a prepared response, the same that Node's server would send. */
-export function http2Fields(status: number, fields: readonly string[]): string[] {
-  const lines = [':status', String(status)];
-  for (const [name, values] of Object.entries(http2Headers(fields))) {
-    if (CONNECTION_SPECIFIC.has(name)) continue;
-    if (typeof values === 'string') lines.push(name, values);
-    else for (const value of values) lines.push(name, value);
-  }
-  return lines;
 }

@@ -1,30 +1,30 @@
 import type { Socket } from 'node:net';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { areRegular, readRequest } from '../http2/fields.ts';
 import type { Http2Limits, NetworkResets, Overhead } from '../http2/floods.ts';
 import {
   contentOf,
   DEFAULT_WINDOW,
+  EMPTY,
   ERROR,
   ensure,
   FLAG,
   type Frame,
   frameOf,
-  headerFrames,
   type OutgoingFrame,
-  readUint31,
   resetFrame,
   TYPE,
   UINT31_MAX,
   windowUpdateFrame,
 } from '../http2/frames.ts';
-import { encodeFields, HeaderDecoder } from '../http2/hpack.ts';
-import { Relay } from '../http2/relay.ts';
+import { HeaderDecoder } from '../http2/hpack.ts';
+import { RequestBody } from '../http2/request-body.ts';
 import type { Sender } from '../http2/sender.ts';
 import { Stream } from '../http2/stream.ts';
-import { areRegular, requestOf } from './http2-fields.ts';
-import type { KnownRequests } from './known-requests.ts';
-import { headerOf, problemDetails } from './messages.ts';
+import { Http2Response } from './http2-response.ts';
+import { type FastRequest, KNOWN_BYTES_MAX, type KnownRequests } from './known-requests.ts';
+import { type HttpRequest, headerOf, problemDetails } from './messages.ts';
 import { PreparedResponse } from './prepared-response.ts';
 import { HEADER_BYTES_MAX } from './request-head.ts';
 import type { Refused, SlowPath } from './slow-path.ts';
@@ -34,8 +34,6 @@ import type { Timeouts } from './timeouts.ts';
 const IGNORED_MAX = 256;
 /** Number of checks for stalled responses within the idle timeout. */
 const STALL_CHECKS = 4;
-/** The codes with which the slow path resets a stream if the client is not at fault. */
-const BLAMELESS: ReadonlySet<number> = new Set([ERROR.none, ERROR.internal, ERROR.cancel]);
 
 const TOO_LARGE = new PreparedResponse(
   431,
@@ -46,7 +44,7 @@ const TOO_LARGE = new PreparedResponse(
 export interface Http2Deps {
   readonly clock: Clock;
   readonly requests: KnownRequests;
-  readonly slowPath: Pick<SlowPath, 'serveHttp2'>;
+  readonly slowPath: Pick<SlowPath, 'handle'>;
   readonly timeouts: Timeouts;
   readonly limits: Http2Limits;
   readonly resets: NetworkResets;
@@ -62,10 +60,9 @@ export interface StreamHost {
   readonly overhead: Overhead;
   /** Called whenever the last open stream closes. */
   emptied(): void;
-  failed(error: unknown): void;
 }
 
-/** The streams of a connection (RFC 9113 §5.1). Each is answered with a prepared response, or relayed. */
+/** The streams of a connection (RFC 9113 §5.1). Each gets a prepared response, or is passed to the slow path. */
 export class Streams {
   /** The highest stream that may have been processed. */
   lastAccepted = 0;
@@ -77,7 +74,6 @@ export class Streams {
   readonly #ignored = new BoundedMap<number, true>(IGNORED_MAX);
   #lastSeen = 0;
   #initialWindow = DEFAULT_WINDOW;
-  #relay: Relay | undefined;
   #network: string | undefined;
   #cancelCheck: (() => void) | undefined;
 
@@ -107,20 +103,16 @@ export class Streams {
 
   onData(frame: Frame): void {
     const { id, flags, payload } = frame;
-    const stream = this.#find(id);
+    const body = this.#find(id)?.body;
     const isLast = (flags & FLAG.endStream) !== 0;
-    const { length } = contentOf(frame);
+    const content = contentOf(frame);
     if (this.#ignored.has(id)) this.#host.overhead.spend();
-    else if (!stream?.isReceiving) this.#reject(id, ERROR.streamClosed);
-    else if (payload.length > stream.receiveWindow) this.#reject(id, ERROR.flowControl);
-    // The slow path would close the whole connection for this error.
-    else if (length > stream.bodyLeft) this.#reject(id, ERROR.protocol);
+    else if (!body || body.isComplete) this.#reject(id, ERROR.streamClosed);
+    else if (payload.length > body.window) this.#reject(id, ERROR.flowControl);
     else {
-      if (length === 0 && !isLast) this.#host.overhead.spend();
-      stream.bodyLeft -= length;
-      stream.receiveWindow -= payload.length;
-      this.#relay?.send(frameOf(TYPE.data, flags, id, Buffer.from(payload)));
-      if (isLast) this.#endRequest(stream);
+      if (content.length === 0 && !isLast) this.#host.overhead.waste();
+      body.window -= payload.length;
+      if (!body.add(content, isLast)) this.#reject(id, ERROR.protocol);
     }
   }
 
@@ -130,7 +122,7 @@ export class Streams {
       this.#host.overhead.spend();
       return;
     }
-    this.#cancel(stream);
+    this.#remove(stream);
     this.#countReset(stream);
   }
 
@@ -140,7 +132,6 @@ export class Streams {
     stream.sendWindow += bytes;
     if (bytes === 0) this.#reject(id, ERROR.protocol);
     else if (stream.sendWindow > UINT31_MAX) this.#reject(id, ERROR.flowControl);
-    else if (stream.isRelayed) this.#relay?.send(windowUpdateFrame(id, bytes));
   }
 
   setInitialWindow(bytes: number): void {
@@ -149,21 +140,17 @@ export class Streams {
       ensure(stream.sendWindow <= UINT31_MAX, ERROR.flowControl, 'the window of a stream is too large');
     }
     this.#initialWindow = bytes;
-    this.#relay?.setStreamWindow(bytes);
   }
 
   /** Advances the state of a stream after a part of its response has left the queue. */
   onSent(stream: Stream, { type, flags, payload }: OutgoingFrame): void {
     stream.stalls = 0;
     this.#host.overhead.earn(payload.length);
-    if (type === TYPE.data && stream.isRelayed) this.#relay?.consume(payload.length);
-    if (type === TYPE.reset) {
-      this.#ignored.set(stream.id, true);
-      this.#remove(stream);
-    } else if (flags & FLAG.endStream) {
-      stream.isSending = false;
-      if (!stream.isReceiving) this.#remove(stream);
-    }
+    if (type === TYPE.data) stream.writer?.sent(payload.length);
+    if (!(flags & FLAG.endStream)) return;
+    // The rest of the request is no longer needed (RFC 9113 §8.1).
+    if (stream.body?.isComplete === false) this.#reset(stream.id, ERROR.none);
+    else this.#remove(stream);
   }
 
   /** Starts to check for responses that the client does not accept. PING would keep the socket from timing out. */
@@ -173,22 +160,18 @@ export class Streams {
     this.#cancelCheck = clock.after(timeouts.idle.max / STALL_CHECKS, () => {
       this.#cancelCheck = undefined;
       for (const stream of this.#open.values()) {
-        const isStalled = stream.queue.length > 0 || stream.sendWindow <= 0;
-        stream.stalls = isStalled ? stream.stalls + 1 : 0;
+        stream.stalls = stream.queue.length > 0 ? stream.stalls + 1 : 0;
         if (stream.stalls <= STALL_CHECKS) continue;
         timeouts.idle.reject();
         this.#reset(stream.id, ERROR.cancel);
       }
-      this.#host.sender.flush();
       this.watchStalls();
     });
   }
 
   /** Aborts all streams. */
   close(): void {
-    for (const stream of this.#open.values()) this.#host.sender.discard(stream);
-    this.#open.clear();
-    this.#relay?.close();
+    for (const stream of this.#open.values()) this.#release(stream);
     this.#cancelCheck?.();
   }
 
@@ -198,9 +181,10 @@ export class Streams {
     return this.#open.get(id);
   }
 
-  #accept(id: number, flags: number): Stream {
+  #accept(id: number, flags: number, length?: number): Stream {
     const { limits } = this.#deps;
-    const stream = new Stream(id, this.#initialWindow, !(flags & FLAG.endStream));
+    const stream = new Stream(id, this.#initialWindow);
+    if (!(flags & FLAG.endStream)) stream.body = new RequestBody(length, (bytes) => this.#grant(id, bytes));
     this.#open.set(id, stream);
     this.lastAccepted = id;
     limits.streams.record(this.size);
@@ -212,24 +196,30 @@ export class Streams {
     this.#deps.refused('HTTP_TOO_LARGE');
     this.#host.overhead.waste();
     this.#respond(stream, TOO_LARGE);
-    if (!stream.isReceiving) return;
-    this.#ignored.set(stream.id, true);
-    this.#host.sender.enqueue(stream, resetFrame(stream.id, ERROR.none));
   }
 
-  #onRequest(id: number, flags: number, fields: readonly string[]): void {
-    const { requests } = this.#deps;
-    const request = requestOf(fields, requests);
-    if (request === 'malformed') {
+  #onRequest(id: number, flags: number, rawHeaders: readonly string[]): void {
+    const text = textOf(rawHeaders);
+    const known = text === undefined ? undefined : this.#deps.requests.get(text);
+    // A field with a line feed could imitate several valid ones.
+    if (known?.rawHeaders.length === rawHeaders.length && flags & FLAG.endStream) {
+      this.#serve(this.#accept(id, flags), known);
+      return;
+    }
+    const head = readRequest(rawHeaders);
+    if (!head || (head.length && flags & FLAG.endStream)) {
       this.#reject(id, ERROR.protocol);
       return;
     }
-    const stream = this.#accept(id, flags);
-    if (stream.isReceiving)
-      stream.bodyLeft = Number(headerOf({ rawHeaders: fields }, 'content-length') ?? stream.bodyLeft);
-    const hit = request !== 'other' && !stream.isReceiving && requests.hit(request, this.#host.socket);
-    if (hit) this.#respond(stream, hit);
-    else this.#pass(stream, headerFrames(id, flags, encodeFields(fields)));
+    const { method, url, length } = head;
+    this.#serve(this.#accept(id, flags, length), {
+      method,
+      url,
+      rawHeaders,
+      httpVersionMajor: 2,
+      text,
+      memo: undefined,
+    });
   }
 
   #onTrailers(id: number, flags: number, fields: readonly string[] | undefined): void {
@@ -239,17 +229,16 @@ export class Streams {
     }
     const stream = this.#open.get(id);
     ensure(stream, id === this.#lastSeen ? ERROR.streamClosed : ERROR.protocol, 'the stream is closed');
-    if (!stream.isReceiving) this.#reject(id, ERROR.streamClosed);
-    else if (!fields || !(flags & FLAG.endStream) || !areRegular(fields)) this.#reject(id, ERROR.protocol);
-    else {
-      for (const frame of headerFrames(id, flags, encodeFields(fields))) this.#relay?.send(frame);
-      this.#endRequest(stream);
-    }
+    const areValid = fields && flags & FLAG.endStream && areRegular(fields);
+    if (!stream.body || stream.body.isComplete) this.#reject(id, ERROR.streamClosed);
+    else if (!areValid || !stream.body.add(EMPTY, true)) this.#reject(id, ERROR.protocol);
   }
 
-  #endRequest(stream: Stream): void {
-    stream.isReceiving = false;
-    if (!stream.isSending) this.#remove(stream);
+  #serve(stream: Stream, request: FastRequest): void {
+    const hit =
+      !stream.body && request.method === 'GET' && this.#deps.requests.hit(request, this.#host.socket);
+    if (hit) this.#respond(stream, hit);
+    else this.#pass(stream, request);
   }
 
   #respond(stream: Stream, { headerBlock, body }: PreparedResponse): void {
@@ -258,48 +247,42 @@ export class Streams {
     if (body?.length) sender.enqueue(stream, frameOf(TYPE.data, FLAG.endStream, stream.id, body));
   }
 
-  #pass(stream: Stream, head: OutgoingFrame[]): void {
+  /** Passes a request on after the input of this turn, or later. If it is reset before, it costs almost nothing. */
+  #pass(stream: Stream, request: FastRequest): void {
     const { clock, slowPath, networkOf, resets } = this.#deps;
     const { socket, sender } = this.#host;
-    if (!this.#relay) {
-      this.#network = networkOf(socket.remoteAddress ?? '');
-      this.#relay = new Relay(this.#initialWindow, clock, {
-        connect: (frames) => slowPath.serveHttp2(frames, socket),
-        frame: (frame) => this.#onRelayed(frame),
-        done: () => sender.flush(),
-        failed: (error) => this.#host.failed(error),
-      });
-    }
-    stream.isRelayed = true;
-    this.#relay.open(stream.id, head, this.#network === undefined ? 0 : resets.delayMs(this.#network));
+    const reset = () => this.#reset(stream.id, ERROR.internal);
+    const response = new Http2Response(stream, sender, request.method === 'HEAD', reset);
+    stream.writer = response;
+    const start = () => {
+      if (response.destroyed || socket.destroyed) return;
+      if (stream.body && headerOf(request, 'expect')?.toLowerCase() === '100-continue')
+        response.writeContinue();
+      slowPath.handle(messageOf(request, socket, stream.body), response);
+    };
+    this.#network ??= networkOf(socket.remoteAddress ?? '');
+    const delayMs = this.#network === undefined ? 0 : resets.delayMs(this.#network);
+    if (delayMs > 0) clock.after(delayMs, start);
+    else setImmediate(start);
   }
 
-  #onRelayed(frame: Frame): void {
-    const { type, id, payload } = frame;
-    const stream = this.#open.get(id);
-    if (!stream) {
-      if (type === TYPE.data) this.#relay?.consume(payload.length);
-    } else if (type === TYPE.windowUpdate) {
-      const bytes = readUint31(payload);
-      stream.receiveWindow += bytes;
-      this.#host.overhead.earn(bytes);
-      this.#host.sender.control(windowUpdateFrame(id, bytes));
-    } else if (type === TYPE.reset && !BLAMELESS.has(readUint31(payload)))
-      this.#reject(id, readUint31(payload));
-    else this.#host.sender.enqueue(stream, frame);
+  #grant(id: number, bytes: number): void {
+    const { sender, overhead } = this.#host;
+    overhead.earn(bytes);
+    sender.control(windowUpdateFrame(id, bytes));
+    sender.flushSoon();
   }
 
   /** Ends a stream because of the client's error. This counts like a reset by the client, which it could replace. */
   #reject(id: number, code: number): void {
     const stream = this.#open.get(id);
-    if (code !== ERROR.refusedStream)
-      this.#deps.refused(code === ERROR.enhanceYourCalm ? 'HTTP_TOO_LARGE' : 'HTTP_MALFORMED');
+    if (code !== ERROR.refusedStream) this.#deps.refused('HTTP_MALFORMED');
     this.#reset(id, code);
     this.#countReset(stream);
   }
 
   #countReset(stream: Stream | undefined): void {
-    if (stream?.isRelayed && this.#network !== undefined) this.#deps.resets.count(this.#network);
+    if (stream?.writer && this.#network !== undefined) this.#deps.resets.count(this.#network);
     this.#host.overhead.waste();
   }
 
@@ -307,18 +290,42 @@ export class Streams {
     const stream = this.#open.get(id);
     this.#ignored.set(id, true);
     this.#host.sender.control(resetFrame(id, code));
-    if (stream) this.#cancel(stream);
-  }
-
-  #cancel(stream: Stream): void {
-    if (stream.isRelayed) this.#relay?.cancel(stream.id);
-    this.#remove(stream);
+    this.#host.sender.flushSoon();
+    if (stream) this.#remove(stream);
   }
 
   #remove(stream: Stream): void {
-    const unsent = this.#host.sender.discard(stream);
-    if (stream.isRelayed) this.#relay?.consume(unsent);
-    this.#open.delete(stream.id);
+    this.#release(stream);
     if (this.size === 0) this.#host.emptied();
   }
+
+  #release(stream: Stream): void {
+    this.#open.delete(stream.id);
+    this.#host.sender.discard(stream);
+    stream.body?.destroy();
+    stream.writer?.closed();
+  }
 }
+
+/** See `FastRequest.text`. */
+function textOf(fields: readonly string[]): string | undefined {
+  let length = 0;
+  for (const field of fields) length += field.length + 1;
+  return length <= KNOWN_BYTES_MAX ? fields.join('\n') : undefined;
+}
+
+const messageOf = (
+  { method, url, rawHeaders }: FastRequest,
+  socket: Socket,
+  body?: RequestBody,
+): HttpRequest => ({
+  method,
+  url,
+  rawHeaders,
+  socket,
+  httpVersionMajor: 2,
+  complete: !body,
+  readableEnded: !body,
+  stream: { endAfterHeaders: !body },
+  ...(body && { pipe: body.pipe.bind(body) }),
+});

@@ -7,7 +7,7 @@ export const KNOWN_BYTES_MAX = 1024;
 /** Maximum number of memoized requests, about 2 KB each. */
 const REQUESTS_MAX = 2_048;
 
-/** A well-formed GET or HEAD without a body. */
+/** The head of a well-formed request. */
 export interface FastRequest {
   readonly method: string;
   readonly url: string;
@@ -20,7 +20,7 @@ export interface FastRequest {
   memo: unknown;
 }
 
-/** Returns the response if the request is a hit in memory, and counts it as served. Must not throw. */
+/** Returns the response if a bodiless request is a hit in memory, and counts it as served. Must not throw. */
 export type FindHit = (request: FastRequest, socket: Socket) => PreparedResponse | undefined;
 
 /** Memoizes the requests that were hits, because many clients send exactly the same ones. */

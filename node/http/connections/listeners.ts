@@ -8,7 +8,7 @@ import { FastPath, type FastPathDeps } from './fast-path.ts';
 import { type Handshake, type HandshakeDeps, tlsHandshake } from './handshake.ts';
 import { ProxyHeaders } from './proxy-protocol.ts';
 import { Retirement } from './retirement.ts';
-import { NodeServers, type NodeServersDeps, type ServedConnection } from './slow-path.ts';
+import { NodeServer, type NodeServerDeps, type ServedConnection } from './slow-path.ts';
 import { declareTimeouts } from './timeouts.ts';
 
 export interface ListenerOptions {
@@ -17,7 +17,7 @@ export interface ListenerOptions {
   readonly maxConnections: number;
 }
 
-export type ListenerDeps = ConnectionsDeps & NodeServersDeps & Omit<FastPathDeps, 'slowPath'>;
+export type ListenerDeps = ConnectionsDeps & NodeServerDeps & Omit<FastPathDeps, 'slowPath'>;
 
 /** Addresses and certificates, as plain data that can be sent to a thread. */
 export interface ListenerPlan {
@@ -58,7 +58,7 @@ export class Listeners {
   readonly #connections: Connections;
   readonly #retirement: Retirement;
   readonly #fastPath: FastPath;
-  readonly #slowPath: NodeServers;
+  readonly #slowPath: NodeServer;
   readonly #handshakeDeps: HandshakeDeps;
   /** By accepted socket; absent during the TLS handshake. */
   readonly #served = new WeakMap<Socket, ServedConnection>();
@@ -73,7 +73,7 @@ export class Listeners {
     this.#proxyHeaders = new ProxyHeaders(maxConnections, deps);
     this.#connections = new Connections(maxConnections, deps);
     this.#retirement = new Retirement(this.#connections, deps.clock);
-    this.#slowPath = new NodeServers(clientTimeoutMs, deps);
+    this.#slowPath = new NodeServer(clientTimeoutMs, deps);
     this.#fastPath = new FastPath(clientTimeoutMs, { ...deps, slowPath: this.#slowPath });
     this.#handshakeDeps = {
       timeout: declareTimeouts(deps.metrics, clientTimeoutMs).head,

@@ -1,5 +1,4 @@
 import { STATUS_CODES } from 'node:http';
-import type { ServerHttp2Stream } from 'node:http2';
 import type { Duplex, Readable } from 'node:stream';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 
@@ -23,17 +22,17 @@ export interface RequestHead {
   readonly socket: ClientSocket | { readonly encrypted: boolean };
 }
 
-/** A request from Node's HTTP/1.1 or HTTP/2 server, or from a `FastConnection`. */
+/** A request from Node's HTTP/1.1 server, or from the fast path. */
 export interface HttpRequest extends RequestHead {
   readonly socket: ClientSocket;
   readonly complete: boolean;
   readonly readableEnded: boolean;
-  /** Absent on a `FastConnection`, whose requests have no body. */
+  /** Absent if the request comes from the fast path and has no body. */
   readonly pipe?: Readable['pipe'];
   /** Whether the client asks for a tunnel, such as a WebSocket. */
   readonly upgrade?: boolean;
-  /** Set only for HTTP/2. It has no session outside the thread of the connection. */
-  readonly stream?: Partial<Pick<ServerHttp2Stream, 'session' | 'endAfterHeaders'>> | undefined;
+  /** Set only for HTTP/2. */
+  readonly stream?: { readonly endAfterHeaders: boolean } | undefined;
 }
 
 /** The members of Node's `ServerResponse` that the edge uses. */

@@ -1,6 +1,5 @@
-import { encodeFields } from '../http2/hpack.ts';
+import { responseBlock } from '../http2/fields.ts';
 import { headText, JOINED_MAX } from './fast-response.ts';
-import { http2Fields } from './http2-headers.ts';
 
 /** A complete response that is serialized once and sent many times. */
 export class PreparedResponse {
@@ -28,7 +27,7 @@ export class PreparedResponse {
 
   /** The head for HTTP/2. */
   get headerBlock(): Uint8Array {
-    this.#headerBlock ??= unpooled(encodeFields(http2Fields(this.status, this.fields)));
+    this.#headerBlock ??= unpooled(responseBlock(this.fields, this.status));
     return this.#headerBlock;
   }
 

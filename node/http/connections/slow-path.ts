@@ -1,17 +1,6 @@
 import { createServer, type IncomingMessage, type Server, STATUS_CODES } from 'node:http';
-import {
-  createServer as createHttp2Server,
-  type Http2Server,
-  type Http2ServerRequest,
-  type Http2ServerResponse,
-} from 'node:http2';
 import type { Socket } from 'node:net';
-import type { Duplex } from 'node:stream';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
-import { isGrpc } from '../caching/media-types.ts';
-import { FastResponse, type ResponseHost } from './fast-response.ts';
-import { http2Headers, http2Trailers } from './http2-headers.ts';
-import type { FastRequest } from './known-requests.ts';
 import { type HttpRequest, type HttpResponse, problemDetails } from './messages.ts';
 import { closeWithConnection } from './pipelining.ts';
 import { HEADER_BYTES_MAX, HEADERS_TIMEOUT_MS, withEscapedTarget } from './request-head.ts';
@@ -20,10 +9,6 @@ import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
 
 /** Interval at which Node checks the header timeout, real ms. */
 const CHECKING_INTERVAL_MS = 2_000;
-/** Memory above which an HTTP/2 session refuses streams, MB. Each of its streams may buffer a piece of a body. */
-const SESSION_MEMORY_MB = 64;
-/** An HTTP/2 session's window for request bodies, bytes. It must never be the limit, because clients do not see it. */
-const SESSION_WINDOW = 2 ** 30;
 
 export interface ServedConnection {
   /** Whether no response is in progress. */
@@ -32,53 +17,35 @@ export interface ServedConnection {
   retire(): void;
 }
 
-/** The other end of a connection. */
-export interface Peer {
-  readonly remoteAddress?: string | undefined;
-  readonly encrypted?: boolean;
-}
-
 /** Serves everything that the fast path does not answer. */
 export interface SlowPath {
-  /** Serves one HTTP/1.1 request. The connection stays on the fast path. */
-  respond(request: FastRequest, host: ResponseHost): void;
+  /** Serves one request. The connection stays on the fast path. */
+  handle(message: HttpRequest, response: HttpResponse): void;
   /** Takes over an HTTP/1.1 connection permanently, with the bytes that are not processed yet. */
   takeOver(socket: Socket, bytes: Buffer, isRetired: boolean): ServedConnection;
-  /** Runs an HTTP/2 server session on `frames` until that closes. */
-  serveHttp2(frames: Duplex, peer: Peer): void;
 }
 
 /** Reports input that was rejected before it could be parsed as a request. */
 export type Refused = (code: 'HTTP_MALFORMED' | 'HTTP_TOO_LARGE' | 'INTERNAL') => void;
 
-export interface NodeServersDeps {
+export interface NodeServerDeps {
   readonly metrics: Metrics;
   /** Handles a request over HTTP/1.1 or HTTP/2. */
   readonly handle: (message: HttpRequest, response: HttpResponse) => void;
   readonly refused: Refused;
 }
 
-/** The slow path, built on Node's HTTP/1.1 and HTTP/2 servers. They do not listen themselves. */
-export class NodeServers implements SlowPath {
-  readonly #handle: NodeServersDeps['handle'];
+/** The slow path, with Node's HTTP/1.1 server, which does not listen itself. */
+export class NodeServer implements SlowPath {
+  readonly handle: NodeServerDeps['handle'];
   readonly #retired = new WeakSet<Socket>();
   readonly #http1: Server;
-  readonly #http2: Http2Server;
 
   /** @param clientTimeoutMs idle timeout of connections, real ms */
-  constructor(clientTimeoutMs: number, deps: NodeServersDeps) {
+  constructor(clientTimeoutMs: number, deps: NodeServerDeps) {
     const timeouts = declareTimeouts(deps.metrics, clientTimeoutMs);
-    this.#handle = deps.handle;
+    this.handle = deps.handle;
     this.#http1 = http1Server(timeouts, this.#retired, deps);
-    this.#http2 = http2Server(deps);
-  }
-
-  respond({ method, url, rawHeaders }: FastRequest, host: ResponseHost): void {
-    const { socket } = host;
-    this.#handle(
-      { method, url, rawHeaders, httpVersionMajor: 1, complete: true, readableEnded: true, socket },
-      new FastResponse(host, method === 'HEAD'),
-    );
   }
 
   takeOver(socket: Socket, bytes: Buffer, isRetired: boolean): ServedConnection {
@@ -93,23 +60,13 @@ export class NodeServers implements SlowPath {
     };
   }
 
-  serveHttp2(frames: Duplex, { remoteAddress, encrypted }: Peer): void {
-    this.#http2.once('session', (session) => {
-      // Node wraps `frames` in a socket without an address, and has no documented way to set one.
-      Reflect.set(session.socket, '_peername', { address: remoteAddress });
-      if (encrypted) Reflect.set(session.socket, 'encrypted', true);
-      session.setLocalWindowSize(SESSION_WINDOW);
-    });
-    this.#http2.emit('connection', frames);
-  }
-
   /** Stops the timer that checks timeouts. Call it after the last connection has closed. */
   close(): void {
     this.#http1.close();
   }
 }
 
-function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeServersDeps): Server {
+function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeServerDeps): Server {
   const options = {
     maxHeaderSize: HEADER_BYTES_MAX,
     headersTimeout: HEADERS_TIMEOUT_MS,
@@ -146,54 +103,12 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
   return server;
 }
 
-function http2Server(deps: NodeServersDeps): Http2Server {
-  return createHttp2Server({ maxSessionMemory: SESSION_MEMORY_MB }, (message, response) => {
-    adapt(response);
-    // Node's types omit that `writeHead` accepts a flat list.
-    deps.handle(message, response as Http2ServerResponse & HttpResponse);
-  });
-}
-
 /** The response that Node's HTTP/1.1 server is sending on a connection. Node does not document it. */
 const responseOn = (socket: Socket): HttpResponse | undefined =>
   (socket as Socket & { _httpMessage?: HttpResponse | null })._httpMessage ?? undefined;
 
-/** Adds the parts of `HttpResponse` that Node's HTTP/2 responses lack. */
-function adapt(response: Http2ServerResponse<Http2ServerRequest>): void {
-  const { stream } = response;
-  const writeHead = response.writeHead.bind(response);
-  const addTrailers = response.addTrailers.bind(response);
-  stream.on('error', () => undefined);
-  Object.defineProperties(response, {
-    destroyed: { get: () => stream.destroyed },
-    // Node 22 lacks this member. Without it, a stalled client would make the edge buffer the complete body.
-    writableNeedDrain: { get: () => stream.writableNeedDrain },
-    writeProcessing: { value: () => undefined },
-    addTrailers: {
-      value: (trailers: Record<string, string | string[]>) => addTrailers(http2Trailers(trailers)),
-    },
-    writeHead: {
-      writable: true,
-      value: (status: number, fields: string[] = []) => {
-        try {
-          const headers = http2Headers(fields);
-          if (!('grpc-status' in headers && isGrpc(String(headers['content-type']))))
-            return writeHead(status, headers);
-          // gRPC clients accept a status in the head only if the same frame ends the stream ("trailers-only").
-          stream.respond({ ...headers, ':status': status }, { endStream: true });
-          return response;
-        } catch (error) {
-          // Otherwise, the invalid headers would also break the next response head.
-          for (const name of response.getHeaderNames()) response.removeHeader(name);
-          throw error;
-        }
-      },
-    },
-  });
-}
-
 /** Responds to input that could not be parsed, or closes the connection if a response would be unsafe. */
-function onClientError(error: NodeJS.ErrnoException, socket: Socket, deps: NodeServersDeps): void {
+function onClientError(error: NodeJS.ErrnoException, socket: Socket, deps: NodeServerDeps): void {
   // An error response would corrupt a response in progress. Node's default handler makes the same check.
   const begun = responseOn(socket)?.headersSent === true;
   if (begun || !socket.writable || error.code === 'ECONNRESET') {

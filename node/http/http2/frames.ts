@@ -196,10 +196,7 @@ export function headerFrames(id: number, flags: number, block: Uint8Array): Outg
 }
 
 /** Writes frames into one buffer. */
-export function serialize(
-  frames: readonly OutgoingFrame[],
-  allocate: (size: number) => Buffer = Buffer.allocUnsafe,
-): Buffer {
+export function serialize(frames: readonly OutgoingFrame[], allocate: (size: number) => Buffer): Buffer {
   const bytes = allocate(frames.reduce((size, frame) => size + sizeOf(frame), 0));
   let at = 0;
   for (const { type, flags, id, payload } of frames) {

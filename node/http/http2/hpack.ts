@@ -22,7 +22,7 @@ const STATIC_NAMES = new Map(STATIC_TABLE.map(([name], position) => [name, posit
 /** The default maximum size of the dynamic table, bytes. */
 const CAPACITY_MAX = 4096;
 /** The instruction that sets the size of the dynamic table to 0. */
-export const NO_TABLE = 0x20;
+export const NO_TABLE = Uint8Array.of(0x20);
 
 const fieldSize = (field: Field): number => field[0].length + field[1].length + 32;
 

@@ -36,6 +36,7 @@ export class Sender {
   /** The buffer of the write in progress. */
   #buffer: Buffer | undefined;
   #isEnding = false;
+  #scheduled: NodeJS.Immediate | undefined;
 
   /** @param onSent called for each frame or header block that leaves the queue of a stream */
   constructor(socket: Writable, onSent: (stream: Stream, frame: OutgoingFrame) => void) {
@@ -57,18 +58,23 @@ export class Sender {
     if (stream.queue.push(frame) === 1) this.#waiting.push(stream);
   }
 
-  /** Empties the queue of a stream. Returns the number of body bytes in it. */
-  discard(stream: Stream): number {
-    if (stream.queue.length === 0) return 0;
+  discard(stream: Stream): void {
+    if (stream.queue.length === 0) return;
+    stream.queue.length = 0;
     this.#waiting = this.#waiting.filter((other) => other !== stream);
-    return stream.queue
-      .splice(0)
-      .reduce((sum, { type, payload }) => sum + (type === TYPE.data ? payload.length : 0), 0);
   }
 
   /** Makes the next write the last one. */
   end(): void {
     this.#isEnding = true;
+  }
+
+  /** Flushes after this turn of the event loop, so that its frames share a write. */
+  flushSoon(): void {
+    this.#scheduled ??= setImmediate(() => {
+      this.#scheduled = undefined;
+      this.flush();
+    });
   }
 
   flush(): void {
@@ -130,8 +136,7 @@ export class Sender {
   }
 
   #addHeaders({ id, flags, payload }: OutgoingFrame): void {
-    const lacksSize = this.owesTableSize && payload[0] !== NO_TABLE;
-    const block = lacksSize ? Buffer.concat([Uint8Array.of(NO_TABLE), payload]) : payload;
+    const block = this.owesTableSize ? Buffer.concat([NO_TABLE, payload]) : payload;
     this.owesTableSize = false;
     for (const frame of headerFrames(id, flags, block)) this.#frames.push(frame);
   }

@@ -39,7 +39,6 @@ export class Relay {
   readonly #link: Link;
   readonly #metrics: Metrics;
   readonly #limits: Record<'backlog' | 'unsent', Limit>;
-  /** By socket or HTTP/2 session. */
   readonly #connections = new WeakMap<object, ChannelStream>();
   readonly #pipelined = new Set<HttpResponse>();
   /** Complete HTTP/2 responses that wait for their client. Each has its own bytes, which no quota counts any more. */
@@ -90,18 +89,14 @@ export class Relay {
   }
 
   /** Returns the stream that represents the connection in the main thread. It has bytes only in a tunnel. */
-  #connectionOf({ socket, stream }: HttpRequest): ChannelStream {
-    const session = stream?.session;
-    const known = this.#connections.get(session ?? socket);
+  #connectionOf({ socket }: HttpRequest): ChannelStream {
+    const known = this.#connections.get(socket);
     if (known) return known;
     const connection = new ChannelStream(this.#link, ++this.#lastChannel).setMaxListeners(0);
-    this.#connections.set(session ?? socket, connection);
+    this.#connections.set(socket, connection);
     this.#link.send(['connection', connection.channel, socket.remoteAddress, socket.encrypted === true]);
-    if (session) session.once('close', () => connection.destroy());
-    else {
-      socket.once('close', () => connection.destroySoon());
-      connection.once('close', () => socket.destroySoon()).pipe(socket);
-    }
+    socket.once('close', () => connection.destroySoon());
+    connection.once('close', () => socket.destroySoon()).pipe(socket);
     return connection;
   }
 

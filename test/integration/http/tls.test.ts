@@ -241,7 +241,7 @@ describe('HTTP/2', () => {
     }
   });
 
-  it('sends repeated headers and trailers in a form that all versions of Node accept', async () => {
+  it('sends repeated headers and trailers', async () => {
     origin.handler = (_message, response) => {
       response
         .setHeader('content-language', ['de', 'en'])
@@ -253,10 +253,13 @@ describe('HTTP/2', () => {
       ]);
       response.end('ok');
     };
-    expect((await get2('/a')).fields).toMatchObject({
-      'content-language': 'de, en',
-      'set-cookie': ['a=1', 'b=2'],
-    });
+    const stream = session.request({ ':path': '/a' }).resume();
+    const [[, , head], [, , trailers]] = await Promise.all([
+      once(stream, 'response'),
+      once(stream, 'trailers'),
+    ]);
+    expect(head.join()).toContain('content-language,de,content-language,en,set-cookie,a=1,set-cookie,b=2');
+    expect(trailers).toEqual(['content-md5', 'a', 'content-md5', 'b']);
   });
 
   it('sends a header named like a member of Object.prototype unchanged on a memory hit', async () => {

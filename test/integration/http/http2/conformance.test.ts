@@ -174,6 +174,9 @@ const GENERAL: Case[] = [
   ['8.1.1 long body', MALFORMED, sized('1'), frame(DATA, 0, 5, [1]), frame(DATA, END_STREAM, 5, [1])],
   ['8.1.1 short body', MALFORMED, sized('2'), frame(DATA, END_STREAM, 5, [1])],
   ['8.1.1 invalid Content-Length', MALFORMED, sized('+1')],
+  ['8.1.1 two lengths', MALFORMED, post(5, literals('content-length', '1', 'content-length', '1'))],
+  ['8.1.1 early trailers', MALFORMED, sized('1'), frame(HEADERS, WHOLE, 5, literals('x', ''))],
+  ['8.3.1 space in the method', MALFORMED, frame(HEADERS, WHOLE, 5, head('/', 'GET /x'))],
   ['8.3.1 empty path', MALFORMED, get(5, '')],
   ['8.3.1 no path', MALFORMED, frame(HEADERS, WHOLE, 5, [0x82, 0x87])],
   ['8.4 PUSH_PROMISE', PROTOCOL, post(5), frame(PUSH_PROMISE, END_HEADERS, 5, u32(2), head('/'))],
@@ -225,6 +228,22 @@ describe('HTTP/2', () => {
       await client.send(frame(DATA, 0, 1, piece)).until(() => client.body(1).length === sent * piece.length);
     expect(await client.send(frame(DATA, END_STREAM, 1)).outcome(1)).toBe('200');
     expect(client.fields(1)[1]).toEqual(['grpc-status', '0']);
+  });
+
+  it('8.1 sends 100 if asked, and stops the request after an early response', async () => {
+    const { client } = await connectTo();
+    client.send(frame(HEADERS, END_HEADERS, 1, head('/miss', 'PUT'), literals('expect', '100-continue')));
+    expect((await client.until(() => client.of(RST_STREAM, 1)[0])).payload).toEqual(u32(0));
+    expect(client.fields(1).map(([, status]) => status)).toEqual(['100', '200']);
+    expect(client.body(1)).toEqual(bodyOf('/miss'));
+  });
+
+  it('8.1 passes a body of tiny frames', async () => {
+    const { client } = await connectTo();
+    const body = bodyOf('/miss/2000');
+    client.send(post(1), ...[...body].map((byte) => frame(DATA, 0, 1, [byte])), frame(DATA, END_STREAM, 1));
+    await client.outcome(1);
+    expect(client.body(1).equals(body)).toBe(true);
   });
 
   it('passes only misses to the slow path, with the address of the client', async () => {

@@ -2,7 +2,7 @@ import { PassThrough } from 'node:stream';
 import { FastPath } from '../../../../node/http/connections/fast-path.ts';
 import type { HttpRequest, HttpResponse } from '../../../../node/http/connections/messages.ts';
 import { PreparedResponse } from '../../../../node/http/connections/prepared-response.ts';
-import { NodeServers } from '../../../../node/http/connections/slow-path.ts';
+import { NodeServer } from '../../../../node/http/connections/slow-path.ts';
 import { CountingMetrics, StepClock } from '../../../step-clock.ts';
 
 export const IDLE_MS = 60_000;
@@ -16,7 +16,7 @@ export class Site {
   readonly clock = new StepClock();
   readonly metrics = new CountingMetrics();
   readonly fastPath: FastPath;
-  readonly slowPath: NodeServers;
+  readonly slowPath: NodeServer;
   /** The requests that have reached the slow path. */
   readonly passed: HttpRequest[] = [];
   /** Number of those whose response is still open. */
@@ -25,7 +25,7 @@ export class Site {
   constructor() {
     const { clock, metrics } = this;
     const refused = (code: string) => metrics.count(code);
-    this.slowPath = new NodeServers(IDLE_MS, { metrics, refused, handle: this.#handle });
+    this.slowPath = new NodeServer(IDLE_MS, { metrics, refused, handle: this.#handle });
     this.fastPath = new FastPath(IDLE_MS, {
       ...{ clock, metrics, refused, slowPath: this.slowPath, isFront: () => false },
       hit: (request) => {
@@ -43,12 +43,13 @@ export class Site {
     response.once('close', () => this.open--);
     if (message.url === '/never') return;
     response.writeHead(200, []);
-    if (message.url !== '/echo') {
+    if (message.url !== '/echo' || !message.pipe) {
       response.end(bodyOf(message.url ?? ''));
       return;
     }
     response.addTrailers({ 'grpc-status': '0' });
-    message.pipe!(new PassThrough())
+    message
+      .pipe(new PassThrough())
       .on('data', (bytes) => response.write(bytes))
       .on('end', () => response.end());
   };
