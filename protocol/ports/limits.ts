@@ -110,7 +110,7 @@ export const LIMITS = {
   'client.resets': limit(
     'count',
     '128, then 50 per second',
-    'HTTP/2 requests that one client network cancels on one thread. Its further requests wait up to 250 ms. Hits from memory neither count nor wait.',
+    'HTTP/2 requests that one client network cancels on one thread. Its further requests wait 250 ms. Hits from memory neither count nor wait.',
   ),
   'client.bandwidth': limit(
     'bytes',
