@@ -6,7 +6,7 @@ import {
   validateSummary,
 } from '../../protocol/demand/summary.ts';
 import { DemandWindow, type Observation } from '../../protocol/demand/window.ts';
-import type { PopId } from '../../protocol/ids.ts';
+import type { Key16, PopId } from '../../protocol/ids.ts';
 import type { DemandClock } from '../../protocol/ports/clock.ts';
 import type { Gossip, Verdict } from '../../protocol/ports/gossip.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
@@ -23,6 +23,8 @@ const CAPACITY = 65_536;
  */
 export class ObservationBuffer {
   readonly #metrics: Metrics;
+  /** The position in `#waiting` of the last observation that `merge` has added for each resource. */
+  readonly #positions = new Map<Key16, number>();
   #waiting: Observation[] = [];
 
   constructor(metrics: Metrics) {
@@ -39,13 +41,30 @@ export class ObservationBuffer {
     return true;
   }
 
+  /** Like `push`, but if the last request for the resource differs only in its time, raises the count of that one. */
+  merge(observation: Observation): void {
+    const position = this.#positions.get(observation.key16) ?? this.#waiting.length;
+    const last = this.#waiting[position];
+    if (last && areAlike(last, observation))
+      this.#waiting[position] = { ...last, count: (last.count ?? 1) + (observation.count ?? 1) };
+    else if (this.push(observation)) this.#positions.set(observation.key16, this.#waiting.length - 1);
+  }
+
   take(): readonly Observation[] {
     if (this.#waiting.length === 0) return [];
     const taken = this.#waiting;
     this.#waiting = [];
+    this.#positions.clear();
     return taken;
   }
 }
+
+const areAlike = (a: Observation, b: Observation): boolean =>
+  a.clientPrefix === b.clientPrefix &&
+  a.region === b.region &&
+  a.bytes === b.bytes &&
+  a.size === b.size &&
+  a.shareable === b.shareable;
 
 /** The observer has no public messages, only timers. */
 type Message = { readonly type: 'flush' } | { readonly type: 'epoch' };

@@ -323,7 +323,7 @@ function createEdge(
     }),
     observe: (served) => {
       pop.traffic.count(served, clock.monotonic());
-      pop.observations.push(demandOfEdge(served, names));
+      pop.observations.merge(demandOfEdge(served, names));
     },
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
     isExpectedWithin: (key16, periodMs) =>

@@ -11,6 +11,8 @@ const SHARE_MIN = 1 / 8;
 /** Long names have a smaller table, so that clients cannot fill the memory with them. */
 const LONG_NAMES_MAX = 8_192;
 const SHORT_LENGTH_MAX = 256;
+/** Maximum number of names that were learned so recently that they need no renewal. */
+const RECENT_MAX = 1_024;
 
 export interface Name {
   readonly key: ResourceKey;
@@ -24,6 +26,7 @@ export interface Name {
 export class Names {
   readonly #names: BoundedMap<Key16, Name>;
   readonly #longNames: BoundedMap<Key16, Name>;
+  readonly #recent = new Set<Key16>();
 
   /** @param share size of the demand history relative to its default. A smaller history needs fewer names. */
   constructor(share = 1) {
@@ -33,6 +36,11 @@ export class Names {
   }
 
   learn(key16: Key16, name: Name): void {
+    // Each renewal of a key leaves a deleted entry in the map, which V8 must skip during the next renewal.
+    const recent = this.#recent.has(key16) ? this.get(key16) : undefined;
+    if (recent?.key === name.key && recent.site === name.site) return;
+    if (this.#recent.size === RECENT_MAX) this.#recent.clear();
+    this.#recent.add(key16);
     if (name.key.length <= SHORT_LENGTH_MAX) this.#names.set(key16, name);
     else if (name.key.length <= STORED_KEY_MAX) this.#longNames.set(key16, name);
   }

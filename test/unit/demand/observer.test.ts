@@ -113,3 +113,20 @@ describe('Observer', () => {
     expect(shared.map((summary) => summary.pop)).toEqual([pop('b')]);
   });
 });
+
+describe('ObservationBuffer', () => {
+  it('merges the equal requests of a network until they are taken', () => {
+    const buffer = new ObservationBuffer(new CountingMetrics());
+    const one: Observation = {
+      ...{ key16: 'a' as Key16, site: 's' as SiteId, region: 'r' as RegionId },
+      ...{ bytes: 9, size: 9, clientPrefix: 1, at: 0, shareable: true },
+    };
+    for (const change of [{ key16: 'b' as Key16 }, { clientPrefix: 2 }, { bytes: 0 }, { shareable: false }]) {
+      for (const each of [one, { ...one, count: 2 }, { ...one, ...change }]) buffer.merge(each);
+      expect(buffer.take()).toEqual([
+        { ...one, count: 3 },
+        { ...one, ...change },
+      ]);
+    }
+  });
+});
