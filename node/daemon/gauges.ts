@@ -1,5 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import type { CopierStatus } from '../../actors/replication/copier.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
@@ -58,18 +59,20 @@ export function sampleGauges(metrics: MetricsRegistry, parts: Parts, { origins }
     );
     return forecastErrors(status.forecastAccuracy);
   });
-  sampleCertificates(metrics, identity);
 }
 
 /** Reports the expiry of the PoP's certificate and of the TLS certificates in use. */
-export function sampleCertificates(
+export async function sampleCertificates(
   metrics: MetricsRegistry,
   { name, membership }: Identity,
-  tls?: EdgeTls,
-): void {
+  tls: EdgeTls | undefined,
+): Promise<void> {
   const own = membership ? [{ labels: { kind: 'pop', name }, value: membership.own.expiry / 1000 }] : [];
-  const served = (tls ? [tls, ...(tls.others ?? [])] : [])
-    .map(({ certificate }) => new X509Certificate(certificate))
+  const parsed: X509Certificate[] = [];
+  // There may be thousands, and clients are served during a reload.
+  for (const { certificate } of tls ? [tls, ...(tls.others ?? [])] : [])
+    parsed.push(await nextTurn(new X509Certificate(certificate)));
+  const served = parsed
     .map(({ subjectAltName, subject = '', validToDate }) => ({
       labels: { kind: 'tls', name: /DNS:([^,]+)/.exec(subjectAltName ?? '')?.[1] ?? subject },
       value: validToDate.getTime() / 1000,

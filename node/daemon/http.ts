@@ -36,7 +36,7 @@ export async function openHttp(
     const bound = await edge.listeners.apply({ listeners, tls });
     active = config;
     edge.servesOn(bound);
-    sampleCertificates(metrics, identity, tls);
+    await sampleCertificates(metrics, identity, tls);
     onListening(bound.map(printListener).join(',') || undefined);
   };
   const reload = () =>

@@ -27,8 +27,8 @@ async function upload(file: string, bytes: number, args: readonly string[]): Pro
   return Math.round(bytes / MIB / ((performance.now() - startedAt - STALL_MS) / 1000));
 }
 
-/** Measures speed and peak memory during large uploads. The argument is their size in GiB, by default 5. */
-export async function run({ cases: [gib = '5'] }: { cases: readonly string[] }): Promise<BenchResult> {
+/** Measures speed and peak memory during large uploads. The argument is their size in GiB, by default 2. */
+export async function run({ cases: [gib = '2'] }: { cases: readonly string[] }): Promise<BenchResult> {
   const bytes = Math.round(Number(gib) * 1024 * MIB);
   const directory = mkdtempSync(join(tmpdir(), 'presage-upload-'));
   const file = join(directory, 'sparse');

@@ -48,6 +48,7 @@ describe.each(['http', 'https'])('gRPC with a client and an origin on %s', (sche
     vi.stubEnv('NODE_EXTRA_CA_CERTS', files.certificate);
     daemon = await startDaemon(join(directory, scheme), [
       ...['--origin', `${scheme}://127.0.0.1:${port}`, '--http', `${scheme}://127.0.0.1:0`],
+      ...['--http-threads', isSecure ? '2' : '1'],
       ...['--http-tls-certificate', files.certificate, '--http-tls-key', files.key],
       ...['--http-connections', String(4 * CALLS_MAX), '--http-origin-connections', '2'],
     ]);
