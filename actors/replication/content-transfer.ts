@@ -36,6 +36,8 @@ export interface TransferOptions {
   readonly pace?: ((bytes: number) => Promise<void>) | undefined;
   /** Resolves when a client starts to wait. Chunks are then fetched in order. */
   readonly awaited?: Promise<void> | undefined;
+  /** See `Transfers.fetch`. */
+  readonly forwardable?: (() => void) | undefined;
   /** Called when a holder has sent a chunk with the wrong hash. */
   damaged(holder: PopId, chunk: number): void;
 }
@@ -136,11 +138,17 @@ export class ContentTransfer {
   /** Fetches one chunk and reports the outcome to `transfer`. Never rejects. */
   async #fetch(transfer: Transfer, assembler: BlobAssembler, { source, index }: ChunkCall): Promise<void> {
     const { transfers, metrics, fetchTimes } = this.#deps;
-    const { tokens, signal, pace, receivers, damaged } = this.#options;
+    const { tokens, signal, pace, receivers, damaged, forwardable } = this.#options;
     const length = Math.min(CHUNK_BYTES, this.#content.replica.size - index * CHUNK_BYTES);
     try {
       await pace?.(length);
-      const ms = await transfers.fetch(source, await tokens.of(source), assembler.request(index), signal);
+      const ms = await transfers.fetch(
+        source,
+        await tokens.of(source),
+        assembler.request(index),
+        signal,
+        forwardable,
+      );
       fetchTimes.transfer(source, length, ms);
       assembler.written(index);
       transfer.arrived(index);

@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
 import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
@@ -58,6 +59,8 @@ export interface Pull extends Waiter {
   readonly isForRange?: boolean;
   /** Whether a slice is part of a download or a copy, for which throughput matters more than latency. */
   readonly isBulk?: boolean;
+  /** The file that a slice belongs to. */
+  readonly file?: ResourceKey;
   /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
   readonly pace?: (bytes: number) => Promise<void>;
 }
@@ -71,6 +74,7 @@ const OFFERS_MAX = 4;
 const RELAYS_MAX = 8;
 /** How much more distant than the holder a relay may be while a client waits, ms of round trip. */
 const DETOUR_MS = 100;
+const CHAINS_MAX = 256;
 
 /**
  * Fetches replicas from other PoPs. It requests an offer from the nearest holder, then fetches chunks from several
@@ -81,7 +85,9 @@ export class Puller {
   readonly #deps: PullerDeps;
   readonly #requests: ReplicaRequests;
   readonly #arriving = new Map<Key16, OfferedContent>();
-  readonly #bulkPulls = new Map<Key16, Promise<unknown>>();
+  readonly #bulkPulls = new Map<Key16, PromiseWithResolvers<void>>();
+  /** The last holder of each copied file. It knows the order of the chain, so it is preferred to nearer ones. */
+  readonly #chainHolders = new BoundedMap<ResourceKey, PopId>(CHAINS_MAX);
   /** Running transfers with their start, monotonic ms. */
   readonly #running = new Map<ContentTransfer, number>();
 
@@ -99,24 +105,29 @@ export class Puller {
   /** Returns a replica that may be served, or `undefined` if no holder had one that may be stored here. */
   pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
     const { key16, isBulk } = request;
+    if (!isBulk) return this.#pull(request, holders);
+    const forwardable = this.#bulkPulls.get(key16) ?? Promise.withResolvers<void>();
+    const end = () => {
+      this.#bulkPulls.get(key16)?.resolve();
+      this.#bulkPulls.delete(key16);
+    };
+    this.#bulkPulls.set(key16, forwardable);
     const pulling = this.#pull(request, holders);
-    if (isBulk) {
-      const forget = () => this.#bulkPulls.delete(key16);
-      this.#bulkPulls.set(key16, pulling.then((found) => found?.stored).then(forget, forget));
-    }
+    pulling.then((found) => found?.stored).then(end, end);
     return pulling;
   }
 
-  /** Resolves when the pull of a slice has ended, if one is running. Never rejects. */
-  pulled(key16: Key16): Promise<unknown> | undefined {
-    return this.#bulkPulls.get(key16);
+  /** Resolves when a slice that is being pulled can be forwarded, or its pull has ended. Never rejects. */
+  forwardable(key16: Key16): Promise<void> | undefined {
+    return this.#bulkPulls.get(key16)?.promise;
   }
 
   async #pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
     const usable = holders.filter(
       (pop) => !this.watchdog.skips(pop, request.fetchOnBehalf ? 'fetches' : 'offers'),
     );
-    const near = this.#byDistance(usable).slice(0, OFFERS_MAX);
+    const copied = purposeOf(request) === 'copy' ? request.file : undefined;
+    const near = this.#byDistance(usable, copied && this.#chainHolders.get(copied)).slice(0, OFFERS_MAX);
     const senders = new Set(near.filter((pop) => !this.watchdog.skips(pop, 'transfers')));
     const accept = this.#deps.offers.begin(request.key16);
     for (const holder of near) {
@@ -124,6 +135,7 @@ export class Puller {
       const offered = received && accept(holder, received);
       if (!received) senders.delete(holder);
       if (!offered || (typeof offered.body === 'string' && !senders.has(holder))) continue;
+      if (copied) this.#chainHolders.set(copied, holder);
       try {
         return await this.#take(request, offered, holder, [...senders]);
       } catch (error) {
@@ -149,10 +161,11 @@ export class Puller {
     return this.#arriving.get(key16);
   }
 
-  #byDistance(holders: readonly PopId[]): PopId[] {
+  #byDistance(holders: readonly PopId[], preferred: PopId | undefined): PopId[] {
     const { peers } = this.#deps;
     const connected = new Set(peers.connected());
-    const distance = (pop: PopId) => peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER;
+    const distance = (pop: PopId) =>
+      pop === preferred ? -1 : (peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER);
     return holders
       .filter((pop) => connected.has(pop))
       .sort((a, b) => distance(a) - distance(b) || (a < b ? -1 : 1));
@@ -165,7 +178,7 @@ export class Puller {
       variant: request.variant,
       fetchOnBehalf: request.fetchOnBehalf,
       maxAgeMs: request.maxAgeMs,
-      purpose: request.isForRange ? 'range' : undefined,
+      purpose: purposeOf(request),
       arriving,
     };
     try {
@@ -232,7 +245,7 @@ export class Puller {
   }
 
   /**
-   * Waits until the PoP that requested a slice last has received it. PoPs that copy the same file thus form a chain, in
+   * Waits until the PoP that requested a slice last is receiving it. PoPs that copy the same file thus form a chain, in
    * which each one sends every slice once. A relay provides only a token; metadata and hash come from the offer.
    */
   async #lastRelay(request: Pull, offered: OfferedReplica, holder: PopId) {
@@ -276,13 +289,13 @@ export class Puller {
     this.#running.set(transfer, this.#deps.clock.monotonic());
     const whole = tracer
       .call({ name: 'peer transfer', attributes: { 'presage.bytes': replica.size } }, () => transfer.run())
-      .finally(() => {
-        this.#running.delete(transfer);
-        if (this.#arriving.get(key16) === content) this.#arriving.delete(key16);
-      })
       .then(() => {
         metrics.count('pulled_bytes_total', { source }, replica.size);
         return this.#adopt(replica);
+      })
+      .finally(() => {
+        this.#running.delete(transfer);
+        if (this.#arriving.get(key16) === content) this.#arriving.delete(key16);
       });
     await this.watchdog
       .firstChunk(holders[0], Promise.race([whole, transfer.begun]), request)
@@ -326,6 +339,7 @@ export class Puller {
     const connected = new Set(peers.connected());
     return new ContentTransfer(this.#deps, content, {
       ...{ tokens, signal, pace, awaited, encrypted: this.#isPrivate(replica) },
+      forwardable: this.#bulkPulls.get(key16)?.resolve,
       holders: [...new Set(holders)],
       receivers: receivers.filter(
         (pop) => connected.has(pop) && !holders.includes(pop) && !this.watchdog.skips(pop, 'transfers'),
@@ -348,6 +362,11 @@ export class Puller {
     if (blobs.size(replica.content) !== replica.size) throw new PresageError('CONTENT_MISMATCH');
     return index.adopt(replica);
   }
+}
+
+function purposeOf({ isForRange, isBulk, pace }: Pull): ReplicaRequest['purpose'] {
+  if (isForRange) return 'range';
+  return isBulk && pace ? 'copy' : undefined;
 }
 
 /** Returns the body that a peer sent. Throws `CONTENT_MISMATCH` if it is not the content of the replica. */

@@ -66,7 +66,7 @@ export class ReplicaRequests {
     const reply = await this.#tracer.call(
       { name: 'peer request', attributes: { 'presage.peer': holder } },
       (traceparent) =>
-        request.fetchOnBehalf || request.purpose === 'relay'
+        request.fetchOnBehalf || request.purpose === 'relay' || request.purpose === 'copy'
           ? this.#obtain(holder, { ...request, traceparent }, signal)
           : this.#join(holder, { ...request, traceparent }, signal),
     );
@@ -76,7 +76,7 @@ export class ReplicaRequests {
     throw new PresageError('PEER_REFUSED', `the peer refused: ${code}`, { code });
   }
 
-  /** Sends one request without batching, because the peer may have to fetch the resource first. */
+  /** Sends one request without batching, because the peer may have to wait for the origin or another PoP. */
   async #obtain(holder: PopId, request: ReplicaRequest, signal?: AbortSignal): Promise<ReplicaReply> {
     const deadline = this.#clock.monotonic() + OBTAIN_DEADLINE_MS;
     const fetches = this.#fetches.get(holder) ?? { running: 0, queued: new Set<() => void>() };

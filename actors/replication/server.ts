@@ -55,8 +55,8 @@ export interface ReplicaServerDeps {
   ): Promise<Replica | undefined>;
   /** Returns a replica whose blob is still arriving on this PoP. */
   arriving(key16: Key16): OfferedContent | undefined;
-  /** See `Puller.pulled`. If absent, requests for a relay do not wait. */
-  pulled?(key16: Key16): Promise<unknown> | undefined;
+  /** See `Puller.forwardable`. If absent, requests for a relay do not wait. */
+  forwardable?(key16: Key16): Promise<unknown> | undefined;
 }
 
 /** A peer that waits for a reply, until `signal` aborts. */
@@ -78,7 +78,7 @@ interface Context extends ReplicaServerDeps {
  * allows.
  */
 export function serveReplicas(given: ReplicaServerDeps): void {
-  const deps = { ...given, receivers: new Receivers() };
+  const deps = { ...given, receivers: new Receivers(given.clock) };
   deps.streams.handle(REPLICA_PROTOCOL, (from, requests, signal) =>
     offerReplicas(deps, { from, signal }, requests),
   );
@@ -132,7 +132,7 @@ async function offerReplica(
 ): Promise<UnsignedOffer | undefined> {
   const { from } = caller;
   if (request.damaged !== undefined) await checkChunk(deps, from, request, request.damaged);
-  if (request.purpose === 'relay') await deps.pulled?.(request.key16);
+  if (request.purpose === 'relay') await deps.forwardable?.(request.key16);
   const held = newestReplica(deps.index, await deps.index.load(request.key16), request.variant);
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
   if (arriving && deps.index.validity(arriving.replica) === 'valid')
@@ -143,7 +143,10 @@ async function offerReplica(
   allowedSite(deps, from, replica.site);
   if (!isShareable(replica.headers)) return undefined;
   const chunks = replica.body ? [replica.content] : await deps.blobs.chunkHashes(replica.content);
-  if (replica.size > INLINE_BYTES) return offerContent(deps, from, { replica, chunks });
+  if (replica.size > INLINE_BYTES) {
+    if (request.purpose === 'copy') await deps.receivers.turn(replica, from);
+    return offerContent(deps, from, { replica, chunks });
+  }
   const body = await readBody(deps.blobs, replica);
   return { sentAt: deps.demand.now(), replica, chunks, body, receivers: [] };
 }
@@ -152,7 +155,7 @@ async function offerReplica(
 function offerContent(deps: Context, from: PopId, { replica, chunks }: OfferedContent): UnsignedOffer {
   allowedSite(deps, from, replica.site);
   const { content } = replica;
-  const receivers = deps.receivers.add(replica, from, deps.clock.monotonic());
+  const receivers = deps.receivers.add(replica, from);
   return {
     sentAt: deps.demand.now(),
     replica,

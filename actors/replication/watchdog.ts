@@ -78,7 +78,11 @@ export class PeerWatchdog {
 
   /** Requests an offer from a peer that is still receiving a slice. Throws as `offer` does. */
   relayed(peer: PopId, key16: Key16, { signal, awaited }: Waiter): Offer {
-    const offer = this.#requests.send(peer, { key16, variant: undefined, purpose: 'relay' }, signal);
+    const offer = this.#requests.send(
+      peer,
+      { key16, variant: undefined, purpose: 'relay', arriving: true },
+      signal,
+    );
     return this.#record(peer, 'relays', this.#within(offer, this.#chunkMs(peer), awaited));
   }
 

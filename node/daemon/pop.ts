@@ -401,7 +401,7 @@ function servePeers(
     signer: new ReplicaSigner({ self, privateKey, clock, metrics, yieldTurn }),
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),
-    pulled: (key16) => puller.pulled(key16),
+    forwardable: (key16) => puller.forwardable(key16),
     fetchOnBehalf: (key, key16, site, { from, signal, isForRange = false }, variant) => {
       names.learn(key16, { key, site: site.id });
       if (variant !== undefined) return edge.refreshOnBehalf(site, { key, key16, variant });

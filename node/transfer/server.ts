@@ -8,6 +8,7 @@ import type { Head } from '../http/connections/request-head.ts';
 import { prefixOf } from '../platform/address.ts';
 import { compress } from '../platform/compression.ts';
 import { type BlobPlace, ChunkFile } from '../storage/blobs/chunk-file.ts';
+import type { ArrivingChunk } from './arriving-chunk.ts';
 import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 import { ServedConnection } from './served-connection.ts';
@@ -32,6 +33,7 @@ export interface ServerOptions extends BlobPlace {
 interface ServerDeps {
   /** Returns the file of a blob that this PoP is still fetching. */
   readonly partial: (content: BlobHash) => Promise<ChunkFile> | undefined;
+  arriving(content: BlobHash): ArrivingChunk | undefined;
   readonly buffers: ChunkBuffers;
   readonly metrics: Metrics;
 }
@@ -152,6 +154,9 @@ export class TransferServer {
     if (head.method !== 'GET' || !isBlobHash(content)) throw new PresageError('HTTP_MALFORMED');
     const token = /^Bearer ([\w-]{1,64})$/.exec(fieldOf(head, 'authorization') ?? '')?.[1] ?? '';
     if (fingerprint !== this.#own) checkToken(this.#options.secret, fingerprint, content, token);
+    const arriving = this.#deps.arriving(content);
+    if (arriving?.hasBegun && fieldOf(head, 'range') === `bytes=0-${arriving.size - 1}`)
+      return this.#forward(connection, arriving);
     const send = (file: ChunkFile) => this.#sendFile(head, connection, file);
     const open = () => ChunkFile.openWhole(this.#options, content);
     await this.#files.use(content, open, send).catch(async (error: unknown) => {
@@ -160,6 +165,27 @@ export class TransferServer {
       await send(partial);
     });
   };
+
+  async #forward({ socket, write }: ServedConnection, chunk: ArrivingChunk): Promise<void> {
+    const { size } = chunk;
+    const buffer = this.#deps.buffers.take();
+    let length = 0;
+    let written: Promise<void> | undefined;
+    this.#sentAt.set(socket, Number.POSITIVE_INFINITY);
+    socket.write(
+      `HTTP/1.1 206 Partial Content\r\nContent-Length: ${size}\r\nContent-Range: bytes 0-${size - 1}/${size}\r\n\r\n`,
+    );
+    await chunk.forward((bytes) => {
+      const copy = buffer.subarray(length, length + bytes.length);
+      length += bytes.copy(copy);
+      if (length < size) socket.write(copy);
+      else written = write(copy);
+    });
+    if (!written) return void socket.destroy();
+    await written;
+    this.#sentAt.set(socket, performance.now());
+    this.#deps.buffers.release(buffer);
+  }
 
   async #sendFile(head: Head, { socket, write }: ServedConnection, file: ChunkFile): Promise<void> {
     const range = fieldOf(head, 'range');

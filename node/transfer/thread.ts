@@ -8,6 +8,7 @@ import type { ChunkRequest } from '../../protocol/ports/blobs.ts';
 import { CHUNK_BYTES } from '../../protocol/ports/blobs.ts';
 import { ThreadRecords, type ThreadReport } from '../platform/thread-report.ts';
 import { ChunkFile } from '../storage/blobs/chunk-file.ts';
+import { ArrivingChunk } from './arriving-chunk.ts';
 import { ChunkBuffers } from './buffers.ts';
 import { PeerConnection, type TransferAddress } from './connection.ts';
 import { type ServerOptions, TransferServer } from './server.ts';
@@ -44,6 +45,7 @@ export class TransferThread {
   readonly #files = new SharedFiles<ChunkFile>();
   /** The latest assembler of each blob that is arriving. */
   readonly #assemblers = new BoundedMap<BlobHash, number>(ARRIVING_MAX);
+  readonly #arriving = new Map<BlobHash, ArrivingChunk>();
   readonly #peers = new Map<PopId, TransferPeer>();
   readonly #links = new Map<PopId, Set<Link>>();
   #options: ServerOptions | undefined;
@@ -54,6 +56,7 @@ export class TransferThread {
     this.#options = options;
     this.#server = new TransferServer(options, {
       ...{ buffers: this.#buffers, metrics: this.#records.metrics },
+      arriving: (content) => this.#arriving.get(content),
       partial: (content) => this.#files.get(`${this.#assemblers.get(content)}`),
     });
     try {
@@ -85,12 +88,23 @@ export class TransferThread {
     token: string,
     chunk: ChunkRequest,
   ): Promise<number | Failure> {
+    const { content, size } = chunk;
+    const arriving = size > CHUNK_BYTES || this.#arriving.has(content) ? undefined : new ArrivingChunk(size);
+    if (arriving) this.#arriving.set(content, arriving);
     try {
-      return await this.#fetch(pop, connections, token, chunk);
+      return await this.#fetch(pop, connections, token, chunk, arriving);
     } catch (error) {
       const { code, message } = coded(error);
       return { code, message };
+    } finally {
+      arriving?.end();
+      if (arriving) this.#arriving.delete(content);
     }
+  }
+
+  /** Waits until a blob that is being fetched can be forwarded. Returns false if that is not possible. */
+  async forwardable(content: BlobHash): Promise<boolean> {
+    return this.#arriving.get(content)?.begun ?? false;
   }
 
   receivers(): number {
@@ -106,7 +120,13 @@ export class TransferThread {
     for (const pop of this.#links.keys()) this.#disconnect(pop);
   }
 
-  async #fetch(pop: PopId, connections: number, token: string, chunk: ChunkRequest): Promise<number> {
+  async #fetch(
+    pop: PopId,
+    connections: number,
+    token: string,
+    chunk: ChunkRequest,
+    arriving: ArrivingChunk | undefined,
+  ): Promise<number> {
     const { content, size, index, assembler } = chunk;
     this.#assemblers.set(content, assembler);
     const start = index * CHUNK_BYTES;
@@ -118,7 +138,12 @@ export class TransferThread {
         this.#withConnection(pop, connections, (connection) =>
           connection.fetch({
             ...{ content, token, start, length },
-            accept: (bytes) => file.write(chunk, bytes),
+            progress: (bytes) => arriving?.received(bytes),
+            accept: (bytes) =>
+              file
+                .write(chunk, bytes)
+                .then(() => arriving?.received(bytes))
+                .finally(() => arriving?.end()),
           }),
         ),
     );

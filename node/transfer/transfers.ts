@@ -98,11 +98,25 @@ export class HttpsTransfers implements Transfers {
     return issueToken(this.#options.secret, peer.fingerprint, content);
   }
 
-  async fetch(pop: PopId, token: string, chunk: ChunkRequest, signal?: AbortSignal): Promise<number> {
+  async fetch(
+    pop: PopId,
+    token: string,
+    chunk: ChunkRequest,
+    signal?: AbortSignal,
+    forwardable?: () => void,
+  ): Promise<number> {
     const roundTripMs = this.#deps.roundTripMs(pop) ?? 0;
     const connections = Math.min(CONNECTIONS_MAX, 1 + Math.floor(roundTripMs / FILLED_MS));
     if (!this.#thread) throw new PresageError('WORKER_FAILED');
-    const outcome = await until(this.#thread.remote.fetch(pop, connections, token, chunk), signal);
+    const { remote } = this.#thread;
+    const fetching = remote.fetch(pop, connections, token, chunk);
+    // If the thread fails, so does the fetch.
+    if (forwardable)
+      remote.forwardable(chunk.content).then(
+        (isReady) => isReady && forwardable(),
+        () => undefined,
+      );
+    const outcome = await until(fetching, signal);
     const failure = typeof outcome === 'number' ? undefined : outcome;
     const isProblem = failure?.code === 'TRANSFER_UNREACHABLE' || failure?.code === 'TRANSFER_IDENTITY';
     if (isProblem) this.#problems.set(pop, failure.code);

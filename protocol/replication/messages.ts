@@ -41,7 +41,7 @@ const requestSchema = v.strictTuple([
   v.boolean(),
   v.nullable(uint()),
   v.nullable(text(TRACEPARENT_LENGTH)),
-  v.nullable(v.pipe(text(5), v.picklist(['range', 'relay']))),
+  v.nullable(v.pipe(text(5), v.picklist(['range', 'copy', 'relay']))),
 ]);
 
 export interface ReplicaRequest {
@@ -60,9 +60,10 @@ export interface ReplicaRequest {
   readonly traceparent?: string | undefined;
   /**
    * - `range`: a home PoP fetches only the head of a large file.
-   * - `relay`: a PoP that is pulling the replica replies when it has stored it.
+   * - `copy`: a holder may delay its reply, so that the PoPs that copy a file keep their order for all slices.
+   * - `relay`: a PoP that is pulling the replica replies when it can forward it.
    */
-  readonly purpose?: 'range' | 'relay' | undefined;
+  readonly purpose?: 'range' | 'copy' | 'relay' | undefined;
 }
 
 /** Whether a replica is older than a request allows. */
@@ -243,7 +244,7 @@ const replicaReplies = messageCodec<typeof repliesSchema, readonly ReplicaReply[
 
 /** Metadata of replicas, and how to fetch their blobs. */
 export const REPLICA_PROTOCOL = streamProtocol({
-  ...{ name: 'replica', id: '/presage/replica/6', concurrency: 32 },
+  ...{ name: 'replica', id: '/presage/replica/7', concurrency: 32 },
   ...{ request: replicaRequests, reply: replicaReplies },
 });
 

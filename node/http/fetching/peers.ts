@@ -57,7 +57,8 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
       // A replica from a peer would replace the trusted one, and need the origin anyway.
       if (isRefresh && site.verify === 'origin') return undefined;
       const silent = new Set<PopId>();
-      const request = { key16, ...options, silent: (pop: PopId) => void silent.add(pop) };
+      const file = fileKeyOf(key);
+      const request = { key16, file, ...options, silent: (pop: PopId) => void silent.add(pop) };
       const holders = isRefresh ? [] : replicas.holders(key16, allowed);
       if (holders.length > 0) {
         const found = await puller.pull(request, holders);
@@ -67,10 +68,10 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
       if (site.shield === 'off' || (passed.get(key16) ?? 0) > deps.clock.monotonic()) return undefined;
       const isUsable = (pop: PopId) => !silent.has(pop) && !puller.watchdog.skips(pop, 'fetches');
       for (let attempt = 0; attempt < HOME_ATTEMPTS; attempt += 1) {
-        const homes = rendezvous(key16Of(fileKeyOf(key), site.secret), [
-          peers.self,
-          ...allowed.filter(isUsable),
-        ]).slice(0, site.verify === 'two' ? 2 : 1);
+        const homes = rendezvous(key16Of(file, site.secret), [peers.self, ...allowed.filter(isUsable)]).slice(
+          0,
+          site.verify === 'two' ? 2 : 1,
+        );
         if (homes.includes(peers.self)) break;
         const pull = () => puller.pull({ ...request, fetchOnBehalf: { key, site: site.id } }, homes);
         const call = calls.start(options, homes, pull);
