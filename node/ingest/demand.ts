@@ -1,9 +1,10 @@
 import { createHmac, randomBytes } from 'node:crypto';
+import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Geography } from '../../protocol/charter/geography.ts';
 import { groupOfKey, kindOfPath } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import { codeOf, type ErrorCode } from '../../protocol/errors.ts';
-import { key16Of, type RegionId } from '../../protocol/ids.ts';
+import { type Key16, key16Of, type RegionId } from '../../protocol/ids.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../protocol/sites/key.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
@@ -18,9 +19,21 @@ export interface DemandParts {
   readonly names: Names;
 }
 
+/** Memoizes `classify`, which would otherwise scan the key for every hit. */
+const classes = new BoundedMap<Key16, { readonly kind: number; readonly group: number }>(4_096);
+
+function classify({ key16, key }: Demand) {
+  const known = classes.get(key16);
+  if (known) return known;
+  const found = { kind: kindOfPath(fileKeyOf(key)), group: groupOfKey(key) };
+  classes.set(key16, found);
+  return found;
+}
+
 /** Converts a request that the edge served into an observation of demand, and records its key in `names`. */
 export function demandOfEdge(seen: Demand, names: Names): Observation {
   names.learn(seen.key16, { key: seen.key, site: seen.site.id });
+  const { kind, group } = classify(seen);
   return {
     key16: seen.key16,
     site: seen.site.id,
@@ -31,8 +44,8 @@ export function demandOfEdge(seen: Demand, names: Names): Observation {
     at: seen.at,
     shareable: seen.shareable,
     query: seen.query,
-    kind: kindOfPath(fileKeyOf(seen.key)),
-    group: groupOfKey(seen.key),
+    kind,
+    group,
     count: seen.count ?? 1,
   };
 }
