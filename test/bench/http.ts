@@ -118,8 +118,9 @@ async function measure(
   const runs = lists<Loaded>();
   const originRequests = lists<number>();
   for (const server of names) await warm(`${servers[server]!.url}/${bytes}`, bytes);
-  // This run fills the caches, and lets V8 compile the code.
-  for (const server of ['peer', 'ours'] as const) await load(servers[server]!, directory, -1);
+  // These runs fill the caches. V8 needs two to compile the code.
+  for (const [n, server] of (['peer', 'ours', 'ours'] as const).entries())
+    await load(servers[server]!, directory, ROUNDS + n);
   for (let round = 0; round < ROUNDS; round += 1) {
     for (const server of names) {
       const at = servers[server]!;
