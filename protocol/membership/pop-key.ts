@@ -1,5 +1,6 @@
 import { createPublicKey, type KeyObject } from 'node:crypto';
 import { base58btc } from 'multiformats/bases/base58';
+import { BoundedMap } from '../bounded-map.ts';
 import { PUBLIC_KEY_BYTES, sign, verify } from '../ed25519.ts';
 import { PresageError } from '../errors.ts';
 import type { PopId } from '../ids.ts';
@@ -9,6 +10,9 @@ import type { PopId } from '../ids.ts';
 /** Identity multihash (0x00) of 36 bytes (0x24): protobuf `{ Type: Ed25519 (1), Data: 32 bytes }`. */
 const PREFIX = Uint8Array.of(0x00, 0x24, 0x08, 0x01, 0x12, 0x20);
 const POP_ID = /^12D3KooW[1-9A-HJ-NP-Za-km-z]{44}$/;
+
+/** Decoded public keys, for twice the largest roster. */
+const publicKeys = new BoundedMap<PopId, Uint8Array>(1_024);
 
 /** The 32 raw bytes of an Ed25519 public key. `key` may be the private key. */
 export function rawPublicKey(key: KeyObject): Uint8Array {
@@ -65,7 +69,9 @@ export function verifyBody(
 /** Whether a PoP signed `message`, by the public key that its id contains. Never throws. */
 export function verifyByPop(pop: PopId, message: Uint8Array, signature: Uint8Array): boolean {
   try {
-    return verify(message, signature, publicKeyOf(pop));
+    const publicKey = publicKeys.get(pop) ?? publicKeyOf(pop);
+    publicKeys.set(pop, publicKey);
+    return verify(message, signature, publicKey);
   } catch {
     return false;
   }
