@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
+import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import { manifestOf } from '../../contract/storage/blobs/contract.ts';
 import { begin, digest, end, get, held, origin, slowClient, under } from './fill-fixture.ts';
@@ -49,17 +50,21 @@ describe('Request collapsing', () => {
 
   it('serves collapsed requests after the leader disconnects', async () => {
     const body = randomBytes(500_000);
+    const left = Promise.withResolvers<void>();
     await begin(async (_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length });
       response.write(body.subarray(0, 1000));
-      await pause(150);
+      await left.promise;
       response.end(body.subarray(1000));
     });
     const first = slowClient('/a');
-    await pause(60);
-    const second = get('/a');
+    await expect.poll(() => origin.seen).toHaveLength(1);
+    const second = await request(`${under.url}/a`);
     first.socket.destroy();
-    expect(digest((await second).bytes)).toBe(digest(body));
+    // The edge notices the closed connection before it completes a later request.
+    await get('/other', { 'cache-control': 'only-if-cached' });
+    left.resolve();
+    expect(digest(await second.body.bytes())).toBe(digest(body));
     await expect.poll(() => held('/a').length).toBe(1);
     expect(origin.seen).toHaveLength(1);
   });
