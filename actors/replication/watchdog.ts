@@ -106,10 +106,12 @@ export class PeerWatchdog {
   async #fetched(peer: PopId, site: SiteId, request: ReplicaRequest, waiter: Waiter): Offer {
     const { signal, awaited } = waiter;
     const controller = new AbortController();
-    const offer = this.#fetch(
-      peer,
-      request,
-      AbortSignal.any([controller.signal, ...(signal ? [signal] : [])]),
+    // Node keeps a signal from `AbortSignal.any` in a global set while it has a listener, with all that this can reach.
+    const cancel = () => controller.abort(signal?.reason);
+    if (signal?.aborted) cancel();
+    else signal?.addEventListener('abort', cancel);
+    const offer = this.#fetch(peer, request, controller.signal).finally(() =>
+      signal?.removeEventListener('abort', cancel),
     );
     if (await this.#settles(offer, this.#replyMs(peer), awaited)) return offer;
     const probe = this.#requests.send(peer, { key16: request.key16, variant: request.variant });

@@ -39,17 +39,20 @@ export interface NodeServerDeps {
 export class NodeServer implements SlowPath {
   readonly handle: NodeServerDeps['handle'];
   readonly #retired = new WeakSet<Socket>();
-  readonly #http1: Server;
+  readonly #createServer: () => Server;
+  /** Created for the first connection, because it starts a real timer, which a simulated PoP must not have. */
+  #http1: Server | undefined;
 
   /** @param clientTimeoutMs idle timeout of connections, real ms */
   constructor(clientTimeoutMs: number, deps: NodeServerDeps) {
     const timeouts = declareTimeouts(deps.metrics, clientTimeoutMs);
     this.handle = deps.handle;
-    this.#http1 = http1Server(timeouts, this.#retired, deps);
+    this.#createServer = () => http1Server(timeouts, this.#retired, deps);
   }
 
   takeOver(socket: Socket, bytes: Buffer, isRetired: boolean): ServedConnection {
     if (isRetired) this.#retired.add(socket);
+    this.#http1 ??= this.#createServer();
     this.#http1.emit('connection', socket);
     socket.emit('data', withEscapedTarget(bytes));
     return {
@@ -62,7 +65,7 @@ export class NodeServer implements SlowPath {
 
   /** Stops the timer that checks timeouts. Call it after the last connection has closed. */
   close(): void {
-    this.#http1.close();
+    this.#http1?.close();
   }
 }
 

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { collectGarbage } from '../../../node/platform/memory.ts';
 import type { DecidedState } from '../../../protocol/decision/state.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import { BoundsChecker } from './checkers/bounds.ts';
@@ -54,6 +55,17 @@ describe('Simulated cluster', () => {
   it.each([6, 9])('serves no response that a Byzantine PoP has forged: seed %i', async (seed) => {
     const { broken } = await new Scenario({ seed, pops: 4, faults: new Set<Fault>(['liars']) }).run();
     expect(broken, `${again(seed)} --pops 4 --faults liars`).toBeUndefined();
+  });
+
+  // Otherwise, a run of thousands of seeds exhausts the memory. In this history, a pull never ends.
+  it('leaves no timer or listener that keeps it in memory', async () => {
+    const scenario = new WeakRef(new Scenario({ seed: 13 }));
+    await scenario.deref()?.run();
+    const isCollected = () => {
+      collectGarbage();
+      return scenario.deref() === undefined;
+    };
+    await expect.poll(isCollected).toBe(true);
   });
 
   it('produces the same history for the same seed', async () => {
