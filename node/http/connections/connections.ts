@@ -64,12 +64,11 @@ export class Connections {
     const isFront = this.#deps.isFront(address);
     const client = isFront ? address : prefixOf(address);
     const own: Connected = this.#clients.get(client) ?? new Set();
-    const reached = this.#reachedLimit(isFront ? 0 : own.size + this.#shared.elsewhere(client));
+    const size = isFront ? 0 : own.size + this.#shared.elsewhere(client);
+    const reached = this.#reachedLimit(size);
     if (reached) {
       reached.reject();
-      if (
-        !(reached === this.#perClient ? this.#closeIdle([own]) : this.#displace(own, isFront ? 0 : own.size))
-      ) {
+      if (!(reached === this.#perClient ? this.#closeIdle([own]) : this.#displace(own, size))) {
         socket.destroy();
         return false;
       }
@@ -104,14 +103,17 @@ export class Connections {
     return memory && memory.spareBytes <= 0 && size >= GUARANTEED ? memory.limit : undefined;
   }
 
-  /** Closes a connection for a client that has `size`. Other clients lose one only if they have more. */
+  /** Closes a connection for a client that has `size` in all threads. Other clients lose one only if they have more. */
   #displace(own: Connected, size: number): boolean {
-    const larger = [...this.#clients.values()].filter((other) => other.size > size);
+    const larger = [...this.#clients]
+      .filter(([client, other]) => other.size + this.#shared.elsewhere(client) > size)
+      .map(([, other]) => other);
     if (this.#closeIdle([...larger, own])) return true;
     // Otherwise, a few networks could lock out all others with responses that they never read.
     const largest = larger.reduce((a, b) => (b.size > a.size ? b : a), own);
-    const newest = largest.size > BUSY_FACTOR * (size + 1) ? [...largest].at(-1) : undefined;
+    const newest = [...largest].at(-1);
     if (!newest || this.#deps.isFront(newest.socket.remoteAddress ?? '')) return false;
+    if (largest.size + this.#shared.elsewhere(newest.client) <= BUSY_FACTOR * (size + 1)) return false;
     this.#remove(largest, newest);
     newest.socket.destroy();
     return true;

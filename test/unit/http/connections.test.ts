@@ -2,6 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { Connections } from '../../../node/http/connections/connections.ts';
+import { prefixOf } from '../../../node/platform/address.ts';
 import { CountingMetrics } from '../../step-clock.ts';
 
 /** The members of a socket that `Connections` uses. */
@@ -92,6 +93,13 @@ describe('Connections', () => {
     expect(states([small!, ...open(connections, ['10.0.0.2!'])])).toEqual([true, false]);
     expect(states(open(connections, ['10.0.9.1']))).toEqual([false]);
     expect(states(busy).filter(Boolean)).toHaveLength(1);
+  });
+
+  it('compares networks by their connections in all threads', () => {
+    const elsewhere = (client?: string) =>
+      client === undefined ? 63 : client === prefixOf('10.1.0.1') ? 5 : 0;
+    const connections = new Connections(64, { ...deps, shared: { add: () => undefined, elsewhere } });
+    expect(states(open(connections, ['10.0.0.1', '10.1.0.1']))).toEqual([false, true]);
   });
 
   it('frees a slot when a connection closes', () => {
