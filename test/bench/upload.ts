@@ -27,8 +27,12 @@ async function upload(file: string, bytes: number, args: readonly string[]): Pro
   return Math.round(bytes / MIB / ((performance.now() - startedAt - STALL_MS) / 1000));
 }
 
-/** Measures speed and peak memory during large uploads. The argument is their size in GiB, by default 2. */
-export async function run({ cases: [gib = '2'] }: { cases: readonly string[] }): Promise<BenchResult> {
+/** Measures speed and peak memory during large uploads. Arguments: the size in GiB, then `http`, `https` or `h2`. */
+export async function run({
+  cases: [gib = '2', ...only],
+}: {
+  cases: readonly string[];
+}): Promise<BenchResult> {
   const bytes = Math.round(Number(gib) * 1024 * MIB);
   const directory = mkdtempSync(join(tmpdir(), 'presage-upload-'));
   const file = join(directory, 'sparse');
@@ -53,12 +57,13 @@ export async function run({ cases: [gib = '2'] }: { cases: readonly string[] }):
     const memoryMiB = [peakMiB(daemon.process.pid)];
     say(`${gib} GiB directly: ${peer} MiB/s; the idle daemon took up to ${memoryMiB[0]} MiB`);
     const clients = {
-      'HTTP/1.1': [plain],
-      'HTTPS/1.1, chunked': [secure, '--http1.1', '-H', 'Transfer-Encoding: chunked'],
-      'HTTP/2': [secure, '--http2'],
+      http: [plain],
+      https: [secure, '--http1.1', '-H', 'Transfer-Encoding: chunked'],
+      h2: [secure, '--http2'],
     };
     const runs: number[] = [];
     for (const [name, args] of Object.entries(clients)) {
+      if (only.length > 0 && !only.includes(name)) continue;
       runs.push(await upload(file, bytes, args));
       memoryMiB.push(peakMiB(daemon.process.pid));
       say(`${name}: ${runs.at(-1)} MiB/s, peak so far ${memoryMiB.at(-1)} MiB`);
