@@ -32,6 +32,11 @@ import type { Timeouts } from './timeouts.ts';
 
 /** Number of reset streams whose late frames are ignored. */
 const IGNORED_MAX = 256;
+/**
+ * Size of unsent hits at which further requests wait, bytes. Their bodies stay in memory even if the cache evicts them,
+ * and no quota counts them.
+ */
+const UNSENT_HITS_MAX = 1024 * 1024;
 /** Number of checks for stalled responses within the idle timeout. */
 const STALL_CHECKS = 4;
 
@@ -60,6 +65,8 @@ export interface StreamHost {
   readonly overhead: Overhead;
   /** Called whenever the last open stream closes. */
   emptied(): void;
+  /** Ends the connection. */
+  failed(error: unknown): void;
 }
 
 /** The streams of a connection (RFC 9113 §5.1). Each gets a prepared response, or is passed to the slow path. */
@@ -72,6 +79,9 @@ export class Streams {
   readonly #decoder = new HeaderDecoder();
   readonly #open = new Map<number, Stream>();
   readonly #ignored = new BoundedMap<number, true>(IGNORED_MAX);
+  /** Requests that wait because of `UNSENT_HITS_MAX`, oldest first. */
+  readonly #deferred = new Map<Stream, FastRequest>();
+  #unsentHitBytes = 0;
   #lastSeen = 0;
   #initialWindow = DEFAULT_WINDOW;
   #network: string | undefined;
@@ -235,14 +245,35 @@ export class Streams {
   }
 
   #serve(stream: Stream, request: FastRequest): void {
-    const hit =
-      !stream.body && request.method === 'GET' && this.#deps.requests.hit(request, this.#host.socket);
+    if (stream.body || request.method !== 'GET') this.#pass(stream, request);
+    else if (this.#unsentHitBytes >= UNSENT_HITS_MAX || this.#deferred.size > 0)
+      this.#deferred.set(stream, request);
+    else this.#lookUp(stream, request);
+  }
+
+  #lookUp(stream: Stream, request: FastRequest): void {
+    const hit = this.#deps.requests.hit(request, this.#host.socket);
     if (hit) this.#respond(stream, hit);
     else this.#pass(stream, request);
   }
 
+  #serveDeferred(): void {
+    try {
+      for (const [stream, request] of this.#deferred) {
+        if (this.#unsentHitBytes >= UNSENT_HITS_MAX) break;
+        this.#deferred.delete(stream);
+        this.#lookUp(stream, request);
+      }
+      this.#host.sender.flush();
+    } catch (error) {
+      this.#host.failed(error);
+    }
+  }
+
   #respond(stream: Stream, { headerBlock, body }: PreparedResponse): void {
     const { sender } = this.#host;
+    stream.hitBytes = body?.length ?? 0;
+    this.#unsentHitBytes += stream.hitBytes;
     sender.enqueue(stream, frameOf(TYPE.headers, body?.length ? 0 : FLAG.endStream, stream.id, headerBlock));
     if (body?.length) sender.enqueue(stream, frameOf(TYPE.data, FLAG.endStream, stream.id, body));
   }
@@ -296,11 +327,15 @@ export class Streams {
 
   #remove(stream: Stream): void {
     this.#release(stream);
+    // The sender may be going through its queues now.
+    if (this.#deferred.size > 0) setImmediate(() => this.#serveDeferred());
     if (this.size === 0) this.#host.emptied();
   }
 
   #release(stream: Stream): void {
     this.#open.delete(stream.id);
+    this.#deferred.delete(stream);
+    this.#unsentHitBytes -= stream.hitBytes;
     this.#host.sender.discard(stream);
     stream.body?.destroy();
     stream.writer?.closed();

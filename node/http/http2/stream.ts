@@ -17,6 +17,8 @@ export class Stream {
   body: RequestBody | undefined;
   /** Absent if the response is a prepared one. */
   writer: StreamWriter | undefined;
+  /** Size of the body of a prepared response. */
+  hitBytes = 0;
   /** Unsent parts of the response. Header blocks and DATA may be larger than one frame. */
   readonly queue: OutgoingFrame[] = [];
   /** Number of consecutive checks that found the response waiting for the client. */

@@ -108,6 +108,21 @@ describe('HTTP/2 floods', () => {
     await expect.poll(() => site.open).toBe(0);
   });
 
+  it('keeps few bodies for closed windows, and serves the other requests when they open', async () => {
+    const { client } = await connectTo();
+    await client
+      .send(
+        initialWindow(0),
+        many((id) => get(id, '/hit/250000'), 12),
+        cancel(23),
+      )
+      .roundTrip();
+    await client.roundTrip();
+    expect(client.frames.filter(({ type }) => type === HEADERS)).toHaveLength(5);
+    expect(await client.send(initialWindow(MAX), grant(0, 1e9)).outcome(25)).toBe('200');
+    expect(client.of(HEADERS, 23)).toEqual([]);
+  });
+
   it('buffers one write for a client that opens its windows, but does not read (CVE-2019-9517)', async () => {
     const { client, socket } = await connectTo();
     client.socket.pause();
