@@ -5,6 +5,8 @@ import type { Copy } from './copies.ts';
 /** A batch leaves before the end of the turn if it has this many frames or bytes, so that both threads have work. */
 const BATCH_FRAMES = 128;
 const BATCH_BYTES = 1024 * 1024;
+/** Number of received frames after which other events get their turn. */
+const TURN_FRAMES = 256;
 
 export type NamedFields = Record<string, string | string[]>;
 
@@ -56,6 +58,8 @@ export function linkEnds(): [LinkEnd, LinkEnd] {
 export class Link {
   readonly channels = new Map<number, Receiver>();
   readonly #end: LinkEnd;
+  readonly #otherwise: Receiver;
+  readonly #inbox: (readonly Frame[])[] = [];
   #frames: Frame[] = [];
   #buffers: ArrayBuffer[] = [];
   #bytes = 0;
@@ -63,16 +67,18 @@ export class Link {
   /** `otherwise` receives the frames of channels that are not open. If the other thread exits, all channels close. */
   constructor(end: LinkEnd, otherwise: Receiver) {
     this.#end = end;
+    this.#otherwise = otherwise;
+    // Node delivers up to 1,000 messages in a row. Processing them here would stall the event loop for seconds.
     end.port.on('message', (frames: readonly Frame[]) => {
-      Atomics.sub(end.incoming, 0, frames.length);
-      for (const frame of frames) (this.channels.get(frame[1]) ?? otherwise)(frame);
+      if (this.#inbox.push(frames) === 1) setImmediate(() => this.#receive());
     });
     end.port.once('close', () => {
+      this.#inbox.length = 0;
       for (const [channel, receive] of this.channels) receive(['close', channel]);
     });
   }
 
-  /** Number of frames that the other thread has not received yet. */
+  /** Number of frames that the other thread has not processed yet. */
   get backlog(): number {
     return Atomics.load(this.#end.outgoing, 0);
   }
@@ -94,6 +100,18 @@ export class Link {
   /** Closes a channel at both ends, unless it is already closed. */
   close(channel: number): void {
     if (this.channels.delete(channel)) this.send(['close', channel]);
+  }
+
+  #receive(): void {
+    for (let count = 0; count < TURN_FRAMES; ) {
+      const frames = this.#inbox.shift();
+      if (!frames) break;
+      count += frames.length;
+      Atomics.sub(this.#end.incoming, 0, frames.length);
+      for (const frame of frames) (this.channels.get(frame[1]) ?? this.#otherwise)(frame);
+    }
+    this.#flush();
+    if (this.#inbox.length > 0) setImmediate(() => this.#receive());
   }
 
   #flush(): void {

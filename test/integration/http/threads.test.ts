@@ -9,7 +9,7 @@ import type { Client } from 'undici';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { chooseAddresses } from '../../../node/http/threads/addresses.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type EdgeUnderTest, realClock, startEdge } from '../../edge-under-test.ts';
 import { connectToEachThread, get } from '../../thread-clients.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
@@ -178,5 +178,15 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
       .toMatchObject([{ running: true, restarts: 1 }, { restarts: 0 }]);
     for (const client of await connectToEachThread(`https://127.0.0.1:${securePort}`, states))
       await client.destroy();
+  });
+
+  it('ends a thread that no longer responds', async () => {
+    const { after } = realClock;
+    const hurried = vi
+      .spyOn(realClock, 'after')
+      .mockImplementation((ms, run) => after(ms <= 100 ? 0 : ms, run));
+    workers[1]?.removeAllListeners('message');
+    await once(workers[1]!, 'exit');
+    hurried.mockRestore();
   });
 });

@@ -37,6 +37,20 @@ describe('A stream between threads', () => {
   });
 });
 
+it('lets the event loop run while another thread sends many frames', async () => {
+  const [a, b] = linkEnds();
+  onTestFinished(() => a.port.close());
+  const afterOneTurn = Promise.withResolvers<number>();
+  let received = 0;
+  new Link(b, () => {
+    if (++received === 1) setImmediate(() => afterOneTurn.resolve(received));
+  });
+  const sender = new Link(a, () => undefined);
+  for (let frame = 0; frame < 4_096; frame += 1) sender.send(['wait', 1]);
+  expect(await afterOneTurn.promise).toBeLessThan(4_096);
+  await expect.poll(() => received).toBe(4_096);
+});
+
 it.each([
   [1, 16_384, 1],
   [2, 16_384, 1],
