@@ -15,6 +15,7 @@ import {
   stop,
 } from './http-servers.ts';
 import { median, say, spread } from './processes.ts';
+import { measureScaling } from './threads/scaling.ts';
 
 /** Number of runs per server and case. Servers alternate, so that other load affects all of them alike. */
 const ROUNDS = Number(process.env.HTTP_ROUNDS ?? 5);
@@ -49,8 +50,8 @@ interface Measured {
  * own HTTP server are further baselines. Finally, clients verify the daemon's responses during a flood of malformed
  * requests.
  *
- * `HTTP_CASES` selects cases by parts of their names, or `flood`. `HTTP_ROUNDS` sets the number of runs. Needs Debian's
- * nginx-light, varnish, wrk and nghttp2-client.
+ * `HTTP_CASES` selects cases by parts of their names, and `flood` or `threads`. `HTTP_ROUNDS` sets the number of runs.
+ * Needs Debian's nginx-light, varnish, wrk and nghttp2-client.
  */
 export async function run(_options: { json: boolean }) {
   const directory = await mkdtemp(join(tmpdir(), 'presage-bench-http-'));
@@ -86,6 +87,7 @@ export async function run(_options: { json: boolean }) {
     }
     const flood =
       !wanted || wanted.includes('flood') ? await underFlood((await plain()).ours.url) : undefined;
+    const [twoThreadsToOne] = !wanted || wanted.includes('threads') ? await measureScaling(['https']) : [];
     const [first] = cases;
     if (!first) throw new Error(`no case is named ${wanted}`);
     return {
@@ -97,6 +99,7 @@ export async function run(_options: { json: boolean }) {
       runs: first.runs.ours ?? [],
       bareNodeHttp: first.rate.bare,
       cases,
+      twoThreadsToOne,
       ...(flood && { flood }),
       rssMiB: first.rssMiB,
       against: 'nginx with proxy_cache',

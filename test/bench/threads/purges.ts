@@ -1,11 +1,12 @@
-import type { Client } from 'undici';
+import { join } from 'node:path';
+import { type Client, Pool } from 'undici';
 import { bodyOf } from '../../e2e/origin.ts';
 import { connectToEachThread, get } from '../../thread-clients.ts';
 import { say } from '../processes.ts';
 import { BYTES, HTTP1, HTTP2, load, onStage, threadsOf } from './stage.ts';
 
 const PURGES = Number(process.env.PURGES ?? 10_000);
-const PATHS = Array.from({ length: 32 }, (_, at) => `/${at}/file`);
+const PATHS = Array.from({ length: 128 }, (_, at) => `/${at}/file`);
 /** Reads through each thread after a purge: enough for the thread to have a copy before the next one. */
 const READS = 4;
 
@@ -19,6 +20,11 @@ export const measurePurges = () =>
     const url = daemon.ready.http ?? '';
     const readers = new Map<string, Client[]>();
     for (const path of PATHS) readers.set(path, await connectToEachThread(url, () => threadsOf(daemon)));
+    // A busy event loop accepts only one connection per turn, so the purges reuse theirs.
+    const rpc = new Pool('http://localhost', {
+      socketPath: join(daemon.dataDir, 'rpc.sock'),
+      connections: 32,
+    });
     const counts = { purges: 0, checkedResponses: 0, staleResponses: 0, otherRequests: 0 };
     const read = async (client: Client, path: string, expected: Buffer) => {
       for (let time = 0; time < READS; time += 1) {
@@ -32,7 +38,7 @@ export const measurePurges = () =>
         if (number % 1_000 === 0) say(`${number} purges, ${counts.staleResponses} stale responses`);
         origin.versions.set(path, number + 1);
         const expected = bodyOf(path, number + 1, BYTES);
-        await daemon.rpc('purge', purgeOf(number, url, path));
+        await purge(rpc, purgeOf(number, url, path));
         await Promise.all(clients.map((client) => read(client, path, expected)));
       }
     });
@@ -43,7 +49,7 @@ export const measurePurges = () =>
       }
     });
     const startedAt = performance.now();
-    await Promise.all([...purging, ...loading]);
+    await Promise.all([...purging, ...loading]).finally(() => rpc.destroy());
     if (counts.staleResponses > 0)
       throw new Error(`stale responses after a purge: ${JSON.stringify(counts)}`);
     return {
@@ -52,6 +58,15 @@ export const measurePurges = () =>
       threads: await threadsOf(daemon),
     };
   });
+
+async function purge(rpc: Pool, params: object): Promise<void> {
+  const { body } = await rpc.request({
+    ...{ method: 'POST', path: '/rpc', headers: { 'content-type': 'application/json' } },
+    body: JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'purge', params }),
+  });
+  const reply = await body.text();
+  if (!JSON.parse(reply).result) throw new Error(`a purge failed: ${reply}`);
+}
 
 /** Mixes hard and soft purges of all kinds. Prefixes are rare, because their rate is limited. */
 function purgeOf(number: number, url: string, path: string): object {

@@ -55,7 +55,9 @@ export async function load(
   command: readonly string[],
 ): Promise<number> {
   const [program = '', ...options] = command;
-  const { stdout } = await execute(program, [...options, ...paths.map((path) => daemon.ready.http + path)]);
+  const { stdout } = await execute(program, [...options, ...paths.map((path) => daemon.ready.http + path)], {
+    timeout: 60_000,
+  });
   const [, succeeded] = /(\d+) succeeded, 0 failed, 0 errored/.exec(stdout) ?? [];
   if (succeeded === undefined) throw new Error(`h2load reports ${stdout}`);
   return Number(succeeded);
