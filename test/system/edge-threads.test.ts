@@ -7,12 +7,12 @@ import { connect as connectTls } from 'node:tls';
 import type { Worker } from 'node:worker_threads';
 import type { Client } from 'undici';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
-import { chooseAddresses } from '../../../node/http/threads/addresses.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { type EdgeUnderTest, realClock, startEdge } from '../../edge-under-test.ts';
-import { connectToEachThread, get } from '../../thread-clients.ts';
-import { ONE } from './certificates.ts';
-import { type OriginUnderTest, startOrigin } from './origin.ts';
+import { chooseAddresses } from '../../node/http/threads/addresses.ts';
+import { key16Of, type ResourceKey } from '../../protocol/ids.ts';
+import { type EdgeUnderTest, realClock, startEdge } from '../edge-under-test.ts';
+import { ONE } from '../integration/http/certificates.ts';
+import { type OriginUnderTest, startOrigin } from '../integration/http/origin.ts';
+import { connectToEachThread, get } from '../thread-clients.ts';
 
 const PER_CLIENT = 64;
 const FRESH = { 'cache-control': 'max-age=3600' };
