@@ -111,13 +111,14 @@ export async function startCluster(
     const announced = [publicPorts[index], `${publicTransferPorts[index]}/https`];
     const announce = links ? announced.flatMap((port) => ['--announce', `/ip4/127.0.0.1/tcp/${port}`]) : [];
     const host = addressOf(index);
+    const flags = options.flags?.(index) ?? [];
     return startDaemon(
       join(directory, names[index] ?? '', 'data'),
       [
         ...['--config', config, '--listen', listen, ...bootstrap, ...announce],
         ...['--transfer', `${peerAddressOf(index)}:${transferPorts[index]}`],
-        ...['--http', `${host}:0`, '--dns', `${host}:0`],
-        ...(options.flags?.(index) ?? []),
+        ...(flags.includes('--http') ? [] : ['--http', `${host}:0`]),
+        ...['--dns', `${host}:0`, ...flags],
       ],
       (pid) => pids.set(index, pid),
       options.launcher?.(index),
