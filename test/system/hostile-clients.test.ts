@@ -70,7 +70,8 @@ describe('A cluster with a hostile client', () => {
     expect((await limit('client.shield')).rejected).toBeGreaterThan(0);
     for (const socket of sockets) socket.resetAndDestroy();
     await expect.poll(() => open).toBe(0);
-    expect([(await limit('client.requests')).used, (await limit('client.shield')).used]).toEqual([0, 0]);
+    for (const name of ['client.requests', 'client.shield'])
+      await expect.poll(() => limit(name)).toMatchObject({ used: 0 });
   });
 
   it('charges it for the bytes that the home PoP fetches', async () => {
