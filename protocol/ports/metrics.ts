@@ -335,13 +335,16 @@ export interface Limit {
 /** Shows a limit in `status` and in the metrics. The caller enforces it. A later declaration replaces this one. */
 export function declareLimit(metrics: Metrics, name: LimitName, gauge: LimitGauge): Limit {
   metrics.track?.(name, gauge);
+  const record = (value: number) => {
+    if (!gauge.used) metrics.recordUse?.(name, value);
+  };
   return {
     max: gauge.max,
     reject: (times = 1) => {
       metrics.count('limit_rejected_total', { limit: name }, times);
-      if (!gauge.used) metrics.recordUse?.(name, gauge.max);
+      record(gauge.max);
     },
-    record: (value) => metrics.recordUse?.(name, value),
+    record,
   };
 }
 
