@@ -103,7 +103,7 @@ export class MemoryHits {
 
   #verdict(request: EdgeRequest, stored: StoredResponse): Precondition {
     const { evaluated } = request;
-    if (evaluated?.stored === stored) return evaluated.verdict;
+    if (evaluated?.headers === stored.headers) return evaluated.verdict;
     const { conditions } = request;
     const verdict = evaluate(
       conditions,
@@ -113,7 +113,7 @@ export class MemoryHits {
     );
     // Memoize only comparisons of entity tags. The meaning of a two-digit year depends on the current time.
     if (conditions.ifNoneMatch !== undefined && conditions.ifUnmodifiedSince === undefined)
-      request.evaluated = { stored, verdict };
+      request.evaluated = { headers: stored.headers, verdict };
     return verdict;
   }
 }

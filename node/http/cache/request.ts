@@ -4,14 +4,13 @@ import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
 import { escapeBytes } from '../../../protocol/sites/key.ts';
 import { Directives } from '../caching/directives.ts';
-import { endToEnd } from '../caching/fields.ts';
+import { endToEnd, type Fields } from '../caching/fields.ts';
 import { harmlessHeaders, isSuspicious, withoutOptions } from '../caching/request-fields.ts';
 import type { Conditions, Precondition } from '../caching/validators.ts';
 import { SCHEME_FIELD } from '../caching/vary.ts';
 import type { HttpRequest, HttpResponse, RequestHead } from '../connections/messages.ts';
 import type { Loan } from './lender.ts';
 import type { Permit } from './quotas.ts';
-import type { StoredResponse } from './stored-response.ts';
 
 /** Maximum number of header lines per request. */
 const LINES_MAX = 128;
@@ -78,8 +77,8 @@ export class EdgeRequest {
   readonly conditional: boolean;
   readonly directives: Directives;
   hasAuthorization: boolean;
-  /** Memoized result of evaluating the preconditions against a stored response. */
-  evaluated: { readonly stored: StoredResponse; readonly verdict: Precondition } | undefined;
+  /** Memoized result of evaluating the preconditions against stored headers. It must not keep the body in memory. */
+  evaluated: { readonly headers: Fields; readonly verdict: Precondition } | undefined;
   readonly #harmless: RegExp;
 
   constructor(message: RequestHead, isFromFront = false, harmless = HARMLESS) {
