@@ -124,7 +124,7 @@ export const KEYS = {
     'Maximum connections of clients. One client network (/24 or /48) gets at most an eighth.',
   ),
   'http.client.requests': key(KINDS.positive, 1_024, 'Maximum requests in flight of one client network.'),
-  'http.client.misses': key(KINDS.positive, 200, 'Maximum fetches per second for one client network.'),
+  'http.client.misses': key(KINDS.positive, 150, 'Maximum fetches per second for one client network.'),
   'http.client.bandwidth': key(KINDS.rate, '100MiB/s', 'Maximum rate from origins for one client network.'),
   'http.trusted': key(
     KINDS.networks,
