@@ -8,7 +8,7 @@ export const FULL_MESH = 64;
  * In a larger cluster, each PoP dials this many peers: those with the lowest scores. A pair has the same score on both
  * sides, so a PoP gets few additional connections, some 40 in all.
  */
-const NEIGHBORS = 36;
+export const NEIGHBORS = 36;
 
 /** 32-bit hash of a PoP's id. */
 const markOf = (pop: PopId): number => createHash('sha256').update(pop).digest().readUInt32BE();

@@ -1,3 +1,4 @@
+import { NEIGHBORS } from '../../../protocol/membership/topology.ts';
 import type { VirtualClock } from '../world/clock.ts';
 import type { ClusterNetwork } from '../world/network.ts';
 import type { VirtualOrigin } from '../world/origin.ts';
@@ -129,7 +130,7 @@ export class FaultInjector {
     const pop = pops[drawn.leaver!]!;
     const connected = pop.running?.peers.connected().length ?? 0;
     const settled = this.#endedAt !== undefined && clock.now - this.#endedAt > SILENT_MS;
-    const heard = settled && connected >= Math.min(drawn.pops - 1, 40);
+    const heard = settled && connected >= Math.min(drawn.pops - 1, NEIGHBORS);
     if (this.gone.has(pop) || !pop.running || (this.#over && !heard)) return;
     this.gone.add(pop);
     if (!heard) this.unconfirmedLeaves += 1;

@@ -21,6 +21,8 @@ const BATCH = 10;
 const LARGE = 30;
 /** Every n-th seed runs twice, to check determinism. */
 const TWICE = 20;
+/** Some clusters of 100 PoPs need more than Node's default heap of 4 GiB. */
+const HEAP_OPTION = '--max-old-space-size=8192';
 /** Interval between progress lines, real ms. */
 const PROGRESS_MS = 10_000;
 
@@ -84,7 +86,8 @@ export async function runClusters(options: RunOptions): Promise<number> {
       give();
     });
   const count = Math.max(1, Math.min(options.workers ?? availableParallelism(), batches.length));
-  const children = Array.from({ length: count }, () => fork(import.meta.filename, ['worker']));
+  const execArgv = [HEAP_OPTION, ...process.execArgv];
+  const children = Array.from({ length: count }, () => fork(import.meta.filename, ['worker'], { execArgv }));
   await Promise.all(children.map(work));
   const { counts } = totals;
   process.stdout.write(
