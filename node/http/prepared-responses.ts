@@ -42,7 +42,7 @@ export class PreparedResponses {
     return response;
   }
 
-  /** Starts afresh at the limit. Entries expire so soon that tracking their use would cost more. */
+  /** Clears both maps at the limit. Entries expire so soon that tracking their use would cost more. */
   #count(bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes <= BYTES_MAX) return;

@@ -41,7 +41,7 @@ export class Relay {
   readonly #limits: Record<'backlog' | 'unsent', Limit>;
   readonly #connections = new WeakMap<object, ChannelStream>();
   readonly #pipelined = new Set<HttpResponse>();
-  /** Complete HTTP/2 responses that wait for their client. Each has its own bytes, which no quota counts any more. */
+  /** Complete HTTP/2 responses that wait for their client. Each has its own bytes, which quotas no longer count. */
   readonly #unsent: LRUCache<number, HttpResponse>;
   #lastChannel = 0;
 
