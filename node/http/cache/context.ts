@@ -129,7 +129,7 @@ export const EDGE_DEFAULTS = {
   clientTimeoutMs: 60_000,
   maxConnections: 16_384,
   maxBodyBytes: 1024 ** 4,
-  quotas: { requests: 1_024, misses: 200, bandwidth: 100 * 1024 * 1024 },
+  quotas: { requests: 1_024, misses: 150, bandwidth: 100 * 1024 * 1024 },
   backlogBytes: 64 * 1024 * 1024,
   trusted: [],
   harmlessHeaders: [],
