@@ -398,7 +398,7 @@ export class Catalogue {
     if (isUnannounced) return held;
     this.log.include(held.id);
     // Announce the replica again only if `#holding` guessed wrong, or if a crash lost its version.
-    const isMisstated = announced?.content !== held.content || held.fence.size > 0 || !this.isTrusted(held);
+    const isMisstated = announced?.content !== held.content || held.fence.size > 0 || !this.#isOffered(held);
     if (isNewer || isMisstated) this.log.append(held.id);
     return held;
   }
@@ -449,10 +449,14 @@ export class Catalogue {
       const { size, fence } = held;
       // A whole file and the head of its slices are one version with two hashes. Peers compare with the version's.
       const { content } = version && !held.outdated ? version : held;
-      return this.#purged(held) === 'valid' && this.isTrusted(held) ? { held: { content, size, fence } } : {};
+      return this.#isOffered(held) ? { held: { content, size, fence } } : {};
     }
     if (!version || this.#options.entries.countOf(key16OfVariant(id)) === 0) return {};
     return { held: { content: version.content, size: version.size, fence: NO_FENCE } };
+  }
+
+  #isOffered(held: HeldReplica): boolean {
+    return this.#purged(held) === 'valid' && this.isTrusted(held);
   }
 
   #note(id: VariantId, seen: Omit<Version, 'stamp'>, now: Moment, draft: Draft): Version {

@@ -11,7 +11,7 @@ import { Scenario } from './scenario.ts';
 const again = (seed: number) => `npm run sim -- --seeds 1 --from ${seed} --verbose`;
 
 /** Seeds that once exposed a bug in the daemon, the simulated world or a checker. */
-const PINNED = [1, 4, 11, 31, 112, 120, 237, 239, 243, 909, 1000, 1055, 1252, 1548, 7000081, 20000102];
+const PINNED = [1, 4, 11, 31, 112, 120, 237, 239, 243, 909, 1000, 1055, 1252, 1548, 2300, 7000081, 20000102];
 /** Seeds that once exposed a bug with a given number of PoPs. */
 const PINNED_SIZES = [
   [23100334, 2],
