@@ -69,8 +69,9 @@ export function verifyBody(
 /** Whether a PoP signed `message`, by the public key that its id contains. Never throws. */
 export function verifyByPop(pop: PopId, message: Uint8Array, signature: Uint8Array): boolean {
   try {
-    const publicKey = publicKeys.get(pop) ?? publicKeyOf(pop);
-    publicKeys.set(pop, publicKey);
+    const known = publicKeys.get(pop);
+    const publicKey = known ?? publicKeyOf(pop);
+    if (!known) publicKeys.set(pop, publicKey);
     return verify(message, signature, publicKey);
   } catch {
     return false;
