@@ -276,9 +276,9 @@ export class ReplicaStore implements ReplicaIndex {
     return this.#entries.loaded;
   }
 
-  /** Disk space of records and small bodies. */
+  /** Disk space that blobs must leave for records and small bodies. */
   get entryBytes(): number {
-    return this.#entries.bytes;
+    return this.#entries.bytes + this.#entries.headroom;
   }
 
   /** Number of stored replicas, and the space that they take. */

@@ -71,6 +71,8 @@ export interface Entries {
   readonly capacity: number;
   /** Bytes on disk, including indexes and dead entries. */
   readonly bytes: number;
+  /** Bytes of the budget that must stay free, because an eviction copies entries before it deletes any. */
+  readonly headroom: number;
   /** Resolves when the table is complete. */
   readonly loaded: Promise<void>;
   /** Number of entries that `get` has to read for a resource. At least 1 while the table is being loaded. */

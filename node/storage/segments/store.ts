@@ -105,6 +105,10 @@ export class SegmentStore implements Entries {
     return this.#log.bytes;
   }
 
+  get headroom(): number {
+    return Math.min(this.#log.segmentBytes, Math.floor(this.#options.budgetBytes / SEGMENTS_PER_BUDGET));
+  }
+
   countOf(key16: Key16): number {
     return Math.max(this.#table.withTag(tagOf(key16)).length, this.#isLoading ? 1 : 0);
   }

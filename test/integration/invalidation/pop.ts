@@ -91,14 +91,19 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const demand = { speed: 1, now: () => clock.now(), at: (real: number) => real };
   const database = await openLevel(join(directory, 'db'), { log, metrics });
   let replicas: ReplicaStore | undefined;
+  const freeSpace = async (bytes: number) => replicas?.freeSpace(bytes);
   const blobs = await openBlobs(
     {
       directory: join(directory, 'blobs'),
-      budgetBytes: 2 * (options.budgetBytes ?? 10_000_000),
+      budgetBytes: options.budgetBytes ?? 10_000_000,
       memoryBytes: 1_000_000,
       maxObjectBytes: 1_000_000,
     },
-    { log, metrics, random: systemRandom, lost: (hash) => void replicas?.lost(hash) },
+    {
+      ...{ log, metrics, random: systemRandom, freeSpace },
+      lost: (hash) => void replicas?.lost(hash),
+      usedElsewhere: () => replicas?.entryBytes ?? 0,
+    },
   );
   const hybrid = new HybridClock(self);
   const purges = new PurgeSet({ self, secretOf });
@@ -109,7 +114,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
     {
       database,
       disk: await openDirectory(join(directory, 'witness')),
-      freeSpace: async (bytes) => replicas?.freeSpace(bytes),
+      freeSpace,
       clock,
       log,
       metrics,

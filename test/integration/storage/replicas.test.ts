@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -5,6 +6,7 @@ import { checkFormat, META } from '../../../actors/storage/meta.ts';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { openLevel } from '../../../node/storage/level.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
 import { resource, tag, url } from '../../unit/invalidation/pops.ts';
 import { openPop, type Pop, withDirectory } from '../invalidation/pop.ts';
@@ -96,6 +98,20 @@ describe('ReplicaStore', () => {
 });
 
 describe('ReplicaStore with large responses', () => {
+  it('leaves room for a small response after large ones have filled the budget', async () => {
+    await withDirectory(async (directory) => {
+      const pop = await open(directory);
+      let most = 0;
+      for (let n = 0; n < 60; n += 1) {
+        await pop.fetched(resource(`a.example/${n}`), randomBytes(100_000 + 5_000 * n).toString('hex'));
+        most = Math.max(most, pop.replicas.usage().diskBytes);
+      }
+      expect(most).toBeGreaterThan(9_000_000);
+      expect(most + MAX_BODY_BYTES).toBeLessThan(10_000_000);
+      await pop.close();
+    });
+  });
+
   it('bounds memory and disk if many long URLs share one blob', async () => {
     await withDirectory(async (directory) => {
       const pop = await open(directory);
