@@ -46,6 +46,8 @@ const EFFECTS: readonly Effect[] = [
   { source: 'log', kind: /^warn: .*(peer|decision|transfer)/, of: PEER_LOSS },
   { source: 'metric', kind: /ORIGIN_UNREACHABLE/, of: ['origin outage'] },
   { source: 'metric', kind: /PEER_|ADMIT_TIMEOUT|CANCELLED|ACTOR_STOPPED/, of: PEER_LOSS },
+  // The transfer port of a lost PoP closes, and has a new certificate when it opens again.
+  { source: 'metric', kind: /^(chunk|pull)_failures (TRANSFER_|WIRE_TRUNCATED)/, of: PEER_LOSS },
 ];
 
 /** Failures inside the daemons that the load itself causes. */
@@ -88,6 +90,7 @@ export function causeOf(
       effects.some(({ of, isLocal }) => of.includes(one.kind) && (!isLocal || one.pop === pop)),
   );
   if (disruption || !isInside) return disruption?.kind;
-  if (load >= OVERLOAD && MISSED_DEADLINE.test(kind)) return 'overloaded machine';
-  return ROUTINE.find(([pattern]) => pattern.test(kind))?.[1];
+  const routine = ROUTINE.find(([pattern]) => pattern.test(kind));
+  if (routine) return routine[1];
+  return load >= OVERLOAD && MISSED_DEADLINE.test(kind) ? 'overloaded machine' : undefined;
 }
