@@ -1,6 +1,7 @@
 import { connect, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import { collectGarbage } from '../../collect-garbage.ts';
 import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
@@ -94,6 +95,20 @@ describe('Memory hits', () => {
     for (let time = 0; time < 6; time += 1) await client.get(path);
     return client;
   }
+
+  it('frees an evicted response although a conditional request for it is memoized', async () => {
+    const client = await warmed('/middle');
+    expect((await client.get('/middle', 'If-None-Match: "a"\r\n')).head).toContain(' 304 ');
+    const replica = new WeakRef(under.index.get(key16('/middle'))[0]!);
+    await under.index.drop(key16('/middle'), '');
+    under.index.touched.length = 0;
+    under.observations.length = 0;
+    const afterCollection = () => {
+      collectGarbage();
+      return replica.deref()?.key;
+    };
+    await expect.poll(afterCollection, { timeout: 5_000 }).toBeUndefined();
+  });
 
   it.each(Object.keys(SIZES))('serves and counts repeated and pipelined requests for %s', async (path) => {
     const client = await warmed(path);
