@@ -95,7 +95,7 @@ export class Http2Connection implements ServedConnection, StreamHost {
 
   emptied(): void {
     this.#isFlushing = this.#state === 'retired';
-    if (!this.#streams.isAccepting) this.sender.end();
+    if (!this.#streams.isAccepting) this.#endLater();
   }
 
   failed(error: unknown): void {
@@ -163,8 +163,18 @@ export class Http2Connection implements ServedConnection, StreamHost {
     if (!streams.isAccepting) return;
     streams.isAccepting = false;
     this.sender.control(goAwayFrame(streams.lastAccepted, ERROR.none));
-    if (streams.size === 0) this.sender.end();
+    if (streams.size === 0) this.#endLater();
     this.sender.flush();
+  }
+
+  /** Gives the client time to close first. undici discards the unread part of a response when the server closes. */
+  #endLater(): void {
+    if (this.#state === 'closed') return;
+    this.#cancelTimer?.();
+    this.#cancelTimer = this.#deps.clock.after(GOAWAY_MS, () => {
+      this.sender.end();
+      this.sender.flush();
+    });
   }
 
   #timedOut(phase: 'head' | 'idle'): void {

@@ -5,6 +5,7 @@ import https from 'node:https';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Client } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { startOrigin } from '../../e2e/origin.ts';
 import { startEdge } from '../../edge-under-test.ts';
@@ -48,7 +49,13 @@ async function start(protocol: (typeof PROTOCOLS)[number]) {
     connection = response.headers.connection;
     return response;
   };
-  return { edge: under.edge, get, warnings, isToldToLeave: () => session?.closed ?? connection === 'close' };
+  return {
+    edge: under.edge,
+    secureUrl,
+    get,
+    warnings,
+    isToldToLeave: () => session?.closed ?? connection === 'close',
+  };
 }
 
 describe.each(PROTOCOLS)('Ending connections, %s', (protocol) => {
@@ -70,6 +77,20 @@ describe.each(PROTOCOLS)('Ending connections, %s', (protocol) => {
     if (protocol !== 'HTTP/2') expect((await buffer(await get('/small'))).length).toBe(100);
     await expect.poll(isToldToLeave).toBe(true);
   });
+});
+
+it('lets undici read the last HTTP/2 response before the connection ends', async () => {
+  const { edge, secureUrl } = await start('HTTP/1.1');
+  const client = new Client(secureUrl, { allowH2: true, connect: { rejectUnauthorized: false } });
+  const { body } = await client.request({ method: 'GET', path: '/large', headers: { host: 'one.example' } });
+  const closed = edge.close(LONG_GRACE_MS);
+  let length = 0;
+  for await (const piece of body) {
+    length += piece.length;
+    await sleep(2);
+  }
+  expect(length).toBe(LARGE);
+  await closed;
 });
 
 it.each(['HTTP/1.1', 'HTTP/2'] as const)(

@@ -299,15 +299,17 @@ describe.each(['/hit', '/miss'])('HTTP/2 with %s', (path) => {
   });
 
   it('6.8 finishes the streams that were sent before GOAWAY arrived, and refuses later ones', async () => {
-    const { client, served } = await connectTo();
+    const { client, served, site } = await connectTo();
     await client.send(initialWindow(0), get(1, path)).roundTrip();
     served.retire();
     const { payload } = await client.until(() => client.of(PING)[1]);
     client.send(get(3, path), frame(PING, ACK, 0, payload), get(5, path));
     expect(await client.outcome(5)).toBe('stream REFUSED_STREAM');
     expect(served.idle).toBe(false);
-    await client.send(initialWindow(9)).closed;
+    client.send(initialWindow(9));
     expect([await client.outcome(1), await client.outcome(3)]).toEqual(['200', '200']);
+    await site.clock.advance(1_000);
+    await client.closed;
     expect(client.of(GOAWAY).map((each) => each.payload)).toEqual([
       join(u32(MAX), u32(0)),
       join(u32(3), u32(0)),
