@@ -54,7 +54,7 @@ const EFFECTS: readonly Effect[] = [
 const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
   [/CONTENT_FENCED/, 'purge during a fetch'],
   [
-    /^(transfers_refused|chunk_failures|pull_failures) CONTENT_MISSING/,
+    /^(transfers_refused|chunk_failures|pull_failures|warn: a peer keeps failing.*) CONTENT_MISSING/,
     'peer does not have the chunk yet, or has evicted it',
   ],
   [/^(pull|chunk|edge_peer)_failures CANCELLED/, 'client left, or another source was faster'],
