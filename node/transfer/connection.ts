@@ -277,7 +277,9 @@ interface OnRead {
 /** Parses the body of an error response, which starts with the error code. */
 function refusalOf(text: string): PresageError {
   const [code = ''] = text.split(/\s/, 1);
-  return code in ERRORS
-    ? new PresageError(code as ErrorCode, `the peer refused: ${text.trim()}`)
-    : new PresageError('PEER_REFUSED', 'the peer refused without a known code');
+  if (!Object.hasOwn(ERRORS, code))
+    return new PresageError('PEER_REFUSED', 'the peer refused without a known code');
+  // `STORE_*` would mean that this PoP's own disk has failed, and no other holder would be tried.
+  const ownCode = code.startsWith('STORE_') ? 'PEER_REFUSED' : (code as ErrorCode);
+  return new PresageError(ownCode, `the peer refused: ${text.trim()}`);
 }

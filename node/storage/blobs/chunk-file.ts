@@ -38,6 +38,8 @@ export class ChunkFile {
       if (!name) throw new PresageError('CONTENT_MISSING', undefined, { hash });
       return await ChunkFile.#open(place, files.path(name), name, true);
     } catch (error) {
+      const wasEvicted = (error as NodeJS.ErrnoException).code === 'ENOENT';
+      if (wasEvicted) throw new PresageError('CONTENT_MISSING', undefined, { hash }, error);
       throw diskError(error, 'opening a blob');
     }
   }

@@ -1,9 +1,10 @@
 import { spawnSync } from 'node:child_process';
-import { writeFile } from 'node:fs/promises';
+import { rm, symlink, writeFile } from 'node:fs/promises';
 import { connect as connectTcp, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { BlobFiles } from '../../../node/storage/blobs/files.ts';
 import { createCertificate, type TransferCertificate } from '../../../node/transfer/certificate.ts';
 import { startTransferThread } from '../../../node/transfer/transfers.ts';
 import type { Manifest } from '../../../protocol/ports/blobs.ts';
@@ -102,6 +103,18 @@ describe('HttpsTransfers', () => {
     const hash = await server.blobs.put(secret, { encrypted: true });
     await fetchAll(client, server, await manifestAt(server, hash), true);
     expect((await collect(client.blobs.read(hash))).equals(secret)).toBe(true);
+  });
+
+  it.each([
+    ['a blob that is evicted while it is opened', 'CONTENT_MISSING', (path: string) => `${path}.gone`],
+    ['a disk error of the peer', 'PEER_REFUSED', (path: string) => path],
+  ])('reports %s as %s', async (name, code, targetOf) => {
+    const broken = await manifestAt(server, await server.blobs.put(Buffer.from(name)));
+    const path = new BlobFiles(server.directory).path({ ...broken, encrypted: false });
+    // The link is listed, but opening it fails: with ENOENT, or with ELOOP if it points to itself.
+    await rm(path);
+    await symlink(targetOf(path), path);
+    await expect(fetchAll(client, server, broken)).rejects.toMatchObject({ code });
   });
 
   it('reports an unreachable port until a connection succeeds', async () => {
