@@ -283,6 +283,8 @@ function testFrontFailure(kind: FrontKind): void {
           .replace(/ if=\$presage_hit| -q '.*?'/, '')
           .replace(/.* backup;|return \(retry\);/, ''),
       );
+      // varnishncsa attaches late. If it saw only the check's hit and not its miss, the log would look correct.
+      await front.logging(rig.site.add());
       const failed = (await check()).checks.filter(({ status, remedy }) => status === 'error' && remedy);
       expect(failed.map(({ name }) => name)).toEqual(['clearing', 'expiry', 'counting', 'failover']);
     });

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { Agent, type IncomingHttpHeaders, request } from 'node:http';
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { join } from 'node:path';
@@ -151,6 +151,12 @@ export async function startRig(kind: FrontKind, finish: (cleanup: () => unknown)
         await until('the front responds', async () => {
           expect(program?.failure()).toBeUndefined();
           return (await client.get(site.add())).status === 200;
+        });
+      },
+      logging(page: Page) {
+        return until('the front logs requests', async () => {
+          await client.get(page);
+          return readFileSync(join(places[index].directory, 'hits.log'), 'utf8').includes(page.path);
         });
       },
       healthy: () =>
