@@ -47,7 +47,11 @@ const EFFECTS: readonly Effect[] = [
   { source: 'metric', kind: /ORIGIN_UNREACHABLE/, of: ['origin outage'] },
   { source: 'metric', kind: /PEER_|ADMIT_TIMEOUT|CANCELLED|ACTOR_STOPPED/, of: PEER_LOSS },
   // The transfer port of a lost PoP closes, and has a new certificate when it opens again.
-  { source: 'metric', kind: /^(chunk|pull)_failures (TRANSFER_|WIRE_TRUNCATED)/, of: PEER_LOSS },
+  {
+    source: 'metric',
+    kind: /^(chunk|pull)_failures (TRANSFER_(UNREACHABLE|IDENTITY)|WIRE_TRUNCATED)/,
+    of: PEER_LOSS,
+  },
 ];
 
 /** Failures inside the daemons that the load itself causes. */
