@@ -334,3 +334,5 @@ export function coded(error: unknown, fallback: ErrorCode = 'INTERNAL'): Presage
   if (error instanceof PresageError) return error;
   return new PresageError(fallback, error instanceof Error ? error.message : String(error), {}, error);
 }
+
+export const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(ERRORS, code);

@@ -1,4 +1,4 @@
-import { ERRORS, type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import { isErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
@@ -72,7 +72,7 @@ export class ReplicaRequests {
     );
     if (signal?.aborted) throw new PresageError('CANCELLED');
     if (typeof reply !== 'string') return REPLICA_OFFER.decode(reply);
-    const code = Object.hasOwn(ERRORS, reply) ? (reply as ErrorCode) : 'WIRE_SCHEMA';
+    const code = isErrorCode(reply) ? reply : 'WIRE_SCHEMA';
     throw new PresageError('PEER_REFUSED', `the peer refused: ${code}`, { code });
   }
 

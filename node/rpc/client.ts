@@ -1,5 +1,5 @@
 import { type IncomingMessage, request } from 'node:http';
-import { ERRORS, type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import { isErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { Call, MethodName, Result } from './methods/methods.ts';
 import { socketPath } from './socket.ts';
 
@@ -116,5 +116,3 @@ function resultOf<M extends MethodName>(method: M, text: string): Result<M> {
   if (code === undefined) return answer.result;
   throw new PresageError(isErrorCode(code) ? code : 'INTERNAL', answer.error?.message ?? answer.message);
 }
-
-const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(ERRORS, code);

@@ -1,5 +1,5 @@
 import { connect, type TLSSocket } from 'node:tls';
-import { ERRORS, type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import { isErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { BlobHash } from '../../protocol/ids.ts';
 import { decompress } from '../platform/compression.ts';
 import type { ChunkBuffers } from './buffers.ts';
@@ -277,9 +277,8 @@ interface OnRead {
 /** Parses the body of an error response, which starts with the error code. */
 function refusalOf(text: string): PresageError {
   const [code = ''] = text.split(/\s/, 1);
-  if (!Object.hasOwn(ERRORS, code))
-    return new PresageError('PEER_REFUSED', 'the peer refused without a known code');
+  if (!isErrorCode(code)) return new PresageError('PEER_REFUSED', 'the peer refused without a known code');
   // `STORE_*` would mean that this PoP's own disk has failed, and no other holder would be tried.
-  const ownCode = code.startsWith('STORE_') ? 'PEER_REFUSED' : (code as ErrorCode);
+  const ownCode = code.startsWith('STORE_') ? 'PEER_REFUSED' : code;
   return new PresageError(ownCode, `the peer refused: ${text.trim()}`);
 }
