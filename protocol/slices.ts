@@ -5,6 +5,8 @@ import type { Replica } from './replica.ts';
 export const SLICE_BYTES = 1 << 20;
 /** Bytes of a file that its head contains. They reach a client without waiting for a slice. */
 export const HEAD_BYTES = 32 * 1024;
+/** Size of a stored head, bytes. It ends with a SHA-256 hash of the version. */
+export const STORED_HEAD_BYTES = HEAD_BYTES + 32;
 /** Status of a head, which is an incomplete response (RFC 9111 §3.3). */
 export const HEAD_STATUS = 206;
 

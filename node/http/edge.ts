@@ -3,7 +3,7 @@ import { coded, codeOf, type ErrorCode } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
-import { SLICE_BYTES, type SlicedFile, sliceOf } from '../../protocol/slices.ts';
+import { SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES, sliceOf } from '../../protocol/slices.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
 import type { Endpoint } from '../config/units.ts';
 import { Admission } from './admission.ts';
@@ -199,11 +199,13 @@ export class Edge {
     );
     // After a soft purge, revalidation avoids downloading the body again.
     const stored = this.#lookup.select(request.resolved, request.lines, replicas)?.stored;
+    // Demand for a sliced file has the size of its head. Any other file of that size costs one more request.
+    const wantsHead = isForRange || stored?.file !== undefined || bytes === STORED_HEAD_BYTES;
     const replica = await this.#fills.complete({
       ...{ ...request, ...how, stored, ticket },
       // A copy may be too early, or lack a header that clients send. Its error or redirect must not reach them.
       ...((pace || isForRange) && { requiredStatus: 200 }),
-      ...((isForRange || stored?.file) && { extent: 'head' }),
+      ...(wantsHead && { extent: 'head' }),
       // The origin may ignore the range.
       ...(isForRange && { maxBytes: SLICE_BYTES }),
     });

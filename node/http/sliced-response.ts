@@ -1,5 +1,5 @@
 import { coded, codeOf } from '../../protocol/errors.ts';
-import { HEAD_BYTES, SLICE_BYTES, type SlicedFile } from '../../protocol/slices.ts';
+import { HEAD_BYTES, SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES } from '../../protocol/slices.ts';
 import type { EdgeContext } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { notFromStore, type Served } from './cache/observation.ts';
@@ -70,7 +70,7 @@ export async function sendSliced(
     return {
       ...notFromStore(sent, how, headers),
       used,
-      size: HEAD_BYTES,
+      size: STORED_HEAD_BYTES,
       content: { headers, read: () => [] },
     };
   } catch (error) {

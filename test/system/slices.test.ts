@@ -33,10 +33,12 @@ it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000
     expect(origin.sentBytes).toBe(film.length);
 
     // A hard purge covers the slices, even if the origin keeps its ETag. Unchanged ones do not travel again.
-    await untilStored([pop], path, 10);
+    for (const each of pops) await download(each, path, film);
+    await untilStored(pops, path, 10);
     const changed = origin.put(path, Buffer.from(film).fill(0, MIB, MIB + 100), '"a"');
     const before = await pulledBytes(pop);
-    await pop.rpc('purge', { url, wait: true });
+    // A PoP that knows of a purge before the home PoP would make its copies from the origin.
+    await pops[0].rpc('purge', { url, wait: true });
     await start(pop, changed);
     await download(pop, path, changed);
     expect((await pulledBytes(pop)) - before).toBeLessThan(MIB + 2 * HEAD_BYTES);

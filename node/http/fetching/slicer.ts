@@ -12,6 +12,7 @@ import {
   SLICE_BYTES,
   type Slice,
   type SlicedFile,
+  STORED_HEAD_BYTES,
   sliceCount,
   sliceKey,
 } from '../../../protocol/slices.ts';
@@ -111,7 +112,7 @@ export class Slicer {
       ...fetched.response,
       status: HEAD_STATUS,
       headers: headFields(fetched.response.headers, file.size),
-      length: HEAD_BYTES + suffix.length,
+      length: STORED_HEAD_BYTES,
       body: this.#open(file, fetched).cut(HEAD_RANGE, waiters, suffix),
     };
     return { ...fetched, response };

@@ -84,6 +84,20 @@ describe('Sliced files', () => {
     expect(origin.requests).toHaveLength(1);
   });
 
+  it('requests only the head for a copy that demand has caused', async () => {
+    await begin();
+    const { edge, index, site, observations } = under;
+    await expectRange(0, 10);
+    await expect.poll(() => index.replicas.size).toBe(1);
+    await expect.poll(() => observations).toHaveLength(1);
+    const { key, key16, size: bytes } = observations[0]!;
+    index.replicas.clear();
+
+    await edge.fetchIntoStore(index.begin(key, key16, site.id), site, key, 'plan', undefined, { bytes });
+    expect(await expectRange(0, 10)).toContain('hit');
+    expect(origin.sentBytes).toBe(2 * HEAD_BYTES);
+  });
+
   it('answers conditions, HEAD and unsatisfiable ranges from the head alone', async () => {
     await begin();
     await expectRange(0, 2);
