@@ -48,6 +48,7 @@ export interface Blobs {
   resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler>;
   /** Encrypts a stored blob on disk. Does nothing if it is already encrypted. */
   encrypt(hash: BlobHash): Promise<void>;
+  /** Does nothing if a write of the same blob is just finishing. */
   delete(hash: BlobHash): Promise<void>;
   usage(): { readonly contents: number; readonly diskBytes: number; readonly memoryBytes: number };
   list(): Iterable<{ readonly hash: BlobHash; readonly size: number; readonly tier: Tier }>;

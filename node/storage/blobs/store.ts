@@ -94,6 +94,8 @@ class FileBlobs implements Blobs {
   readonly #encryptionKey: Uint8Array;
   /** The last queued file operation of each blob. Operations on one blob run in order. */
   readonly #operations = new Map<BlobHash, Promise<void>>();
+  /** The blobs whose write is being committed. */
+  readonly #committing = new Set<BlobHash>();
   #closed = false;
 
   constructor(
@@ -239,6 +241,8 @@ class FileBlobs implements Blobs {
   }
 
   async delete(hash: BlobHash): Promise<void> {
+    // The write counts as the later operation, because its caller is about to refer to the blob.
+    if (this.#committing.has(hash)) return;
     const entry = this.#forget(hash);
     if (!entry) return;
     await this.#serialized(hash, () => this.#files.remove(entry));
@@ -270,7 +274,12 @@ class FileBlobs implements Blobs {
       space: this.#space,
       maxObjectBytes: this.#options.maxObjectBytes,
       commit: (frame: Frame, from: string, reserved: number, whole: Buffer | undefined) =>
-        this.#serialized(frame.hash, () => this.#commit(frame, from, reserved, whole)),
+        this.#serialized(frame.hash, () => {
+          this.#committing.add(frame.hash);
+          return this.#commit(frame, from, reserved, whole).finally(() =>
+            this.#committing.delete(frame.hash),
+          );
+        }),
     };
   }
 
@@ -279,8 +288,7 @@ class FileBlobs implements Blobs {
     const name = { hash, size, encrypted: frame.salt !== undefined };
     const before = this.#index.get(hash);
     if (before && (before.encrypted || !name.encrypted)) {
-      // No `await`: the stored blob could be evicted meanwhile, before the caller refers to it.
-      this.#serialized(hash, () => rm(from, { force: true })).catch(() => undefined);
+      await rm(from, { force: true });
       this.#space.release(reserved);
       return;
     }

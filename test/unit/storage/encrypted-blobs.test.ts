@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { readdirSync } from 'node:fs';
 import { mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -106,6 +107,14 @@ describe('Blob encryption', () => {
     await blobs.delete(hash);
     expect(before - blobs.usage().diskBytes).toBe(128 + bytes.length + 2 * (32 + 16));
     expect(blobs.usage().contents).toBe(0);
+  });
+
+  it('has deleted a plaintext duplicate of an encrypted blob when the write returns', async () => {
+    const blobs = await start();
+    const bytes = plainText(500);
+    await blobs.put(bytes, { encrypted: true });
+    await blobs.put(bytes);
+    expect(readdirSync(join(directory, 'temp'))).toEqual([]);
   });
 
   it('produces a different ciphertext each time the same blob is stored', async () => {
