@@ -18,7 +18,7 @@ export class BlobPartials {
   readonly #files: BlobFiles;
   readonly #space: BlobSpace;
   readonly #running = new Map<BlobHash, Running>();
-  /** Assemblers that have just closed and whose disk usage is still being measured. */
+  /** Partial blobs that are being closed, measured or deleted. They cannot be opened until then. */
   readonly #closing = new Map<BlobHash, Promise<void>>();
   /** Bytes on disk of partial blobs that no assembler has open. */
   readonly #idle: Map<BlobHash, number>;
@@ -33,7 +33,7 @@ export class BlobPartials {
   /** Starts or resumes a blob. Concurrent callers share one assembler, which is aborted when all have aborted. */
   async open(manifest: Manifest, host: Omit<AssemblerHost, 'path' | 'closed'>): Promise<BlobAssembler> {
     const { hash } = manifest;
-    await this.#closing.get(hash);
+    while (this.#closing.has(hash)) await this.#closing.get(hash);
     let running = this.#running.get(hash);
     if (!running) {
       running = { hash, opening: this.#begin(manifest, host), users: 0 };
@@ -75,27 +75,30 @@ export class BlobPartials {
         if (over) return;
         over = true;
         running.users -= 1;
-        if (running.users === 0) await this.#abort(running.hash, assembler);
+        if (running.users === 0) await this.#blockOpening(running.hash, assembler.abort());
       },
     };
   }
 
-  /** Aborts an assembler. New calls of `open` for the same blob wait until it has closed. */
-  async #abort(hash: BlobHash, assembler: ChunkAssembler): Promise<void> {
-    const ending = assembler.abort();
-    this.#closing.set(hash, ending);
-    await ending;
-    if (this.#closing.get(hash) === ending) this.#closing.delete(hash);
+  /** Makes new calls of `open` for a blob wait until `work` has ended. Returns `work`. */
+  #blockOpening(hash: BlobHash, work: Promise<void>): Promise<void> {
+    const unblock = () => {
+      if (this.#closing.get(hash) === ended) this.#closing.delete(hash);
+    };
+    const ended = work.then(unblock, unblock);
+    this.#closing.set(hash, ended);
+    return work;
   }
 
   /** Deletes idle partial blobs while `lacking`, the number of bytes still needed, is positive. */
   async freeSpace(lacking: () => number): Promise<void> {
     await Promise.all(this.#closing.values());
-    for (const [hash, bytes] of [...this.#idle]) {
+    // Do not iterate over a copy: other callers may resume or delete partial blobs during the loop.
+    for (const [hash, bytes] of this.#idle) {
       if (lacking() <= 0) return;
       this.#idle.delete(hash);
-      await this.#files.removePartial(hash);
-      this.#space.release(bytes);
+      const deleted = this.#files.removePartial(hash).then(() => this.#space.release(bytes));
+      await this.#blockOpening(hash, deleted);
     }
   }
 
@@ -106,17 +109,15 @@ export class BlobPartials {
 
   #closed(hash: BlobHash, path: string, reserved: number): Promise<void> {
     this.#running.delete(hash);
-    const counting = (async () => {
-      const left = await stat(path).catch(() => undefined);
-      // If the file still exists, the assembler was aborted. Shrink its reservation to the actual disk usage.
-      if (left) {
-        const bytes = left.blocks * 512;
-        this.#space.release(reserved - bytes);
-        this.#idle.set(hash, bytes);
-      }
-      this.#closing.delete(hash);
-    })();
-    this.#closing.set(hash, counting);
-    return counting;
+    return this.#blockOpening(hash, this.#measure(hash, path, reserved));
+  }
+
+  /** If the file still exists, its assembler was aborted. Shrinks the reservation to the actual disk usage. */
+  async #measure(hash: BlobHash, path: string, reserved: number): Promise<void> {
+    const left = await stat(path).catch(() => undefined);
+    if (!left) return;
+    const bytes = left.blocks * 512;
+    this.#space.release(reserved - bytes);
+    this.#idle.set(hash, bytes);
   }
 }

@@ -147,6 +147,42 @@ describe('Blob store', () => {
     expect(blobs.usage().contents).toBe(1);
   });
 
+  describe('with two aborted transfers in a full store', () => {
+    const size = 2 * CHUNK_BYTES;
+    const contents = [randomBytes(size), randomBytes(size)] as const;
+    const whole = fileBytes({ size, encrypted: false });
+    const begin = async () => {
+      const blobs = await start({ budgetBytes: 2 * whole + CHUNK_BYTES / 2 });
+      for (const bytes of contents) {
+        const assembler = await blobs.resume(manifestOf(bytes));
+        await writeChunk(directory, NO_KEY, assembler.request(0), chunkOf(bytes, 0));
+        await assembler.abort();
+      }
+      return blobs;
+    };
+
+    it.each([0, 1] as const)('completes transfer %i if it resumes during an eviction', async (which) => {
+      const blobs = await begin();
+      const bytes = contents[which];
+      const tooLarge = expect(blobs.resume(manifestOf(randomBytes(3 * size)))).rejects.toThrow('budget');
+      await nextTurn();
+      const assembler = await blobs.resume(manifestOf(bytes));
+      await tooLarge;
+      for (const index of assembler.missing()) {
+        await writeChunk(directory, NO_KEY, assembler.request(index), chunkOf(bytes, index));
+        assembler.written(index);
+      }
+      await assembler.finish();
+      expect((await collect(blobs.read(manifestOf(bytes).hash))).equals(bytes)).toBe(true);
+    });
+
+    it('releases their space only once if two writers evict them', async () => {
+      const blobs = await begin();
+      await Promise.allSettled([1, 2].map(() => blobs.resume(manifestOf(randomBytes(3 * size)))));
+      expect(blobs.usage().diskBytes).toBe(0);
+    });
+  });
+
   it('counts only the written chunks of an aborted blob', async () => {
     const bytes = randomBytes(CHUNK_BYTES * 3);
     const blobs = await start();
