@@ -52,6 +52,8 @@ const EFFECTS: readonly Effect[] = [
     kind: /^(chunk|pull)_failures (TRANSFER_(UNREACHABLE|IDENTITY)|WIRE_TRUNCATED)/,
     of: PEER_LOSS,
   },
+  // Until PoPs have compared their purges and versions, an offer may name one that its receiver has missed.
+  { source: 'metric', kind: /^pull_failures CONTENT_PROVENANCE/, of: PEER_LOSS },
 ];
 
 /** Failures inside the daemons that the load itself causes. */

@@ -24,17 +24,15 @@ describe('Soak test', () => {
       expect(causeOf({ ...failure, ...change }, [crash])).toBeUndefined();
   });
 
-  it('accepts an unreachable transfer port only while a PoP is lost', () => {
-    const partition: Disruption = { kind: 'partition', pop: 2, from: 10, to: 20 };
-    const failure: Failure = {
-      source: 'metric',
-      kind: 'chunk_failures TRANSFER_UNREACHABLE',
-      pop: 2,
-      since: 15,
-    };
-    expect(causeOf(failure, [partition])).toBe('partition');
-    expect(causeOf({ ...failure, since: 60, load: 9 }, [partition])).toBeUndefined();
-  });
+  it.each(['chunk_failures TRANSFER_UNREACHABLE', 'pull_failures CONTENT_PROVENANCE'])(
+    'accepts %s only while a PoP is lost',
+    (kind) => {
+      const partition: Disruption = { kind: 'partition', pop: 2, from: 10, to: 20 };
+      const failure: Failure = { source: 'metric', kind, pop: 2, since: 15 };
+      expect(causeOf(failure, [partition])).toBe('partition');
+      expect(causeOf({ ...failure, since: 60, load: 9 }, [partition])).toBeUndefined();
+    },
+  );
 
   it.each<[string[], (minute: number) => Partial<PopSample & Sample>]>([
     [[], (minute) => ({ heap: Math.min(100, 10 * minute), resident: minute === 59 ? 900 : 300 })],
