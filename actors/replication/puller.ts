@@ -314,7 +314,7 @@ export class Puller {
     const stored = whole.catch((error: unknown) => {
       const code = codeOf(error);
       metrics.count('pull_failures_total', { code });
-      log.warn('blob transfer failed while a client was reading', { key16, code });
+      log.warn('blob transfer failed while a client was reading', { key16, code, reason: String(error) });
       return undefined;
     });
     return { replica, stored };
