@@ -3,6 +3,9 @@ import { clock, compact, DAY, exact, MINUTE, weekday } from './format.ts';
 import { html, type Markup } from './markup.ts';
 import { area, line, position, stretched, type Values } from './shapes.ts';
 
+/** Height of a marker's label, px. */
+const LABEL_HEIGHT = 14;
+
 /** The times of the values in a group of charts. */
 export interface TimeAxis {
   readonly start: number;
@@ -52,8 +55,12 @@ export function selectedTime(axis: TimeAxis): string {
 }
 
 /** A chart over time. Paths stretch with the page. Texts do not, because their positions are percentages. */
-export function plot({ title, reading, axis, height, top, layers, markers, showsTimes }: Plot): Markup {
+export function plot(chart: Plot): Markup {
+  const { title, reading, axis, height, layers, showsTimes } = chart;
   const { start, stepMs, length } = axis;
+  const markers = chart.markers.filter(({ at }) => at >= start);
+  // `top` leaves room for one label. Further ones would hide peaks.
+  const top = (chart.top * height) / (height - LABEL_HEIGHT * Math.max(0, markers.length - 1));
   const end = start + (length - 1) * stepMs;
   const share = (at: number) => Math.min(1, (at - start) / (end - start));
   const y = (value: number) => (height * (1 - value / top)).toFixed(1);
@@ -75,7 +82,7 @@ export function plot({ title, reading, axis, height, top, layers, markers, shows
       ${ticks.map((value) => html`<line class="grid" x2="100%" y1="${y(value)}" y2="${y(value)}"/>`)}
       ${stretched(length, html`width="100%" height="${height}"`, layers.map(path))}
       ${showsTimes && timeTicks(start, end).map(timeLabel)}
-      ${markers.filter(({ at }) => at >= start).map((one, row) => marker(one, row, share, height))}
+      ${markers.map((one, row) => marker(one, row, share, height))}
       ${display.cursor !== undefined && html`<line class="cursor" x1="${cursor}" x2="${cursor}" y2="${height}"/>`}
     </svg>
   </div>`;
@@ -89,9 +96,9 @@ function marker(
 ) {
   const x = position(share(at));
   const isBefore = share(at) > 0.3;
-  return html`<line class="event ${kind}" x1="${x}" x2="${x}" y1="${14 * row}" y2="${height}"/>
+  return html`<line class="event ${kind}" x1="${x}" x2="${x}" y1="${LABEL_HEIGHT * row}" y2="${height}"/>
     <line class="lead" x1="${x}" x2="${position(share(until))}" y1="${height}" y2="${height}"/>
-    <text class="${isBefore && 'before'}" x="${x}" dx="${isBefore ? -6 : 6}" y="${10 + 14 * row}">${text}</text>`;
+    <text class="${isBefore && 'before'}" x="${x}" dx="${isBefore ? -6 : 6}" y="${10 + LABEL_HEIGHT * row}">${text}</text>`;
 }
 
 /** Returns round values from 0 to `top`, in at most `count` steps. */

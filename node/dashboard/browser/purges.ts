@@ -21,6 +21,9 @@ const COLUMNS: readonly Column[] = [
 export const purgeTable = (purges: readonly Purge[]): Markup =>
   purges.length > 0 ? table('purges', COLUMNS, purges.map(purgeRow)) : note('None in the last seven days.');
 
+/** Lets a long URL wrap after a slash instead of within a name. */
+const breakable = (url: string): Markup[] => url.split(/(?<=\/)/).map((part) => html`${part}<wbr>`);
+
 function purgeRow({ kind, target, soft, at, acknowledged, missing, drained }: Purge): Row {
   const timed = acknowledged
     .flatMap(({ name, afterMs }) => (afterMs === null ? [] : [{ name, afterMs }]))
@@ -39,6 +42,6 @@ function purgeRow({ kind, target, soft, at, acknowledged, missing, drained }: Pu
           `${count} of ${count + absent.length}, not ${names(absent)}`,
         )
       : [`all ${count}`, slowest && ` in ${duration(slowest.afterMs)}`];
-  const subject = html`${target || 'hidden from this PoP'}<br><span class="soft">${KINDS[kind]}, ${soft && 'soft, '}${time(at)}</span>`;
+  const subject = html`${target ? breakable(target) : 'hidden from this PoP'}<br><span class="soft">${KINDS[kind]}, ${soft && 'soft, '}${time(at)}</span>`;
   return { cells: [subject, dots(TICKS, points, slowest?.name), result] };
 }
