@@ -72,6 +72,10 @@ export const ERRORS = {
     'A charter is malformed, inconsistent or was not signed by the operator of this cluster.',
     'Correct the TOML file of the charter and sign it again with `presage keys charter`.',
   ],
+  CHARTER_TOO_NEW: [
+    'A charter uses a feature that the release of a PoP cannot read.',
+    'Upgrade that PoP, or remove the key from the TOML file and sign the charter again with a higher version.',
+  ],
   FOUNDERS_INVALID: [
     'The list of founders is malformed or was not signed by the operator of this cluster.',
     'Copy `founders.pem` from the operator directory of this cluster.',

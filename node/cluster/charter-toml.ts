@@ -54,6 +54,8 @@ const site = v.strictObject({
   allow: v.optional(texts, ['*']),
   verify: v.exactOptional(v.picklist(VERIFY_RULES)),
   httpsRedirect: v.exactOptional(v.boolean()),
+  clientAddress: v.exactOptional(v.boolean()),
+  shareCookies: v.exactOptional(v.boolean()),
   private: v.optional(v.boolean(), false),
   accessKeys: v.optional(
     v.array(

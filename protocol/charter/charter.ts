@@ -57,6 +57,10 @@ export interface Site {
   readonly verify?: (typeof VERIFY_RULES)[number];
   /** Whether requests without TLS are redirected to HTTPS. */
   readonly httpsRedirect?: boolean;
+  /** Whether requests whose response is never shared carry `X-Forwarded-For` to the origin. Default: true. */
+  readonly clientAddress?: boolean;
+  /** Whether a stored response keeps its `Set-Cookie` for all clients. Default: false. */
+  readonly shareCookies?: boolean;
   /** Whether clients must present a signed URL or a bearer token. */
   readonly private: boolean;
   /** Keys for URLs and bearer tokens of a private site. The first one signs; all are accepted. */

@@ -1,11 +1,12 @@
 import { hash, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
-import { PresageError } from '../errors.ts';
+import { codeOf, PresageError } from '../errors.ts';
 import type { RegionId, SiteId } from '../ids.ts';
 import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis.ts';
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, regionId, rows, text, uint } from '../wire/schemas.ts';
 import { type Charter, type Normalization, type Site, VERIFY_RULES } from './charter.ts';
+import { FEATURE_NAME_MAX, FEATURES_MAX, featureRows, SITES_MAX, withFeatures } from './features.ts';
 import { DAY_MINUTES, isTimeZone } from './hours.ts';
 import {
   type CharterTerms,
@@ -20,6 +21,9 @@ import {
 /**
  * Encoding of the charter: MessagePack `[signed terms, document]`, both byte strings. The terms contain the hash of the
  * document, and the document repeats the terms.
+ *
+ * A charter without features (`features.ts`) has format 4, which releases from before the features read too. Format 5 is
+ * `[5, document of format 4, [[name of a feature, its bytes], …]]`. Format 4 never changes again.
  */
 
 /** A charter that the operator signed. */
@@ -35,7 +39,6 @@ export interface SignedCharter {
 /** Maximum size of an encoded charter: enough for hundreds of PoPs and sites. */
 export const CHARTER_BYTES = 512 * 1024;
 const ELEMENTS = 60_000;
-const SITES = 1024;
 const REGIONS = 256;
 const NETWORKS = 8192;
 const HOSTS = 256;
@@ -101,9 +104,16 @@ const schema = v.strictTuple([
   rows(v.strictTuple([text(64, 3), regionId]), NETWORKS),
   rows(v.strictTuple([v.pipe(v.string(), v.regex(/^[A-Z]{2}$/, 'ISO 3166 code')), regionId]), 300),
   regionId,
-  rows(site, SITES),
+  rows(site, SITES_MAX),
   rows(regionHours, REGIONS),
 ]);
+
+const featured = v.strictTuple([
+  v.literal(5),
+  bytes(CHARTER_BYTES, 1),
+  rows(v.strictTuple([text(FEATURE_NAME_MAX, 1), bytes(CHARTER_BYTES, 1)]), FEATURES_MAX),
+]);
+const anyFormat = v.looseTuple([uint()]);
 
 const envelope = v.strictTuple([bytes(TERMS_BYTES, 1), bytes(CHARTER_BYTES, 1)]);
 
@@ -112,7 +122,7 @@ const CUT_OFFS = ['serve-stale', 'revalidate'] as const;
 
 /** Signs a charter with the operator's private key. Throws `CHARTER_INVALID` if it is inconsistent. */
 export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyObject): Uint8Array {
-  const body = encode([
+  const base = encode([
     4,
     genesisBytes(genesis),
     charter.version,
@@ -128,6 +138,8 @@ export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyO
     charter.sites.map(siteRow),
     (charter.hours ?? []).map((h) => [h.region, h.timeZone, h.offPeak, h.peakBudget, h.offPeakBudget]),
   ]);
+  const features = featureRows(charter);
+  const body = features.length > 0 ? encode([5, base, features]) : base;
   parse(body);
   const { version, epochMs, committee } = charter;
   const encoded = encode([
@@ -140,7 +152,7 @@ export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyO
   return encoded;
 }
 
-/** Verifies and decodes a charter. Throws `CHARTER_INVALID`. */
+/** Verifies and decodes a charter. Throws `CHARTER_INVALID` or `CHARTER_TOO_NEW`. */
 export function openCharter(encoded: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): SignedCharter {
   const [signedTerms, body] = parts(encoded);
   const terms = openTerms(signedTerms, operatorKey, genesis);
@@ -236,13 +248,40 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
   };
 }
 
-function parse(body: Uint8Array): { genesis: Genesis; charter: Charter } {
-  let fields: v.InferOutput<typeof schema>;
+interface Document {
+  readonly genesis: Genesis;
+  readonly charter: Charter;
+}
+
+const read = <S extends v.GenericSchema>(body: Uint8Array, fields: S): v.InferOutput<S> =>
+  decode(body, { name: 'charter', maxBytes: CHARTER_BYTES, depth: 5, elements: ELEMENTS, schema: fields });
+
+function parse(body: Uint8Array): Document {
   try {
-    fields = decode(body, { name: 'charter', maxBytes: CHARTER_BYTES, depth: 5, elements: ELEMENTS, schema });
+    const document = parseAnyFormat(body);
+    consistent(document.charter);
+    return document;
   } catch (error) {
+    if (codeOf(error).startsWith('CHARTER_')) throw error;
     throw new PresageError('CHARTER_INVALID', (error as Error).message, {}, error);
   }
+}
+
+function parseAnyFormat(body: Uint8Array): Document {
+  const [format] = read(body, anyFormat);
+  if (format > 5) {
+    throw new PresageError(
+      'CHARTER_TOO_NEW',
+      `the charter has format ${format}, which this release cannot read`,
+    );
+  }
+  if (format < 5) return documentOf(read(body, schema));
+  const [, base, features] = read(body, featured);
+  const { genesis, charter } = documentOf(read(base, schema));
+  return { genesis, charter: withFeatures(charter, features) };
+}
+
+function documentOf(fields: v.InferOutput<typeof schema>): Document {
   const [, genesis, version, cluster, epochMs, horizonMs, committee, regions, distances, networks] = fields;
   const charter: Charter = {
     version,
@@ -258,7 +297,6 @@ function parse(body: Uint8Array): { genesis: Genesis; charter: Charter } {
     sites: fields[12].map(siteOf),
     hours: fields[13],
   };
-  consistent(charter);
   return { genesis, charter };
 }
 
