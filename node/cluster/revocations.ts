@@ -2,7 +2,7 @@ import { operationBytesMax } from '../../protocol/decision/proposal.ts';
 import { encodeOperation } from '../../protocol/decision/roster.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
-import { type Revocation, verifyRevocations } from '../../protocol/membership/revocation.ts';
+import { isDecidable, type Revocation, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { type RevocationPaths, readRevocations } from './files.ts';
@@ -68,7 +68,7 @@ export class Revocations {
   /** Returns the operation that proposes the newest list, if it is undecided and fits the limit for `members` PoPs. */
   operationFor(decided: number, members: number): Uint8Array | undefined {
     const newest = this.#newest;
-    if (!newest || newest.version <= decided) return undefined;
+    if (!newest || newest.version <= decided || !isDecidable(newest.signed)) return undefined;
     const operation = encodeOperation({ kind: 'ban', revocations: newest.signed });
     if (operation.length <= operationBytesMax(members)) return operation;
     if (this.#warned < newest.version) {

@@ -2,6 +2,7 @@ import { hash, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { codeOf, PresageError } from '../errors.ts';
 import type { RegionId, SiteId } from '../ids.ts';
+import { upgradeCharter } from '../legacy/charter.ts';
 import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis.ts';
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, regionId, rows, text, uint } from '../wire/schemas.ts';
@@ -113,6 +114,7 @@ const featured = v.strictTuple([
   bytes(CHARTER_BYTES, 1),
   rows(v.strictTuple([text(FEATURE_NAME_MAX, 1), bytes(CHARTER_BYTES, 1)]), FEATURES_MAX),
 ]);
+const upgraded = v.pipe(v.array(v.unknown()), v.transform(upgradeCharter), schema);
 const anyFormat = v.looseTuple([uint()]);
 
 const envelope = v.strictTuple([bytes(TERMS_BYTES, 1), bytes(CHARTER_BYTES, 1)]);
@@ -275,7 +277,7 @@ function parseAnyFormat(body: Uint8Array): Document {
       `the charter has format ${format}, which this release cannot read`,
     );
   }
-  if (format < 5) return documentOf(read(body, schema));
+  if (format < 5) return documentOf(read(body, upgraded));
   const [, base, features] = read(body, featured);
   const { genesis, charter } = documentOf(read(base, schema));
   return { genesis, charter: withFeatures(charter, features) };

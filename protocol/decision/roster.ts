@@ -6,7 +6,7 @@ import type { PopId } from '../ids.ts';
 import { byBytes, quotient } from '../math/integers.ts';
 import { inspectCertificate } from '../membership/certificate.ts';
 import type { Genesis } from '../membership/genesis.ts';
-import { verifyRevocations } from '../membership/revocation.ts';
+import { isDecidable, verifyRevocations } from '../membership/revocation.ts';
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, popId, sha256, uint } from '../wire/schemas.ts';
 import { OPERATION_BYTES } from './proposal.ts';
@@ -156,7 +156,7 @@ class OperationEffects {
         return;
       case 'ban': {
         const { version, revoked } = verifyRevocations(operation.revocations, operatorKey, genesis);
-        if (version <= this.banned.version) return;
+        if (version <= this.banned.version || !isDecidable(operation.revocations)) return;
         this.banned = { version, pops: [...new Set(revoked.map(({ pop }) => pop))].sort(byBytes) };
         return;
       }

@@ -2,8 +2,9 @@ import type { KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../errors.ts';
 import type { PopId } from '../ids.ts';
+import { revocationWithoutSince } from '../legacy/revocations.ts';
 import { popId, rows, text, uint } from '../wire/schemas.ts';
-import { openDocument, signDocument } from './envelope.ts';
+import { openDocument, openEnvelope, readBody, signDocument } from './envelope.ts';
 import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
 
 /** PoPs that the operator has revoked permanently. Only the list with the highest version is valid. */
@@ -25,19 +26,18 @@ export interface Revocation {
 const REVOCATION_ROWS = 1024;
 export const REVOCATION_BYTES = 256 * 1024;
 
-const KIND = {
-  domain: 'presage/revocation/1',
-  maxBytes: REVOCATION_BYTES,
-  code: 'ADMIT_CERTIFICATE',
-  depth: 3,
-  elements: 5 * REVOCATION_ROWS + 8,
-  schema: v.strictTuple([
-    v.literal(1),
-    genesisSchema,
-    uint(),
-    rows(v.strictTuple([popId, uint(), text(100), v.nullable(uint())]), REVOCATION_ROWS),
-  ]),
-} as const;
+const row = v.strictTuple([popId, uint(), text(100), v.nullable(uint())]);
+const kindWith = <S extends v.GenericSchema>(rowSchema: S) =>
+  ({
+    domain: 'presage/revocation/1',
+    maxBytes: REVOCATION_BYTES,
+    code: 'ADMIT_CERTIFICATE',
+    depth: 3,
+    elements: 5 * REVOCATION_ROWS + 8,
+    schema: v.strictTuple([v.literal(1), genesisSchema, uint(), rows(rowSchema, REVOCATION_ROWS)]),
+  }) as const;
+const KIND = kindWith(row);
+const ANY_FORMAT = kindWith(v.union([row, revocationWithoutSince]));
 
 /** Signs a list with the operator's private key. */
 export function issueRevocations(list: RevocationList, operator: KeyObject): Uint8Array {
@@ -51,7 +51,7 @@ export function verifyRevocations(
   operatorKey: Uint8Array,
   genesis: Genesis,
 ): RevocationList {
-  const [, own, version, revoked] = openDocument(KIND, bytes, operatorKey);
+  const [, own, version, revoked] = openDocument(ANY_FORMAT, bytes, operatorKey);
   if (own !== genesis) {
     throw new PresageError('ADMIT_CERTIFICATE', 'the revocation list belongs to another cluster');
   }
@@ -65,4 +65,17 @@ export function verifyRevocations(
       ...(since !== null && { since }),
     })),
   };
+}
+
+/**
+ * Whether a list has today's format. Agreement ignores older ones: some releases cannot read them, and would compute
+ * another roster. Connections obey them all the same, and the roster evicts the absent PoPs.
+ */
+export function isDecidable(bytes: Uint8Array): boolean {
+  try {
+    readBody(KIND, openEnvelope(KIND, bytes).body);
+    return true;
+  } catch {
+    return false;
+  }
 }

@@ -8,6 +8,7 @@ const FOLDERS = [
   'protocol/math',
   'protocol/wire',
   'protocol/ports',
+  'protocol/legacy',
   'protocol/membership',
   'protocol/charter',
   'protocol/joining',
