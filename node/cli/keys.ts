@@ -72,7 +72,7 @@ export function keysCommand(keys: Command, io: CommandIo): void {
   approveCommand(add('approve', 'Answer or list requests to join'), io);
   renewCommand(add('renew', "Renew a PoP's certificate"), print);
   popCommand(add('pop', "Create a PoP's key and certificate, to copy by hand"), print);
-  charterCommand(add('charter', 'Sign a charter written in TOML'), print);
+  charterCommand(add('charter', 'Sign a charter written in TOML'), print, io);
   foundersCommand(add('founders', 'Sign the list of the first members'), print, (warning) =>
     io.stderr.write(`${warning}\n`),
   );
@@ -103,7 +103,7 @@ function clusterCommand(command: Command, print: Print): void {
     });
 }
 
-function charterCommand(command: Command, print: Print): void {
+function charterCommand(command: Command, print: Print, io: CommandIo): void {
   command
     .argument('<FILE>', 'Charter')
     .option('--out <FILE>', 'File for the signed charter [DIR/charter.pem]')
@@ -114,6 +114,7 @@ function charterCommand(command: Command, print: Print): void {
         force: options.force ?? false,
         ...(options.out !== undefined && { path: options.out }),
       });
+      for (const warning of made.warnings) io.stderr.write(`warning: ${warning}\n`);
       print(options, made, `${made.path}: version ${made.version}`);
     });
 }

@@ -1,4 +1,5 @@
 import { createPrivateKey, hkdfSync, type KeyObject } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
 import { type AccessKey, type Charter, type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
@@ -101,13 +102,15 @@ const fromHex = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, '
 
 /**
  * Parses a charter. Throws `CHARTER_INVALID` with the name of the invalid key. Omitted secrets of sites and access keys
- * are derived from the operator's key and their ids, so they are the same in every version.
+ * are derived from the operator's key and their ids, so they are the same in every version. `previous` is the charter
+ * that this one replaces.
  */
 export function charterFromToml(
   text: string,
   cluster: string,
   genesis: Genesis,
   operator: KeyObject,
+  previous?: Charter,
 ): Charter {
   let raw: unknown;
   try {
@@ -143,7 +146,7 @@ export function charterFromToml(
         id: id as SiteId,
         ...(rest.private && {
           accessKeys: (accessKeys ?? [FIRST_ACCESS_KEY]).map((key) =>
-            accessKey(operator, genesis, { id, allow: rest.allow }, key),
+            accessKey(operator, genesis, { id, allow: rest.allow }, key, previous),
           ),
         }),
         ...(originHost !== undefined && { originHost }),
@@ -163,20 +166,28 @@ function accessKey(
   genesis: Genesis,
   site: { readonly id: string; readonly allow: readonly string[] },
   given: string | { id: string; secret: string } | { id: string; publicKey: string },
+  previous: Charter | undefined,
 ): AccessKey {
-  // Every PoP can read the charter, so a secret would give access to the PoPs that the site excludes.
-  const mayShareSecret = site.allow.includes('*');
-  if (typeof given === 'string') {
-    return mayShareSecret
-      ? { id: given, secret: derived(operator, genesis, `presage/access-key/1 ${site.id} ${given}`) }
-      : { id: given, publicKey: rawPublicKey(derivedSigningKey(operator, genesis, site.id, given)) };
+  if (typeof given !== 'string') {
+    return 'publicKey' in given
+      ? { id: given.id, publicKey: fromHex(given.publicKey) }
+      : { id: given.id, secret: fromHex(given.secret) };
   }
-  if ('publicKey' in given) return { id: given.id, publicKey: fromHex(given.publicKey) };
-  if (mayShareSecret) return { id: given.id, secret: fromHex(given.secret) };
-  throw new PresageError(
-    'CHARTER_INVALID',
-    `site ${site.id}: PoPs outside \`allow\` could read the secret of the access key ${given.id}; state only its id, or a publicKey`,
-  );
+  const shared = {
+    id: given,
+    secret: derived(operator, genesis, `presage/access-key/1 ${site.id} ${given}`),
+  };
+  if (site.allow.includes('*')) return shared;
+  // The first release derived a secret for such sites too. Its URLs must keep working until the key is removed.
+  const before = previous?.sites.find(({ id }) => id === site.id);
+  if (
+    before &&
+    !before.allow.includes('*') &&
+    before.accessKeys?.some((key) => isDeepStrictEqual(key, shared))
+  )
+    return shared;
+  // Every PoP can read the charter, so a secret would give access to the PoPs that the site excludes.
+  return { id: given, publicKey: rawPublicKey(derivedSigningKey(operator, genesis, site.id, given)) };
 }
 
 /** Returns the private half of an Ed25519 access key for which the charter states only an id. */

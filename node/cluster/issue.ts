@@ -2,7 +2,9 @@ import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { isIP, isIPv4, isIPv6 } from 'node:net';
 import { join } from 'node:path';
+import type { Charter } from '../../protocol/charter/charter.ts';
 import { encodeCharter } from '../../protocol/charter/document.ts';
+import { featuresOf } from '../../protocol/charter/features.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
 import { type Certificate, issueCertificate } from '../../protocol/membership/certificate.ts';
@@ -20,6 +22,7 @@ import {
   type RevocationList,
   verifyRevocations,
 } from '../../protocol/membership/revocation.ts';
+import { accessWarnings } from './access-warnings.ts';
 import { charterFromToml } from './charter-toml.ts';
 import {
   decodeCertificateFile,
@@ -216,6 +219,14 @@ export async function createPop(
   return { ...draft, pop, keyPath, certificatePath: await saveCertificate(operator, draft, directory) };
 }
 
+export interface CharterFile {
+  readonly path: string;
+  readonly version: number;
+  /** Features in use that not every release can read. */
+  readonly features: readonly string[];
+  readonly warnings: readonly string[];
+}
+
 /**
  * Signs a charter written in TOML. Without `force`, throws `CONFIG_INVALID` unless the version is higher than that of
  * the existing file: a cluster accepts only one charter per version.
@@ -224,9 +235,11 @@ export async function createCharter(
   operator: OperatorFiles,
   toml: string,
   options: { readonly path?: string; readonly force?: boolean } = {},
-): Promise<{ path: string; version: number }> {
-  const path = options.path ?? join(operator.directory, CHARTER_FILE);
-  const charter = charterFromToml(toml, operator.cluster.name, operator.genesis, operator.key);
+): Promise<CharterFile> {
+  const usual = join(operator.directory, CHARTER_FILE);
+  const path = options.path ?? usual;
+  const previous = await newestCharter(operator, [path, usual]);
+  const charter = charterFromToml(toml, operator.cluster.name, operator.genesis, operator.key, previous);
   const document = encodeCharter(charter, operator.genesis, operator.key);
   if (!options.force && (await exists(path))) {
     const there = await loadCharter(path, operator);
@@ -238,7 +251,17 @@ export async function createCharter(
     }
   }
   await writePrivate(path, toPem('CHARTER', document));
-  return { path, version: charter.version };
+  const warnings = accessWarnings(charter, previous);
+  return { path, version: charter.version, features: featuresOf(charter), warnings };
+}
+
+/** Returns the charter with the highest version in these files. Skips those that are missing or invalid. */
+async function newestCharter(
+  operator: OperatorFiles,
+  paths: readonly string[],
+): Promise<Charter | undefined> {
+  const found = await Promise.all(paths.map((path) => loadCharter(path, operator).catch(() => undefined)));
+  return found.flatMap((signed) => signed?.charter ?? []).sort((a, b) => b.version - a.version)[0];
 }
 
 export interface FoundersFile {

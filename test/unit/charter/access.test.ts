@@ -1,7 +1,8 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
+import { accessWarnings } from '../../../node/cluster/access-warnings.ts';
 import { charterFromToml } from '../../../node/cluster/charter-toml.ts';
-import type { PublicAccessKey, SharedAccessKey } from '../../../protocol/charter/charter.ts';
+import type { Charter, PublicAccessKey, SharedAccessKey } from '../../../protocol/charter/charter.ts';
 import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
 import { genesisOf } from '../../../protocol/membership/genesis.ts';
 import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
@@ -17,12 +18,9 @@ const keysOf = (line: string, id = 'films') => {
 };
 
 describe('Charter with access keys', () => {
-  it('contains no secret if the site excludes PoPs', () => {
+  it('derives no secret if the site excludes PoPs', () => {
     const site = 'private = true\nallow = ["fra1"]';
     expect(keysOf(site)).toEqual([{ id: '1', publicKey: expect.any(Uint8Array) }]);
-    expect(() => keysOf(`${site}\naccessKeys = [{ id = "a", secret = "${'ab'.repeat(32)}" }]`)).toThrow(
-      /outside `allow`/,
-    );
   });
 
   it('derives a stable secret for each site and key id', () => {
@@ -53,5 +51,50 @@ describe('Charter with access keys', () => {
     expect(() => keysOf(`private = true\naccessKeys = ${list}`)).toThrow(
       expect.objectContaining({ code: 'CHARTER_INVALID' }),
     );
+  });
+});
+
+describe('Signing a site with `allow` again', () => {
+  const sign = (lines: string, previous?: Charter) => {
+    const site = `[[sites]]\nid = "films"\nhosts = ["*"]\norigin = "http://o"\nprivate = true\n${lines}`;
+    const charter = charterFromToml(
+      `version = 1\nregions = ["eu"]\n${site}`,
+      'test',
+      genesis,
+      operator,
+      previous,
+    );
+    return { charter, keys: charter.sites[0]!.accessKeys!, warnings: accessWarnings(charter, previous) };
+  };
+  const ALLOW = 'allow = ["fra1"]';
+  const open = sign('');
+  /** The first release derived a secret whatever `allow` said. */
+  const first = { ...open.charter, sites: [{ ...open.charter.sites[0]!, allow: ['fra1'] }] };
+
+  it('keeps the secret of the first release until it is removed, and says why to remove it', () => {
+    const again = sign(ALLOW, first);
+    expect(again.keys).toEqual(open.keys);
+    expect(again.warnings).toEqual([
+      expect.stringMatching(/key 1 is a shared secret.*\["2", …\].*Remove "1"/),
+    ]);
+
+    const rotated = sign(`${ALLOW}\naccessKeys = ["2", "1"]`, again.charter);
+    expect(rotated.keys).toEqual([{ id: '2', publicKey: expect.any(Uint8Array) }, ...open.keys]);
+    expect(rotated.warnings).toEqual([expect.not.stringContaining('new name')]);
+
+    const removed = sign(`${ALLOW}\naccessKeys = ["2"]`, rotated.charter);
+    expect(removed).toMatchObject({ keys: [rotated.keys[0]], warnings: [] });
+  });
+
+  it('replaces a secret that all PoPs were allowed to know, with a warning', () => {
+    const { keys, warnings } = sign(ALLOW, open.charter);
+    expect(keys).toEqual([{ id: '1', publicKey: expect.any(Uint8Array) }]);
+    expect(warnings).toEqual([expect.stringContaining('will be refused')]);
+  });
+
+  it('accepts a stated secret with a warning', () => {
+    const { keys, warnings } = sign(`${ALLOW}\naccessKeys = [{ id = "k", secret = "${'ab'.repeat(32)}" }]`);
+    expect(keys).toEqual([{ id: 'k', secret: new Uint8Array(32).fill(0xab) }]);
+    expect(warnings).toEqual([expect.stringContaining('outside `allow`')]);
   });
 });
