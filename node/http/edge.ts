@@ -263,6 +263,10 @@ export class Edge {
       return;
     }
     const client = this.#clients.behind(sender, message.rawHeaders);
+    if (response.isQueued && !this.#quotas.hasRoomAhead(client, this.#context.options.originConnections)) {
+      response.once('drain', () => this.handle(message, response, onHit));
+      return;
+    }
     const loan = lender?.lend(message, response, sharedKey(requested));
     const hit = !loan && !message.upgrade && this.#hits.take(client, requested);
     if (hit) {

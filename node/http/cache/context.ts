@@ -114,6 +114,8 @@ export interface EdgeOptions {
   readonly clientTimeoutMs: number;
   /** Maximum number of concurrent client connections. */
   readonly maxConnections: number;
+  /** See `OriginOptions.connections`. */
+  readonly originConnections: number;
   /** Maximum size of a request body. */
   readonly maxBodyBytes: number;
   readonly quotas: QuotaOptions;
@@ -128,6 +130,7 @@ export interface EdgeOptions {
 export const EDGE_DEFAULTS = {
   clientTimeoutMs: 60_000,
   maxConnections: 16_384,
+  originConnections: 256,
   maxBodyBytes: 1024 ** 4,
   quotas: { requests: 1_024, misses: 150, bandwidth: 100 * 1024 * 1024 },
   backlogBytes: 64 * 1024 * 1024,
@@ -212,6 +215,7 @@ export function edgeOptions({ http, storage }: Pick<Config, 'http' | 'storage'>,
     name,
     maxObjectBytes: storage.maxObject,
     maxConnections: http.connections,
+    originConnections: http.originConnections,
     maxBodyBytes: http.maxBody,
     clientTimeoutMs: http.idleTimeout,
     quotas: http.client,

@@ -150,6 +150,20 @@ export class Quotas {
     };
   }
 
+  /** Whether a pipelined request may start before its turn. It must leave the earlier ones enough of every quota. */
+  hasRoomAhead({ prefixHash: network, isExempt }: Client, originConnections: number): boolean {
+    const { clock, memory } = this.#deps;
+    const wanted = (this.#inFlight.get(network) ?? 0) + 1;
+    if (wanted > originConnections / 4) return false;
+    const needed = Math.max(wanted * REQUEST_BYTES_MAX, this.#total * REQUEST_BYTES_USUAL);
+    if (memory && 2 * needed >= memory.spareBytes) return false;
+    if (isExempt) return true;
+    const now = clock.monotonic();
+    return (
+      wanted <= this.#limits.requests.max / 2 && wanted <= this.#bucketsOf(network, now).misses.available(now)
+    );
+  }
+
   /** Calls `send` for a failed request. Delays rejections, so that immediate retries cannot fill the event loop. */
   refuse(code: ErrorCode, send: () => void): void {
     const isRejection = code === 'HTTP_LIMITED' || code === 'HTTP_OVERLOADED';

@@ -189,7 +189,8 @@ async function sendBody(
 export async function drained(response: HttpResponse, timeoutMs: number): Promise<void> {
   if (response.destroyed || !response.writableNeedDrain) return;
   await new Promise<void>((resolve) => {
-    const late = setTimeout(() => response.destroy(), timeoutMs);
+    // A queued response waits for an earlier one, which has this timeout too.
+    const late = response.isQueued ? undefined : setTimeout(() => response.destroy(), timeoutMs);
     const done = () => {
       clearTimeout(late);
       response.off('drain', done);

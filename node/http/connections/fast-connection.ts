@@ -1,6 +1,8 @@
 import type { Socket } from 'node:net';
 import { CLOSE, FastResponse, type ResponseHost } from './fast-response.ts';
 import { type FastRequest, KNOWN_BYTES_MAX, type KnownRequests } from './known-requests.ts';
+import type { HttpResponse } from './messages.ts';
+import type { Pipeline } from './pipelining.ts';
 import { HEADER_BYTES_MAX, readHead } from './request-head.ts';
 import { readIntoSharedBuffer } from './shared-buffer.ts';
 import type { ServedConnection, SlowPath } from './slow-path.ts';
@@ -18,14 +20,15 @@ export interface FastConnectionDeps {
   readonly timeouts: Timeouts;
   /** The `persistence` of a connection that stays open. */
   readonly keepAlive: string;
+  readonly pipelineOf: (socket: Socket) => Pipeline;
   /** Takes over a plain connection that starts with the preface of HTTP/2 (RFC 9113 §3.3). */
   readonly serveHttp2: (socket: Socket, bytes: Buffer) => ServedConnection;
 }
 
 /**
  * An HTTP/1.1 connection that serves plain GET and HEAD requests without Node's parser and response objects, which cost
- * more than the rest of a hit. The first request of any other kind moves the connection to Node's server. Pipelined
- * requests are served one at a time.
+ * more than the rest of a hit. The first request of any other kind moves the connection to Node's server. Requests that
+ * are pipelined behind a miss start at once, and their responses are sent in order.
  */
 export class FastConnection implements ResponseHost, ServedConnection {
   readonly socket: Socket;
@@ -36,7 +39,9 @@ export class FastConnection implements ResponseHost, ServedConnection {
   #successor: ServedConnection | undefined;
   /** Bytes that are received but not parsed yet. */
   #rest: Buffer | undefined;
-  #responding = false;
+  /** The miss whose response may be sent now. */
+  #current: { readonly target: string; readonly response: HttpResponse } | undefined;
+  #pipeline: Pipeline | undefined;
   #reading = false;
   #halfClosed = false;
   #begun = false;
@@ -71,10 +76,14 @@ export class FastConnection implements ResponseHost, ServedConnection {
 
   finished(keepAlive: boolean): void {
     if (this.#responding) this.#waitingSince = performance.now();
-    this.#responding = false;
+    this.#current = undefined;
     if (!keepAlive) this.socket.destroySoon();
-    else if (this.#halfClosed && !this.#rest) this.socket.end();
+    else if (this.#halfClosed && !this.#rest && !this.#responding) this.socket.end();
     else if (!this.#reading) this.#resume();
+  }
+
+  get #responding(): boolean {
+    return this.#current !== undefined || this.#pipeline?.isEmpty === false;
   }
 
   /** Whether the next request may be served. It must wait while the client is not reading its responses. */
@@ -91,18 +100,19 @@ export class FastConnection implements ResponseHost, ServedConnection {
     }
     const chunk = inbox.subarray(0, length);
     this.#rest = this.#rest ? Buffer.concat([this.#rest, chunk]) : Buffer.from(chunk);
-    if (this.#isReady) this.#read();
-    else if (this.#rest.length > HEADER_BYTES_MAX) this.socket.pause();
+    this.#read();
+    if (this.#rest && this.#rest.length > HEADER_BYTES_MAX) this.socket.pause();
   };
 
   readonly #resume = (): void => {
-    if (this.#rest) this.#read();
+    if (this.#rest || this.#pipeline) this.#read();
     if (!this.#rest && !this.#successor && this.socket.isPaused()) this.socket.resume();
   };
 
   /** Serves buffered requests until a response has to wait or Node's server takes over. */
   #read(): void {
     this.#reading = true;
+    this.#advance();
     while (this.#rest && this.#isReady) {
       const bytes = this.#rest;
       const head = readHead(bytes);
@@ -121,12 +131,48 @@ export class FastConnection implements ResponseHost, ServedConnection {
         memo: undefined,
       });
     }
+    if (this.#current) this.#serveAhead(this.#current);
     this.#reading = false;
+  }
+
+  /** Sends queued responses until one is incomplete, or the client has to read first. */
+  #advance(): void {
+    while (this.#pipeline && !this.#current && !this.socket.writableNeedDrain && this.socket.writable) {
+      const next = this.#pipeline.shift();
+      if (!next) return;
+      this.#current = next;
+      next.response.takeTurn();
+    }
+  }
+
+  /** Starts the requests behind a miss. None follows the last response, because the client would repeat it. */
+  #serveAhead(current: { readonly target: string; readonly response: HttpResponse }): void {
+    const { socket } = this;
+    while (this.#rest && this.persistence !== CLOSE && current.response.shouldKeepAlive && socket.writable) {
+      const head = readHead(this.#rest);
+      if (!head || head.target === current.target) return;
+      this.#pipeline ??= this.#deps.pipelineOf(socket);
+      const response = this.#pipeline.add(head.target, new FastResponse(this, head.method === 'HEAD'));
+      if (!response) return;
+      this.#rest = head.length === this.#rest.length ? undefined : this.#rest.subarray(head.length);
+      this.#handle({ method: head.method, url: head.target, rawHeaders: head.raw }, response);
+    }
+  }
+
+  #handle(
+    { method, url, rawHeaders }: Pick<FastRequest, 'method' | 'url' | 'rawHeaders'>,
+    response: HttpResponse,
+  ): void {
+    const { socket } = this;
+    this.#deps.slowPath.handle(
+      { method, url, rawHeaders, httpVersionMajor: 1, complete: true, readableEnded: true, socket },
+      response,
+    );
   }
 
   #serve(request: FastRequest): void {
     const { socket, persistence } = this;
-    const { requests, slowPath, timeouts } = this.#deps;
+    const { requests, timeouts } = this.#deps;
     if (this.#waitingSince !== undefined) {
       timeouts[this.#begun ? 'idle' : 'head'].record(performance.now() - this.#waitingSince);
       this.#waitingSince = undefined;
@@ -140,12 +186,9 @@ export class FastConnection implements ResponseHost, ServedConnection {
       for (const piece of hit.http1(persistence)) socket.write(piece);
       this.finished(persistence !== CLOSE);
     } else {
-      this.#responding = true;
-      const { method, url, rawHeaders } = request;
-      slowPath.handle(
-        { method, url, rawHeaders, httpVersionMajor: 1, complete: true, readableEnded: true, socket },
-        new FastResponse(this, method === 'HEAD'),
-      );
+      const response = new FastResponse(this, request.method === 'HEAD');
+      this.#current = { target: request.url, response };
+      this.#handle(request, response);
     }
   }
 
@@ -173,6 +216,15 @@ export class FastConnection implements ResponseHost, ServedConnection {
   };
 
   readonly #timedOut = (): void => {
+    // The wait for a response has its own timeouts, which may be longer.
+    if (
+      !this.#halfClosed &&
+      this.#current?.response.headersSent === false &&
+      this.socket.writableLength === 0
+    ) {
+      this.socket.setTimeout(this.#deps.timeouts.idle.max);
+      return;
+    }
     if (!this.#halfClosed) this.#deps.timeouts[this.#begun ? 'idle' : 'head'].reject();
     this.socket.destroy();
   };

@@ -7,6 +7,7 @@ import { FastConnection, type FastConnectionDeps } from './fast-connection.ts';
 import { Http2Connection } from './http2-connection.ts';
 import type { Http2Deps } from './http2-streams.ts';
 import { type FindHit, KnownRequests } from './known-requests.ts';
+import { Pipeline, pipelinePlaces } from './pipelining.ts';
 import type { Refused, ServedConnection, SlowPath } from './slow-path.ts';
 import { declareTimeouts } from './timeouts.ts';
 
@@ -28,7 +29,11 @@ export class FastPath {
   constructor(clientTimeoutMs: number, { hit, slowPath, clock, metrics, isFront, refused }: FastPathDeps) {
     const timeouts = declareTimeouts(metrics, clientTimeoutMs);
     const limits = declareHttp2Limits(metrics);
+    const networkOf = (address: string) =>
+      isFront(address) || isLocalhost(senderAddress(address)) ? undefined : prefixOf(address);
+    const places = pipelinePlaces();
     this.#http1 = {
+      pipelineOf: (socket) => new Pipeline(socket, places, networkOf(socket.remoteAddress ?? '') ?? ''),
       slowPath,
       timeouts,
       requests: new KnownRequests(hit),
@@ -39,8 +44,7 @@ export class FastPath {
       ...{ slowPath, timeouts, limits, clock, refused },
       requests: new KnownRequests(hit),
       resets: new NetworkResets(clock, limits.resets),
-      networkOf: (address) =>
-        isFront(address) || isLocalhost(senderAddress(address)) ? undefined : prefixOf(address),
+      networkOf,
     };
   }
 

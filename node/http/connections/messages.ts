@@ -42,6 +42,8 @@ export interface HttpResponse {
   readonly destroyed: boolean;
   readonly writableFinished: boolean;
   readonly writableNeedDrain: boolean;
+  /** True while earlier responses on the connection are incomplete. `drain` follows when they are. */
+  readonly isQueued?: boolean;
   /** Whether an HTTP/1.1 connection stays open after this response. */
   shouldKeepAlive: boolean;
   writeProcessing(): void;

@@ -16,6 +16,7 @@ export interface RelayedRequest extends Omit<RequestHead, 'socket'> {
   readonly complete: boolean;
   readonly upgrade: boolean;
   readonly shouldKeepAlive: boolean;
+  readonly isQueued: boolean;
   /** Set only for HTTP/2. */
   readonly endAfterHeaders: boolean | undefined;
 }

@@ -130,9 +130,11 @@ export class Relay {
       connection: connection.channel,
       complete: message.complete || message.readableEnded,
       shouldKeepAlive: response.shouldKeepAlive,
+      isQueued: response.isQueued === true,
       endAfterHeaders: message.stream?.endAfterHeaders,
     };
     this.#link.send(['request', channel, request]);
+    if (request.isQueued) response.once('drain', () => this.#link.send(['drain', channel]));
     if (upgrade) message.socket.pipe(connection);
   }
 

@@ -17,6 +17,7 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
   writableFinished = false;
   writableNeedDrain = false;
   shouldKeepAlive: boolean;
+  isQueued: boolean;
   readonly #link: Link;
   readonly #channel: number;
   #unconfirmedBytes = 0;
@@ -25,6 +26,7 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
     super();
     this.req = request;
     this.shouldKeepAlive = request.shouldKeepAlive;
+    this.isQueued = request.isQueued;
     this.#link = link;
     this.#channel = channel;
     link.channels.set(channel, (frame) => this.#receive(frame));
@@ -83,6 +85,7 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
       this.destroy();
       return;
     }
+    this.isQueued = false;
     this.#unconfirmedBytes = 0;
     this.writableNeedDrain = false;
     this.emit('drain');
