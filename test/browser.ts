@@ -1,15 +1,10 @@
-import { existsSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
 import { type Browser, chromium, type Page } from 'playwright-core';
+import { findProgram } from './programs.ts';
 
-/** Path of the installed Chromium, if there is one. */
-export const CHROMIUM = process.env.PATH?.split(delimiter)
-  .map((directory) => join(directory, 'chromium'))
-  .find(existsSync);
-
-export function launchBrowser(): Promise<Browser> {
-  if (!CHROMIUM) throw new Error('chromium is not installed');
-  return chromium.launch({ executablePath: CHROMIUM, args: ['--disable-gpu', '--disable-lcd-text'] });
+export function launchBrowser(args: readonly string[] = []): Promise<Browser> {
+  const executablePath = findProgram('chromium');
+  if (!executablePath) throw new Error('chromium is not installed');
+  return chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-lcd-text', ...args] });
 }
 
 /** Opens a view of the dashboard, such as `#/purges`, and waits for its data. */

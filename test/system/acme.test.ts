@@ -10,16 +10,11 @@ import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, scratch, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
 import { freePort } from '../ports.ts';
+import { installed } from '../programs.ts';
 import { selfSigned } from '../self-signed.ts';
 
 const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');
-const there = (program: string) =>
-  run('which', [program]).then(
-    () => true,
-    () => false,
-  );
-const installed = (await Promise.all(['pebble', 'dehydrated', 'openssl'].map(there))).every(Boolean);
 
 /** Starts Pebble, the test CA of Let's Encrypt, with one PoP as its DNS server. */
 async function startAuthority(directory: string, dns: string): Promise<{ url: string; root: string }> {
@@ -53,7 +48,7 @@ async function startAuthority(directory: string, dns: string): Promise<{ url: st
 }
 
 describe('DNS-01', () => {
-  it.runIf(installed)(
+  it.runIf(installed('pebble', 'dehydrated', 'openssl'))(
     'lets an ACME client obtain a wildcard certificate when the CA queries another PoP',
     async () => {
       const origin = await startOrigin();

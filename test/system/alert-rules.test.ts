@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { scratch } from '../e2e/daemon.ts';
+import { installed } from '../programs.ts';
 
 const RULES = resolve(import.meta.dirname, '../../node/examples/monitoring/rules.yml');
 
@@ -74,7 +75,7 @@ const expectAlerts = (changes: Input, names: readonly string[]) =>
     names.map((name) => ({ labels: `{alertname="${name}"}`, value: 1 })),
   );
 
-describe.skipIf(spawnSync('promtool').error)('Prometheus rules (need promtool)', () => {
+describe.runIf(installed('promtool'))('Prometheus rules', () => {
   it('pass the checks of promtool', () => promtool('check', 'rules', '--lint-fatal', RULES));
 
   it('have a test for each alert', () => {

@@ -6,19 +6,18 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { rpcClient } from '../../node/rpc/client.ts';
 import { dashboardLink } from '../../node/rpc/dashboard-link.ts';
 import { METHODS } from '../../node/rpc/methods/methods.ts';
-import { CHROMIUM, launchBrowser, openView } from '../browser.ts';
+import { launchBrowser, openView } from '../browser.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import { http, scratch, until } from '../e2e/daemon.ts';
 import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
 import { freePort } from '../ports.ts';
+import { installed } from '../programs.ts';
 
 const HOST = 'files.example';
 const HOSTILE = '"><img/src=//evil.example/>';
 
-if (!CHROMIUM) console.warn('chromium is not installed: the tests of the dashboard are skipped');
-
 // The tests tell one story, and depend on their order.
-describe.skipIf(!CHROMIUM)('Dashboard', () => {
+describe.runIf(installed('chromium'))('Dashboard', () => {
   let origin: TestOrigin;
   let cluster: TestCluster;
   let browser: Browser;

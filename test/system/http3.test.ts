@@ -1,4 +1,4 @@
-import { execFile, spawn, spawnSync } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,6 +7,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../integration/http/origin.ts';
 import { freePort } from '../ports.ts';
+import { installed } from '../programs.ts';
 import { selfSigned } from '../self-signed.ts';
 
 const read = (path: string) => readFileSync(join(import.meta.dirname, '../..', path), 'utf8');
@@ -38,10 +39,7 @@ async function startCaddy(directory: string, upstream: string): Promise<number> 
 }
 
 it('the example for HTTP/3 serves a miss, a hit, and new content after a purge', async ({ skip }) => {
-  skip(
-    spawnSync('which', ['caddy', 'gtlsclient', 'openssl', 'curl']).status !== 0,
-    'needs caddy and ngtcp2-client',
-  );
+  skip(!installed('caddy', 'gtlsclient', 'openssl', 'curl'));
   const directory = scratch(onTestFinished);
   let content = 'old '.repeat(10_000);
   const origin = await startOrigin((_request, response) => {

@@ -9,6 +9,7 @@ import { http, scratch } from '../e2e/daemon.ts';
 import { canCreateMachines, Machines } from '../machines.ts';
 import { execute, install, pack, ROOT } from '../package.ts';
 import { freePort } from '../ports.ts';
+import { available } from '../programs.ts';
 
 const PYTHON = '/usr/bin/python3';
 /** Tests that build the image or run the commands of containers take a minute: `npm run test:containers`. */
@@ -26,7 +27,7 @@ function folder(name: string): string {
 }
 
 function needs({ skip }: TestContext, command: string, ...args: string[]): void {
-  skip(spawnSync(command, args).status !== 0, `\`${command} ${args.join(' ')}\` fails on this machine`);
+  skip(!available([command, ...args].join(' '), spawnSync(command, args).status === 0));
 }
 
 /** Installs a version of Node from npm, and returns its path. */

@@ -13,6 +13,7 @@ import { resolve } from '../e2e/resolver.ts';
 import { ONE, TWO } from '../integration/http/certificates.ts';
 import { type Handler, startOrigin } from '../integration/http/origin.ts';
 import { freePort } from '../ports.ts';
+import { installed } from '../programs.ts';
 import { parseMetrics, scrape } from '../prometheus-text.ts';
 import { startCollector } from './trace-collector.ts';
 
@@ -222,7 +223,7 @@ describe('Traces', () => {
   });
 });
 
-describe.skipIf(spawnSync('promtool').error)('Prometheus (needs prometheus and promtool)', () => {
+describe.runIf(installed('prometheus', 'promtool'))('Prometheus', () => {
   it('has no complaint about any metric', async () => {
     // promtool skips metrics without a sample, such as counters of errors that have not happened.
     const input = (await scrape(secure)).replace(/^# TYPE (\w+) (counter|gauge)\n(?!\w)/gm, '$&$1 0\n');

@@ -12,14 +12,11 @@ import { systemClock } from '../../../node/platform/clock.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
 import { commandIo } from '../../command.ts';
+import { installed } from '../../programs.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
 import { zones } from '../../unit/dns/world.ts';
 
 const run = promisify(execFile);
-const hasDelv = await run('delv', ['-v']).then(
-  () => true,
-  () => false,
-);
 
 interface Shown {
   readonly path: string;
@@ -87,7 +84,7 @@ describe('Zone keys', () => {
     });
     afterAll(() => server.close());
 
-    it.runIf(hasDelv).each([
+    it.runIf(installed('delv')).each([
       ['static.cdn.example', 'A', 'fully validated'],
       ['alias2.cdn.example', 'A', 'fully validated'],
       ['x.wild.cdn.example', 'TXT', 'fully validated'],

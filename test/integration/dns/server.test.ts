@@ -9,6 +9,7 @@ import { Geography } from '../../../protocol/charter/geography.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
+import { installed } from '../../programs.ts';
 import { CountingMetrics, silentLog } from '../../step-clock.ts';
 import { charter, query, shop, zones } from '../../unit/dns/world.ts';
 
@@ -42,14 +43,6 @@ const table = RoutingTable.build({
   epoch: 1,
 });
 const geography = new Geography(charter);
-
-async function available(program: string, version: string): Promise<boolean> {
-  return run(program, [version]).then(
-    () => true,
-    (error: { code?: unknown }) => error.code !== 'ENOENT',
-  );
-}
-const has = { dig: await available('dig', '-v'), kdig: await available('kdig', '-V') };
 
 describe('DNS server', () => {
   const metrics = new CountingMetrics();
@@ -291,7 +284,7 @@ describe('DNS server', () => {
     return stdout;
   };
 
-  it.runIf(has.dig)('works with dig', async () => {
+  it.runIf(installed('dig'))('works with dig', async () => {
     expect(await dig('+short', 'cdn.example')).toBe('192.0.2.1\n');
     const mixed = await dig('+subnet=198.51.100.0/24', 'CDN.exaMPLE');
     expect(mixed).toMatch(/CLIENT-SUBNET: 198\.51\.100\.0\/24\/24/);
@@ -314,7 +307,7 @@ describe('DNS server', () => {
     expect(await dig('+noednsnegotiation', '+edns=1', 'cdn.example')).toMatch(/status: BADVERS/);
   });
 
-  it.runIf(has.kdig)('works with kdig', async () => {
+  it.runIf(installed('kdig'))('works with kdig', async () => {
     expect(await kdig('+short', 'cdn.example', 'AAAA')).toBe('2001:db8:f::1\n');
     expect(await kdig('+nsid', 'cdn.example')).toMatch(/NSID: .*"pop-1"/);
     expect(await kdig('+tcp', '+keepopen', 'cdn.example', 'A', 'www.cdn.example', 'A')).toMatch(

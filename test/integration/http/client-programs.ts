@@ -27,12 +27,6 @@ export interface ClientProgram {
   get(url: string, fields: Readonly<Record<string, string>>): Promise<ClientResponse>;
 }
 
-export const installed = (program: string): Promise<boolean> =>
-  run('which', [program]).then(
-    () => true,
-    () => false,
-  );
-
 const given = (fields: Readonly<Record<string, string>>): string[] =>
   Object.entries(fields).flatMap(([name, value]) => ['-H', `${name}: ${value}`]);
 

@@ -5,9 +5,10 @@ import { Agent, request } from 'undici';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { installed } from '../../programs.ts';
 import { ONE } from './certificates.ts';
 import { startChromium } from './chromium.ts';
-import { clientPrograms, installed } from './client-programs.ts';
+import { clientPrograms } from './client-programs.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 const BODY = 'one two three four';
@@ -54,9 +55,7 @@ const stored = (count: number) =>
   expect.poll(() => [...under.index.replicas.values()].flat().length).toBe(count);
 
 for (const client of clientPrograms(authority, ONE.certificate)) {
-  const there = client.program === undefined || (await installed(client.program));
-  const missing = there ? '' : ` (${client.program} is not installed)`;
-  describe.skipIf(!there)(`${client.name}${missing}`, () => {
+  describe.runIf(client.program === undefined || installed(client.program))(client.name, () => {
     const get = (path: string, fields: Record<string, string> = {}) =>
       client.get(`${client.tls ? secure : under.url}${path}`, fields);
 
@@ -95,8 +94,7 @@ for (const client of clientPrograms(authority, ONE.certificate)) {
   });
 }
 
-const chromium = await installed('chromium');
-describe.skipIf(!chromium)(`Chromium${chromium ? '' : ' (chromium is not installed)'}`, () => {
+describe.runIf(installed('chromium'))('Chromium', () => {
   it('receives hits, ranges, variants, 304 responses and early hints', async () => {
     const agent = new Agent({ connect: { ca: ONE.certificate } });
     const browser = await startChromium(ONE.certificate);

@@ -9,6 +9,7 @@ import { createCertificate, type TransferCertificate } from '../../../node/trans
 import { startTransferThread } from '../../../node/transfer/transfers.ts';
 import type { Manifest } from '../../../protocol/ports/blobs.ts';
 import { collect } from '../../contract/storage/blobs/contract.ts';
+import { installed } from '../../programs.ts';
 import { pause, until } from '../network/cluster.ts';
 import { chunksOf, fetchAll, introduce, manifestAt, openTransferPop, type TransferPop } from './pop.ts';
 
@@ -208,16 +209,13 @@ describe('TransferServer', () => {
     expect(await send(asked, client.certificate)).toContain('CONTENT_MISSING');
   });
 
-  it.runIf(spawnSync('curl', ['--version']).status === 0)(
-    'serves a range to curl with the PoP’s own certificate',
-    async () => {
-      const file = join(server.directory, 'transfer.pem');
-      await writeFile(file, server.certificate.certificate + server.certificate.key);
-      const url = `https://127.0.0.1:${server.transfers.address!.port}/${manifest.hash}`;
-      const { stdout, stderr } = spawnSync('curl', ['-sSk', '--cert', file, '-r', '1048570-1048590', url]);
-      expect(stdout.equals(bytes.subarray(1048570, 1048591)), `${stderr}${stdout}`).toBe(true);
-    },
-  );
+  it.runIf(installed('curl'))('serves a range to curl with the PoP’s own certificate', async () => {
+    const file = join(server.directory, 'transfer.pem');
+    await writeFile(file, server.certificate.certificate + server.certificate.key);
+    const url = `https://127.0.0.1:${server.transfers.address!.port}/${manifest.hash}`;
+    const { stdout, stderr } = spawnSync('curl', ['-sSk', '--cert', file, '-r', '1048570-1048590', url]);
+    expect(stdout.equals(bytes.subarray(1048570, 1048591)), `${stderr}${stdout}`).toBe(true);
+  });
 
   // This test runs last, because leftovers of the flood could evict the handshake of a later test.
   it('keeps serving despite stalled readers and a flood of unauthenticated connections', async () => {

@@ -6,6 +6,7 @@ import { afterAll, expect, it } from 'vitest';
 import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
 import { readLogFile } from '../../../node/ingest/log-reader.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
+import { installed } from '../../programs.ts';
 
 const LINES = 2000;
 const directory = mkdtempSync(join(tmpdir(), 'presage-goaccess-'));
@@ -108,7 +109,7 @@ function totals(rows: [key: string, bytes: number][]): Record<string, number> {
 it.for(FORMATS)(
   `reads ${LINES} generated lines as GoAccess does: $name`,
   async ({ options, header = '', line }, { skip }) => {
-    skip(spawnSync('goaccess', ['-V']).error !== undefined, 'needs the Debian package goaccess');
+    skip(!installed('goaccess'));
     const file = join(directory, 'access.log');
     writeFileSync(file, header + Array.from({ length: LINES }, (_, i) => `${line(requestOf(i))}\n`).join(''));
     const entries: LogEntry[] = [];

@@ -6,6 +6,7 @@ import { afterAll, expect, it } from 'vitest';
 import { keyText, nameKey } from '../../../node/dns/records/name.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { ZoneRecords } from '../../../node/dns/zones/records.ts';
+import { installed } from '../../programs.ts';
 import { generateZone, ZONE } from './zone-generator.ts';
 
 const FILES = Number(process.env.TEST_ZONES ?? 300);
@@ -57,7 +58,7 @@ function bind(file: Buffer): Outcome {
 it(`reads ${FILES} generated zone files as named-compilezone does, or names the line`, {
   timeout: 1000 * FILES,
 }, ({ skip }) => {
-  skip(spawnSync('named-compilezone', ['-v']).error !== undefined, 'needs the Debian package bind9-utils');
+  skip(!installed('named-compilezone'));
   const counts = { sameRecords: 0, bothRefuse: 0, onlyPresageRefuses: 0, differentWithWarning: 0 };
   const silent: string[] = [];
   for (let seed = 0; seed < FILES; seed += 1) {

@@ -22,7 +22,6 @@ let rig: Rig;
 
 /** The behavior that every kind of front must show. */
 export function describeContract(kind: FrontKind): void {
-  if (!isInstalled(kind)) console.warn(`skipped: ${PROGRAMS[kind]} is not installed`);
   describe.skipIf(!isInstalled(kind))(`Two PoPs behind ${PROGRAMS[kind]}`, () => {
     const cleanups: (() => unknown)[] = [];
     beforeAll(async () => {

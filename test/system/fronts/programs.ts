@@ -5,6 +5,7 @@ import { userInfo } from 'node:os';
 import { basename, join } from 'node:path';
 import type { ConfigFile } from '../../../node/front/kinds/adapter.ts';
 import type { FrontKind } from '../../../protocol/invalidation/fronts.ts';
+import { installed, PATH } from '../../programs.ts';
 
 export const PROGRAMS: Readonly<Record<FrontKind, string>> = {
   nginx: 'nginx',
@@ -12,10 +13,9 @@ export const PROGRAMS: Readonly<Record<FrontKind, string>> = {
   ats: 'traffic_server',
   lease: 'haproxy',
 };
-const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin` };
+const env = { ...process.env, PATH };
 
-export const isInstalled = (kind: FrontKind): boolean =>
-  spawnSync('sh', ['-c', `command -v ${PROGRAMS[kind]}`], { env }).status === 0;
+export const isInstalled = (kind: FrontKind): boolean => installed(PROGRAMS[kind]);
 
 export interface Place {
   readonly directory: string;
