@@ -1,0 +1,79 @@
+import { randomBytes } from 'node:crypto';
+import { readdirSync } from 'node:fs';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
+import { type Stage, writeFiles } from '../stage.ts';
+import { startNginx } from './nginx.ts';
+
+export const APT_PROGRAMS = ['apt-get', 'apt-ftparchive', 'dpkg-deb', 'gpg', 'nginx'];
+
+const LIBRARIES = Array.from({ length: 40 }, (_, index) => `lib${index}`);
+/** `app` and its dependencies. */
+export const PACKAGES = ['app', ...LIBRARIES];
+const PACKAGE_BYTES = 100_000;
+
+/** Builds the packages that lie in $SOURCES, dates them back as on a mirror, and writes and signs the indexes. */
+const PUBLISH = `
+  index=dists/stable/main/binary-amd64 release=APT::FTPArchive::Release
+  mkdir -p pool $index
+  for source in "$SOURCES"/*; do chmod 755 "$source/DEBIAN"; dpkg-deb -Znone --root-owner-group -b "$source" pool; done
+  apt-ftparchive packages pool > $index/Packages
+  gzip -nkf $index/Packages
+  apt-ftparchive -o $release::Suite=stable -o $release::Components=main -o $release::Architectures=amd64 \\
+    release dists/stable > "$SOURCES/Release"
+  gpg --yes --clearsign -o dists/stable/InRelease "$SOURCES/Release"
+  find . -type f -mmin -60 -exec touch -d "$AGE" {} +`;
+
+/** Starts a signed apt repository on nginx. `directives` are added to its server. */
+export async function startAptRepository(stage: Stage, directives = '') {
+  const root = stage.folder('repository');
+  const GNUPGHOME = stage.folder('gpg');
+  const key = join(GNUPGHOME, 'public.gpg');
+  const gpg = (...args: string[]) => stage.run('gpg', ['--batch', ...args], { env: { GNUPGHOME } });
+  stage.defer(() => stage.run('gpgconf', ['--kill', 'gpg-agent'], { env: { GNUPGHOME } }));
+  await gpg('--passphrase', '', '--quick-gen-key', 'repository@example.test', 'ed25519');
+  await gpg('--output', key, '--export');
+
+  async function publish(names: readonly string[], version: number): Promise<void> {
+    const SOURCES = stage.folder('sources');
+    for (const name of names) {
+      const depends = name === 'app' ? `Depends: ${LIBRARIES.join(', ')}\n` : '';
+      writeFiles(join(SOURCES, name), {
+        'DEBIAN/control': `Package: ${name}\nVersion: ${version}\nArchitecture: amd64\n${depends}Maintainer: Test <test@example.test>\nDescription: test\n`,
+        [`usr/share/${name}/data`]: randomBytes(PACKAGE_BYTES),
+      });
+    }
+    const AGE = `${100 - version} hours ago`;
+    await stage.run('sh', ['-ec', PUBLISH], { cwd: root, env: { GNUPGHOME, SOURCES, AGE } });
+  }
+  await publish(PACKAGES, 1);
+
+  /** Returns apt on a machine without packages, lists or a cache. It checks the signature and all hashes. */
+  function client(url: string) {
+    const directory = stage.folder('apt');
+    writeFiles(directory, {
+      'apt.conf': `Dir "${directory}"; Dir::State::status "${directory}/status"; APT::Architecture "amd64";
+        APT::Sandbox::User "${userInfo().username}"; Acquire::Retries "0";`,
+      status: '',
+      'etc/apt/sources.list': `deb [arch=amd64 signed-by=${key}] ${url} stable main\n`,
+      'etc/apt/apt.conf.d/empty': '',
+      'etc/apt/preferences.d/empty': '',
+      'var/lib/apt/lists/partial/empty': '',
+      'var/cache/apt/archives/partial/empty': '',
+    });
+    const aptGet = (...args: string[]) =>
+      stage.run('apt-get', args, { env: { APT_CONFIG: join(directory, 'apt.conf') } });
+    return {
+      update: () => aptGet('update', '--error-on=any'),
+      /** Downloads `app` with its dependencies, and returns the names of the files. */
+      async download(): Promise<string[]> {
+        await aptGet('install', '--yes', '--download-only', 'app');
+        return readdirSync(join(directory, 'var/cache/apt/archives')).filter((name) => name.endsWith('.deb'));
+      },
+    };
+  }
+
+  return { port: await startNginx(stage, `root ${root}; ${directives}`), publish, client };
+}
+
+export type AptRepository = Awaited<ReturnType<typeof startAptRepository>>;

@@ -1,0 +1,47 @@
+import type { Page } from 'playwright-core';
+import { launchBrowser } from '../../../browser.ts';
+import { type HttpResponse, http } from '../../../e2e/daemon.ts';
+import type { Relay } from '../relay.ts';
+import type { Stage } from '../stage.ts';
+
+/** Opens Chromium with a new profile. It reaches `host` through `visitor`, and can resolve no other name. */
+export async function openChromium(stage: Stage, host: string, visitor: Relay): Promise<Page> {
+  const browser = await launchBrowser([`--host-resolver-rules=MAP ${host} ${visitor.host}, MAP * ~NOTFOUND`]);
+  stage.defer(() => browser.close());
+  const page = await browser.newPage({ baseURL: `http://${host}` });
+  page.setDefaultTimeout(90_000);
+  return page;
+}
+
+/** A visitor who keeps cookies, and requests only what a test names. */
+export class Reader {
+  readonly cookies = new Map<string, string>();
+  readonly way: Relay;
+  readonly #host: string;
+
+  constructor(host: string, way: Relay) {
+    this.#host = host;
+    this.way = way;
+  }
+
+  get(target: string): Promise<HttpResponse> {
+    return this.#send('GET', target, {}, '');
+  }
+
+  submit(target: string, form: Readonly<Record<string, string>>): Promise<HttpResponse> {
+    const type = { 'content-type': 'application/x-www-form-urlencoded' };
+    return this.#send('POST', target, type, String(new URLSearchParams(form)));
+  }
+
+  async #send(method: string, target: string, fields: object, body: string): Promise<HttpResponse> {
+    const cookie = [...this.cookies].map((pair) => pair.join('=')).join('; ');
+    const headers = { host: this.#host, accept: 'text/html', ...(cookie && { cookie }), ...fields };
+    const response = await http({ url: this.way.url + target, method, headers, body });
+    // `http` joins the lines with a comma. The comma in a date is followed by a blank.
+    for (const [, name = '', value = ''] of response.headers['set-cookie']?.matchAll(
+      /(?:^|,)([^ =]+)=([^;,]*)/g,
+    ) ?? [])
+      this.cookies.set(name, value);
+    return response;
+  }
+}

@@ -1,0 +1,22 @@
+import { userInfo } from 'node:os';
+import { freePort } from '../../../ports.ts';
+import { type Stage, writeFiles } from '../stage.ts';
+
+/** Starts nginx with Debian's defaults and the directives of one server. Returns its port. */
+export async function startNginx(stage: Stage, server: string): Promise<number> {
+  const directory = stage.folder('nginx');
+  const port = await freePort();
+  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+    (name) => `${name}_temp_path tmp;`,
+  );
+  writeFiles(directory, {
+    'nginx.conf': `user ${userInfo().username}; daemon off; pid pid; events {}
+      http {
+        include /etc/nginx/mime.types; default_type application/octet-stream;
+        access_log off; gzip on; ${temporary.join(' ')}
+        server { listen 127.0.0.1:${port}; ${server} }
+      }`,
+  });
+  await stage.serve(port, 'nginx', ['-p', directory, '-c', 'nginx.conf', '-e', 'stderr']);
+  return port;
+}

@@ -1,0 +1,120 @@
+import assert from 'node:assert';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
+import { type Daemon, until } from '../../e2e/daemon.ts';
+import { Relay } from './relay.ts';
+import type { Stage } from './stage.ts';
+
+export interface SiteOptions {
+  /** Port of the origin. */
+  readonly port: number;
+  /** Round trip from the PoPs to the origin. */
+  readonly roundTripMs?: number;
+  /** Default: 2. */
+  readonly pops?: number;
+  /** Further keys of the site in the charter. */
+  readonly toml?: string;
+  /** Default: the charter's default. With a short epoch, a test sees sooner what the cluster requests on its own. */
+  readonly epoch?: string;
+  /** Further flags of each PoP. */
+  readonly flags?: readonly string[];
+}
+
+/** Numbers of requests during one run of a client. */
+export interface Run {
+  readonly clients: number;
+  readonly origin: number;
+  /** The requests at the origin, one in each line, for the message of a failed assertion. */
+  readonly listing: string;
+}
+
+/** How long the origin must get no request, before the work that a run has caused counts as done. */
+const QUIET_MS = 2_500;
+
+export const httpPortOf = (pop: Daemon | undefined): number => Number(pop?.ready.http?.split(':').at(-1));
+
+/** An origin behind a cluster of real PoPs. Relays record the requests on both sides of the cluster. */
+export class Site {
+  readonly origin: Relay;
+  readonly cluster: TestCluster;
+  readonly #stage: Stage;
+  readonly #visitors: Relay[] = [];
+
+  private constructor(stage: Stage, origin: Relay, cluster: TestCluster) {
+    this.#stage = stage;
+    this.origin = origin;
+    this.cluster = cluster;
+  }
+
+  static async start(stage: Stage, options: SiteOptions): Promise<Site> {
+    const { port, roundTripMs = 0, pops = 2, toml = '', epoch, flags = [] } = options;
+    const origin = await Relay.start(stage, { port, roundTripMs });
+    const cluster = await startCluster(stage.folder('cluster'), pops, {
+      origin: origin.url,
+      site: toml,
+      charter: (text) => text.replace(/^epoch = .*\nhorizon = .*\n/, epoch ? `epoch = "${epoch}"\n` : ''),
+      // The default, which other tests raise: a late peer must not make a request reach the origin twice.
+      flags: () => ['--p2p-patience', '200ms', ...flags],
+    });
+    stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
+    await cluster.meshed();
+    return new Site(stage, origin, cluster);
+  }
+
+  /**
+   * Returns a way to a PoP for one visitor. Whatever connects to its `url` arrives from `route.from`, in a client network
+   * of its own. Quotas apply to it, because only 127.0.0.1 is exempt.
+   */
+  async visitor(pop = 0): Promise<Relay> {
+    const from = `127.1.${this.#visitors.length + 1}.7`;
+    const visitor = await Relay.start(this.#stage, { port: httpPortOf(this.cluster.pops[pop]), from });
+    this.#visitors.push(visitor);
+    return visitor;
+  }
+
+  /** Sends the new connections of a visitor to another PoP, as DNS would. */
+  move(visitor: Relay, pop: number): void {
+    visitor.route = { ...visitor.route, port: httpPortOf(this.cluster.pops[pop]) };
+  }
+
+  /** Returns the height of the last decision that all PoPs have turned into a plan. */
+  async planned(): Promise<number> {
+    const states = this.cluster.pops.map((pop) => pop.rpc<{ agreement: { planHeight: number } }>('status'));
+    return Math.min(...(await Promise.all(states)).map(({ agreement }) => agreement.planHeight));
+  }
+
+  /** Counts the requests that `work` causes, including those that the PoPs send on their own soon afterwards. */
+  async count(work: () => Promise<unknown>): Promise<Run> {
+    const sent = () => this.#visitors.reduce((sum, { requests }) => sum + requests.length, 0);
+    const [clients, origin] = [sent(), this.origin.requests.length];
+    await work();
+    await until('the origin gets no more requests', async () => {
+      const before = this.origin.requests.length;
+      await sleep(QUIET_MS);
+      return this.origin.requests.length === before;
+    });
+    const lines = this.origin.requests
+      .slice(origin)
+      .map(({ method, target, headers }) => [method, target, headers.range, headers['user-agent']].join(' '));
+    return { clients: sent() - clients, origin: lines.length, listing: lines.join('\n') };
+  }
+
+  /**
+   * Runs a client twice at the first PoP, then at the second, and prints the counts. Fails if, after the first run, the
+   * origin gets more requests than the client has sent. `client` must start without a cache of its own.
+   */
+  async runs(name: string, client: (visitor: Relay) => Promise<unknown>) {
+    const visitor = await this.visitor();
+    const first = await this.count(() => client(visitor));
+    const second = await this.count(() => client(visitor));
+    this.move(visitor, 1);
+    const elsewhere = await this.count(() => client(visitor));
+    const cells = Object.entries({ first, second, elsewhere }).map(([run, { clients, origin }]) =>
+      `${run} ${clients}/${origin}`.padEnd(18),
+    );
+    process.stdout.write(`requests of clients/at the origin | ${name.padEnd(22)} | ${cells.join(' | ')}\n`);
+    for (const { clients, origin, listing } of [second, elsewhere])
+      assert(origin <= clients, `for ${clients} requests of ${name}, the origin got ${origin}:\n${listing}`);
+    return { first, second, elsewhere };
+  }
+}

@@ -1,0 +1,89 @@
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { until } from '../../e2e/daemon.ts';
+import { PATH } from '../../programs.ts';
+
+/** Running servers. SIGTERM lets them end their own workers. */
+const running = new Set<ChildProcess>();
+process.on('exit', () => {
+  for (const child of running) child.kill();
+});
+
+interface Options {
+  readonly cwd?: string;
+  readonly env?: Readonly<Record<string, string>>;
+}
+
+/** A temporary directory and the programs that run in it. They see nothing of the user's environment. */
+export class Stage {
+  #root: string | undefined;
+  readonly #cleanUps: (() => unknown)[] = [];
+
+  /** Created on first use, because nothing closes the stage of a skipped test. */
+  get #directory(): string {
+    this.#root ??= mkdtempSync(join(tmpdir(), 'presage-real-'));
+    return this.#root;
+  }
+
+  /** Returns a new, empty directory. */
+  folder(name: string): string {
+    return mkdtempSync(join(this.#directory, `${name}-`));
+  }
+
+  /** Runs a program to its end, and returns its output. Throws if it fails. */
+  async run(program: string, args: readonly string[], options: Options = {}): Promise<string> {
+    const job = promisify(execFile)(program, args, this.#settings(options));
+    this.defer(() => job.child.kill());
+    return (await job).stdout;
+  }
+
+  /** Starts a server, and waits until it listens on `port`. */
+  async serve(port: number, program: string, args: readonly string[], options: Options = {}): Promise<void> {
+    const child = spawn(program, args, { ...this.#settings(options), stdio: ['ignore', 'pipe', 'pipe'] });
+    let output = '';
+    for (const stream of [child.stdout, child.stderr])
+      stream.on('data', (chunk) => {
+        output = (output + chunk).slice(-4_000);
+      });
+    await once(child, 'spawn');
+    running.add(child);
+    const exited = once(child, 'exit').finally(() => running.delete(child));
+    this.defer(() => child.kill() && exited);
+    await until(`${program} listens`, () => !running.has(child) || accepts(port));
+    if (!running.has(child)) throw new Error(`${program} has ended\n${output}`);
+  }
+
+  /** Registers work for `close`, which does the latest first. */
+  defer(cleanUp: () => unknown): void {
+    this.#cleanUps.push(cleanUp);
+  }
+
+  async close(): Promise<void> {
+    for (const cleanUp of this.#cleanUps.splice(0).reverse()) await cleanUp();
+    rmSync(this.#directory, { recursive: true, force: true });
+  }
+
+  #settings({ cwd = this.#directory, env }: Options) {
+    return { cwd, env: { PATH, HOME: this.#directory, TMPDIR: this.#directory, ...env } };
+  }
+}
+
+/** Writes files below a directory, with their folders. */
+export function writeFiles(directory: string, files: Readonly<Record<string, string | Buffer>>): void {
+  for (const [name, content] of Object.entries(files)) {
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    writeFileSync(join(directory, name), content);
+  }
+}
+
+async function accepts(port: number): Promise<boolean> {
+  const socket = connect(port, '127.0.0.1');
+  await once(socket, 'connect');
+  socket.destroy();
+  return true;
+}
