@@ -159,8 +159,8 @@ export const ERRORS = {
     'Stop the other daemon, or choose another directory with `--data-dir`.',
   ],
   STORE_FORMAT: [
-    'Another version of Presage wrote the data directory.',
-    'Delete the folders `db`, `blobs` and `responses` in the data directory, or choose another directory with `--data-dir`.',
+    'This release cannot read the format of the data directory, and has left its data unchanged.',
+    'Start the release that wrote the directory, or a later one. To go back to this release, give it a backup or another directory with `--data-dir`.',
   ],
   STORE_IO: [
     'The disk refused an operation.',

@@ -1,4 +1,3 @@
-import { PresageError } from '../../protocol/errors.ts';
 import type { Database, TableSpec } from '../../protocol/ports/database.ts';
 import { decode, encode } from '../../protocol/wire/codec.ts';
 import { uint } from '../../protocol/wire/schemas.ts';
@@ -16,20 +15,4 @@ export async function nextIncarnation(database: Database, now: number): Promise<
   const incarnation = Math.max(((await meta.get('incarnation')) ?? 0) + 1, Math.floor(now));
   await meta.put('incarnation', incarnation, { sync: true });
   return incarnation;
-}
-
-/** Format version of the data directory. Increase it with each incompatible change. */
-const FORMAT = 4;
-
-/** Throws `STORE_FORMAT` if the data directory was written in another format. */
-export async function checkFormat(database: Database): Promise<void> {
-  const meta = database.table(META);
-  const format = await meta.get('format');
-  if (format === FORMAT) return;
-  if (format !== undefined || (await meta.get('incarnation')) !== undefined)
-    throw new PresageError(
-      'STORE_FORMAT',
-      'another version of Presage wrote the data directory: delete its folders db, blobs, responses and witness, and the PoP fetches its content again',
-    );
-  await meta.put('format', FORMAT, { sync: true });
 }

@@ -55,7 +55,7 @@ const ROW = {
 
 const isSummary = (row: Row): row is Summary => 'sum' in row;
 
-const NOTICES: TableSpec<Row> = {
+export const NOTICES: TableSpec<Row> = {
   name: 'notices',
   encode: (row) =>
     encode(
@@ -70,6 +70,15 @@ const NOTICES: TableSpec<Row> = {
     return { count, sum: Buffer.from(sum).readBigUInt64BE(), generation, damaged };
   },
 };
+
+/** Returns the rows of a store that starts with these notices. `damaged`: others have been lost. */
+export function firstRows(notices: readonly Notice[], damaged: boolean): TableWrite<Row>[] {
+  const sum = notices.reduce((sum, { id }) => sum ^ numberOf(id), 0n);
+  return [
+    ...notices.map((notice) => ({ type: 'put', key: keyOf(notice), value: unverifiedOf(notice) }) as const),
+    { type: 'put', key: SUMMARY, value: { count: notices.length, sum, generation: 1, damaged } },
+  ];
+}
 
 interface PendingWrite {
   readonly puts: readonly Notice[];

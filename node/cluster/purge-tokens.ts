@@ -9,6 +9,9 @@ const TOKENS_MAX = 1_024;
 /** Lets secret scanners recognize a token. */
 const PREFIX = 'presage_';
 
+/** Version of a token in the file. Tokens without one have version 1. */
+const FORMAT = 1;
+
 const token = v.object({
   name: text(64, 1),
   site: siteId,
@@ -16,6 +19,8 @@ const token = v.object({
   createdAt: uint(),
   expiresAt: v.nullable(uint()),
 });
+
+const versions = v.array(v.object({ format: v.optional(uint(), 1) }));
 
 /** The permission to purge one site. Times are Unix ms. */
 export type PurgeToken = v.InferOutput<typeof token>;
@@ -83,7 +88,11 @@ export class PurgeTokens {
 
   async #read(): Promise<readonly PurgeToken[]> {
     try {
-      this.#tokens = v.parse(v.array(token), JSON.parse(await readFile(this.file, 'utf8')));
+      const stored: unknown = JSON.parse(await readFile(this.file, 'utf8'));
+      const newer = v.parse(versions, stored).find(({ format }) => format > FORMAT);
+      if (newer)
+        throw new Error(`a newer release of Presage wrote it, in format ${newer.format}: upgrade this PoP`);
+      this.#tokens = v.parse(v.array(token), stored);
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
       if (code !== 'ENOENT') throw new PresageError('CONFIG_INVALID', `${this.file}: ${message}`, {}, error);
@@ -94,8 +103,9 @@ export class PurgeTokens {
 
   async #write(tokens: readonly PurgeToken[]): Promise<void> {
     const draft = `${this.file}.new`;
+    const stored = tokens.map((one) => ({ format: FORMAT, ...one }));
     try {
-      await writeFile(draft, `${JSON.stringify(tokens, null, 2)}\n`, { mode: 0o600, flush: true });
+      await writeFile(draft, `${JSON.stringify(stored, null, 2)}\n`, { mode: 0o600, flush: true });
       await rename(draft, this.file);
     } catch (error) {
       throw new PresageError('STORE_IO', `cannot write ${this.file}`, {}, error);

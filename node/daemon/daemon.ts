@@ -33,6 +33,9 @@ import { openDirectory } from '../storage/disk.ts';
 import type { KnownPeers } from '../storage/known-peers.ts';
 import { blobPlace, NEURAL_NETWORK, openBlobFiles, openDatabase } from '../storage/storage.ts';
 import { writeCertificate } from '../transfer/certificate.ts';
+import { refuseNewer } from '../upgrade/formats.ts';
+import { formerPeers } from '../upgrade/peers.ts';
+import { checkFormat, migrate } from '../upgrade/upgrade.ts';
 import { eventLoopUtilization } from './capacity.ts';
 import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
@@ -104,9 +107,12 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const demand = demandClock(clock, { offsetMs: config.clock.offset, speed: config.clock.speed });
   const world = { clock, demand, random, log, metrics, events };
 
+  await refuseNewer(config.dataDir);
   const database = await openDatabase(config, world);
   onClose('database', () => database.close());
+  const format = await checkFormat(config.dataDir, database, world);
   const identity = await loadIdentity(config, clock.now());
+  if (format === 'old') await migrate(config, identity, database, world);
   for (const warning of identity.membership?.warnings ?? []) log.warn(warning);
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
   const telemetry = await openTelemetry(config, identity, world, onClose);
@@ -286,7 +292,8 @@ async function connect(
     },
     { ...deps, roundTripMs: (pop) => peers?.roundTripMs(pop) },
   );
-  const { listen, announce, bootstrap } = config.p2p;
+  const { listen, announce } = config.p2p;
+  const bootstrap = [...config.p2p.bootstrap, ...formerPeers(known.cards, membership, deps.clock.now())];
   const network = await startNetwork(
     { ...{ ...membership, listen, announce, bootstrap, known: known.cards }, transfer: transfers },
     {

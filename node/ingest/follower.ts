@@ -12,6 +12,9 @@ const HEAD_BYTES = 128;
 
 /** `head` has the first bytes of the file. They reveal that it was truncated, or that its inode was reused. */
 const POSITION = v.object({ inode: v.number(), offset: v.pipe(v.number(), v.minValue(0)), head: v.string() });
+/** Version of a position in the state file. Positions without one have version 1. */
+const FORMAT = 1;
+const SAVED = v.array(v.object({ format: v.optional(v.literal(FORMAT)), ...POSITION.entries }));
 type Position = v.InferOutput<typeof POSITION>;
 
 interface Followed extends Position {
@@ -63,7 +66,7 @@ export class LogFollower {
   async #restore(): Promise<void> {
     this.#saved = '';
     const positions = await readFile(this.#statePath, 'utf8')
-      .then((text) => v.parse(v.array(POSITION), JSON.parse(text)))
+      .then((text) => v.parse(SAVED, JSON.parse(text)))
       .catch(() => undefined);
     if (positions) {
       for (const position of positions) if (!(await this.#resume(position))) this.#deps.gap();
@@ -139,7 +142,9 @@ export class LogFollower {
   }
 
   async #save(): Promise<void> {
-    const state = JSON.stringify([...this.#files], Object.keys(POSITION.entries));
+    const state = JSON.stringify(
+      [...this.#files].map(({ inode, offset, head }) => ({ format: FORMAT, inode, offset, head })),
+    );
     if (state === this.#saved) return;
     await writeFile(`${this.#statePath}.new`, state, { mode: 0o600 });
     await rename(`${this.#statePath}.new`, this.#statePath);

@@ -3,7 +3,7 @@ import { chmod, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
 import type { OwnAnnouncement } from '../../actors/replication/announcer.ts';
-import { checkFormat, META } from '../../actors/storage/meta.ts';
+import { META } from '../../actors/storage/meta.ts';
 import { NoticeStore } from '../../actors/storage/notice-store.ts';
 import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/storage/replicas.ts';
 import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
@@ -175,7 +175,6 @@ export async function openStore(
 ): Promise<Store> {
   const { log, metrics, clock, demand, random } = deps;
   const { self, privateKey } = identity;
-  await checkFormat(database);
   let replicas: ReplicaStore | undefined;
   const failed = (error: unknown) => log.error('store cleanup failed', { error: String(error) });
   const freeSpace = async (bytes: number) => replicas?.freeSpace(bytes);

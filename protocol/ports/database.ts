@@ -1,6 +1,6 @@
 import type { ErrorCode } from '../errors.ts';
 
-/** Number of each table, which prefixes its keys on disk. From version 1.0 on, numbers must never be reused. */
+/** Number of each table, which prefixes its keys on disk. Numbers must never be reused. */
 export const TABLES = {
   versions: 2,
   notices: 3,
@@ -16,6 +16,11 @@ export const TABLES = {
   neuralNetwork: 26,
   popStates: 30,
   traffic: 31,
+  // Only the migration opens these.
+  replicas: 1,
+  tags: 6,
+  renamedBlobs: 7,
+  textRecords: 24,
 } as const;
 
 export type TableName = keyof typeof TABLES;

@@ -11,7 +11,7 @@ export const VARIANT_LENGTH_MAX = 1024;
 const MEMBERS_MAX = 32;
 /** The header that tells the origin the scheme. All responses vary by it, because origins rarely say so. */
 export const SCHEME_FIELD = 'x-forwarded-proto';
-const HTTPS_VARIANT = `${SCHEME_FIELD}\n=https\n`;
+export const HTTPS_VARIANT = `${SCHEME_FIELD}\n=https\n`;
 
 /** Canonical header values by request and name, so that the number of stored variants does not multiply the work. */
 const canonicalValues = new WeakMap<RequestLines, Map<string, string>>();

@@ -51,6 +51,10 @@ const SEGMENT_UNITS = SEGMENT_BYTES_MAX / UNIT;
 const DELETIONS_WAITING_MAX = 8 * 1024 * 1024;
 const EMPTY = new Uint8Array();
 
+/** Returns the length at which a segment is full. */
+export const segmentBytesFor = (budgetBytes: number): number =>
+  Math.min(SEGMENT_BYTES_MAX, Math.max(SEGMENT_BYTES_MIN, Math.floor(budgetBytes / SEGMENTS_PER_BUDGET)));
+
 export interface SegmentStoreOptions extends SegmentLogOptions, CleanerOptions {
   /** Key under which bodies are encrypted. */
   readonly secret: Uint8Array;
@@ -88,9 +92,7 @@ export class SegmentStore implements Entries {
 
   /** Opens the store without waiting for the table, which loads in the background, newest entries first. */
   static async open(options: SegmentStoreOptions): Promise<SegmentStore> {
-    const bytes = Math.floor(options.budgetBytes / SEGMENTS_PER_BUDGET);
-    const segmentBytes = Math.min(SEGMENT_BYTES_MAX, Math.max(SEGMENT_BYTES_MIN, bytes));
-    return new SegmentStore(options, await SegmentLog.open(options, segmentBytes));
+    return new SegmentStore(options, await SegmentLog.open(options, segmentBytesFor(options.budgetBytes)));
   }
 
   get count(): number {

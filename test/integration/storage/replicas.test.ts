@@ -2,12 +2,9 @@ import { randomBytes } from 'node:crypto';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { checkFormat, META } from '../../../actors/storage/meta.ts';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
-import { openLevel } from '../../../node/storage/level.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
 import { resource, tag, url } from '../../unit/invalidation/pops.ts';
 import { openPop, type Pop, withDirectory } from '../invalidation/pop.ts';
 import { recorder } from '../network/cluster.ts';
@@ -209,25 +206,5 @@ describe('Scrubber', () => {
         await flipMiddleByte(join(directory, 'blobs'), /[0-9a-f]{64}/);
       },
     );
-  });
-});
-
-describe('checkFormat', () => {
-  it('rejects a data directory of another format and names the remedy', async () => {
-    await withDirectory(async (directory) => {
-      const database = await openLevel(join(directory, 'db'), {
-        log: silentLog,
-        metrics: new CountingMetrics(),
-      });
-      await checkFormat(database);
-      await checkFormat(database);
-      await database.table(META).del('format');
-      await database.table(META).put('incarnation', 7);
-      await expect(checkFormat(database)).rejects.toMatchObject({
-        code: 'STORE_FORMAT',
-        message: expect.stringContaining('delete its folders'),
-      });
-      await database.close();
-    });
   });
 });

@@ -72,6 +72,7 @@ const FOLDERS = [
   'node/rpc',
   'node/remote',
   'node/monitor',
+  'node/upgrade',
   'node/daemon',
   'node/doctor',
   'node/policies',
