@@ -25,6 +25,7 @@ export default defineConfig({
       project('sim', 240_000),
       project('integration', 180_000),
       project('e2e', 300_000),
+      project('releases', 180_000),
       project('system', 300_000),
     ],
   },

@@ -1,10 +1,11 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, type ChildProcessByStdio, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
 
 const root = resolve(import.meta.dirname, '../..');
 
@@ -42,7 +43,6 @@ export async function startDaemon(
   launcher: readonly string[] = [],
 ): Promise<Daemon> {
   const [program = '', ...args] = [...launcher, process.execPath];
-  const startedAt = performance.now();
   const given = (flag: string) => flags.includes(flag);
   const child = spawn(
     program,
@@ -68,12 +68,21 @@ export async function startDaemon(
       },
     },
   );
+  spawned(child.pid);
+  return awaitReady(child, dataDir);
+}
+
+/** Waits for the ready line of a daemon that has just been spawned. */
+export async function awaitReady(
+  child: ChildProcessByStdio<null, Readable, Readable>,
+  dataDir: string,
+): Promise<Daemon> {
+  const startedAt = performance.now();
   let logged = '';
   child.stderr.on('data', (chunk: Buffer) => {
     logged += chunk.toString();
   });
   running.add(child);
-  spawned(child.pid);
   const exited = once(child, 'exit').finally(() => running.delete(child));
   const line = await Promise.race([
     once(createInterface({ input: child.stdout }), 'line').then(([text]) => String(text)),

@@ -1,0 +1,42 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { until } from '../e2e/daemon.ts';
+
+/** The origin serves version 1 while a release is recorded, and version 2 to the tests. */
+export type Version = 1 | 2;
+
+/** Sizes by the last segment of the path, one for each way to store a body. Fixtures depend on them. */
+const SIZES: Readonly<Record<string, number>> = { empty: 0, large: 70_000, sliced: 9 << 20 };
+
+/** Bodies repeat one line, so that the archive of a release stays small. */
+export const bodyOf = (path: string, version: Version, language = ''): Buffer =>
+  Buffer.alloc(SIZES[nameOf(path)] ?? 300, `${version} ${path} ${language}\n`);
+
+const nameOf = (path: string): string => path.split('/').at(-1) ?? '';
+
+/** Starts the origin on the port that a signed charter names. Returns the function that closes it. */
+export async function openOrigin(port: number, version: Version): Promise<() => void> {
+  const server = createServer(({ url = '', headers }, response) => {
+    const [path = ''] = url.split('?');
+    const language = nameOf(path) === 'varied' ? String(headers['accept-language']) : '';
+    const body = bodyOf(path, version, language);
+    const etag = `"${version}${language}"`;
+    response.setHeader('etag', etag);
+    response.setHeader('cache-control', 'public, max-age=2000000000');
+    response.setHeader('content-type', 'application/octet-stream');
+    response.setHeader('accept-ranges', 'bytes');
+    response.setHeader('surrogate-key', nameOf(path));
+    if (language) response.setHeader('vary', 'accept-language');
+    const [, from, to] = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '') ?? [];
+    if (from === undefined || (headers['if-range'] ?? etag) !== etag) return void response.end(body);
+    const last = Math.min(Number(to || body.length), body.length - 1);
+    response.statusCode = 206;
+    response.setHeader('content-range', `bytes ${from}-${last}/${body.length}`);
+    response.end(body.subarray(Number(from), last + 1));
+  });
+  // Another run of these tests on the same machine may have the port.
+  await until(`port ${port} is free`, () =>
+    once(server.listen(port, '127.0.0.1'), 'listening').then(() => true),
+  );
+  return () => server.close().closeAllConnections();
+}
