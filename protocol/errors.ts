@@ -173,7 +173,11 @@ export const ERRORS = {
   ],
   ORIGIN_TIMEOUT: [
     'The origin did not respond in time.',
-    'Check the load of the origin, or raise `http.originTimeout`.',
+    'Check the load of the origin, or raise `http.originTimeout`, `http.passTimeout` or `http.originConnectTimeout`.',
+  ],
+  ORIGIN_TLS: [
+    'The certificate of the origin is not trusted, or its TLS handshake failed.',
+    'Give the origin a valid certificate for the host in its URL. For your own authority, set `NODE_EXTRA_CA_CERTS` to its PEM file.',
   ],
   ORIGIN_BUSY: [
     'Too many requests wait for a connection to the origin.',

@@ -7,7 +7,7 @@ export function selfSigned(directory: string): { certificate: string; key: strin
   const args = [
     ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-days', '2'],
     ...['-keyout', key, '-out', certificate, '-subj', '/CN=localhost'],
-    ...['-addext', 'subjectAltName=DNS:localhost,IP:127.0.0.1'],
+    ...['-addext', 'subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1'],
   ];
   execFileSync('openssl', args, { stdio: 'ignore' });
   return { certificate, key };

@@ -101,11 +101,21 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
     });
   }
   if (problems.length > 0) throw invalid(problems);
-  const fitted = fitCaches(values, entries);
+  const fitted = fitCaches(values, inheritTimeout(values, entries));
   const config = nest(values);
   const wrong = contradictions(config);
   if (wrong.length > 0) throw invalid(wrong);
   return { config, entries: fitted, sources, file };
+}
+
+/** Lets an `http.originTimeout` that the operator has set replace the default of `http.passTimeout`. */
+function inheritTimeout(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
+  const set = entries.find(({ key, source }) => key === 'http.originTimeout' && source !== 'default');
+  return entries.map((entry) => {
+    if (!set || entry.key !== 'http.passTimeout' || entry.source !== 'default') return entry;
+    values.set(entry.key, values.get(set.key));
+    return { ...entry, value: set.value };
+  });
 }
 
 /** Shrinks the default sizes of caches in `values` to fit `memory.total`. Returns the updated entries. */

@@ -97,11 +97,35 @@ export const KEYS = {
     'on',
     'Whether to prefetch the parts of pages and streams. Only without a charter.',
   ),
-  'http.originTimeout': key(KINDS.duration, '15s', 'Maximum time until the origin starts its response.'),
+  'http.originTimeout': key(
+    KINDS.duration,
+    '15s',
+    'Maximum time until the origin starts its response, if no client waits or a stale response may be served.',
+  ),
+  'http.passTimeout': key(
+    KINDS.duration,
+    '60s',
+    'Maximum time until the origin starts any other response. If only http.originTimeout is set, that applies.',
+  ),
+  'http.originConnectTimeout': key(
+    KINDS.duration,
+    '5s',
+    'Maximum time to connect to the origin, with DNS and TLS.',
+  ),
+  'http.originKeepAlive': key(
+    KINDS.duration,
+    '60s',
+    'Maximum time that an unused connection to the origin stays open. Its Keep-Alive header can shorten this.',
+  ),
+  'http.originMaxAge': key(
+    KINDS.duration,
+    '60s',
+    'Age at which a connection to the origin gets no more requests, so that they follow a change in DNS.',
+  ),
   'http.idleTimeout': key(
     KINDS.duration,
     '60s',
-    'Maximum time without traffic on a client connection, in a tunnel, or between server-sent events.',
+    'Maximum time without traffic on a client connection, in a tunnel, or within a response of the origin.',
   ),
   'http.maxBody': key(
     KINDS.size,

@@ -201,7 +201,11 @@ async function openPlatform(
       createOrigin(
         {
           responseTimeoutMs: config.http.originTimeout,
-          eventTimeoutMs: config.http.idleTimeout,
+          passTimeoutMs: config.http.passTimeout,
+          connectTimeoutMs: config.http.originConnectTimeout,
+          bodyTimeoutMs: config.http.idleTimeout,
+          keepAliveMs: config.http.originKeepAlive,
+          maxAgeMs: config.http.originMaxAge,
           connections: config.http.originConnections,
         },
         { clock, log, metrics },

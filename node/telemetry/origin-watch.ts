@@ -73,7 +73,7 @@ export class OriginWatch {
 
   #failed(origin: string, state: OriginState, error: PresageError): void {
     const { clock, log } = this.#deps;
-    if (error.code !== 'ORIGIN_UNREACHABLE' && error.code !== 'ORIGIN_TIMEOUT') return;
+    if (!['ORIGIN_UNREACHABLE', 'ORIGIN_TIMEOUT', 'ORIGIN_TLS'].includes(error.code)) return;
     if (state.outage) state.outage.failures += 1;
     else if (state.budget.take(clock.monotonic())) {
       state.outage = { since: clock.now(), failures: 1 };

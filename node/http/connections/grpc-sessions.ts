@@ -11,6 +11,8 @@ import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import { endToEnd, groupByName } from '../caching/fields.ts';
 import { http2Headers } from './http2-headers.ts';
 import type { OriginCall, RawResponse } from './origin-call.ts';
+import type { OriginDialer } from './origin-dialer.ts';
+import type { Lifetimes } from './origin-pools.ts';
 
 /** Maximum number of calls on one connection, unless the origin allows fewer. */
 const CALLS_MAX = 100;
@@ -18,32 +20,35 @@ const CALLS_MAX = 100;
 const WINDOW_BYTES = 256 * 1024;
 /** Node resets new streams if a session buffers more, MB. Flow control keeps it below. */
 const SESSION_MEMORY_MB = 64;
-/** Silence after which an unused connection is closed, and TCP probes a used one, real ms. gRPC servers punish PINGs. */
-const IDLE_MS = 30_000;
 const UNAVAILABLE = { 'grpc-status': '14', 'grpc-message': 'the response of the origin broke off' };
 
 interface Connection {
-  readonly session: ClientHttp2Session;
+  /** Set once the origin is connected. */
+  session?: ClientHttp2Session;
   /** Resolves when the origin has sent its settings. */
-  readonly ready: Promise<void>;
+  readonly ready: Promise<ClientHttp2Session>;
   /** Calls that are open, or wait for `ready`. */
   calls: number;
+  /** Whether it takes no further calls. */
+  isOld?: boolean;
 }
+
+type Timeouts = Lifetimes & { readonly connectTimeoutMs: number };
 
 /**
  * HTTP/2 connections to one origin for gRPC: over TLS for `https://`, by prior knowledge for `http://`. They are
  * separate from the pool, because a call may stay open and silent for any time.
  */
 export class GrpcSessions {
-  readonly #origin: string;
-  readonly #connectTimeoutMs: number;
+  readonly #dialer: OriginDialer;
+  readonly #timeouts: Timeouts;
   readonly #connections = new Set<Connection>();
   /** The capacity of the last connection, which a new one is expected to have. */
   #callsMax = CALLS_MAX;
 
-  constructor(origin: string, connectTimeoutMs: number) {
-    this.#origin = origin;
-    this.#connectTimeoutMs = connectTimeoutMs;
+  constructor(dialer: OriginDialer, timeouts: Timeouts) {
+    this.#dialer = dialer;
+    this.#timeouts = timeouts;
   }
 
   /** Resolves at the response head. The call lasts until both sides have ended it, or until its signal aborts. */
@@ -52,8 +57,11 @@ export class GrpcSessions {
     const head = { ':method': method, ':path': path, ':authority': String(host), ...fields, te: 'trailers' };
     const connection = await this.#reserve();
     try {
-      const stream = connection.session.request(head, { endStream: !body, ...(signal && { signal }) });
-      stream.once('close', () => connection.calls--);
+      const stream = (await connection.ready).request(head, { endStream: !body, ...(signal && { signal }) });
+      stream.once('close', () => {
+        connection.calls--;
+        closeIfDone(connection);
+      });
       body?.pipe(stream);
       return responseOf(stream);
     } catch (error) {
@@ -63,13 +71,14 @@ export class GrpcSessions {
   }
 
   destroy(): void {
-    for (const { session } of this.#connections) session.destroy();
+    for (const { session } of this.#connections) session?.destroy();
+    this.#connections.clear();
   }
 
   /** Reserves a stream. Beyond the origin's limit, a call would wait for others, which may never end. */
   async #reserve(): Promise<Connection> {
-    const hasRoom = ({ session, calls }: Connection) =>
-      !session.closed && !session.destroyed && calls < this.#callsMax;
+    const hasRoom = ({ session, calls, isOld }: Connection) =>
+      !isOld && !session?.closed && !session?.destroyed && calls < this.#callsMax;
     for (;;) {
       const connection = [...this.#connections].find(hasRoom) ?? this.#connect();
       const position = ++connection.calls;
@@ -80,34 +89,55 @@ export class GrpcSessions {
   }
 
   #connect(): Connection {
-    const session = connect(this.#origin, {
+    const ready = this.#dialer.dial('h2').then((socket) => this.#start(connection, socket));
+    const connection: Connection = { ready, calls: 0 };
+    ready.catch(() => this.#connections.delete(connection));
+    this.#connections.add(connection);
+    return connection;
+  }
+
+  #start(connection: Connection, socket: Socket): Promise<ClientHttp2Session> {
+    const { connectTimeoutMs, keepAliveMs, maxAgeMs } = this.#timeouts;
+    const session = connect(this.#dialer.url.origin, {
+      createConnection: () => socket,
       maxSessionMemory: SESSION_MEMORY_MB,
       settings: { enablePush: false, initialWindowSize: WINDOW_BYTES, maxHeaderListSize: FIELDS_BYTES_MAX },
     });
-    const { promise: ready, resolve, reject } = Promise.withResolvers<void>();
-    const connection = { session, ready, calls: 0 };
+    connection.session = session;
+    const { promise: ready, resolve, reject } = Promise.withResolvers<ClientHttp2Session>();
     const late = setTimeout(() => {
       session.destroy(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_timeout' }));
-    }, this.#connectTimeoutMs);
-    session.once('connect', (_session, socket: Socket) => {
-      socket.setKeepAlive(true, IDLE_MS);
+    }, connectTimeoutMs);
+    let aged: NodeJS.Timeout | undefined;
+    session.once('connect', () => {
       if (!session.destroyed) session.setLocalWindowSize(CALLS_MAX * WINDOW_BYTES);
     });
     session.on('remoteSettings', ({ maxConcurrentStreams = CALLS_MAX }) => {
       this.#callsMax = Math.max(1, Math.min(CALLS_MAX, maxConcurrentStreams));
       clearTimeout(late);
-      resolve();
+      aged ??= setTimeout(() => {
+        connection.isOld = true;
+        closeIfDone(connection);
+      }, maxAgeMs);
+      resolve(session);
     });
-    session.on('timeout', () => (connection.calls === 0 ? session.close() : session.setTimeout(IDLE_MS)));
-    session.setTimeout(IDLE_MS);
+    // Only TCP probes a silent connection, because gRPC servers punish PINGs.
+    session.on('timeout', () => (connection.calls === 0 ? session.close() : session.setTimeout(keepAliveMs)));
+    session.setTimeout(keepAliveMs);
     session.on('error', reject).once('close', () => {
       clearTimeout(late);
+      clearTimeout(aged);
       this.#connections.delete(connection);
       reject(terminated());
     });
-    this.#connections.add(connection);
-    return connection;
+    if (!this.#connections.has(connection)) session.destroy();
+    return ready;
   }
+}
+
+/** Some servers answer GOAWAY by ending the calls in progress. */
+function closeIfDone({ session, calls, isOld }: Connection): void {
+  if (isOld && calls === 0) session?.close();
 }
 
 function responseOf(stream: ClientHttp2Stream): Promise<RawResponse> {

@@ -69,7 +69,11 @@ export class Http2Connection implements ServedConnection, StreamHost {
       late: () => this.#timedOut('head'),
     });
     socket.setTimeout(deps.timeouts.idle.max);
-    socket.on('timeout', () => this.#timedOut('idle'));
+    socket.on('timeout', () => {
+      // The wait for a response has its own timeouts, which may be longer.
+      if (this.#streams.awaitsHead && socket.writableLength === 0) socket.setTimeout(deps.timeouts.idle.max);
+      else this.#timedOut('idle');
+    });
     socket.on('end', () => socket.destroy());
     socket.on('error', () => socket.destroy());
     socket.on('close', () => this.#release());

@@ -96,6 +96,13 @@ export class Streams {
     return this.#open.size;
   }
 
+  /** Whether a complete request has no response head yet. */
+  get awaitsHead(): boolean {
+    return [...this.#open.values()].some(
+      ({ writer, body }) => writer?.headersSent === false && body?.isComplete !== false,
+    );
+  }
+
   /** Handles a complete header block, which starts a stream or contains trailers. */
   onHeaders({ id, flags, payload }: Frame): void {
     const fields = this.#decoder.decode(payload, HEADER_BYTES_MAX);

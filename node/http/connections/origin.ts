@@ -1,5 +1,4 @@
 import type { Readable } from 'node:stream';
-import { Pool } from 'undici';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
@@ -7,24 +6,21 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
-import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import { endToEnd, type Fields, forEachLine, trailingFields } from '../caching/fields.ts';
 import { hasEvents } from '../caching/media-types.ts';
 import { type Claim, FairQueue } from './fair-queue.ts';
 import { GrpcSessions } from './grpc-sessions.ts';
 import type { Tunnel } from './origin-call.ts';
-import { repairingConnector } from './response-head.ts';
+import { OriginDialer } from './origin-dialer.ts';
+import { type Lifetimes, OriginPools } from './origin-pools.ts';
 import { requestUpgrade } from './upgrade.ts';
 
 /** The network of requests without a client, such as copies and refreshes. */
 export const OWN_NETWORK = 'self';
-/** Idle timeout, real ms. It is shorter than that of most servers, so requests rarely race with their close. */
-const KEEP_ALIVE_MS = 4_000;
 /** Maximum number of origins with a connection pool. The oldest pool is closed first. */
 const POOLS_MAX = 256;
 /** Maps undici and system error codes to a Presage code and a Proxy-Status error type (RFC 9209 §2.3). */
 const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: string]>> = {
-  UND_ERR_CONNECT_TIMEOUT: ['ORIGIN_TIMEOUT', 'connection_timeout'],
   UND_ERR_HEADERS_TIMEOUT: ['ORIGIN_TIMEOUT', 'http_response_timeout'],
   ERR_HTTP2_ERROR: ['ORIGIN_PROTOCOL', 'http_protocol_error'],
   UND_ERR_HEADERS_OVERFLOW: ['ORIGIN_PROTOCOL', 'http_response_header_section_size'],
@@ -40,28 +36,30 @@ const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: st
   ENETUNREACH: ['ORIGIN_UNREACHABLE', 'destination_ip_unroutable'],
 };
 
-export interface OriginOptions {
+export interface OriginOptions extends Lifetimes {
   /** Maximum number of concurrent requests per origin, without tunnels, event streams and gRPC calls. */
   readonly connections: number;
   /** Maximum number of queued requests per origin. Further requests throw `ORIGIN_BUSY`. */
   readonly queue: number;
-  /** Real ms. */
+  /** Maximum time for DNS, TCP and TLS together, real ms. */
   readonly connectTimeoutMs: number;
-  /** Maximum wait for a free connection, and again for the response head, real ms. */
+  /** Maximum wait for a free connection, and again for the response head of a dispensable request, real ms. */
   readonly responseTimeoutMs: number;
+  /** Maximum wait for the response head of any other request, real ms. */
+  readonly passTimeoutMs: number;
   /** Maximum pause within a body, real ms. */
   readonly bodyTimeoutMs: number;
-  /** Maximum pause between server-sent events, real ms. */
-  readonly eventTimeoutMs: number;
 }
 
 const ORIGIN_DEFAULTS: OriginOptions = {
   connections: 256,
   queue: 4096,
   connectTimeoutMs: 5_000,
-  responseTimeoutMs: 30_000,
-  bodyTimeoutMs: 30_000,
-  eventTimeoutMs: 60_000,
+  responseTimeoutMs: 15_000,
+  passTimeoutMs: 60_000,
+  bodyTimeoutMs: 60_000,
+  keepAliveMs: 60_000,
+  maxAgeMs: 60_000,
 };
 
 export interface OriginRequest {
@@ -77,6 +75,8 @@ export interface OriginRequest {
   readonly upgrade?: readonly string[];
   /** Whether to use HTTP/2 without timeouts. The caller must limit such requests, and end them with `signal`. */
   readonly isGrpc?: boolean;
+  /** Whether no client depends on the response, because none waits or a stale one may be served. */
+  readonly isDispensable?: boolean;
   readonly signal?: AbortSignal;
   /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
   readonly network?: string;
@@ -110,8 +110,7 @@ export interface OriginResponse {
 
 /**
  * Sends requests to origins over persistent connections. `fetch` throws `ORIGIN_UNREACHABLE`, `ORIGIN_TIMEOUT`,
- * `ORIGIN_BUSY`, `ORIGIN_PROTOCOL` or `CANCELLED`. The only retry is for a GET or HEAD on a reused connection that the
- * origin has just closed.
+ * `ORIGIN_BUSY`, `ORIGIN_TLS`, `ORIGIN_PROTOCOL` or `CANCELLED`. The only retry is that of `OriginPools`.
  */
 export interface OriginClient {
   fetch(request: OriginRequest): Promise<OriginResponse>;
@@ -126,10 +125,10 @@ export function createOrigin(
 }
 
 interface OriginPool {
-  readonly pool: Pool;
+  readonly dialer: OriginDialer;
+  readonly pool: OriginPools;
   readonly grpc: GrpcSessions;
   readonly basePath: string;
-  readonly servername: string;
   readonly queue: FairQueue;
 }
 
@@ -161,7 +160,7 @@ class PooledOrigin implements OriginClient {
     try {
       const response = await this.#send(pool, request);
       const isEndless = hasEvents(response.headers);
-      abortIfSilent(response.body, isEndless ? this.#options.eventTimeoutMs : this.#options.bodyTimeoutMs);
+      abortIfSilent(response.body, this.#options.bodyTimeoutMs);
       // Event streams have their own limit. Otherwise, a few hundred subscribers would block all misses.
       if (isEndless || response.body.destroyed) release();
       else response.body.once('close', release);
@@ -204,9 +203,6 @@ class PooledOrigin implements OriginClient {
     const started = this.#deps.clock.monotonic();
     try {
       return await this.#attempt(pool, request);
-    } catch (error) {
-      if (repeatable(request) && closedWhileIdle(error)) return await this.#attempt(pool, request);
-      throw error;
     } finally {
       const seconds = (this.#deps.clock.monotonic() - started) / 1000;
       this.#deps.metrics.observe('origin_response_seconds', seconds);
@@ -217,7 +213,7 @@ class PooledOrigin implements OriginClient {
     const pools = [...this.#pools.values()];
     this.#pools.clear();
     for (const { grpc } of pools) grpc.destroy();
-    await Promise.all(pools.map(({ pool }) => pool.destroy()));
+    await Promise.all(pools.map(({ pool }) => pool.end('destroy')));
   }
 
   async #attempt(pool: OriginPool, request: OriginRequest): Promise<OriginResponse> {
@@ -232,13 +228,14 @@ class PooledOrigin implements OriginClient {
       body: request.body ?? null,
       signal: request.signal ?? null,
       responseHeaders: 'raw' as const,
-      // Verify the certificate against the origin's host name, which may differ from Host.
-      servername: pool.servername,
+      headersTimeout: request.isDispensable ? this.#options.responseTimeoutMs : this.#options.passTimeoutMs,
+      // The dialer chooses the name for TLS. Without a constant here, undici would reconnect for each other Host.
+      servername: pool.dialer.url.hostname,
       ...(request.interim && { onInfo: forwardInterim(request.interim) }),
     };
     try {
       const response = request.upgrade
-        ? await requestUpgrade(request.site.origin, call, request.upgrade, this.#options.responseTimeoutMs)
+        ? await requestUpgrade(pool.dialer, call, request.upgrade, call.headersTimeout)
         : await (request.isGrpc ? pool.grpc : pool.pool).request(call);
       // undici's types ignore `responseHeaders: 'raw'`.
       const raw = response.headers as unknown as string[];
@@ -279,29 +276,20 @@ class PooledOrigin implements OriginClient {
     const known = this.#pools.get(base);
     if (known) return known;
     const url = new URL(base);
+    const dialer = new OriginDialer(url, this.#options.connectTimeoutMs);
     const created: OriginPool = {
-      pool: new Pool(url.origin, {
-        // The queue limits the connections, and `abortIfSilent` the pauses.
-        connections: null,
-        bodyTimeout: 0,
-        pipelining: 1,
-        allowH2: false,
-        keepAliveTimeout: KEEP_ALIVE_MS,
-        headersTimeout: this.#options.responseTimeoutMs,
-        maxHeaderSize: FIELDS_BYTES_MAX,
-        connect: repairingConnector(this.#options.connectTimeoutMs),
-      }),
-      grpc: new GrpcSessions(url.origin, this.#options.connectTimeoutMs),
+      dialer,
+      pool: new OriginPools(dialer, this.#options, this.#deps.clock),
+      grpc: new GrpcSessions(dialer, this.#options),
       basePath: url.pathname === '/' ? '' : url.pathname.replace(/\/$/, ''),
-      servername: url.hostname,
       queue: new FairQueue(this.#options.connections, this.#options.queue),
     };
-    for (const [, { pool }] of this.#pools.set(base, created)) void pool.close().catch(ignore);
+    for (const [, { pool }] of this.#pools.set(base, created)) void pool.end('close').catch(ignore);
     return created;
   }
 }
 
-/** Destroys a body if its reader waits for `timeoutMs`. The timeout of undici cannot depend on the response. */
+/** Destroys a body if its reader waits for `timeoutMs`. */
 function abortIfSilent(body: Readable, timeoutMs: number): void {
   if (body.destroyed) return;
   const timer = setTimeout(() => {
@@ -327,12 +315,7 @@ function originError(error: unknown, aborted: boolean): PresageError {
   if (cause)
     return new PresageError(cause[0], `${cause[1]}: ${raw.message}`, { proxyStatus: cause[1] }, error);
   const parser = raw.name === 'HTTPParserError' || raw.code?.startsWith('HPE_') === true;
-  const tls = raw.code?.includes('CERT') === true || raw.code?.startsWith('ERR_TLS') === true;
-  const proxyStatus = parser
-    ? 'http_protocol_error'
-    : tls
-      ? 'tls_certificate_error'
-      : 'destination_unavailable';
+  const proxyStatus = parser ? 'http_protocol_error' : 'destination_unavailable';
   return new PresageError(
     parser ? 'ORIGIN_PROTOCOL' : 'ORIGIN_UNREACHABLE',
     `${proxyStatus}: ${raw.message ?? String(error)}`,
@@ -342,17 +325,6 @@ function originError(error: unknown, aborted: boolean): PresageError {
 }
 
 const ignore = (): void => undefined;
-
-const repeatable = (request: OriginRequest): boolean =>
-  (request.method === 'GET' || request.method === 'HEAD') && request.body === undefined;
-
-/** Whether a previously used connection closed during the request, the usual race with keep-alive. */
-function closedWhileIdle(error: unknown): boolean {
-  const cause = (error as PresageError).cause as
-    | { code?: string; socket?: { bytesRead?: number } }
-    | undefined;
-  return cause?.code === 'UND_ERR_SOCKET' && (cause.socket?.bytesRead ?? 0) > 0;
-}
 
 /** Skips 100, which concerns only the origin connection, and 101, which would switch protocols. */
 const forwardInterim =

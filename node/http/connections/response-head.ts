@@ -1,7 +1,11 @@
 import { subscribe } from 'node:diagnostics_channel';
 import type { Socket } from 'node:net';
-import { buildConnector, type DiagnosticsChannel } from 'undici';
+import type { buildConnector, DiagnosticsChannel } from 'undici';
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
+import type { OriginDialer } from './origin-dialer.ts';
+
+/** Codes with which a connection fails when the other side has closed it. */
+const CLOSED = new Set(['UND_ERR_SOCKET', 'ECONNRESET', 'EPIPE', 'ECONNABORTED', 'ETIMEDOUT']);
 
 /**
  * Corrects the heads of an origin's responses as RFC 9112 asks of a proxy: line ends without CR (§2.2), blanks before a
@@ -11,6 +15,11 @@ import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 export class HeadRepair {
   /** The part of a head that has arrived; undefined while no head is expected. */
   #head: string | undefined;
+
+  /** Whether the final head of the last response has arrived. */
+  get isComplete(): boolean {
+    return this.#head === undefined;
+  }
 
   /** Call it when a request is sent. Without pipelining, the next bytes then begin a head. */
   expect(): void {
@@ -45,28 +54,48 @@ const repaired = (head: string): string =>
     .replace(/(\n[^\s:]+)[ \t]+:/g, '$1:')
     .replace(/\r?\n/g, '\r\n')}\r\n\r\n`;
 
-const repairs = new WeakMap<Socket, HeadRepair>();
+/** The state of a connection. `isAnswered` is whether its last request has received a byte. */
+const states = new WeakMap<Socket, { readonly repair: HeadRepair; requests: number; isAnswered: boolean }>();
 subscribe('undici:client:sendHeaders', (message) => {
-  repairs.get((message as DiagnosticsChannel.ClientSendHeadersMessage).socket)?.expect();
+  const state = states.get((message as DiagnosticsChannel.ClientSendHeadersMessage).socket);
+  if (!state) return;
+  state.repair.expect();
+  state.requests += 1;
+  state.isAnswered = false;
 });
 
-/** Returns a connector for undici whose HTTP/1.1 connections pass through a `HeadRepair`. */
-export function repairingConnector(timeoutMs: number): buildConnector.connector {
-  // Over HTTP/2, undici would count a pause in an upload against the origin. It also hides the version, so a body without
-  // a length could not be told from one that only the end of the connection delimits.
-  const connect = buildConnector({ timeout: timeoutMs, allowH2: false });
-  return (options, callback) =>
-    connect(options, (...result) => {
-      const [, socket] = result;
-      if (socket) attach(socket);
-      callback(...result);
-    });
-}
+const reuseFailures = new WeakSet<Error>();
+
+/** Whether the origin closed a connection that had served a request, before it sent a byte for the next one. */
+export const failedOnReuse = (error: unknown): boolean => error instanceof Error && reuseFailures.has(error);
+
+/**
+ * Returns a connector for undici whose connections pass through a `HeadRepair`. It offers only HTTP/1.1: over HTTP/2,
+ * undici would count a pause in an upload against the origin. It also hides the version, so a body without a length
+ * could not be told from one that only the end of the connection delimits.
+ */
+export const repairingConnector =
+  (dialer: OriginDialer): buildConnector.connector =>
+  (_options, callback) =>
+    void dialer.dial('http/1.1').then(
+      (socket) => callback(null, attach(socket)),
+      (error) => callback(error, null),
+    );
 
 /** Filters the input of the socket itself, because undici needs a real socket and has no hook before its parser. */
-function attach(socket: Socket): void {
-  const repair = new HeadRepair();
+function attach(socket: Socket): Socket {
+  const state = { repair: new HeadRepair(), requests: 0, isAnswered: false };
   const push = socket.push.bind(socket);
-  socket.push = (chunk: Buffer | null) => push(chunk && repair.take(chunk));
-  repairs.set(socket, repair);
+  socket.push = (chunk: Buffer | null) => {
+    state.isAnswered ||= chunk !== null;
+    return push(chunk && state.repair.take(chunk));
+  };
+  states.set(socket, state);
+  return socket.on('error', (error: NodeJS.ErrnoException) => {
+    // Once undici has parsed a head, the error can only reach its body, or a request that is not sent yet.
+    const isReused = state.isAnswered
+      ? state.repair.isComplete && socket.readableLength === 0
+      : state.requests > 1;
+    if (isReused && CLOSED.has(error.code ?? '')) reuseFailures.add(error);
+  });
 }

@@ -1,4 +1,10 @@
-import { createServer, type IncomingMessage, type Server, STATUS_CODES } from 'node:http';
+import {
+  createServer,
+  type IncomingMessage,
+  type Server,
+  type ServerResponse,
+  STATUS_CODES,
+} from 'node:http';
 import type { Socket } from 'node:net';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import { type HttpRequest, type HttpResponse, problemDetails } from './messages.ts';
@@ -89,6 +95,12 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
     deps.handle(message, response);
   });
   server.setTimeout(timeouts.idle.max, (socket) => {
+    const response = responseOn(socket);
+    // The wait for a response has its own timeouts, which may be longer.
+    if (response?.headersSent === false && response.req.complete && socket.writableLength === 0) {
+      socket.setTimeout(timeouts.idle.max);
+      return;
+    }
     timeouts.idle.reject();
     socket.destroy();
   });
@@ -107,8 +119,8 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
 }
 
 /** The response that Node's HTTP/1.1 server is sending on a connection. Node does not document it. */
-const responseOn = (socket: Socket): HttpResponse | undefined =>
-  (socket as Socket & { _httpMessage?: HttpResponse | null })._httpMessage ?? undefined;
+const responseOn = (socket: Socket): ServerResponse | undefined =>
+  (socket as Socket & { _httpMessage?: ServerResponse | null })._httpMessage ?? undefined;
 
 /** Responds to input that could not be parsed, or closes the connection if a response would be unsafe. */
 function onClientError(error: NodeJS.ErrnoException, socket: Socket, deps: NodeServerDeps): void {

@@ -1,12 +1,11 @@
 import { request as httpRequest, IncomingMessage, ServerResponse } from 'node:http';
-import { request as httpsRequest } from 'node:https';
-import { isIP, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { Readable } from 'node:stream';
-import { urlToHttpOptions } from 'node:url';
 import { PresageError } from '../../../protocol/errors.ts';
 import { forEachLine, membersOf } from '../caching/fields.ts';
 import type { ClientSocket, HttpRequest, HttpResponse } from './messages.ts';
 import type { OriginCall, RawResponse } from './origin-call.ts';
+import type { OriginDialer } from './origin-dialer.ts';
 
 /** A protocol with an optional version (RFC 9110 §7.8). */
 const PROTOCOL = /^[\w!#$%&'*+.^`|~-]+(?:\/[\w.-]+)?$/;
@@ -58,37 +57,43 @@ export function acceptUpgrade(
   response.assignSocket(socket);
   response.once('finish', () => socket.destroySoon());
   socket.on('drain', () => response.emit('drain'));
-  for (const event of ['error', 'timeout']) socket.on(event, () => socket.destroy());
+  socket.on('error', () => socket.destroy());
+  // The wait for the head has its own timeouts. Its first byte restarts the idle timeout.
+  const written = socket.bytesWritten;
+  socket.on('timeout', () => socket.bytesWritten > written && socket.destroy());
   socket.unshift(early);
   handle(message, response);
 }
 
 /** Sends a handshake on a connection of its own. undici would discard any response other than 101. */
-export function requestUpgrade(
-  origin: string,
+export async function requestUpgrade(
+  dialer: OriginDialer,
   { method, path, headers, signal }: OriginCall,
   protocols: readonly string[],
   timeoutMs: number,
 ): Promise<RawResponse> {
-  const url = urlToHttpOptions(new URL(origin));
-  const name = url.hostname ?? '';
-  const request = (url.protocol === 'https:' ? httpsRequest : httpRequest)({
-    ...{ ...url, method, path, agent: false, timeout: timeoutMs },
+  const connection = await dialer.dial('http/1.1');
+  if (signal?.aborted) connection.destroy();
+  signal?.throwIfAborted();
+  const request = httpRequest({
+    method,
+    path,
+    createConnection: () => connection,
     // Without a length, Node would send an empty chunked body.
     headers: [
       ...headers,
       ...upgradeFields(protocols.join(', ')),
       ...(method === 'GET' ? [] : ['content-length', '0']),
     ],
-    // Verify the certificate against the origin's host name, which may differ from Host.
-    servername: isIP(name) ? '' : name,
   });
   // The signal must not reach the socket, because a tunnel outlives its request.
   const abort = () => request.destroy(signal?.reason);
   signal?.addEventListener('abort', abort);
   request.once('close', () => signal?.removeEventListener('abort', abort));
-  request.once('timeout', () => request.destroy(new PresageError('ORIGIN_TIMEOUT')));
-  return new Promise((resolve, reject) => {
+  const late = setTimeout(() => {
+    request.destroy(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'http_response_timeout' }));
+  }, timeoutMs);
+  return new Promise<RawResponse>((resolve, reject) => {
     const refuse = (socket: Socket) => {
       socket.destroy();
       reject(new PresageError('ORIGIN_PROTOCOL', 'the origin switched to a protocol that was not offered'));
@@ -96,6 +101,7 @@ export function requestUpgrade(
     request.on('error', reject);
     request.once('response', (body) => {
       if (body.statusCode === 101) return refuse(body.socket);
+      body.once('close', () => connection.destroy());
       resolve({ statusCode: body.statusCode ?? 0, headers: body.rawHeaders, body, trailers: {} });
     });
     request.once('upgrade', (head, socket, early) => {
@@ -108,7 +114,7 @@ export function requestUpgrade(
       resolve({ statusCode: 101, headers: head.rawHeaders, body: Readable.from([]), trailers: {}, tunnel });
     });
     request.end();
-  });
+  }).finally(() => clearTimeout(late));
 }
 
 /** Copies bytes in both directions, with backpressure. When one side closes, the other still gets the buffered bytes. */

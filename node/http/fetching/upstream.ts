@@ -128,7 +128,7 @@ export class Upstream {
   }
 
   async #send(
-    { resolved, requester, headers, interim, stored }: FillRequest,
+    { resolved, requester, headers, interim, stored, staleIfError, source }: FillRequest,
     fields: Fields,
     { ticket, waiters }: Fill,
     method: 'GET' | 'HEAD' = 'GET',
@@ -144,6 +144,7 @@ export class Upstream {
       host,
       headers: [...headers, ...fields],
       network: requester.network,
+      isDispensable: staleIfError || source !== 'client',
       signal: waiters.signal,
       queued: (claim) => waiters.queued(claim),
       ...(interim && { interim }),

@@ -3,6 +3,7 @@ import type { RequestBody } from './request-body.ts';
 
 /** Writes a response piece by piece. */
 export interface StreamWriter {
+  readonly headersSent: boolean;
   /** Reports that body bytes have left the queue. */
   sent(bytes: number): void;
   closed(): void;

@@ -177,7 +177,7 @@ describe('Origin failures', () => {
   it('returns 504 for a slow origin and 502 for an unreachable one', async () => {
     const slow = await startEdge({
       origin: origin.url,
-      originOptions: { responseTimeoutMs: 200 },
+      originOptions: { passTimeoutMs: 200 },
     });
     origin.handler = () => undefined;
     const answer = await rawExchange(slow.port, 'GET /a HTTP/1.1\r\nHost: www.example\r\n\r\n', 2500);

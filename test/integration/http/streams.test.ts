@@ -74,14 +74,14 @@ describe('Server-sent events', () => {
     expect((await subscribe()).events.statusCode).toBe(200);
   });
 
-  it('may pause for longer than other bodies', async () => {
-    const { subscribe, send, arrival, metrics } = await start({ originOptions: { bodyTimeoutMs: 20 } });
-    const { source, events } = await subscribe();
+  it('are cut after the same pause as other bodies', async () => {
+    const { subscribe, send, arrival, metrics } = await start({ originOptions: { bodyTimeoutMs: 200 } });
+    const { events } = await subscribe();
+    const cut = expect(text(events)).rejects.toThrow('aborted');
     send({ path: '/stalled' });
     (await arrival())[1].write('a');
-    await expect.poll(() => metrics.counts.get('edge_cut_total ORIGIN_TIMEOUT')).toBe(1);
-    source.end('late');
-    expect(await text(events)).toBe('late');
+    await expect.poll(() => metrics.counts.get('edge_cut_total ORIGIN_TIMEOUT')).toBe(2);
+    await cut;
   });
 });
 

@@ -1,0 +1,225 @@
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { get as httpGet } from 'node:http';
+import { connect as connectH2, createServer as createH2cServer, createSecureServer } from 'node:http2';
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { getCACertificates, setDefaultCACertificates } from 'node:tls';
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { loadConfig } from '../../../node/config/config.ts';
+import {
+  createOrigin,
+  type OriginOptions,
+  type OriginRequest,
+} from '../../../node/http/connections/origin.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import { realClock, startEdge } from '../../edge-under-test.ts';
+import { selfSigned } from '../../self-signed.ts';
+import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { ONE } from './certificates.ts';
+import { startOrigin } from './origin.ts';
+
+/** The records of `origin.test`, and how long the handshake with an address takes. Loopback has no distance. */
+const network = vi.hoisted(() => ({ addresses: [] as string[], delays: new Map<string, number>() }));
+vi.mock('node:dns/promises', async (original) => {
+  const dns = await original<typeof import('node:dns/promises')>();
+  const records = () =>
+    network.addresses.map((address) => ({ address, family: address.includes(':') ? 6 : 4 }));
+  return {
+    ...dns,
+    lookup: async (host: string) => (host === 'origin.test' ? records() : dns.lookup(host, { all: true })),
+  };
+});
+vi.mock('node:net', async (original) => {
+  const net = await original<typeof import('node:net')>();
+  const connect = (options: { host: string; port: number }) => {
+    const socket = new net.Socket();
+    setTimeout(
+      () => socket.destroyed || socket.connect(options),
+      network.delays.get(options.host) ?? 0,
+    ).unref();
+    return socket;
+  };
+  return { ...net, connect };
+});
+
+const closers: (() => unknown)[] = [];
+afterEach(async () => {
+  network.delays.clear();
+  for (const close of closers.splice(0).reverse()) await close();
+});
+
+async function listen(server: Server, host = '127.0.0.1', port = 0): Promise<number> {
+  server.on('connection', (socket: Socket) => closers.push(() => socket.destroy()));
+  closers.push(() => void server.close());
+  await once(server.listen(port, host), 'listening');
+  return (server.address() as AddressInfo).port;
+}
+
+/** Returns a function that requests the origin, and resolves to the body or the error code. */
+function clientOf(origin: string, options: Partial<OriginOptions> = {}) {
+  const client = createOrigin(options, { clock: realClock, log: silentLog, metrics: new CountingMetrics() });
+  closers.push(() => client.close());
+  return async (more: Partial<OriginRequest> = {}): Promise<string> => {
+    try {
+      const site = { id: 'test', origin } as Site;
+      const response = await client.fetch({
+        site,
+        method: 'GET',
+        path: '/',
+        host: 'a.test',
+        headers: [],
+        ...more,
+      });
+      const body = await text(response.body);
+      // undici frees a connection in the next turn.
+      await sleep(5);
+      return body;
+    } catch (error) {
+      return (error as { code: string }).code;
+    }
+  };
+}
+
+const ok = (body: string) => `HTTP/1.1 200 OK\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+/** A server that gets the number of each request within its connection. */
+const rawServer = (answer: (socket: Socket, nth: number) => unknown) =>
+  createServer((socket) => {
+    let requests = 0;
+    socket.on('error', () => undefined).on('data', () => answer(socket, ++requests));
+  });
+
+const KINDS = [
+  ['a request', {}],
+  ['an upgrade', { upgrade: ['websocket'] }],
+  ['a gRPC call', { method: 'POST', isGrpc: true }],
+] as const;
+const serverFor = (kind: object, body: string) =>
+  'isGrpc' in kind
+    ? createH2cServer((_request, response) => response.end(body))
+    : rawServer((socket) => socket.write(ok(body)));
+
+describe('An origin that closes used connections', () => {
+  async function begin(close: (socket: Socket) => unknown) {
+    const seen: number[] = [];
+    const port = await listen(
+      rawServer((socket, nth) => {
+        seen.push(nth);
+        return nth === 1 ? socket.write(ok('ok')) : close(socket);
+      }),
+    );
+    return { seen, request: clientOf(`http://127.0.0.1:${port}`) };
+  }
+
+  it.each(['resetAndDestroy', 'end'] as const)('gets a safe request again after %s', async (close) => {
+    const { seen, request } = await begin((socket) => socket[close]());
+    await Promise.all([request(), request(), request()]);
+    expect(await Promise.all([request(), request({ method: 'OPTIONS' })])).toEqual(['ok', 'ok']);
+    expect(seen.toSorted()).toEqual([1, 1, 1, 1, 1, 2, 2]);
+  });
+
+  it.each(['HTTP/1.1 200 OK\r\n', 'HTTP/1.1 103 Early Hints\r\n\r\n'])(
+    'gets none again after %j',
+    async (start) => {
+      const { seen, request } = await begin((socket) => socket.end(start));
+      expect([await request(), await request(), seen]).toEqual(['ok', 'ORIGIN_UNREACHABLE', [1, 2]]);
+    },
+  );
+
+  it('gets no POST twice, and the next ones on new connections', async () => {
+    const { seen, request } = await begin((socket) => socket.resetAndDestroy());
+    const results = [];
+    for (let sent = 0; sent < 4; sent++) results.push(await request({ method: 'POST' }));
+    expect(results).toEqual(['ok', 'ORIGIN_UNREACHABLE', 'ok', 'ok']);
+    expect(seen).toEqual([1, 2, 1, 1]);
+  });
+});
+
+describe.each(KINDS)('The address of the origin for %s', (_, kind) => {
+  it.each([
+    ['refuses', 0],
+    ['is silent', 60_000],
+  ])('may be distant, while another one %s', async (_, delayMs) => {
+    const port = await listen(serverFor(kind, 'ok'));
+    network.addresses = ['127.0.0.1', '::1'];
+    network.delays.set('127.0.0.1', 350).set('::1', delayMs);
+    expect(await clientOf(`http://origin.test:${port}`)(kind)).toBe('ok');
+  });
+
+  it('may be silent until the connect timeout', async () => {
+    network.delays.set('127.0.0.1', 60_000);
+    const port = await listen(serverFor(kind, 'ok'));
+    expect(await clientOf(`http://127.0.0.1:${port}`, { connectTimeoutMs: 20 })(kind)).toBe('ORIGIN_TIMEOUT');
+  });
+
+  it('may change while requests keep the connections busy', async () => {
+    const port = await listen(serverFor(kind, 'old'));
+    await listen(serverFor(kind, 'new'), '127.0.0.2', port);
+    network.addresses = ['127.0.0.1'];
+    const request = clientOf(`http://origin.test:${port}`, { maxAgeMs: 100 });
+    expect(await request(kind)).toBe('old');
+    network.addresses = ['127.0.0.2'];
+    await expect.poll(() => request(kind), { interval: 5, timeout: 10_000 }).toBe('new');
+  });
+
+  it.each(['127.0.0.1', '[::1]', 'localhost'])(
+    'may be %s with TLS, if its certificate is trusted',
+    async (host) => {
+      const directory = mkdtempSync(join(tmpdir(), 'presage-origin-'));
+      const paths = selfSigned(directory);
+      const [cert, key] = [readFileSync(paths.certificate, 'utf8'), readFileSync(paths.key)];
+      rmSync(directory, { recursive: true });
+      const server = createSecureServer({ cert, key, allowHTTP1: true }, (_request, response) =>
+        response.end('ok'),
+      );
+      server.on('upgrade', (_request, socket) => socket.end(ok('ok')));
+      const port = await listen(server, host === '[::1]' ? '::1' : '127.0.0.1');
+      const request = clientOf(`https://${host}:${port}`);
+      expect(await request(kind)).toBe('ORIGIN_TLS');
+      const usual = getCACertificates();
+      closers.push(() => setDefaultCACertificates(usual));
+      setDefaultCACertificates([cert]);
+      expect(await request(kind)).toBe('ok');
+      network.addresses = [host === '[::1]' ? '::1' : '127.0.0.1'];
+      expect(await clientOf(`https://origin.test:${port}`)(kind)).toBe('ORIGIN_TLS');
+    },
+  );
+});
+
+describe('Timeouts towards the origin', () => {
+  it('let a request wait longer if a client depends on it', async () => {
+    const port = await listen(rawServer((socket) => setTimeout(() => socket.write(ok('ok')), 1_600)));
+    const request = clientOf(`http://127.0.0.1:${port}`, { responseTimeoutMs: 1 });
+    const results = [request(), request({ upgrade: ['websocket'] }), request({ isDispensable: true })];
+    expect(await Promise.all(results)).toEqual(['ok', 'ok', 'ORIGIN_TIMEOUT']);
+  });
+
+  it('follow http.originTimeout if only that is set', () => {
+    const timeout = (flags: Record<string, string>) => loadConfig({ flags }).http.passTimeout;
+    expect(timeout({})).toBe(60_000);
+    expect(timeout({ 'http-origin-timeout': '15s' })).toBe(15_000);
+    expect(timeout({ 'http-origin-timeout': '15s', 'http-pass-timeout': '2m' })).toBe(120_000);
+  });
+
+  it('may exceed the idle timeout of clients', async () => {
+    const origin = await startOrigin((_request, response) => void setTimeout(() => response.end('ok'), 900));
+    const under = await startEdge({ origin: origin.url, options: { clientTimeoutMs: 400 } });
+    closers.push(origin.close, under.close);
+    const session = connectH2(`https://127.0.0.1:${(await under.edge.listen('127.0.0.1', 0, ONE)).port}`, {
+      rejectUnauthorized: false,
+    });
+    closers.push(() => session.destroy());
+    const overHttp1 = async (path: string, options: object) =>
+      text((await once(httpGet(under.url + path, options), 'response'))[0]);
+    const bodies = await Promise.all([
+      overHttp1('/1', {}),
+      overHttp1('/2', { method: 'POST' }),
+      overHttp1('/3', { headers: { connection: 'upgrade', upgrade: 'websocket' } }),
+      text(session.request({ ':path': '/4' })),
+    ]);
+    expect(bodies).toEqual(['ok', 'ok', 'ok', 'ok']);
+  });
+});
