@@ -78,7 +78,8 @@ export class Relay {
     const later = (deliver: () => void) => {
       const dueAt = Math.max(performance.now(), connectedAt) + delayMs;
       queue = queue.then(async () => {
-        if (dueAt > performance.now()) await sleep(dueAt - performance.now());
+        const waitMs = dueAt - performance.now();
+        if (waitMs > 0) await sleep(waitMs);
         deliver();
       });
     };
