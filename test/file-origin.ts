@@ -16,11 +16,15 @@ export class FileOrigin {
   fields: OutgoingHttpHeaders = {};
   delayMs = 0;
   onRequest: () => void = () => undefined;
+  /** May return the status and headers with which a request is refused. */
+  refuse: (headers: IncomingHttpHeaders) => [number, OutgoingHttpHeaders?] | undefined = () => undefined;
   readonly #files = new Map<string, { body: Buffer; etag: string }>();
   #versions = 0;
   readonly #server = createServer(async ({ url: path = '', headers }, response) => {
     this.requests.push(headers);
     this.onRequest();
+    const refusal = this.refuse(headers);
+    if (refusal) return void response.writeHead(...refusal).end();
     if (this.delayMs > 0) await sleep(this.delayMs);
     const file = this.#files.get(path);
     if (!file) return void response.writeHead(404).end();

@@ -9,14 +9,16 @@ import { type Lookup, reuseOf, type Selected } from './cache/lookup.ts';
 import { notFromStore, type Served } from './cache/observation.ts';
 import type { EdgeRequest, Exchange } from './cache/request.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
+import { endToEnd } from './caching/fields.ts';
 import { isEventStream } from './caching/media-types.ts';
-import { parseRanges } from './caching/ranges.ts';
+import { parseRanges, rangeIn } from './caching/ranges.ts';
+import { NARROWING } from './caching/request-fields.ts';
 import { variantOf } from './caching/vary.ts';
 import type { OriginResponse } from './connections/origin.ts';
 import { clientFill } from './fetching/client-fill.ts';
-import type { Fill, Outcome, Streaming } from './fetching/fill.ts';
+import type { Fill, FillRequest, Outcome, Streaming } from './fetching/fill.ts';
 import type { Fills } from './fetching/fills.ts';
-import { forwardRange } from './fetching/forward.ts';
+import { forwardRange, passRange } from './fetching/forward.ts';
 import { WINDOW_BYTES } from './fetching/streaming-body.ts';
 import { Sender } from './sender.ts';
 
@@ -49,7 +51,8 @@ interface Filled {
   readonly whole: boolean;
   /** Whether the response head had already arrived. */
   readonly late: boolean;
-  /** Whether the request wanted only the head of an unknown file. */
+  readonly wanted: FillRequest;
+  /** Whether the request is for a range of an unknown file, which the origin gets unchanged. */
   readonly isFirstRange: boolean;
   /** Whether the stored response may be served if the origin fails. */
   readonly staleIfError: boolean;
@@ -61,7 +64,8 @@ export class Server {
   readonly #lookup: Lookup;
   readonly #fills: Fills;
   readonly #sender: Sender;
-  readonly #unsliced = new BoundedMap<Key16, true>(UNSLICED_MAX);
+  /** What to do with the next range of a file that was not sliced: fetch all of it, or pass the range on at once. */
+  readonly #unsliced = new BoundedMap<Key16, 'fetch' | 'pass'>(UNSLICED_MAX);
 
   constructor(context: EdgeContext, lookup: Lookup, fills: Fills) {
     this.#context = context;
@@ -132,26 +136,33 @@ export class Server {
       const partial = request.conditional || request.range !== undefined;
       if ((hitForMiss && partial && !miss.selected) || attempt === ATTEMPTS_MAX)
         return forwardRange(this.#context, miss, `${this.#context.pop}; fwd=${why}`);
+      const unsliced = this.#unsliced.get(key16);
+      const isShared = !request.hasAuthorization && !request.directives.has('no-store');
+      const isFirstRange =
+        request.range !== undefined && !miss.selected && !(unsliced === 'fetch' && isShared);
       const wanted = clientFill(
         this.#context,
         miss,
         miss.selected,
-        hitForMiss || miss.uncollapsed,
+        hitForMiss || miss.uncollapsed || (isFirstRange && unsliced === 'pass'),
         miss.response,
       );
       const delay = miss.isDelayed || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
       // The response may be stored by the end of the delay.
       if (delay) return delay.then(() => this.respond(miss, true));
       if (permit.signal.aborted) throw permit.signal.reason;
-      const isFirstRange = request.range !== undefined && !miss.selected && !this.#unsliced.has(key16);
       const { fill, leader } = this.#fills.join({
         ...wanted,
         // One byte must not cost a file. Any other status than 200 may be due to the range.
-        ...(isFirstRange && { extent: 'head', requiredStatus: 200 }),
+        ...(isFirstRange && {
+          extent: 'head',
+          requiredStatus: 200,
+          ownRange: endToEnd(request.raw).filter(([name]) => NARROWING.has(name)),
+        }),
         askPeers: wanted.askPeers && miss.askPeers,
       });
       const { ending: whole, headReceived: late } = fill;
-      const filled = { fill, leader, whole, late, isFirstRange, staleIfError: wanted.staleIfError };
+      const filled = { fill, leader, whole, late, wanted, isFirstRange, staleIfError: wanted.staleIfError };
       const served = await this.#use(miss, filled, await fill.outcome);
       // Further ranges will probably follow.
       if (served?.status === 206 && !isFirstRange && !permit.signal.aborted) fill.waiters.retain();
@@ -215,7 +226,7 @@ export class Server {
 
   async #useStreaming(
     miss: Miss,
-    { fill, leader, whole, late }: Filled,
+    { fill, leader, whole, late, isFirstRange }: Filled,
     streaming: Streaming,
   ): Promise<Served | undefined> {
     const { request, why } = miss;
@@ -231,7 +242,8 @@ export class Server {
         return undefined;
       }
     }
-    if (farAhead(request, streaming))
+    // An origin that has ignored the range would do so again.
+    if (!(leader && isFirstRange) && farAhead(request, streaming))
       return forwardRange(this.#context, miss, `${this.#context.pop}; fwd=${why}; detail=range-ahead`);
     const status = whole
       ? 'hit; detail=storing'
@@ -244,16 +256,22 @@ export class Server {
 
   async #useUncacheable(
     miss: Miss,
-    { leader, isFirstRange }: Filled,
+    { leader, wanted, isFirstRange }: Filled,
     outcome: Extract<Outcome, { kind: 'uncacheable' }>,
   ): Promise<Served | undefined> {
     if (!leader) return undefined;
     const { response, why } = outcome;
-    if (isFirstRange && response.status < 500) this.#unsliced.set(miss.resolved.key16, true);
-    if (
-      (isFirstRange || miss.selected?.stored.file) &&
-      (response.status === 206 || response.status === 416)
-    ) {
+    const { key16 } = miss.resolved;
+    const status = `${this.#context.pop}; fwd=${miss.why}; fwd-status=${response.status}; detail=${why}`;
+    if (isFirstRange) {
+      const size = rangeIn(response)?.size;
+      const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
+      if (fits && this.#fills.slicer.isStorable(wanted, response)) this.#unsliced.set(key16, 'fetch');
+      else if (size !== undefined && !wanted.uncollapsed) this.#unsliced.set(key16, 'pass');
+      return passRange(this.#context, miss, outcome, status);
+    }
+    this.#unsliced.delete(key16);
+    if (miss.selected?.stored.file && (response.status === 206 || response.status === 416)) {
       // If the body fails, the range is requested again.
       await this.#context.partials.keep(miss, outcome).catch(() => undefined);
       return this.#withoutSlices(miss);
@@ -263,7 +281,6 @@ export class Server {
       response.body.destroy();
       return undefined;
     }
-    const status = `${this.#context.pop}; fwd=${miss.why}; fwd-status=${response.status}; detail=${why}`;
     return this.#sender.sendUncacheable(miss, response, status);
   }
 

@@ -10,6 +10,7 @@ import type { ByteRange } from './caching/ranges.ts';
 import { type FillRequest, withoutUnkeyed } from './fetching/fill.ts';
 import type { Fills } from './fetching/fills.ts';
 import { forwardRange } from './fetching/forward.ts';
+import { Fingerprint, Remainder } from './fetching/remainder.ts';
 import { SliceReader } from './fetching/slice-reader.ts';
 
 /** Part of a range that must be stored for `hit` in Cache-Status, bytes. Checking all would delay a long video. */
@@ -24,7 +25,7 @@ export interface Head extends Pick<Served, 'hit' | 'used'> {
 
 /**
  * Serves a request from a head and its slices. Returns `undefined`, with nothing sent, if the file has changed or if
- * `only-if-cached` forbids a fetch. A change after the first byte aborts the response, so that versions never mix.
+ * `only-if-cached` forbids a fetch. If a slice fails later, the rest comes in one piece. Versions never mix.
  */
 export async function sendSliced(
   context: EdgeContext,
@@ -35,7 +36,8 @@ export async function sendSliced(
 ): Promise<Served | undefined> {
   const { deps, pop } = context;
   const { request, response, permit, usedSlice } = exchange;
-  if (fills.slicer.isRetired(file)) return undefined;
+  const own = () => fills.slicer.downloadOf(permit, file);
+  if (fills.slicer.isRetired(file) && !own()) return undefined;
   const { stored: headers, body: headBody } = head.draft(head.cacheStatus);
   // Slices belong to the version, so the interim responses of their requests are not for this client.
   const { interim: _, ...forSlices } = withoutUnkeyed(wanted, headers);
@@ -44,14 +46,39 @@ export async function sendSliced(
   const isFromStore = hit === 'hit' || hit === 'stale';
   const mayFetch = !request.directives.has('only-if-cached');
   const ranges = isFromStore ? rangesToSend(request, headers, file.size, deps.clock.now()) : [];
-  let isPartial = false;
+  let missing: number | undefined;
   for (const { start, end } of ranges)
-    isPartial ||= !(await reader.has({ start, end: mayFetch ? Math.min(end, start + CHECKED_BYTES) : end }));
+    missing ??= await reader.firstMissing({
+      start,
+      end: mayFetch ? Math.min(end, start + CHECKED_BYTES) : end,
+    });
+  const isPartial = missing !== undefined;
   if (isPartial && !mayFetch) return undefined;
+  // A token for the origin may expire before a slow client needs the last slice.
+  if (isPartial && exchange.resolved.signed && ranges.some(({ start, end }) => end - start > 2 * SLICE_BYTES))
+    return forwardRange(context, exchange, `${pop}; fwd=partial`);
 
   async function* read(start = 0, end = file.size): AsyncGenerator<Uint8Array> {
+    const isWhole = end - start === file.size;
+    const mayFail = !isFromStore || isPartial || file.size > CHECKED_BYTES;
+    const sent = isWhole && mayFail ? new Fingerprint() : undefined;
+    let at = start;
     try {
-      yield* joined(headBody, reader, { start, end }, isPartial);
+      try {
+        // Stored slices may be outdated. A download will need the missing ones, which reveal it while there is a choice.
+        if (missing && !request.range) await reader.open(missing);
+        for await (const piece of joined(headBody, reader, { start, end }, isPartial)) {
+          at += piece.length;
+          sent?.add(piece);
+          yield piece;
+        }
+      } catch (error) {
+        const failure = coded(error);
+        // Before the first byte, the client can still get the origin's response to its own request.
+        const hasChoice = !response.headersSent && !own()?.isOpen && failure.data.retryAfterMs === undefined;
+        if (hasChoice || !mayFetch || permit.signal.aborted) throw error;
+        yield* new Remainder(context, exchange, file, { start: at, end }, sent).read(own(), failure);
+      }
     } catch (error) {
       if (response.headersSent && !response.destroyed)
         deps.metrics.count('edge_cut_total', { code: codeOf(error) });
@@ -76,7 +103,8 @@ export async function sendSliced(
   } catch (error) {
     if (fills.slicer.isRetired(file)) return undefined;
     // The origin has refused or redirected this client, which should get that response.
-    if (codeOf(error) === 'ORIGIN_CHANGED') return forwardRange(context, exchange, `${pop}; fwd=partial`);
+    if (coded(error).data.refusal !== undefined)
+      return forwardRange(context, exchange, `${pop}; fwd=partial`);
     return notFromStore(sendError(response, coded(error), pop, `${pop}; fwd=partial`), 'miss');
   }
 }

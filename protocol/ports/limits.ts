@@ -133,6 +133,11 @@ export const LIMITS = {
     'Queued requests for one origin, shared like its connections. Networks take turns. Further requests get 503.',
   ),
   'origin.wait': limit('ms', '`http.originTimeout`', 'Time in that queue. The request then gets 503.'),
+  'origin.paused': limit(
+    'count',
+    'a quarter of `http.originConnections`',
+    'Origin responses with a lifetime that stay open for a slow reader of a large file. One network gets at most half. Others continue with ranges.',
+  ),
   'store.backlog': limit(
     'bytes',
     '64 MiB',

@@ -78,6 +78,8 @@ export interface FillRequest {
   readonly headers: Fields;
   /** `head` requests only the start of a large file, and `whole` prevents slicing. By default, the size decides. */
   readonly extent?: 'head' | 'whole';
+  /** With the extent `head`: the client's own range and conditions, while the response may turn out to be its only one. */
+  readonly ownRange?: Fields;
   /** Maximum size of a body that is worth fetching. */
   readonly maxBytes?: number;
   /** See `Pull.isBulk`. */

@@ -10,7 +10,7 @@ import { unkeyedNames } from '../caching/request-fields.ts';
 import { storability } from '../caching/storability.ts';
 import { hasUnkeyedCoding } from '../caching/vary.ts';
 import type { OriginResponse } from '../connections/origin.ts';
-import { forward } from './pass.ts';
+import { forward, pass } from './pass.ts';
 
 /** Proxies a GET or HEAD with its conditions and range. A 206 may be kept, and a response to HEAD updates `held`. */
 export async function forwardRange(
@@ -35,6 +35,21 @@ export async function forwardRange(
   // With the size of the range, a large resource would look cheap to copy.
   const size = parseContentRange(firstOf(headers, 'content-range'))?.size ?? sent.bytes;
   return { ...notFromStore(sent, 'pass', headers), size };
+}
+
+/** Proxies the response that a fill has received for the client's own range. A 206 may be kept. */
+export async function passRange(
+  context: EdgeContext,
+  exchange: Exchange,
+  fetched: Fetched,
+  status: string,
+): Promise<Served> {
+  const { response } = fetched;
+  const recording = context.partials.record(exchange, fetched);
+  const sent = await pass(context, exchange, response, status, (piece) => recording?.add(piece));
+  if (sent.whole) recording?.finish();
+  const size = parseContentRange(firstOf(response.headers, 'content-range'))?.size ?? sent.bytes;
+  return { ...notFromStore(sent, 'pass', response.headers), size };
 }
 
 /**

@@ -3,6 +3,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Fragment } from '../cache/partial-responses.ts';
 import type { Fetched } from '../cache/stored-response.ts';
+import { parseDate } from '../caching/date.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
 import { type ByteRange, OF_MESSAGE, rangeIn } from '../caching/ranges.ts';
 import { freshenedFields, ifRangeMatches } from '../caching/validators.ts';
@@ -10,6 +11,22 @@ import type { OriginResponse } from '../connections/origin.ts';
 
 /** Sends the request of a fill to the origin, with additional fields. */
 export type Send = (fields: Fields) => Promise<Fetched>;
+
+export const rangeField = ({ start, end }: ByteRange): Fields[number] => [
+  'range',
+  `bytes=${start}-${end - 1}`,
+];
+
+/** Returns the error for a response that lacks the requested bytes. `data.retryAfterMs` is set for a rate limit. */
+export function refusalOf({ status, headers, receivedAt }: OriginResponse): PresageError {
+  const stated = firstOf(headers, 'retry-after');
+  const isLimit = status === 429 || (status >= 400 && stated !== undefined);
+  const date = parseDate(stated ?? '', receivedAt) ?? receivedAt;
+  const retryAfterMs = /^\d+$/.test(stated ?? '') ? 1000 * Number(stated) : date - receivedAt;
+  const message = `the origin responded with status ${status} in place of a slice`;
+  const data = { refusal: status, ...(isLimit && { retryAfterMs }) };
+  return new PresageError(status >= 500 || isLimit ? 'ORIGIN_UNREACHABLE' : 'ORIGIN_CHANGED', message, data);
+}
 
 /**
  * Fetches a whole file. If its start or end is known, requests only the rest. That needs a strong validator, without

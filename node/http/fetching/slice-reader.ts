@@ -1,5 +1,5 @@
 import { buffer } from 'node:stream/consumers';
-import { codeOf, PresageError } from '../../../protocol/errors.ts';
+import { coded, PresageError } from '../../../protocol/errors.ts';
 import { key16Of } from '../../../protocol/ids.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import {
@@ -10,8 +10,10 @@ import {
   sliceKey,
 } from '../../../protocol/slices.ts';
 import type { EdgeContext } from '../cache/context.ts';
+import type { Requester } from '../cache/quotas.ts';
 import type { Resolved } from '../cache/request.ts';
 import type { ByteRange } from '../caching/ranges.ts';
+import type { Download } from './download.ts';
 import type { FillRequest, Outcome } from './fill.ts';
 import type { Fills } from './fills.ts';
 import { ReadAhead } from './read-ahead.ts';
@@ -28,6 +30,8 @@ const FINAL = new Set(['ORIGIN_CHANGED', 'ORIGIN_TIMEOUT', 'ORIGIN_BUSY', 'HTTP_
 interface OpenSlice {
   readonly resolved: Resolved;
   content: Replica | StreamingBody;
+  /** The position of the content within the slice, if it is only a part. */
+  readonly offset?: number;
   readonly stored: Promise<Replica | undefined>;
 }
 
@@ -70,14 +74,14 @@ export class SliceReader {
     this.#client = client;
   }
 
-  /** Whether all slices of a range are stored. */
-  async has(range: ByteRange): Promise<boolean> {
+  /** Returns the first slice of a range that is not stored, if any. */
+  async firstMissing(range: ByteRange): Promise<number | undefined> {
     const { first, last } = indexesOf(range);
     for (let index = first; index <= last; index++) {
       const held = await this.#load(this.#resolve(index));
-      if (!held || !this.#context.deps.index.isTrusted(held)) return false;
+      if (!held || !this.#context.deps.index.isTrusted(held)) return index;
     }
-    return true;
+    return undefined;
   }
 
   /** Yields the bytes of a range, except those in the head. Throws `ORIGIN_CHANGED`, or the error of a fill. */
@@ -89,9 +93,17 @@ export class SliceReader {
       let at = Math.max(range.start, start) - start;
       for (let attempt = 1; ; attempt++) {
         try {
-          const { content, resolved } = await (attempt === 1 ? opening : this.#open(index, attempt));
+          const {
+            content,
+            resolved,
+            offset = 0,
+          } = await (attempt === 1 ? opening : this.#open(index, attempt));
           if (attempt === 1) this.#client?.used(resolved, end - start);
-          for await (const piece of this.#bytesOf(content, at, Math.min(range.end, end) - start)) {
+          for await (const piece of this.#bytesOf(
+            content,
+            at - offset,
+            Math.min(range.end, end) - start - offset,
+          )) {
             at += piece.length;
             const offeredAt = clock.monotonic();
             yield piece;
@@ -99,7 +111,8 @@ export class SliceReader {
           }
           break;
         } catch (error) {
-          if (attempt === ATTEMPTS_MAX || FINAL.has(codeOf(error))) throw error;
+          const { code, data } = coded(error);
+          if (attempt === ATTEMPTS_MAX || FINAL.has(code) || data.retryAfterMs !== undefined) throw error;
         }
       }
     }
@@ -113,6 +126,11 @@ export class SliceReader {
       if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${index} could not be stored`);
       window.advance(stored.size, 0);
     }
+  }
+
+  /** Resolves when a slice begins to arrive. Throws the error of its fill. */
+  async open(index: number): Promise<void> {
+    await this.#open(index);
   }
 
   /** Stores one slice. Throws if it cannot be fetched. */
@@ -133,7 +151,7 @@ export class SliceReader {
       const horizon = position + (memory?.isExhausted ? 0 : ahead.bytes);
       for (; next <= last && next * SLICE_BYTES <= horizon; next++) {
         const startedAt = clock.monotonic();
-        const opening = this.#open(next);
+        const opening = this.#openFor(range, next);
         // A failure matters only if the reader gets this far.
         opening.then(
           () => ahead.opened(clock.monotonic() - startedAt),
@@ -155,11 +173,44 @@ export class SliceReader {
     };
   }
 
-  async #open(index: number, attempt = 1): Promise<OpenSlice> {
+  /** Opens a slice. If the response to the client's own range has only the part that it needs, the client reads that. */
+  async #openFor(range: ByteRange, index: number): Promise<OpenSlice> {
+    const { requester } = this.#request;
+    const slice = rangeOfSlice({ file: this.#file, index });
+    const part = { start: Math.max(range.start, slice.start), end: Math.min(range.end, slice.end) };
+    const own = this.#own;
+    if (!own?.contains(part) || own.contains(slice)) return this.#open(index);
+    await own.turnOf(part);
+    if (!own.reaches(part)) return this.#open(index);
+    const content = new StreamingBody(this.#context.deps.blobs);
+    void pump(own.cut(part, requester), content, requester);
+    let stored: OpenSlice['stored'] = Promise.resolve(undefined);
+    try {
+      await this.#client?.beforeFetch();
+      stored = this.#open(index, 1, true).then(
+        (whole) => whole.stored,
+        () => undefined,
+      );
+      // The fill must have started before the client leaves.
+      await this.#load(this.#resolve(index));
+    } catch {
+      // The client does not depend on the whole slice.
+    }
+    this.fetched = 'miss';
+    return { resolved: this.#resolve(index), content, offset: part.start - slice.start, stored };
+  }
+
+  get #own(): Download | undefined {
+    return this.#fills.slicer.downloadOf(this.#request.requester, this.#file);
+  }
+
+  async #open(index: number, attempt = 1, isCounted = false): Promise<OpenSlice> {
     const resolved = this.#resolve(index);
     let held = await this.#load(resolved);
     const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
-    const delay = isUsable(held) ? undefined : this.#client?.beforeFetch();
+    const own = this.#own;
+    const isArriving = own?.contains(rangeOfSlice({ file: this.#file, index })) === true;
+    const delay = isUsable(held) || isArriving || isCounted ? undefined : this.#client?.beforeFetch();
     if (delay) held = await delay.then(() => this.#load(resolved));
     // The last attempt depends on neither the disk nor other PoPs or clients.
     const isLast = attempt === ATTEMPTS_MAX;
@@ -174,7 +225,13 @@ export class SliceReader {
         ['accept-encoding', this.#file.coding],
       ],
       stored: held && this.#context.stored(held),
-      askPeers: askPeers && !held && !isLast && resolved.site.verify !== 'origin',
+      // A whole file comes from the origin only after other PoPs were asked.
+      askPeers:
+        askPeers &&
+        !held &&
+        !isLast &&
+        !(isArriving && own?.fetched.response.status === 200) &&
+        resolved.site.verify !== 'origin',
       uncollapsed: uncollapsed || isLast,
     });
     // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
@@ -228,6 +285,18 @@ const indexesOf = ({ start, end }: ByteRange) => ({
   first: Math.floor(start / SLICE_BYTES),
   last: end > HEAD_BYTES ? Math.floor((end - 1) / SLICE_BYTES) : -1,
 });
+
+async function pump(source: AsyncIterable<Buffer>, body: StreamingBody, requester: Requester): Promise<void> {
+  try {
+    for await (const piece of source) {
+      await requester.received?.(piece.length);
+      body.push(piece);
+    }
+    body.end();
+  } catch (error) {
+    body.fail(coded(error, 'ORIGIN_UNREACHABLE'));
+  }
+}
 
 /** Releases the memory of a slice once it is stored, because a slow client may need it much later. */
 function releasing(slice: OpenSlice): OpenSlice {

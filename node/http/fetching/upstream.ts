@@ -119,6 +119,7 @@ export class Upstream {
     const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
     const send = (fields: Fields) => this.#send(request, [...conditions, ...fields], fill);
     if (slice) return this.#slicer.fetchSlice(slice, fill, send);
+    if (request.ownRange) return this.#slicer.fetchOwnRange(request, request.ownRange, send);
     if (request.extent === 'head') return this.#slicer.fetchHead(request, send);
     const { partials, deps } = this.#context;
     // The fields of a shared response must not make a personal one look cacheable.
@@ -162,6 +163,7 @@ export class Upstream {
       source,
       younger,
       extent,
+      ownRange,
       isBulk = false,
       peersTimeoutMs = PEERS_TIMEOUT_MS,
     }: FillRequest,
@@ -183,7 +185,8 @@ export class Upstream {
         signal: controller.signal,
         isBulk,
         isForRange: extent === 'head',
-        holdersOnly: resolved.key.length > this.#context.limits.key.max,
+        // The home PoP would send another range than the client's.
+        holdersOnly: ownRange !== undefined || resolved.key.length > this.#context.limits.key.max,
         ...(requester.hasQuotas && {
           network: requester.network,
           charge: (bytes) => fill.waiters.received(bytes),

@@ -25,6 +25,10 @@ export class Waiters {
     this.add(leader);
   }
 
+  get leader(): Requester {
+    return this.#leader;
+  }
+
   get signal(): AbortSignal {
     return this.#controller.signal;
   }

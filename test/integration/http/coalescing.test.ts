@@ -158,7 +158,13 @@ describe('Range requests during a fill', () => {
       if (asked) {
         const part = body.subarray(Number(asked[1]), Number(asked[2]) + 1);
         const range = `bytes ${asked[1]}-${asked[2]}/${body.length}`;
-        response.writeHead(206, { 'content-range': range, 'content-length': part.length }).end(part);
+        response
+          .writeHead(206, {
+            'cache-control': 'max-age=60',
+            'content-range': range,
+            'content-length': part.length,
+          })
+          .end(part);
         return;
       }
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length });

@@ -262,7 +262,7 @@ describe('Range amplification', () => {
     await begin();
     const byte = (at: number) => get('/large', HOSTILE, { range: `bytes=${at}-${at}` });
     expect((await byte(MIB)).status).toBe(206);
-    expect(origin.seen.map(({ headers }) => headers.range)).toEqual(['bytes=0-32767', `bytes=${MIB}-${MIB}`]);
+    expect(origin.seen.map(({ headers }) => headers.range)).toEqual([`bytes=${MIB}-${MIB}`]);
     expect(under.observations[0]?.size).toBe(4 * MIB);
     expect((await byte(1)).body).toBe('t');
     for (const response of open) response.end(Buffer.alloc(4 * MIB - 'start'.length));

@@ -54,7 +54,11 @@ describe('Slices of a private site', () => {
     await stored(2);
     expect(await get(signed(600), 1)).toEqual(granted);
     expect([(await get('/film', 1)).status, (await get(signed(-600), 1)).status]).toEqual([401, 403]);
-    expect(origin.requests.map((headers) => headers.authorization)).toEqual([undefined, undefined]);
+    expect(origin.requests.map((headers) => headers.authorization)).toEqual([
+      undefined,
+      undefined,
+      undefined,
+    ]);
   });
 
   it('encrypts a slice on disk', async () => {
@@ -86,7 +90,8 @@ describe('Slices under quotas', () => {
     const delays: number[] = [];
     const after = (ms: number, run: () => void) => {
       delays.push(ms);
-      return realClock.after(0, run);
+      // The wait for a head is no quota.
+      return realClock.after(ms === 2_500 ? ms : 0, run);
     };
     await begin({
       options: { quotas: { ...EDGE_DEFAULTS.quotas, ...quotas } },
@@ -103,7 +108,7 @@ describe('Slices under quotas', () => {
     // One miss is free, and five more may wait.
     for (const slice of [2, 3, 4, 5, 6, 1]) statuses.push((await get('/film', slice)).status);
     expect(statuses).toEqual([206, 206, 206, 206, 429, 206]);
-    expect(origin.sentBytes).toBe(HEAD_BYTES + 5 * MIB);
+    expect(origin.sentBytes).toBe(TEXT.length + HEAD_BYTES + 5 * MIB);
   });
 
   it('charges the whole slice to a client that requests a few bytes of it', async () => {

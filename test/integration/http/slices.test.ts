@@ -53,8 +53,11 @@ describe('Sliced files', () => {
     await begin();
     await expectRange(8 * MIB + 5, FILM.length);
     await stored(2);
-    expect(origin.sentBytes).toBe(HEAD_BYTES + MIB + 123);
-    expect(origin.requests.map((headers) => headers['if-range'])).toEqual([undefined, '"1"', '"1"']);
+    expect(origin.requests.map((headers) => [headers.range, headers['if-range']])).toEqual([
+      [`bytes=${8 * MIB + 5}-${FILM.length - 1}`, undefined],
+      [`bytes=0-${HEAD_BYTES - 1}`, undefined],
+      [`bytes=${8 * MIB}-${9 * MIB - 1}`, '"1"'],
+    ]);
     expect(await expectRange(8 * MIB + 10, 8 * MIB + 20)).toContain('hit');
     expect(await expectRange(9 * MIB - 1, FILM.length, FILM, `${9 * MIB - 1}-`)).toContain('hit');
     expect(await expectRange(FILM.length - 500, FILM.length, FILM, '-500')).toContain('hit');
@@ -65,11 +68,12 @@ describe('Sliced files', () => {
       true,
     ]);
     expect(whole.cache).toContain('fwd=partial');
-    expect(origin.sentBytes).toBe(FILM.length);
+    expect(origin.repeatedBytes).toBe(MIB - 5);
   });
 
   it.runIf(process.platform === 'linux')('fetches little for a player that stops reading', async () => {
     await begin();
+    await expectRange(0, HEAD_BYTES);
     const { body } = await request(`${under.url}/film`, { headers: { range: 'bytes=0-' } });
     await expect.poll(() => slices().length, { timeout: 30_000 }).toBeGreaterThan(0);
     await sleep(300);
@@ -95,7 +99,7 @@ describe('Sliced files', () => {
 
     await edge.fetchIntoStore(index.begin(key, key16, site.id), site, key, 'plan', undefined, { bytes });
     expect(await expectRange(0, 10)).toContain('hit');
-    expect(origin.sentBytes).toBe(2 * HEAD_BYTES);
+    expect(origin.sentBytes).toBe(10 + 2 * HEAD_BYTES);
   });
 
   it('answers conditions, HEAD and unsatisfiable ranges from the head alone', async () => {
@@ -107,7 +111,7 @@ describe('Sliced files', () => {
     expect((await get(`${FILM.length}-`)).headers['content-range']).toBe(`bytes */${FILM.length}`);
     const head = await request(`${under.url}/film`, { method: 'HEAD' });
     expect([head.statusCode, Number(head.headers['content-length'])]).toEqual([200, FILM.length]);
-    expect(origin.sentBytes).toBe(HEAD_BYTES);
+    expect(origin.sentBytes).toBe(2 + HEAD_BYTES);
   });
 
   it('sends several ranges from stored and missing slices', async () => {
@@ -132,7 +136,7 @@ describe('Sliced files', () => {
     await stored(1);
     under.demand.push(3_601_000);
     await expectRange(MIB, MIB + 9);
-    expect(origin.requests.slice(2).map(({ range }) => range)).toEqual([`bytes=0-${HEAD_BYTES - 1}`]);
+    expect(origin.requests.slice(3).map(({ range }) => range)).toEqual([`bytes=0-${HEAD_BYTES - 1}`]);
   });
 
   it.each([
@@ -145,17 +149,22 @@ describe('Sliced files', () => {
     await begin();
     origin.fields = fields;
     await expectRange(MIB, MIB + 9);
-    expect([origin.sentBytes, under.index.replicas.size]).toEqual([HEAD_BYTES + 9, 0]);
+    expect([origin.sentBytes, under.index.replicas.size]).toEqual([9, 0]);
   });
 
-  it.each([10, HEAD_BYTES, 100_000])('stores a file of %i bytes in one piece', async (size) => {
-    await begin();
-    await expectRange(4, 9, origin.put('/film', FILM.subarray(0, size)));
-    await expect
-      .poll(() => [...under.index.replicas.values()].flat(), { timeout: 30_000 })
-      .toMatchObject([{ status: 200, size }]);
-    expect(origin.sentBytes).toBe(size);
-  });
+  it.each([10, HEAD_BYTES, 100_000])(
+    'stores a file of %i bytes in one piece at its second range',
+    async (size) => {
+      await begin();
+      const file = origin.put('/film', FILM.subarray(0, size));
+      await expectRange(0, 2, file);
+      await expectRange(4, 9, file);
+      await expect
+        .poll(() => [...under.index.replicas.values()].flat(), { timeout: 30_000 })
+        .toMatchObject([{ status: 200, size }]);
+      expect(origin.sentBytes).toBe(size);
+    },
+  );
 
   it('switches to a new version before the first byte, and aborts after it', async () => {
     await begin();
@@ -163,7 +172,7 @@ describe('Sliced files', () => {
     await expectRange(0, MIB, origin.put('/film', FILM.subarray(1)));
     await stored(1);
     const third = origin.put('/film', FILM.subarray(2));
-    expect((await get()).isCut).toBe(true);
+    expect((await get('0-')).isCut).toBe(true);
     await expectRange(0, MIB + 1, third);
   });
 
@@ -177,7 +186,7 @@ describe('Sliced files', () => {
   it('serves ranges when the store is full', async () => {
     await begin({ blobs: { budgetBytes: 1_000 } });
     await expectRange(5, 3 * MIB);
-    expect(origin.repeatedBytes).toBe(0);
+    expect(origin.repeatedBytes).toBe(HEAD_BYTES - 5);
   });
 
   it('fetches a slice again if its blob is lost', async () => {

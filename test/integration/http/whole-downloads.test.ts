@@ -1,0 +1,196 @@
+import { randomBytes } from 'node:crypto';
+import { buffer } from 'node:stream/consumers';
+import { Agent, request } from 'undici';
+import { afterEach, describe, expect, it } from 'vitest';
+import { EDGE_DEFAULTS } from '../../../node/http/cache/context.ts';
+import { HEAD_BYTES, sliceOf } from '../../../protocol/slices.ts';
+import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../edge-under-test.ts';
+import { FileOrigin, MIB } from '../../file-origin.ts';
+
+const FILM = randomBytes(12 * MIB + 123);
+/** Localhost has no quotas. */
+const dispatcher = new Agent({ localAddress: '127.0.1.1' });
+/** Pauses pass a hundred times faster, except the short ones and the wait for a head. */
+const clock = {
+  ...realClock,
+  after: (ms: number, run: () => void) => realClock.after(ms < 400 || ms === 2_500 ? ms : ms / 100, run),
+};
+
+let origin: FileOrigin;
+let under: EdgeUnderTest;
+async function begin(setting: Partial<EdgeSetting> = {}, path = '/film'): Promise<void> {
+  origin = new FileOrigin();
+  origin.put(path, FILM);
+  under = await startEdge({ origin: await origin.listen(), deps: { clock }, ...setting });
+}
+afterEach(async () => {
+  await under.close();
+  origin.close();
+});
+
+const open = (range?: string, more: Record<string, string> = {}, path = '/film') =>
+  request(under.url + path, { dispatcher, headers: { ...(range && { range: `bytes=${range}` }), ...more } });
+const pause = () => new Promise((resolve) => setTimeout(resolve, 200));
+const slices = () => [...under.index.replicas.values()].flat().filter(({ key }) => sliceOf(key));
+const spendLink = () => {
+  origin.refuse = () => (origin.requests.length > 1 ? [410] : undefined);
+};
+
+async function expectBody(response: ReturnType<typeof open>, expected: Buffer = FILM): Promise<void> {
+  expect((await buffer((await response).body)).equals(expected)).toBe(true);
+}
+
+/** Stores the head and the first slice, so that a download starts without a response of its own. */
+async function storeStart(path = '/film'): Promise<void> {
+  await expectBody(open(`0-${MIB - 1}`, {}, path), FILM.subarray(0, MIB));
+  await expect.poll(() => slices().length, { timeout: 20_000 }).toBe(1);
+  origin.requests.length = 0;
+}
+
+const RANGES = [
+  [undefined, FILM],
+  ['0-', FILM],
+  ['0-1', FILM.subarray(0, 2)],
+  [`100-${5 * MIB}`, FILM.subarray(100, 5 * MIB + 1)],
+  [`${MIB + 7}-`, FILM.subarray(MIB + 7)],
+  ['-500', FILM.subarray(-500)],
+] as const;
+
+describe.each(RANGES)('A one-time link, requested with the range %s', (range, expected) => {
+  it('reaches the origin once and unchanged if it is private', async () => {
+    await begin();
+    origin.fields = { 'cache-control': 'private' };
+    spendLink();
+    await expectBody(open(range), expected);
+    expect(origin.requests.map((headers) => headers.range)).toEqual([range && `bytes=${range}`]);
+  });
+
+  it.each([undefined, 'max-age=60'])('survives a pause with Cache-Control: %s', async (control) => {
+    await begin();
+    origin.fields = { 'cache-control': control };
+    spendLink();
+    const response = open(range);
+    await response.then(pause);
+    await expectBody(response, expected);
+  });
+});
+
+describe('The response to a client’s own request', () => {
+  it('follows its If-Range', async () => {
+    await begin();
+    origin.fields = { 'cache-control': 'private' };
+    await expectBody(open('5-', { 'if-range': '"old"' }));
+    await expectBody(open('5-', { 'if-range': '"1"' }), FILM.subarray(5));
+    expect(origin.requests).toHaveLength(2);
+  });
+
+  it.each(['private', 'max-age=60'])('is the only one if the origin ignores ranges (%s)', async (control) => {
+    await begin();
+    origin.fields = { 'cache-control': control };
+    origin.ignored.add('range');
+    await expectBody(open(`${9 * MIB}-`), control === 'private' ? FILM : FILM.subarray(9 * MIB));
+    expect(origin.requests).toHaveLength(1);
+  });
+
+  it('is stored in slices without another request', async () => {
+    await begin();
+    await expectBody(open('0-'));
+    await expect.poll(() => slices().length, { timeout: 20_000 }).toBe(13);
+    expect(origin.requests).toHaveLength(1);
+  });
+
+  it.each([
+    ['the store is full', { blobs: { budgetBytes: 1_000 } }],
+    ['the client has no misses left', { options: { quotas: { ...EDGE_DEFAULTS.quotas, misses: 1 } } }],
+  ])('completes if %s', async (_, setting) => {
+    await begin(setting);
+    spendLink();
+    await expectBody(open());
+  });
+
+  it('completes after a purge', async () => {
+    await begin();
+    spendLink();
+    const response = open('0-');
+    await response.then(pause);
+    for (const { key16 } of [...under.index.replicas.values()].flat()) under.index.purge(key16);
+    await expectBody(response);
+  });
+
+  it('gives up its connection during a pause if too many do not', async () => {
+    await begin({ options: { originConnections: 4 } });
+    origin.put('/other', FILM);
+    const responses = [open('0-'), open('0-', {}, '/other')];
+    await Promise.all(responses).then(pause);
+    await expect.poll(() => under.metrics.counts.get('limit_rejected_total origin.paused')).toBe(1);
+    for (const response of responses) await expectBody(response);
+  });
+});
+
+describe('A download of a partly stored file', () => {
+  it.each([undefined, '0-', '9-'])(
+    'with the range %s completes from servers with their own ETags',
+    async (range) => {
+      await begin();
+      await storeStart();
+      origin.onRequest = () => void origin.put('/film', FILM, `"${1 + ((origin.requests.length - 1) % 3)}"`);
+      await expectBody(open(range), FILM.subarray(range === '9-' ? 9 : 0));
+    },
+  );
+
+  it('completes if the ETag changes for good, but not the bytes', async () => {
+    await begin();
+    await storeStart();
+    origin.put('/film', FILM);
+    await expectBody(open('0-'));
+  });
+
+  it.each([
+    ['0-', HEAD_BYTES + 5],
+    ['9-', 5 * MIB],
+  ])('with the range %s is cut if the byte %i has changed', async (range, at) => {
+    await begin();
+    await storeStart();
+    origin.put('/film', Buffer.from(FILM).fill(FILM[at]! ^ 1, at, at + 1));
+    await expect(buffer((await open(range)).body)).rejects.toThrow();
+  });
+
+  it('gets the new version if it has no range', async () => {
+    await begin();
+    await storeStart();
+    await expectBody(open(), origin.put('/film', FILM.subarray(1)));
+  });
+
+  it.each([
+    [429, { 'retry-after': '2' }],
+    [503, { 'retry-after': '2' }],
+    [429, {}],
+  ])('waits for a rate limit with %i and %o', async (status, headers) => {
+    await begin();
+    await storeStart();
+    origin.refuse = () => ([1, 2, 6].includes(origin.requests.length) ? undefined : [status, headers]);
+    await expectBody(open('0-'));
+    expect(origin.requests).toHaveLength(6);
+  });
+
+  it.each([400, 416, 500])('completes if ranges get %i', async (status) => {
+    await begin();
+    await storeStart();
+    origin.refuse = ({ range }) => (range ? [status] : undefined);
+    await expectBody(open('0-'));
+  });
+
+  it('is cut if the origin stays down', async () => {
+    await begin();
+    await storeStart();
+    origin.refuse = () => [500];
+    await expect(buffer((await open('0-')).body)).rejects.toThrow();
+  });
+
+  it('takes one request if its token may expire', async () => {
+    await begin({}, '/film?token=a');
+    await storeStart('/film?token=a');
+    spendLink();
+    await expectBody(open('5-', {}, '/film?token=a'), FILM.subarray(5));
+  });
+});
