@@ -17,7 +17,7 @@ export class OldPurges {
   readonly #isDamaged: boolean;
   readonly #own: readonly Purge1[];
   readonly #all: PurgeSet;
-  /** The purges that this PoP cannot sign again as they are. */
+  /** The purges that may not act on this store afterwards: those of other PoPs, and those that `fenceOf` covers. */
   readonly #forgotten: PurgeSet;
   /** For each site, the number of the last purge that is widened to all of it. */
   readonly #widened = new Map<string, number>();
@@ -32,13 +32,14 @@ export class OldPurges {
     this.#own = purges.filter(({ issuer }) => issuer === identity.self);
     this.#all = create();
     this.#forgotten = create();
-    for (const purge of purges) {
-      this.#all.apply(purge);
-      if (purge.issuer !== identity.self || !fits(purge.body)) this.#forgotten.apply(purge);
-    }
     for (const { seq, body } of this.#own) {
       const { site } = body.target;
       if (!fits(body)) this.#widened.set(site, Math.max(seq, this.#widened.get(site) ?? 0));
+    }
+    for (const purge of purges) {
+      this.#all.apply(purge);
+      if (purge.issuer !== identity.self || this.#widened.has(purge.body.target.site))
+        this.#forgotten.apply(purge);
     }
   }
 
