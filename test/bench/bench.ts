@@ -25,6 +25,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   ingest: () => import('./ingest.ts'),
   invalidate: () => import('./invalidate.ts'),
   join: () => import('./join.ts'),
+  migrate: () => import('./migrate.ts'),
   plan: () => import('./plan.ts'),
   agree: () => import('./agree.ts'),
   scale: () => import('./scale.ts'),

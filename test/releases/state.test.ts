@@ -23,7 +23,7 @@ import {
 /** The agreement of this release cannot be converted, and starts again from the founders. */
 const AGREEMENT_STARTS_AGAIN = '429bf85';
 
-describe.each(RELEASES.filter((release) => release !== '429bf85'))('What %s stored', (release) => {
+describe.each(RELEASES)('What %s stored', (release) => {
   const state: State = JSON.parse(readFixture(release, 'state.json'));
   const directory = scratch(afterAll);
   const operator = join(directory, 'operator');
