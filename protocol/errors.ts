@@ -74,7 +74,7 @@ export const ERRORS = {
   ],
   CHARTER_TOO_NEW: [
     'A charter uses a feature that the release of a PoP cannot read.',
-    'Upgrade that PoP, or remove the key from the TOML file and sign the charter again with a higher version.',
+    'Upgrade every such PoP, or remove the key from the TOML file and sign the charter again with a higher version.',
   ],
   FOUNDERS_INVALID: [
     'The list of founders is malformed or was not signed by the operator of this cluster.',
@@ -99,6 +99,10 @@ export const ERRORS = {
   PEER_BUSY: [
     'A peer refused a request because its queue is full.',
     'No action needed; Presage tries another PoP.',
+  ],
+  PEER_INCOMPATIBLE: [
+    'The release of a peer has no version of a protocol in common with this one.',
+    '`presage peers` shows the release of each PoP. Upgrade the older one.',
   ],
   PEER_REFUSED: [
     'A peer refused a request.',

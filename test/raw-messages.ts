@@ -7,12 +7,12 @@ import type { StreamProtocol } from '../protocol/ports/streams.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../protocol/replication/messages.ts';
 import { opaque } from '../protocol/wire/codec.ts';
 
-const rawProtocol = (protocol: StreamProtocol): StreamProtocol<Uint8Array, Uint8Array> => ({
+const rawProtocol = ({ older: _, ...protocol }: StreamProtocol): StreamProtocol<Uint8Array, Uint8Array> => ({
   ...protocol,
   request: opaque(protocol.request.maxBytes),
   reply: opaque(protocol.reply.maxBytes),
 });
-const rawTopic = (topic: GossipTopic): GossipTopic<Uint8Array> => ({
+const rawTopic = ({ older: _, ...topic }: GossipTopic): GossipTopic<Uint8Array> => ({
   ...topic,
   message: opaque(topic.message.maxBytes),
 });

@@ -35,6 +35,8 @@ export interface RouterDeps {
   certificateOf(pop: PopId): PopAddresses | undefined;
   /** Whether a PoP is drained or stopping. */
   isAvoided(pop: PopId): boolean;
+  /** Whether the release of a PoP can follow the cluster. If not, it gets no clients, not even as the last resort. */
+  follows(pop: PopId): boolean;
   /** Must not allocate: it is called for every DNS answer about a single resource. */
   holders(key16: Key16): readonly PopId[] | undefined;
   /** Receives each new table. */
@@ -177,7 +179,9 @@ class Router implements Behavior<Message> {
   #rebuild(): void {
     const { self, holders } = this.#deps;
     const charter = this.#deps.charter();
-    const others = [...this.#addresses.values()].filter(({ pop }) => pop !== self.pop);
+    const others = [...this.#addresses.values()].filter(
+      ({ pop }) => pop !== self.pop && this.#deps.follows(pop),
+    );
     const pops = [self, ...others].map((addresses) =>
       this.#pop(addresses, addresses === self || this.#connections.get(addresses.pop)?.health === 'up'),
     );

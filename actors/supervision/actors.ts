@@ -42,6 +42,7 @@ function routerOf(parts: PopParts) {
     charter: () => charter.current(),
     certificateOf: (pop) => network.certificateOf(pop),
     isAvoided: (pop) => network.isAvoided(pop),
+    follows: (pop) => network.follows(pop),
     holders: (key16) => {
       const others = storage.replicas.holders(key16, network.peers.connected());
       return storage.replicas.catalogue.has(key16) ? [self.pop, ...others] : others;

@@ -65,6 +65,8 @@ export interface PopNetwork {
   known(): readonly PopId[];
   /** Whether a PoP is drained or stopping. */
   isAvoided(pop: PopId): boolean;
+  /** Whether the release of a PoP speaks the needed protocols and reads the charter, as far as is known. */
+  follows(pop: PopId): boolean;
 }
 
 export interface PopStorage {

@@ -39,7 +39,8 @@ import {
   printCertificate,
   withCertificate,
 } from './certificate-options.ts';
-import { integer } from './daemon-options.ts';
+import { findReaders } from './charter-readers.ts';
+import { type DaemonOptions, dataDirOf, integer } from './daemon-options.ts';
 import { inviteCommand } from './invite.ts';
 
 interface Common {
@@ -108,14 +109,21 @@ function charterCommand(command: Command, print: Print, io: CommandIo): void {
     .argument('<FILE>', 'Charter')
     .option('--out <FILE>', 'File for the signed charter [DIR/charter.pem]')
     .option('--force', 'Overwrite a signed charter of the same or a newer version')
-    .action(async (file: string, options: Common & { out?: string }) => {
+    .option(
+      '--config <FILE>',
+      'Configuration file of a PoP on this machine, to ask which PoPs can read the charter',
+    )
+    .option('--data-dir <DIR>', 'Data directory of that PoP')
+    .action(async (file: string, options: Common & DaemonOptions & { out?: string }) => {
       const operator = await openOperator(options.dir);
       const made = await createCharter(operator, await readText(file, 'the charter'), {
         force: options.force ?? false,
         ...(options.out !== undefined && { path: options.out }),
       });
-      for (const warning of made.warnings) io.stderr.write(`warning: ${warning}\n`);
-      print(options, made, `${made.path}: version ${made.version}`);
+      const readers = await findReaders(made, operator.cluster.name, () => dataDirOf(options, io));
+      const warnings = [...made.warnings, ...readers.warnings];
+      for (const warning of warnings) io.stderr.write(`warning: ${warning}\n`);
+      print(options, { ...made, ...readers, warnings }, `${made.path}: version ${made.version}`);
     });
 }
 

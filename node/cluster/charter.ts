@@ -3,7 +3,7 @@ import { CHARTER_BYTES, openCharter, type SignedCharter } from '../../protocol/c
 import type { WantedDocument } from '../../protocol/charter/messages.ts';
 import { type CharterTerms, NO_CHARTER } from '../../protocol/charter/terms.ts';
 import { encodeOperation } from '../../protocol/decision/roster.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import type { Database, Table, TableSpec } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
@@ -29,6 +29,8 @@ export interface ActiveCharterOptions {
   readonly trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis } | undefined;
   /** Path of `cluster.charter`, which `reread` reloads. */
   readonly file: string | undefined;
+  /** Whether the founders are known, so that charters are decided. */
+  readonly agreeing: boolean;
 }
 
 export interface ActiveCharterDeps {
@@ -42,7 +44,7 @@ export interface ActiveCharterDeps {
  * document from their peers and verify it against the decided hash.
  *
  * Without founders there is no agreement, so a newer file takes effect immediately. At startup, the newer of the
- * charters in the file and in the database is active.
+ * charters in the file and in the database is active, unless the file adds a feature: that waits for the decision.
  */
 export class ActiveCharter {
   readonly #options: ActiveCharterOptions;
@@ -61,12 +63,15 @@ export class ActiveCharter {
   /** Epoch and horizon at startup. They stay fixed, because models and demand windows depend on them. */
   #timing: Pick<Charter, 'epochMs' | 'horizonMs'> | undefined;
   #fetching = false;
-  #agreeing = false;
+  #agreeing: boolean;
+  /** Why this release cannot read the decided charter. */
+  #unreadable: string | undefined;
 
   private constructor(options: ActiveCharterOptions, table: Table<Uint8Array>, deps: ActiveCharterDeps) {
     this.#options = options;
     this.#deps = deps;
     this.#table = table;
+    this.#agreeing = options.agreeing;
     this.#active = 'charter' in options.own ? options.own : undefined;
     this.#charter = 'charter' in options.own ? options.own.charter : options.own;
   }
@@ -82,7 +87,10 @@ export class ActiveCharter {
         const own = charters.#active?.terms;
         if (own?.version === signed.terms.version && own.hash !== signed.terms.hash)
           charters.#reportConflict(own);
-        if (signed.terms.version >= (own?.version ?? 0)) charters.#put(signed);
+        const isNewest = signed.terms.version >= (own?.version ?? 0);
+        const addsFeature = charters.#active?.features.some((name) => !signed.features.includes(name));
+        if (!isNewest && addsFeature && options.agreeing) charters.#candidate = charters.#active;
+        if (isNewest || charters.#candidate) charters.#put(signed);
       } catch (error) {
         deps.log.warn('stored charter is damaged or belongs to another cluster', { code: codeOf(error) });
       }
@@ -115,6 +123,27 @@ export class ActiveCharter {
   /** Returns the decided version while its document is being fetched. */
   missingVersion(): number | undefined {
     return this.#fetching ? this.#decided.version : undefined;
+  }
+
+  /** Returns why this release cannot read the decided charter, if a peer has sent it. */
+  unreadable(): string | undefined {
+    return this.#fetching ? this.#unreadable : undefined;
+  }
+
+  /** Returns the features of the decided charter, which every PoP must be able to read. */
+  decidedFeatures(): readonly string[] {
+    return this.#active?.terms.hash === this.#decided.hash ? this.#active.features : [];
+  }
+
+  /** Returns this PoP's newest charter if it is undecided, with the features that it adds to the decided one. */
+  undecided(): { readonly version: number; readonly features: readonly string[] } | undefined {
+    const newest = this.#candidate ?? this.#active;
+    if (newest === undefined || newest.terms.version <= this.#decided.version) return undefined;
+    const inUse = this.decidedFeatures();
+    return {
+      version: newest.terms.version,
+      features: newest.features.filter((name) => !inUse.includes(name)),
+    };
   }
 
   /** Calls `listener` whenever a charter takes effect. Returns a function that removes the listener. */
@@ -203,9 +232,15 @@ export class ActiveCharter {
     const { log } = this.#deps;
     const { hash, version } = this.#decided;
     this.#fetching = true;
+    this.#unreadable = undefined;
     const accept = (encoded: Uint8Array): SignedCharter => {
-      const signed = openCharter(encoded, trust.operatorKey, trust.genesis);
-      if (signed.terms.hash === hash) return signed;
+      try {
+        const signed = openCharter(encoded, trust.operatorKey, trust.genesis);
+        if (signed.terms.hash === hash) return signed;
+      } catch (error) {
+        if (codeOf(error) === 'CHARTER_TOO_NEW') this.#unreadable = coded(error).message;
+        throw error;
+      }
       throw new PresageError('CHARTER_INVALID', 'the peer sent a different charter than requested');
     };
     log.info('fetching the decided charter from peers', { version });

@@ -70,7 +70,7 @@ export function standaloneNetwork(self: PopId): {
   };
   return {
     gossip: { publish: async () => undefined, subscribe: () => undefined },
-    streams: { call: async () => refuse(), handle: () => undefined },
+    streams: { call: async () => refuse(), speaks: () => false, handle: () => undefined },
     transfers: {
       permit: refuse,
       fetch: async () => refuse(),

@@ -40,6 +40,7 @@ import type { OriginClient } from '../http/connections/origin.ts';
 import { Edge } from '../http/edge.ts';
 import { peerFill } from '../http/fetching/peers.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
+import { incompatibilityOf } from '../network/incompatibility.ts';
 import type { Network } from '../network/network.ts';
 import type { Memory } from '../platform/memory.ts';
 import { KnownPeers } from '../storage/known-peers.ts';
@@ -179,7 +180,7 @@ export async function startPop(
   const parts: PopParts = {
     self,
     charter: operator.charters,
-    network: networkOf(self, connections, alone),
+    network: networkOf(self, { ...connections, operator }, alone),
     storage: storageOf(store),
     resources: { sites, names },
     planning: planningOf(config, identity, operator, platform, world),
@@ -219,7 +220,7 @@ function connect(
   const { gossip, streams, peers, transfers } = network ?? standaloneNetwork(self);
   const documents = new DocumentExchange({ streams, peers, clock, random, log, metrics });
   onClose('operator documents', () => documents.close());
-  operator.connect(documents, (list) => network?.revoke(list));
+  operator.connect(documents, (list) => network?.revoke(list), network);
   const nameOf = (pop: PopId) => (pop === self ? name : network?.certificateOf(pop)?.name);
   const drains = new Drains(store.drains, {
     now: () => clock.now(),
@@ -346,13 +347,14 @@ const addressesOf = (config: PopConfig, identity: Identity): PopAddresses =>
 
 const networkOf = (
   self: PopAddresses,
-  { gossip, streams, peers, network, drains }: Connections,
+  { gossip, streams, peers, network, drains, operator }: Connections & Pick<Pop, 'operator'>,
   alone: boolean,
 ): PopNetwork => ({
   ...{ gossip, streams, peers, alone, verify: verifyByPop },
   certificateOf: (pop) => (pop === self.pop ? self : network?.certificateOf(pop)),
   known: () => network?.known() ?? [],
   isAvoided: (pop) => drains.isAvoided(pop),
+  follows: (pop) => incompatibilityOf({ network, operator }, pop) === undefined,
 });
 
 const storageOf = ({ database, notices, purges, texts, replicas }: Store): PopStorage => ({

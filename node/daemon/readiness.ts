@@ -1,9 +1,12 @@
+import type { PopId } from '../../protocol/ids.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
+import { CANNOT_FOLLOW, incompatibilityOf } from '../network/incompatibility.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { Pop } from './pop.ts';
 
-interface Checked extends Pick<Pop, 'operator' | 'peers' | 'store' | 'puller' | 'nameOf' | 'fronts'> {
+interface Checked
+  extends Pick<Pop, 'operator' | 'peers' | 'store' | 'puller' | 'nameOf' | 'fronts' | 'network'> {
   readonly identity: Identity;
   readonly config: Config;
   readonly memory: Memory;
@@ -30,7 +33,7 @@ export function whyNotReady(
 
 /** Returns the current readiness problems, with remedies where the operator can act. */
 export function findProblems(pop: Checked, now: number): string[] {
-  const { identity, operator, peers, store, config, memory } = pop;
+  const { identity, operator, network, store, config, memory } = pop;
   const problems: string[] = [];
   if (!operator.founders.cluster()) {
     problems.push('no list of founders, so the PoPs cannot agree: sign one with `presage keys founders`');
@@ -42,11 +45,14 @@ export function findProblems(pop: Checked, now: number): string[] {
   if (operator.charters.needsRestart)
     problems.push('the epoch or horizon in the charter has changed: restart this PoP');
   const lacking = operator.charters.missingVersion();
-  if (lacking !== undefined)
+  const unreadable = operator.charters.unreadable();
+  if (unreadable) problems.push(`${unreadable}: upgrade Presage`);
+  else if (lacking !== undefined)
     problems.push(`version ${lacking} of the charter was decided, but no peer has sent it yet`);
   if (operator.charters.current().sites.length === 0)
     problems.push('no site: start with --origin URL, or give a charter');
-  if (identity.membership && config.p2p.bootstrap.length > 0 && peers.connected().length === 0) {
+  const isLinked = network?.known().some((peer) => network.isLinked(peer));
+  if (identity.membership && config.p2p.bootstrap.length > 0 && !isLinked) {
     problems.push('no peer is connected: check p2p.bootstrap and that its addresses are reachable');
   }
   if (identity.membership && !store.notices.reconciled)
@@ -55,7 +61,13 @@ export function findProblems(pop: Checked, now: number): string[] {
     problems.push(
       'memory is short, so requests may be rejected: raise memory.total, or lower storage.memory',
     );
-  return [...diskProblems(pop), ...problems, ...frontProblems(pop), ...peerProblems(pop, now)];
+  return [
+    ...diskProblems(pop),
+    ...problems,
+    ...releaseProblems(pop),
+    ...frontProblems(pop),
+    ...peerProblems(pop, now),
+  ];
 }
 
 function* diskProblems({ store: { notices, replicas }, config }: Checked): Iterable<string> {
@@ -70,6 +82,25 @@ function* diskProblems({ store: { notices, replicas }, config }: Checked): Itera
     yield `purges were lost on a damaged disk, so all responses are revalidated for now: check ${disk}`;
   else if (notices.wasDamaged)
     yield `purges were lost on a damaged disk and have been restored or replaced: check ${disk}, then restart this PoP to clear this message`;
+}
+
+function* releaseProblems(pop: Checked): Iterable<string> {
+  const { network, operator } = pop;
+  const name = (peer: PopId) => pop.nameOf(peer) ?? peer;
+  for (const peer of network?.known() ?? []) {
+    const reason = incompatibilityOf(pop, peer);
+    if (reason)
+      yield `${name(peer)} ${CANNOT_FOLLOW}, because ${reason}: upgrade the older PoP; until then, DNS leaves ${name(peer)} out`;
+  }
+  const withheld = operator.withheldCharter();
+  if (!withheld) return;
+  const { version, features, lacking, unknown } = withheld;
+  const waits = `version ${version} of the charter waits, because it uses ${features.join(', ')}`;
+  const otherwise = 'or sign a higher version without that';
+  if (lacking.length > 0)
+    yield `${waits}, which ${lacking.map(name).join(', ')} cannot read: upgrade every such PoP, ${otherwise}`;
+  if (unknown.length > 0)
+    yield `${waits}, and the release of ${unknown.map(name).join(', ')} is unknown: start or revoke every such PoP, ${otherwise}`;
 }
 
 function* frontProblems({ fronts: { own } }: Checked): Iterable<string> {

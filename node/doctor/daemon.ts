@@ -1,5 +1,6 @@
 import { coded } from '../../protocol/errors.ts';
 import type { Config } from '../config/config.ts';
+import { CANNOT_FOLLOW } from '../network/incompatibility.ts';
 import { VERSION } from '../platform/version.ts';
 import { rpcClient } from '../rpc/client.ts';
 import type { Result } from '../rpc/methods/methods.ts';
@@ -33,11 +34,13 @@ export function checkDaemon(
     ];
   }
   const { name, version, ready, lacks } = daemon.status;
-  const findings = lacks.map((lack) => {
-    const [, problem = lack, remedy = 'If this persists, read the log of the daemon.'] =
-      /^(.*): (.*)$/.exec(lack) ?? [];
-    return warning(problem, remedy);
-  });
+  const findings = lacks
+    .filter((lack) => !lack.includes(CANNOT_FOLLOW))
+    .map((lack) => {
+      const [, problem = lack, remedy = 'If this persists, read the log of the daemon.'] =
+        /^(.*): (.*)$/.exec(lack) ?? [];
+      return warning(problem, remedy);
+    });
   if (version !== VERSION)
     findings.push(warning(`version ${version} runs, but ${VERSION} is installed`, 'Restart the daemon.'));
   return [

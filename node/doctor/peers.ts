@@ -4,7 +4,7 @@ import { networkInterfaces } from 'node:os';
 import { ERRORS } from '../../protocol/errors.ts';
 import { FULL_MESH } from '../../protocol/membership/topology.ts';
 import type { Config } from '../config/config.ts';
-import { areCompatible } from '../platform/version.ts';
+import { CANNOT_FOLLOW } from '../network/incompatibility.ts';
 import type { DaemonReport } from './daemon.ts';
 import { checkPopExpiry } from './documents.ts';
 import {
@@ -25,7 +25,7 @@ const UNREACHABLE = 'Start that PoP, and open its p2p.listen port (TCP 7400) in 
 export async function checkPeers({ p2p }: Config, daemon: DaemonReport | undefined): Promise<Finding[]> {
   if (!daemon || daemon.peers.length === 1)
     return mapConcurrently(p2p.bootstrap, (address) => probe(address, p2p.listen));
-  const { peers, agreement, version: own } = daemon.status;
+  const { peers, agreement } = daemon.status;
   const summary = `${peers.connected} of ${peers.known} connected`;
   const findings = [
     peers.connected > 0 ? ok(summary) : failure(summary, 'Check the network, and the log for ADMIT_ errors.'),
@@ -37,17 +37,16 @@ export async function checkPeers({ p2p }: Config, daemon: DaemonReport | undefin
         'Bring lost PoPs back; docs/cluster.md shows how many are needed.',
       ),
     );
-  for (const { name, state, version, transferProblem, certificateExpires } of daemon.peers.slice(1)) {
+  for (const { name, state, incompatibility, transferProblem, certificateExpires } of daemon.peers.slice(1)) {
     // In a larger cluster, each PoP connects only to some of the others.
     if (state === 'lost' && daemon.peers.length <= FULL_MESH)
       findings.push(warning(`${name} is not connected`, UNREACHABLE));
     if (transferProblem)
       findings.push(warning(`copies from ${name} fail: ${transferProblem}`, ERRORS.TRANSFER_UNREACHABLE[1]));
-    if (version !== null && !areCompatible(version, own)) {
+    if (incompatibility)
       findings.push(
-        warning(`${name} runs version ${version}, which may not work with ${own}`, 'Upgrade the older PoP.'),
+        failure(`${name} ${CANNOT_FOLLOW}, because ${incompatibility}`, ERRORS.PEER_INCOMPATIBLE[1]),
       );
-    }
     const expiry = certificateExpires === null ? undefined : checkPopExpiry(name, certificateExpires);
     if (expiry?.remedy) findings.push(expiry);
   }

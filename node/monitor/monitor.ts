@@ -134,7 +134,7 @@ export class Monitor {
   #updateMembers(): void {
     const { clock, network, peers } = this.#parts;
     const known = new Set([peers.self, ...(network?.known() ?? [])]);
-    const connected = new Set([peers.self, ...peers.connected()]);
+    const connected = new Set([...known].filter((pop) => pop === peers.self || network?.isLinked(pop)));
     this.#members.update(known, connected, Math.floor(clock.now()), this.#patienceMs);
   }
 

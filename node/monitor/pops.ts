@@ -2,6 +2,7 @@ import { distanceMs } from '../../protocol/charter/charter.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
 import { FULL_MESH } from '../../protocol/membership/topology.ts';
 import type { Drain } from '../../protocol/routing/drains.ts';
+import { incompatibilityOf } from '../network/incompatibility.ts';
 import { popName } from '../rpc/methods/names.ts';
 import type { PopRow } from '../rpc/methods/overview.ts';
 import type { Member, SavedMember } from './members.ts';
@@ -15,6 +16,8 @@ export interface PopState
   readonly drain: Pick<Drain, 'reason' | 'until'> | undefined;
   /** Whether its reports arrive through other PoPs, although it should be connected to this one. */
   readonly isIndirect: boolean;
+  /** Why its release cannot follow the cluster. */
+  readonly incompatibility?: string | undefined;
 }
 
 type Needs = Pick<
@@ -38,6 +41,7 @@ export function popStates(parts: Needs, members: ReadonlyMap<PopId, Member>): Po
       since: drain?.since ?? since,
       report: isCurrent || state === 'lost' ? report : undefined,
       isIndirect: isCurrent && members.size <= FULL_MESH && !connected.has(id),
+      incompatibility: incompatibilityOf(parts, id),
       certificateExpires: certificate?.expiry ?? null,
       fallback: fallbackOf(parts, place, isServing),
     };

@@ -1,3 +1,4 @@
+import { CANNOT_FOLLOW } from '../network/incompatibility.ts';
 import { decimal, span } from '../platform/terminal.ts';
 import type { Overview, Problem } from '../rpc/methods/overview.ts';
 import type { PopState } from './pops.ts';
@@ -15,8 +16,11 @@ export function clusterProblems(pops: readonly PopState[], self: string, now: nu
   const reported = running.flatMap(
     ({ name, report }) => report?.problems.map((one) => ({ ...one, name })) ?? [],
   );
+  const incompatible = running.filter(({ incompatibility }) => incompatibility !== undefined);
   const causes = reported.filter(
-    ({ what }) => lost.length === 0 || !(NO_QUORUM.test(what) || NO_PEER.test(what)),
+    ({ what }) =>
+      (lost.length === 0 || !(NO_QUORUM.test(what) || NO_PEER.test(what))) &&
+      !incompatible.some(({ name }) => what.startsWith(`${name} ${CANNOT_FOLLOW}`)),
   );
   const awaited = new Set(running.flatMap(({ report }) => report?.awaited ?? []));
   const quorum = reported.some(({ what }) => NO_QUORUM.test(what))
@@ -27,6 +31,7 @@ export function clusterProblems(pops: readonly PopState[], self: string, now: nu
   );
   return [
     ...(isIsolated(pops) ? [isolation(lost, self, quorum)] : losses),
+    ...incompatible.map(leftBehind),
     ...[...Map.groupBy(causes, ({ what }) => what).values()].map((group): Problem => {
       const { what, since, effect, remedy } = group.reduce((a, b) => (b.since < a.since ? b : a));
       const names = group.map(({ name }) => name);
@@ -61,6 +66,15 @@ function loss({ name, region, since, fallback }: PopState, consequences: readonl
     remedy: `Check the machine and its network. When ${name} is back, it catches up by itself.`,
   };
 }
+
+const leftBehind = ({ name, since, incompatibility }: PopState): Problem => ({
+  severity: 'warning',
+  pops: [name],
+  what: `${name} ${CANNOT_FOLLOW}`,
+  since,
+  effect: `DNS leaves it out, because ${incompatibility}. Clients that reach it otherwise may get outdated responses.`,
+  remedy: 'Upgrade the older PoP, or stop it.',
+});
 
 const brokenLink = ({ name, since }: PopState, self: string): Problem => ({
   ...{ severity: 'warning', pops: [name], what: `${self} has no connection to ${name}`, since },

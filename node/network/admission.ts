@@ -5,11 +5,13 @@ import {
   ADMIT_DEADLINE_MS,
   ADMIT_FRAME_BYTES,
   ADMIT_PROTOCOL,
+  ADMIT_PROTOCOLS,
   ADMIT_WAITING,
   admission,
   refusal,
 } from '../../protocol/membership/admission.ts';
 import type { Certificate } from '../../protocol/membership/certificate.ts';
+import type { Profile } from '../../protocol/membership/profile.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import { declareLimit, type Limit, type Metrics } from '../../protocol/ports/metrics.ts';
@@ -37,10 +39,16 @@ export interface AdmissionDeps {
   readonly clock: Clock;
   /** Verifies the peer's certificate. Throws `ADMIT_*`. */
   readonly check: (certificate: Uint8Array, remote: PopId) => Certificate;
-  /** Called when both sides of a connection have accepted each other. */
-  readonly ready: (connection: Connection) => void;
+  /** Called when both sides of a connection have accepted each other. Version 1 gives no profile. */
+  readonly ready: (connection: Connection, profile: Profile | undefined) => void;
   /** Called when a ready connection closes. */
   readonly lost: (connection: Connection) => void;
+}
+
+interface OwnIdentity {
+  readonly certificate: Uint8Array;
+  readonly self: PopId;
+  readonly profile: Profile;
 }
 
 /** Runs the admission handshake. A connection carries only public protocols until its peer is accepted. */
@@ -50,12 +58,12 @@ export class AdmissionGate {
   readonly #securing = new PendingConnections<MultiaddrConnection>(TLS_HANDSHAKES, this.memberHosts);
   readonly #waiting = new PendingConnections<Connection>(ADMIT_WAITING, this.memberHosts);
   readonly #limit: Limit;
-  readonly #own: { readonly certificate: Uint8Array; readonly self: PopId };
+  readonly #own: OwnIdentity;
   readonly #deps: AdmissionDeps;
   readonly #handshakes = new Map<string, Handshake>();
   readonly #rejected = new WeakSet<Connection>();
 
-  constructor(own: { certificate: Uint8Array; self: PopId }, deps: AdmissionDeps) {
+  constructor(own: OwnIdentity, deps: AdmissionDeps) {
     this.#own = own;
     this.#deps = deps;
     this.#limit = declareLimit(deps.metrics, 'peer.handshakes', {
@@ -69,12 +77,7 @@ export class AdmissionGate {
     return this.#handshakes.get(connection.id)?.certificate !== undefined;
   }
 
-  /** Whether both sides have accepted each other. */
-  isReady(connection: Connection): boolean {
-    return this.#handshakes.get(connection.id)?.ready === true;
-  }
-
-  /** Handles a stream of `ADMIT_PROTOCOL`. */
+  /** Handles a stream of one of `ADMIT_PROTOCOLS`. */
   handle(stream: Stream, connection: Connection): void {
     stream.maxReadBufferLength = 4 * ADMIT_FRAME_BYTES;
     const handshake = this.#handshakes.get(connection.id);
@@ -110,7 +113,7 @@ export class AdmissionGate {
     this.#handshakes.set(connection.id, handshake);
     if (connection.direction === 'inbound') return;
     connection
-      .newStream(ADMIT_PROTOCOL, { signal: AbortSignal.timeout(ADMIT_DEADLINE_MS) })
+      .newStream([...ADMIT_PROTOCOLS], { signal: AbortSignal.timeout(ADMIT_DEADLINE_MS) })
       .then((stream) => this.#run(stream, handshake, 'dialler'))
       .catch((cause: unknown) => {
         const error = new PresageError('ADMIT_TIMEOUT', 'the peer does not support admission', {}, cause);
@@ -156,7 +159,8 @@ export class AdmissionGate {
     const { connection } = handshake;
     handshake.started = true;
     const remote = connection.remotePeer.toString() as PopId;
-    const machine = admission(role, this.#own.certificate, (bytes) => check(bytes, remote));
+    const profile = stream.protocol === ADMIT_PROTOCOL ? this.#own.profile : undefined;
+    const machine = admission(role, this.#own.certificate, (bytes) => check(bytes, remote), profile);
     let finished = false;
     const fail = (thrown: unknown) => {
       if (finished) return;
@@ -178,7 +182,7 @@ export class AdmissionGate {
       this.memberHosts.add([connection.remoteAddr.toString()]);
       metrics.count('admissions_total', { direction: connection.direction, result: 'OK' });
       stream.close().catch(() => stream.abort(new PresageError('INTERNAL', 'admission stream not closed')));
-      ready(connection);
+      ready(connection, next.profile);
     };
     const read = frames((frame) => {
       if (!finished) step(machine.receive(frame));

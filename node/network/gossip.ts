@@ -10,9 +10,12 @@ import { type Genesis, genesis8 } from '../../protocol/membership/genesis.ts';
 import type { ByteGossip, GossipReceiver, GossipTopic, Verdict } from '../../protocol/ports/gossip.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
+import { versionsOf } from '../../protocol/ports/versions.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
 import type { StreamOpener } from './gossip-streams.ts';
 import { TOPICS } from './protocols.ts';
+
+const TOPIC_VERSIONS = TOPICS.flatMap(versionsOf);
 
 /** Maximum size of a gossipsub RPC, bytes. One RPC can carry the summaries of a whole cluster, up to 8 MiB. */
 const RPC_BYTES = 10 << 20;
@@ -37,7 +40,7 @@ export function gossipOptions(genesis: Genesis): Partial<GossipsubOpts> {
     // Enabled per message instead, for topics marked `flood`.
     floodPublish: false,
     fallbackToFloodsub: false,
-    allowedTopics: TOPICS.map((topic) => topicName(topic, genesis)),
+    allowedTopics: TOPIC_VERSIONS.map((topic) => topicName(topic, genesis)),
     // A PoP without peers publishes too. Peers that connect later reconcile over request streams.
     allowPublishToZeroTopicPeers: true,
     emitSelf: false,
@@ -60,7 +63,7 @@ export function gossipOptions(genesis: Genesis): Partial<GossipsubOpts> {
     scoreParams: {
       IPColocationFactorWeight: 0,
       topics: Object.fromEntries(
-        TOPICS.map((topic) => [
+        TOPIC_VERSIONS.map((topic) => [
           topicName(topic, genesis),
           {
             topicWeight: 1,
@@ -103,6 +106,8 @@ export interface GossipDeps {
   readonly monotonic: () => number;
   /** Whether this PoP knows a valid certificate of the author. */
   readonly isCertified: (author: PopId) => boolean;
+  /** Whether the author is known to run a release that lacks this version of a topic. */
+  readonly lacks: (author: PopId, id: string) => boolean;
 }
 
 /** Broadcasts over gossipsub. */
@@ -125,6 +130,8 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
     const author = message.from.toString() as PopId;
     // Do not penalize the forwarder: it may know a certificate that this PoP has not received yet.
     if (!deps.isCertified(author)) return { verdict: 'ignore', code: 'PEER_UNKNOWN' };
+    // The first release uses some of today's ids for other messages.
+    if (deps.lacks(author, topic.id)) return { verdict: 'ignore', code: 'PEER_INCOMPATIBLE' };
     if (message.data.length > topic.message.maxBytes) return { verdict: 'reject', code: 'WIRE_TOO_LARGE' };
     if (!withinRate(topic, author)) return { verdict: 'ignore', code: 'PEER_BUSY' };
     const receive = receivers.get(topic.id);
@@ -142,7 +149,7 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
       return { verdict: 'ignore', code: error.code };
     }
   };
-  for (const topic of TOPICS) {
+  for (const topic of TOPIC_VERSIONS) {
     pubsub.topicValidators.set(topicName(topic, genesis), async (_forwarder, message) => {
       const verdict = await validate(topic, message);
       const result = verdict.verdict === 'accept' ? 'accept' : verdict.code;

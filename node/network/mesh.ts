@@ -1,19 +1,29 @@
 import type { Connection, PeerId, Stream } from '@libp2p/interface';
 import { multiaddr } from '@multiformats/multiaddr';
+import { CHARTER_FEATURES } from '../../protocol/charter/features.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
-import { ADMIT_DEADLINE_MS, ADMIT_PROTOCOL } from '../../protocol/membership/admission.ts';
+import { profileBeforeAdmit2 } from '../../protocol/legacy/profile.ts';
+import { ADMIT_DEADLINE_MS, ADMIT_PROTOCOLS } from '../../protocol/membership/admission.ts';
 import type { PeerRecord } from '../../protocol/membership/peer-record.ts';
+import type { Profile } from '../../protocol/membership/profile.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
-import { type Streams, streamProtocol, typedStreams } from '../../protocol/ports/streams.ts';
+import {
+  type StreamProtocol,
+  type Streams,
+  streamProtocol,
+  typedStreams,
+} from '../../protocol/ports/streams.ts';
+import { versionsOf } from '../../protocol/ports/versions.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { opaque } from '../../protocol/wire/codec.ts';
+import { VERSION } from '../platform/version.ts';
 import { AdmissionGate } from './admission.ts';
 import { Dialer } from './dialer.ts';
 import { Directory, type DirectoryOptions, PEERS_PROTOCOL, type PeerExchange } from './directory.ts';
 import { createKeepAlive, type KeepAlive } from './keepalive.ts';
 import { DIAL_MS, type Node } from './node.ts';
-import { PROTOCOLS } from './protocols.ts';
+import { missingProtocols, PROTOCOLS, TOPICS, takesPurges } from './protocols.ts';
 import { RequestStreams } from './streams.ts';
 
 /** Maximum connections per peer. The oldest is closed, because it may be left over from before a restart. */
@@ -39,6 +49,14 @@ const PING_PROTOCOL = streamProtocol({
   reply: opaque(0),
 });
 
+const PROTOCOL_VERSIONS = [...PROTOCOLS, PEERS_PROTOCOL, PING_PROTOCOL].flatMap(versionsOf<StreamProtocol>);
+
+export const OWN_PROFILE: Profile = {
+  release: VERSION,
+  protocols: [...PROTOCOL_VERSIONS, ...TOPICS.flatMap(versionsOf)].map(({ id }) => id),
+  features: CHARTER_FEATURES,
+};
+
 export interface MeshDeps extends Pick<World, 'log' | 'metrics' | 'clock' | 'random'> {
   /** Called with each new or updated peer record. Store it to reconnect faster after a restart. */
   readonly onPeerRecord?: (record: PeerRecord, bytes: Uint8Array) => void;
@@ -62,6 +80,10 @@ export class Mesh {
   readonly #watchers = new Set<(peer: PopId, up: boolean) => void>();
   /** Admitted connections. A peer has two if both sides dialed at the same time. */
   readonly #connections = new Map<PopId, Connection[]>();
+  /** The connected peers that the rest of the PoP sees. One that takes no purges must not serve as a source. */
+  readonly #usable = new Set<PopId>();
+  /** Profile of each peer at its last admission. */
+  readonly #profiles = new Map<PopId, Profile>();
   /** Consecutive keepalive intervals in which a peer had no gossip stream. */
   readonly #withoutGossip = new Map<PopId, number>();
   #closing = false;
@@ -80,12 +102,18 @@ export class Mesh {
       },
       revoked: (pops, list) => this.#revoked(pops, list),
     });
-    this.gate = new AdmissionGate(identity, {
-      ...deps,
-      check: (bytes, remote) => this.directory.check(bytes, remote),
-      ready: (connection) => this.#admitted(connection),
-      lost: (connection) => this.#lost(connection),
-    });
+    this.gate = new AdmissionGate(
+      { ...identity, profile: OWN_PROFILE },
+      {
+        ...deps,
+        check: (bytes, remote) => this.directory.check(bytes, remote),
+        ready: (connection, profile) => {
+          if (profile) this.#admitted(connection, profile);
+          else void this.#admitWithoutProfile(connection);
+        },
+        lost: (connection) => this.#lost(connection),
+      },
+    );
     this.#dialer = new Dialer(identity.self, {
       ...deps,
       isConnected: (pop) => this.#connections.has(pop),
@@ -95,11 +123,13 @@ export class Mesh {
       ...deps,
       connectionTo: (peer) => this.#connections.get(peer)?.find(({ status }) => status === 'open'),
       reach: (peer) => this.#dialer.reach(peer),
+      introduced: (connection) => this.#introduced(connection),
+      speaks: (peer, id) => this.profileOf(peer)?.protocols.includes(id) === true,
     });
-    this.streams = typedStreams(this.#requests);
+    this.streams = typedStreams(this.#requests, this.#requests);
     this.#keepAlive = createKeepAlive({
       ...deps,
-      connected: () => this.peers.connected(),
+      connected: () => [...this.#connections.keys()],
       ping: (peer, deadlineMs) => this.streams.call(peer, PING_PROTOCOL, new Uint8Array(), { deadlineMs }),
       lastReceived: (peer) => this.#requests.lastReceived(peer),
       dead: (peer) => this.gate.disconnect(peer, new PresageError('PEER_TIMEOUT', 'no data from the peer')),
@@ -107,7 +137,7 @@ export class Mesh {
     });
     this.peers = {
       self: identity.self,
-      connected: () => [...this.#connections.keys()],
+      connected: () => [...this.#usable],
       roundTripMs: this.#keepAlive.roundTripMs,
       watch: (listener) => {
         this.#watchers.add(listener);
@@ -124,9 +154,13 @@ export class Mesh {
       mesh.#receive(from, request);
       return mesh.directory.exchange(true);
     });
-    await mesh.#requests.register(node, [...PROTOCOLS, PEERS_PROTOCOL, PING_PROTOCOL]);
+    await mesh.#requests.register(node, PROTOCOL_VERSIONS);
     const limits = { maxInboundStreams: 1, maxOutboundStreams: 1 };
-    await node.handle(ADMIT_PROTOCOL, (stream, connection) => mesh.gate.handle(stream, connection), limits);
+    await node.handle(
+      [...ADMIT_PROTOCOLS],
+      (stream, connection) => mesh.gate.handle(stream, connection),
+      limits,
+    );
     node.addEventListener('connection:open', ({ detail }) => mesh.gate.opened(detail));
     node.addEventListener('connection:close', ({ detail }) => mesh.#closed(detail));
     return mesh;
@@ -145,6 +179,23 @@ export class Mesh {
     for (const address of bootstrap) this.#dialer.addBootstrap(address);
   }
 
+  /** Returns the profile of a peer that is connected, or was connected and has announced no other release since. */
+  profileOf(peer: PopId): Profile | undefined {
+    const profile = this.#profiles.get(peer);
+    if (!profile || this.#connections.has(peer)) return profile;
+    return (this.directory.versionOf(peer) ?? profile.release) === profile.release ? profile : undefined;
+  }
+
+  /** Whether a peer has an admitted connection, even if it takes no purges. */
+  isLinked(peer: PopId): boolean {
+    return this.#connections.has(peer);
+  }
+
+  /** Connects to a peer if necessary, which reveals its profile. Throws `PEER_UNKNOWN`. */
+  async reach(peer: PopId): Promise<void> {
+    await this.#requests.connect(peer, DIAL_MS);
+  }
+
   /** Stops all timers and the node. */
   async close(): Promise<void> {
     this.#closing = true;
@@ -155,32 +206,62 @@ export class Mesh {
 
   /** Opens a connection, waits for admission and returns the peer's id. */
   async #dial(addresses: readonly string[], pop: PopId | undefined): Promise<PopId> {
-    const { clock } = this.#deps;
     const withId = addresses.map((at) => multiaddr(!pop || at.includes('/p2p/') ? at : `${at}/p2p/${pop}`));
     const connection = await this.#node.dial(withId, { signal: AbortSignal.timeout(DIAL_MS) });
     const peer = popOf(connection.remotePeer);
-    const deadline = clock.monotonic() + ADMIT_DEADLINE_MS;
-    while (peer !== this.peers.self && !this.gate.isReady(connection)) {
-      if (connection.status !== 'open') throw new PresageError('PEER_REFUSED', 'not admitted');
-      if (clock.monotonic() > deadline) throw new PresageError('ADMIT_TIMEOUT');
-      await new Promise<void>((resolve) => clock.after(10, resolve));
-    }
+    if (peer !== this.peers.self) await this.#introduced(connection);
     return peer;
   }
 
-  #admitted(connection: Connection): void {
+  /** Waits until a connection is admitted and the peer's profile is known. Returns undefined if that is so already. */
+  #introduced(connection: Connection): Promise<void> | undefined {
+    const { clock } = this.#deps;
+    const isAdmitted = () => this.#connections.get(popOf(connection.remotePeer))?.includes(connection);
+    if (isAdmitted()) return undefined;
+    const deadline = clock.monotonic() + ADMIT_DEADLINE_MS;
+    const wait = async () => {
+      while (!isAdmitted()) {
+        if (connection.status !== 'open') throw new PresageError('PEER_REFUSED', 'not admitted');
+        if (clock.monotonic() > deadline) throw new PresageError('ADMIT_TIMEOUT');
+        await new Promise<void>((resolve) => clock.after(10, resolve));
+      }
+    };
+    return wait();
+  }
+
+  /** Learns from the identify protocol what a peer speaks whose admission had no profile. */
+  async #admitWithoutProfile(connection: Connection): Promise<void> {
+    const protocols = await this.#identify(connection);
+    if (connection.status !== 'open') return;
+    if (protocols) this.#admitted(connection, profileBeforeAdmit2(protocols));
+    else connection.abort(new PresageError('ADMIT_TIMEOUT', 'the peer did not list its protocols'));
+  }
+
+  #admitted(connection: Connection, profile: Profile): void {
     const peer = popOf(connection.remotePeer);
     const before = this.#connections.get(peer) ?? [];
     const all = [...before, connection];
     this.#connections.set(peer, all);
+    this.#profiles.set(peer, profile);
     for (const surplus of all.slice(0, -PEER_CONNECTIONS))
       surplus.abort(new PresageError('PEER_BUSY', 'the peer has opened too many connections'));
     void this.#identify(connection);
-    if (before.length > 0) return;
-    this.#dialer.up(peer);
-    this.#keepAlive.up(peer);
-    this.#notify(peer, true);
-    void this.#exchange(peer);
+    if (before.length === 0) {
+      this.#dialer.up(peer);
+      this.#keepAlive.up(peer);
+      const missing = missingProtocols(profile);
+      const fields = {
+        peer,
+        name: this.directory.certificateOf(peer)?.name,
+        release: profile.release,
+        missing,
+      };
+      if (missing.length > 0)
+        this.#deps.log.warn('peer cannot follow the cluster; upgrade the older PoP', fields);
+    }
+    // A connection from before the peer's restart with another release may still be open.
+    this.#notify(peer, takesPurges(profile));
+    if (before.length === 0) void this.#exchange(peer);
   }
 
   #closed(connection: Connection): void {
@@ -194,7 +275,13 @@ export class Mesh {
   #lost(connection: Connection): void {
     const peer = popOf(connection.remotePeer);
     this.#requests.dropped(connection);
-    const remaining = (this.#connections.get(peer) ?? []).filter(({ id }) => id !== connection.id);
+    const before = this.#connections.get(peer);
+    // The connection closed while its peer was being identified.
+    if (!before) {
+      this.#dialer.down(peer);
+      return;
+    }
+    const remaining = before.filter(({ id }) => id !== connection.id);
     if (remaining[0]) {
       this.#connections.set(peer, remaining);
       // The gossip stream may have used the lost connection.
@@ -204,14 +291,20 @@ export class Mesh {
     this.#connections.delete(peer);
     this.#withoutGossip.delete(peer);
     this.#keepAlive.down(peer);
-    if (this.#closing) return;
+    if (this.#closing) {
+      this.#usable.delete(peer);
+      return;
+    }
     this.#notify(peer, false);
     this.#dialer.down(peer);
   }
 
   #notify(peer: PopId, up: boolean): void {
     const { metrics, log } = this.#deps;
-    metrics.gauge('peers_connected', this.#connections.size);
+    if (this.#usable.has(peer) === up) return;
+    if (up) this.#usable.add(peer);
+    else this.#usable.delete(peer);
+    metrics.gauge('peers_connected', this.#usable.size);
     log.info(up ? 'peer connected' : 'peer lost', { peer, name: this.directory.certificateOf(peer)?.name });
     for (const watcher of this.#watchers) watcher(peer, up);
   }
@@ -225,23 +318,24 @@ export class Mesh {
 
   #remove(pop: PopId, code: 'ADMIT_REVOKED' | 'ADMIT_EXPIRED'): void {
     if (code === 'ADMIT_REVOKED') this.#dialer.forget(pop);
+    this.#profiles.delete(pop);
     this.#deps.onRemoved?.(pop);
     this.gate.disconnect(pop, new PresageError(code));
   }
 
-  /** Runs the identify protocol of libp2p, which makes gossipsub open its stream to the peer. */
-  async #identify(connection: Connection): Promise<void> {
+  /** Runs the identify protocol of libp2p, which makes gossipsub open its stream to the peer. Returns its protocols. */
+  async #identify(connection: Connection): Promise<string[] | undefined> {
     const { clock, log } = this.#deps;
     const peer = popOf(connection.remotePeer);
     for (let attempt = 1; attempt <= IDENTIFY_TRIES && connection.status === 'open'; attempt += 1) {
       try {
-        await this.#node.services.identify.identify(connection);
-        return;
+        return (await this.#node.services.identify.identify(connection)).protocols;
       } catch (error) {
         log.debug('identify failed', { peer, reason: (error as Error).message });
         await new Promise<void>((resolve) => clock.after(IDENTIFY_RETRY_MS * attempt, resolve));
       }
     }
+    return undefined;
   }
 
   /** Exchanges peer records and revocations with a peer. */

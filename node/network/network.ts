@@ -7,6 +7,7 @@ import type { Certificate } from '../../protocol/membership/certificate.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { isPeerAddress } from '../../protocol/membership/peer-record.ts';
 import { popIdOf } from '../../protocol/membership/pop-key.ts';
+import type { Profile } from '../../protocol/membership/profile.ts';
 import { type Gossip, typedGossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
@@ -50,6 +51,12 @@ export interface Network {
   certificateOf(peer: PopId): Certificate | undefined;
   /** Returns the version of Presage that a peer has announced last. */
   versionOf(peer: PopId): string | undefined;
+  /** Returns what the release of a peer can do, if it has been connected since this PoP started. */
+  profileOf(peer: PopId): Profile | undefined;
+  /** Whether a peer is connected. Unlike `peers`, this includes one that cannot take purges. */
+  isLinked(peer: PopId): boolean;
+  /** Connects to a peer if necessary. Throws `PEER_UNKNOWN`. */
+  reach(peer: PopId): Promise<void>;
   /** Returns all other known PoPs with a valid certificate. */
   known(): readonly PopId[];
   /** Multiaddrs for a bootstrap list, with the peer id. */
@@ -90,6 +97,7 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
     metrics,
     monotonic: () => clock.monotonic(),
     isCertified: (author) => directory.certificateOf(author) !== undefined,
+    lacks: (author, id) => mesh.isLinked(author) && mesh.profileOf(author)?.protocols.includes(id) === false,
   });
 
   // Apply revocations before listening, or a revoked PoP could connect during startup.
@@ -111,12 +119,15 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
 
   return {
     self,
-    gossip: typedGossip(gossip),
+    gossip: typedGossip(gossip, () => directory.known().map((peer) => mesh.profileOf(peer)?.protocols)),
     streams: mesh.streams,
     peers: mesh.peers,
     certificate: directory.own,
     certificateOf: (peer) => (peer === self ? directory.own : directory.certificateOf(peer)),
-    versionOf: (peer) => directory.versionOf(peer),
+    versionOf: (peer) => directory.versionOf(peer) ?? mesh.profileOf(peer)?.release,
+    profileOf: (peer) => mesh.profileOf(peer),
+    isLinked: (peer) => mesh.isLinked(peer),
+    reach: (peer) => mesh.reach(peer),
     known: () => directory.known(),
     addresses: () => own.map((address) => `${address}/p2p/${self}`),
     revoke: (list) => directory.revoke(list),

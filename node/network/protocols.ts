@@ -6,10 +6,12 @@ import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
 import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
 import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../protocol/invalidation/fronts.ts';
 import { PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
+import type { Profile } from '../../protocol/membership/profile.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../protocol/notices/messages.ts';
 import type { GossipTopic } from '../../protocol/ports/gossip.ts';
 import type { StreamProtocol } from '../../protocol/ports/streams.ts';
+import { commonVersion } from '../../protocol/ports/versions.ts';
 import { BURST_TOPIC } from '../../protocol/replication/burst-report.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/messages.ts';
 
@@ -36,3 +38,32 @@ export const TOPICS: readonly GossipTopic[] = [
   SIGNAL_TOPIC,
   SUMMARY_TOPIC,
 ];
+
+/**
+ * Without one of these, a peer cannot follow the cluster. Callers of the others must work without them: ask
+ * `Streams.speaks` first, or handle `PEER_INCOMPATIBLE`.
+ */
+const NEEDED_PROTOCOLS: readonly StreamProtocol[] = [
+  AGREEMENT_PROTOCOL,
+  CATALOGUE_PROTOCOL,
+  DOCUMENT_PROTOCOL,
+  NAME_PROTOCOL,
+  NOTICES_PROTOCOL,
+  REPLICA_PROTOCOL,
+];
+const NEEDED_TOPICS: readonly GossipTopic[] = [
+  AGREEMENT_TOPIC,
+  CATALOGUE_TOPIC,
+  NOTICES_TOPIC,
+  SUMMARY_TOPIC,
+];
+
+/** Returns the ids of the needed protocols and topics of which a peer speaks no version. */
+export const missingProtocols = ({ protocols }: Profile): string[] =>
+  [
+    ...NEEDED_PROTOCOLS.filter((protocol) => !commonVersion(protocol, protocols)),
+    ...NEEDED_TOPICS.filter((topic) => !commonVersion(topic, protocols)),
+  ].map(({ id }) => id);
+
+export const takesPurges = ({ protocols }: Profile): boolean =>
+  commonVersion(NOTICES_PROTOCOL, protocols) !== undefined;

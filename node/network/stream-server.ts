@@ -20,7 +20,7 @@ const PENDING_FRAMES = 64;
 export interface StreamServerDeps {
   readonly slots: StreamSlots;
   /** Calls the handler. Returns `undefined` if none is registered yet. */
-  readonly answer: (request: Uint8Array, signal: AbortSignal) => Promise<Uint8Array> | undefined;
+  readonly answer: (request: Uint8Array, signal: AbortSignal) => Promise<Uint8Array | undefined> | undefined;
   readonly received: (bytes: number) => void;
   readonly answered: (result: ErrorCode | 'OK') => void;
   readonly violation: (error: PresageError) => void;

@@ -3,7 +3,13 @@ import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
-import type { ByteStreams, CallHandler, CallOptions, StreamProtocol } from '../../protocol/ports/streams.ts';
+import type {
+  ByteStreams,
+  CallHandler,
+  CallOptions,
+  Negotiation,
+  StreamProtocol,
+} from '../../protocol/ports/streams.ts';
 import { CallSlots } from './call-slots.ts';
 import { StreamClient } from './stream-client.ts';
 import { serveStream } from './stream-server.ts';
@@ -18,12 +24,16 @@ export interface RequestStreamsDeps {
   readonly connectionTo: (peer: PopId) => Connection | undefined;
   /** Tries to reach a known peer that is not connected. */
   readonly reach: (peer: PopId, deadlineMs: number) => Promise<void>;
+  /** Resolves when the profile of the peer on a connection is known. Throws if the connection closes first. */
+  readonly introduced: (connection: Connection) => Promise<void> | undefined;
+  /** Whether the profile of a peer lists a protocol id. */
+  readonly speaks: (peer: PopId, id: string) => boolean;
 }
 
 type Handler = CallHandler<Uint8Array, Uint8Array>;
 
 /** Calls over libp2p: one long-lived stream per connection, protocol and direction. */
-export class RequestStreams implements ByteStreams {
+export class RequestStreams implements ByteStreams, Negotiation {
   readonly #deps: RequestStreamsDeps;
   /** Clients by connection id, then by protocol id. */
   readonly #clients = new Map<string, Map<string, StreamClient>>();
@@ -62,6 +72,8 @@ export class RequestStreams implements ByteStreams {
         throw new PresageError('WIRE_TOO_LARGE', `${protocol.id}: a request of ${request.length} bytes`);
       }
       const connection = await this.#connect(peer, options.deadlineMs);
+      if (!this.speaks(peer, protocol.id))
+        throw new PresageError('PEER_INCOMPATIBLE', `the peer does not speak ${protocol.id}`);
       const deadlineMs = options.deadlineMs - (clock.monotonic() - began);
       if (deadlineMs <= 0) throw new PresageError('PEER_TIMEOUT');
       const reply = await this.#client(connection, peer, protocol).call(request, { ...options, deadlineMs });
@@ -72,6 +84,16 @@ export class RequestStreams implements ByteStreams {
       this.#count(protocol, 'called', error instanceof PresageError ? error.code : 'INTERNAL');
       throw error;
     }
+  }
+
+  async connect(peer: PopId, deadlineMs: number): Promise<number> {
+    const began = this.#deps.clock.monotonic();
+    await this.#connect(peer, deadlineMs);
+    return deadlineMs - (this.#deps.clock.monotonic() - began);
+  }
+
+  speaks(peer: PopId, id: string): boolean {
+    return this.#deps.speaks(peer, id);
   }
 
   handle(protocol: StreamProtocol, handler: Handler): void {
@@ -119,7 +141,12 @@ export class RequestStreams implements ByteStreams {
     const from = connection.remotePeer.toString() as PopId;
     serveStream(stream, protocol, {
       slots: slots.open(from),
-      answer: (request, signal) => this.#handlers.get(protocol.id)?.(from, request, signal),
+      answer: async (request, signal) => {
+        await this.#deps.introduced(connection);
+        // The first release uses some of today's ids for other messages.
+        if (!this.speaks(from, protocol.id)) throw new PresageError('PEER_INCOMPATIBLE');
+        return this.#handlers.get(protocol.id)?.(from, request, signal);
+      },
       received: (bytes) => this.#received(from, protocol, 'requests', bytes),
       answered: (result) => this.#count(protocol, 'answered', result),
       violation: (error) => this.#violation(error),

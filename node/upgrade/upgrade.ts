@@ -65,7 +65,7 @@ export async function migrate(
   });
   const trust = identity.membership;
   const charters = await ActiveCharter.open(
-    { own: trust?.charter ?? identity.charter, trust, file: config.cluster.charter },
+    { own: trust?.charter ?? identity.charter, trust, file: config.cluster.charter, agreeing: false },
     { database, log, metrics },
   );
   const migration: Migration = { ...world, config, identity, database, sites: new Sites(charters.current()) };

@@ -7,7 +7,14 @@ import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, regionId, rows, text, uint } from '../wire/schemas.ts';
 import { type Charter, type Normalization, type Site, VERIFY_RULES } from './charter.ts';
-import { FEATURE_NAME_MAX, FEATURES_MAX, featureRows, SITES_MAX, withFeatures } from './features.ts';
+import {
+  FEATURE_NAME_MAX,
+  FEATURES_MAX,
+  featureRows,
+  featuresOf,
+  SITES_MAX,
+  withFeatures,
+} from './features.ts';
 import { DAY_MINUTES, isTimeZone } from './hours.ts';
 import {
   type CharterTerms,
@@ -31,6 +38,8 @@ import {
 export interface SignedCharter {
   readonly charter: Charter;
   readonly terms: CharterTerms;
+  /** Names of the features that it uses. */
+  readonly features: readonly string[];
   /** The signed terms, encoded, for a roster operation. */
   readonly signedTerms: Uint8Array;
   /** The whole charter, encoded. */
@@ -170,7 +179,7 @@ export function openCharter(encoded: Uint8Array, operatorKey: Uint8Array, genesi
   ) {
     throw new PresageError('CHARTER_INVALID', 'the signed terms differ from the document');
   }
-  return { charter, terms, signedTerms, encoded };
+  return { charter, terms, features: featuresOf(charter), signedTerms, encoded };
 }
 
 function parts(encoded: Uint8Array): [signedTerms: Uint8Array, document: Uint8Array] {

@@ -3,15 +3,18 @@ import { type ErrorCode, PresageError } from '../errors.ts';
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, text } from '../wire/schemas.ts';
 import { CERTIFICATE_BYTES, type Certificate } from './certificate.ts';
+import { PROFILE_BYTES, PROFILE_NAMES, type Profile, packProfile, profileSchema } from './profile.ts';
 
 /**
- * `/presage/admit/1`, by which two PoPs authenticate each other. The dialer sends CERT, the listener CERT, then each
- * sends OK. A PoP accepts streams from a peer as soon as it has verified the peer's certificate. It opens streams only
- * after the peer's OK, because the peer would refuse them earlier. If a certificate is not valid, the PoP sends the
- * error code and disconnects.
+ * The protocol by which two PoPs authenticate each other. The dialer sends CERT, the listener CERT, then each sends OK
+ * with its profile. A PoP accepts streams from a peer as soon as it has verified the peer's certificate. It opens
+ * streams only after the peer's OK, because the peer would refuse them earlier. If a certificate is not valid, the PoP
+ * sends the error code and disconnects, so only members learn its profile.
  */
-export const ADMIT_PROTOCOL = '/presage/admit/1';
-export const ADMIT_FRAME_BYTES = CERTIFICATE_BYTES + 16;
+export const ADMIT_PROTOCOL = '/presage/admit/2';
+/** All versions, newest first. In version 1, OK has no profile. */
+export const ADMIT_PROTOCOLS: readonly string[] = [ADMIT_PROTOCOL, '/presage/admit/1'];
+export const ADMIT_FRAME_BYTES = Math.max(CERTIFICATE_BYTES, PROFILE_BYTES) + 16;
 /** Time limit for the whole exchange, real ms. */
 export const ADMIT_DEADLINE_MS = 5_000;
 /** Maximum number of inbound connections that wait for admission, from the hosts of members and from all others each. */
@@ -23,6 +26,7 @@ const REFUSED = 2;
 const schema = v.union([
   v.strictTuple([v.literal(CERT), bytes(CERTIFICATE_BYTES)]),
   v.strictTuple([v.literal(OK)]),
+  v.strictTuple([v.literal(OK), profileSchema]),
   v.strictTuple([v.literal(REFUSED), text(32)]),
 ]);
 
@@ -33,6 +37,8 @@ export interface AdmissionStep {
   readonly accepted?: Certificate;
   /** Whether the peer has just accepted this PoP. From now on, open streams to the peer. */
   readonly confirmed?: true;
+  /** The peer's profile. It arrives with `confirmed`, except in version 1. */
+  readonly profile?: Profile;
 }
 
 /** One side of an exchange. Throws a `PresageError` if admission fails. */
@@ -44,23 +50,25 @@ export interface Admission {
 /**
  * @param certificate this PoP's certificate, encoded
  * @param check verifies the peer's certificate and identity, and that it is not revoked. Throws `ADMIT_*`
+ * @param profile this PoP's profile; absent in version 1
  */
 export function admission(
   role: 'dialler' | 'listener',
   certificate: Uint8Array,
   check: (certificate: Uint8Array) => Certificate,
+  profile?: Profile,
 ): Admission {
   let state: 'certificate' | 'ok' | 'done' = 'certificate';
   const hello = encode([CERT, certificate]);
-  const ok = encode([OK]);
+  const ok = encode(profile ? [OK, packProfile(profile)] : [OK]);
   return {
     start: () => ({ send: role === 'dialler' ? [hello] : [] }),
     receive(bytesOfFrame) {
       const frame = decode(bytesOfFrame, {
         name: 'admission',
         maxBytes: ADMIT_FRAME_BYTES,
-        depth: 1,
-        elements: 3,
+        depth: 3,
+        elements: 2 * PROFILE_NAMES + 8,
         schema,
       });
       if (frame[0] === REFUSED) {
@@ -71,9 +79,13 @@ export function admission(
         state = 'ok';
         return { send: [role === 'dialler' ? ok : hello], accepted };
       }
-      if (state === 'ok' && frame[0] === OK) {
+      if (state === 'ok' && frame[0] === OK && frame.length === (profile ? 2 : 1)) {
         state = 'done';
-        return { send: role === 'dialler' ? [] : [ok], confirmed: true };
+        return {
+          send: role === 'dialler' ? [] : [ok],
+          confirmed: true,
+          ...(frame[1] && { profile: frame[1] }),
+        };
       }
       throw new PresageError('WIRE_SCHEMA', 'unexpected admission message');
     },

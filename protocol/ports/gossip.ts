@@ -1,9 +1,10 @@
 import { codeOf, type ErrorCode } from '../errors.ts';
 import type { PopId } from '../ids.ts';
 import type { Codec } from '../wire/codec.ts';
+import { broadcastVersions, type Versioned, versionsOf } from './versions.ts';
 
 /** A topic of broadcasts. Declared beside its messages, and nowhere else. */
-export interface GossipTopic<Message = unknown> {
+export interface GossipTopic<Message = unknown> extends Versioned<GossipTopic<Message>> {
   /** Label in metrics. */
   readonly name: string;
   /** Name and version; the network adds the cluster's genesis id. */
@@ -41,17 +42,29 @@ export interface ByteGossip {
   subscribe(topic: GossipTopic, receive: GossipReceiver<Uint8Array>): void;
 }
 
-/** Encodes and checks the messages of all topics, over any network. A message that does not decode is rejected. */
-export const typedGossip = (network: ByteGossip): Gossip => ({
-  publish: async (topic, message) => network.publish(topic, topic.message.encode(message)),
-  subscribe: <Message>(topic: GossipTopic<Message>, receive: GossipReceiver<Message>) =>
-    network.subscribe(topic, (author, bytes) => {
-      let message: Message;
-      try {
-        message = topic.message.decode(bytes);
-      } catch (error) {
-        return { verdict: 'reject', code: codeOf(error, 'WIRE_SCHEMA') };
-      }
-      return receive(author, message);
-    }),
+/**
+ * Encodes and checks the messages of all topics, over any network. A message that does not decode is rejected. A PoP
+ * receives and forwards all versions of a topic. `audience` returns the ids that each other PoP speaks, if known.
+ */
+export const typedGossip = (
+  network: ByteGossip,
+  audience: () => readonly (readonly string[] | undefined)[] = () => [],
+): Gossip => ({
+  async publish(topic, message) {
+    const versions = topic.older ? broadcastVersions(topic, audience()) : [topic];
+    await Promise.all(versions.map((version) => network.publish(version, version.message.encode(message))));
+  },
+  subscribe<Message>(topic: GossipTopic<Message>, receive: GossipReceiver<Message>) {
+    for (const version of versionsOf(topic)) {
+      network.subscribe(version, (author, bytes) => {
+        let message: Message;
+        try {
+          message = version.message.decode(bytes);
+        } catch (error) {
+          return { verdict: 'reject', code: codeOf(error, 'WIRE_SCHEMA') };
+        }
+        return receive(author, message);
+      });
+    }
+  },
 });

@@ -1,8 +1,11 @@
+import { PresageError } from '../errors.ts';
 import type { PopId } from '../ids.ts';
 import type { Codec } from '../wire/codec.ts';
+import { type Versioned, versionsOf } from './versions.ts';
 
 /** A protocol of unary calls: one request frame, one reply frame. Declared beside its messages, and nowhere else. */
-export interface StreamProtocol<Request = unknown, Reply = unknown> {
+export interface StreamProtocol<Request = unknown, Reply = unknown>
+  extends Versioned<StreamProtocol<Request, Reply>> {
   /** Label in metrics. */
   readonly name: string;
   /** libp2p protocol id with the version. */
@@ -31,7 +34,8 @@ export type CallHandler<Request, Reply> = (
 ) => Promise<Reply>;
 
 /**
- * Unary calls to admitted peers. Throws `PEER_UNKNOWN`, `PEER_TIMEOUT`, `PEER_BUSY`, `PEER_REFUSED` or `WIRE_*`.
+ * Unary calls to admitted peers, in the newest version of the protocol that both speak. Throws `PEER_UNKNOWN`,
+ * `PEER_TIMEOUT`, `PEER_BUSY`, `PEER_REFUSED`, `PEER_INCOMPATIBLE` or `WIRE_*`.
  */
 export interface Streams {
   call<Request, Reply>(
@@ -40,6 +44,8 @@ export interface Streams {
     request: Request,
     options: CallOptions,
   ): Promise<Reply>;
+  /** Whether a peer speaks any version of a protocol. False if it has never been connected. */
+  speaks(peer: PopId, protocol: StreamProtocol): boolean;
   /** One handler per protocol. A `PresageError` that it throws reaches the caller as `PEER_REFUSED` with its code. */
   handle<Request, Reply>(
     protocol: StreamProtocol<Request, Reply>,
@@ -53,15 +59,40 @@ export interface ByteStreams {
   handle(protocol: StreamProtocol, handler: CallHandler<Uint8Array, Uint8Array>): void;
 }
 
+/** What a network knows about the releases of its peers. */
+export interface Negotiation {
+  /** Connects to a peer if necessary. Returns the part of `deadlineMs` that is left. Throws `PEER_UNKNOWN`. */
+  connect(peer: PopId, deadlineMs: number): Promise<number>;
+  speaks(peer: PopId, id: string): boolean;
+}
+
+const SAME_RELEASE: Negotiation = { connect: async (_peer, deadlineMs) => deadlineMs, speaks: () => true };
+
 /** Encodes and checks the messages of all calls, over any network. */
-export const typedStreams = (network: ByteStreams): Streams => ({
-  async call(peer, protocol, request, options) {
-    return protocol.reply.decode(
-      await network.call(peer, protocol, protocol.request.encode(request), options),
-    );
-  },
-  handle: (protocol, handler) =>
-    network.handle(protocol, async (from, request, signal) =>
-      protocol.reply.encode(await handler(from, protocol.request.decode(request), signal)),
-    ),
-});
+export function typedStreams(network: ByteStreams, negotiation: Negotiation = SAME_RELEASE): Streams {
+  const versionFor = <Request, Reply>(
+    peer: PopId,
+    protocol: StreamProtocol<Request, Reply>,
+  ): StreamProtocol<Request, Reply> | undefined =>
+    versionsOf(protocol).find(({ id }) => negotiation.speaks(peer, id));
+  return {
+    async call(peer, protocol, request, options) {
+      // With a single version, there is nothing to choose, and the network refuses a peer that lacks it.
+      const deadlineMs = protocol.older
+        ? await negotiation.connect(peer, options.deadlineMs)
+        : options.deadlineMs;
+      const version = protocol.older ? versionFor(peer, protocol) : protocol;
+      if (!version) throw new PresageError('PEER_INCOMPATIBLE', `the peer does not speak ${protocol.id}`);
+      const encoded = version.request.encode(request);
+      return version.reply.decode(await network.call(peer, version, encoded, { ...options, deadlineMs }));
+    },
+    speaks: (peer, protocol) => versionFor(peer, protocol) !== undefined,
+    handle(protocol, handler) {
+      for (const version of versionsOf(protocol)) {
+        network.handle(version, async (from, request, signal) =>
+          version.reply.encode(await handler(from, version.request.decode(request), signal)),
+        );
+      }
+    },
+  };
+}

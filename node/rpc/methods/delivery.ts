@@ -6,7 +6,9 @@ import type { NoticeRequest } from '../../../protocol/notices/steps.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
 import type { Identity } from '../../cluster/identity.ts';
-import { decimal, table } from '../../platform/terminal.ts';
+import type { Network } from '../../network/network.ts';
+import { takesPurges } from '../../network/protocols.ts';
+import { decimal, printable, table } from '../../platform/terminal.ts';
 import type { DrainNeeds } from './drain-state.ts';
 import { boolean, integer, list, number, text } from './fields.ts';
 import { popName } from './names.ts';
@@ -47,6 +49,7 @@ export interface DeliveryNeeds extends DrainNeeds {
   readonly actors: Pick<Actors, 'notices'>;
   readonly clock: Clock;
   readonly identity: Identity;
+  readonly network: Pick<Network, 'isLinked' | 'profileOf'> | undefined;
   readonly peers: Peers;
 }
 
@@ -85,7 +88,12 @@ function summarize(
   const everywhere = [...new Set(results.flatMap((one) => [...one.acknowledged.keys()]))].filter((id) =>
     results.every((one) => one.acknowledged.has(id)),
   );
+  const isIncompatible = (id: PopId) => {
+    const profile = daemon.network?.profileOf(id);
+    return profile !== undefined && !takesPurges(profile);
+  };
   const codeOf = (id: PopId) => {
+    if (isIncompatible(id)) return 'PEER_INCOMPATIBLE';
     if (results.some(({ refused }) => refused.has(id))) return 'PEER_REFUSED';
     if (!connected.has(id)) return 'PEER_UNKNOWN';
     return wait ? 'PEER_TIMEOUT' : 'not-awaited';
@@ -100,7 +108,7 @@ function summarize(
     ],
     missing: missing.map((id) => ({ ...row(id), code: codeOf(id) })),
     drained: silent.filter((id) => daemon.drains.of(id)).map(row),
-    complete: wait && missing.every((id) => !connected.has(id)),
+    complete: wait && missing.every((id) => !connected.has(id) && !daemon.network?.isLinked(id)),
   };
 }
 
@@ -121,5 +129,11 @@ export function deliveryTable({ acknowledged, missing, drained, complete }: Deli
       : complete
         ? 'all reachable PoPs have acknowledged'
         : 'some PoPs have not acknowledged yet';
-  return `${table(['PoP', 'state', '', 'peer id'], rows)}\n${end}`;
+  const warnings = missing
+    .filter(({ code }) => code === 'PEER_INCOMPATIBLE')
+    .map(
+      ({ name }) =>
+        `${printable(name)} runs a release that cannot receive this: upgrade or stop the older PoP`,
+    );
+  return [table(['PoP', 'state', '', 'peer id'], rows), ...warnings, end].join('\n');
 }

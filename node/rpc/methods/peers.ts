@@ -3,10 +3,12 @@ import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
 import type { Puller } from '../../../actors/replication/puller.ts';
 import type { NoticesStatus } from '../../../actors/storage/notices.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
+import { CHARTER_FEATURES } from '../../../protocol/charter/features.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import type { Transfers } from '../../../protocol/ports/transfers.ts';
 import { PEER_SERVICES } from '../../../protocol/replication/breakers.ts';
 import type { Identity } from '../../cluster/identity.ts';
+import { type IncompatibilityNeeds, incompatibilityOf } from '../../network/incompatibility.ts';
 import type { Network } from '../../network/network.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
 import { VERSION } from '../../platform/version.ts';
@@ -21,6 +23,8 @@ const peer = v.object({
   region: text('Region in its certificate'),
   state: choice(['self', 'connected', 'lost', 'revoked'], 'Connection to it'),
   version: nullable(text('Version of Presage that it runs')),
+  incompatibility: nullable(text('Why its release cannot follow the cluster; DNS then leaves it out')),
+  charterFeatures: nullable(list(v.string(), 'Features of the charter that it can read; null if unknown')),
   addresses: list(v.string(), 'Known addresses'),
   roundTripMs: nullable(number('Round-trip time, ms')),
   since: nullable(instant('When it connected or was lost')),
@@ -41,7 +45,7 @@ const peer = v.object({
   missed: nullable(count('Latest consecutive heights that were decided without its vote')),
 });
 
-interface Needs extends DrainNeeds {
+interface Needs extends DrainNeeds, IncompatibilityNeeds {
   readonly actors: Pick<Actors, 'forecaster' | 'notices'>;
   readonly identity: Identity;
   readonly monitor: { since(pop: PopId): number | undefined };
@@ -81,7 +85,13 @@ export const peers = method({
       [...titles, 'version', 'certificate until', 'peer id'],
       rows.map((one) => [
         ...[one.name, one.region],
-        [one.state, one.drain && 'drained', one.skipped.length > 0 && 'skipped', one.transferProblem]
+        [
+          one.state,
+          one.incompatibility && 'incompatible',
+          one.drain && 'drained',
+          one.skipped.length > 0 && 'skipped',
+          one.transferProblem,
+        ]
           .filter(Boolean)
           .join(', '),
         ...[format(one.weight, decimal), one.missed, format(one.roundTripMs, decimal)],
@@ -96,6 +106,8 @@ export const peers = method({
 const ownRow = ({ identity, network }: Needs) => ({
   ...{ pop: identity.self, name: identity.name, region: identity.region, state: 'self' as const },
   version: VERSION,
+  incompatibility: null,
+  charterFeatures: [...CHARTER_FEATURES],
   addresses: [...(network?.addresses() ?? [])],
   certificateExpires: identity.membership?.own.expiry ?? null,
   ...{ roundTripMs: null, since: null, purgesInStep: null, transferProblem: null },
@@ -106,8 +118,10 @@ function peerRow(daemon: Needs, pop: PopId, { inSync }: NoticesStatus) {
   const certificate = network?.certificateOf(pop);
   return {
     ...{ pop, name: popName(daemon, pop), region: certificate?.region ?? identity.region },
-    state: network?.peers.connected().includes(pop) ? ('connected' as const) : ('lost' as const),
+    state: network?.isLinked(pop) ? ('connected' as const) : ('lost' as const),
     version: network?.versionOf(pop) ?? null,
+    incompatibility: incompatibilityOf(daemon, pop) ?? null,
+    charterFeatures: network?.profileOf(pop)?.features.slice() ?? null,
     addresses: [...(certificate?.addressesV4 ?? []), ...(certificate?.addressesV6 ?? [])],
     certificateExpires: certificate?.expiry ?? null,
     ...{ roundTripMs: network?.peers.roundTripMs(pop) ?? null, since: daemon.monitor.since(pop) ?? null },

@@ -36,6 +36,67 @@ function proposedTerms({ proposed, identity }: DocumentPop): CharterTerms | unde
 }
 const site = (id: string) => `[[sites]]\nid = "${id}"\nhosts = ["${id}.example"]\norigin = "http://o"`;
 
+describe('A charter that adds a feature', () => {
+  const FEATURE = 'sites.shareCookies';
+  const WITH_FEATURE = `${site('shop')}\nshareCookies = true`;
+  const reads = (pop: DocumentPop, ...features: string[]) =>
+    cluster.profiles.set(pop.identity.self, { release: '1.0.0', protocols: [], features });
+
+  /** Decides version 1, and writes version 2 to the file of the first PoP. */
+  async function prepare() {
+    const [a, b, c] = await Promise.all(NAMES.map((name) => cluster.start(name)));
+    const roster = [a!, b!, c!].map(({ identity }) => identity.self);
+    const decision = { ...NOTHING, roster, charter: a!.documents.charters.terms() };
+    a!.documents.decided(decision);
+    await cluster.charter('a', 2, WITH_FEATURE);
+    return { a: a!, b: b!, c: c!, decision };
+  }
+
+  it('is proposed only when all members are known to read it, and blocks no later version', async () => {
+    const { a, b, c, decision } = await prepare();
+    reads(b);
+    await a.documents.reread();
+    const [lacking, unknown] = [[b.identity.self], [c.identity.self]];
+    expect(a.documents.withheldCharter()).toEqual({ version: 2, features: [FEATURE], lacking, unknown });
+    reads(b, FEATURE);
+    a.documents.decided(decision);
+    expect(proposedTerms(a)).toBeUndefined();
+
+    reads(c, FEATURE);
+    a.documents.decided(decision);
+    a.documents.decided({ ...decision, charter: proposedTerms(a)! });
+    expect([version(a), a.documents.charters.decidedFeatures()]).toEqual([2, [FEATURE]]);
+
+    cluster.profiles.clear();
+    await cluster.charter('a', 3, WITH_FEATURE);
+    await a.documents.reread();
+    expect(proposedTerms(a)?.version).toBe(3);
+  });
+
+  it('does not take effect through a restart', async () => {
+    const { a, b, c, decision } = await prepare();
+    await a.close();
+    const again = await cluster.start('a');
+    reads(b);
+    reads(c, FEATURE);
+    again.documents.decided(decision);
+    expect([version(again), proposedTerms(again)]).toEqual([1, undefined]);
+    reads(b, FEATURE);
+    again.documents.decided(decision);
+    again.documents.decided({ ...decision, charter: proposedTerms(again)! });
+    expect(version(again)).toBe(2);
+  });
+
+  it('founds a cluster although a founder has not started', async () => {
+    const { decision } = await prepare();
+    await cluster.charter('b', 2, WITH_FEATURE);
+    await cluster.stop();
+    const b = await cluster.start('b');
+    b.documents.decided({ ...decision, charter: NOTHING.charter });
+    expect(proposedTerms(b)?.version).toBe(2);
+  });
+});
+
 describe('ActiveCharter', () => {
   it('distributes a decided charter to all PoPs, which keep it across restarts', async () => {
     const [a, b, c] = await Promise.all(NAMES.map((name) => cluster.start(name)));

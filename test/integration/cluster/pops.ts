@@ -17,6 +17,7 @@ import { NO_CHARTER } from '../../../protocol/charter/terms.ts';
 import type { Decision } from '../../../protocol/decision/decision.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
+import type { Profile } from '../../../protocol/membership/profile.ts';
 import type { Database } from '../../../protocol/ports/database.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
@@ -51,6 +52,8 @@ export class DocumentCluster {
   readonly operator: OperatorFiles;
   /** Functions that tamper with the replies of a PoP. */
   readonly lies = new Map<PopId, (honest: Uint8Array) => Uint8Array>();
+  /** Profiles of the PoPs that count as connected. */
+  readonly profiles = new Map<PopId, Profile>();
   readonly #files = new Map<string, PopFiles>();
   readonly #handlers = new Map<PopId, (request: Uint8Array) => Promise<Uint8Array>>();
   readonly #running = new Set<DocumentPop>();
@@ -122,10 +125,19 @@ export class DocumentCluster {
     const proposed: OperatorOperation[] = [];
     const revoked: Uint8Array[] = [];
     documents.proposeTo((operation) => void proposed.push(operation));
-    documents.connect(exchange, (list) => {
-      revoked.push(list);
-      documents.revocations.learned(list);
-    });
+    documents.connect(
+      exchange,
+      (list) => {
+        revoked.push(list);
+        documents.revocations.learned(list);
+      },
+      {
+        known: () => [...this.profiles.keys()],
+        isLinked: (pop) => this.profiles.has(pop),
+        profileOf: (pop) => this.profiles.get(pop),
+        reach: async () => undefined,
+      },
+    );
     const pop: DocumentPop = {
       ...{ identity, documents, metrics, charterFile, errors, proposed, revoked },
       close: async () => {

@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { createCharter, createOperator, createPop, revoke } from '../../../node/cluster/issue.ts';
 import type { Diagnosis } from '../../../node/doctor/doctor.ts';
-import { areCompatible } from '../../../node/platform/version.ts';
 import { presage } from '../../command.ts';
 import { scratch } from '../../e2e/daemon.ts';
 import { freePort } from '../../ports.ts';
@@ -99,14 +98,4 @@ describe('presage doctor', () => {
     });
     expect(code, out).toBe(status === 'error' ? 1 : 0);
   });
-});
-
-describe('areCompatible', () => {
-  it.each([
-    ['0.1.0', '0.1.0', true],
-    ['0.1.0', '0.1.1', false],
-    ['1.9.3', '1.10.0', true],
-    ['1.4.0', '1.2.9', false],
-    ['1.0.0', '2.0.0', false],
-  ])('returns for %s and %s: %s', (a, b, expected) => expect(areCompatible(a, b)).toBe(expected));
 });

@@ -5,9 +5,11 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { PEERS_PROTOCOL } from '../../../node/network/directory.ts';
 import { CALL, CANCEL, REFUSED, REPLY } from '../../../node/network/frames.ts';
 import { topicName } from '../../../node/network/gossip.ts';
+import { OWN_PROFILE } from '../../../node/network/mesh.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import { signPeerRecord } from '../../../protocol/membership/peer-record.ts';
 import { popIdOf } from '../../../protocol/membership/pop-key.ts';
+import { packProfile } from '../../../protocol/membership/profile.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import { encode } from '../../../protocol/wire/codec.ts';
 import { collectGarbage } from '../../collect-garbage.ts';
@@ -52,7 +54,7 @@ async function attacker(
   const { stream, received } = await openAdmission(connection);
   stream.send(admissionFrame(0, certificate));
   await until('its certificate', () => Buffer.concat(received).length > 100);
-  stream.send(admissionFrame(1));
+  stream.send(admissionFrame(1, packProfile(OWN_PROFILE)));
   await until('admitted', () => victim.peers.connected().includes(popIdOf(key)));
   return { node, connection, self: popIdOf(key), key, certificate };
 }

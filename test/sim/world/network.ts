@@ -1,4 +1,5 @@
 import { CallSlots, type StreamSlots } from '../../../node/network/call-slots.ts';
+import { OWN_PROFILE } from '../../../node/network/mesh.ts';
 import type { Network } from '../../../node/network/network.ts';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
@@ -288,6 +289,9 @@ export class ClusterNetwork {
       certificate: node.certificate,
       certificateOf,
       versionOf: () => undefined,
+      profileOf: () => OWN_PROFILE,
+      isLinked: (peer) => [...node.links].some(({ pop }) => pop === peer),
+      reach: async () => undefined,
       known: () =>
         [...this.#certificates.keys()].filter(
           (pop) => pop !== node.pop && !node.revocations.revoked.has(pop),

@@ -27,6 +27,19 @@ describe('admission', () => {
     const last = dialler.receive(fourth.send[0]!);
     expect([kinds(last), last.confirmed]).toEqual([[], true]);
   });
+  it('sends the profile only to a peer whose certificate it has accepted', () => {
+    const profile = { release: '0.2.0+abc', protocols: ['/presage/x/2', 'x/1'], features: ['sites.y'] };
+    const [dialler, listener] = (['dialler', 'listener'] as const).map((role) =>
+      admission(role, Buffer.from(role), () => certificate('peer'), profile),
+    );
+    const hello = dialler!.start().send[0]!;
+    expect(hello).toEqual(encode([0, Buffer.from('dialler')]));
+    const ok = dialler!.receive(listener!.receive(hello).send[0]!).send[0]!;
+    expect(() => listener!.receive(encode([1]))).toThrow(PresageError);
+    expect(() => listener!.receive(encode([1, ['\x1b[2J', [], []]]))).toThrow(PresageError);
+    const last = listener!.receive(ok);
+    expect([last.profile, dialler!.receive(last.send[0]!).profile]).toEqual([profile, profile]);
+  });
   it.each([
     ['an OK first', [encode([1])]],
     ['a second certificate', [encode([0, Buffer.from('x')]), encode([0, Buffer.from('y')])]],

@@ -28,6 +28,24 @@ const lost = (name: string) => pop(name, { state: 'lost', isUp: false });
 const problems = (...pops: PopState[]) => clusterProblems(pops, 'a', 0);
 
 describe('Problems of the cluster', () => {
+  it('have one row for a PoP that cannot follow, however many PoPs report it', () => {
+    const reporting = {
+      report: report({ lacks: ['c cannot follow the cluster, because of this: upgrade it'] }),
+    };
+    const rows = problems(
+      pop('a', reporting),
+      pop('b', reporting),
+      pop('c', { incompatibility: 'it is old' }),
+    );
+    expect(rows).toMatchObject([
+      {
+        pops: ['c'],
+        what: 'c cannot follow the cluster',
+        effect: expect.stringContaining('because it is old'),
+      },
+    ]);
+  });
+
   it('share a row if several PoPs have them, since the earliest', () => {
     const down = (name: string, since: number) =>
       pop(name, { report: report({ downSites: ['www'] }, since) });

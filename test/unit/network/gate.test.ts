@@ -10,7 +10,11 @@ function world() {
   const time = stepClock();
   const metrics = recorder();
   const gate = new AdmissionGate(
-    { certificate: new Uint8Array(), self: 'self' as PopId },
+    {
+      certificate: new Uint8Array(),
+      self: 'self' as PopId,
+      profile: { release: '1', protocols: [], features: [] },
+    },
     {
       log: testLog(),
       metrics,

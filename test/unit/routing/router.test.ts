@@ -24,6 +24,7 @@ async function router() {
   const clock = new StepClock();
   const connected = new Set<PopId>(['near' as PopId]);
   const certified = new Set(['here', 'near']);
+  const behind = new Set<string>();
   let table = RoutingTable.empty();
   let tables = 0;
   let linked: (pop: PopId, up: boolean) => void = () => undefined;
@@ -42,6 +43,7 @@ async function router() {
         },
       },
       isAvoided: () => false,
+      follows: (pop) => !behind.has(pop),
       certificateOf: (pop) => (certified.has(pop) ? addressesOf(pop) : undefined),
       publish: (next) => {
         table = next;
@@ -55,10 +57,20 @@ async function router() {
   );
   const chosen = () => table.choose(eu, { site }).map(({ name }) => name);
   const link = (pop: PopId, up: boolean) => linked(pop, up);
-  return { clock, connected, certified, actor, link, chosen, metrics, tables: () => tables };
+  return { clock, connected, certified, behind, actor, link, chosen, metrics, tables: () => tables };
 }
 
 describe('Router', () => {
+  it('leaves out a connected PoP while its release cannot follow the cluster', async () => {
+    const { clock, behind, chosen } = await router();
+    behind.add('near');
+    await clock.advance(1_100);
+    expect(chosen()).toEqual(['here']);
+    behind.clear();
+    await clock.advance(1_100);
+    expect(chosen()).toEqual(['near', 'here']);
+  });
+
   it('avoids a PoP after three failed connection checks and restores it after two successful ones', async () => {
     const { clock, connected, chosen } = await router();
     expect(chosen()).toEqual(['near', 'here']);

@@ -1,0 +1,30 @@
+import type { PopId } from '../../protocol/ids.ts';
+import type { ClusterDocuments } from '../cluster/documents.ts';
+import type { Network } from './network.ts';
+import { missingProtocols, takesPurges } from './protocols.ts';
+
+/** Part of every sentence that reports such a PoP. `doctor` and the dashboard replace these with their own rows. */
+export const CANNOT_FOLLOW = 'cannot follow the cluster';
+
+export interface IncompatibilityNeeds {
+  readonly network: Pick<Network, 'profileOf'> | undefined;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
+}
+
+/**
+ * Returns why a PoP cannot follow this one, as the end of a sentence that starts with "because". Returns undefined if
+ * it can, or if it has not been connected yet.
+ */
+export function incompatibilityOf(
+  { network, operator }: IncompatibilityNeeds,
+  pop: PopId,
+): string | undefined {
+  const profile = network?.profileOf(pop);
+  if (!profile) return undefined;
+  const release = `its release ${profile.release}`;
+  if (!takesPurges(profile)) return `${release} cannot exchange purges with this one`;
+  const protocols = missingProtocols(profile);
+  if (protocols.length > 0) return `${release} has no common version of ${protocols.join(', ')}`;
+  const features = operator.charters.decidedFeatures().filter((name) => !profile.features.includes(name));
+  return features.length > 0 ? `${release} cannot read ${features.join(', ')} in the charter` : undefined;
+}
