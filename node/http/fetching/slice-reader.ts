@@ -208,8 +208,7 @@ export class SliceReader {
     const resolved = this.#resolve(index);
     let held = await this.#load(resolved);
     const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
-    const own = this.#own;
-    const isArriving = own?.contains(rangeOfSlice({ file: this.#file, index })) === true;
+    const isArriving = this.#own?.contains(rangeOfSlice({ file: this.#file, index })) === true;
     const delay = isUsable(held) || isArriving || isCounted ? undefined : this.#client?.beforeFetch();
     if (delay) held = await delay.then(() => this.#load(resolved));
     // The last attempt depends on neither the disk nor other PoPs or clients.
@@ -225,13 +224,7 @@ export class SliceReader {
         ['accept-encoding', this.#file.coding],
       ],
       stored: held && this.#context.stored(held),
-      // A whole file comes from the origin only after other PoPs were asked.
-      askPeers:
-        askPeers &&
-        !held &&
-        !isLast &&
-        !(isArriving && own?.fetched.response.status === 200) &&
-        resolved.site.verify !== 'origin',
+      askPeers: askPeers && !held && !isLast && !isArriving && resolved.site.verify !== 'origin',
       uncollapsed: uncollapsed || isLast,
     });
     // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
