@@ -368,6 +368,6 @@ class Forecaster implements Behavior<Message> {
     const record = { ...known, basis, decision, planHash: hash, placements: forecasts.length, tookMs };
     this.#epochs[at] = record;
     const { decision: _, ...data } = record;
-    this.#deps.events.emit('epoch', { ...data, height });
+    this.#deps.events.emit('epoch', { ...data, height, wanted: 0 });
   }
 }

@@ -120,9 +120,14 @@ class Copier implements Behavior<Message> {
       case 'announced':
         this.#queue.add(worth.announce(message.announced, demand.now()));
         return;
-      case 'burst':
-        this.#queue.add(worth.burst(message.burst, demand.now()));
+      case 'burst': {
+        const requests = worth.burst(message.burst, demand.now());
+        this.#metrics.count('rising_verdicts_total', {
+          verdict: requests.length > 0 ? 'pull' : 'declined',
+        });
+        this.#queue.add(requests);
         return;
+      }
       case 'parts':
         this.#queue.add(message.parts.flatMap((part) => this.#orderPart(part)));
         return;

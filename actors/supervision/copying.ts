@@ -55,7 +55,7 @@ export function copierDeps(
     copied: (request, { key16, key, size }) => {
       const source = sourceOf(request);
       forecaster.tell({ type: 'mirrored', size, source });
-      events.emit('mirror', { key16, key, size, source });
+      events.emit('mirror', { key16, key, size, source, region: null });
     },
   };
 }

@@ -2,6 +2,7 @@ import { Command, CommanderError, InvalidArgumentError, Option } from 'commander
 import { coded } from '../../protocol/errors.ts';
 import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
+import { RETIRED_KEYS } from '../config/retired.ts';
 import { type CommandIo, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, withDaemon } from './daemon-options.ts';
@@ -87,13 +88,15 @@ function withConfiguration(command: Command): Command {
     }
     command.addOption(option);
   }
+  for (const key of Object.keys(RETIRED_KEYS))
+    command.addOption(new Option(`--${flagOf(key)} <VALUE>`).hideHelp());
   return command;
 }
 
 /** Returns the values of the configuration options by flag name. */
 function configurationFlags(options: Readonly<Record<string, unknown>>): Record<string, unknown> {
   const flags: Record<string, unknown> = {};
-  for (const path of PATHS) {
+  for (const path of [...PATHS, ...Object.keys(RETIRED_KEYS)]) {
     const flag = flagOf(path);
     const value = options[new Option(`--${flag}`).attributeName()];
     if (value !== undefined) flags[flag] = value;
@@ -222,6 +225,7 @@ function configCommand(program: Command, io: CommandIo): void {
     .option('--json', 'Print the result as JSON')
     .action(async (options: Record<string, unknown> & { running?: boolean; json?: boolean }) => {
       const explained = effective(options, io);
+      for (const warning of explained.warnings) io.stderr.write(`warning: ${printable(warning)}\n`);
       const { json } = options;
       const { print = JSON.stringify } = (await import('../rpc/methods/config.ts')).config;
       if (options.running) {

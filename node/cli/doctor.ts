@@ -3,6 +3,7 @@ import { PresageError } from '../../protocol/errors.ts';
 import { type Config, type Explained, loadConfig } from '../config/config.ts';
 import { flagOf } from '../config/keys.ts';
 import { type Diagnosis, diagnose, failedCheck } from '../doctor/doctor.ts';
+import { warning } from '../doctor/finding.ts';
 import { type CommandIo, table } from '../platform/terminal.ts';
 import { rpcClient } from '../rpc/client.ts';
 
@@ -20,7 +21,14 @@ export async function doctor(
   let findings: Diagnosis[];
   try {
     checkResolver(options);
-    findings = await diagnose(await withRunningValues(configure()), options);
+    const explained = configure();
+    findings = [
+      ...explained.warnings.map((text) => ({
+        check: 'configuration',
+        ...warning(text, 'Remove the setting.'),
+      })),
+      ...(await diagnose(await withRunningValues(explained), options)),
+    ];
   } catch (error) {
     findings = [failedCheck('configuration', error)];
   }

@@ -9,6 +9,7 @@ import { bytes, type CommandIo, printable } from '../platform/terminal.ts';
 import { comparePolicies } from '../policies/comparison.ts';
 import { readLayout } from '../policies/layout.ts';
 import { htmlReport, textReport, verdict } from '../policies/report.ts';
+import { retiredFields } from '../policies/retired.ts';
 import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../policies/trace.ts';
 
 export interface SimulateOptions {
@@ -70,7 +71,9 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   if (options.json === true) {
     const { requests, pops, sizes } = trace;
     const result = { requests, bytes: trace.bytes, policies, pops, resources: sizes.length };
-    io.stdout.write(`${JSON.stringify({ ...result, malformedLines: malformed })}\n`);
+    io.stdout.write(
+      `${JSON.stringify({ ...result, malformedLines: malformed, ...retiredFields(trace, policies) })}\n`,
+    );
     return 0;
   }
   const skipped = malformed > 0 ? [`${malformed} malformed lines were skipped.`] : [];

@@ -5,12 +5,13 @@ import { PresageError } from '../../protocol/errors.ts';
 import { type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
 import { hasCertificates, printListener } from './listeners.ts';
 import { CACHE_KEYS, fittedCacheBytes, LEAST_CACHE_BYTES, leastMemory } from './memory.ts';
+import { RETIRED_KEYS } from './retired.ts';
 import { nearest } from './spelling.ts';
-import type { Endpoint } from './units.ts';
-import { printDuration, printEndpoint, printSize } from './units.ts';
+import { defaultTransfer } from './transfer.ts';
+import { isLoopback, printDuration, printEndpoint, printSize } from './units.ts';
 
 export type { Config, ConfigPath } from './keys.ts';
-export type { Endpoint } from './units.ts';
+export { type Endpoint, isLoopback } from './units.ts';
 
 /** Maximum size of the configuration file. */
 const FILE_BYTES_MAX = 1 << 20;
@@ -46,6 +47,8 @@ export interface Explained {
   entries: readonly ConfigEntry[];
   readonly sources: ConfigSources;
   readonly file: string | undefined;
+  /** One line for each retired key that is set. */
+  readonly warnings: readonly string[];
 }
 
 /** `PRESAGE_…` variables that are not configuration keys. The benchmarks read `PRESAGE_DATA`. */
@@ -68,20 +71,30 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   const file = given === undefined ? undefined : resolve(cwd, given);
   const fromFile = file === undefined ? new Map<string, unknown>() : flatten(readToml(file));
 
-  refuseUnknown(fromFile.keys(), PATHS, (key) => `${key} in ${file}`);
-  refuseUnknown(Object.keys(flags), PATHS.map(flagOf), (flag) => `--${flag}`);
+  refuseUnknown(
+    fromFile.keys(),
+    (key) => key,
+    (key) => `${key} in ${file}`,
+  );
+  refuseUnknown(Object.keys(flags), flagOf, (flag) => `--${flag}`);
   refuseUnknown(
     Object.keys(env).filter((name) => name.startsWith('PRESAGE_') && !OTHER_VARIABLES.includes(name)),
-    PATHS.map(variableOf),
+    variableOf,
     (name) => name,
   );
+
+  const inputs = { flags, env, fromFile, file, cwd };
+  const warnings = Object.entries(RETIRED_KEYS).flatMap(([key, reason]) => {
+    const { source, from } = pick(key, undefined, inputs);
+    return source === 'unset' ? [] : `${key} (from ${from}) is retired and has no effect: ${reason}`;
+  });
 
   const problems: Problem[] = [];
   const values = new Map<ConfigPath, unknown>();
   const entries: ConfigEntry[] = [];
   for (const path of PATHS) {
     const spec = specOf(path);
-    const { raw, source, from, base } = pick(path, { flags, env, fromFile, file, cwd });
+    const { raw, source, from, base } = pick(path, spec.default, inputs);
     let value: unknown;
     if (source !== 'unset') {
       try {
@@ -101,11 +114,11 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
     });
   }
   if (problems.length > 0) throw invalid(problems);
-  const fitted = fitCaches(values, inheritTimeout(values, entries));
+  const fitted = fitTransfer(values, fitCaches(values, inheritTimeout(values, entries)));
   const config = nest(values);
   const wrong = contradictions(config);
   if (wrong.length > 0) throw invalid(wrong);
-  return { config, entries: fitted, sources, file };
+  return { config, entries: fitted, sources, file, warnings };
 }
 
 /** Lets an `http.originTimeout` that the operator has set replace the default of `http.passTimeout`. */
@@ -117,6 +130,21 @@ function inheritTimeout(values: Map<ConfigPath, unknown>, entries: readonly Conf
     return { ...entry, value: set.value };
   });
 }
+
+/** Derives the default of `p2p.transfer` in `values` from `p2p.listen`. Returns the updated entries. */
+function fitTransfer(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
+  const { p2p } = nest(values);
+  return entries.map((entry) => {
+    if (entry.key !== 'p2p.transfer' || entry.source !== 'default' || !p2p.transfer) return entry;
+    const endpoint = defaultTransfer(p2p.transfer, p2p);
+    values.set(entry.key, endpoint);
+    return { ...entry, value: printEndpoint(endpoint) };
+  });
+}
+
+/** Whether no flag, variable or file sets a key. */
+export const isDefault = ({ entries }: Pick<Explained, 'entries'>, path: ConfigPath): boolean =>
+  entries.some(({ key, source }) => key === path && source === 'default');
 
 /** Shrinks the default sizes of caches in `values` to fit `memory.total`. Returns the updated entries. */
 function fitCaches(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
@@ -149,10 +177,12 @@ function invalid(problems: readonly Problem[]): PresageError {
 
 function refuseUnknown(
   given: Iterable<string>,
-  known: readonly string[],
+  nameOf: (key: string) => string,
   describe: (name: string) => string,
 ): void {
-  const unknown = [...given].filter((name) => !known.includes(name));
+  const known = PATHS.map(nameOf);
+  const retired = Object.keys(RETIRED_KEYS).map(nameOf);
+  const unknown = [...given].filter((name) => !known.includes(name) && !retired.includes(name));
   if (unknown.length === 0) return;
   const lines = unknown.map((name) => {
     const guess = nearest(name, known);
@@ -162,7 +192,8 @@ function refuseUnknown(
 }
 
 function pick(
-  path: ConfigPath,
+  path: string,
+  preset: unknown,
   at: {
     flags: Readonly<Record<string, unknown>>;
     env: Readonly<Record<string, string | undefined>>;
@@ -180,7 +211,6 @@ function pick(
   if (at.file !== undefined && at.fromFile.has(path)) {
     return { raw: at.fromFile.get(path), source: 'file', from: at.file, base: dirname(at.file) };
   }
-  const preset = specOf(path).default;
   if (preset === undefined) return { raw: undefined, source: 'unset', from: '', base: at.cwd };
   return { raw: preset, source: 'default', from: 'default', base: at.cwd };
 }
@@ -232,10 +262,6 @@ function nest(values: ReadonlyMap<ConfigPath, unknown>): Config {
   }
   return root as Config;
 }
-
-/** Whether the host is a loopback address or `localhost`. */
-export const isLoopback = ({ host }: Endpoint): boolean =>
-  host === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host);
 
 /** Returns the problems that parsing single values cannot find, such as conflicts between keys. */
 function contradictions(config: Config): readonly Problem[] {

@@ -232,7 +232,7 @@ export const KEYS = {
   'p2p.transfer': key(
     KINDS.endpoint,
     ':7401',
-    'HTTPS address from which other PoPs copy content; "off" for none. Unused without a certificate.',
+    'HTTPS address from which other PoPs copy content; "off" for none. The default has the host of p2p.listen, and a free port if that host is a loopback address or 7401 is taken.',
     'transfer',
   ),
   'p2p.announce': key(
@@ -397,9 +397,10 @@ export const PATHS = Object.keys(KEYS) as readonly ConfigPath[];
 export const specOf = (path: ConfigPath): KeySpec<unknown> => KEYS[path] as KeySpec<unknown>;
 
 /** `http.listen` → `http`, `storage.maxObject` → `storage-max-object`. */
-export const flagOf = (path: ConfigPath): string =>
-  specOf(path).flag ?? path.replaceAll('.', '-').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+export const flagOf = (path: string): string =>
+  (Object.hasOwn(KEYS, path) ? specOf(path as ConfigPath).flag : undefined) ??
+  path.replaceAll('.', '-').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 
 /** `storage.maxObject` → `PRESAGE_STORAGE_MAX_OBJECT`. */
-export const variableOf = (path: ConfigPath): string =>
+export const variableOf = (path: string): string =>
   `PRESAGE_${path.replaceAll('.', '_').replace(/[A-Z]/g, (letter) => `_${letter}`)}`.toUpperCase();

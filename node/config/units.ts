@@ -100,6 +100,10 @@ export function parseEndpoint(raw: unknown): Endpoint | undefined {
   return { host, port };
 }
 
+/** Whether the host is a loopback address or `localhost`. */
+export const isLoopback = ({ host }: Endpoint): boolean =>
+  host === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host);
+
 const isName = (host: string) =>
   host === '::' || isIP(host) === 4 || (HOST_NAME.test(host) && !/^[\d.]+$/.test(host));
 

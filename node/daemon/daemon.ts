@@ -14,7 +14,7 @@ import type { World } from '../../protocol/ports/world.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import { PurgeTokens } from '../cluster/purge-tokens.ts';
-import type { Config, Explained } from '../config/config.ts';
+import { type Config, type Endpoint, type Explained, isDefault } from '../config/config.ts';
 import { createOrigin } from '../http/connections/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
 import { Monitor } from '../monitor/monitor.ts';
@@ -43,7 +43,7 @@ import { watchFront } from './front.ts';
 import { sampleGauges } from './gauges.ts';
 import { openHttp } from './http.ts';
 import { startHttpThreads } from './http-threads.ts';
-import { explainListenError } from './listen-error.ts';
+import { explainListenError, isPortTaken } from './listen-error.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { findProblems, type Phase, whyNotReady } from './readiness.ts';
@@ -116,7 +116,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   for (const warning of identity.membership?.warnings ?? []) log.warn(warning);
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
   const telemetry = await openTelemetry(config, identity, world, onClose);
-  const platform = await openPlatform(config, identity, database, trainer, telemetry, world);
+  const platform = await openPlatform(explained, identity, database, trainer, telemetry, world);
   onClose('memory monitor', () => platform.memory.close());
   const pop = await startPop(config, identity, { ...world, tracer: telemetry.tracer }, platform, {
     onClose,
@@ -188,13 +188,14 @@ function openMethods(
 }
 
 async function openPlatform(
-  config: Config,
+  explained: Explained,
   identity: Identity,
   database: Database,
   trainer: NetworkTrainer,
   { origins }: Telemetry,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
 ): Promise<Platform & { readonly memory: MemoryMonitor }> {
+  const { config } = explained;
   return {
     database,
     origin: origins.watch(
@@ -215,7 +216,8 @@ async function openPlatform(
     memory: new MemoryMonitor(config.memory.total, { clock, metrics }),
     openBlobs: openBlobFiles(config, identity, { log, metrics, random }),
     openDisk: (name) => openDirectory(join(config.dataDir, name)),
-    connect: (known, operator) => connect(config, identity, known, operator, { log, metrics, clock, random }),
+    connect: (known, operator) =>
+      connect(explained, identity, known, operator, { log, metrics, clock, random }),
     startPlanner,
     neuralNetwork: () => trainer.parameters,
     utilization: eventLoopUtilization(),
@@ -269,12 +271,13 @@ function openSignals(
 }
 
 async function connect(
-  config: Config,
+  explained: Explained,
   identity: Identity,
   known: KnownPeers,
   operator: ClusterDocuments,
   deps: { log: Log; metrics: MetricsRegistry; clock: Clock; random: Random },
 ): ReturnType<Platform['connect']> {
+  const { config } = explained;
   const { membership } = identity;
   if (!membership) {
     if (config.p2p.bootstrap.length > 0) {
@@ -289,13 +292,20 @@ async function connect(
   const { startNetwork } = await import('../network/network.ts');
   const { HttpsTransfers } = await import('../transfer/transfers.ts');
   let peers: Peers | undefined;
-  const transfers = await HttpsTransfers.start(
-    {
-      ...{ ...blobPlace(config, identity), listen: config.p2p.transfer },
-      certificate: await writeCertificate(config.dataDir, identity.name),
-    },
-    { ...deps, roundTripMs: (pop) => peers?.roundTripMs(pop) },
-  );
+  const certificate = await writeCertificate(config.dataDir, identity.name);
+  const startTransfers = (address: Endpoint | undefined) =>
+    HttpsTransfers.start(
+      { ...blobPlace(config, identity), listen: address, certificate },
+      { ...deps, roundTripMs: (pop) => peers?.roundTripMs(pop) },
+    );
+  const { transfer: preferred } = config.p2p;
+  const transfers = await startTransfers(preferred).catch((error: unknown) => {
+    if (!preferred || !isDefault(explained, 'p2p.transfer') || !isPortTaken(error)) throw error;
+    deps.log.warn(
+      `p2p.transfer: port ${preferred.port} is taken, using a free one; set p2p.transfer (--transfer) to choose it`,
+    );
+    return startTransfers({ host: preferred.host, port: 0 });
+  });
   const { listen, announce } = config.p2p;
   const bootstrap = [...config.p2p.bootstrap, ...formerPeers(known.cards, membership, deps.clock.now())];
   const network = await startNetwork(

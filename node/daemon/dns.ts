@@ -2,7 +2,7 @@ import type { PopId } from '../../protocol/ids.ts';
 import { declareLimit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { Identity } from '../cluster/identity.ts';
-import type { Config, Explained } from '../config/config.ts';
+import { type Config, type Explained, isDefault } from '../config/config.ts';
 import { printEndpoint } from '../config/units.ts';
 import { type CheckTarget, ServiceChecks } from '../dns/server/health-checks.ts';
 import { createDnsServer, type DnsServer, TCP_DEFAULTS } from '../dns/server/server.ts';
@@ -37,13 +37,10 @@ export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<string
   const server = await createServer(daemon, onClose);
   onClose('dns', () => server.close());
   const addresses: string[] = [];
-  const isDefault = daemon.explained.entries.some(
-    ({ key, source }) => key === 'dns.listen' && source === 'default',
-  );
   for (const { host, port } of listen) {
     const { address } = await server.listen(host, port).catch((error: unknown) => {
       // Multicast DNS takes the default port on most desktop computers.
-      if (!isDefault || !isPortTaken(error)) throw error;
+      if (!isDefault(daemon.explained, 'dns.listen') || !isPortTaken(error)) throw error;
       daemon.world.log.warn(
         `dns: port ${port} is taken, using a free one; set dns.listen (--dns) to choose it`,
       );

@@ -59,6 +59,19 @@ export function sampleGauges(metrics: MetricsRegistry, parts: Parts, { origins }
     );
     return forecastErrors(status.forecastAccuracy);
   });
+  sampleRetired(metrics, parts);
+}
+
+/** Defines the retired metrics that have a value, and that nothing else counts. */
+function sampleRetired(metrics: MetricsRegistry, { store }: Parts): void {
+  metrics.gauge('model_trust', 1);
+  metrics.sample(
+    'speculative_used_total',
+    () => store.replicas.catalogue.worth.copies.find(({ kind }) => kind === 'burst')?.uses ?? 0,
+  );
+  metrics.sample('forecast_worker_deaths_total', () =>
+    metrics.value('actor_failures_total', { actor: 'forecaster', code: 'WORKER_FAILED' }),
+  );
 }
 
 /** Reports the expiry of the PoP's certificate and of the TLS certificates in use. */

@@ -17,6 +17,7 @@ const SHUTDOWN_MS = 25_000;
  */
 export async function start(config: Config, explained: Explained): Promise<void> {
   const log = openLog({ level: config.log.level, fields: { pop: await readName(config) } });
+  for (const warning of explained.warnings) log.warn(warning);
   const metrics = new MetricsRegistry();
   const events = new EventHub(() => systemClock.now());
   const ended = Promise.withResolvers<number>();

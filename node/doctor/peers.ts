@@ -4,6 +4,7 @@ import { networkInterfaces } from 'node:os';
 import { ERRORS } from '../../protocol/errors.ts';
 import { FULL_MESH } from '../../protocol/membership/topology.ts';
 import type { Config } from '../config/config.ts';
+import { endpointOf } from '../config/transfer.ts';
 import { CANNOT_FOLLOW } from '../network/incompatibility.ts';
 import type { DaemonReport } from './daemon.ts';
 import { checkPopExpiry } from './documents.ts';
@@ -17,7 +18,6 @@ import {
   skipped,
   warning,
 } from './finding.ts';
-import { endpointOf } from './ports.ts';
 
 const UNREACHABLE = 'Start that PoP, and open its p2p.listen port (TCP 7400) in all firewalls.';
 

@@ -5,6 +5,7 @@ import type { Config, Endpoint } from '../config/config.ts';
 import { type ConfigPath, PATHS, specOf } from '../config/keys.ts';
 import { KINDS } from '../config/kinds.ts';
 import { isIpv6Only, tcpListeners } from '../config/listeners.ts';
+import { endpointOf } from '../config/transfer.ts';
 import { printEndpoint } from '../config/units.ts';
 import { type Finding, failure, ok, reasonOf, skipped, warning } from './finding.ts';
 
@@ -33,12 +34,6 @@ export async function checkPorts(config: Config, running: boolean): Promise<Find
   }
   bound.abort();
   return findings;
-}
-
-/** Returns the host and port of a multiaddr. */
-export function endpointOf(multiaddr: string): Endpoint {
-  const [, , host = '', , port] = multiaddr.split('/');
-  return { host, port: Number(port) };
 }
 
 function listenersOf(config: Config): Listener[] {

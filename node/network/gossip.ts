@@ -155,6 +155,8 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
       const result = verdict.verdict === 'accept' ? 'accept' : verdict.code;
       metrics.count('gossip_received_total', { topic: topic.name, verdict: verdict.verdict, result });
       metrics.count('gossip_received_bytes_total', { topic: topic.name }, message.data.length);
+      if (topic.name === 'summary')
+        metrics.count('summary_bytes_total', { direction: 'in' }, message.data.length);
       if (verdict.verdict === 'accept') return TopicValidatorResult.Accept;
       return verdict.verdict === 'reject' ? TopicValidatorResult.Reject : TopicValidatorResult.Ignore;
     });
@@ -171,6 +173,7 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
       const options = { floodPublish: topic.flood };
       const { recipients } = await pubsub.publish(topicName(topic, genesis), data, options);
       metrics.count('gossip_published_total', { topic: topic.name });
+      if (topic.name === 'summary') metrics.count('summary_bytes_total', { direction: 'out' }, data.length);
       metrics.count('gossip_published_bytes_total', { topic: topic.name }, data.length * recipients.length);
     },
     subscribe(topic, receive) {

@@ -23,9 +23,6 @@ const LABEL_LENGTH_MAX = 80;
 const PREFIX = 'presage_';
 const OTHER = 'other';
 
-/** Gauges of prom-client that are named like counters. Each is only the sum of another metric. */
-const MISNAMED = ['handles', 'requests', 'resources'].map((kind) => `${PREFIX}nodejs_active_${kind}_total`);
-
 interface Series<L> {
   readonly labels: L;
   readonly value: number;
@@ -40,7 +37,7 @@ export class MetricsRegistry implements Metrics {
   readonly #metrics = new Map<MetricName, Counter | Gauge>();
   /** Series of each histogram, by the text of their labels. */
   readonly #histograms = new Map<MetricName, Map<string, Histogram>>();
-  readonly #samplers = new Map<GaugeName, Sampler<Labels>>();
+  readonly #samplers = new Map<GaugeName | CounterName, Sampler<Labels>>();
   readonly #updates: (() => void)[] = [];
   /** Combinations of label values seen so far, by metric. */
   readonly #series = new Map<MetricName, Set<string>>();
@@ -50,7 +47,6 @@ export class MetricsRegistry implements Metrics {
   /** With `process`, also reports the memory, CPU and event loop of the process. */
   constructor({ process = true }: { readonly process?: boolean } = {}) {
     if (process) collectDefaultMetrics({ register: this.#registry, prefix: PREFIX });
-    for (const name of MISNAMED) this.#registry.removeSingleMetric(name);
     for (const name of Object.keys(METRICS) as MetricName[]) {
       const { kind, help, labels } = METRICS[name];
       const options = { name: PREFIX + name, help, labelNames: [...labels], registers: [this.#registry] };
@@ -81,8 +77,8 @@ export class MetricsRegistry implements Metrics {
     series.get(key)?.add(seconds, times);
   }
 
-  /** Sets the function that provides a gauge when it is read. If it fails, the gauge keeps its values. */
-  sample<N extends GaugeName>(name: N, read: Sampler<LabelsOf<N>>): void {
+  /** Sets the function that provides a metric when it is read. If it fails, the metric keeps its values. */
+  sample<N extends GaugeName | CounterName>(name: N, read: Sampler<LabelsOf<N>>): void {
     this.#samplers.set(name, read);
   }
 
@@ -155,15 +151,17 @@ export class MetricsRegistry implements Metrics {
       .sort((a, b) => b.count - a.count);
   }
 
-  async #resample(name: GaugeName): Promise<void> {
+  async #resample(name: GaugeName | CounterName): Promise<void> {
     const sample = await Promise.resolve()
       .then(() => this.#samplers.get(name)?.())
       .catch(() => undefined);
     if (sample === undefined) return;
     this.#metrics.get(name)?.reset();
     this.#series.delete(name);
-    if (typeof sample === 'number') this.gauge(name, sample);
-    else for (const { labels, value } of sample) this.gauge(name, value, labels);
+    for (const { labels, value } of typeof sample === 'number' ? [{ labels: {}, value: sample }] : sample) {
+      if (METRICS[name].kind === 'counter') this.count(name as CounterName, labels, value);
+      else this.gauge(name as GaugeName, value, labels);
+    }
   }
 
   async #valuesOf(name: CounterName) {

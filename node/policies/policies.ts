@@ -103,11 +103,19 @@ export class ThresholdPush implements Policy {
 /** Largest threshold to try. A resource with more requests has already reached nearly every PoP. */
 const THRESHOLD_REQUESTS_MAX = 200;
 
+/** What a threshold would have done, had all copies arrived immediately. */
+export interface ThresholdOutcome extends Threshold {
+  /** First requests at a PoP that would have found a copy. */
+  readonly saved: number;
+  readonly copiedBytes: number;
+  readonly usedBytes: number;
+}
+
 /**
- * The threshold that would have saved the most first requests from a miss, had all copies arrived immediately. It
- * copies at most `budget` bytes, the smallest resources first.
+ * The thresholds that would have saved the most first requests from a miss, with at most `budget` bytes of copies.
+ * `limited` copies the smallest resources first, and `plain` those of any size.
  */
-export function bestThreshold(trace: Trace, budget: number): Threshold {
+export function bestThresholds(trace: Trace, budget: number): Record<'limited' | 'plain', ThresholdOutcome> {
   const { pops, sizes } = trace;
   const requests = new Uint32Array(sizes.length);
   /** For each resource and PoP, the resource's cluster-wide request count at its first request to that PoP. */
@@ -120,27 +128,28 @@ export function bestThreshold(trace: Trace, budget: number): Threshold {
   });
   let candidates = Uint32Array.from(sizes, (_, resource) => resource);
   candidates.sort((a, b) => (sizes[a] ?? 0) - (sizes[b] ?? 0));
-  let best: Threshold = { requests: THRESHOLD_REQUESTS_MAX, size: 0 };
-  let most = 0;
+  const none = { requests: THRESHOLD_REQUESTS_MAX, size: 0, saved: 0, copiedBytes: 0, usedBytes: 0 };
+  let limited: ThresholdOutcome = none;
+  let plain: ThresholdOutcome = none;
   for (let threshold = 1; threshold <= THRESHOLD_REQUESTS_MAX; threshold += 1) {
     candidates = candidates.filter((resource) => (requests[resource] ?? 0) >= threshold);
-    let copied = 0;
-    let saved = 0;
+    const outcome = { ...none, requests: threshold };
     for (const resource of candidates) {
       const size = sizes[resource] ?? 0;
+      outcome.size = size;
       for (let pop = 0; pop < pops; pop += 1) {
         const first = firstAt[resource * pops + pop] ?? 0;
-        if (first > threshold) saved += 1;
-        if (first === 0 || first > threshold) copied += size;
+        if (first === 0 || first > threshold) outcome.copiedBytes += size;
+        if (first <= threshold) continue;
+        outcome.saved += 1;
+        outcome.usedBytes += size;
       }
-      if (copied > budget) break;
-      if (saved > most) {
-        most = saved;
-        best = { requests: threshold, size };
-      }
+      if (outcome.copiedBytes > budget) break;
+      if (outcome.saved > limited.saved) limited = { ...outcome };
     }
+    if (outcome.copiedBytes <= budget && outcome.saved > plain.saved) plain = outcome;
   }
-  return best;
+  return { limited, plain };
 }
 
 /** Index that means there is no further request. */

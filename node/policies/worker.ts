@@ -1,7 +1,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import { bestThreshold, Oracle, PopularityPush, REACTIVE_POLICIES, ThresholdPush } from './policies.ts';
+import { bestThresholds, Oracle, PopularityPush, REACTIVE_POLICIES, ThresholdPush } from './policies.ts';
 import { PresagePolicy } from './presage.ts';
 import { type Policy, type PolicyOutcome, Replay, type ReplayOptions } from './replay.ts';
 import type { Trace } from './trace.ts';
@@ -44,7 +44,7 @@ export class ReplayWorker {
       case 'presage':
         return new PresagePolicy();
       case 'threshold-push':
-        return new ThresholdPush(trace, bestThreshold(trace, budget));
+        return new ThresholdPush(trace, bestThresholds(trace, budget).limited);
       case 'oracle':
         return new Oracle(trace);
       default: {

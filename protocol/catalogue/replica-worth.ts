@@ -3,7 +3,13 @@ import type { Observation } from '../demand/window.ts';
 import type { Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
 import { hash32 } from '../math/rendezvous.ts';
 import { ClusterDemand } from '../placement/cluster-demand.ts';
-import { COPY_KINDS, type CopyKind, type CopyOutcome, type PartKind } from '../placement/copies.ts';
+import {
+  COPY_KINDS,
+  type CopyCounts,
+  type CopyKind,
+  type CopyOutcome,
+  type PartKind,
+} from '../placement/copies.ts';
 import { FetchTimes } from '../placement/fetch-times.ts';
 import { LastRequests } from '../placement/last-requests.ts';
 import { RATES, type RateSums, weightsOf } from '../placement/rate-weights.ts';
@@ -178,8 +184,9 @@ export class ReplicaWorth {
   }
 
   /** Outcome of the copies, by kind. */
-  get copies(): readonly (CopyOutcome & { readonly kind: CopyKind })[] {
-    return COPY_KINDS.map((kind) => ({ kind, ...this.#worth.copies.outcomeOf(kind) }));
+  get copies(): readonly (CopyOutcome & CopyCounts & { readonly kind: CopyKind })[] {
+    const { copies } = this.#worth;
+    return COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
   }
 
   /** In off-peak hours, copies need a lower chance of use. */

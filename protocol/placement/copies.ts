@@ -42,6 +42,12 @@ export interface CopyOutcome {
   readonly trust: number;
 }
 
+/** Numbers of copies that were used, or evicted without use, since the start of this PoP. */
+export interface CopyCounts {
+  readonly uses: number;
+  readonly evictions: number;
+}
+
 /** The copies of one kind. Each PoP that announces demand or reports bursts has an account of its own. */
 export interface CopyAccount extends CopyOutcome {
   readonly kind: CopyKind;
@@ -83,6 +89,7 @@ export interface SavedCopies {
 export class Copies {
   readonly #accounts = new Map<string, OpenAccount>();
   readonly #unused = new Map<number, OpenCopy>();
+  readonly #counts = new Map<CopyKind, CopyCounts>();
   #meanSize = 0;
 
   /** Sum over all accounts of a kind. `trust` is their mean. */
@@ -97,6 +104,10 @@ export class Copies {
       evictedBytes: sum(({ evictedBytes }) => evictedBytes),
       trust: accounts.length === 0 ? FIRST_TRUST[kind] : sum(({ trust }) => trust) / accounts.length,
     };
+  }
+
+  countsOf(kind: CopyKind): CopyCounts {
+    return this.#counts.get(kind) ?? { uses: 0, evictions: 0 };
   }
 
   /** Bytes of a kind that still wait for their first use. */
@@ -154,6 +165,7 @@ export class Copies {
     // The copy of a sliced file is larger than the head that clients request.
     this.#resize(copy, Math.max(size, copy.size));
     copy.account.usedBytes += copy.size;
+    this.#count(copy.account.kind, 'uses');
     this.#adjustTrust(copy.account, copy.size, STEP / (1 - UNUSED));
     return copy;
   }
@@ -170,6 +182,7 @@ export class Copies {
     if (!copy) return;
     this.#unused.delete(resource);
     copy.account.evictedBytes += copy.size;
+    this.#count(copy.account.kind, 'evictions');
   }
 
   /** All accounts, and the unused copies with the index of their account. */
@@ -189,6 +202,11 @@ export class Copies {
       const account = opened[place];
       if (account) this.#unused.set(resource, { account, ...copy });
     }
+  }
+
+  #count(kind: CopyKind, field: keyof CopyCounts): void {
+    const counts = this.countsOf(kind);
+    this.#counts.set(kind, { ...counts, [field]: counts[field] + 1 });
   }
 
   #open(kind: CopyKind, reporter: number): OpenAccount {

@@ -36,6 +36,8 @@ export interface EventData {
     readonly pulls: number;
     readonly pulledBytes: number;
     readonly speculativeBytes: number;
+    /** Retired: a plan orders no copies. */
+    readonly wanted: 0;
   };
   /** A replica was mirrored to this PoP. */
   readonly mirror: {
@@ -43,6 +45,8 @@ export interface EventData {
     readonly key: ResourceKey;
     readonly size: number;
     readonly source: MirrorSource;
+    /** Retired: a copy is for no particular region. */
+    readonly region: null;
   };
   readonly 'mirror-failed': {
     readonly key16: Key16;

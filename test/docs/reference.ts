@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type ConfigPath, flagOf, PATHS, specOf } from '../../node/config/keys.ts';
+import { RETIRED_KEYS } from '../../node/config/retired.ts';
 import { METHODS } from '../../node/rpc/methods/methods.ts';
 import { type JsonSchema, jsonSchema } from '../../node/rpc/openrpc.ts';
 import { ERRORS } from '../../protocol/errors.ts';
@@ -38,6 +39,11 @@ Variables have the name of the key in capitals: \`storage.maxObject\` is \`PRESA
 | PATH | Relative to the directory of the file, or to the current directory for flags and variables |
 
 Lists are arrays in the file, repeated flags, or variables with commas.
+`;
+
+const RETIRED_INTRO = `## Retired keys
+
+Earlier releases had these keys. Presage accepts them with any value, also as flags and variables, and warns once.
 `;
 
 const RPC = `# RPC
@@ -125,7 +131,17 @@ function configurationPage(): string {
     });
     return `## ${section}\n\n${table(['key', 'flag', 'default', 'meaning'], rows)}`;
   });
-  return page(CONFIGURATION, ...tables);
+  const retired = Object.entries(RETIRED_KEYS).map(([key, reason]) => [
+    code(key),
+    code(`--${flagOf(key)}`),
+    reason,
+  ]);
+  return page(
+    CONFIGURATION,
+    ...tables,
+    RETIRED_INTRO,
+    table(['key', 'flag', 'why it has no effect'], retired),
+  );
 }
 
 function defaultOf(path: ConfigPath): string {

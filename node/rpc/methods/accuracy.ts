@@ -5,10 +5,12 @@ import type { NetworkTrainer } from '../../../forecasting/training/trainer.ts';
 import { COPY_KINDS } from '../../../protocol/placement/copies.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
+import type { MetricsRegistry } from '../../platform/metrics.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
 import { choice, count, instant, list, nullable, number, text } from './fields.ts';
 import { ASK_MS, method } from './method.ts';
 import { type Naming, popName, regionOf } from './names.ts';
+import { accuracyFields, accuracyValues } from './retired.ts';
 
 /** Weights are integers, thousandths. */
 const MILLI = 1_000;
@@ -90,6 +92,7 @@ const result = v.object({
   copies: list(copies, 'Use of copies by reason; survives restarts'),
   signals: list(signalSource, 'Value of signals by source'),
   network: v.pipe(network, v.description('Neural network that is trained across series')),
+  ...accuracyFields,
 });
 type Accuracy = v.InferOutput<typeof result>;
 
@@ -98,6 +101,7 @@ interface Needs extends Pick<Naming, 'nameOf' | 'store'> {
   readonly identity: Identity;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly trainer: Pick<NetworkTrainer, 'status'>;
+  readonly metrics: Pick<MetricsRegistry, 'value'>;
 }
 
 export const accuracy = method({
@@ -114,6 +118,7 @@ export const accuracy = method({
     );
     const members = status.agreement?.members ?? [];
     const own = members.find(({ pop }) => pop === daemon.identity.self);
+    const { worth } = daemon.store.replicas.catalogue;
     return {
       proposers: members.map(({ pop, weight, missed }) => ({
         ...{ pop, name: popName(daemon, pop), weight: weight / MILLI, missed },
@@ -126,12 +131,13 @@ export const accuracy = method({
           proposer: daemon.identity.name,
           weight: own ? own.weight / MILLI : 1,
         })),
-      copies: daemon.store.replicas.catalogue.worth.copies.map((one) => ({
+      copies: worth.copies.map(({ uses: _uses, evictions: _evictions, ...one }) => ({
         ...one,
         waitingBytes: one.bytes - one.usedBytes - one.evictedBytes,
       })),
       signals: [...status.signals],
       network: networkOf(daemon),
+      ...(await accuracyValues(worth, daemon.metrics)),
     };
   },
 

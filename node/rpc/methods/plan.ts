@@ -7,6 +7,7 @@ import { bytes, decimal, table } from '../../platform/terminal.ts';
 import { boolean, choice, count, instant, limit, list, named, number, text } from './fields.ts';
 import { ASK_MS, method } from './method.ts';
 import { keysOf, type Naming, popName } from './names.ts';
+import { PLACEMENT_VALUES, placementFields, targetFields, targetValues } from './retired.ts';
 
 const placement = v.object({
   ...named,
@@ -17,9 +18,11 @@ const placement = v.object({
       pop: text('Peer id'),
       name: text('Name of the PoP'),
       held: boolean('Whether it stores the resource'),
+      ...targetFields,
     }),
     'PoPs to which DNS sends the clients, most expected requests first',
   ),
+  ...placementFields,
 });
 
 interface Needs extends Pick<Naming, 'names' | 'store' | 'nameOf'> {
@@ -56,10 +59,13 @@ export const plan = method({
       ...{ epoch, state: basis, madeAt, resources, bytes: size },
       placements: listed.listed.map((one) => ({
         ...keysOf(daemon, one.key16),
-        ...{ expected: one.expected, bytes: one.size },
-        targets: one.targets.map((target) => ({
-          ...{ pop: target, name: popName(daemon, target), held: holds(daemon, one.key16, target) },
-        })),
+        expected: one.expected,
+        bytes: one.size,
+        targets: one.targets.map((target) => {
+          const held = holds(daemon, one.key16, target);
+          return { pop: target, name: popName(daemon, target), held, ...targetValues(held) };
+        }),
+        ...PLACEMENT_VALUES,
       })),
     };
   },

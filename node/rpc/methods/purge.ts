@@ -11,7 +11,7 @@ import { printable } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
 import { deliver, delivery, deliveryTable, exitCode, WAITING_OPTIONS, waiting } from './delivery.ts';
 import { type FetchedByNeeds, popsCalled } from './fetched-by.ts';
-import { boolean, count, nullable, text } from './fields.ts';
+import { boolean, choice, count, text } from './fields.ts';
 import { awaitFronts, type FrontDeliveryNeeds, fronts, frontTable } from './front-delivery.ts';
 import { method } from './method.ts';
 import { type Naming, namedResource, siteOf, splitUrl } from './names.ts';
@@ -62,8 +62,9 @@ export const purge = method({
     seq: count('Number of the purge'),
     target: text('Canonical key, surrogate key or prefix that was purged'),
     soft: boolean('Whether content became stale instead of being deleted'),
-    removed: nullable(
-      count('Responses deleted on this PoP; null for a surrogate key or prefix, which need no search'),
+    kind: choice(['url', 'tag', 'prefix', 'site'], 'Kind of the target'),
+    removed: count(
+      'Responses that the call deleted on this PoP; 0 unless `kind` is url, because other purges need no search',
     ),
     ...delivery,
     fronts,
@@ -91,14 +92,14 @@ export const purge = method({
         ? await scopeOf(params, daemon)
         : await scopeIn(siteOf(daemon, params.site), params, daemon);
     if (sites.length === 0) throw new PresageError('RPC_PARAMS', 'the charter has no sites');
-    const met = key16 === undefined ? undefined : [...(await store.replicas.load(key16))];
+    const met = key16 === undefined ? [] : [...(await store.replicas.load(key16))];
     const requests = sites.flatMap((site) =>
       scopes.map((one) => ({ kind: store.purges.name, bodies: store.purges.purgesFor(site, one, soft) })),
     );
     const at = Math.floor(daemon.clock.now());
     const { seqs, delivery: applied } = await deliver(daemon, requests, params);
-    const removed = met ? countRemoved(soft ? [] : met) : null;
-    const kind = params.all ? 'site' : (scopes[0]?.kind ?? 'tag');
+    const removed = soft ? 0 : countRemoved(met);
+    const kind = params.all ? ('site' as const) : (scopes[0]?.kind ?? 'tag');
     const site = sites.length === 1 ? (sites[0] ?? null) : null;
     await daemon.purgeLog.add({ at, kind, target: name, site, soft, by: caller }, seqs);
     const delivered = params.wait
@@ -111,6 +112,7 @@ export const purge = method({
       seq: Math.max(...seqs),
       target: name,
       soft,
+      kind,
       removed,
       ...delivered,
       complete,
@@ -119,7 +121,7 @@ export const purge = method({
 
   print(result) {
     const kind = result.soft ? ' (soft)' : '';
-    const deleted = result.removed === null ? '' : `; responses deleted on this PoP: ${result.removed}`;
+    const deleted = result.kind !== 'url' ? '' : `; responses deleted on this PoP: ${result.removed}`;
     const cleared = result.fronts.length > 0 ? `${frontTable(result.fronts)}\n\n` : '';
     return `purge ${result.seq} of ${printable(result.target)}${kind}${deleted}\n${cleared}${deliveryTable(result)}`;
   },

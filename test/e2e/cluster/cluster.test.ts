@@ -132,7 +132,7 @@ describe('A cluster of three PoPs', () => {
       [url, url].map((one) => pop.rpc<{ removed: number }>('purge', { url: one })),
     );
     expect(results.map(({ removed }) => removed).sort()).toEqual([0, 1]);
-    expect(await pop.rpc('purge', { tag: 'dir-counted' })).toMatchObject({ removed: null });
+    expect(await pop.rpc('purge', { tag: 'dir-counted' })).toMatchObject({ kind: 'tag', removed: 0 });
   });
 
   it('spreads a new version that one PoP has fetched', async () => {

@@ -49,6 +49,7 @@ describe('EventFeed', () => {
       key: 'a.example/' as ResourceKey,
       size,
       source: 'plan' as const,
+      region: null,
     });
     await serve(events);
     events.emit('mirror', mirror(1));

@@ -215,9 +215,11 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
         expected: 44.5,
         bytes: 1000,
         targets: [
-          { ...pop, held: true },
-          { pop: '12D3KooWy', name: 'nyc1', held: false },
+          { ...pop, held: true, action: 'held', code: null },
+          { pop: '12D3KooWy', name: 'nyc1', held: false, action: 'pull', code: null },
         ],
+        tier: 'disk',
+        value: 0,
       },
     ],
   },
@@ -237,6 +239,18 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     ],
   },
   accuracy: {
+    mirrored: {
+      pairs: 3,
+      usedPairs: 2,
+      bytes: 30,
+      usedBytes: 20,
+      immatureBytes: 5,
+      speculativePairs: 1,
+      speculativeUsedPairs: 1,
+    },
+    tunings: [],
+    safetyFactor: 1,
+    threshold: 0,
     proposers: [{ ...pop, weight: 0.75, missed: 2 }],
     forecasts: [
       {
@@ -314,6 +328,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     seq: 3,
     target: 'tag news',
     soft: false,
+    kind: 'url',
     removed: 4,
     acknowledged: [{ ...pop, afterMs: 1.5 }],
     missing: [{ pop: '12D3KooWy', name: 'nyc1', code: 'PEER_TIMEOUT' }],

@@ -5,7 +5,7 @@ import { METRICS } from '../../../protocol/ports/metrics.ts';
 
 const root = resolve(import.meta.dirname, '../../..');
 
-it('METRICS lists only metrics that the code counts', () => {
+it('METRICS lists only metrics that the code counts, or that are retired', () => {
   const code = ['forecasting', 'actors', 'node']
     .flatMap((top) =>
       readdirSync(join(root, top), { recursive: true, encoding: 'utf8' }).map((name) =>
@@ -15,5 +15,6 @@ it('METRICS lists only metrics that the code counts', () => {
     .filter((path) => path.endsWith('.ts'))
     .map((path) => readFileSync(path, 'utf8'))
     .join('\n');
-  expect(Object.keys(METRICS).filter((name) => !code.includes(`'${name}'`))).toEqual([]);
+  const active = Object.entries(METRICS).filter(([, { help }]) => !help.startsWith('Retired: '));
+  expect(active.map(([name]) => name).filter((name) => !code.includes(`'${name}'`))).toEqual([]);
 });
