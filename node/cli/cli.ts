@@ -3,6 +3,7 @@ import { coded } from '../../protocol/errors.ts';
 import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
 import { RETIRED_KEYS } from '../config/retired.ts';
+import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, withDaemon } from './daemon-options.ts';
@@ -19,7 +20,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   const exit = (code: number) => {
     exitCode = code;
   };
-  const program = createProgram(io);
+  const program = createProgram(io, args);
   startCommand(program, io);
   demoCommand(program, io, exit);
   await membershipCommands(program, io, args);
@@ -56,10 +57,16 @@ export function printError(thrown: unknown, io: Pick<CommandIo, 'stderr'>, json:
   if (code === 'INTERNAL' && thrown instanceof Error) io.stderr.write(`${thrown.stack ?? ''}\n`);
 }
 
-function createProgram(io: CommandIo): Command {
+function createProgram(io: CommandIo, args: readonly string[]): Command {
+  // Finding the commit may start git, which other commands must not wait for.
+  const commit = args.includes('--version') || args.includes('-V') ? findCommit() : undefined;
   return new Command('presage')
     .description('CDN cache daemon that forecasts demand and mirrors content in advance')
-    .version(VERSION, '-V, --version', 'Print the version')
+    .version(
+      commit ? `${VERSION}+${commit}` : VERSION,
+      '-V, --version',
+      'Print the version, and the commit if it is known',
+    )
     .helpOption('-h, --help', 'Print this help')
     .helpCommand('help [command]', 'Print the help of a command')
     .showSuggestionAfterError()
