@@ -92,11 +92,16 @@ function decoders(): [string, Decode][] {
     new DrainNotices(),
   ];
   return [
-    ...[...PROTOCOLS, PEERS_PROTOCOL].flatMap(({ id, request, reply }): [string, Decode][] => [
-      [`${id} request`, request.decode],
-      [`${id} reply`, reply.decode],
+    ...[...PROTOCOLS, PEERS_PROTOCOL]
+      .flatMap((one) => [one, ...(one.older ?? [])])
+      .flatMap(({ id, request, reply }): [string, Decode][] => [
+        [`${id} request`, request.decode],
+        [`${id} reply`, reply.decode],
+      ]),
+    ...TOPICS.flatMap((one) => [one, ...(one.older ?? [])]).map(({ id, message }): [string, Decode] => [
+      id,
+      message.decode,
     ]),
-    ...TOPICS.map(({ id, message }): [string, Decode] => [id, message.decode]),
     // These travel as byte strings in other messages.
     [`${protocol('replica')} offer`, REPLICA_OFFER.decode],
     [`${topic('notices')} notice`, (bytes) => readNotice([bytes, new Uint8Array()], new Map())],
