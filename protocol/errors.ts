@@ -150,6 +150,10 @@ export const ERRORS = {
     'The site does not allow this PoP to store its content.',
     'To store the site on this PoP, add the PoP to `allow` of the site in the charter, and sign a new version with `presage keys charter`.',
   ],
+  CONTENT_UNCACHEABLE: [
+    'The PoP that requested a resource from the origin could not share the response.',
+    'No action needed; each client gets its own response. `presage explain URL` on that PoP shows the reason.',
+  ],
   STORE_FULL: [
     'The disk or the storage budget is full.',
     'Free disk space, or raise `storage.budget` if the disk has room.',

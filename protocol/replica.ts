@@ -50,6 +50,18 @@ export function fetchersOf({ provenance }: Pick<Replica, 'provenance'>, self: Po
   return provenance?.signature || pops.includes(self) ? pops : [...pops, self];
 }
 
+/**
+ * Ends the variant of a response that a request may have changed in a way that `Vary` does not name. `digest` stands for
+ * those parts of the request. Such a *particular* variant never leaves its PoP. All others are *common*.
+ */
+export const particularPart = (digest: string): string => `:particular\n=${digest}\n`;
+const PARTICULAR_PART = /:particular\n=\w+\n$/;
+
+export const isParticular = (variant: string): boolean => PARTICULAR_PART.test(variant);
+
+/** Returns the variant that the same request would select without its particular parts. */
+export const commonVariant = (variant: string): string => variant.replace(PARTICULAR_PART, '');
+
 /** A stored response: one variant of one resource, held by this PoP. */
 export interface Replica {
   readonly key: ResourceKey;

@@ -61,6 +61,8 @@ export interface CopierDeps extends Omit<CopyQueueDeps, 'clock' | 'metrics' | 'f
   copied(request: CopyRequest, copy: Pick<Replica, 'key' | 'key16' | 'size'>): void;
   /** Whether this PoP takes demand for a site: allowed by the site, not drained, and not overloaded. */
   isTarget(site: SiteId): boolean;
+  /** See `Site.prefetch`. */
+  prefetches(site: SiteId): boolean;
   /** See `Site.originPrice`. */
   originPriceOf(site: SiteId): number;
   /** Returns the current tariff of this PoP's region. */
@@ -92,6 +94,7 @@ class Copier implements Behavior<Message> {
     this.#metrics = metrics;
     this.#clock = clock;
     deps.worth.isTarget = (site) => deps.isTarget(site);
+    deps.worth.prefetches = (site) => deps.prefetches(site);
     deps.worth.originPriceOf = (site) => deps.originPriceOf(site);
     // The queue does not survive a restart, so earlier orders would stay open forever.
     deps.worth.cancelOrders();

@@ -136,6 +136,7 @@ export class CopyQueue {
     const { key16 } = request;
     const source = sourceOf(request);
     const copied = await this.#fetch(request).catch((error: unknown): CopyResult => {
+      if (codeOf(error) === 'CONTENT_UNCACHEABLE') return 'not-storable';
       metrics.count('pull_failures_total', { code: codeOf(error) });
       return 'failed';
     });

@@ -53,10 +53,12 @@ export interface Pull extends Waiter {
   readonly variant?: string;
   /** See `ReplicaRequest.maxAgeMs`. */
   readonly maxAgeMs?: number;
-  /** Set when the receiver may fetch from the origin on our behalf. */
-  readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId };
-  /** Whether a client wants only a range, so that a home PoP must not fetch a large file. */
-  readonly isForRange?: boolean;
+  /** Set if the holders are the fetchers of the resource, which may still be waiting for the origin of this site. */
+  readonly fetching?: SiteId;
+  /** See `ReplicaRequest.fetchOnBehalf`. */
+  readonly fetchOnBehalf?: ReplicaRequest['fetchOnBehalf'];
+  /** Called if a fetcher could not share the origin's response. */
+  readonly uncacheable?: () => void;
   /** Whether a slice is part of a download or a copy, for which throughput matters more than latency. */
   readonly isBulk?: boolean;
   /** The file that a slice belongs to. */
@@ -124,7 +126,7 @@ export class Puller {
 
   async #pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
     const usable = holders.filter(
-      (pop) => !this.watchdog.skips(pop, request.fetchOnBehalf ? 'fetches' : 'offers'),
+      (pop) => !this.watchdog.skips(pop, request.fetching ? 'fetches' : 'offers'),
     );
     const copied = purposeOf(request) === 'copy' ? request.file : undefined;
     const near = this.#byDistance(usable, copied && this.#chainHolders.get(copied)).slice(0, OFFERS_MAX);
@@ -182,12 +184,13 @@ export class Puller {
       arriving,
     };
     try {
-      const offered = await this.watchdog.offer(holder, message, request);
+      const offered = await this.watchdog.offer(holder, message, request, request.fetching);
       return offered && this.#acceptable(request, offered) ? adjustTimes(offered, demand.now()) : undefined;
     } catch (error) {
       const { code, data } = coded(error);
+      if (data.code === 'CONTENT_UNCACHEABLE') request.uncacheable?.();
       // The peer's reason tells an operator more than `PEER_REFUSED`.
-      metrics.count('pull_failures_total', { code: String(data.code ?? code) });
+      else metrics.count('pull_failures_total', { code: String(data.code ?? code) });
       return undefined;
     }
   }
@@ -364,8 +367,8 @@ export class Puller {
   }
 }
 
-function purposeOf({ isForRange, isBulk, pace }: Pull): ReplicaRequest['purpose'] {
-  if (isForRange) return 'range';
+function purposeOf({ fetching, fetchOnBehalf, isBulk, pace }: Pull): ReplicaRequest['purpose'] {
+  if (fetching && !fetchOnBehalf) return 'relay';
   return isBulk && pace ? 'copy' : undefined;
 }
 

@@ -7,7 +7,7 @@ import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import { NO_TRACER, type SpanOptions, type Tracer } from '../../protocol/ports/tracer.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
-import type { Replica, ReplicaIndex } from '../../protocol/replica.ts';
+import { isParticular, type Replica, type ReplicaIndex } from '../../protocol/replica.ts';
 import {
   INLINE_BYTES,
   isShareable,
@@ -22,7 +22,7 @@ import {
 } from '../../protocol/replication/messages.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
-import { fileKeyOf } from '../../protocol/slices.ts';
+import { fileKeyOf, type Slice, sliceOf } from '../../protocol/slices.ts';
 import type { OfferedContent } from './content-transfer.ts';
 import { Receivers } from './receivers.ts';
 import type { ReplicaSigner } from './signer.ts';
@@ -45,14 +45,16 @@ export interface ReplicaServerDeps {
   nameOf(peer: PopId): string | undefined;
   /** The canonical key of a key16, if this PoP knows it. */
   keyOf(key16: Key16): { readonly key: ResourceKey; readonly site: SiteId } | undefined;
-  /** Fetches from the origin on a peer's behalf, because this PoP is the key's home. `refreshed` names a variant. */
-  fetchOnBehalf(
-    key: ResourceKey,
-    key16: Key16,
-    site: Site,
-    caller: Caller,
-    refreshed?: string,
-  ): Promise<Replica | undefined>;
+  /** Whether this PoP has claimed a file. */
+  isFetcher(file: Key16): boolean;
+  /** Fetches a slice from the origin for a peer. */
+  fetchSlice(site: Site, slice: Slice, caller: Caller, isCopy: boolean): Promise<Replica | undefined>;
+  /** Revalidates a response for a peer, or fetches it. */
+  refresh(site: Site, name: Pick<Replica, 'key' | 'key16' | 'variant'>): Promise<Replica | undefined>;
+  /** Resolves when this PoP's own fetches of a resource have ended. */
+  fetched(key16: Key16, caller: Caller): Promise<void>;
+  /** Whether the last response for a resource could not be stored. */
+  isUncacheable(key16: Key16): boolean;
   /** Returns a replica whose blob is still arriving on this PoP. */
   arriving(key16: Key16): OfferedContent | undefined;
   /** See `Puller.forwardable`. If absent, requests for a relay do not wait. */
@@ -63,8 +65,6 @@ export interface ReplicaServerDeps {
 interface Caller {
   readonly from: PopId;
   readonly signal: AbortSignal;
-  /** See `Pull.isForRange`. */
-  readonly isForRange?: boolean;
 }
 
 type UnsignedOffer = Omit<OfferedReplica, 'signature'> & { readonly replica: Replica };
@@ -132,13 +132,17 @@ async function offerReplica(
 ): Promise<UnsignedOffer | undefined> {
   const { from } = caller;
   if (request.damaged !== undefined) await checkChunk(deps, from, request, request.damaged);
-  if (request.purpose === 'relay') await deps.forwardable?.(request.key16);
+  if (request.purpose === 'relay')
+    await (deps.forwardable?.(request.key16) ?? (request.arriving || deps.fetched(request.key16, caller)));
   const held = newestReplica(deps.index, await deps.index.load(request.key16), request.variant);
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
   if (arriving && deps.index.validity(arriving.replica) === 'valid')
     return offerContent(deps, from, arriving);
   const replica =
     held && !isTooOld(held, request, deps.demand.now()) ? held : await fetchForPeer(deps, caller, request);
+  const isAwaited = request.purpose === 'relay' || request.fetchOnBehalf !== undefined;
+  if (!replica && isAwaited && deps.isUncacheable(request.key16))
+    throw new PresageError('CONTENT_UNCACHEABLE');
   if (!replica) return undefined;
   allowedSite(deps, from, replica.site);
   if (!isShareable(replica.headers)) return undefined;
@@ -180,17 +184,18 @@ async function fetchForPeer(
   if (deps.sites.ofKey(key) !== site || !isCanonicalKey(file, site.normalise))
     throw new PresageError('WIRE_ORIGIN', `no client of site ${id} can request this key`);
   allowedSite(deps, deps.self, id);
-  // The peer skips PoPs that it cannot reach, so any PoP that ranks above it can be the home PoP.
-  if (site.shield === 'off' || rendezvous(key16Of(file, site.secret), [deps.self, from])[0] !== deps.self)
-    throw new PresageError('CONTENT_FORBIDDEN', 'this PoP is not the home of the key');
-  return deps.fetchOnBehalf(
-    key,
-    request.key16,
-    site,
-    { ...caller, isForRange: request.purpose === 'range' },
-    // Slices are never refreshed.
-    request.maxAgeMs === undefined || file !== key ? undefined : request.variant,
-  );
+  const fileKey16 = key16Of(file, site.secret);
+  // A PoP without claims takes the home PoP for the fetcher, and skips those that it cannot reach.
+  const isFetcher = deps.isFetcher(fileKey16) || rendezvous(fileKey16, [deps.self, from])[0] === deps.self;
+  if (site.shield === 'off' || !isFetcher)
+    throw new PresageError('CONTENT_FORBIDDEN', 'this PoP does not fetch the key');
+  const slice = sliceOf(key);
+  if (slice) return deps.fetchSlice(site, slice, caller, request.purpose === 'copy');
+  // Any other request may be that of a client, which only its own PoP can send.
+  const { key16, variant, maxAgeMs } = request;
+  return variant === undefined || maxAgeMs === undefined
+    ? undefined
+    : deps.refresh(site, { key, key16, variant });
 }
 
 /**
@@ -232,7 +237,7 @@ function allowedSite(deps: ReplicaServerDeps, peer: PopId, id: SiteId): Site {
   return site;
 }
 
-/** Returns the most recently received valid replica, of `variant` if that is given. */
+/** Returns the most recently received valid replica that is not particular, of `variant` if that is given. */
 export function newestReplica(
   index: Pick<ReplicaIndex, 'validity'>,
   replicas: readonly Replica[],
@@ -240,7 +245,7 @@ export function newestReplica(
 ): Replica | undefined {
   let newest: Replica | undefined;
   for (const replica of replicas) {
-    if (variant !== undefined && replica.variant !== variant) continue;
+    if ((variant !== undefined && replica.variant !== variant) || isParticular(replica.variant)) continue;
     if (newest && newest.receivedAt >= replica.receivedAt) continue;
     if (index.validity(replica) === 'valid') newest = replica;
   }

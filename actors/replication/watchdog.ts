@@ -44,7 +44,7 @@ export class PeerWatchdog {
   readonly #requests: Pick<ReplicaRequests, 'send'>;
   readonly #deps: WatchdogDeps;
   readonly #breakers = new Breakers();
-  /** Duration of each home PoP's last fetch of a large body, ms. It replies only when it has the whole body. */
+  /** Duration of each peer's last fetch of a large body, ms. It replies only when it has the whole body. */
   readonly #largeFetchMs = new BoundedMap<PopId, number>(PEERS_MAX);
 
   constructor(requests: Pick<ReplicaRequests, 'send'>, deps: WatchdogDeps) {
@@ -61,14 +61,25 @@ export class PeerWatchdog {
     return PEER_SERVICES.filter((service) => this.skips(peer, service));
   }
 
-  /** Requests an offer, unless the peer is skipped. Throws `PEER_TIMEOUT` or any error of `ReplicaRequests.send`. */
-  async offer(peer: PopId, request: ReplicaRequest, waiter: Waiter): Offer {
-    const site = request.fetchOnBehalf?.site;
-    const service = site === undefined ? 'offers' : 'fetches';
-    if (this.skips(peer, service)) return undefined;
-    const offer =
-      site === undefined ? this.#stored(peer, request, waiter) : this.#fetched(peer, site, request, waiter);
-    return this.#record(peer, service, offer);
+  /**
+   * Requests an offer, unless the peer is skipped. `site` is set if the peer may be waiting for the origin of that site.
+   * Throws `PEER_TIMEOUT` or any error of `ReplicaRequests.send`.
+   */
+  async offer(peer: PopId, request: ReplicaRequest, waiter: Waiter, site?: SiteId): Offer {
+    if (this.skips(peer, site === undefined ? 'offers' : 'fetches')) return undefined;
+    if (site === undefined)
+      return this.reply(peer, this.#requests.send(peer, request, waiter.signal), waiter);
+    return this.#record(peer, 'fetches', this.#fetched(peer, site, request, waiter));
+  }
+
+  /** Waits for a call that a peer answers from its own state. Throws its error, or `PEER_TIMEOUT`. */
+  reply<T>(peer: PopId, call: Promise<T>, { awaited, silent }: Waiter): Promise<T> {
+    const replied = async (): Promise<T> => {
+      if (await this.#settles(call, this.#replyMs(peer), awaited)) return call;
+      silent?.(peer);
+      throw new PresageError('PEER_TIMEOUT');
+    };
+    return this.#record(peer, 'offers', replied());
   }
 
   /** Waits until a transfer has `begun`. Throws its error, or `PEER_TIMEOUT`. */
@@ -92,15 +103,8 @@ export class PeerWatchdog {
     return this.#replyMs(peer) + WORK_MS + 2 * usualMs;
   }
 
-  async #stored(peer: PopId, request: ReplicaRequest, { signal, awaited, silent }: Waiter): Offer {
-    const offer = this.#requests.send(peer, request, signal);
-    if (await this.#settles(offer, this.#replyMs(peer), awaited)) return offer;
-    silent?.(peer);
-    throw new PresageError('PEER_TIMEOUT');
-  }
-
   /**
-   * A home PoP that is late may be waiting for the origin, which another request would only burden. It gets more time if
+   * A fetcher that is late may be waiting for the origin, which another request would only burden. It gets more time if
    * it answers a request that needs no origin.
    */
   async #fetched(peer: PopId, site: SiteId, request: ReplicaRequest, waiter: Waiter): Offer {
@@ -116,7 +120,6 @@ export class PeerWatchdog {
     if (await this.#settles(offer, this.#replyMs(peer), awaited)) return offer;
     const probe = this.#requests.send(peer, { key16: request.key16, variant: request.variant });
     if (!(await this.#settles(Promise.race([offer, probe]), this.#replyMs(peer), awaited))) {
-      waiter.silent?.(peer);
       controller.abort(new PresageError('PEER_TIMEOUT'));
       throw controller.signal.reason;
     }

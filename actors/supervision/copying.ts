@@ -32,6 +32,7 @@ export function copierDeps(
       const own = { id: self.pop, name: self.name, region: self.region, capacities: parts.capacities() };
       return exclusionOf(own, { site, region: self.region }, charter.current()) === undefined;
     },
+    prefetches: (site) => sites.ofId(site)?.prefetch ?? false,
     originPriceOf: (site) => sites.ofId(site)?.originPrice ?? 0,
     tariff: () => tariffAt(charter.current().hours ?? [], self.region, demand.now()),
     nameOf: (key16) =>
@@ -44,12 +45,15 @@ export function copierDeps(
       const site = sites.ofId(id);
       if (!site || !siteAllows(site, self.name)) return undefined;
       return copying.copy(
-        key,
-        key16,
         isLocal ? { ...site, shield: 'off' } : site,
-        source,
-        pace,
-        worth.extentOf(request),
+        { key, key16 },
+        {
+          source,
+          pace,
+          bytes: worth.extentOf(request),
+          fields: request.part?.fields,
+          isAnnounced: request.kind === 'announcement',
+        },
       );
     },
     copied: (request, { key16, key, size }) => {

@@ -8,7 +8,7 @@ import type { Decision } from '../../protocol/decision/decision.ts';
 import type { AgreementSetup } from '../../protocol/decision/participant.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
-import type { Key16, PopId, ResourceKey } from '../../protocol/ids.ts';
+import type { PopId } from '../../protocol/ids.ts';
 import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/notices/notice.ts';
@@ -101,18 +101,23 @@ export interface AgreementMembership {
   decided(decision: Decision): void;
 }
 
+/** How a resource is copied. */
+export interface CopyOptions {
+  readonly source: ReplicaSource;
+  /** Resolves when `bytes` more may be received. */
+  readonly pace: (bytes: number) => Promise<void>;
+  /** Number of bytes to store from the start of a sliced file. By default, only its head is stored. */
+  readonly bytes?: number;
+  /** See `Part.fields`. */
+  readonly fields?: Replica['headers'] | undefined;
+  /** Whether an operator has named the resource, so that it is requested whatever its last response was. */
+  readonly isAnnounced?: boolean;
+}
+
 export interface Copying {
   readonly bytesPerSecond: number;
-  /** Copies a resource into the store. Awaits `pace` before it receives more bytes. */
-  copy(
-    key: ResourceKey,
-    key16: Key16,
-    site: Site,
-    source: ReplicaSource,
-    pace: (bytes: number) => Promise<void>,
-    /** See `ReplicaWorth.extentOf`. */
-    extent: number,
-  ): Promise<Replica | undefined>;
+  /** Copies a resource into the store. Returns `undefined` unless its response can be reused. */
+  copy(site: Site, name: Pick<Replica, 'key' | 'key16'>, options: CopyOptions): Promise<Replica | undefined>;
 }
 
 /** All PoPs with a valid certificate, this one included. */

@@ -104,6 +104,8 @@ async function standaloneIdentity(config: Config, now: number): Promise<Identity
     region: config.region,
     origin: config.origin,
     prefetch: config.http.prefetch === 'on',
+    clientAddress: config.http.clientAddress === 'on',
+    shareCookies: config.http.shareCookies === 'on',
     httpsRedirect: config.http.httpsRedirect === 'on',
     epochMs: config.epoch.length,
     key: raw,

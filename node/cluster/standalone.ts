@@ -21,6 +21,8 @@ export function standaloneCharter(options: {
   /** Default: true. */
   readonly prefetch?: boolean;
   readonly httpsRedirect?: boolean;
+  readonly clientAddress?: boolean;
+  readonly shareCookies?: boolean;
   readonly epochMs: number;
   readonly key: Uint8Array;
 }): Charter {
@@ -53,6 +55,8 @@ export function standaloneCharter(options: {
               prefetch: options.prefetch ?? true,
               httpsRedirect: options.httpsRedirect ?? false,
               cutOff: 'serve-stale',
+              ...(options.clientAddress === false && { clientAddress: false }),
+              ...(options.shareCookies && { shareCookies: true }),
             },
           ],
   };

@@ -92,6 +92,16 @@ export const KEYS = {
     '1h',
     'How long a stale response may be served while the origin fails, unless the response sets its own limit or forbids it.',
   ),
+  'http.clientAddress': key(
+    KINDS.toggle,
+    'on',
+    'Whether the origin gets X-Forwarded-For with requests whose response is never shared. Only without a charter.',
+  ),
+  'http.shareCookies': key(
+    KINDS.toggle,
+    'off',
+    'Whether all clients get the Set-Cookie of a stored response. Only without a charter.',
+  ),
   'http.prefetch': key(
     KINDS.toggle,
     'on',

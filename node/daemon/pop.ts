@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
+import { Fetchers } from '../../actors/replication/fetchers.ts';
 import { OfferValidator } from '../../actors/replication/offer-validator.ts';
 import { Puller } from '../../actors/replication/puller.ts';
 import { serveReplicas } from '../../actors/replication/server.ts';
@@ -11,7 +12,7 @@ import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
-import { PresageError } from '../../protocol/errors.ts';
+import { codeOf, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { verifyByPop } from '../../protocol/membership/pop-key.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
@@ -55,6 +56,7 @@ import {
   type Store,
 } from '../storage/storage.ts';
 import { Capacity } from './capacity.ts';
+import { purgeRekeyedSites } from './key-rules.ts';
 import { Traffic } from './traffic.ts';
 
 /**
@@ -118,6 +120,8 @@ export type PopConfig = Pick<
 /** Registers a shutdown phase. Phases run in reverse order of registration. */
 export type OnClose = (name: string, run: () => Promise<void> | void, deadlineMs?: number) => void;
 
+/** Reasons not to store a response that say nothing about the next one. */
+const BY_CHANCE = new Set(['partial', 'overload']);
 const SAMPLE_MS = 500;
 /** Longest wait for the leave request to be sent, real ms. */
 const LEAVE_MS = 2_000;
@@ -165,11 +169,17 @@ export async function startPop(
   const traffic = new Traffic(store.replicas.catalogue.worth, world.events);
   const base = { operator, sites, geography, names, store, capacity, observations, traffic, ...connections };
   const puller = createPuller(config, identity, base, world);
+  const fetchers = new Fetchers({
+    self: identity.self,
+    streams: connections.streams,
+    clock,
+    watchdog: puller.watchdog,
+  });
   const fronts = createFronts(config, identity, base, world, onClose);
   const edge: Edge = createEdge(
     config,
     identity,
-    { ...base, puller, fronts, platform, actors: () => actors },
+    { ...base, puller, fetchers, fronts, platform, actors: () => actors },
     world,
   );
   onClose('origin', () => origin.close());
@@ -184,7 +194,7 @@ export async function startPop(
     storage: storageOf(store),
     resources: { sites, names },
     planning: planningOf(config, identity, operator, platform, world),
-    copying: copyingOf(config, store, edge),
+    copying: copyingOf(config, edge),
     ...{ observations, capacities: () => capacity.report() },
     purged: (purges) => fronts.own?.purged(purges),
     publish: (next) => {
@@ -196,7 +206,7 @@ export async function startPop(
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
 
   const pop = { ...base, known, puller, edge, fronts, zones, actors, table: () => table };
-  servePeers(pop, puller, identity, { ...world, yieldTurn });
+  servePeers(pop, puller, fetchers, identity, { ...world, yieldTurn });
   followOperator(pop, world);
   const sample = () => {
     capacity.sample();
@@ -299,6 +309,7 @@ function createEdge(
     | 'fronts'
   > & {
     readonly puller: Puller;
+    readonly fetchers: Fetchers;
     readonly platform: Pick<Platform, 'origin' | 'memory' | 'yieldTurn'>;
     actors(): Actors;
   },
@@ -318,7 +329,8 @@ function createEdge(
     hostOf: resourceHosts(() => operator.charters.current(), names),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
     fill: peerFill({
-      ...{ puller, peers, replicas: index, nameOf, name, clock, metrics },
+      ...{ puller, peers, replicas: index, nameOf, name, metrics },
+      fetchers: pop.fetchers,
       reconciled: () => store.notices.reconciled,
       isAvoided: (peer) => pop.drains.isAvoided(peer),
     }),
@@ -383,16 +395,16 @@ function planningOf(
   };
 }
 
-const copyingOf = (config: PopConfig, { replicas }: Store, edge: Edge): Copying => ({
+const copyingOf = (config: PopConfig, edge: Edge): Copying => ({
   bytesPerSecond: config.mirror.bandwidth,
-  copy: (key, key16, site, source, pace, bytes) =>
-    edge.fetchIntoStore(replicas.begin(key, key16, site.id), site, key, source, pace, { bytes }),
+  copy: (site, name, options) => edge.copy(site, name, options),
 });
 
 /** Answers requests of other PoPs for replicas. */
 function servePeers(
   pop: Pick<Pop, 'store' | 'streams' | 'transfers' | 'sites' | 'names' | 'edge' | 'nameOf'>,
   puller: Puller,
+  fetchers: Fetchers,
   { self, privateKey }: Identity,
   { clock, demand, metrics, tracer, yieldTurn }: World & Pick<Platform, 'yieldTurn'>,
 ): void {
@@ -404,22 +416,19 @@ function servePeers(
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),
     forwardable: (key16) => puller.forwardable(key16),
-    fetchOnBehalf: (key, key16, site, { from, signal, isForRange = false }, variant) => {
-      names.learn(key16, { key, site: site.id });
-      if (variant !== undefined) return edge.refreshOnBehalf(site, { key, key16, variant });
-      const ticket = index.begin(key, key16, site.id);
-      return edge.fetchIntoStore(ticket, site, key, 'client', undefined, {
-        requester: { network: from, signal },
-        isForRange,
-      });
-    },
+    isFetcher: (file) => fetchers.isOwn(file),
+    fetchSlice: (site, slice, { from, signal }, isCopy) =>
+      edge.sliceOnBehalf(site, slice, { network: from, signal }, isCopy),
+    refresh: (site, name) => edge.refreshOnBehalf(site, name),
+    fetched: (key16, { from, signal }) => edge.finishFills(key16, { network: from, signal }),
+    isUncacheable: (key16) => !BY_CHANCE.has(edge.whyUncacheable(key16) ?? 'partial'),
   });
 }
 
 /** Applies new charters, founders and revocations, and proposes the documents that the operator has signed. */
 function followOperator(
   pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store'>,
-  { events }: World,
+  { events, log }: World,
 ): void {
   const { operator, actors, sites, geography, store } = pop;
   const { charters, founders } = operator;
@@ -429,12 +438,18 @@ function followOperator(
     store.trust.update(operator.revocations.revoked);
     actors.catalogue.tell({ type: 'trust-changed' });
   };
+  let rekeyed = Promise.resolve();
   const apply = () => {
     const charter = charters.current();
     sites.replace(charter);
     geography.replace(charter);
     updateTrust();
     void store.obey();
+    rekeyed = rekeyed
+      .then(() => purgeRekeyedSites(charter.sites, store, actors.notices))
+      .catch((error: unknown) =>
+        log.warn('a site with a new rule for keys could not be purged', { code: codeOf(error) }),
+      );
     actors.router.tell({ type: 'rebuild' });
     actors.forecaster.tell({ type: 'charter', charter, hash: charters.terms().hash });
   };

@@ -86,7 +86,8 @@ export class Front implements Lender {
     const { writeHead } = response;
     response.writeHead = (status, head) => {
       const { stored } = loan;
-      const isShared = stored && stored.replica.key16 === sharedAs && !stored.setsCookie;
+      const isShared =
+        stored && stored.replica.key16 === sharedAs && !stored.setsCookie && !stored.isParticular;
       const wanted = isShared ? this.#longestLease(stored, status) : undefined;
       const lease = wanted && this.#grant(wanted, message, response, written.promise);
       return writeHead.call(response, status, this.adapter.mark(unreserved(head), lease).flat());

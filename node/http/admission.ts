@@ -43,6 +43,7 @@ export class Admission {
       throw new PresageError('HTTP_MALFORMED', 'forwarding loop: Via already names this PoP', {
         status: 508,
       });
+    request.resolved = resolved;
     const requested = { request, resolved };
     requireHttps(requested);
     if (resolved.site.private)

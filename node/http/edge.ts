@@ -1,9 +1,11 @@
+import type { CopyOptions } from '../../actors/supervision/parts.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
+import { siteAllows } from '../../protocol/charter/charter.ts';
 import { coded, codeOf, type ErrorCode } from '../../protocol/errors.ts';
-import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
-import type { FetchTicket, Replica, ReplicaSource } from '../../protocol/replica.ts';
+import { type Key16, key16Of } from '../../protocol/ids.ts';
+import type { Replica } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
-import { SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES, sliceOf } from '../../protocol/slices.ts';
+import { type Slice, type SlicedFile, STORED_HEAD_BYTES, sliceOf } from '../../protocol/slices.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
 import type { Endpoint } from '../config/units.ts';
 import { Admission } from './admission.ts';
@@ -15,12 +17,13 @@ import type { RequestRecorder } from './cache/observation.ts';
 import { Quotas, type Requester } from './cache/quotas.ts';
 import type { Exchange, Resolved, ResolvedRequest } from './cache/request.ts';
 import { abortStalled } from './cache/stalled-responses.ts';
+import type { StoredResponse } from './cache/stored-response.ts';
 import { UsualScheme } from './cache/usual-scheme.ts';
 import type { EdgeTls } from './connections/certificates.ts';
 import { type ListenerGroup, Listeners } from './connections/listeners.ts';
-import { type HttpRequest, type HttpResponse, hostOf, onHead } from './connections/messages.ts';
+import { type HttpRequest, type HttpResponse, hasBody, hostOf, onHead } from './connections/messages.ts';
 import { backgroundRequest, commonFields, fieldsSelecting } from './fetching/background.ts';
-import type { FillRequest, Pace, Uncacheable } from './fetching/fill.ts';
+import type { FillRequest, Uncacheable } from './fetching/fill.ts';
 import { Fills } from './fetching/fills.ts';
 import { Refresher, type VariantName } from './fetching/refresher.ts';
 import { SliceReader } from './fetching/slice-reader.ts';
@@ -39,14 +42,6 @@ const sharedKey = ({ request, resolved }: ResolvedRequest): Key16 | undefined =>
   request.method !== 'GET' || request.hasAuthorization || resolved.signed || resolved.site.private
     ? undefined
     : resolved.key16;
-
-interface FetchOptions {
-  readonly requester?: Requester;
-  /** See `Pull.isForRange`. */
-  readonly isForRange?: boolean;
-  /** Number of bytes to store from the start of a sliced file. By default, only its head is stored. */
-  readonly bytes?: number;
-}
 
 /** The parts of an edge that serve its threads. */
 export interface EdgeCore {
@@ -93,7 +88,7 @@ export class Edge {
     this.#fills = new Fills(context);
     this.#refresher = new Refresher(context, this.#fills);
     this.#server = new Server(context, this.#lookup, this.#fills);
-    this.#prefetcher = new Prefetcher(context, this.#lookup, this.#refresher);
+    this.#prefetcher = new Prefetcher(context, this.#lookup, this.#refresher, this.#fills.cacheability);
     this.#clients = new Clients(deps.regionOf, context.options.trusted, deps.clientKey);
     this.#admission = new Admission(context, this.#lookup);
     this.#hits = new MemoryHits(context, this.#lookup, this.#clients, this.#observe);
@@ -170,63 +165,79 @@ export class Edge {
   }
 
   /**
-   * Fetches a resource into the store without a client, collapsed with client requests for it. With `pace`, other PoPs
-   * are tried first; otherwise only the origin is used. Returns `undefined` if the response could not be stored. Throws
-   * if the origin fails.
+   * Fetches a resource into the store without a client, from other PoPs or the origin, collapsed with client requests
+   * for it. Returns `undefined` unless the response can be reused. Throws if the origin fails.
    */
-  async fetchIntoStore(
-    ticket: FetchTicket,
+  async copy(
     site: Site,
-    key: ResourceKey,
-    source: ReplicaSource,
-    pace?: Pace,
-    { requester, isForRange, bytes = 0 }: FetchOptions = {},
+    name: Pick<Resolved, 'key' | 'key16'>,
+    options: CopyOptions,
   ): Promise<Replica | undefined> {
-    const how = {
-      source,
-      askPeers: pace !== undefined,
-      ...(requester && { requester }),
-      ...(pace && { pace }),
-    };
-    const slice = sliceOf(key);
+    const { source, pace, bytes = 0, fields = [] } = options;
+    const how = { source, pace, askPeers: true };
+    const slice = sliceOf(name.key);
     if (slice) return this.#readerOf(site, slice.file, how)?.store(slice.index);
-    const replicas = await this.#context.deps.index.load(ticket.key16);
-    const request = backgroundRequest(
-      this.#context.via,
-      site,
-      { key, key16: ticket.key16 },
-      commonFields(site.httpsRedirect || this.#scheme.isHttps),
-    );
+    if (!options.isAnnounced && this.#fills.cacheability.isFutile(name)) return undefined;
+    const { index, demand } = this.#context.deps;
+    const replicas = await index.load(name.key16);
+    const selecting = new Map([...commonFields(site.httpsRedirect || this.#scheme.isHttps), ...fields]);
+    const request = backgroundRequest(this.#context.via, site, name, [...selecting]);
     // After a soft purge, revalidation avoids downloading the body again.
-    const stored = this.#lookup.select(request.resolved, request.lines, replicas)?.stored;
+    const held = this.#lookup.select(request.resolved, request.lines, replicas)?.stored;
     // Demand for a sliced file has the size of its head. Any other file of that size costs one more request.
-    const wantsHead = isForRange || stored?.file !== undefined || bytes === STORED_HEAD_BYTES;
+    const wantsHead = held?.file !== undefined || bytes === STORED_HEAD_BYTES;
     const replica = await this.#fills.complete({
-      ...{ ...request, ...how, stored, ticket },
+      ...request,
+      ...how,
+      stored: held,
       // A copy may be too early, or lack a header that clients send. Its error or redirect must not reach them.
-      ...((pace || isForRange) && { requiredStatus: 200 }),
+      requiredStatus: 200,
       ...(wantsHead && { extent: 'head' }),
-      // The origin may ignore the range.
-      ...(isForRange && { maxBytes: SLICE_BYTES }),
     });
-    if (!replica) return undefined;
-    const { file } = this.#context.stored(replica, site.private);
-    if (file && bytes > replica.size) await this.#readerOf(site, file, how)?.copy(Math.min(bytes, file.size));
-    this.#prefetcher.fetched(request.resolved, replica);
-    this.#refresher.watch(this.#context.stored(replica, site.private), this.#context.deps.demand.now());
+    const stored = replica && this.#context.stored(replica, site);
+    // Clients would wait for the origin all the same.
+    if (!stored || (stored.lifetimeMs === 0 && !options.isAnnounced)) return undefined;
+    const { file } = stored;
+    if (file && bytes > stored.replica.size)
+      await this.#readerOf(site, file, how)?.copy(Math.min(bytes, file.size));
+    this.#prefetcher.fetched(request.resolved, stored.replica);
+    this.#refresher.watch(stored, demand.now());
     return replica;
+  }
+
+  /** Stores a slice for a peer. Throws if the origin fails. */
+  async sliceOnBehalf(
+    site: Site,
+    slice: Slice,
+    requester: Requester,
+    isCopy: boolean,
+  ): Promise<Replica | undefined> {
+    return this.#readerOf(site, slice.file, { source: 'client', askPeers: false, requester }, !isCopy)?.store(
+      slice.index,
+    );
+  }
+
+  /** See `Fills.finish`. */
+  finishFills(key16: Key16, peer: Requester): Promise<void> {
+    return this.#fills.finish(key16, peer);
+  }
+
+  /** Returns the caching metadata of a replica, as requests use it. */
+  parse(replica: Replica): StoredResponse {
+    return this.#context.stored(replica);
   }
 
   /** Returns a reader without a client, or `undefined` if only a client can select the variant. */
   #readerOf(
     site: Site,
     file: SlicedFile,
-    how: Pick<FillRequest, 'source' | 'askPeers'>,
+    how: Pick<FillRequest, 'source' | 'askPeers'> & Partial<FillRequest>,
+    isAwaited = false,
   ): SliceReader | undefined {
     const fields = fieldsSelecting(file.variant);
     if (!fields) return undefined;
     const name = { key: file.key, key16: key16Of(file.key, site.secret) };
-    const request = { ...backgroundRequest(this.#context.via, site, name, fields), ...how };
+    const request = { ...backgroundRequest(this.#context.via, site, name, fields, isAwaited), ...how };
     return new SliceReader(this.#context, this.#fills, file, { ...request, stored: undefined, isBulk: true });
   }
 
@@ -235,9 +246,9 @@ export class Edge {
     return this.#refresher.refreshOnBehalf(site, name);
   }
 
-  /** See `Fills.whyUncacheable`. */
+  /** Returns why the last response for a resource could not be stored, if so. */
   whyUncacheable(key16: Key16): Uncacheable | undefined {
-    return this.#fills.whyUncacheable(key16);
+    return this.#fills.cacheability.whyUncacheable(key16);
   }
 
   /** Serves one request from any kind of connection. Calls `onHit` before it sends a response from memory. */
@@ -268,7 +279,7 @@ export class Edge {
       return;
     }
     const loan = lender?.lend(message, response, sharedKey(requested));
-    const hit = !loan && !message.upgrade && this.#hits.take(client, requested);
+    const hit = !loan && !message.upgrade && !hasBody(message) && this.#hits.take(client, requested);
     if (hit) {
       onHit?.(requested);
       response.writeHead(hit.status, [...hit.fields]).end(hit.body);
@@ -277,7 +288,7 @@ export class Edge {
     const startedAt = this.#context.deps.clock.monotonic();
     this.recorder
       .around(message, () =>
-        this.#serveWithinQuota(client, { ...requested, message, response, loan }, startedAt),
+        this.#serveWithinQuota(client, { ...requested, client, message, response, loan }, startedAt),
       )
       .catch((error) =>
         this.#quotas.refuse(codeOf(error), () => this.#refuse(message, response, error, startedAt)),
@@ -292,12 +303,12 @@ export class Edge {
     const { raw, target } = received.request;
     this.#context.limits.head.record(raw.reduce((sum, { length }) => sum + length, target.length));
     const permit = this.#quotas.admit(client);
-    const usedSlice = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
+    const usedSlice = ({ key, key16, site, signed, hasQuery }: Resolved, size: number, isReusable: boolean) =>
       this.#context.deps.observeSlice?.({
         ...{ key, key16, site, size, region: client.region, clientPrefixHash: client.prefixHash },
         // The request for the file counts all bytes.
         ...{ bytes: 0, at: this.#context.deps.demand.now(), query: hasQuery },
-        shareable: !received.request.hasAuthorization && !signed,
+        shareable: isReusable && !received.request.hasAuthorization && !signed,
       });
     const exchange = { ...received, permit, usedSlice };
     exchange.response.on('close', permit.abandon);
@@ -323,11 +334,26 @@ export class Edge {
     onHead(exchange.response, () => {
       waitMs = this.#context.deps.clock.monotonic() - startedAt;
     });
+    const isRead = (method === 'GET' || method === 'HEAD') && !exchange.message.upgrade;
+    const bypass = isRead ? this.#whyBypassed(exchange) : undefined;
     const served =
-      (method === 'GET' || method === 'HEAD') && !exchange.message.upgrade
+      isRead && !bypass
         ? await this.#server.respond(exchange)
-        : await forwardUnsafe(this.#context, this.#lookup, this.#fills, exchange);
+        : await forwardUnsafe(
+            this.#context,
+            this.#lookup,
+            this.#fills,
+            exchange,
+            bypass && `fwd=bypass; detail=${bypass}`,
+          );
     this.#observe(client, exchange, at, startedAt, { ...served, waitMs });
+  }
+
+  #whyBypassed({ message, resolved }: Exchange): string | undefined {
+    // DNS sends no clients to a PoP that may not store the site, but those that arrive are still served.
+    if (!siteAllows(resolved.site, this.#context.options.name)) return 'not-allowed';
+    // A body is not part of the key, but could change the response.
+    return hasBody(message) ? 'body' : undefined;
   }
 
   readonly #observe: OnServed = (client, requested, at, startedAt, served) => {
@@ -337,17 +363,16 @@ export class Edge {
     const { request, resolved } = requested;
     const replica = served.used?.replica;
     let mirrored = false;
-    if (replica && replica.source !== 'client' && !this.#used.has(replica)) {
+    if (replica && served.hit !== 'revalidated' && replica.source !== 'client' && !this.#used.has(replica)) {
       // A replica becomes a new object each time that it is read from disk.
       mirrored = this.#context.deps.isUnusedCopy?.(replica.key16) ?? true;
       this.#used.add(replica);
     }
-    const shareable =
-      !request.hasAuthorization &&
-      !served.setsCookie &&
-      served.status !== 101 &&
-      !resolved.signed &&
-      (request.method === 'GET' || request.method === 'HEAD');
+    const shareable = served.isReusable && !request.hasAuthorization && !resolved.signed;
+    const askedOrigin =
+      served.hit === 'revalidated' ||
+      served.hit === 'pass' ||
+      (served.hit === 'miss' && served.isCollapsed === false);
     if (shareable && served.used) this.#refresher.watch(served.used, at);
     this.#context.deps.observe({
       key16: resolved.key16,
@@ -360,6 +385,7 @@ export class Edge {
       status: served.status,
       hit: served.hit,
       mirrored,
+      askedOrigin,
       at,
       waitMs: served.waitMs ?? durationMs,
       shareable,

@@ -8,7 +8,7 @@ import type { CountedRequest, EdgeRequest, ResolvedRequest } from './cache/reque
 import type { StoredResponse } from './cache/stored-response.ts';
 import { evaluate, type Precondition } from './caching/validators.ts';
 import type { FindHit } from './connections/known-requests.ts';
-import type { HttpRequest } from './connections/messages.ts';
+import { type HttpRequest, hasBody } from './connections/messages.ts';
 import type { PreparedResponse } from './connections/prepared-response.ts';
 import { PreparedResponses } from './prepared-responses.ts';
 
@@ -50,7 +50,8 @@ export class MemoryHits {
   /** Like `find`, for a request from Node's servers. */
   findFor(message: HttpRequest): PreparedResponse | undefined {
     const sender = this.#clients.senderOf(message);
-    if (message.upgrade || (sender.isFront && this.#context.deps.lender)) return undefined;
+    if (message.upgrade || hasBody(message) || (sender.isFront && this.#context.deps.lender))
+      return undefined;
     const requested = this.#admission.tryAdmit(message, sender);
     return requested && this.take(this.#clients.behind(sender, message.rawHeaders), requested);
   }
@@ -80,7 +81,6 @@ export class MemoryHits {
     }
     stored.usedAt = now;
     deps.index.touch(replica);
-    const { setsCookie } = stored;
     const bytes = body?.length ?? 0;
     this.#onServed(client, requested, now, startedAt, {
       status: response.status,
@@ -88,7 +88,7 @@ export class MemoryHits {
       hit: 'hit',
       size: replica.size,
       used: stored,
-      setsCookie,
+      isReusable: stored.isReusable,
     });
     return response;
   }

@@ -6,7 +6,7 @@ import { notFromStore, type Served } from './cache/observation.ts';
 import type { Exchange } from './cache/request.ts';
 import { type BodySource, type Draft, rangesToSend, send } from './cache/response.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
-import { withoutLines } from './caching/fields.ts';
+import { type Fields, withoutLines } from './caching/fields.ts';
 import type { OriginResponse } from './connections/origin.ts';
 import { clientFill } from './fetching/client-fill.ts';
 import type { Streaming } from './fetching/fill.ts';
@@ -37,23 +37,25 @@ export class Sender {
     now: number,
     status: string,
     hit: Served['hit'],
+    personal: Fields = [],
   ): Promise<Served | undefined> {
     const { deps } = this.#context;
     const { request, response, loan } = exchange;
-    const { replica, file } = stored;
+    const { replica, file, isReusable } = stored;
     const body: BodySource = {
       size: replica.size,
       whole: replica.body ?? deps.blobs.peek(replica.content),
       read: (start, end) => this.#context.read(replica, start, end),
     };
-    const draft = (cacheStatus: string) => this.#draft(stored, now, cacheStatus, body);
+    const draft = (cacheStatus: string) => this.#draft(stored, now, cacheStatus, body, personal);
     stored.usedAt = now;
     deps.index.touch(replica);
-    if (file) return this.#sendSliced(exchange, { file, draft, cacheStatus: status, hit, used: stored });
-    if (loan) loan.stored = stored;
+    if (file)
+      return this.#sendSliced(exchange, { file, draft, cacheStatus: status, hit, used: stored, isReusable });
+    if (loan && personal.length === 0) loan.stored = stored;
     try {
       const sent = await send(request, response, draft(status), deps.clock.now());
-      return { ...sent, hit, size: replica.size, used: stored, setsCookie: stored.setsCookie };
+      return { ...sent, hit, size: replica.size, used: stored, isReusable };
     } catch (error) {
       if (loan) loan.stored = undefined;
       await this.#context.lost(replica, error);
@@ -61,15 +63,15 @@ export class Sender {
     }
   }
 
-  #draft(stored: StoredResponse, now: number, status: string, body: BodySource): Draft {
+  #draft(stored: StoredResponse, now: number, status: string, body: BodySource, personal: Fields): Draft {
     const age = Math.floor(stored.ageMs(now) / 1000);
     const ttl = Math.floor(stored.lifetimeMs / 1000) - age;
     const cacheStatus = `${this.#context.pop}; ${status}; ttl=${ttl}`;
     return {
       status: stored.replica.status,
       stored: stored.headers,
-      head: stored.head(age, cacheStatus),
-      shortHead: stored.shortHead(age, cacheStatus),
+      head: [...stored.head(age, cacheStatus), ...personal.flat()],
+      shortHead: [...stored.shortHead(age, cacheStatus), ...personal.flat()],
       body,
       timeoutMs: this.#context.options.clientTimeoutMs,
     };
@@ -116,7 +118,7 @@ export class Sender {
       body,
       timeoutMs: options.clientTimeoutMs,
     };
-    return { ...notFromStore(await send(request, response, draft, deps.clock.now()), hit, headers), size };
+    return { ...notFromStore(await send(request, response, draft, deps.clock.now()), hit), size };
   }
 
   #streamingDraft({ resolved }: Exchange, streaming: Streaming, leader: boolean, status: string): Draft {
@@ -154,16 +156,24 @@ export class Sender {
   ): Promise<Served | undefined> {
     const { deps, pop } = this.#context;
     const { request, response, resolved } = exchange;
-    const { file } = streaming;
+    const { file, isReusable } = streaming;
     const draft = (cacheStatus: string) => this.#streamingDraft(exchange, streaming, leader, cacheStatus);
-    if (file) return this.#sendSliced(exchange, { file, draft, cacheStatus: status, hit, used: undefined });
+    if (file)
+      return this.#sendSliced(exchange, {
+        file,
+        draft,
+        cacheStatus: status,
+        hit,
+        used: undefined,
+        isReusable,
+      });
     try {
       const sent = await send(request, response, draft(status), deps.clock.now());
       const size = streaming.length ?? streaming.body.length;
       const { headers, body } = streaming;
       // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
       const isScanned = sent.bytes === size && (leader || !formatOf(resolved.path, headers));
-      const served = { ...notFromStore(sent, hit, headers), size };
+      const served = { ...notFromStore(sent, hit, isReusable), size, isCollapsed: !leader };
       return isScanned ? { ...served, content: { headers, read: () => body.read() } } : served;
     } catch (error) {
       const failure = coded(error);
@@ -177,7 +187,7 @@ export class Sender {
     const { headers } = response;
     const { site, path } = exchange.resolved;
     if (!site.prefetch || !formatOf(path, headers) || this.#recordings >= RECORDINGS_MAX)
-      return notFromStore(await pass(this.#context, exchange, response, status), 'pass', headers);
+      return notFromStore(await pass(this.#context, exchange, response, status), 'pass');
     const pieces: Buffer[] = [];
     let length = 0;
     this.#recordings += 1;
@@ -187,7 +197,7 @@ export class Sender {
     }).finally(() => {
       this.#recordings -= 1;
     });
-    const served = notFromStore(sent, 'pass', headers);
+    const served = notFromStore(sent, 'pass');
     return sent.whole ? { ...served, content: { headers, read: () => pieces } } : served;
   }
 }

@@ -1,18 +1,19 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
-import { siteAllows } from '../../protocol/charter/charter.ts';
 import { PresageError } from '../../protocol/errors.ts';
-import type { Key16 } from '../../protocol/ids.ts';
+import type { Key16, SiteId } from '../../protocol/ids.ts';
 import { exceeds } from '../../protocol/ports/metrics.ts';
+import { commonVariant } from '../../protocol/replica.ts';
 import type { EdgeContext } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { type Lookup, reuseOf, type Selected } from './cache/lookup.ts';
 import { notFromStore, type Served } from './cache/observation.ts';
 import type { EdgeRequest, Exchange } from './cache/request.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
-import { endToEnd } from './caching/fields.ts';
+import { endToEnd, type Fields } from './caching/fields.ts';
 import { isEventStream } from './caching/media-types.ts';
 import { parseRanges, rangeIn } from './caching/ranges.ts';
 import { NARROWING } from './caching/request-fields.ts';
+import { variantFor } from './caching/variants.ts';
 import { variantOf } from './caching/vary.ts';
 import type { OriginResponse } from './connections/origin.ts';
 import { clientFill } from './fetching/client-fill.ts';
@@ -66,6 +67,8 @@ export class Server {
   readonly #sender: Sender;
   /** What to do with the next range of a file that was not sliced: fetch all of it, or pass the range on at once. */
   readonly #unsliced = new BoundedMap<Key16, 'fetch' | 'pass'>(UNSLICED_MAX);
+  /** Sites whose hanging origin is being tested. */
+  readonly #tested = new Set<SiteId>();
 
   constructor(context: EdgeContext, lookup: Lookup, fills: Fills) {
     this.#context = context;
@@ -75,12 +78,8 @@ export class Server {
   }
 
   async respond(exchange: Exchange, isDelayed = false): Promise<Served> {
-    const { deps, options, pop } = this.#context;
+    const { deps, pop } = this.#context;
     const { request, response, resolved } = exchange;
-    if (!siteAllows(resolved.site, options.name)) {
-      // This PoP may not store the site. DNS sends no clients here, but those that arrive are still served.
-      return forwardRange(this.#context, exchange, `${pop}; fwd=bypass; detail=not-allowed`);
-    }
     // `send` enforces this limit.
     if (request.range) exceeds(this.#context.limits.ranges, request.range.split(',').length);
     const replicas = await deps.index.load(resolved.key16);
@@ -92,7 +91,7 @@ export class Server {
     }
     const use = selected && reuseOf(selected, request, now);
     if (selected && use !== 'revalidate') {
-      if (use === 'while-revalidating') this.#refresh(exchange, selected);
+      if (use === 'while-revalidating') void this.#refresh(exchange, selected);
       const fresh = selected.stored.fresh(now);
       const status = fresh ? 'hit' : 'hit; detail=stale';
       const sent = await this.#sender.sendStored(
@@ -117,18 +116,39 @@ export class Server {
     }
     const absent = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
     const why = !selected ? absent : selected.stored.fresh(now) ? 'request' : 'stale';
-    // A fill for an event stream would make the home PoP subscribe too.
-    if (request.method === 'HEAD' || isEventStream(request.lines('accept')[0]))
+    const stale = selected && (await this.#whileOriginHangs(exchange, selected, now));
+    if (stale) return stale;
+    if (!canFill(request, selected))
       return forwardRange(this.#context, exchange, `${pop}; fwd=${why}`, selected?.stored);
     return this.#fetch({ ...exchange, why, selected, isDelayed, askPeers: true, uncollapsed: false });
+  }
+
+  /** Serves a stale response at once if a fetch would probably time out. One request at a time tests the origin. */
+  async #whileOriginHangs(exchange: Exchange, selected: Selected, now: number): Promise<Served | undefined> {
+    const { id } = exchange.resolved.site;
+    if (!this.#fills.hangs(id) || !clientFill(this.#context, exchange, selected, false).staleIfError)
+      return undefined;
+    if (!this.#tested.has(id)) {
+      this.#tested.add(id);
+      void this.#refresh(exchange, selected).then(() => this.#tested.delete(id));
+    }
+    return this.#sender.sendStored(
+      exchange,
+      selected.stored,
+      now,
+      'fwd=stale; detail=ORIGIN_TIMEOUT',
+      'stale',
+    );
   }
 
   async #fetch(miss: Miss): Promise<Served> {
     const { request, resolved, why, permit } = miss;
     const { key16 } = resolved;
     for (let attempt = 0; ; attempt++) {
-      const hitForMiss = this.#fills.hitForMiss(key16);
-      const particular = hitForMiss || this.#fills.varies(key16) || !request.directives.empty;
+      const asked = { resolved, lines: request.lines };
+      const hitForMiss = this.#fills.cacheability.isPassed(asked);
+      const isAlone = this.#fills.cacheability.skipsCollapsing(asked);
+      const particular = isAlone || this.#fills.varies(key16) || !request.directives.empty;
       if (particular && !miss.selected && attempt === 0) {
         const served = await this.#awaitEnding(miss);
         if (served) return served;
@@ -144,13 +164,15 @@ export class Server {
         this.#context,
         miss,
         miss.selected,
-        hitForMiss || miss.uncollapsed || (isFirstRange && unsliced === 'pass'),
+        isAlone || miss.uncollapsed || (isFirstRange && unsliced === 'pass'),
         miss.response,
       );
       const delay = miss.isDelayed || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
       // The response may be stored by the end of the delay.
       if (delay) return delay.then(() => this.respond(miss, true));
       if (permit.signal.aborted) throw permit.signal.reason;
+      // A peer may store what the origin has since made private. That only similar URLs were private says less.
+      const isWithdrawn = hitForMiss || this.#fills.cacheability.isPassed({ resolved, lines: () => [] });
       const { fill, leader } = this.#fills.join({
         ...wanted,
         // One byte must not cost a file. Any other status than 200 may be due to the range.
@@ -159,7 +181,7 @@ export class Server {
           requiredStatus: 200,
           ownRange: endToEnd(request.raw).filter(([name]) => NARROWING.has(name)),
         }),
-        askPeers: wanted.askPeers && miss.askPeers,
+        askPeers: miss.askPeers && isShared && !miss.selected && !miss.uncollapsed && !isWithdrawn,
       });
       const { ending: whole, headReceived: late } = fill;
       const filled = { fill, leader, whole, late, wanted, isFirstRange, staleIfError: wanted.staleIfError };
@@ -199,10 +221,10 @@ export class Server {
   async #useStored(
     miss: Miss,
     { leader }: Filled,
-    { replica, how }: Extract<Outcome, { kind: 'stored' }>,
+    { replica, how, personal }: Extract<Outcome, { kind: 'stored' }>,
   ): Promise<Served | undefined> {
     const { deps } = this.#context;
-    const stored = this.#context.stored(replica, miss.resolved.site.private);
+    const stored = this.#context.stored(replica, miss.resolved.site);
     const validity = deps.index.validity(replica);
     const now = deps.demand.now();
     // If the peer's replica is stale or another variant, the next attempt must go to the origin.
@@ -221,7 +243,14 @@ export class Server {
       how
     ];
     const status = `fwd=${miss.why}; ${detail}${leader ? '' : '; collapsed'}`;
-    return this.#sendSelected(miss, stored, now, status, how === 'peer' ? how : 'revalidated');
+    return this.#sendSelected(
+      miss,
+      stored,
+      now,
+      status,
+      how === 'peer' ? how : 'revalidated',
+      leader ? personal : [],
+    );
   }
 
   async #useStreaming(
@@ -232,7 +261,12 @@ export class Server {
     const { request, why } = miss;
     const now = this.#context.deps.demand.now();
     if (!leader) {
-      if (variantOf(streaming.names, request.lines) !== streaming.variant) return undefined;
+      const head = { status: streaming.file ? 200 : streaming.status, headers: streaming.headers };
+      if (variantFor(request.lines, head) !== streaming.variant) {
+        // Unless Vary tells the requests apart, the next attempt would join the same fill.
+        miss.uncollapsed ||= variantOf(streaming.names, request.lines) === commonVariant(streaming.variant);
+        return undefined;
+      }
       if (!streaming.body.joinable || now - streaming.bornAt >= streaming.lifetimeMs) {
         this.#fills.withdraw(fill);
         return undefined;
@@ -298,6 +332,8 @@ export class Server {
   }
 
   async #useFailure(miss: Miss, { staleIfError }: Filled, error: PresageError): Promise<Served | undefined> {
+    // The request has joined a copy that gave up without asking the origin.
+    if (error.code === 'CONTENT_UNCACHEABLE') return undefined;
     const { deps, pop } = this.#context;
     const { selected, why, response } = miss;
     // A purge may have arrived during the failed request.
@@ -310,12 +346,12 @@ export class Server {
   }
 
   /** Revalidates a stale response in the background. */
-  #refresh(exchange: Exchange, selected: Selected): void {
+  async #refresh(exchange: Exchange, selected: Selected): Promise<void> {
     // Without a signal, the fill outlives the request.
     const requester = { network: exchange.permit.network };
     const request = { ...clientFill(this.#context, exchange, selected, false), requester };
     // The origin client counts failures, and the next request tries again.
-    this.#fills.complete(request).catch(() => undefined);
+    await this.#fills.complete(request).catch(() => undefined);
   }
 
   /** Like `Sender.sendStored`, but also clears the selection of the miss if the response cannot be sent. */
@@ -325,11 +361,27 @@ export class Server {
     now: number,
     status: string,
     hit: Served['hit'],
+    personal?: Fields,
   ): Promise<Served | undefined> {
-    const served = await this.#sender.sendStored(miss, stored, now, status, hit);
+    const served = await this.#sender.sendStored(miss, stored, now, status, hit, personal);
     if (!served) miss.selected = undefined;
     return served;
   }
+}
+
+/**
+ * Whether a request may be turned into one for the whole response. An event stream must not wait for another subscriber,
+ * a signature may cover conditions and ranges, and only the origin can tell whether If-Match holds for a personal response.
+ */
+function canFill(request: EdgeRequest, selected: Selected | undefined): boolean {
+  const { method, lines, hasAuthorization, conditional, conditions, range } = request;
+  if (method === 'HEAD' || isEventStream(lines('accept')[0])) return false;
+  // The first range of a file reaches the origin with its conditions.
+  if (range !== undefined && !selected) return true;
+  if (hasAuthorization) return !conditional && range === undefined;
+  return (
+    selected !== undefined || (conditions.ifMatch === undefined && conditions.ifUnmodifiedSince === undefined)
+  );
 }
 
 /** Whether the requested range is more than `AHEAD_MAX_BYTES` ahead of the received bytes. */

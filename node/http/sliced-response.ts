@@ -1,9 +1,10 @@
 import { coded, codeOf } from '../../protocol/errors.ts';
+import { isParticular } from '../../protocol/replica.ts';
 import { HEAD_BYTES, SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES } from '../../protocol/slices.ts';
 import type { EdgeContext } from './cache/context.ts';
 import { sendError } from './cache/error-response.ts';
 import { notFromStore, type Served } from './cache/observation.ts';
-import type { Exchange } from './cache/request.ts';
+import type { Exchange, Resolved } from './cache/request.ts';
 import { type BodySource, type Draft, rangesToSend, send } from './cache/response.ts';
 import { withoutLines } from './caching/fields.ts';
 import type { ByteRange } from './caching/ranges.ts';
@@ -17,7 +18,7 @@ import { SliceReader } from './fetching/slice-reader.ts';
 const CHECKED_BYTES = 64 * SLICE_BYTES;
 
 /** The head of a sliced file, stored or arriving, and how it would be served by itself. */
-export interface Head extends Pick<Served, 'hit' | 'used'> {
+export interface Head extends Pick<Served, 'hit' | 'used' | 'isReusable'> {
   readonly file: SlicedFile;
   readonly cacheStatus: string;
   draft(cacheStatus: string): Draft;
@@ -32,7 +33,7 @@ export async function sendSliced(
   fills: Fills,
   exchange: Exchange,
   wanted: FillRequest,
-  { file, hit, used, ...head }: Head,
+  { file, hit, used, isReusable, ...head }: Head,
 ): Promise<Served | undefined> {
   const { deps, pop } = context;
   const { request, response, permit, usedSlice } = exchange;
@@ -40,8 +41,13 @@ export async function sendSliced(
   if (fills.slicer.isRetired(file) && !own()) return undefined;
   const { stored: headers, body: headBody } = head.draft(head.cacheStatus);
   // Slices belong to the version, so the interim responses of their requests are not for this client.
-  const { interim: _, ...forSlices } = withoutUnkeyed(wanted, headers);
-  const client = { beforeFetch: permit.beforeFetch, used: usedSlice };
+  const { interim: _, ...forSlices } = isParticular(file.variant)
+    ? { ...wanted, askPeers: false }
+    : withoutUnkeyed(wanted, headers);
+  const client = {
+    beforeFetch: permit.beforeFetch,
+    used: (slice: Resolved, size: number) => usedSlice(slice, size, isReusable),
+  };
   const reader = new SliceReader(context, fills, file, { ...forSlices, isBulk: !request.range }, client);
   const isFromStore = hit === 'hit' || hit === 'stale';
   const mayFetch = !request.directives.has('only-if-cached');
@@ -95,7 +101,7 @@ export async function sendSliced(
     const how = hit === 'miss' ? hit : (reader.fetched ?? hit);
     // Slices have their own demand, so that for the resource concerns only the head.
     return {
-      ...notFromStore(sent, how, headers),
+      ...notFromStore(sent, how, isReusable),
       used,
       size: STORED_HEAD_BYTES,
       content: { headers, read: () => [] },

@@ -30,9 +30,9 @@ function classify({ key16, key }: Demand) {
   return found;
 }
 
-/** Converts a request that the edge served into an observation of demand, and records its key in `names`. */
+/** Converts a request that the edge served into an observation of demand, and records its key in `names` if peers may know it. */
 export function demandOfEdge(seen: Demand, names: Names): Observation {
-  names.learn(seen.key16, { key: seen.key, site: seen.site.id });
+  if (seen.shareable) names.learn(seen.key16, { key: seen.key, site: seen.site.id });
   const { kind, group } = classify(seen);
   return {
     key16: seen.key16,
@@ -43,12 +43,20 @@ export function demandOfEdge(seen: Demand, names: Names): Observation {
     clientPrefix: Number.parseInt(seen.clientPrefixHash.slice(0, 8), 16) >>> 0,
     at: seen.at,
     shareable: seen.shareable,
+    askedOrigin: seen.askedOrigin ?? false,
     query: seen.query,
     kind,
     group,
     count: seen.count ?? 1,
   };
 }
+
+/**
+ * Successful requests in a log after which PoPs may request a URL on their own. A log does not tell whether a response
+ * could be stored, and a one-time link must not be repeated.
+ */
+const SUCCESSES_MIN = 3;
+const LOGGED_MAX = 100_000;
 
 /** Reasons why a valid log entry does not count as demand. */
 export type NoDemand = 'method-not-cached' | 'status-not-success';
@@ -57,6 +65,7 @@ export type NoDemand = 'method-not-cached' | 'status-not-success';
 export class LogDemand {
   readonly #parts: DemandParts;
   readonly #secret = randomBytes(32);
+  readonly #successes = new BoundedMap<Key16, number>(LOGGED_MAX);
   readonly #home: RegionId | undefined;
 
   /** `home` is the region of clients that cannot be located, instead of the charter's default. */
@@ -77,6 +86,9 @@ export class LogDemand {
       const target = canonicalTarget(host, seen.url, site.normalise);
       const key16 = key16Of(target.key, site.secret);
       names.learn(key16, { key: target.key, site: site.id });
+      const successes = (this.#successes.get(key16) ?? 0) + 1;
+      if (successes <= SUCCESSES_MIN) this.#successes.set(key16, successes);
+      const kind = kindOfPath(target.key);
       const prefix = createHmac('sha256', this.#secret)
         .update(prefixOf(seen.client) || seen.client)
         .digest();
@@ -89,9 +101,9 @@ export class LogDemand {
         size: seen.bytes,
         clientPrefix: prefix.readUInt32BE(0),
         at: seen.at,
-        shareable: !target.signed && !site.private,
+        shareable: !target.signed && !site.private && successes >= SUCCESSES_MIN,
         query: target.hasQuery,
-        kind: kindOfPath(target.key),
+        kind,
         group: groupOfKey(target.key),
       };
     } catch (error) {

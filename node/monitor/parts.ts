@@ -7,6 +7,7 @@ import type { World } from '../../protocol/ports/world.ts';
 import type { RoutingTable } from '../../protocol/routing/table.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import type { Identity } from '../cluster/identity.ts';
+import type { Edge } from '../http/edge.ts';
 import type { Network } from '../network/network.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import type { EventHub } from '../rpc/events.ts';
@@ -18,6 +19,7 @@ import type { Store } from '../storage/storage.ts';
 export interface Parts extends World, Naming, Pick<MethodNeeds, 'drains' | 'purgeLog'> {
   readonly actors: Actors;
   readonly capacity: { readonly busy: number };
+  readonly edge: Pick<Edge, 'parse'>;
   readonly events: EventHub;
   readonly gossip: Gossip;
   readonly identity: Identity;

@@ -2,7 +2,6 @@ import type { ForecastExplanation } from '../../actors/demand/forecaster.ts';
 import { TIMELINE_MINUTES, type Timeline } from '../../forecasting/demand/timeline.ts';
 import type { Key16 } from '../../protocol/ids.ts';
 import { COPIES_PROTOCOL, type CopyReport } from '../../protocol/monitoring/messages.ts';
-import { StoredResponse } from '../http/cache/stored-response.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
 import { keysOf, resourceOf } from '../rpc/methods/names.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
@@ -114,10 +113,13 @@ function demandOf(timeline: Timeline | undefined, announced: readonly { minute: 
   };
 }
 
-async function storedHere(parts: Pick<Parts, 'demand' | 'store'>, key16: Key16): Promise<Spread['stored']> {
+async function storedHere(
+  parts: Pick<Parts, 'demand' | 'store' | 'edge'>,
+  key16: Key16,
+): Promise<Spread['stored']> {
   const [replica] = await parts.store.replicas.load(key16);
   if (!replica) return null;
-  const { bornAt, lifetimeMs } = new StoredResponse(replica, undefined, '', false);
+  const { bornAt, lifetimeMs } = parts.edge.parse(replica);
   return {
     site: replica.site,
     tags: [...replica.tags],

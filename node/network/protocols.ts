@@ -13,12 +13,14 @@ import type { GossipTopic } from '../../protocol/ports/gossip.ts';
 import type { StreamProtocol } from '../../protocol/ports/streams.ts';
 import { commonVersion } from '../../protocol/ports/versions.ts';
 import { BURST_TOPIC } from '../../protocol/replication/burst-report.ts';
+import { CLAIM_PROTOCOL } from '../../protocol/replication/claims.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/messages.ts';
 
 /** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
 export const PROTOCOLS: readonly StreamProtocol[] = [
   AGREEMENT_PROTOCOL,
   CATALOGUE_PROTOCOL,
+  CLAIM_PROTOCOL,
   CLEARANCE_PROTOCOL,
   COPIES_PROTOCOL,
   DOCUMENT_PROTOCOL,

@@ -54,6 +54,8 @@ export interface Part {
   readonly site: SiteId;
   /** Whether the copy must bypass the home PoP, because its URL may be personal or a guess. */
   readonly isLocal: boolean;
+  /** The request headers by which the client that will request the part selects a variant. */
+  readonly fields: Replica['headers'];
 }
 
 /** The parts of a resource's worth: expected requests × latency saved ÷ bytes. */
@@ -93,6 +95,8 @@ interface Requests {
   size: number;
   count: number;
   readonly clients: Set<number>;
+  /** Of the first request; see `Observation.askedOrigin`. */
+  readonly askedOrigin: boolean;
 }
 
 /** The view of the store that `ReplicaWorth` needs. */
@@ -117,6 +121,8 @@ export class ReplicaWorth {
   readonly fetchTimes = new FetchTimes();
   /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
   isTarget: (site: SiteId) => boolean = () => true;
+  /** See `Site.prefetch`, which also covers companions. */
+  prefetches: (site: SiteId) => boolean = () => true;
   /** See `Site.originPrice`. */
   originPriceOf: (site: SiteId) => number = () => 0;
   readonly #self: PopId;
@@ -200,19 +206,23 @@ export class ReplicaWorth {
     this.#uncounted.clear();
     // Busy PoPs receive many requests for few resources, so each resource and client is handled once.
     const resources = new Map<Key16, Requests>();
-    for (const { key16, site, size, clientPrefix, shareable, count = 1 } of requests) {
-      const known = resources.get(key16) ?? { site, size: 0, count: 0, clients: new Set() };
+    for (const { key16, site, size, clientPrefix, shareable, askedOrigin = false, count = 1 } of requests) {
+      const known = resources.get(key16) ?? { site, size: 0, count: 0, clients: new Set(), askedOrigin };
       resources.set(key16, known);
       known.size = Math.max(known.size, size);
       known.count += count;
       // A private response must not become a companion, because other clients cannot use it.
       if (shareable) known.clients.add(clientPrefix);
     }
-    return [...resources].flatMap(([key16, { site, size, count, clients }]) => {
+    return [...resources].flatMap(([key16, { site, size, count, clients, askedOrigin }]) => {
       const resource = this.#use(key16, size, site);
+      // A copy counts as used only if it saved a client the wait for the origin.
+      if (askedOrigin && !this.#ordered.has(key16)) this.#worth.copies.evicted(resource);
       this.#worth.count(resource, now, count);
       this.#lastRequests.add(resource, now, count);
-      return [...clients].flatMap((client) => this.#order(this.#worth.visit(resource, client, now), now));
+      const companions = (client: number) =>
+        this.#worth.visit(resource, client, now).filter((order) => this.#mayPrefetch(order));
+      return [...clients].flatMap((client) => this.#order(companions(client), now));
     });
   }
 
@@ -442,6 +452,11 @@ export class ReplicaWorth {
       const size = this.#sizes[resource] ?? 0;
       return [{ key16, kind, size, value: Math.ceil((MILLI * chance * 2 ** 20) / (size + 1)) }];
     });
+  }
+
+  #mayPrefetch({ resource }: CopyOrder): boolean {
+    const site = this.#sites[resource];
+    return site === undefined || this.prefetches(site);
   }
 
   #isStored(resource: number): boolean {

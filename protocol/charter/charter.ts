@@ -65,7 +65,7 @@ export interface Site {
   readonly private: boolean;
   /** Keys for URLs and bearer tokens of a private site. The first one signs; all are accepted. */
   readonly accessKeys?: readonly AccessKey[];
-  /** Where to fetch a resource that no known PoP has: from the key's home PoP, or directly from the origin. */
+  /** Whether the key's home PoP picks one PoP to fetch a resource that none has, or each PoP fetches it itself. */
   readonly shield: 'home' | 'off';
   /** Whether PoPs read pages and playlists, and fetch what they refer to before clients request it. */
   readonly prefetch: boolean;

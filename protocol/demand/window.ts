@@ -28,8 +28,10 @@ export interface Observation {
   readonly clientPrefix: number;
   /** Demand time, Unix ms. */
   readonly at: number;
-  /** False for requests with `Authorization` and responses with `Set-Cookie`. They count, but no summary lists them. */
+  /** Whether other clients can reuse the response. If not, the request counts, but no summary lists it. */
   readonly shareable: boolean;
+  /** Whether the client waited for its own request to the origin. */
+  readonly askedOrigin?: boolean;
   /** Whether the key has a query. A summary lists it only after requests from `QUERY_PREFIXES_MIN` client prefixes. */
   readonly query?: boolean;
   /** Index in `KINDS`; 0 if unknown. */

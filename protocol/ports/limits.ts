@@ -115,12 +115,12 @@ export const LIMITS = {
   'client.bandwidth': limit(
     'bytes',
     '`http.client.bandwidth`',
-    'Bytes per second from origins for one client network, also through a home PoP. Its downloads slow down, unless another network waits for them too.',
+    'Bytes per second from origins for one client network, also through another PoP. Its downloads slow down, unless another network waits for them too.',
   ),
   'client.shield': limit(
     'count',
     '16',
-    'Misses of one client network that wait for one home PoP, or for `client.bandwidth` afterwards. Further ones go directly to the origin.',
+    'Misses of one client network that wait for the fetch of one other PoP, or for `client.bandwidth` afterwards. Further ones go directly to the origin.',
   ),
   'origin.connections': limit(
     'count',

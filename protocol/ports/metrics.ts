@@ -123,7 +123,7 @@ export const METRICS = {
   ),
   edge_not_stored_total: counter('Storable responses that could not be stored, by error code.', 'code'),
   edge_refetched_total: counter(
-    'Cacheable responses that were fetched again without unknown request headers; see `http.harmlessHeaders`.',
+    'Responses that were fetched once more without unknown request headers, to share them; see `http.harmlessHeaders`.',
   ),
   edge_peer_failures_total: counter('Misses that peers failed to fill, by error code.', 'code'),
   edge_refreshes_total: counter(

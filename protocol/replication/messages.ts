@@ -48,20 +48,20 @@ export interface ReplicaRequest {
   readonly key16: Key16;
   /** If undefined, the newest variant is requested. */
   readonly variant: string | undefined;
-  /** Lets the receiver, which is the home PoP of the key, fetch a missing resource from the origin. */
+  /** Lets the receiver, which fetches the file for the cluster, request a slice or a refresh from the origin. */
   readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId } | undefined;
   /** Index of a chunk from the receiver that did not match its hash. */
   readonly damaged?: number | undefined;
   /** Whether the receiver may offer a replica that it is still fetching. */
   readonly arriving?: boolean;
-  /** Maximum time since the origin sent or confirmed the replica, demand ms. A home PoP revalidates an older one. */
+  /** Maximum time since the origin sent or confirmed the replica, demand ms. A fetcher revalidates an older one. */
   readonly maxAgeMs?: number | undefined;
   /** Set if the request is part of a trace. */
   readonly traceparent?: string | undefined;
   /**
-   * - `range`: a home PoP fetches only the head of a large file.
+   * - `range`: has no effect. PoPs without claims send it.
    * - `copy`: a holder may delay its reply, so that the PoPs that copy a file keep their order for all slices.
-   * - `relay`: a PoP that is pulling the replica replies when it can forward it.
+   * - `relay`: a PoP that is pulling or fetching the replica replies when it can forward it.
    */
   readonly purpose?: 'range' | 'copy' | 'relay' | undefined;
 }

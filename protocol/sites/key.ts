@@ -16,10 +16,20 @@ export const VERBATIM: Normalization = { dropParameters: [], sortParameters: fal
  * them. Such resources are never shared with other PoPs.
  */
 const FOREIGN_SIGNATURE =
-  /^(?:x-(?:amz|goog)-(?:signature|credential|security-token)|signature|sig|token|access_token|hmac|policy|key-pair-id|__token__|hdnts|hdnea)$/;
+  /^(?:x-(?:amz|goog)-(?:signature|credential|security-token)|signature|sig|token|access_token|hmac|policy|key-pair-id|__token__|hdnts|hdnea|x-oss-signature|q-signature|jwt|auth_(?:key|token)|api_?key)$/;
 
 /** Whether the value of a query parameter grants access. `name` must be in lower case. */
 export const isCredential = (name: string): boolean => name === SIGNATURE || FOREIGN_SIGNATURE.test(name);
+
+/** Whether a canonical key or path has a signature or token for the origin in its query. */
+export function isSigned(key: string): boolean {
+  const mark = key.indexOf('?');
+  if (mark < 0) return false;
+  return key
+    .slice(mark + 1)
+    .split('&')
+    .some((text) => FOREIGN_SIGNATURE.test(nameOf(text)));
+}
 
 const refuse = (why: string): never => {
   throw new PresageError('HTTP_MALFORMED', why);
@@ -52,8 +62,12 @@ export const hostName = (host: string): string => host.replace(/:\d+$/, '');
 /** A request target in canonical form. */
 export interface Target {
   readonly key: ResourceKey;
-  /** Path and query of the key, to request from the origin. */
+  /** Path and query of the key. */
   readonly path: string;
+  /** `path` with the percent-encoding of the request. */
+  readonly spelled: string;
+  /** The requested path and query, without the parameters of Presage's own signed URLs and without dot segments. */
+  readonly verbatim: string;
   readonly hasQuery: boolean;
   /** Whether the query has a signature or token for the origin. */
   readonly signed: boolean;
@@ -73,16 +87,38 @@ export function canonicalTarget(host: string, text: string, rule: Normalization)
   if (!target.startsWith('/')) return refuse('The request target must start with /');
   if (!TARGET.test(target)) return refuse('The request target has characters that are not allowed in URLs');
   const mark = target.indexOf('?');
-  const path = canonicalPath(mark < 0 ? target : target.slice(0, mark));
-  const query = mark < 0 ? undefined : canonicalQuery(target.slice(mark + 1), rule);
-  const whole = query === undefined ? path : `${path}?${query}`;
+  const requested = mark < 0 ? target : target.slice(0, mark);
+  const resolved = canonicalPath(requested);
+  // Origins resolve dot segments in different ways, and one of them could leave the path of the site's origin.
+  const spelled = DOT_SEGMENT.test(requested) ? resolved : requested;
+  const parameters = mark < 0 ? [] : foreignParameters(target.slice(mark + 1));
+  const kept = keptParameters(parameters, rule);
+  const path = withQuery(resolved, kept.map(normalisePercent));
+  // Equal texts share their memory.
+  const shared = (other: string): string => (other === path ? path : other);
   return {
-    key: `${host}${whole}` as ResourceKey,
-    path: whole,
-    hasQuery: query !== undefined,
-    signed: query?.split('&').some((text) => FOREIGN_SIGNATURE.test(nameOf(text))) ?? false,
+    key: `${host}${path}` as ResourceKey,
+    path,
+    spelled: shared(withQuery(spelled, kept)),
+    verbatim: shared(withQuery(spelled, parameters)),
+    hasQuery: kept.length > 0,
+    signed: isSigned(path),
   };
 }
+const DOT_SEGMENT = /\/\.\.?(?:\/|$)/;
+
+const withQuery = (path: string, parameters: readonly string[]): string =>
+  parameters.length === 0 ? path : `${path}?${parameters.join('&')}`;
+
+/**
+ * Whether `spelled` differs from the canonical `path` only as URLs of ordinary clients do: in the case of escapes, in the
+ * tilde, and in brackets that are not encoded. Other differences can bypass a router, or put markup into a page.
+ */
+export const isUsualSpelling = (spelled: string, path: string): boolean =>
+  spelled.replace(/%[0-9a-f]{2}|[[\]{}|^]/gi, (found) => {
+    if (found.length === 1) return percentEncoded(found);
+    return found.toUpperCase() === '%7E' ? '~' : found.toUpperCase();
+  }) === path;
 
 /** Whether the request of a client can have this key. A key from a peer must pass before it reaches an origin. */
 export function isCanonicalKey(key: string, rule: Normalization): boolean {
@@ -148,23 +184,23 @@ const DOTS = /(?:^|%2F)\.\.?(?:%2F|$)/;
 /** Encoded NUL, control characters and backslash. No path needs them, and servers interpret them differently. */
 const ENCODED_TRICK = /%(?:[01][0-9A-F]|7F|5C)/;
 
-function canonicalQuery(query: string, rule: Normalization): string | undefined {
-  if (rule.ignoreQuery) return undefined;
-  const kept = query
-    .split('&')
-    .map((text) => normalisePercent(text))
-    .filter((text) => {
-      const name = nameOf(text);
-      return !OWN_PARAMETERS.has(name) && !rule.dropParameters.some((drop) => dropped(name, drop));
-    });
-  if (kept.length === 0) return undefined;
-  if (rule.sortParameters) {
-    const named = kept.filter((text) => text !== '').map((text) => [text.replace(/=.*/s, ''), text] as const);
-    // The sort is stable: the order of parameters with the same name can matter.
-    named.sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
-    return named.length === 0 ? undefined : named.map(([, text]) => text).join('&');
-  }
-  return kept.join('&');
+/** Splits a query, and removes the parameters of Presage's own signed URLs. */
+const foreignParameters = (query: string): string[] =>
+  query.split('&').filter((text) => !OWN_PARAMETERS.has(nameOf(normalisePercent(text))));
+
+/** Returns the parameters that a site's rule keeps in the key, in the order of the key and as they were spelled. */
+function keptParameters(parameters: readonly string[], rule: Normalization): readonly string[] {
+  if (rule.ignoreQuery) return [];
+  const kept = parameters.filter(
+    (text) => !rule.dropParameters.some((drop) => dropped(nameOf(normalisePercent(text)), drop)),
+  );
+  if (!rule.sortParameters) return kept;
+  const named = kept
+    .filter((text) => text !== '')
+    .map((text) => [normalisePercent(text).replace(/=.*/s, ''), text] as const);
+  // The sort is stable: the order of parameters with the same name can matter.
+  named.sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
+  return named.map(([, text]) => text);
 }
 
 const nameOf = (parameter: string): string => parameter.replace(/=.*/s, '').toLowerCase();

@@ -13,7 +13,6 @@ export interface StructureLimits {
  * lengths must be within the buffer, nesting and number of elements within `limits`. The message must be exactly one
  * value without extension types. Throws `WIRE_*`.
  */
-// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each type of the MessagePack specification
 export function prescan(bytes: Uint8Array, limits: StructureLimits): void {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   /** Number of values that must still follow, at each level of nesting. */

@@ -55,7 +55,7 @@ async function measure(
   return { total: perRequest(0), provenance: perRequest(1) };
 }
 
-/** Returns new paths whose home is the PoP `home`. */
+/** Returns new paths whose home is the PoP `home`, which answers claims for them. */
 function pathsAt(pops: readonly Daemon[], home: number): string[] {
   const ids = pops.map(({ ready }) => ready.id!);
   const paths: string[] = [];
@@ -73,24 +73,27 @@ export async function run(): Promise<BenchResult> {
   const directory = scratch((remove) => process.once('exit', remove));
   const cluster = await startCluster(directory, 2, { origin: origin.url, site, epoch: '10m' });
   const { pops } = cluster;
-  const report = async (name: string, paths: () => readonly string[], connections = CONNECTIONS) => {
+  const report = async (name: string, paths: () => readonly string[] | Promise<string[]>, connections = CONNECTIONS) => {
     const costs: Cost[] = [];
-    for (let round = 0; round < ROUNDS; round += 1) costs.push(await measure(pops, paths(), connections));
+    for (let round = 0; round < ROUNDS; round += 1) costs.push(await measure(pops, await paths(), connections));
     const runs = costs.map(({ provenance }) => provenance);
     const [ours, peer] = [median(runs), median(costs.map(({ total }) => total))];
     process.stdout.write(`${name}: ${ours} of ${peer} µs, ${((100 * ours) / peer).toFixed(1)} %\n`);
     return { ours, peer, ratio: ours / peer, runs };
   };
+  const storedByPeer = async () => {
+    const paths = pathsAt(pops, 1);
+    await measure(pops.toReversed(), paths, CONNECTIONS);
+    return paths;
+  };
   try {
     await cluster.meshed();
-    const copied = pathsAt(pops, 1);
+    const copied = await storedByPeer();
     await measure(pops, copied, CONNECTIONS);
     await report('hit on a replica from a peer', () => copied);
     await report('miss that the origin fills', () => pathsAt(pops, 0));
-    await report('miss through the home PoP, one at a time', () => pathsAt(pops, 1), 1);
-    const loaded = await report(`miss through the home PoP, ${CONNECTIONS} at a time`, () =>
-      pathsAt(pops, 1),
-    );
+    await report('miss through a peer, one at a time', storedByPeer, 1);
+    const loaded = await report(`miss through a peer, ${CONNECTIONS} at a time`, storedByPeer);
     return { name: 'provenance', unit: 'µs per miss', ...loaded };
   } finally {
     await Promise.all(pops.map((pop) => pop.stop('SIGKILL')));

@@ -111,7 +111,11 @@ export class ObjectPeer {
       }),
       nameOf: () => 'peer',
       keyOf: () => undefined,
-      fetchOnBehalf: async () => undefined,
+      isFetcher: () => false,
+      fetchSlice: async () => undefined,
+      refresh: async () => undefined,
+      fetched: async () => undefined,
+      isUncacheable: () => false,
     });
   }
 

@@ -207,15 +207,13 @@ describe('Traces', () => {
       .toMatchObject([{ traceId: 'b'.repeat(32), attributes: { 'presage.cache': 'hit' } }]);
   });
 
-  it('follow a miss through the home PoP to the origin', async () => {
-    let traceId = '';
-    await until('the other PoP is the home of a URL', async () => {
-      traceId = randomBytes(16).toString('hex');
-      return (await get(plain, `/${traceId}`, traced(traceId))).includes('peer');
-    });
-    await expect
-      .poll(() => chain(traceId))
-      .toEqual(['pop0 GET', 'pop0 peer request', 'pop1 serve peer', 'pop1 origin request']);
+  it('follow a miss to the origin, and one to the PoP that has fetched the response', async () => {
+    const [traceId, second] = [randomBytes(16).toString('hex'), randomBytes(16).toString('hex')];
+    await get(plain, `/${traceId}`, traced(traceId));
+    await expect.poll(() => chain(traceId)).toEqual(['pop0 GET', 'pop0 origin request']);
+    await get(secure, `/${second}`);
+    expect(await get(plain, `/${second}`, traced(second))).toContain('peer');
+    await expect.poll(() => chain(second)).toEqual(['pop0 GET', 'pop0 peer request', 'pop1 serve peer']);
     const last = collector.spans.find((span) => span.traceId === traceId && span.name === 'origin request');
     expect(origin.seen.find(({ url }) => url === `/${traceId}`)?.headers.traceparent).toBe(
       `00-${traceId}-${last?.id}-01`,

@@ -13,6 +13,8 @@ import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
 import type { Heuristic } from '../caching/freshness.ts';
 import { RANGES_MAX } from '../caching/ranges.ts';
+import { type Terms, termsOf } from '../caching/terms.ts';
+import type { ResponseHead } from '../caching/variants.ts';
 import { VARIANT_LENGTH_MAX } from '../caching/vary.ts';
 import type { OriginClient } from '../connections/origin.ts';
 import { HEADER_BYTES_MAX } from '../connections/request-head.ts';
@@ -23,12 +25,13 @@ import { PartialResponses } from './partial-responses.ts';
 import { ProxiedStreams } from './proxied-streams.ts';
 import type { QuotaOptions } from './quotas.ts';
 import type { Resolved } from './request.ts';
-import { StoredResponse } from './stored-response.ts';
+import { ruleOf, type SiteSettings, StoredResponse } from './stored-response.ts';
 
 /** Maximum number of variants per resource, since clients can create them. */
 const VARIANTS_MAX = 32;
 /** Time within which an upload must make progress, real ms. */
 const PROGRESS_MS = 300_000;
+const PUBLIC_SITE: SiteSettings = { private: false };
 
 /** Options, dependencies and state that all parts of the edge share. */
 export class EdgeContext {
@@ -63,11 +66,18 @@ export class EdgeContext {
     this.streams = new ProxiedStreams(options.maxConnections, deps.metrics);
   }
 
-  /** Returns the parsed form of a replica, memoized. `isPrivate` describes its site and defaults to the last value. */
-  stored(replica: Replica, isPrivate?: boolean): StoredResponse {
+  /** Judges an origin response for a resource. `now` is real Unix ms. */
+  termsOf({ site, key }: Pick<Resolved, 'site' | 'key'>, response: ResponseHead, now: number): Terms {
+    return termsOf(response, ruleOf(site, key, this.options.heuristic), now);
+  }
+
+  /** Returns the parsed form of a replica, memoized. `site` defaults to the last value. */
+  stored(replica: Replica, site?: SiteSettings): StoredResponse {
     const known = this.#stored.get(replica);
-    if (known && (isPrivate === undefined || known.isPrivate === isPrivate)) return known;
-    const made = new StoredResponse(replica, this.options.heuristic, this.via, isPrivate ?? false);
+    const isCurrent =
+      known?.site.private === site?.private && known?.site.shareCookies === site?.shareCookies;
+    if (known && (!site || isCurrent)) return known;
+    const made = new StoredResponse(replica, this.options.heuristic, this.via, site ?? PUBLIC_SITE);
     this.#stored.set(replica, made);
     if (made.variance) this.equivalentUrls.note(replica.key, replica.key16, made.variance);
     return made;
@@ -180,11 +190,9 @@ export interface Younger {
   readonly maxAgeMs: number;
 }
 
-/**
- * Fetches a resource from PoPs that store it, or else from its home PoP. After `undefined` or an error, the caller
- * falls back to the origin.
- */
+/** Fetches a resource from other PoPs. After `undefined` or an error, the caller falls back to the origin. */
 export interface PeerFill {
+  /** Returns `uncacheable` if another PoP has just requested the resource, and could not store the response. */
   fill(
     resource: Pick<Resolved, 'key' | 'key16' | 'site'>,
     options: {
@@ -194,17 +202,16 @@ export interface PeerFill {
       readonly pace?: (bytes: number) => Promise<void>;
       /** Resolves when a client waits. */
       readonly awaited: Promise<void>;
-      /** Whether to skip the home PoP. */
+      /** Whether to ask only PoPs that store the resource, because they could not use this PoP's own response. */
       readonly holdersOnly?: boolean;
-      /** See `Pull.isForRange` and `Pull.isBulk`. */
-      readonly isForRange?: boolean;
+      /** See `Pull.isBulk`. */
       readonly isBulk?: boolean;
       /** The client's network, if quotas apply to it. */
       readonly network?: string;
-      /** Charges the client for bytes that the home PoP has fetched. See `Requester.received`. */
+      /** Charges the client for bytes that another PoP has fetched for it. See `Requester.received`. */
       readonly charge?: (bytes: number) => Promise<void> | undefined;
     } & Partial<Younger>,
-  ): Promise<ArrivingReplica | undefined>;
+  ): Promise<ArrivingReplica | 'uncacheable' | undefined>;
 }
 
 /** Converts the configuration to options for `Edge`. */

@@ -47,8 +47,13 @@ export class Lookup {
     const name = hostName(host);
     const site = this.#context.deps.site(name);
     if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site is configured for ${host}`);
-    const { path, key, hasQuery, signed } = canonicalTarget(host, alias.slice(targetAt), site.normalise);
-    const resolved = { site, host, name, key, key16: key16Of(key, site.secret), path, hasQuery, signed };
+    const { key, path, spelled, verbatim, hasQuery, signed } = canonicalTarget(
+      host,
+      alias.slice(targetAt),
+      site.normalise,
+    );
+    const key16 = key16Of(key, site.secret);
+    const resolved = { site, host, name, key, key16, path, spelled, verbatim, hasQuery, signed };
     // Signed URLs differ for each client, so they would evict the targets that recur.
     if (alias.length <= ALIAS_LENGTH_MAX && !target.includes(SIGNATURE)) aliases.set(alias, resolved);
     return resolved;
@@ -71,9 +76,8 @@ export class Lookup {
     const { index } = this.#context.deps;
     let best: Selected | undefined;
     for (const replica of replicas) {
-      if (best && best.stored.replica.receivedAt >= replica.receivedAt) continue;
-      const stored = this.#context.stored(replica, resolved.site.private);
-      if (!stored.selectedBy(lines)) continue;
+      const stored = this.#context.stored(replica, resolved.site);
+      if ((best && !isPreferred(stored, best.stored)) || !stored.selectedBy(lines)) continue;
       const validity = index.validity(replica);
       if (validity === 'gone') continue;
       best = { stored, validity };
@@ -89,7 +93,7 @@ export class Lookup {
     if (equivalentUrls.empty) return undefined;
     for (const candidate of equivalentUrls.of(key, key16)) {
       for (const replica of deps.index.get(candidate.key16)) {
-        const stored = this.#context.stored(replica, site.private);
+        const stored = this.#context.stored(replica, site);
         if (stored.variance?.id !== candidate.variance.id || !stored.fresh(now) || !stored.selectedBy(lines))
           continue;
         // Missing slices must be requested under the URL of their head.
@@ -99,6 +103,13 @@ export class Lookup {
     }
     return undefined;
   }
+}
+
+/** Prefers a response for the particulars of the request to a common one with another body, and otherwise the newer one. */
+function isPreferred(stored: StoredResponse, other: StoredResponse): boolean {
+  if (stored.isParticular !== other.isParticular && stored.bodyId !== other.bodyId)
+    return stored.isParticular;
+  return stored.replica.receivedAt > other.replica.receivedAt;
 }
 
 /** How a stored response may be reused for a request. */

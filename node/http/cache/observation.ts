@@ -1,6 +1,6 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { BlobHash, Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
-import { type Fields, firstOf } from '../caching/fields.ts';
+import type { Fields } from '../caching/fields.ts';
 import type { RequestHead } from '../connections/messages.ts';
 import type { Body } from '../scanning/text.ts';
 import type { Client } from './client.ts';
@@ -63,11 +63,13 @@ export interface ServedRequest {
   /** Time until the response head was written, real ms. */
   readonly waitMs: number;
   /**
-   * Whether the request may be reported to other PoPs: a GET or HEAD without Authorization, without a token for the
-   * origin in the query, and without Set-Cookie in the response.
+   * Whether the request may be reported to other PoPs, which may then request the URL on their own: it had no
+   * credential for the origin, and its response can be reused for other clients.
    */
   readonly shareable: boolean;
   readonly query: boolean;
+  /** Whether the client waited for its own request to the origin, so that no copy saved it anything. */
+  readonly askedOrigin?: boolean;
   /** Number of equal hits that this report stands for; 1 by default. `mirrored` applies only to the first. */
   readonly count?: number | undefined;
 }
@@ -88,7 +90,10 @@ export interface Served extends Sent, Pick<ServedRequest, 'count'> {
   readonly hit: HitKind;
   readonly size: number;
   readonly used: StoredResponse | undefined;
-  readonly setsCookie: boolean;
+  /** See `StoredResponse.isReusable`. */
+  readonly isReusable: boolean;
+  /** Whether the request shared the fetch of another one. */
+  readonly isCollapsed?: boolean;
   /** The response, if it came from the origin. */
   readonly content?: Content;
   /** See `ServedRequest.waitMs`. Absent if head and body were written together. */
@@ -96,11 +101,11 @@ export interface Served extends Sent, Pick<ServedRequest, 'count'> {
 }
 
 /** Describes a response that did not come from the store. */
-export const notFromStore = ({ status, bytes }: Sent, hit: HitKind, headers: Fields = []): Served => ({
+export const notFromStore = ({ status, bytes }: Sent, hit: HitKind, isReusable = false): Served => ({
   status,
   bytes,
   hit,
   size: bytes,
   used: undefined,
-  setsCookie: firstOf(headers, 'set-cookie') !== undefined,
+  isReusable,
 });

@@ -7,11 +7,12 @@ import type { FetchTicket, ReplicaIndex } from '../../../protocol/replica.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { areStorable, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
-import { ageValue, type Heuristic } from '../caching/freshness.ts';
+import { ageValue } from '../caching/freshness.ts';
 import { type ContentRange, OF_MESSAGE, rangeIn } from '../caching/ranges.ts';
-import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
-import { hasUnkeyedCoding, type RequestLines, variantOf, varyNames } from '../caching/vary.ts';
+import { type Terms, whyNotStored } from '../caching/terms.ts';
+import { type ResponseHead, variantFor } from '../caching/variants.ts';
+import type { RequestLines } from '../caching/vary.ts';
 import type { Resolved, ResolvedRequest } from './request.ts';
 import { type Aged, type Fetched, storedFields } from './stored-response.ts';
 
@@ -22,7 +23,8 @@ const ENTRY_BYTES = 64 * 1024;
 const INVALIDATED_MAX = 16_384;
 
 interface Context {
-  readonly options: { readonly name: string; readonly heuristic?: Heuristic };
+  readonly options: { readonly name: string };
+  termsOf(resolved: Resolved, response: ResponseHead, now: number): Terms;
   readonly deps: { readonly index: Pick<ReplicaIndex, 'purgedSince'>; readonly demand: DemandClock };
 }
 
@@ -35,7 +37,6 @@ export interface Fragment {
 
 export interface PartialResponse extends Fragment, Aged {
   readonly ticket: FetchTicket;
-  readonly names: readonly string[];
   readonly variant: string;
 }
 
@@ -66,7 +67,7 @@ export class PartialResponses {
   /** Returns the partial response that matches a request, of any age, unless it is purged. */
   select({ key16, site }: Resolved, lines: RequestLines): PartialResponse | undefined {
     const kept = this.#kept.get(key16);
-    if (!kept || kept.variant !== variantOf(kept.names, lines)) return undefined;
+    if (!kept || kept.variant !== variantFor(lines, { status: 200, headers: kept.headers })) return undefined;
     // Only replicas become stale while purges may be missing.
     if (site.cutOff === 'revalidate') return undefined;
     return this.#context.deps.index.purgedSince(kept.ticket, surrogateKeysOf(kept.headers))
@@ -119,19 +120,20 @@ export class PartialResponses {
     { request, resolved }: ResolvedRequest,
     { response, ticket, receivedAt }: Fetched,
   ): Omit<PartialResponse, 'range' | 'body'> | undefined {
-    const { heuristic, name } = this.#context.options;
+    const { name } = this.#context.options;
     // After If-Range, a 206 may lack fields of the complete response (RFC 9110 §15.3.7).
     if (request.conditions.ifRange !== undefined || !siteAllows(resolved.site, name)) return undefined;
-    const verdict = storability(request, { ...response, status: 200 }, heuristic, response.receivedAt);
-    if (!verdict.store || hasUnkeyedCoding(response.headers, request.lines)) return undefined;
-    const headers = storedFields(response, verdict.omit).filter(([field]) => !OF_MESSAGE.test(field));
-    const names = varyNames(response.headers);
-    if (names === '*' || firstOf(headers, 'set-cookie') !== undefined) return undefined;
-    if (!areStorable(headers) || !tagsFit(surrogateKeysOf(headers))) return undefined;
+    const terms = this.#context.termsOf(resolved, { ...response, status: 200 }, response.receivedAt);
+    if (whyNotStored(request, terms)) return undefined;
+    const headers = storedFields(response, terms.omit).filter(([field]) => !OF_MESSAGE.test(field));
+    const isPersonal = firstOf(headers, 'set-cookie') !== undefined;
+    if (isPersonal || !areStorable(headers) || !tagsFit(surrogateKeysOf(headers))) return undefined;
     return {
-      ...{ ticket, headers, names, variant: variantOf(names, request.lines) },
+      ticket,
+      headers,
+      variant: variantFor(request.lines, { status: 200, headers }),
       bornAt: receivedAt - ageValue(headers) * 1000,
-      lifetimeMs: verdict.lifetime * 1000,
+      lifetimeMs: terms.lifetimeMs,
       limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
     };
   }

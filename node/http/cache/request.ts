@@ -1,14 +1,16 @@
 import type { TLSSocket } from 'node:tls';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
-import { escapeBytes } from '../../../protocol/sites/key.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
 import { Directives } from '../caching/directives.ts';
 import { endToEnd, type Fields } from '../caching/fields.ts';
-import { harmlessHeaders, isSuspicious, withoutOptions } from '../caching/request-fields.ts';
+import { harmlessHeaders, isDropped, isSuspicious, withoutOptions } from '../caching/request-fields.ts';
 import type { Conditions, Precondition } from '../caching/validators.ts';
-import { SCHEME_FIELD } from '../caching/vary.ts';
+import { crossOriginOf, FACTS } from '../caching/variants.ts';
+import { canonicalEncodings, SCHEME_FIELD } from '../caching/vary.ts';
 import type { HttpRequest, HttpResponse, RequestHead } from '../connections/messages.ts';
+import type { Client } from './client.ts';
 import type { Loan } from './lender.ts';
 import type { Permit } from './quotas.ts';
 
@@ -30,32 +32,32 @@ export interface ResolvedRequest {
 
 /** The part of a request that is needed to count it. */
 export interface CountedRequest {
-  readonly request: Pick<EdgeRequest, 'head' | 'method' | 'host' | 'target' | 'secure' | 'hasAuthorization'>;
+  readonly request: Pick<
+    EdgeRequest,
+    'head' | 'method' | 'host' | 'target' | 'secure' | 'hasAuthorization' | 'negotiation'
+  >;
   readonly resolved: Resolved;
 }
 
 /** A resolved request with the objects that read its body and write its response. */
 export interface Exchange extends ResolvedRequest {
+  readonly client: Client;
   readonly message: HttpRequest;
   readonly response: HttpResponse;
   readonly permit: Permit;
   /** Set if a cache in front has sent the request. */
   readonly loan?: Loan | undefined;
   /** Counts the demand for a slice of the response. */
-  readonly usedSlice: (slice: Resolved, size: number) => void;
+  readonly usedSlice: (slice: Resolved, size: number, isReusable: boolean) => void;
 }
 
 /** The site and resource that a request is for. */
-export interface Resolved {
+export interface Resolved extends Target {
   readonly site: Site;
   readonly host: string;
   /** The host without its port. */
   readonly name: string;
-  readonly key: ResourceKey;
   readonly key16: Key16;
-  readonly path: string;
-  readonly hasQuery: boolean;
-  readonly signed: boolean;
 }
 
 /** The parsed head of a request. Throws `HTTP_TOO_LARGE`, or `HTTP_MALFORMED` if the host is ambiguous. */
@@ -79,7 +81,11 @@ export class EdgeRequest {
   hasAuthorization: boolean;
   /** Memoized result of evaluating the preconditions against stored headers. It must not keep the body in memory. */
   evaluated: { readonly headers: Fields; readonly verdict: Precondition } | undefined;
+  /** The resource, once the request is admitted. */
+  resolved: Resolved | undefined;
   readonly #harmless: RegExp;
+  #unknown: readonly string[] | undefined;
+  #crossOrigin: readonly string[] | undefined;
 
   constructor(message: RequestHead, isFromFront = false, harmless = HARMLESS) {
     const raw = message.rawHeaders;
@@ -128,18 +134,59 @@ export class EdgeRequest {
     this.raw = this.raw.filter((_, at) => this.raw[at & ~1]?.toLowerCase() !== 'authorization');
   }
 
-  /** See `StoringRequest.unknownHeaders`. */
-  get unknownHeaders(): readonly string[] {
-    return endToEnd(this.raw)
-      .filter((field) => isSuspicious(field, this.#harmless))
-      .map(([name]) => name);
+  /** Whether the origin gets the request as it came, because a signature may cover it or because it is not a read. */
+  get isVerbatim(): boolean {
+    return (
+      (this.method !== 'GET' && this.method !== 'HEAD') || this.hasAuthorization || !!this.resolved?.signed
+    );
   }
 
-  /** Returns all values of a header, and the actual scheme for `SCHEME_FIELD`. `name` must be in lower case. */
+  /** Path and query for the origin. Access to a private site was checked for the canonical form. */
+  get path(): string {
+    const { resolved } = this;
+    if (!resolved || resolved.site.private) return resolved?.path ?? this.target;
+    return this.isVerbatim ? resolved.verbatim : resolved.spelled;
+  }
+
+  /** The fields that a prefetch repeats, so that it gets the variant that this client will request. */
+  get negotiation(): Fields {
+    const origins = this.#received('origin').map((origin) => ['origin', origin] as const);
+    return [
+      [SCHEME_FIELD, this.secure ? 'https' : 'http'],
+      ['accept-encoding', canonicalEncodings(this.#received('accept-encoding')) || 'identity'],
+      ...origins.slice(0, 1),
+    ];
+  }
+
+  /** Returns all values of a header, the actual scheme for `SCHEME_FIELD`, and `FACTS`. `name` must be in lower case. */
   lines = (name: string): readonly string[] => {
-    if (name === SCHEME_FIELD) return this.secure ? HTTPS : HTTP;
-    return this.#received(name);
+    switch (name) {
+      case SCHEME_FIELD:
+        return this.secure ? HTTPS : HTTP;
+      case FACTS.unknown:
+        this.#unknown ??= this.#unknownLines();
+        return this.#unknown;
+      case FACTS.spelling:
+        return this.path === this.resolved?.path ? [] : [this.path];
+      case FACTS.crossOrigin:
+        this.#crossOrigin ??= crossOriginOf(this.lines, this.resolved?.host ?? this.host);
+        return this.#crossOrigin;
+      default:
+        return this.#received(name);
+    }
   };
+
+  #unknownLines(): readonly string[] {
+    const { path, resolved, isVerbatim } = this;
+    const lines = endToEnd(this.raw)
+      .filter(
+        (field) =>
+          (field[0] === 'via' || !isDropped(field[0], isVerbatim)) && isSuspicious(field, this.#harmless),
+      )
+      .map(([name, value]) => `${name}: ${value}`);
+    const isUsual = !resolved || path === resolved.path || isUsualSpelling(path, resolved.path);
+    return isUsual ? lines : [...lines, `:path: ${path}`];
+  }
 
   #received(name: string): readonly string[] {
     const lines: string[] = [];

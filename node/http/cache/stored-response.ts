@@ -1,25 +1,15 @@
-import type { FetchTicket, Replica } from '../../../protocol/replica.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
+import { isSigned } from '../../../protocol/sites/key.ts';
 import { fileOfHead, type SlicedFile } from '../../../protocol/slices.ts';
 import { formatDate, parseDate } from '../caching/date.ts';
 import { type Fields, firstOf, linesOf, membersOf } from '../caching/fields.ts';
-import {
-  ageValue,
-  explicitLifetime,
-  type Heuristic,
-  heuristicLifetime,
-  initialAge,
-  type StaleLimits,
-  staleLimits,
-} from '../caching/freshness.ts';
-import { markPrivate, policyOf } from '../caching/policy.ts';
+import { ageValue, type Heuristic, initialAge, type StaleLimits } from '../caching/freshness.ts';
+import { markPrivate } from '../caching/policy.ts';
 import { type SearchVariance, searchVariance } from '../caching/search-variance.ts';
-import {
-  isHttpsVariant,
-  preferredLanguage,
-  type RequestLines,
-  variantOf,
-  varyNames,
-} from '../caching/vary.ts';
+import { type Rule, termsOf } from '../caching/terms.ts';
+import { suits, variantFor } from '../caching/variants.ts';
+import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from '../caching/vary.ts';
 import type { OriginResponse } from '../connections/origin.ts';
 
 /** Fields that the edge writes itself when it serves a stored response. */
@@ -35,13 +25,24 @@ const WITH_304 = new Set([
   'last-modified',
 ]);
 
+/** The settings of a site that shape its stored responses. */
+export type SiteSettings = Pick<Site, 'private' | 'shareCookies'>;
+
+/** Returns the rule for a resource. A URL with a credential gets no heuristic lifetime, which could outlast it. */
+export const ruleOf = (site: SiteSettings, key: string, heuristic: Heuristic | undefined): Rule => ({
+  heuristic: heuristic && !isSigned(key) ? heuristic : undefined,
+  sharesCookies: site.shareCookies === true,
+});
+
 /** The parsed caching metadata and response heads of a replica, computed once. Times are demand ms. */
 export class StoredResponse {
   readonly replica: Replica;
-  readonly isPrivate: boolean;
+  readonly site: SiteSettings;
   /** Set if the replica is only the head of a file. */
   readonly file: SlicedFile | undefined;
-  readonly names: readonly string[] | '*';
+  readonly names: readonly string[];
+  /** See `particularPart`. */
+  readonly isParticular: boolean;
   readonly lifetimeMs: number;
   readonly limits: StaleLimits;
   /** Time at which the age of the response was 0. */
@@ -49,6 +50,7 @@ export class StoredResponse {
   readonly contentType: string | undefined;
   /** Content-Language in lower case, if it names one language and the response varies only by Accept-Language. */
   readonly language: string | undefined;
+  /** Whether all clients get a cookie with the response. */
   readonly setsCookie: boolean;
   /** The rule from No-Vary-Search. */
   readonly variance: SearchVariance | undefined;
@@ -65,31 +67,28 @@ export class StoredResponse {
   #stamped: string[] | undefined;
   #stampedAge = -1;
 
-  constructor(replica: Replica, heuristic: Heuristic | undefined, via: string, isPrivate: boolean) {
+  constructor(replica: Replica, heuristic: Heuristic | undefined, via: string, site: SiteSettings) {
     this.replica = replica;
-    this.isPrivate = isPrivate;
+    this.site = site;
     this.file = fileOfHead(replica);
+    this.isParticular = isParticular(replica.variant);
     const { headers } = replica;
-    const policy = policyOf(headers);
-    this.names = varyNames(headers);
-    const noCache = policy.directives.unqualified('no-cache');
-    const explicit = explicitLifetime(policy, headers, replica.receivedAt);
-    const seconds =
-      explicit ?? heuristicLifetime(this.status, policy, headers, heuristic, replica.receivedAt);
-    this.lifetimeMs = noCache ? 0 : seconds * 1000;
-    this.limits = staleLimits(policy.directives);
+    const terms = termsOf(this, ruleOf(site, replica.key, heuristic), replica.receivedAt);
+    this.names = terms.names;
+    this.lifetimeMs = terms.lifetimeMs;
+    this.limits = terms.limits;
     this.bornAt = replica.receivedAt - ageValue(headers) * 1000;
     this.contentType = firstOf(headers, 'content-type');
     const languages = membersOf(linesOf(headers, 'content-language'));
     const negotiated = this.names.length === 1 && this.names[0] === 'accept-language';
     this.language = negotiated && languages.length === 1 ? languages[0]?.toLowerCase() : undefined;
-    this.setsCookie = firstOf(headers, 'set-cookie') !== undefined;
+    this.setsCookie = firstOf(headers, 'set-cookie') !== undefined && !terms.omit.includes('set-cookie');
     this.variance = searchVariance(headers);
     this.upstreamStatus = firstOf(headers, 'cache-status');
     const upstreamVia = firstOf(headers, 'via');
     this.via = upstreamVia === undefined ? via : `${upstreamVia}, ${via}`;
-    for (const [name, value] of isPrivate ? markPrivate(headers) : headers) {
-      if (OWN.has(name)) continue;
+    for (const [name, value] of site.private ? markPrivate(headers) : headers) {
+      if (OWN.has(name) || terms.omit.includes(name)) continue;
       this.#fields.push(name, value);
       if (WITH_304.has(name)) this.#short.push(name, value);
     }
@@ -100,7 +99,11 @@ export class StoredResponse {
    * in the client's preferred language, which the origin would also choose.
    */
   selectedBy(lines: RequestLines): boolean {
-    if (this.names === '*') return false;
+    if (this.isParticular) return variantFor(lines, this, this.names) === this.replica.variant;
+    return this.#matches(lines) && suits(lines, this, this.names);
+  }
+
+  #matches(lines: RequestLines): boolean {
     const variant = variantOf(this.names, lines);
     if (variant === this.replica.variant) return true;
     return (
@@ -108,6 +111,15 @@ export class StoredResponse {
       preferredLanguage(lines('accept-language')) === this.language &&
       isHttpsVariant(variant) === isHttpsVariant(this.replica.variant)
     );
+  }
+
+  /** Whether the response saves other clients a request to the origin, on any PoP. */
+  get isReusable(): boolean {
+    return this.lifetimeMs > 0 && !this.isParticular && !this.setsCookie;
+  }
+
+  get bodyId(): string {
+    return bodyIdOf(this.file, this.replica.content);
   }
 
   /** Status of the complete response. */
@@ -168,6 +180,10 @@ export class StoredResponse {
     return [...this.#short, 'age', String(ageSeconds), 'via', this.via, 'cache-status', cacheStatus];
   }
 }
+
+/** Names a complete body. The content of a head cannot, because it also depends on the variant. */
+export const bodyIdOf = (file: SlicedFile | undefined, content: string): string =>
+  file ? `${file.size} ${file.validator}` : content;
 
 /** The age of a response and the limits on its reuse. */
 export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;

@@ -1,11 +1,7 @@
-import { type Fields, firstOf, linesOf, membersOf } from './fields.ts';
-import { varyNames } from './vary.ts';
+import { type Fields, membersOf } from './fields.ts';
 
-/**
- * Client headers that can change the response but are not part of the cache key. Dropping them prevents cache
- * poisoning.
- */
-const UNKEYED = [
+/** Headers in which proxies state the URL that the client requested. An origin would take them for Presage's word. */
+const ORIGINAL_URL = [
   'forwarded',
   'front-end-https',
   'x-forwarded-host',
@@ -19,19 +15,13 @@ const UNKEYED = [
   'x-forwarded-uri',
   'x-host',
   'x-http-host-override',
-  'x-http-method',
-  'x-http-method-override',
-  'x-method-override',
   'x-original-host',
   'x-original-uri',
   'x-original-url',
   'x-rewrite-url',
   'x-url-scheme',
 ];
-/**
- * Headers in which proxies state the client's address. A client could write any address there. Presage does not replace
- * them by the address of the connection, because one origin request may serve many clients.
- */
+/** Headers in which proxies state the client's address. A client could write any address there. */
 const CLIENT_ADDRESS = [
   'cf-connecting-ip',
   'cf-connecting-ipv6',
@@ -53,7 +43,17 @@ const CLIENT_ADDRESS = [
 /** Headers between a PoP and the cache in front of it. */
 const FRONT = ['presage-front', 'presage-key', 'presage-recall'];
 /** Request headers that the PoP replaces, or that must not reach the origin. */
-const DROPPED = new Set(['host', 'via', 'expect', 'content-length', ...UNKEYED, ...CLIENT_ADDRESS, ...FRONT]);
+const DROPPED = new Set([
+  'host',
+  'via',
+  'expect',
+  'content-length',
+  ...ORIGINAL_URL,
+  ...CLIENT_ADDRESS,
+  ...FRONT,
+]);
+/** Headers that turn a request into one with another method. */
+const METHOD_OVERRIDES = new Set(['x-http-method', 'x-http-method-override', 'x-method-override']);
 
 /** Headers that make a response partial or conditional. */
 export const NARROWING: ReadonlySet<string> = new Set([
@@ -68,7 +68,7 @@ export const NARROWING: ReadonlySet<string> = new Set([
 /** Headers that the cache interprets itself. */
 const UNDERSTOOD = new Set([...NARROWING, 'accept-encoding', 'authorization']);
 /**
- * Headers that ordinary clients send all the time, so that a second fetch without them would double all misses. An
+ * Headers that ordinary clients send all the time, so that hardly two clients would share a response otherwise. An
  * origin that uses them must say so with Vary or `private` (RFC 9110 §12.5.5).
  */
 const COMMON = [
@@ -84,14 +84,16 @@ const COMMON = [
     'referer',
   ],
   ...['user-agent', 'from', 'dnt', 'priority', 'purpose', 'save-data', 'upgrade-insecure-requests'],
-  ...['sec-ch-ua*', 'sec-fetch-*', 'sec-gpc', 'sec-purpose'],
+  ...['sec-ch-ua*', 'sec-fetch-*', 'sec-gpc', 'sec-purpose', 'sec-speculation-tags', 'x-moz', 'x-purpose'],
   // Proxies, media players and package managers
   ...['cdn-loop', 'surrogate-capability', 'cmcd-*', 'icy-metadata', 'npm-*', 'pacote-*'],
+  ...['docker-distribution-api-version', 'getcontentfeatures.dlna.org'],
 ];
 /** No ordinary value of a harmless header contains markup, which an origin might copy into a page. */
 const MARKUP = /<[a-z/!]/i;
 /** Headers that only identify a request. */
 const IDENTIFIERS = [
+  'amz-sdk-*',
   'b3',
   'baggage',
   'cf-ray',
@@ -103,17 +105,22 @@ const IDENTIFIERS = [
   'x-b3-*',
   'x-cloud-trace-context',
   'x-correlation-id',
+  'x-datadog-*',
   'x-playback-session-id',
   'x-request-id',
   'x-varnish',
-  // The public test suite for HTTP caches labels its requests with these, and counts those that reach the origin.
-  ...['req-num', 'test-id', 'test-name'],
 ];
 /** Headers that keep their meaning for this connection if Connection names them. */
 const FRAMING = new Set(['host', 'content-length', 'transfer-encoding']);
 
-/** Whether a header never reaches the origin. CGI and WSGI would read `X_Forwarded_Host` as `X-Forwarded-Host`. */
-export const isDropped = (name: string): boolean => name.includes('_') || DROPPED.has(name);
+/**
+ * Whether a header does not reach the origin. `isVerbatim` is true for a request that is passed on as it came. CGI and
+ * WSGI would read `X_Forwarded_Host` as `X-Forwarded-Host`.
+ */
+export function isDropped(name: string, isVerbatim: boolean): boolean {
+  const read = name.includes('_') ? name.replaceAll('_', '-') : name;
+  return DROPPED.has(read) || (!isVerbatim && METHOD_OVERRIDES.has(read));
+}
 
 /**
  * Returns a pattern for the harmless headers and for `further` ones. A final `*` matches a prefix, and a leading `!`
@@ -126,33 +133,9 @@ export function harmlessHeaders(further: readonly string[]): RegExp {
   return new RegExp(`^(?!${anyOf(exceptions)})${anyOf([...COMMON, ...IDENTIFIERS, ...additions])}`);
 }
 
-/** Whether a header is forwarded, and could change a response although Vary does not name it. */
+/** Whether a forwarded header could change a response although Vary does not name it. */
 export function isSuspicious([name, value]: Fields[number], harmless: RegExp): boolean {
-  if (name === 'via') return MARKUP.test(value);
-  return !isDropped(name) && !UNDERSTOOD.has(name) && (!harmless.test(name) || MARKUP.test(value));
-}
-
-/**
- * Adds Origin to Vary if a response repeats it for CORS. Origins often forget this, and one client could then lock out
- * all others. A value that the `stored` response has for all clients is a constant.
- */
-export function withImpliedVary(response: Fields, request: Fields, stored: Fields = []): Fields {
-  const allowed = unkeyedCorsOrigin(response);
-  if (allowed === undefined || allowed === unkeyedCorsOrigin(stored)) return response;
-  const isRepeated = linesOf(request, 'origin').some((origin) => allowed.includes(origin));
-  return isRepeated ? [...response, ['vary', 'Origin']] : response;
-}
-
-function unkeyedCorsOrigin(response: Fields): string | undefined {
-  const allowed = firstOf(response, 'access-control-allow-origin');
-  return allowed !== undefined && unkeyedNames(['origin'], response).length > 0 ? allowed : undefined;
-}
-
-/** Returns those of the `unknown` request headers that may have changed a response without being part of its key. */
-export function unkeyedNames(unknown: readonly string[] | undefined, response: Fields): readonly string[] {
-  if (!unknown?.length) return [];
-  const keyed = varyNames(response);
-  return unknown.filter((name) => keyed !== '*' && !keyed.includes(name));
+  return !UNDERSTOOD.has(name) && ((name !== 'via' && !harmless.test(name)) || MARKUP.test(value));
 }
 
 /** Removes the lines that Connection names. The origin does not see them, so they must not select a variant. */

@@ -1,4 +1,4 @@
-import { type Fields, linesOf, membersOf } from './fields.ts';
+import { type Fields, firstOf, linesOf, membersOf } from './fields.ts';
 
 /** Content codings that the edge requests from origins. */
 const ENCODINGS = ['br', 'gzip'] as const;
@@ -33,15 +33,16 @@ export function varyNames(headers: Fields): readonly string[] | '*' {
  */
 export function variantOf(names: readonly string[], request: RequestLines): string {
   let variant = request(SCHEME_FIELD)[0] === 'https' ? HTTPS_VARIANT : '';
-  if (names.length === 0) return variant;
+  for (const name of names) variant += memoizedPart(name, request);
+  return variant;
+}
+
+function memoizedPart(name: string, request: RequestLines): string {
   const known = canonicalValues.get(request) ?? new Map<string, string>();
   if (known.size === 0) canonicalValues.set(request, known);
-  for (const name of names) {
-    const part = known.get(name) ?? variantPart(name, request(name));
-    known.set(name, part);
-    variant += part;
-  }
-  return variant;
+  const part = known.get(name) ?? variantPart(name, request(name));
+  known.set(name, part);
+  return part;
 }
 
 const variantPart = (name: string, lines: readonly string[]): string =>
@@ -77,14 +78,14 @@ export function preferredLanguage(lines: readonly string[]): string | undefined 
 }
 
 /**
- * Whether a proxied response uses a content coding that is missing from its variant key. Other clients with the same
- * key might not accept that coding.
+ * Whether a response uses a content coding that is missing from the variant key of a request. Other clients with the
+ * same key might not accept that coding.
  */
 export function hasUnkeyedCoding(headers: Fields, lines: RequestLines): boolean {
-  const accepted = membersOf([canonicalEncodings(lines('accept-encoding'))]);
-  return membersOf(linesOf(headers, 'content-encoding')).some(
-    (coding) => coding.toLowerCase() !== 'identity' && !accepted.includes(coding.toLowerCase()),
-  );
+  const coding = firstOf(headers, 'content-encoding')?.toLowerCase() ?? 'identity';
+  if (coding === 'identity') return false;
+  const isKnown = ENCODINGS.some((known) => known === coding);
+  return !isKnown || !memoizedPart('accept-encoding', lines).includes(coding);
 }
 
 /**

@@ -70,6 +70,16 @@ export function headerOf({ rawHeaders }: Pick<RequestHead, 'rawHeaders'>, name: 
 export const hostOf = (head: Pick<RequestHead, 'rawHeaders'>): string =>
   headerOf(head, 'host') ?? headerOf(head, ':authority') ?? '';
 
+/** Whether a request has a body, with any method. */
+export function hasBody(message: HttpRequest): boolean {
+  if (!message.pipe) return false;
+  const length = headerOf(message, 'content-length');
+  if (length !== undefined) return Number(length) !== 0;
+  return message.stream
+    ? !message.stream.endAfterHeaders
+    : headerOf(message, 'transfer-encoding') !== undefined;
+}
+
 /** Calls `listener` when the head of a response is written. Node has no event for this. */
 export function onHead(response: HttpResponse, listener: () => void): void {
   const { writeHead } = response;

@@ -2,13 +2,13 @@ import { createHash } from 'node:crypto';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import { statedDigest, verdictOn } from '../../../protocol/provenance/comparison.ts';
 import type { Replica } from '../../../protocol/replica.ts';
+import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Fetched, storedFields } from '../cache/stored-response.ts';
-import type { Fields } from '../caching/fields.ts';
-import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
-import { variantOf, varyNames } from '../caching/vary.ts';
+import { whyNotStored } from '../caching/terms.ts';
+import { variantFor } from '../caching/variants.ts';
 import { OWN_NETWORK } from '../connections/origin.ts';
 import { backgroundRequest, fieldsSelecting } from './background.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
@@ -46,13 +46,12 @@ export class Auditor {
     const selecting = this.#requestFor(request, replica);
     if (!selecting) return;
     if (this.#active >= ACTIVE_MAX) return void this.#limit.reject();
-    const { resolved, lines, headers, hasAuthorization, directives, unknownHeaders = [] } = selecting;
+    const { resolved, path, lines, headers, hasAuthorization, directives } = selecting;
     this.#active += 1;
     // The origin client counts failures.
     await this.#complete({
-      ...{ resolved, lines, headers, hasAuthorization, directives, stored, source: replica.source },
+      ...{ resolved, path, lines, headers, hasAuthorization, directives, stored, source: replica.source },
       ...{
-        unknownHeaders,
         requester: { network: OWN_NETWORK },
         isAudit: true,
         askPeers: false,
@@ -75,32 +74,42 @@ export class Auditor {
     suspect: Replica,
     head: () => Promise<Fetched>,
   ): Promise<Replica | undefined> {
-    if (variantFor(request, suspect.headers) !== suspect.variant) return undefined;
+    if (!this.#selects(request, suspect)) return undefined;
     // The response to a request with credentials may be different for good reasons.
     if (request.hasAuthorization || request.directives.has('no-store')) return undefined;
     void this.#conclude(fill, suspect);
     if (!statedDigest(suspect) || this.#context.stored(suspect).file) return undefined;
     const { ticket, response, requestedAt, receivedAt } = await head();
     response.body.resume();
-    const verdict = storability(request, response, this.#context.options.heuristic, response.receivedAt);
-    if (!verdict.store || response.status !== suspect.status) return undefined;
-    const headers = storedFields(response, verdict.omit);
-    if (!areStorable(headers) || variantFor(request, headers) !== suspect.variant) return undefined;
+    const terms = this.#context.termsOf(request.resolved, response, response.receivedAt);
+    if (whyNotStored(request, terms) || response.status !== suspect.status) return undefined;
+    const headers = storedFields(response, terms.omit);
+    if (!areStorable(headers) || variantFor(request.lines, response) !== suspect.variant) return undefined;
     if (!(await this.#hasDigest(suspect, statedDigest(response))) || fill.invalidated) return undefined;
     const { index, audits } = this.#context.deps;
     const { variant, status, content, size, body } = suspect;
-    audits?.observeLifetime(suspect.site, verdict.lifetime * 1000);
+    audits?.observeLifetime(suspect.site, terms.lifetimeMs);
     const own = { variant, status, headers, content, size, body, requestedAt, receivedAt };
     return index
       .store(ticket, { ...own, tags: surrogateKeysOf(headers), source: request.source })
       .catch(() => undefined);
   }
 
-  /** Returns a request for the variant of a replica, which may not be the variant that was requested from the peer. */
+  /**
+   * Returns a request for the variant of a replica. A client's request, which a peer has answered, is used only if nothing
+   * else can select the variant.
+   */
   #requestFor(request: FillRequest, replica: Replica): ReturnType<typeof backgroundRequest> | undefined {
-    if (variantFor(request, replica.headers) === replica.variant) return request;
+    const isSelected = this.#selects(request, replica);
+    // Only the request for a slice has the range and the variant of its file.
+    if (isSelected && (request.isMadeUp || sliceOf(replica.key))) return request;
     const fields = fieldsSelecting(replica.variant);
-    return fields && backgroundRequest(this.#context.via, request.resolved.site, replica, fields);
+    if (fields) return backgroundRequest(this.#context.via, request.resolved.site, replica, fields);
+    return isSelected ? request : undefined;
+  }
+
+  #selects({ lines }: FillRequest, replica: Replica): boolean {
+    return variantFor(lines, this.#context.stored(replica)) === replica.variant;
   }
 
   async #hasDigest(replica: Replica, digest: string | undefined): Promise<boolean> {
@@ -133,11 +142,6 @@ export class Auditor {
 }
 
 function provesUncacheable(outcome: Outcome): boolean {
-  if (outcome.kind !== 'uncacheable' || outcome.why === 'unkeyed' || outcome.why === 'overload') return false;
+  if (outcome.kind !== 'uncacheable' || outcome.why === 'overload') return false;
   return outcome.response.status < 500 && !INCONCLUSIVE.has(outcome.response.status);
-}
-
-function variantFor({ lines }: FillRequest, headers: Fields): string | undefined {
-  const names = varyNames(headers);
-  return names === '*' ? undefined : variantOf(names, lines);
 }

@@ -1,9 +1,10 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Replica } from '../../../protocol/replica.ts';
-import { hostName } from '../../../protocol/sites/key.ts';
+import { hostName, isSigned } from '../../../protocol/sites/key.ts';
 import { Directives } from '../caching/directives.ts';
 import { type Fields, linesOf } from '../caching/fields.ts';
-import { COMMON_ENCODINGS, SCHEME_FIELD } from '../caching/vary.ts';
+import { crossOriginOf, FACTS } from '../caching/variants.ts';
+import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../caching/vary.ts';
 import { OWN_NETWORK } from '../connections/origin.ts';
 import type { FillRequest } from './fill.ts';
 
@@ -13,13 +14,17 @@ export const commonFields = (isHttps: boolean): Fields => [
   ['accept', '*/*'],
   ['accept-encoding', COMMON_ENCODINGS],
 ];
+/** Fields by which an origin can tell the requests that no client has sent. */
+const USER_AGENT = ['user-agent', 'Presage'] as const;
+const PURPOSE = ['sec-purpose', 'prefetch'] as const;
 /** One field of a variant key that may be sent without a client, because it identifies none. */
 const NEGOTIATED = /(accept|accept-encoding|accept-language|origin|x-forwarded-proto)\n(?:-|=([ -~]*))\n/gy;
 
 /** Returns request fields that select a variant, or `undefined` if it depends on a field such as Cookie. */
 export function fieldsSelecting(variant: string): Fields | undefined {
   if (variant.replace(NEGOTIATED, '') !== '') return undefined;
-  const fields = new Map(commonFields(false));
+  // Without Accept-Encoding, the origin sends a body that suits the same clients as a stored one without Vary.
+  const fields = new Map(commonFields(false).filter(([name]) => name !== 'accept-encoding'));
   for (const [, name = '', value] of variant.matchAll(NEGOTIATED)) {
     if (value === undefined) fields.delete(name);
     else fields.set(name, name === 'accept-encoding' ? value || 'identity' : value);
@@ -27,16 +32,20 @@ export function fieldsSelecting(variant: string): Fields | undefined {
   return [...fields];
 }
 
-/** Returns the parameters that all fills without a client have in common. */
+/** Returns the parameters that all fills without a client have in common. `isAwaited`: a client of a peer may wait. */
 export function backgroundRequest(
   via: string,
   site: Site,
   { key, key16 }: Pick<Replica, 'key' | 'key16'>,
-  fields: Fields,
+  selecting: Fields,
+  isAwaited = false,
 ): Omit<FillRequest, 'stored' | 'source' | 'askPeers'> {
   const slash = key.indexOf('/');
   const host = key.slice(0, slash);
   const path = key.slice(slash);
+  const fields: Fields = [...selecting, USER_AGENT, ...(isAwaited ? [] : [PURPOSE])];
+  const lines: RequestLines = (name) =>
+    name === FACTS.crossOrigin ? crossOriginOf(lines, host) : linesOf(fields, name);
   return {
     resolved: {
       site,
@@ -45,11 +54,15 @@ export function backgroundRequest(
       key,
       key16,
       path,
+      spelled: path,
+      verbatim: path,
       hasQuery: path.includes('?'),
-      signed: false,
+      signed: isSigned(key),
     },
-    lines: (name) => linesOf(fields, name),
+    path,
+    lines,
     headers: [...fields, ['via', via], ['x-forwarded-host', host]],
+    isMadeUp: true,
     requester: { network: OWN_NETWORK },
     hasAuthorization: false,
     directives: Directives.NONE,

@@ -15,11 +15,11 @@ export function clientFill(
 ): FillRequest {
   const { deps, options } = context;
   const { request, resolved } = exchange;
-  const { hasAuthorization, directives, lines, unknownHeaders } = request;
+  const { hasAuthorization, directives, lines, path } = request;
   const uncollapsed = hasAuthorization || separate || directives.has('no-store');
   return {
     ...{ resolved, lines, hasAuthorization, directives, uncollapsed, source: 'client' },
-    unknownHeaders,
+    path,
     requester: exchange.permit,
     headers: forwarded(context, exchange, true),
     stored: selected?.stored,

@@ -1,10 +1,10 @@
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import { isParticular, type Replica } from '../../../protocol/replica.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Resolved } from '../cache/request.ts';
-import type { Fetched } from '../cache/stored-response.ts';
+import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
 import { ageValue } from '../caching/freshness.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
 import { Backlog } from './backlog.ts';
@@ -38,7 +38,7 @@ export class FillWriter {
     fill: Fill,
     request: FillRequest,
     fetched: Fetched,
-    metadata: Pick<Streaming, 'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs'>,
+    metadata: Pick<Streaming, 'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs' | 'isReusable'>,
   ): Streaming {
     const { status, headers, length } = fetched.response;
     const body = new StreamingBody(this.#context.deps.blobs);
@@ -62,9 +62,9 @@ export class FillWriter {
   /** Streams the body from the origin to both the clients and the store. */
   async #pump(
     fill: Fill,
-    { resolved, source, beforeStore }: FillRequest,
+    { resolved, source, beforeStore, requiredBody }: FillRequest,
     { response, ticket, requestedAt, receivedAt }: Fetched,
-    { headers, variant }: Pick<Streaming, 'headers' | 'variant'>,
+    { headers, variant, file }: Pick<Streaming, 'headers' | 'variant' | 'file'>,
     body: StreamingBody,
   ): Promise<Replica | undefined> {
     const { blobs, index, clock, fetchTimes } = this.#context.deps;
@@ -112,12 +112,14 @@ export class FillWriter {
       const content = await writer.finish();
       body.stored(content.content);
       const { status } = response;
+      fill.invalidated ||= requiredBody !== undefined && requiredBody !== bodyIdOf(file, content.content);
+      if (fill.invalidated && content.body) return undefined;
       const stored = await index.store(ticket, {
         ...{ ...content, variant, status, headers, requestedAt, receivedAt, source },
         tags: surrogateKeysOf(headers),
       });
       // Index its No-Vary-Search rule now, so that equivalent URLs hit immediately.
-      if (stored) this.#context.stored(stored, resolved.site.private);
+      if (stored) this.#context.stored(stored, resolved.site);
       await this.#limitVariants(resolved.key16);
       // The invalidated response was stored only for readers that had fallen behind the memory window.
       if (fill.invalidated && stored) await index.drop(stored.key16, stored.variant);
@@ -135,7 +137,9 @@ export class FillWriter {
     if (!exceeds(variants, held.length)) return;
     const usedAt = (replica: Replica): number =>
       Math.max(this.#context.stored(replica).usedAt, replica.receivedAt);
-    const least = [...held].sort((a, b) => usedAt(b) - usedAt(a)).slice(variants.max);
+    // Any client can create particular variants, so they go first.
+    const rank = ({ variant }: Replica): number => Number(isParticular(variant));
+    const least = [...held].sort((a, b) => rank(a) - rank(b) || usedAt(b) - usedAt(a)).slice(variants.max);
     for (const { variant } of least) await index.drop(key16, variant);
   }
 

@@ -9,8 +9,8 @@ import type { Resolved } from '../cache/request.ts';
 import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Directives } from '../caching/directives.ts';
 import type { Fields } from '../caching/fields.ts';
-import { unkeyedNames } from '../caching/request-fields.ts';
-import type { NotStored } from '../caching/storability.ts';
+import type { NotStored } from '../caching/terms.ts';
+import { FACTS, unkeyedNames } from '../caching/variants.ts';
 import type { RequestLines } from '../caching/vary.ts';
 import type { OriginRequest } from '../connections/origin.ts';
 import type { StreamingBody } from './streaming-body.ts';
@@ -72,6 +72,8 @@ export type Pace = (bytes: number) => Promise<void>;
 /** Parameters of a fill. */
 export interface FillRequest {
   readonly resolved: Resolved;
+  /** Path and query for the origin. */
+  readonly path: string;
   readonly requester: Requester;
   readonly lines: RequestLines;
   /** Fields for the origin, without conditions and ranges. */
@@ -84,8 +86,6 @@ export interface FillRequest {
   readonly maxBytes?: number;
   /** See `Pull.isBulk`. */
   readonly isBulk?: boolean;
-  /** See `StoringRequest.unknownHeaders`. */
-  readonly unknownHeaders?: readonly string[];
   readonly hasAuthorization: boolean;
   readonly directives: Directives;
   /** The stored response to revalidate. */
@@ -102,6 +102,10 @@ export interface FillRequest {
   readonly peersTimeoutMs?: number;
   /** The only status that may be stored, so that an error or a redirect cannot replace a response that is still fresh. */
   readonly requiredStatus?: number;
+  /** The only body that may be stored; see `bodyIdOf`. */
+  readonly requiredBody?: string;
+  /** Whether no client has sent this request. */
+  readonly isMadeUp?: boolean;
   /** Set for copies, for which no client waits. */
   readonly pace?: Pace;
   /** True if no other request may share this response, for example because the client sent `Authorization`. */
@@ -118,7 +122,12 @@ export type Uncacheable = NotStored | 'size' | 'framing' | 'overload';
 /** The result of a fill. */
 export type Outcome =
   /** The response comes from a peer, or the origin has confirmed the stored one, by a 304 or by its digest. */
-  | (ArrivingReplica & { readonly kind: 'stored'; readonly how: 'peer' | 'revalidated' | 'verified' })
+  | (ArrivingReplica & {
+      readonly kind: 'stored';
+      readonly how: 'peer' | 'revalidated' | 'verified';
+      /** Fields for the leader alone, such as Set-Cookie. */
+      readonly personal?: Fields;
+    })
   /** The response is arriving from the origin and can be read while it is stored. */
   | Streaming
   /** The response cannot be stored. The leader may proxy it; collapsed requests must fetch their own. */
@@ -137,19 +146,21 @@ export interface Streaming extends Aged {
   readonly headers: Fields;
   readonly names: readonly string[];
   readonly variant: string;
+  /** See `StoredResponse.isReusable`. */
+  readonly isReusable: boolean;
   readonly body: StreamingBody;
   readonly length: number | undefined;
   /** The replica, or `undefined` if it could not be stored. Never rejects. */
   readonly stored: Promise<Replica | undefined>;
 }
 
-/** Removes the unknown request headers that Vary of a response does not name. */
+/** Returns a request for a common response: without the unknown headers that its Vary does not name, and canonical. */
 export function withoutUnkeyed(request: FillRequest, response: Fields): FillRequest {
-  const unkeyed = new Set(unkeyedNames(request.unknownHeaders, response));
+  const unkeyed = new Set(unkeyedNames(request.lines, { headers: response }));
   return {
     ...request,
+    path: unkeyed.has(':path') ? request.resolved.path : request.path,
     headers: request.headers.filter(([name]) => !unkeyed.has(name)),
-    unknownHeaders: request.unknownHeaders?.filter((name) => !unkeyed.has(name)) ?? [],
-    lines: (name) => (unkeyed.has(name) ? [] : request.lines(name)),
+    lines: (name) => (unkeyed.has(name) || name === FACTS.unknown ? [] : request.lines(name)),
   };
 }

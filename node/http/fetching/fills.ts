@@ -1,46 +1,50 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
+import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
-import type { FetchTicket, Replica } from '../../../protocol/replica.ts';
+import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
+import type { Requester } from '../cache/quotas.ts';
 import { type Fetched, storedFields } from '../cache/stored-response.ts';
-import { storability } from '../caching/storability.ts';
+import { firstOf } from '../caching/fields.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
-import { variantOf, varyNames } from '../caching/vary.ts';
+import { whyNotStored } from '../caching/terms.ts';
+import { unknownPartOf, variantFor } from '../caching/variants.ts';
+import { variantOf } from '../caching/vary.ts';
 import { bodiless } from '../connections/messages.ts';
 import { Auditor } from './auditor.ts';
+import { Cacheability } from './cacheability.ts';
+import { CommonVariants } from './common-variants.ts';
 import { Fill, type FillRequest, type Outcome, type Uncacheable } from './fill.ts';
 import { FillWriter } from './fill-writer.ts';
 import { headFields, Slicer } from './slicer.ts';
 import { FAILURES, Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
 
-/** Maximum number of resources whose Vary names or hit-for-miss state are remembered. */
+/** Maximum number of resources whose Vary names are remembered. */
 const REMEMBERED_MAX = 16_384;
-/** How long requests for an uncacheable resource skip request collapsing, real ms (hit-for-miss in Varnish). */
-const HIT_FOR_MISS_MS = 60_000;
 /** Fields without which a head cannot name its slices. */
 const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'vary']);
 
 /** The fills in progress. Collapses requests for the same resource and variant. */
 export class Fills {
   readonly slicer: Slicer;
+  readonly cacheability: Cacheability;
+  readonly #commonVariants: CommonVariants;
   readonly #context: EdgeContext;
   readonly #upstream: Upstream;
   readonly #writer: FillWriter;
   readonly #running = new Map<string, Fill>();
   readonly #all = new Set<Fill>();
-  /** Resources whose last response could not be stored, until this monotonic time, ms. */
-  readonly #hitForMiss = new BoundedMap<Key16, number>(REMEMBERED_MAX);
-  readonly #uncacheable = new BoundedMap<Key16, Uncacheable>(REMEMBERED_MAX);
   readonly #varyNames = new BoundedMap<Key16, readonly string[]>(REMEMBERED_MAX);
 
   constructor(context: EdgeContext) {
     this.#context = context;
     this.slicer = new Slicer(context);
+    this.cacheability = new Cacheability(context.deps.clock);
+    this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));
     this.#upstream = new Upstream(context, this.slicer, auditor);
     this.#writer = new FillWriter(context, (fill) => this.withdraw(fill));
@@ -51,14 +55,9 @@ export class Fills {
     return (this.#varyNames.get(key16)?.length ?? 0) > 0;
   }
 
-  /** Returns why the last response for this resource could not be stored, if so. */
-  whyUncacheable(key16: Key16): Uncacheable | undefined {
-    return this.#uncacheable.get(key16);
-  }
-
-  /** Whether requests for this resource skip collapsing, because a recent response could not be shared. */
-  hitForMiss(key16: Key16): boolean {
-    return (this.#hitForMiss.get(key16) ?? 0) > this.#context.deps.clock.monotonic();
+  /** See `Upstream.hangs`. */
+  hangs(site: SiteId): boolean {
+    return this.#upstream.hangs(site);
   }
 
   /** Whether a request would probably join a fill instead of starting one. */
@@ -68,7 +67,7 @@ export class Fills {
 
   #nameOf({ resolved: { key16 }, lines, stored }: FillRequest): string {
     const names = this.#varyNames.get(key16);
-    return nameOf(key16, stored && !names ? stored.replica.variant : variantOf(names ?? [], lines));
+    return key16 + variantOf(names ?? stored?.names ?? [], lines) + unknownPartOf(lines);
   }
 
   /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
@@ -102,6 +101,22 @@ export class Fills {
     if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
     if (outcome.kind === 'streaming') outcome.body.hurry();
     return fill.done;
+  }
+
+  /** Waits for a peer until the fills of a resource that others may share have ended. */
+  async finish(key16: Key16, peer: Requester): Promise<void> {
+    const running = [...this.#all].filter(
+      (fill) => fill.key16 === key16 && (fill.names.size > 0 || fill.ending),
+    );
+    await Promise.all(
+      running.map(async (fill) => {
+        fill.waiters.add(peer);
+        fill.hurry();
+        const outcome = await fill.outcome;
+        if (outcome.kind === 'streaming') outcome.body.hurry();
+        await fill.done;
+      }),
+    );
   }
 
   /** Stores a response that was fetched outside a fill, unless the resource is invalidated in the meantime. */
@@ -168,11 +183,19 @@ export class Fills {
 
   async #run(fill: Fill, request: FillRequest): Promise<Outcome> {
     const obtained = await this.#upstream.obtain(fill, request);
-    return obtained.kind === 'stored' ? obtained : this.#evaluate(fill, obtained.request, obtained.fetched);
-  }
-
-  #skipCollapsing(key16: Key16): void {
-    this.#hitForMiss.set(key16, this.#context.deps.clock.monotonic() + HIT_FOR_MISS_MS);
+    if (obtained.kind === 'stored') {
+      const { lifetimeMs, status } = this.#context.stored(obtained.replica);
+      if (sliceOf(request.resolved.key)) return obtained;
+      if (lifetimeMs === 0) this.cacheability.notReusable(request, status);
+      // A peer's replica may be older than the last response.
+      else if (obtained.how !== 'peer') this.cacheability.reusable(request);
+      return obtained;
+    }
+    if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
+    const outcome = this.#evaluate(fill, request, obtained.fetched);
+    if (outcome.kind === 'streaming' && isParticular(outcome.variant))
+      void outcome.stored.then((replica) => replica && this.#commonVariants.consider(request, replica));
+    return outcome;
   }
 
   #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): Outcome {
@@ -180,7 +203,10 @@ export class Fills {
     const { response } = fetched;
     const file = this.slicer.fileOf(request, response);
     const { status, length = 0 } = file ? { status: 200 } : response;
-    const { key16 } = request.resolved;
+    const { resolved, lines } = request;
+    const { key16 } = resolved;
+    const { cacheability } = this;
+    const isSlice = sliceOf(resolved.key) !== undefined;
     if (request.staleIfError && FAILURES.has(status)) {
       response.body.destroy();
       const error = new PresageError('ORIGIN_UNREACHABLE', `the origin responded with status ${status}`, {
@@ -189,49 +215,51 @@ export class Fills {
       return { kind: 'failed', error };
     }
     const uncacheable = (why: Uncacheable): Outcome => {
-      this.#uncacheable.set(key16, why);
+      cacheability.explain(key16, why);
       return { ...fetched, kind: 'uncacheable', why };
     };
-    this.#uncacheable.delete(key16);
+    cacheability.explain(key16, undefined);
+    // The origin wants a credential, which no request without a client has.
+    if (request.isMadeUp && (status === 401 || status === 403)) cacheability.refused(resolved);
     if (status !== (request.requiredStatus ?? status))
       return uncacheable(status === 206 ? 'partial' : 'status');
     if (request.maxBytes && (response.length ?? Number.POSITIVE_INFINITY) > request.maxBytes)
       return uncacheable('partial');
-    const verdict = storability(request, { ...response, status }, options.heuristic, response.receivedAt);
+    const terms = this.#context.termsOf(resolved, { ...response, status }, response.receivedAt);
     const framed = response.framed || bodiless(status);
-    if (!verdict.store || !framed || length > options.maxObjectBytes) {
-      const why = !verdict.store ? verdict.why : framed ? 'size' : 'framing';
+    const why =
+      whyNotStored(request, terms) ??
+      (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
+    if (why) {
       // A client must not be able to disable collapsing for other clients with its own request headers.
-      const clientMade = why === 'authorization' || why === 'unkeyed' || request.directives.has('no-store');
-      if (status < 500 && !clientMade) this.#skipCollapsing(key16);
+      const clientMade = request.hasAuthorization || request.directives.has('no-store');
+      if (status < 500 && !clientMade && !isSlice) cacheability.notReusable(request, status);
       return uncacheable(why);
     }
-    const fields = storedFields(response, verdict.omit);
+    const fields = storedFields(response, terms.omit);
     const headers = file ? headFields(fields, file.size) : fields;
-    if (file && verdict.omit.some((name) => VERSION_FIELDS.has(name))) return uncacheable('private');
+    if (file && terms.omit.some((name) => VERSION_FIELDS.has(name))) return uncacheable('private');
     if (!areStorable(headers) || exceeds(limits.key, request.resolved.key.length)) return uncacheable('size');
     fill.tags = surrogateKeysOf(headers);
     if (!tagsFit(fill.tags)) {
       const reason = `its surrogate keys have more than ${TAGS_LENGTH_MAX} characters`;
       this.#writer.notStored(request.resolved, new PresageError('ORIGIN_PROTOCOL', reason));
-      this.#skipCollapsing(key16);
+      cacheability.notReusable(request, status);
       return uncacheable('size');
     }
-    const names = varyNames(headers);
-    if (names === '*') return uncacheable('vary');
+    const { names, lifetimeMs } = terms;
     if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
-    const variant = variantOf(names, request.lines);
+    const variant = variantFor(lines, { status, headers });
     if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
-    if (!this.#writer.accepts(file || sliceOf(request.resolved.key) ? 0 : response.length))
-      return uncacheable('overload');
-    this.#context.deps.audits?.observeLifetime(request.resolved.site.id, verdict.lifetime * 1000);
-    if (verdict.lifetime === 0 && !sliceOf(request.resolved.key)) {
+    if (!this.#writer.accepts(file || isSlice ? 0 : response.length)) return uncacheable('overload');
+    this.#context.deps.audits?.observeLifetime(request.resolved.site.id, lifetimeMs);
+    if (lifetimeMs === 0 && !isSlice) {
       // Each request needs its own revalidation, so collapsing would only delay it.
-      this.#skipCollapsing(key16);
+      cacheability.notReusable(request, status);
       this.withdraw(fill);
     } else {
-      this.#hitForMiss.delete(key16);
-      if (fill.names.size > 0) this.#publish(fill, nameOf(key16, variant));
+      if (!isSlice) cacheability.reusable(request);
+      if (fill.names.size > 0) this.#publish(fill, this.#nameOf({ ...request, stored: undefined }));
     }
     this.#context.partials.drop(key16);
     return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {
@@ -239,9 +267,8 @@ export class Fills {
       headers,
       names,
       variant,
-      lifetimeMs: verdict.lifetime * 1000,
+      lifetimeMs,
+      isReusable: lifetimeMs > 0 && !isParticular(variant) && firstOf(headers, 'set-cookie') === undefined,
     });
   }
 }
-
-const nameOf = (key16: Key16, variant: string): string => `${key16}\n${variant}`;

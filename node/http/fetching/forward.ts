@@ -1,16 +1,14 @@
 import type { EdgeContext } from '../cache/context.ts';
 import { notFromStore, type Served } from '../cache/observation.ts';
 import type { Recording } from '../cache/partial-responses.ts';
-import type { EdgeRequest, Exchange } from '../cache/request.ts';
-import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
+import type { Exchange } from '../cache/request.ts';
+import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { firstOf } from '../caching/fields.ts';
-import { freshen } from '../caching/freshening.ts';
 import { parseContentRange } from '../caching/ranges.ts';
-import { unkeyedNames } from '../caching/request-fields.ts';
-import { storability } from '../caching/storability.ts';
-import { hasUnkeyedCoding } from '../caching/vary.ts';
+import { variantFor } from '../caching/variants.ts';
 import type { OriginResponse } from '../connections/origin.ts';
-import { forward, pass } from './pass.ts';
+import { freshen } from './freshen.ts';
+import { forward, originRequest, pass } from './pass.ts';
 
 /** Proxies a GET or HEAD with its conditions and range. A 206 may be kept, and a response to HEAD updates `held`. */
 export async function forwardRange(
@@ -27,14 +25,21 @@ export async function forwardRange(
   const received = async (response: OriginResponse) => {
     const fetched = { ticket, requestedAt, receivedAt: deps.demand.now(), response };
     if (request.method === 'GET') recording = context.partials.record(exchange, fetched);
-    else if (held) await freshenByHead(context, request, held, fetched);
+    else if (held) await freshenByHead(context, exchange, held, fetched);
   };
-  const sent = await forward(context, exchange, status, received, (piece) => recording?.add(piece));
+  const sent = await forward(
+    context,
+    exchange,
+    originRequest(context, exchange, false),
+    status,
+    received,
+    (piece) => recording?.add(piece),
+  );
   if (sent.whole) recording?.finish();
   const { headers } = sent.upstream;
   // With the size of the range, a large resource would look cheap to copy.
   const size = parseContentRange(firstOf(headers, 'content-range'))?.size ?? sent.bytes;
-  return { ...notFromStore(sent, 'pass', headers), size };
+  return { ...notFromStore(sent, 'pass'), size };
 }
 
 /** Proxies the response that a fill has received for the client's own range. A 206 may be kept. */
@@ -49,7 +54,7 @@ export async function passRange(
   const sent = await pass(context, exchange, response, status, (piece) => recording?.add(piece));
   if (sent.whole) recording?.finish();
   const size = parseContentRange(firstOf(response.headers, 'content-range'))?.size ?? sent.bytes;
-  return { ...notFromStore(sent, 'pass', response.headers), size };
+  return { ...notFromStore(sent, 'pass'), size };
 }
 
 /**
@@ -57,17 +62,16 @@ export async function passRange(
  * it if any differs. Does nothing if the 200 has no validator.
  */
 async function freshenByHead(
-  { deps, options }: EdgeContext,
-  request: EdgeRequest,
+  context: EdgeContext,
+  exchange: Exchange,
   stored: StoredResponse,
-  { ticket, requestedAt, receivedAt, response }: Fetched,
+  fetched: Fetched,
 ): Promise<void> {
-  if (response.status !== 200 || stored.status !== 200 || request.conditional) return;
+  const { request, resolved } = exchange;
+  const { response } = fetched;
   const { headers } = response;
-  if (hasUnkeyedCoding(headers, request.lines) || unkeyedNames(request.unknownHeaders, headers).length > 0)
-    return;
-  // The CORS headers may be only for this client.
-  if (request.lines('origin').length > 0 && unkeyedNames(['origin'], headers).length > 0) return;
+  if (response.status !== 200 || stored.status !== 200 || request.conditional) return;
+  if (variantFor(request.lines, response) !== stored.replica.variant) return;
   const received = (['etag', 'last-modified'] as const)
     .map((name) => [firstOf(headers, name), firstOf(stored.headers, name)] as const)
     .filter(([value]) => value !== undefined);
@@ -76,11 +80,8 @@ async function freshenByHead(
   const { size } = stored.file ?? replica;
   const { length = size } = response;
   if (length !== size || received.some(([value, known]) => value !== known)) {
-    await deps.index.drop(replica.key16, replica.variant);
+    await context.deps.index.drop(replica.key16, replica.variant);
     return;
   }
-  const verdict = storability(request, response, options.heuristic, response.receivedAt);
-  if (!verdict.store) return;
-  const fields = freshen(stored.headers, storedFields(response, verdict.omit), response.receivedAt);
-  if (fields) await deps.index.refresh(ticket, replica, fields, requestedAt, receivedAt);
+  await freshen(context, request, resolved, stored, fetched);
 }

@@ -1,9 +1,8 @@
 import type { EdgeContext } from '../cache/context.ts';
 import { notFromStore, type Served } from '../cache/observation.ts';
 import type { EdgeRequest, Exchange } from '../cache/request.ts';
-import { endToEnd, type Fields, firstOf } from '../caching/fields.ts';
+import { firstOf } from '../caching/fields.ts';
 import { isGrpc } from '../caching/media-types.ts';
-import { isDropped } from '../caching/request-fields.ts';
 import { originRequest, pass } from './pass.ts';
 import { bodyOf } from './request-body.ts';
 
@@ -16,27 +15,22 @@ export const isGrpcCall = (request: EdgeRequest): boolean =>
 /** Proxies a gRPC call, in both directions at the same time. Throws `HTTP_*` or `ORIGIN_*`. */
 export async function forwardGrpc(context: EdgeContext, exchange: Exchange): Promise<Served> {
   const { deps, pop } = context;
-  const { request, permit } = exchange;
+  const { permit } = exchange;
   await permit.beforeFetch();
   const stream = context.streams.open('grpc', permit.signal);
-  const call = originRequest(context, exchange);
+  const call = originRequest(context, exchange, true);
   let status = '';
   try {
     const upstream = await deps.origin.fetch({
       ...call,
       isGrpc: true,
-      headers: [...call.headers, ...underscored(request)],
       body: bodyOf(exchange, (bytes) => stream.count('in', bytes)),
     });
     const count = ({ length }: Buffer) => stream.count('out', length);
     const sent = await pass(context, exchange, upstream, `${pop}; fwd=method`, count);
     status = firstOf([...upstream.headers, ...(sent.whole ? upstream.trailers() : [])], 'grpc-status') ?? '';
-    return notFromStore(sent, 'pass', upstream.headers);
+    return notFromStore(sent, 'pass');
   } finally {
     deps.metrics.count('grpc_calls_total', { status: STATUS.test(status) ? status : 'none' });
   }
 }
-
-/** Returns the metadata with an underscore in its name, which other requests lose. */
-const underscored = ({ raw }: EdgeRequest): Fields =>
-  endToEnd(raw).filter(([name]) => isDropped(name) && !isDropped(name.replaceAll('_', '-')));

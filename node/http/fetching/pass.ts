@@ -1,5 +1,6 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { coded } from '../../../protocol/errors.ts';
+import { addressText, senderAddress } from '../../platform/address.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Exchange, ResolvedRequest } from '../cache/request.ts';
 import { addTrailers, drained, type Sent } from '../cache/response.ts';
@@ -8,21 +9,22 @@ import { hasEvents } from '../caching/media-types.ts';
 import { markPrivate } from '../caching/policy.ts';
 import { isDropped, NARROWING } from '../caching/request-fields.ts';
 import { canonicalEncodings } from '../caching/vary.ts';
-import { bodiless, type HttpResponse } from '../connections/messages.ts';
+import { bodiless, type HttpResponse, hasBody } from '../connections/messages.ts';
 import type { OriginRequest, OriginResponse } from '../connections/origin.ts';
-import { hasBody, Upload } from './request-body.ts';
+import { Upload } from './request-body.ts';
 
 const NO_BYTES = new Uint8Array();
 
 /**
  * Returns the headers for an origin request. `whole` requests a complete, storable response: it omits conditions and
- * ranges, and normalizes Accept-Encoding.
+ * ranges, and normalizes Accept-Encoding unless a signature may cover it.
  */
 export function forwarded(
   { via }: EdgeContext,
   { request, resolved }: ResolvedRequest,
   whole: boolean,
 ): Fields {
+  const { isVerbatim } = request;
   const fields: [string, string][] = [];
   let cookies: string | undefined;
   for (const field of endToEnd(request.raw)) {
@@ -32,23 +34,41 @@ export function forwarded(
       cookies = cookies === undefined ? field[1] : `${cookies}; ${field[1]}`;
       continue;
     }
-    if (isDropped(name) || (whole && (name === 'accept-encoding' || NARROWING.has(name)))) continue;
-    fields.push(field);
+    if (isDropped(name, isVerbatim) || (whole && NARROWING.has(name))) continue;
+    if (name !== 'accept-encoding' || !whole || isVerbatim) fields.push(field);
   }
   if (cookies !== undefined) fields.push(['cookie', cookies]);
-  const encodings = whole ? canonicalEncodings(request.lines('accept-encoding')) : '';
-  if (encodings !== '') fields.push(['accept-encoding', encodings]);
+  const accepted = whole && !isVerbatim ? request.lines('accept-encoding') : [];
+  if (accepted.length > 0) fields.push(['accept-encoding', canonicalEncodings(accepted) || 'identity']);
   fields.push(['via', request.via === undefined ? via : `${request.via}, ${via}`]);
   fields.push(['x-forwarded-host', resolved.host], ['x-forwarded-proto', request.secure ? 'https' : 'http']);
   return fields;
 }
 
-/** Returns the origin request for a client's request that is proxied, without its body. */
-export function originRequest(context: EdgeContext, exchange: Exchange): OriginRequest {
-  const { site, host, path } = exchange.resolved;
-  const { network, signal } = exchange.permit;
-  const headers = forwarded(context, exchange, false);
-  return { site, host, path, method: exchange.request.method, headers, network, signal };
+/**
+ * Returns the origin request for a client's request that is proxied, without its body. Only a request whose response
+ * `isNeverShared` names the client, because the origin could tailor the response to the address.
+ */
+export function originRequest(
+  context: EdgeContext,
+  exchange: Exchange,
+  isNeverShared: boolean,
+): OriginRequest {
+  const { request, resolved, client, permit } = exchange;
+  const { site, host } = resolved;
+  const fields = forwarded(context, exchange, false);
+  const namesClient = isNeverShared && site.clientAddress !== false && client.address !== '';
+  return {
+    site,
+    host,
+    path: isNeverShared && !site.private ? resolved.verbatim : request.path,
+    method: request.method,
+    headers: namesClient
+      ? [...fields, ['x-forwarded-for', addressText(senderAddress(client.address))]]
+      : fields,
+    network: permit.network,
+    signal: permit.signal,
+  };
 }
 
 /** Returns the headers of a proxied response as `[name, value, …]`, with this PoP added to Via and Cache-Status. */
@@ -126,13 +146,13 @@ export async function pass(
 export async function forward(
   context: EdgeContext,
   exchange: Exchange,
+  request: OriginRequest,
   cacheStatus: string,
   before: (upstream: OriginResponse) => Promise<void> | undefined = () => undefined,
   tap?: (chunk: Buffer) => void,
 ): Promise<Proxied & { readonly upstream: OriginResponse }> {
   await exchange.permit.beforeFetch();
-  const request = originRequest(context, exchange);
-  const upload = hasBody(exchange) ? new Upload(context, exchange) : undefined;
+  const upload = hasBody(exchange.message) ? new Upload(context, exchange) : undefined;
   const [length] = exchange.request.lines('content-length');
   const headers: Fields = length ? [...request.headers, ['content-length', length]] : request.headers;
   const upstream = await context.deps.origin

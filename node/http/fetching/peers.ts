@@ -1,16 +1,13 @@
+import type { Fetchers } from '../../../actors/replication/fetchers.ts';
 import type { Puller } from '../../../actors/replication/puller.ts';
 import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { siteAllows } from '../../../protocol/charter/charter.ts';
-import { type Key16, key16Of, type PopId } from '../../../protocol/ids.ts';
-import { rendezvous } from '../../../protocol/math/rendezvous.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { key16Of, type PopId } from '../../../protocol/ids.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
 import { fileKeyOf } from '../../../protocol/slices.ts';
 import type { PeerFill } from '../cache/context.ts';
-import { ABANDONED } from '../cache/quotas.ts';
-import { HomeCalls } from './home-calls.ts';
+import { FetcherCalls } from './fetcher-calls.ts';
 
 export interface PeerFillDeps {
   readonly puller: Puller;
@@ -18,7 +15,7 @@ export interface PeerFillDeps {
   readonly replicas: ReplicaStore;
   /** This PoP's name. */
   readonly name: string;
-  readonly clock: Clock;
+  readonly fetchers: Fetchers;
   readonly metrics: Metrics;
   /** Whether purges are reconciled with the peers. */
   reconciled(): boolean;
@@ -27,24 +24,16 @@ export interface PeerFillDeps {
   nameOf(pop: PopId): string | undefined;
 }
 
-/** How long requests bypass the home PoP after it could not provide a resource, real ms. */
-const PASS_MS = 60_000;
-const PASSED_MAX = 10_000;
-/** Attempts to find a home PoP that replies, before a request goes to the origin. */
-const HOME_ATTEMPTS = 2;
+/** Attempts to find a fetcher that delivers, before a request goes to the origin. */
+const FETCHER_ATTEMPTS = 2;
 
 /**
- * Fills a miss from a PoP that stores the resource, or else from its home PoP. The home PoP acts as an origin shield:
- * it fetches once for the whole cluster. Slices have the home PoP of their file, which can cut them from one response.
+ * Fills a miss from a PoP that stores the resource, or else from the PoP that is fetching it for the whole cluster. If
+ * there is none, this PoP becomes the fetcher. Slices have the fetcher of their file, which can cut them from one response.
  */
 export function peerFill(deps: PeerFillDeps): PeerFill {
-  const { puller, peers, replicas, name, nameOf } = deps;
-  /**
-   * Resources that bypass the home PoP until this monotonic time, ms. Another attempt would cost two origin requests
-   * instead of one.
-   */
-  const passed = new BoundedMap<Key16, number>(PASSED_MAX);
-  const calls = new HomeCalls(deps.metrics);
+  const { puller, peers, replicas, fetchers, name, nameOf } = deps;
+  const calls = new FetcherCalls(deps.metrics);
   return {
     async fill({ key, key16, site }, options) {
       const connected = peers.connected().filter((pop) => !deps.isAvoided(pop));
@@ -56,31 +45,36 @@ export function peerFill(deps: PeerFillDeps): PeerFill {
       const isRefresh = options.maxAgeMs !== undefined;
       // A replica from a peer would replace the trusted one, and need the origin anyway.
       if (isRefresh && site.verify === 'origin') return undefined;
-      const silent = new Set<PopId>();
+      let isUncacheable = false;
       const file = fileKeyOf(key);
+      const silent = new Set<PopId>();
       const request = { key16, file, ...options, silent: (pop: PopId) => void silent.add(pop) };
       const holders = isRefresh ? [] : replicas.holders(key16, allowed);
       if (holders.length > 0) {
         const found = await puller.pull(request, holders);
         if (found) return found;
       }
-      if (options.holdersOnly || options.signal.aborted) return undefined;
-      if (site.shield === 'off' || (passed.get(key16) ?? 0) > deps.clock.monotonic()) return undefined;
-      const isUsable = (pop: PopId) => !silent.has(pop) && !puller.watchdog.skips(pop, 'fetches');
-      for (let attempt = 0; attempt < HOME_ATTEMPTS; attempt += 1) {
-        const homes = rendezvous(key16Of(file, site.secret), [peers.self, ...allowed.filter(isUsable)]).slice(
-          0,
-          site.verify === 'two' ? 2 : 1,
-        );
-        if (homes.includes(peers.self)) break;
-        const pull = () => puller.pull({ ...request, fetchOnBehalf: { key, site: site.id } }, homes);
-        const call = calls.start(options, homes, pull);
+      if (options.holdersOnly || site.shield === 'off') return undefined;
+      const isSlice = file !== key;
+      const claim = { key16: key16Of(file, site.secret), needed: site.verify === 'two' ? 2 : 1 };
+      const uncacheable = () => {
+        isUncacheable = true;
+      };
+      // Only requests for what could be stored before are left to another PoP.
+      const onBehalf = (isSlice || isRefresh) && { fetchOnBehalf: { key, site: site.id } };
+      let failed: readonly PopId[] = [];
+      for (let attempt = 0; attempt < FETCHER_ATTEMPTS && !options.signal.aborted; attempt += 1) {
+        const recent = isSlice && attempt === 0 ? fetchers.recent(claim.key16) : undefined;
+        const reachable = () => allowed.filter((pop) => !silent.has(pop));
+        const chosen = recent ?? (await fetchers.claim({ ...claim, failed }, reachable(), request));
+        if (chosen.includes(peers.self)) break;
+        const usable = reachable().filter((pop) => chosen.includes(pop));
+        const pull = () => puller.pull({ ...request, ...onBehalf, fetching: site.id, uncacheable }, usable);
+        const call = calls.start(onBehalf ? options : { ...options, charge: undefined }, usable, pull);
         if (!call) break;
         const obtained = await call;
-        if (!obtained && homes.some((pop) => silent.has(pop))) continue;
-        if (!obtained && !isRefresh && !options.isForRange && options.signal.reason !== ABANDONED)
-          passed.set(key16, deps.clock.monotonic() + PASS_MS);
-        return obtained;
+        if (obtained || isUncacheable) return obtained ?? 'uncacheable';
+        failed = chosen;
       }
       return undefined;
     },

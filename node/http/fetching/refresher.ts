@@ -164,14 +164,14 @@ export class Refresher {
   ): Promise<Replica | undefined> {
     const { via, deps } = this.#context;
     const fields = fieldsSelecting(name.variant);
-    if (!fields) return undefined;
+    if (!fields || this.#fills.cacheability.wasNotReusable(name.key16)) return undefined;
     const renewed = await this.#fills.complete({
       ...backgroundRequest(via, site, name, fields),
       ...how,
       requiredStatus: how.stored?.status ?? 200,
       ...(how.stored?.file && { extent: 'head' }),
     });
-    if (renewed) this.watch(this.#context.stored(renewed, site.private), deps.demand.now());
+    if (renewed) this.watch(this.#context.stored(renewed, site), deps.demand.now());
     return renewed;
   }
 }

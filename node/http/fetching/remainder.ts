@@ -110,7 +110,7 @@ export class Remainder {
 
   async #send(fields: Fields): Promise<OriginResponse> {
     await this.#exchange.permit.beforeFetch();
-    const request = originRequest(this.#context, this.#exchange);
+    const request = originRequest(this.#context, this.#exchange, false);
     const own = request.headers.filter(([name]) => !NARROWING.has(name) && name !== 'accept-encoding');
     const headers: Fields = [...own, ['accept-encoding', this.#file.coding], ...fields];
     return this.#context.deps.origin.fetch({ ...request, headers });

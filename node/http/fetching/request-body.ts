@@ -7,15 +7,6 @@ import type { Exchange } from '../cache/request.ts';
 /** Bytes that an upload must send within each period of the limit `request.progress`. */
 const PROGRESS_BYTES = 64 * 1024;
 
-/** Whether a request has a body for the origin. */
-export function hasBody({ message: { stream }, request }: Exchange): boolean {
-  // A body of GET or HEAD is not part of the key, but could change a response that is stored.
-  if (request.method === 'GET' || request.method === 'HEAD') return false;
-  const [length] = request.lines('content-length');
-  if (length !== undefined) return length !== '0';
-  return stream ? !stream.endAfterHeaders : request.lines('transfer-encoding').length > 0;
-}
-
 /**
  * Returns the body of a request, with backpressure. Unlike the message, it can be destroyed without closing the client's
  * connection. `received` is called before each piece is passed on.

@@ -218,7 +218,7 @@ export class SliceReader {
     requester.signal?.throwIfAborted();
     const { fill, leader } = this.#fills.join({
       ...this.#request,
-      ...{ resolved, lines: () => [], unknownHeaders: [], staleIfError: false, extent: 'whole' },
+      ...{ resolved, lines: () => [], staleIfError: false, extent: 'whole' },
       headers: [
         ...headers.filter(([name]) => name !== 'accept-encoding'),
         ['accept-encoding', this.#file.coding],

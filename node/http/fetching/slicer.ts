@@ -6,6 +6,7 @@ import { coded } from '../../../protocol/errors.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import { statedDigest } from '../../../protocol/provenance/comparison.ts';
+import { commonVariant } from '../../../protocol/replica.ts';
 import {
   fileOfHead,
   HEAD_BYTES,
@@ -22,12 +23,10 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { Requester } from '../cache/quotas.ts';
 import type { Fetched } from '../cache/stored-response.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
-import { explicitLifetime } from '../caching/freshness.ts';
-import { policyOf } from '../caching/policy.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../caching/ranges.ts';
-import { storability } from '../caching/storability.ts';
+import { termsOf, whyNotStored } from '../caching/terms.ts';
 import { ifRangeMatches } from '../caching/validators.ts';
-import { variantOf, varyNames } from '../caching/vary.ts';
+import { variantFor } from '../caching/variants.ts';
 import { type Claim, FairQueue } from '../connections/fair-queue.ts';
 import type { OriginResponse } from '../connections/origin.ts';
 import { formatOf } from '../scanning/formats.ts';
@@ -86,8 +85,7 @@ export class Slicer {
   /** Whether the file of which a response is a part may be stored. */
   isStorable(request: FillRequest, response: OriginResponse): boolean {
     const whole = { ...response, status: 200 };
-    const { heuristic } = this.#context.options;
-    return storability({ ...request, unknownHeaders: [] }, whole, heuristic, response.receivedAt).store;
+    return !whyNotStored(request, this.#context.termsOf(request.resolved, whole, response.receivedAt));
   }
 
   /**
@@ -162,15 +160,13 @@ export class Slicer {
   #describe(request: FillRequest, response: OriginResponse, size: number): SlicedFile | undefined {
     const { options, limits } = this.#context;
     if (options.maxObjectBytes < SLICE_BYTES) return undefined;
-    const names = varyNames(response.headers);
-    if (names === '*') return undefined;
-    const variant = variantOf(names, request.lines);
+    const variant = variantFor(request.lines, { ...response, status: 200 });
     const headers = headFields(response.headers, size);
     const file = fileOfHead({ key: request.resolved.key, variant, status: HEAD_STATUS, headers });
     const isUsable =
       file &&
       ifRangeMatches(file.validator, headers, response.receivedAt) &&
-      fieldsSelecting(variant) &&
+      fieldsSelecting(commonVariant(variant)) &&
       sliceKey({ file, index: sliceCount(file) }).length <= limits.key.max;
     return isUsable && !this.isRetired(file) ? file : undefined;
   }
@@ -218,12 +214,13 @@ export class Slicer {
 
   #open(file: SlicedFile, fetched: Fetched, requester: Requester, start: number): Download {
     const { deps, options } = this.#context;
-    const { headers, body, receivedAt } = fetched.response;
+    const { body, receivedAt } = fetched.response;
     const range = rangeIn(fetched.response) ?? HEAD_RANGE;
     const isClient = requester.hasQuotas !== undefined;
     const owner = isClient ? requester.signal : undefined;
+    const terms = termsOf(fetched.response, { heuristic: undefined, sharesCookies: false }, receivedAt);
     // Such a link may well work only once, so it keeps its connection like any response that is passed on.
-    const isPersonal = isClient && !explicitLifetime(policyOf(headers), headers, receivedAt);
+    const isPersonal = isClient && !(terms.isExplicit && terms.lifetimeMs > 0);
     let place: Claim | undefined;
     const mayPause = (ms: number) => {
       // Another PoP reads slices for its client, and does not say when that has left.

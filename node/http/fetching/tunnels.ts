@@ -22,12 +22,12 @@ export async function openTunnel(
   client.once('close', stream.close);
   await permit.beforeFetch();
   const upgrade = tunnelProtocols(message);
-  const upstream = await deps.origin.fetch({ ...originRequest(context, exchange), upgrade });
+  const upstream = await deps.origin.fetch({ ...originRequest(context, exchange, true), upgrade });
   const { tunnel, headers, status } = upstream;
   const cacheStatus = `${pop}; fwd=bypass; detail=upgrade`;
   if (!tunnel) {
     await declined(upstream);
-    return notFromStore(await pass(context, exchange, upstream, cacheStatus), 'pass', headers);
+    return notFromStore(await pass(context, exchange, upstream, cacheStatus), 'pass');
   }
   upstream.body.destroy();
   const fields = [
@@ -41,5 +41,5 @@ export async function openTunnel(
     stream.count('out', length);
     deps.metrics.count('origin_bytes_total', { site: resolved.site.id }, length);
   });
-  return notFromStore({ status, bytes: 0 }, 'pass', headers);
+  return notFromStore({ status, bytes: 0 }, 'pass');
 }

@@ -7,14 +7,11 @@ import { notFromStore, type Served } from '../cache/observation.ts';
 import type { Exchange, Resolved } from '../cache/request.ts';
 import type { Fetched } from '../cache/stored-response.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
-import { explicitLifetime } from '../caching/freshness.ts';
-import { policyOf } from '../caching/policy.ts';
-import { storability } from '../caching/storability.ts';
-import { hasUnkeyedCoding } from '../caching/vary.ts';
+import { whyNotStored } from '../caching/terms.ts';
 import type { OriginResponse } from '../connections/origin.ts';
 import type { Fills } from './fills.ts';
 import { forwardGrpc, isGrpcCall } from './grpc.ts';
-import { forward } from './pass.ts';
+import { forward, originRequest } from './pass.ts';
 import { openTunnel } from './tunnels.ts';
 
 /** Safe methods (RFC 9110 §9.2.1). */
@@ -23,7 +20,7 @@ const SAFE = new Set(['GET', 'HEAD', 'OPTIONS', 'PROPFIND', 'REPORT', 'SEARCH'])
 const WAITING_MAX = 4 * 1024 * 1024;
 
 /**
- * Proxies an upgrade, or a request with a method other than GET or HEAD. A successful unsafe request invalidates its
+ * Proxies an upgrade, a request with a method other than GET or HEAD, or one with the Cache-Status `bypass`. A successful unsafe request invalidates its
  * target, and the URLs on the same host in Location and Content-Location (RFC 9111 §4.4).
  */
 export async function forwardUnsafe(
@@ -31,6 +28,7 @@ export async function forwardUnsafe(
   lookup: Lookup,
   fills: Fills,
   exchange: Exchange,
+  bypass?: string,
 ): Promise<Served> {
   const { deps, pop } = context;
   const { request, resolved } = exchange;
@@ -46,13 +44,14 @@ export async function forwardUnsafe(
   const sent = await forward(
     context,
     exchange,
-    `${pop}; fwd=method`,
+    originRequest(context, exchange, true),
+    `${pop}; ${bypass ?? 'fwd=method'}`,
     async (response) => {
       await invalidateAfter(response);
       if (request.method !== 'POST' || !siteAllows(resolved.site, context.options.name)) return;
       const target = relatedKey(lookup, resolved, firstOf(response.headers, 'content-location') || undefined);
       if (target === resolved.key16)
-        copy = storePostResponse(fills, exchange, {
+        copy = storePostResponse(context, fills, exchange, {
           ticket,
           requestedAt,
           receivedAt: deps.demand.now(),
@@ -71,7 +70,7 @@ export async function forwardUnsafe(
   });
   if (sent.whole) copy?.end();
   else copy?.destroy(new PresageError('CANCELLED'));
-  return notFromStore(sent, 'pass', sent.upstream.headers);
+  return notFromStore(sent, 'pass');
 }
 
 /**
@@ -80,20 +79,21 @@ export async function forwardUnsafe(
  * may not be stored.
  */
 function storePostResponse(
+  context: EdgeContext,
   fills: Fills,
   { request, resolved, permit }: Exchange,
   fetched: Fetched,
 ): PassThrough | undefined {
-  const { headers, status, receivedAt } = fetched.response;
-  const { hasAuthorization, directives, lines } = request;
-  const lifetime = explicitLifetime(policyOf(headers), headers, receivedAt);
-  if (status !== 200 || !lifetime || hasUnkeyedCoding(headers, lines)) return undefined;
-  if (!storability(request, fetched.response, undefined, receivedAt).store) return undefined;
+  const { status, receivedAt } = fetched.response;
+  const { hasAuthorization, directives, lines, path } = request;
+  const terms = context.termsOf(resolved, fetched.response, receivedAt);
+  if (status !== 200 || !terms.isExplicit || terms.lifetimeMs === 0 || whyNotStored(request, terms))
+    return undefined;
   const body = new PassThrough();
   body.on('error', () => undefined);
   fills.storeFetched(
     {
-      ...{ resolved, lines, headers: [], hasAuthorization, directives, stored: undefined },
+      ...{ resolved, path, lines, headers: [], hasAuthorization, directives, stored: undefined },
       ...{ staleIfError: false, source: 'client', askPeers: false, uncollapsed: true, extent: 'whole' },
       requester: { network: permit.network },
     },

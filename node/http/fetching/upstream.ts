@@ -1,17 +1,19 @@
-import { coded } from '../../../protocol/errors.ts';
-import { type ArrivingReplica, arrived, type FetchTicket } from '../../../protocol/replica.ts';
+import { Readable } from 'node:stream';
+import { coded, codeOf, PresageError } from '../../../protocol/errors.ts';
+import type { SiteId } from '../../../protocol/ids.ts';
+import { arrived, type FetchTicket } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
-import type { EdgeContext } from '../cache/context.ts';
+import type { EdgeContext, PeerFill } from '../cache/context.ts';
 import type { Resolved } from '../cache/request.ts';
-import { type Fetched, type StoredResponse, storedFields } from '../cache/stored-response.ts';
+import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Fields } from '../caching/fields.ts';
-import { freshen } from '../caching/freshening.ts';
-import { unkeyedNames, withImpliedVary } from '../caching/request-fields.ts';
-import { storability } from '../caching/storability.ts';
 import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
+import { whyNotStored } from '../caching/terms.ts';
 import { revalidationFields } from '../caching/validators.ts';
+import { FACTS, unkeyedNames, withImpliedVary } from '../caching/variants.ts';
 import type { Auditor } from './auditor.ts';
-import { type Fill, type FillRequest, type Outcome, withoutUnkeyed } from './fill.ts';
+import type { Fill, FillRequest, Outcome } from './fill.ts';
+import { freshen } from './freshen.ts';
 import { fetchRest } from './origin-ranges.ts';
 import type { Slicer } from './slicer.ts';
 
@@ -19,19 +21,22 @@ import type { Slicer } from './slicer.ts';
 const REPEATS_MAX = 2;
 /** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */
 const PEERS_TIMEOUT_MS = 10_000;
+/** Timeouts in a row after which an origin is taken to hang. */
+const TIMEOUTS_MAX = 2;
 /** Origin statuses that count as errors for stale-if-error (RFC 5861 §4). */
 export const FAILURES = new Set([500, 502, 503, 504]);
 
-/** A replica, or an origin response with the request that was sent for it. */
+/** A replica, or an origin response. A `replaced` one has the body of an older replica, and must not be stored. */
 type Obtained =
-  | Extract<Outcome, { kind: 'stored' }>
-  | { readonly kind: 'fetched'; readonly request: FillRequest; readonly fetched: Fetched };
+  Extract<Outcome, { kind: 'stored' }> | { readonly kind: 'fetched' | 'replaced'; readonly fetched: Fetched };
 
 /** Gets the response for a fill: from other PoPs if possible, otherwise from the origin. */
 export class Upstream {
   readonly #context: EdgeContext;
   readonly #slicer: Slicer;
   readonly #auditor: Auditor;
+  /** Timeouts since the last response of each site's origin. */
+  readonly #timeouts = new Map<SiteId, number>();
 
   constructor(context: EdgeContext, slicer: Slicer, auditor: Auditor) {
     this.#context = context;
@@ -44,74 +49,89 @@ export class Upstream {
     return this.#context.deps.index.begin(key, key16, site.id);
   }
 
-  /** Throws if the origin fails. */
+  /** Whether the last requests to the origin of a site have timed out. */
+  hangs(site: SiteId): boolean {
+    return (this.#timeouts.get(site) ?? 0) >= TIMEOUTS_MAX;
+  }
+
+  /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of a request in vain that no client has sent. */
   async obtain(fill: Fill, request: FillRequest): Promise<Obtained> {
-    const { index } = this.#context.deps;
-    const found = request.askPeers ? await this.#askPeers(fill, request) : undefined;
+    const { index, demand, audits } = this.#context.deps;
+    const answer = request.askPeers ? await this.#askPeers(fill, request) : undefined;
+    if (answer === 'uncacheable' && request.isMadeUp) throw new PresageError('CONTENT_UNCACHEABLE');
+    const found = answer === 'uncacheable' ? undefined : answer;
+    let isAudit = request.isAudit ?? false;
     if (found && index.isTrusted(found.replica)) {
-      void found.stored.then((replica) => this.#auditor.sample(request, replica));
-      if (this.#context.stored(found.replica).fresh(this.#context.deps.demand.now()))
-        return { ...found, kind: 'stored', how: 'peer' };
+      const stored = this.#context.stored(found.replica, request.resolved.site);
+      if (stored.fresh(demand.now()) || request.isMadeUp)
+        void found.stored.then((replica) => this.#auditor.sample(request, replica));
+      // The client's request must go to the origin anyway, so it also serves as the audit.
+      else isAudit = audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
+      if (stored.fresh(demand.now())) return { ...found, kind: 'stored', how: 'peer' };
       // A stale replica must be stored before it can be revalidated.
-      const stored = await found.stored;
-      if (stored) return { ...arrived(stored), kind: 'stored', how: 'peer' };
+      const replica = await found.stored;
+      if (replica && !isAudit) return { ...arrived(replica), kind: 'stored', how: 'peer' };
     }
     if (request.askPeers) fill.ticket = this.ticket(request.resolved);
-    const suspect = [request.stored, found].find(
-      (one) => one && (request.isAudit || !index.isTrusted(one.replica)),
-    );
+    const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     if (!suspect) return this.#askOrigin(fill, request, request.stored);
-    const plain = withoutUnkeyed(request, suspect.replica.headers);
-    const head = () => this.#send(plain, [], fill, 'HEAD');
-    const proven = await this.#auditor.verify(fill, plain, suspect.replica, head);
+    const head = () => this.#send(request, [], fill, 'HEAD');
+    const proven = await this.#auditor.verify(fill, request, suspect.replica, head);
     return proven
       ? { ...arrived(proven), kind: 'stored', how: 'verified' }
       : this.#askOrigin(fill, request, undefined);
   }
 
-  /** Fetches a resource, or revalidates `held`. */
-  async #askOrigin(fill: Fill, original: FillRequest, held: StoredResponse | undefined): Promise<Obtained> {
-    const { index } = this.#context.deps;
-    let request = original;
-    let stored = held;
-    // Unkeyed headers must not change a stored response through a 304.
-    if (stored && unkeyedNames(request.unknownHeaders, stored.headers).length > 0) {
-      if (stored.lifetimeMs > 0) request = withoutUnkeyed(request, stored.headers);
-      else stored = undefined;
-    }
+  /** Fetches a resource, or revalidates `held`. Repeats the request only after a response that could be stored. */
+  async #askOrigin(fill: Fill, request: FillRequest, held: StoredResponse | undefined): Promise<Obtained> {
+    // Unknown headers must not change a common response through a 304.
+    const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
+    let stored = isUnkeyed ? undefined : held;
     for (let repeated = 0; ; ) {
       const fetched = await this.#fetch(request, stored, fill);
-      const { response, ticket, requestedAt, receivedAt } = fetched;
+      const { response } = fetched;
       if (response.status === 304 && stored) {
         response.body.destroy();
-        const headers = freshen(stored.headers, storedFields(response, []), response.receivedAt);
-        const replica =
-          fill.invalidated || !headers
-            ? undefined
-            : await index.refresh(ticket, stored.replica, headers, requestedAt, receivedAt);
-        if (replica) return { ...arrived(replica), kind: 'stored', how: 'revalidated' };
+        const confirmed = fill.invalidated ? undefined : await this.#confirmed(request, stored, fetched);
+        if (confirmed) return confirmed;
         // The resource was invalidated during revalidation, or the 304 cannot be used. Fetch it unconditionally.
-      } else if (repeated < REPEATS_MAX && index.purgedSince(ticket, surrogateKeysOf(response.headers))) {
-        // The response was requested before a purge. No client has received any of it, so it can be fetched again.
+      } else if (repeated < REPEATS_MAX && this.#isPurged(request, fetched)) {
+        // No client has received any of the response, so it can be fetched again.
         response.body.destroy();
         repeated++;
-      } else if (this.#isTainted(request, fetched)) {
-        response.body.destroy();
-        this.#context.deps.metrics.count('edge_refetched_total');
-        request = withoutUnkeyed(request, response.headers);
-      } else return { kind: 'fetched', request, fetched };
+      } else return { kind: 'fetched', fetched };
       stored = undefined;
       fill.ticket = this.ticket(request.resolved);
     }
   }
 
-  /** Whether a response could be reused, except that a header outside its key may have changed it. */
-  #isTainted(request: FillRequest, { response }: Fetched): boolean {
-    if (unkeyedNames(request.unknownHeaders, response.headers).length === 0) return false;
-    const { heuristic } = this.#context.options;
-    const whole = this.#slicer.fileOf(request, response) ? { ...response, status: 200 } : response;
-    const verdict = storability({ ...request, unknownHeaders: [] }, whole, heuristic, response.receivedAt);
-    return verdict.store && verdict.lifetime > 0;
+  /** Applies a 304. If the result may not be stored, it becomes a response for the leader, with the stored body. */
+  async #confirmed(
+    request: FillRequest,
+    stored: StoredResponse,
+    fetched: Fetched,
+  ): Promise<Obtained | undefined> {
+    const freshened = await freshen(this.#context, request, request.resolved, stored, fetched);
+    if (freshened?.kind === 'stored')
+      return {
+        ...arrived(freshened.replica),
+        kind: 'stored',
+        how: 'revalidated',
+        personal: freshened.personal,
+      };
+    if (!freshened || stored.file) return undefined;
+    const { status, size } = stored.replica;
+    const body = Readable.from(this.#context.read(stored.replica), { objectMode: false });
+    const headers: Fields = [...freshened.headers, ['content-length', String(size)]];
+    const response = { ...fetched.response, status, headers, body, length: size, framed: true };
+    return { kind: freshened.kind === 'replaced' ? 'replaced' : 'fetched', fetched: { ...fetched, response } };
+  }
+
+  /** Whether a response could be stored, except that it was requested before a purge. */
+  #isPurged(request: FillRequest, { ticket, response }: Fetched): boolean {
+    if (!this.#context.deps.index.purgedSince(ticket, surrogateKeysOf(response.headers))) return false;
+    const whole = response.status === 206 ? { ...response, status: 200 } : response;
+    return !whyNotStored(request, this.#context.termsOf(request.resolved, whole, response.receivedAt));
   }
 
   #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
@@ -129,27 +149,34 @@ export class Upstream {
   }
 
   async #send(
-    { resolved, requester, headers, interim, stored, staleIfError, source }: FillRequest,
+    { resolved, path, requester, headers, interim, stored, staleIfError, source }: FillRequest,
     fields: Fields,
     { ticket, waiters }: Fill,
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
-    const { site, path, host } = resolved;
+    const { site, host } = resolved;
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();
-    const response = await origin.fetch({
-      site,
-      method,
-      path,
-      host,
-      headers: [...headers, ...fields],
-      network: requester.network,
-      isDispensable: staleIfError || source !== 'client',
-      signal: waiters.signal,
-      queued: (claim) => waiters.queued(claim),
-      ...(interim && { interim }),
-    });
+    const response = await origin
+      .fetch({
+        site,
+        method,
+        path,
+        host,
+        headers: [...headers, ...fields],
+        network: requester.network,
+        isDispensable: staleIfError || source !== 'client',
+        signal: waiters.signal,
+        queued: (claim) => waiters.queued(claim),
+        ...(interim && { interim }),
+      })
+      .catch((error: unknown) => {
+        if (codeOf(error) === 'ORIGIN_TIMEOUT')
+          this.#timeouts.set(site.id, (this.#timeouts.get(site.id) ?? 0) + 1);
+        throw error;
+      });
+    this.#timeouts.delete(site.id);
     if (!FAILURES.has(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
     const keyed = { ...response, headers: withImpliedVary(response.headers, headers, stored?.headers) };
     return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
@@ -162,12 +189,12 @@ export class Upstream {
       requester,
       source,
       younger,
-      extent,
-      ownRange,
+      lines,
+      uncollapsed,
       isBulk = false,
       peersTimeoutMs = PEERS_TIMEOUT_MS,
     }: FillRequest,
-  ): Promise<ArrivingReplica | undefined> {
+  ): ReturnType<PeerFill['fill']> {
     const { fill: peers, metrics, clock } = this.#context.deps;
     const { pace, awaited } = fill;
     const controller = new AbortController();
@@ -184,9 +211,11 @@ export class Upstream {
         awaited,
         signal: controller.signal,
         isBulk,
-        isForRange: extent === 'head',
-        // The home PoP would send another range than the client's.
-        holdersOnly: ownRange !== undefined || resolved.key.length > this.#context.limits.key.max,
+        holdersOnly:
+          uncollapsed ||
+          resolved.signed ||
+          resolved.key.length > this.#context.limits.key.max ||
+          lines(FACTS.unknown).length > 0,
         ...(requester.hasQuotas && {
           network: requester.network,
           charge: (bytes) => fill.waiters.received(bytes),

@@ -11,6 +11,8 @@ import type { Content, Served } from '../cache/observation.ts';
 import type { CountedRequest, Resolved } from '../cache/request.ts';
 import { parseDate } from '../caching/date.ts';
 import { type Fields, firstOf } from '../caching/fields.ts';
+import { fieldsSelecting } from '../fetching/background.ts';
+import type { Cacheability } from '../fetching/cacheability.ts';
 import type { Refresher } from '../fetching/refresher.ts';
 import { formatOf, isMedia } from '../scanning/formats.ts';
 import { LivePlaylists } from './live.ts';
@@ -24,7 +26,7 @@ const REPEAT_LIVE_MS = 500;
 /** Maximum length of a chain of prefetches, such as style sheet, imported style sheet, font. */
 const DEPTH_MAX = 3;
 const ORDERED_MAX = 4_096;
-/** How often a live playlist without a lifetime is checked. */
+/** How often a live playlist that arrives stale is checked. */
 const CHECKS_PER_UPDATE = 4;
 /** Longest time for which the new version of a live playlist waits for its segments, real ms. */
 const HOLD_MAX_MS = 2_000;
@@ -39,6 +41,8 @@ interface Trail {
   readonly depth: number;
   /** Whether the URLs that the response names may be personal. */
   readonly isLocal: boolean;
+  /** See `Part.fields`. */
+  readonly fields: Fields;
 }
 
 /**
@@ -49,6 +53,7 @@ export class Prefetcher {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
   readonly #refresher: Refresher;
+  readonly #cacheability: Cacheability;
   readonly #reader: Reader;
   readonly #live: LivePlaylists;
   readonly #playback = new Playback();
@@ -57,7 +62,8 @@ export class Prefetcher {
   /** Callbacks for the segments on which a live playlist waits. */
   readonly #awaited = new Map<Key16, () => void>();
 
-  constructor(context: EdgeContext, lookup: Lookup, refresher: Refresher) {
+  constructor(context: EdgeContext, lookup: Lookup, refresher: Refresher, cacheability: Cacheability) {
+    this.#cacheability = cacheability;
     this.#context = context;
     this.#lookup = lookup;
     this.#refresher = refresher;
@@ -79,10 +85,10 @@ export class Prefetcher {
     const { headers } = content;
     const format = formatOf(path, headers);
     if (!format && (this.#playback.isListed(key) || isMedia(path, headers)))
-      this.#play(client, resolved, headers);
+      this.#play(client, resolved, headers, request.negotiation);
     if (!format && firstOf(headers, 'link') === undefined) return;
-    const isLocal = served.hit === 'pass' || served.setsCookie || resolved.signed;
-    this.#scan(resolved, content, { depth: 0, isLocal })
+    const isLocal = !served.isReusable || resolved.signed;
+    this.#scan(resolved, content, { depth: 0, isLocal, fields: request.negotiation })
       .then((references) => {
         if (references?.updateMs === undefined || isLocal) return;
         if (used) used.prefetchAt = at + REPEAT_LIVE_MS;
@@ -109,24 +115,27 @@ export class Prefetcher {
     const references = await this.#reader.read(resolved, content);
     if (!references) return undefined;
     const { depth, isLocal } = trail;
-    const parts = this.#order('parts', resolved, references.parts, isLocal);
+    const parts = this.#order('parts', resolved, references.parts, trail);
     if (depth + 1 < DEPTH_MAX)
-      for (const key16 of parts) this.#ordered.set(key16, { depth: depth + 1, isLocal });
-    this.#order('segments', resolved, this.#playback.list(references, isLocal), isLocal);
+      for (const key16 of parts) this.#ordered.set(key16, { ...trail, depth: depth + 1 });
+    this.#order('segments', resolved, this.#playback.list(references, isLocal), trail);
     return references;
   }
 
-  #play(client: Client, resolved: Resolved, headers: Fields): void {
+  #play(client: Client, resolved: Resolved, headers: Fields, fields: Fields): void {
     const listed = this.#playback.play(resolved.key);
     if (listed) {
-      this.#order('segments', resolved, listed.next, listed.isPersonal);
+      this.#order('segments', resolved, listed.next, { isLocal: listed.isPersonal, fields });
       return;
     }
     const now = this.#context.deps.clock.now();
     const modifiedAt = parseDate(firstOf(headers, 'last-modified') ?? '', now) ?? 0;
     if (resolved.signed || now - modifiedAt < SETTLED_MS) return;
-    // Guesses bypass the home PoP, which would store a 404 for a segment that does not exist yet.
-    this.#order('segments', resolved, this.#playback.guess(resolved.key, client.prefixHash), true);
+    // Other PoPs must not wait for a segment that may not exist yet.
+    this.#order('segments', resolved, this.#playback.guess(resolved.key, client.prefixHash), {
+      isLocal: true,
+      fields,
+    });
   }
 
   /**
@@ -139,24 +148,31 @@ export class Prefetcher {
     const [held] = [...(await index.load(resolved.key16))].sort((a, b) => b.receivedAt - a.receivedAt);
     if (!held) return undefined;
     const halfLifeMs = this.#context.stored(held).lifetimeMs / demand.speed / 2;
+    const trail = { depth: 0, isLocal: false, fields: fieldsSelecting(held.variant) ?? [] };
     const beforeStore = (content: Content) =>
-      this.#awaitSegments(resolved, content, this.#freshForMs(held)).catch(this.#failed);
+      this.#awaitSegments(resolved, content, trail, this.#freshForMs(held)).catch(this.#failed);
     const replica =
       this.#freshForMs(held) > halfLifeMs + TIMER_SLACK_MS
         ? held
         : await this.#refresher.refreshOnBehalf(resolved.site, held, { beforeStore });
-    if (replica?.status !== 200) return undefined;
-    const references = await this.#scan(resolved, this.#contentOf(replica), { depth: 0, isLocal: false });
+    // Reloading a playlist that no client can reuse would only add to the requests of the players.
+    if (replica?.status !== 200 || this.#context.stored(replica).lifetimeMs === 0) return undefined;
+    const references = await this.#scan(resolved, this.#contentOf(replica), trail);
     if (references?.updateMs === undefined) return undefined;
     const freshMs = this.#freshForMs(replica);
     return freshMs > 0 ? freshMs - halfLifeMs : references.updateMs / CHECKS_PER_UPDATE;
   }
 
   /** Orders the new segments of a playlist, and waits up to `timeoutMs` until they are stored. */
-  async #awaitSegments(resolved: Resolved, playlist: Content, timeoutMs: number): Promise<void> {
+  async #awaitSegments(
+    resolved: Resolved,
+    playlist: Content,
+    trail: Trail,
+    timeoutMs: number,
+  ): Promise<void> {
     const references = await this.#reader.read(resolved, playlist);
     if (!references) return;
-    const ordered = this.#order('segments', resolved, this.#playback.list(references, false), false);
+    const ordered = this.#order('segments', resolved, this.#playback.list(references, false), trail);
     const arrivals = ordered.map(
       (key16) => new Promise<void>((arrived) => this.#awaited.set(key16, arrived)),
     );
@@ -174,16 +190,23 @@ export class Prefetcher {
     return Math.max(0, -this.#context.stored(replica).stalenessMs(demand.now()) / demand.speed);
   }
 
-  /** Passes the resources that are not in memory to the copier, and returns their key16s. */
-  #order(kind: PartKind, { site }: Resolved, keys: readonly ResourceKey[], isLocal: boolean): Key16[] {
+  /** Passes the resources that are not in memory, and can probably be reused, to the copier, and returns their key16s. */
+  #order(
+    kind: PartKind,
+    { site }: Resolved,
+    keys: readonly ResourceKey[],
+    { isLocal, fields }: Omit<Trail, 'depth'>,
+  ): Key16[] {
     const { deps, options } = this.#context;
     if (!siteAllows(site, options.name)) return [];
     const parts = keys.map((key) => ({
-      ...{ kind, key, key16: key16Of(key, site.secret), site: site.id },
+      ...{ kind, key, key16: key16Of(key, site.secret), site: site.id, fields },
       // A query may identify the client.
       isLocal: isLocal || key.includes('?'),
     }));
-    const missing = parts.filter(({ key16 }) => deps.index.get(key16).length === 0);
+    const missing = parts.filter(
+      (part) => deps.index.get(part.key16).length === 0 && !this.#cacheability.isFutile(part),
+    );
     if (missing.length > 0) deps.prefetch(missing);
     return missing.map(({ key16 }) => key16);
   }

@@ -2,6 +2,7 @@ import { codeOf } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { FinishedRequest } from '../cache/observation.ts';
 import type { Resolved } from '../cache/request.ts';
+import type { Fields } from '../caching/fields.ts';
 import type { EdgeCore } from '../edge.ts';
 import type { OnServed } from '../memory-hits.ts';
 
@@ -16,12 +17,13 @@ export interface HitRow {
   readonly target: string;
   readonly secure: boolean;
   readonly hasAuthorization: boolean;
+  readonly negotiation: Fields;
   readonly variant: string | undefined;
   readonly address: string;
   readonly status: number;
   readonly bytes: number;
   readonly size: number;
-  readonly setsCookie: boolean;
+  readonly isReusable: boolean;
   /** Demand ms. */
   readonly at: number;
   readonly durationMs: number;
@@ -50,12 +52,12 @@ export class HitLog {
 
   readonly add: OnServed = ({ address, prefixHash }, { request, resolved }, at, startedAt, served) => {
     const { host, target, secure, hasAuthorization } = request;
-    const { status, bytes, size, setsCookie } = served;
+    const { status, bytes, size, isReusable } = served;
     const variant = served.used?.replica.variant;
     const byNetwork = this.#last.get(resolved);
     const last = byNetwork?.get(prefixHash);
     const isEqual = last?.status === status && last.bytes === bytes && last.variant === variant;
-    if (isEqual && last.hasAuthorization === hasAuthorization && last.setsCookie === setsCookie) {
+    if (isEqual && last.hasAuthorization === hasAuthorization && last.isReusable === isReusable) {
       last.count += 1;
       return;
     }
@@ -66,12 +68,13 @@ export class HitLog {
       target,
       secure,
       hasAuthorization,
+      negotiation: request.negotiation,
       variant,
       address,
       status,
       bytes,
       size,
-      setsCookie,
+      isReusable,
       at,
       durationMs,
       head,
@@ -104,7 +107,7 @@ export function replayHits(row: HitRow, { context, lookup, clients, observe }: E
     status,
     bytes,
     size,
-    setsCookie,
+    isReusable,
     count,
   } = row;
   let resolved: Resolved;
@@ -116,13 +119,21 @@ export function replayHits(row: HitRow, { context, lookup, clients, observe }: E
     return;
   }
   const replica = index.get(resolved.key16).find(({ variant }) => variant === row.variant);
-  const used = replica && context.stored(replica, resolved.site.private);
+  const used = replica && context.stored(replica, resolved.site);
   if (used) {
     used.usedAt = Math.max(used.usedAt, at);
     index.touch(used.replica);
   }
-  const request = { method: 'GET', host, target, secure, hasAuthorization, head };
-  const served = { hit: 'hit', status, bytes, size, setsCookie, used, count } as const;
+  const request = {
+    method: 'GET',
+    host,
+    target,
+    secure,
+    hasAuthorization,
+    head,
+    negotiation: row.negotiation,
+  };
+  const served = { hit: 'hit', status, bytes, size, isReusable, used, count } as const;
   observe(
     clients.ofAddress(row.address),
     { request, resolved },

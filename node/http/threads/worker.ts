@@ -149,10 +149,10 @@ function hitContext({ options, via, pop, demand, hasLender }: WorkerSettings, co
   const parsed = new WeakMap<Replica, StoredResponse>();
   return {
     ...{ options, via, pop, equivalentUrls: new EquivalentUrls() },
-    stored(replica, isPrivate = false) {
+    stored(replica, site = { private: false }) {
       const known = parsed.get(replica);
       if (known) return known;
-      const stored = new StoredResponse(replica, options.heuristic, via, isPrivate);
+      const stored = new StoredResponse(replica, options.heuristic, via, site);
       parsed.set(replica, stored);
       return stored;
     },

@@ -32,7 +32,6 @@ const UNCACHEABLE: Readonly<Record<Uncacheable, string>> = {
   'must-understand': 'Cache-Control says must-understand, and the status is unknown',
   partial: 'the origin sent only a part of it',
   size: 'its body exceeds storage.maxObject, or its URL or headers are too long',
-  unkeyed: 'the request had an unknown header. Name it in Vary, or in http.harmlessHeaders',
   overload: 'the disk was too slow, or memory was short',
   framing: 'the response has neither a length nor chunks, so it could be incomplete',
 };

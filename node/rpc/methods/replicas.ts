@@ -4,6 +4,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { fetchersOf } from '../../../protocol/replica.ts';
 import { shortKey, sliceOf } from '../../../protocol/slices.ts';
 import type { StoredResponse } from '../../http/cache/stored-response.ts';
+import type { Edge } from '../../http/edge.ts';
 import { bytes, instant as formatInstant, printable, table } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
 import { type FetchedByNeeds, popsCalled } from './fetched-by.ts';
@@ -42,6 +43,7 @@ const replica = v.object({
 type Replica = v.InferOutput<typeof replica>;
 
 interface Needs extends FetchedByNeeds {
+  readonly edge: Pick<Edge, 'parse'>;
   readonly store: Pick<Store, 'replicas' | 'blobs'>;
 }
 
@@ -72,8 +74,6 @@ export const replicas = method({
   async run({ limit: rows, after, prefix = '', source: wanted, fetchedBy }, daemon: Needs) {
     const { store, identity } = daemon;
     const pops = fetchedBy === undefined ? undefined : await popsCalled(daemon, fetchedBy);
-    // Not above, because the command line reads this file and does not need that module.
-    const { StoredResponse } = await import('../../http/cache/stored-response.ts');
     const place = after === undefined ? undefined : Number(after);
     if (Number.isNaN(place))
       throw new PresageError('RPC_PARAMS', `after: ${after} is not a value of \`next\``);
@@ -83,7 +83,7 @@ export const replicas = method({
       const { replica: each } = found;
       if ((wanted !== undefined && each.source !== wanted) || !each.key.startsWith(prefix)) continue;
       if (pops && !fetchersOf(each, identity.self).some((pop) => pops.includes(pop))) continue;
-      page.push(rowOf(daemon, each, new StoredResponse(each, undefined, '', false)));
+      page.push(rowOf(daemon, each, daemon.edge.parse(each)));
       next = found.place;
       if (page.length === rows) break;
     }

@@ -15,7 +15,7 @@ import {
   searchVariance,
   significantQuery,
 } from '../../../node/http/caching/search-variance.ts';
-import { storability } from '../../../node/http/caching/storability.ts';
+import { termsOf, whyNotStored } from '../../../node/http/caching/terms.ts';
 import {
   evaluate,
   freshenedFields,
@@ -127,17 +127,17 @@ async function responseRead(input: Uint8Array): Promise<string> {
   const headers = lowered(linesIn(input));
   const request = { hasAuthorization: false, directives: Directives.NONE };
   const heuristic = { fraction: 0.1, maxSeconds: 3_600 };
-  const verdict = storability(request, { status: 200, headers }, heuristic, NOW);
-  if (verdict.store)
-    mustHold(verdict.lifetime >= 0 && Number.isFinite(verdict.lifetime), 'invalid freshness lifetime');
+  const terms = termsOf({ status: 200, headers }, { heuristic, sharesCookies: false }, NOW);
+  if (!whyNotStored(request, terms))
+    mustHold(terms.lifetimeMs >= 0 && Number.isFinite(terms.lifetimeMs), 'invalid freshness lifetime');
   mustHold(initialAge(headers, NOW - 5, NOW) >= 0, 'a negative age');
   varyNames(headers);
   searchVariance(headers);
   trailingFields(Object.fromEntries(headers));
   const update = freshenedFields(headers, [['etag', '"b"']]);
   mustHold(update.length <= headers.length + 1, 'freshening added too many headers');
-  if (verdict.store && areStorable(headers)) await serve({ status: 200, headers });
-  return verdict.store ? 'stored' : verdict.why;
+  if (!terms.refusal && areStorable(headers)) await serve({ status: 200, headers });
+  return terms.refusal ?? 'stored';
 }
 
 function structured(input: Uint8Array): unknown {

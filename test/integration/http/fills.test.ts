@@ -119,16 +119,21 @@ describe('Storage failures', () => {
   });
 });
 
-describe('Edge.fetchIntoStore', () => {
+describe('Edge.copy', () => {
+  const copy = (path: string, pace: () => Promise<void> = async () => undefined) =>
+    under.edge.copy(
+      under.site,
+      { key: `127.0.0.1:${under.port}${path}` as ResourceKey, key16: keyOf(path) },
+      { source: 'plan', pace },
+    );
+
   it('aborts when the body does not fit into the store', async () => {
     await begin(
       (_message, response) =>
         void response.writeHead(200, { 'cache-control': 'max-age=60' }).end(randomBytes(5_000_000)),
       { blobs: { budgetBytes: 500_000 } },
     );
-    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
-    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
-    expect(await under.edge.fetchIntoStore(ticket, under.site, key, 'plan')).toBeUndefined();
+    expect(await copy('/a')).toBeUndefined();
     expect(under.blobs.usage().diskBytes).toBe(0);
   });
 
@@ -143,9 +148,7 @@ describe('Edge.fetchIntoStore', () => {
     // After this hit, the fill has finished.
     await get('/a');
     under.index.purge(keyOf('/a'), true);
-    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
-    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
-    const replica = await under.edge.fetchIntoStore(ticket, under.site, key, 'plan');
+    const replica = await copy('/a');
     expect(under.index.validity(replica!)).toBe('valid');
     expect(replica).toMatchObject({ source: 'client', size: 4 });
     expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, '"v1"']);
@@ -156,9 +159,7 @@ describe('Edge.fetchIntoStore', () => {
       const coded = String(message.headers['accept-encoding']);
       response.writeHead(200, { 'cache-control': 'max-age=60', vary: 'Accept-Encoding' }).end(coded);
     });
-    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
-    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
-    await under.edge.fetchIntoStore(ticket, under.site, key, 'plan');
+    await copy('/a');
     const browser = await get('/a', { 'accept-encoding': 'gzip, deflate, br, zstd' });
     expect(browser.bytes.toString()).toBe('br, gzip');
     expect(origin.seen).toHaveLength(1);
@@ -169,10 +170,8 @@ describe('Edge.fetchIntoStore', () => {
     await begin((_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 4 }).end('body');
     });
-    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
-    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
     const paced = Promise.withResolvers<void>();
-    const copying = under.edge.fetchIntoStore(ticket, under.site, key, 'plan', () => {
+    const copying = copy('/a', () => {
       paced.resolve();
       return new Promise(() => undefined);
     });
@@ -199,9 +198,7 @@ describe('Edge.fetchIntoStore', () => {
     );
     const client = get('/a');
     await expect.poll(() => sources).toEqual(['client']);
-    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
-    const ticket = under.index.begin(key, keyOf('/a'), under.site.id);
-    const copying = under.edge.fetchIntoStore(ticket, under.site, key, 'plan', async () => undefined);
+    const copying = copy('/a', async () => undefined);
     arrived.resolve();
     expect(await copying).toMatchObject({ source: 'client' });
     await client;
@@ -214,9 +211,7 @@ describe('Edge.fetchIntoStore', () => {
       await joined.promise;
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 4 }).end('body');
     });
-    const key = `127.0.0.1:${under.port}/a` as ResourceKey;
-    const ticket = () => under.index.begin(key, keyOf('/a'), under.site.id);
-    const fetching = under.edge.fetchIntoStore(ticket(), under.site, key, 'plan');
+    const fetching = copy('/a');
     await expect.poll(() => origin.seen.length).toBe(1);
     const client = get('/a');
     // Joining a fill is not observable, so allow ample time for it.
@@ -231,11 +226,9 @@ describe('Edge.fetchIntoStore', () => {
     expect(under.observations.map(({ mirrored }) => mirrored)).toEqual([false, true, false]);
     origin.handler = (_message, response) =>
       void response.writeHead(200, { 'cache-control': 'no-store' }).end('x');
-    const other = `127.0.0.1:${under.port}/b` as ResourceKey;
-    const none = under.index.begin(other, keyOf('/b'), under.site.id);
-    expect(await under.edge.fetchIntoStore(none, under.site, other, 'speculative')).toBeUndefined();
+    expect(await copy('/b')).toBeUndefined();
     origin.handler = (_message, response) => void response.destroy();
-    await expect(under.edge.fetchIntoStore(none, under.site, other, 'plan')).rejects.toMatchObject({
+    await expect(copy('/c')).rejects.toMatchObject({
       code: 'ORIGIN_UNREACHABLE',
     });
   });

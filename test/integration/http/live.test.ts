@@ -15,7 +15,7 @@ it('serves the new version of a live playlist once its new segment is stored', a
   await once(origin.listen(0, '127.0.0.1'), 'listening');
   const clock = new StepClock();
   const ordered: Part[] = [];
-  const { edge, url, index, site, demand, close } = await startEdge({
+  const { edge, url, site, demand, close } = await startEdge({
     origin: `http://127.0.0.1:${(origin.address() as AddressInfo).port}`,
     deps: { clock, prefetch: (parts) => void ordered.push(...parts) },
   });
@@ -32,6 +32,6 @@ it('serves the new version of a live playlist once its new segment is stored', a
   const { key, key16 } = ordered.at(-1) as Part;
   expect(await playlist()).toContain('old.ts');
 
-  await edge.fetchIntoStore(index.begin(key, key16, site.id), site, key, 'plan');
+  await edge.copy(site, { key, key16 }, { source: 'plan', pace: async () => undefined });
   await expect.poll(playlist).toContain('new.ts');
 });

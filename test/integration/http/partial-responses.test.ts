@@ -68,14 +68,19 @@ describe('Partial responses', () => {
 
   it.each<Headers>([
     { 'cache-control': 'private, max-age=60' },
-    { 'cache-control': 'public, max-age=60', 'set-cookie': 'a=b' },
-    { 'content-encoding': 'zstd' },
+    { 'set-cookie': 'a=b' },
     { 'content-range': 'bytes 4-9/10' },
     { 'content-range': 'bytes 6-9/10' },
   ])('does not reuse five bytes with %o', async (fields) => {
     await begin(sends(5, 9, fields));
     await read('-5');
     expect(await isKept('6-8')).toBe(false);
+  });
+
+  it('reuses an unusual coding only for the same Accept-Encoding', async () => {
+    await begin(sends(5, 9, { 'content-encoding': 'zstd' }));
+    await read('-5', { 'accept-encoding': 'zstd' });
+    expect([await isKept('-5', { 'accept-encoding': 'zstd' }), await isKept('-5')]).toEqual([true, false]);
   });
 
   it('respects Vary', async () => {

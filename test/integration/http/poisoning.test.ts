@@ -42,7 +42,7 @@ describe('Cache poisoning', () => {
     ['another method', ['X-HTTP-Method-Override: EVIL', 'X-Method-Override: evil', 'X-HTTP-Method: EVIL']],
     ['another scheme', ['X-Forwarded-SSL: evil', 'X-URL-Scheme: evil', 'Front-End-Https: evil']],
     ['a forwarded path', ['X-Forwarded-Path: evil', 'X-Forwarded-URI: evil', 'X-Original-URI: evil']],
-    ['names with an underscore', ['X_Forwarded_Host: evil', 'X-Forwarded_Host: evil', 'Any_Name: evil']],
+    ['names with an underscore', ['X_Forwarded_Host: evil', 'X-Forwarded_Host: evil', 'X_HTTP_Method: evil']],
     ['fields that Connection names', ['Connection: X-Evil, keep-alive', 'X-Evil: evil']],
     ['hop-by-hop fields', ['TE: evil', 'Proxy-Authorization: evil', 'Keep-Alive: evil']],
     ['a range', ['Range: bytes=0-1']],
@@ -77,10 +77,13 @@ describe('Cache poisoning', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
-  it.each(['X-Theme', 'Base-URL', 'CF-Visitor', 'Theme', 'Accept-Version'])(
+  it.each(['X-Theme', 'Base-URL', 'CF-Visitor', 'Theme', 'Accept-Version', 'Any_Name'])(
     'prevents poisoning through %s, which no list names',
     async (name) => {
-      await send('GET /page', 'Host: www.example', `${name}: evil`);
+      // The second value makes the edge consider a common variant.
+      for (const value of ['evil', 'evil2'])
+        expect(await send('GET /page', 'Host: www.example', `${name}: ${value}`)).toContain(value);
+      expect(await victim()).not.toContain(MARK);
       const answer = await victim();
       expect(answer).toContain('; hit');
       expect(answer).not.toContain(MARK);
@@ -112,10 +115,20 @@ describe('Cache poisoning', () => {
     expect(origin.seen).toHaveLength(2);
   });
 
-  it('keeps unknown headers out of a revalidation', async () => {
+  it('prevents poisoning through unknown headers in a revalidation', async () => {
+    origin.handler = ({ headers }, response) =>
+      void response
+        .writeHead(headers['if-none-match'] ? 304 : 200, {
+          'cache-control': 'max-age=60',
+          etag: '"1"',
+          link: headers['x-theme'] ?? '',
+        })
+        .end();
     await victim();
     await send('GET /page', 'Host: www.example', 'Cache-Control: no-cache', 'X-Theme: evil');
-    expect(origin.seen.map(({ headers }) => headers['x-theme'])).toEqual([undefined, undefined]);
+    const answer = await victim();
+    expect(answer).toContain('; hit');
+    expect(answer).not.toContain(MARK);
   });
 
   it.each([
@@ -138,12 +151,12 @@ describe('Cache poisoning', () => {
     );
   });
 
-  it('does not forward the body of a HEAD', async () => {
+  it('prevents poisoning through the body of a HEAD', async () => {
     await rawExchange(
       under.port,
       'HEAD /page HTTP/1.1\r\nHost: www.example\r\nContent-Length: 4\r\nConnection: close\r\n\r\nevil',
     );
-    expect(origin.seen.map(({ body }) => body)).toEqual(['']);
+    expect(await victim()).toContain('fwd=uri-miss');
   });
 
   it('rejects a transfer coding that the origin would not learn of', async () => {

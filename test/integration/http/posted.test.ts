@@ -72,7 +72,6 @@ describe('POST responses', () => {
     ['has no-store', { 'cache-control': 'no-store, max-age=60' }, 200],
     ['is private', { 'cache-control': 'private, max-age=60' }, 200],
     ['has Vary: *', { vary: '*' }, 200],
-    ['uses a content coding that was not requested', { 'content-encoding': 'zstd' }, 200],
     ['has status 201', {}, 201],
     ['is an error', {}, 404],
   ])('does not store a response that %s', async (_what, changed, code) => {
@@ -81,6 +80,13 @@ describe('POST responses', () => {
     expect((await ask('POST')).text).toBe('POST sent');
     await under.edge.close();
     expect(held()).toEqual([]);
+  });
+
+  it('does not serve an unusual coding to a client that has not requested it', async () => {
+    Object.assign(fields, { 'content-encoding': 'zstd' });
+    await ask('POST', { 'accept-encoding': 'zstd' });
+    await expect.poll(held).toHaveLength(1);
+    expect((await ask('GET')).text).not.toBe('POST sent');
   });
 
   it('stores nothing after Authorization, a truncated body or a concurrent unsafe request', async () => {

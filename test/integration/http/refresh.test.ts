@@ -69,7 +69,7 @@ describe('Refresh before expiry', () => {
   it.each([
     ['is not expected again', { isExpectedWithin: () => false }, {}, {}],
     ['varies by cookie', {}, { vary: 'accept, cookie' }, { cookie: 'a=b' }],
-    ['sets a cookie', {}, { 'set-cookie': 'a=b' }, {}],
+    ['was requested with an unknown header', {}, {}, { 'x-api-key': 'a' }],
     ['was requested with credentials', {}, {}, { authorization: 'Basic YTpi' }],
   ])('skips a response that %s', async (_, deps, fields, headers) => {
     const { state, clock, get } = await start(deps, fields, headers);

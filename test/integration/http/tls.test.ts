@@ -186,7 +186,7 @@ describe('HTTP/2', () => {
       const fields = {
         'cache-control': 'public, max-age=60',
         etag: '"a"',
-        'set-cookie': ['a=1', 'b=2'],
+        link: ['</a>', '</b>'],
         'x-url': message.url,
       };
       response.writeHead(200, { ...fields, 'content-length': body.length }).end(body);
@@ -195,7 +195,7 @@ describe('HTTP/2', () => {
     for (const [at, answer] of (await Promise.all(paths.map((path) => get2(path)))).entries()) {
       expect([answer.status, answer.body.equals(body)]).toEqual([200, true]);
       expect(answer.fields['x-url']).toBe(paths[at]);
-      expect(answer.fields['set-cookie']).toEqual(['a=1', 'b=2']);
+      expect(answer.fields.link).toBe('</a>, </b>');
     }
     expect(origin.seen).toHaveLength(6);
     expect(origin.seen[0]?.headers).toMatchObject({ host: 'www.example', 'x-forwarded-proto': 'https' });

@@ -145,8 +145,8 @@ describe('Responses of origins', () => {
     ['ETag: W/"orig"', 'old'],
     ['ETag: "changed"', 'new'],
     ['Last-Modified: Sun, 17 May 2015 10:05:03 GMT', 'new'],
-    ['Set-Cookie: sid=1', 'new'],
-    ['Cache-Control: private', 'new'],
+    ['Set-Cookie: sid=1', 'old'],
+    ['Cache-Control: private', 'old'],
     ['Surrogate-Key: added', 'new'],
   ])('with status 304 and %s lead to the %s body', async (field, body) => {
     const first = ok('Cache-Control: max-age=600\nETag: "orig"', 'old');

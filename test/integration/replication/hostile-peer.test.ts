@@ -3,6 +3,7 @@ import { type ClientHttp2Session, connect } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { Client } from 'undici';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { Fetchers } from '../../../actors/replication/fetchers.ts';
 import { OfferValidator } from '../../../actors/replication/offer-validator.ts';
 import { Puller } from '../../../actors/replication/puller.ts';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
@@ -116,7 +117,8 @@ beforeAll(async () => {
         ...{ ...shared, index: pop.replicas, origin, site: () => site, observe: () => undefined },
         fill: peerFill({
           isAvoided: () => false,
-          ...{ puller, peers, replicas: pop.replicas, name: 'victim', clock: realClock, metrics },
+          ...{ puller, peers, replicas: pop.replicas, name: 'victim', metrics },
+          fetchers: new Fetchers({ self: peers.self, streams, clock: realClock, watchdog: puller.watchdog }),
           ...{ reconciled: () => true, nameOf: () => 'hostile' },
         }),
         prefetch: () => undefined,

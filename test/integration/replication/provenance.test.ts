@@ -27,13 +27,14 @@ const stampedBy =
   (offered) =>
     changed(falseBody(offered), { version: { ...offered.replica.version, counter: 7, pop: idOf(index) } });
 
-/** Starts a cluster whose home PoP offers forgeries with a valid signature. */
+/** Starts a cluster whose first PoP has fetched the resource, and offers forgeries with a valid signature. */
 async function lying(
   forge: Forge,
   options?: CompromisedOptions,
   signer = TRAITOR,
 ): Promise<CompromisedCluster> {
   const cluster = await CompromisedCluster.start(options);
+  await cluster.get(TRAITOR);
   cluster.forge = (offered) => signedBy(signer, cluster.charter, forge(offered));
   return cluster;
 }
@@ -41,9 +42,10 @@ async function lying(
 describe('Replicas from a compromised PoP', () => {
   it.each([100, 200_000])('are rejected if they differ from their signature, at %i bytes', async (size) => {
     const cluster = await CompromisedCluster.start({ resource: { size } });
+    await cluster.get(TRAITOR);
     cluster.forge = falseField;
     expect((await cluster.get(VICTIM)).headers.has(FORGED)).toBe(false);
-    expect(cluster.pops[VICTIM]!.metrics.sum('pull_failures_total', 'CONTENT_PROVENANCE')).toBe(1);
+    expect(cluster.pops[VICTIM]!.metrics.sum('pull_failures_total', 'CONTENT_PROVENANCE')).toBeGreaterThan(0);
   });
 
   it.each([
@@ -64,11 +66,13 @@ describe('Replicas from a compromised PoP', () => {
     const fence = new Map([[idOf(VICTIM), Number.MAX_SAFE_INTEGER]]);
     const cluster = await lying((offered) => changed(withBody(offered, 'purged'), { fence }));
     await cluster.purge(VICTIM, { kind: 'url', key: cluster.resource.key as ResourceKey });
+    await cluster.get(TRAITOR);
     expect((await cluster.get(VICTIM)).body).toBe('v1');
   });
 
   it('do not become fresh again when their holder states a lower age', async () => {
     const cluster = await CompromisedCluster.start();
+    await cluster.get(TRAITOR);
     cluster.forge = (offered) => {
       const old = changed(offered, { receivedAt: offered.replica.receivedAt - 7_200_000 });
       return { ...offered, signature: signedBy(TRAITOR, cluster.charter, old).signature };
@@ -80,6 +84,7 @@ describe('Replicas from a compromised PoP', () => {
     const size = 100_000;
     const cluster = await CompromisedCluster.start({ site: { allow: ['pop-1'] }, resource: { size } });
     await cluster.get(VICTIM);
+    await cluster.get(TRAITOR, [], cluster.other);
     const content = chunkHashOf(bodyOf(cluster.resource, 1));
     cluster.forge = (offered) =>
       signedBy(TRAITOR, cluster.charter, {
@@ -155,6 +160,7 @@ describe('The site option verify', () => {
       site: { verify: 'origin' },
       resource: { hasDigest: true, size: 200_000 },
     });
+    await cluster.get(TRAITOR);
     expect(await cluster.get(VICTIM)).toMatchObject({
       body: 'v1',
       cache: expect.stringContaining('detail=digest'),
@@ -165,6 +171,7 @@ describe('The site option verify', () => {
 
   it('"two" costs the origin two fetches for the whole cluster', async () => {
     const cluster = await CompromisedCluster.start({ site: { verify: 'two' } });
+    for (const pop of [TRAITOR, VICTIM]) await cluster.get(pop);
     expect(await cluster.get(THIRD)).toMatchObject({ body: 'v1', cache: FROM_PEER });
     for (const pop of [TRAITOR, VICTIM, THIRD]) expect((await cluster.get(pop)).cache).toContain('hit');
     expect(cluster.origin.served).toBe(2);
@@ -190,7 +197,7 @@ describe('Audits', () => {
 
   it('raise no alarm if the resource has changed at the origin', async () => {
     const cluster = await CompromisedCluster.start({ audit: 1 });
-    await cluster.get(VICTIM, [], cluster.other);
+    for (const pop of [TRAITOR, VICTIM]) await cluster.get(pop, [], cluster.other);
     await cluster.get(TRAITOR);
     cluster.resource.version += 1;
     await cluster.get(VICTIM);

@@ -10,8 +10,8 @@ import {
   staleLimits,
 } from '../../../node/http/caching/freshness.ts';
 import { policyOf } from '../../../node/http/caching/policy.ts';
-import { storability } from '../../../node/http/caching/storability.ts';
 import { surrogateKeysOf } from '../../../node/http/caching/surrogate-keys.ts';
+import { termsOf, whyNotStored } from '../../../node/http/caching/terms.ts';
 import { freshenedFields, revalidationFields } from '../../../node/http/caching/validators.ts';
 import { canonicalEncodings, variantOf, varyNames } from '../../../node/http/caching/vary.ts';
 
@@ -173,8 +173,11 @@ describe('storability', () => {
       readonly hasAuthorization?: boolean;
       readonly directives?: Directives;
     } = {},
-  ): ReturnType<typeof storability> =>
-    storability({ hasAuthorization, directives }, { status, headers }, undefined, NOW);
+  ) => {
+    const terms = termsOf({ status, headers }, { heuristic: undefined, sharesCookies: true }, NOW);
+    const why = whyNotStored({ hasAuthorization, directives }, terms);
+    return why ? { store: false, why } : { store: true, lifetime: terms.lifetimeMs / 1000, omit: terms.omit };
+  };
   const control = (line: string): Fields => [['cache-control', line]];
   it.each([
     ['no-store', control('max-age=60, no-store'), {}],

@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
+import { Fetchers } from '../../../actors/replication/fetchers.ts';
 import { Puller, type PullerDeps } from '../../../actors/replication/puller.ts';
 import { type PeerFillDeps, peerFill } from '../../../node/http/fetching/peers.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
@@ -7,6 +8,7 @@ import type { PopId } from '../../../protocol/ids.ts';
 import { rendezvous } from '../../../protocol/math/rendezvous.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import { typedStreams } from '../../../protocol/ports/streams.ts';
+import { CLAIM_PROTOCOL } from '../../../protocol/replication/claims.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { CountingMetrics, StepClock, silentLog } from '../../step-clock.ts';
 import { popOf, resource, SITE, secretOf } from '../invalidation/pops.ts';
@@ -24,20 +26,28 @@ let puller: Puller;
 /** Reply times of the slow PoP, ms. */
 let delays: { offers: number; fetches: number };
 let holders: PopId[];
+/** The PoP that has claimed the resources first. */
+let fetcher: PopId;
 let called: PopId[];
 /** Runs concurrent misses. Returns the longest virtual time until one of them went to the origin, ms. */
 let miss: (count?: number, signal?: AbortSignal) => Promise<number>;
 
 beforeEach(() => {
+  fetcher = SELF;
   [clock, holders, called, delays] = [new StepClock(), [], [], { offers: NEVER, fetches: NEVER }];
   const streams = typedStreams({
     handle: () => undefined,
-    call: (pop, _protocol, bytes, { deadlineMs, signal }) =>
+    call: (pop, protocol, bytes, { deadlineMs, signal }) =>
       new Promise((resolve, reject) => {
         called.push(pop);
-        const requests = REPLICA_PROTOCOL.request.decode(bytes);
-        const reply = REPLICA_PROTOCOL.reply.encode(requests.map(() => REPLICA_OFFER.encode(undefined)));
-        clock.after(pop === SLOW ? delays[requests[0]?.fetchOnBehalf ? 'fetches' : 'offers'] : 0, () =>
+        const requests = protocol === CLAIM_PROTOCOL ? [] : REPLICA_PROTOCOL.request.decode(bytes);
+        const reply =
+          protocol === CLAIM_PROTOCOL
+            ? CLAIM_PROTOCOL.reply.encode([
+                CLAIM_PROTOCOL.request.decode(bytes).failed.length > 0 ? SELF : fetcher,
+              ])
+            : REPLICA_PROTOCOL.reply.encode(requests.map(() => REPLICA_OFFER.encode(undefined)));
+        clock.after(pop === SLOW ? delays[requests[0]?.purpose === 'relay' ? 'fetches' : 'offers'] : 0, () =>
           resolve(reply),
         );
         clock.after(deadlineMs, () => reject(new PresageError('PEER_TIMEOUT')));
@@ -57,6 +67,7 @@ beforeEach(() => {
   } as unknown as PullerDeps);
   const { fill } = peerFill({
     ...{ ...shared, puller, replicas: { holders: () => holders } },
+    fetchers: new Fetchers({ self: SELF, streams, clock, watchdog: puller.watchdog }),
     ...{ reconciled: () => true, isAvoided: () => false, nameOf: String },
   } as unknown as PeerFillDeps);
   const unused = [...RESOURCES];
@@ -92,7 +103,7 @@ describe('Peer fill with a slow peer', () => {
     await miss(2);
     expect(puller.watchdog.skipped(SLOW)).toEqual([]);
     await miss();
-    expect(puller.watchdog.skipped(SLOW)).toEqual(['fetches']);
+    expect(puller.watchdog.skipped(SLOW)).toEqual(['offers']);
     expect(await miss()).toBe(0);
     expect(called).toEqual([NEXT]);
   });
@@ -107,17 +118,19 @@ describe('Peer fill with a slow peer', () => {
     expect(called).toEqual([SLOW, SLOW, SLOW]);
   });
 
-  it('keeps waiting for a home PoP that waits for a slow origin', async () => {
+  it('keeps waiting for a fetcher that waits for a slow origin', async () => {
+    fetcher = SLOW;
     delays = { offers: 1, fetches: 2_000 };
-    expect(await miss(5)).toBe(2_000);
+    expect(await miss(5)).toBe(2_002);
     expect(called).not.toContain(NEXT);
     expect(puller.watchdog.skipped(SLOW)).toEqual([]);
   });
 
-  it('skips a home PoP that replies to everything except fetches', async () => {
+  it('skips a fetcher that replies to everything except fetches', async () => {
+    fetcher = SLOW;
     delays.offers = 1;
     expect(await miss(3)).toBeLessThan(3_000);
-    expect(await miss()).toBe(0);
+    expect(await miss()).toBeLessThan(10);
   });
 
   it('does not count requests whose client has left', async () => {

@@ -15,6 +15,7 @@ import { type Blobs, CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { typedStreams } from '../../../protocol/ports/streams.ts';
 import type { Replica } from '../../../protocol/replica.ts';
+import { particularPart } from '../../../protocol/replica.ts';
 import {
   NAME_PROTOCOL,
   REPLICA_OFFER,
@@ -119,7 +120,11 @@ beforeEach(async () => {
           : undefined,
     keyOf: (key) => (key === key16 ? { key: KEY, site: site.id } : undefined),
     arriving: (key) => (key === key16Of(ARRIVING, site.secret) ? arriving : undefined),
-    fetchOnBehalf: async (key) => {
+    isFetcher: () => false,
+    fetchSlice: async () => undefined,
+    fetched: async () => undefined,
+    isUncacheable: () => false,
+    refresh: async (_site, { key }) => {
       obtained.push(key);
       return undefined;
     },
@@ -229,7 +234,22 @@ describe('serveReplicas', () => {
     const wanted = { key16: key16Of(other, site.secret), variant: undefined, fetchOnBehalf };
     expect(await request(STRANGER, wanted)).toEqual(['CONTENT_FORBIDDEN']);
     expect(obtained).toEqual([]);
-    await request(FRIEND, wanted);
+    await request(FRIEND, { ...wanted, variant: '', maxAgeMs: 0 });
     expect(obtained).toEqual([other]);
+  });
+
+  it('does not request a URL for the client of a PoP without claims, which would spend a one-time link', async () => {
+    const key = homedAt(SELF, 'films.example/confirm');
+    const fetchOnBehalf = { key, site: site.id };
+    expect(
+      await request(FRIEND, { key16: key16Of(key, site.secret), variant: undefined, fetchOnBehalf }),
+    ).toEqual([undefined]);
+    expect(obtained).toEqual([]);
+  });
+
+  it('does not offer a particular variant', async () => {
+    const variant = particularPart('0a1b');
+    await index.adopt({ ...replica!, variant });
+    expect(await request(FRIEND, { key16, variant })).toEqual([undefined]);
   });
 });

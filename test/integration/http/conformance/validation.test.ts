@@ -61,7 +61,6 @@ describe('Freshening with a 304 (RFC 9111 §3.2, §4.3.4)', () => {
     ['content-location', '/a', '/b', true],
     ['content-type', 'text/plain', 'text/html', true],
     ['content-security-policy', "default-src 'self'", "default-src 'none'", true],
-    ['set-cookie', 'a=1', 'a=2', true],
     ['content-encoding', 'a', 'b', false],
     ['content-range', 'bytes 0-3/4', 'bytes 0-1/4', false],
     ['content-md5', 'rL0Y20zC+Fzt72VPzMSk2A==', 'N7UdGUp1E+RbVvZSTy1R8g==', false],

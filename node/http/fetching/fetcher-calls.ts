@@ -9,14 +9,15 @@ import type { PeerFill } from '../cache/context.ts';
 /** Part of a body that is charged before the client gets any of it, bytes. It covers slices and most other bodies. */
 const PREPAID_BYTES = 8 * 1024 * 1024;
 
-type Caller = Pick<Parameters<PeerFill['fill']>[1], 'network' | 'charge'>;
+type Options = Parameters<PeerFill['fill']>[1];
+type Caller = Pick<Options, 'network'> & { readonly charge?: Options['charge'] | undefined };
 type Pull = () => Promise<ArrivingReplica | undefined>;
 
 /**
- * Applies the quotas of a client network to its calls to a home PoP, which does not know the client. A call keeps its
+ * Applies the quotas of a client network to its calls to a fetcher, which does not know the client. A call keeps its
  * place until the body is charged, so a network above its bandwidth ends up at the origin, where it is slowed down.
  */
-export class HomeCalls {
+export class FetcherCalls {
   readonly #limit: Limit;
   readonly #calls = new Map<string, number>();
 
@@ -28,9 +29,9 @@ export class HomeCalls {
   }
 
   /** Runs `pull`. Returns `undefined` instead if the network has too many calls. */
-  start({ network, charge }: Caller, homes: readonly PopId[], pull: Pull): ReturnType<Pull> | undefined {
+  start({ network, charge }: Caller, fetchers: readonly PopId[], pull: Pull): ReturnType<Pull> | undefined {
     if (network === undefined) return pull();
-    const name = `${network} ${homes}`;
+    const name = `${network} ${fetchers}`;
     if (exceeds(this.#limit, (this.#calls.get(name) ?? 0) + 1)) return undefined;
     return this.#run(name, charge, pull);
   }

@@ -1,0 +1,83 @@
+import { BoundedMap } from '../../protocol/bounded-map.ts';
+import type { Key16, PopId } from '../../protocol/ids.ts';
+import { rendezvous } from '../../protocol/math/rendezvous.ts';
+import type { Clock } from '../../protocol/ports/clock.ts';
+import type { Streams } from '../../protocol/ports/streams.ts';
+import { CLAIM_MS, CLAIM_PROTOCOL, type Claim, Claims } from '../../protocol/replication/claims.ts';
+import type { PeerWatchdog, Waiter } from './watchdog.ts';
+
+/** Home PoPs that are asked in turn, before a PoP fetches without a claim. */
+const HOME_ATTEMPTS = 2;
+/** Deadline of a claim for which no client waits, real ms. */
+const DEADLINE_MS = 3_000;
+/** How long the slices of a file use one reply, real ms. */
+const REUSE_MS = CLAIM_MS / 3;
+const REPLIES_MAX = 16_384;
+
+export interface FetchersDeps {
+  readonly self: PopId;
+  readonly streams: Streams;
+  readonly clock: Clock;
+  readonly watchdog: Pick<PeerWatchdog, 'skips' | 'reply'>;
+}
+
+/**
+ * Lets one PoP request a file from the origin for the whole cluster. The home PoP of the file only says which: the first
+ * that wants it. A client's request thus goes from its own PoP to the origin, or nowhere.
+ */
+export class Fetchers {
+  readonly #deps: FetchersDeps;
+  readonly #claims = new Claims();
+  /** The last reply for each file, with its monotonic time, ms. */
+  readonly #replies = new BoundedMap<Key16, { readonly fetchers: readonly PopId[]; readonly at: number }>(
+    REPLIES_MAX,
+  );
+
+  constructor(deps: FetchersDeps) {
+    this.#deps = deps;
+    deps.streams.handle(CLAIM_PROTOCOL, async (from, claim) =>
+      this.#claims.grant(from, claim, deps.clock.monotonic()),
+    );
+  }
+
+  /** Returns the PoPs that fetch a file, which may include this one. Its home is one of `peers`, or this PoP. */
+  async claim(claim: Claim, peers: readonly PopId[], waiter: Waiter): Promise<readonly PopId[]> {
+    const { self, clock, watchdog } = this.#deps;
+    const homes = rendezvous(claim.key16, [self, ...peers.filter((pop) => !watchdog.skips(pop, 'offers'))]);
+    for (const home of homes.slice(0, HOME_ATTEMPTS)) {
+      const fetchers = waiter.signal?.aborted ? undefined : await this.#ask(home, claim, waiter);
+      if (!fetchers) continue;
+      this.#replies.set(claim.key16, { fetchers, at: clock.monotonic() });
+      return fetchers;
+    }
+    return [self];
+  }
+
+  /** Returns the result of a recent claim, so that each slice of a file does not need its own. */
+  recent(key16: Key16): readonly PopId[] | undefined {
+    return this.#within(key16, REUSE_MS);
+  }
+
+  /** Whether this PoP fetches a file for the cluster. Peers may rely on a claim for a while after it has ended. */
+  isOwn(key16: Key16): boolean {
+    return this.#within(key16, 2 * CLAIM_MS)?.includes(this.#deps.self) ?? false;
+  }
+
+  #within(key16: Key16, ms: number): readonly PopId[] | undefined {
+    const reply = this.#replies.get(key16);
+    return reply && this.#deps.clock.monotonic() - reply.at < ms ? reply.fetchers : undefined;
+  }
+
+  /** Returns `undefined` if the home PoP does not reply. */
+  async #ask(home: PopId, claim: Claim, waiter: Waiter): Promise<readonly PopId[] | undefined> {
+    const { self, streams, clock, watchdog } = this.#deps;
+    if (home === self) return this.#claims.grant(self, claim, clock.monotonic());
+    if (!streams.speaks(home, CLAIM_PROTOCOL)) return [home];
+    const { signal } = waiter;
+    const call = streams.call(home, CLAIM_PROTOCOL, claim, {
+      deadlineMs: DEADLINE_MS,
+      ...(signal && { signal }),
+    });
+    return watchdog.reply(home, call, waiter).catch(() => undefined);
+  }
+}

@@ -1,0 +1,110 @@
+import type { Directives } from './directives.ts';
+import { type Fields, firstOf } from './fields.ts';
+import {
+  explicitLifetime,
+  type Heuristic,
+  heuristicLifetime,
+  type StaleLimits,
+  staleLimits,
+} from './freshness.ts';
+import { hasEvents } from './media-types.ts';
+import { policyOf } from './policy.ts';
+import type { ResponseHead } from './variants.ts';
+import { varyNames } from './vary.ts';
+
+/** Statuses that this cache may store under `must-understand` (RFC 9111 §5.2.2.3). */
+const UNDERSTOOD = new Set([
+  200, 203, 204, 300, 301, 302, 303, 307, 308, 400, 403, 404, 405, 410, 414, 421, 451, 500, 501, 502, 503,
+  504,
+]);
+/** Statuses that do not carry a complete representation. */
+const PARTIAL = new Set([206, 304]);
+
+export type NotStored =
+  | 'status'
+  | 'partial'
+  | 'event-stream'
+  | 'no-store'
+  | 'private'
+  | 'authorization'
+  | 'vary'
+  | 'freshness'
+  | 'must-understand'
+  | 'set-cookie';
+
+/** The operator's settings for the responses of one URL. */
+export interface Rule {
+  readonly heuristic: Heuristic | undefined;
+  /** See `Site.shareCookies`. */
+  readonly sharesCookies: boolean;
+}
+
+/** How a shared cache may reuse a response. */
+export interface Terms {
+  readonly lifetimeMs: number;
+  /** Whether the origin has stated the lifetime. */
+  readonly isExplicit: boolean;
+  readonly limits: StaleLimits;
+  /** The names in Vary. */
+  readonly names: readonly string[];
+  /** Fields that are only for the client that caused the response. */
+  readonly omit: readonly string[];
+  /** Whether the response may be stored if its request had Authorization (RFC 9111 §3.5). */
+  readonly allowsAuthorization: boolean;
+  /** Why the response cannot be stored, whatever its request was. */
+  readonly refusal: NotStored | undefined;
+}
+
+/** The properties of a request that affect whether its response may be stored. */
+export interface StoringRequest {
+  readonly hasAuthorization: boolean;
+  readonly directives: Directives;
+}
+
+/** Judges a response, wherever it comes from (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date. */
+export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms {
+  const { status, headers } = response;
+  const policy = policyOf(headers);
+  const { directives } = policy;
+  const names = varyNames(headers);
+  const explicit = explicitLifetime(policy, headers, now);
+  const seconds = explicit ?? heuristicLifetime(status, policy, headers, rule.heuristic, now);
+  const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
+  // `max-age` is written for browsers, and is no consent to share a page that starts a session.
+  const isPublic = directives.has('public') || directives.has('s-maxage');
+  const isSession = !isPublic && has(headers, 'set-cookie') && !named.includes('set-cookie');
+  const canRevalidate =
+    (has(headers, 'etag') || has(headers, 'last-modified')) && (explicit !== undefined || status === 200);
+  let refusal = prohibitionOf(response, directives);
+  if (names === '*') refusal ??= 'vary';
+  if (isSession) refusal ??= 'set-cookie';
+  if (seconds === 0 && !canRevalidate) refusal ??= 'freshness';
+  return {
+    lifetimeMs: directives.unqualified('no-cache') ? 0 : seconds * 1000,
+    isExplicit: explicit !== undefined,
+    limits: staleLimits(directives),
+    names: names === '*' ? [] : names,
+    omit: rule.sharesCookies ? named : [...named, 'set-cookie'],
+    allowsAuthorization: isPublic || directives.has('must-revalidate'),
+    refusal,
+  };
+}
+
+/** Returns why the response to a request may not be stored, or `undefined` if it may. */
+export function whyNotStored(request: StoringRequest, terms: Terms): NotStored | undefined {
+  if (request.directives.has('no-store')) return terms.refusal ?? 'no-store';
+  const isPersonal = request.hasAuthorization && !terms.allowsAuthorization;
+  return terms.refusal ?? (isPersonal ? 'authorization' : undefined);
+}
+
+function prohibitionOf({ status, headers }: ResponseHead, directives: Directives): NotStored | undefined {
+  if (PARTIAL.has(status)) return 'partial';
+  if (status < 200 || status > 599) return 'status';
+  if (hasEvents(headers)) return 'event-stream';
+  if (directives.has('must-understand')) {
+    if (!UNDERSTOOD.has(status)) return 'must-understand';
+  } else if (directives.has('no-store')) return 'no-store';
+  return directives.unqualified('private') ? 'private' : undefined;
+}
+
+const has = (headers: Fields, name: string): boolean => firstOf(headers, name) !== undefined;

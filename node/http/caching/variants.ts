@@ -1,0 +1,109 @@
+import { hash } from 'node:crypto';
+import { particularPart } from '../../../protocol/replica.ts';
+import { type Fields, firstOf, linesOf } from './fields.ts';
+import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames } from './vary.ts';
+
+/**
+ * Names under which `RequestLines` returns facts about a request. No header has such a name.
+ * - `unknown`: `name: value` for each forwarded header that is not known to be harmless, and for an unusual target
+ * - `spelling`: the target, if it is a usual spelling of the key but not the canonical one
+ * - `crossOrigin`: the value of Origin, unless it is that of the requested URL
+ */
+export const FACTS = { unknown: ':unknown', spelling: ':spelling', crossOrigin: ':cross-origin' } as const;
+
+/** The head of a complete response. */
+export interface ResponseHead {
+  readonly status: number;
+  readonly headers: Fields;
+}
+
+/**
+ * Returns the variant under which the response to a request is stored. If parts of the request that Vary does not name
+ * may have changed the response, the variant is particular to them: an API key gets its own data, and an attacker
+ * poisons only their own response.
+ */
+export function variantFor(
+  lines: RequestLines,
+  response: ResponseHead,
+  names = keyedNames(response),
+): string {
+  const unkeyed = [...unknownOf(lines, names), ...mismatchesOf(lines, response, names)];
+  return variantOf(names, lines) + particularPartOf(unkeyed);
+}
+
+/**
+ * Whether a common response may be served to a request that selects its variant. A success suits requests with unknown
+ * headers. An error or a redirect may be due to their absence.
+ */
+export function suits(lines: RequestLines, response: ResponseHead, names: readonly string[]): boolean {
+  if (response.status >= 300 && unknownOf(lines, names).length > 0) return false;
+  return mismatchesOf(lines, response, names).length === 0;
+}
+
+/** Returns a text that is equal for requests with the same unknown parts, and empty for those without any. */
+export const unknownPartOf = (lines: RequestLines): string => particularPartOf(lines(FACTS.unknown));
+
+/** Returns the names of the unknown request headers that Vary of a response does not name. */
+export const unkeyedNames = (lines: RequestLines, response: Pick<ResponseHead, 'headers'>): string[] =>
+  unknownOf(lines, keyedNames(response)).map(nameOf);
+
+/** Returns the value of `FACTS.crossOrigin`. Browsers apply CORS only to requests for another origin. */
+export function crossOriginOf(lines: RequestLines, host: string): readonly string[] {
+  const origins = lines('origin');
+  return origins.length === 1 && origins[0] === `${lines(SCHEME_FIELD)[0]}://${host}` ? [] : origins;
+}
+
+/**
+ * Adds the names to Vary that origins often forget: Accept-Encoding if the response is compressed, and Origin if it
+ * repeats that for CORS. A value that the `stored` response has for all clients is a constant.
+ */
+export function withImpliedVary(response: Fields, request: Fields, stored: Fields = []): Fields {
+  const names = keyedNames({ headers: response });
+  const allowed = unkeyedCorsOrigin(response);
+  const repeatsOrigin =
+    allowed !== undefined &&
+    allowed !== unkeyedCorsOrigin(stored) &&
+    linesOf(request, 'origin').some((origin) => allowed.includes(origin));
+  const isCoded = (firstOf(response, 'content-encoding')?.toLowerCase() ?? 'identity') !== 'identity';
+  const implied = [
+    ...(isCoded && !names.includes('accept-encoding') ? ['Accept-Encoding'] : []),
+    ...(repeatsOrigin ? ['Origin'] : []),
+  ];
+  return implied.length === 0 ? response : [...response, ['vary', implied.join(', ')]];
+}
+
+function unkeyedCorsOrigin(headers: Fields): string | undefined {
+  const allowed = firstOf(headers, 'access-control-allow-origin');
+  return allowed === undefined || keyedNames({ headers }).includes('origin') ? undefined : allowed;
+}
+
+function keyedNames({ headers }: Pick<ResponseHead, 'headers'>): readonly string[] {
+  const names = varyNames(headers);
+  return names === '*' ? [] : names;
+}
+
+const nameOf = (line: string): string => line.slice(0, line.indexOf(': '));
+
+const unknownOf = (lines: RequestLines, keyed: readonly string[]): readonly string[] =>
+  lines(FACTS.unknown).filter((line) => !keyed.includes(nameOf(line)));
+
+/** Returns the parts of a request for which a response would be wrong, unless it was fetched with them. */
+function mismatchesOf(
+  lines: RequestLines,
+  { status, headers }: ResponseHead,
+  keyed: readonly string[],
+): string[] {
+  // An origin may redirect to its own spelling of the URL.
+  const mismatches = status >= 300 ? [...lines(FACTS.spelling)] : [];
+  for (const origin of keyed.includes('origin') ? [] : lines(FACTS.crossOrigin)) {
+    // Many origins, such as S3, mention CORS only to requests with Origin.
+    const allowed = firstOf(headers, 'access-control-allow-origin');
+    if (allowed !== '*' && allowed !== origin) mismatches.push(`origin: ${origin}`);
+  }
+  if (hasUnkeyedCoding(headers, lines)) mismatches.push(`accept-encoding: ${lines('accept-encoding')}`);
+  return mismatches;
+}
+
+/** The hash keeps credentials off the disk. */
+const particularPartOf = (parts: readonly string[]): string =>
+  parts.length === 0 ? '' : particularPart(hash('sha256', parts.toSorted().join('\n')).slice(0, 32));
