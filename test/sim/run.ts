@@ -1,6 +1,7 @@
 import { parseArgs } from 'node:util';
 import { runAgreement } from './agreement/run.ts';
 import { readFaults, runClusters } from './cluster/run.ts';
+import { runRules } from './rules/run.ts';
 
 const HELP = `npm run sim -- [options]
 
@@ -11,7 +12,9 @@ Simulates one cluster per seed on virtual time. Prints each failed seed with a c
   --pops N       Cluster size (default: drawn from the seed)
   --max-pops N   Skip seeds that draw a larger cluster; one of 100 PoPs takes minutes
   --faults LIST  Comma-separated faults, or none (default: drawn from the seed)
-  --world NAME   Scope: cluster for whole PoPs (default), or agreement for that protocol under attack
+  --world NAME   Scope: cluster for whole PoPs (default), agreement for that protocol under attack,
+                 or rules for the harm that a cluster could do to a site
+  --kinds LIST   Comma-separated kinds of resources in the world rules (default: drawn from the seed)
   --workers N    Number of processes (default: one per core)
   --verbose      Print a line of JSON per seed, and the logs of failed seeds
 `;
@@ -23,6 +26,7 @@ const { values } = parseArgs({
     pops: { type: 'string' },
     'max-pops': { type: 'string' },
     faults: { type: 'string' },
+    kinds: { type: 'string' },
     world: { type: 'string', default: 'cluster' },
     workers: { type: 'string' },
     verbose: { type: 'boolean', default: false },
@@ -52,7 +56,12 @@ const options = {
   verbose: values.verbose,
 };
 if (values.world === 'agreement') process.exitCode = runAgreement(options) > 0 ? 1 : 0;
-else if (values.world === 'cluster') {
+else if (values.world === 'rules') {
+  const failed = await runRules({ ...options, kinds: values.kinds?.split(',') }).catch((error: Error) =>
+    fail(error.message),
+  );
+  process.exitCode = failed > 0 ? 1 : 0;
+} else if (values.world === 'cluster') {
   let faults: ReturnType<typeof readFaults> | undefined;
   try {
     faults = values.faults === undefined ? undefined : readFaults(values.faults);
@@ -66,4 +75,4 @@ else if (values.world === 'cluster') {
     workers: optional('workers'),
   });
   process.exitCode = failed > 0 ? 1 : 0;
-} else fail('--world must be cluster or agreement');
+} else fail('--world must be cluster, agreement or rules');

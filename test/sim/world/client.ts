@@ -5,6 +5,7 @@ import {
   validateHeaderName,
   validateHeaderValue,
 } from 'node:http';
+import { Readable } from 'node:stream';
 import type { Edge } from '../../../node/http/edge.ts';
 
 export interface ClientRequest {
@@ -15,6 +16,10 @@ export interface ClientRequest {
   /** Raw headers other than Host, as `[name, value, …]`. */
   readonly headers?: readonly string[];
   readonly address: string;
+  /** `headers` must state its length. */
+  readonly body?: string | undefined;
+  /** Makes the client stop reading after `afterBytes`, until the promise of `wait` resolves. */
+  readonly pause?: { readonly afterBytes: number; wait(): Promise<void> } | undefined;
 }
 
 /** A response as the client received it. `whole` is false if it was truncated. */
@@ -25,20 +30,25 @@ export interface ClientResponse {
   readonly whole: boolean;
 }
 
-/** The part of `ServerResponse` that the edge uses, without backpressure. */
+/** The part of `ServerResponse` that the edge uses. Only a pause causes backpressure. */
 class Sink extends EventEmitter {
   headersSent = false;
   writableFinished = false;
   destroyed = false;
   shouldKeepAlive = true;
-  readonly writableNeedDrain = false;
+  writableNeedDrain = false;
   readonly #parts: Uint8Array[] = [];
   readonly #done: (response: ClientResponse) => void;
+  readonly #isHead: boolean;
+  #pause: ClientRequest['pause'];
+  #bytes = 0;
   #status = 200;
   #fields: readonly string[] = [];
 
-  constructor(done: (response: ClientResponse) => void) {
+  constructor({ method, pause }: ClientRequest, done: (response: ClientResponse) => void) {
     super();
+    this.#isHead = method === 'HEAD';
+    this.#pause = pause;
     this.#done = done;
   }
 
@@ -57,7 +67,16 @@ class Sink extends EventEmitter {
   write(bytes: Uint8Array): boolean {
     this.headersSent = true;
     this.#parts.push(bytes);
-    return true;
+    this.#bytes += bytes.length;
+    if (this.#pause && this.#bytes >= this.#pause.afterBytes) {
+      this.writableNeedDrain = true;
+      void this.#pause.wait().then(() => {
+        this.writableNeedDrain = false;
+        this.emit('drain');
+      });
+      this.#pause = undefined;
+    }
+    return !this.writableNeedDrain;
   }
 
   end(body?: Uint8Array | string): void {
@@ -85,11 +104,14 @@ class Sink extends EventEmitter {
 
   #finish(whole: boolean): void {
     const headers = new Map<string, string>();
-    for (let at = 0; at + 1 < this.#fields.length; at += 2)
-      headers.set(this.#fields[at]!.toLowerCase(), this.#fields[at + 1]!);
+    for (let at = 0; at + 1 < this.#fields.length; at += 2) {
+      const [name, value] = [this.#fields[at]!.toLowerCase(), this.#fields[at + 1]!];
+      headers.set(name, headers.has(name) ? `${headers.get(name)}, ${value}` : value);
+    }
     const body = Buffer.concat(this.#parts);
     const announced = headers.get('content-length');
-    const fits = announced === undefined || this.#status === 304 || Number(announced) === body.length;
+    const isBodiless = this.#isHead || this.#status === 304;
+    const fits = announced === undefined || isBodiless || Number(announced) === body.length;
     this.#done({ status: this.#status, headers, body, whole: whole && fits });
   }
 }
@@ -102,6 +124,7 @@ export function ask(edge: Edge, request: ClientRequest, connections: Connections
   const { address } = request;
   const socket = connections.get(address) ?? { remoteAddress: address };
   connections.set(address, socket);
+  const body = request.body === undefined ? undefined : Readable.from([Buffer.from(request.body)]);
   return new Promise((resolve) => {
     const message = {
       method: request.method ?? 'GET',
@@ -112,7 +135,11 @@ export function ask(edge: Edge, request: ClientRequest, connections: Connections
       complete: true,
       readableEnded: true,
       socket,
+      pipe: body?.pipe.bind(body),
     };
-    edge.handle(message as unknown as IncomingMessage, new Sink(resolve) as unknown as ServerResponse);
+    edge.handle(
+      message as unknown as IncomingMessage,
+      new Sink(request, resolve) as unknown as ServerResponse,
+    );
   });
 }

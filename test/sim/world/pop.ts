@@ -42,7 +42,7 @@ export interface SimulatedPopOptions {
   readonly config: Config;
   readonly clock: VirtualClock;
   readonly network: ClusterNetwork;
-  readonly origin: VirtualOrigin;
+  readonly origin: Pick<VirtualOrigin, 'client'>;
   readonly work: SharedWork;
   readonly random: Random;
   readonly disk: DiskConditions;

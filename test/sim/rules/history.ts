@@ -1,0 +1,105 @@
+import type { ClientResponse } from '../world/client.ts';
+import type { Settings } from './settings.ts';
+
+/** Header fields by their names in lower case. */
+export type Headers = Readonly<Record<string, string>>;
+
+/** The request header that tells the origin which exchange it serves. */
+export const EXCHANGE_ID = 'x-request-id';
+/** The response header that tells the client which arrival has produced its response. */
+export const ARRIVAL_ID = 'x-amz-request-id';
+
+export interface Request {
+  readonly method: string;
+  readonly host: string;
+  /** Path and query. */
+  readonly target: string;
+  readonly headers: Headers;
+  readonly body: string;
+}
+
+/** A complete response of an application. The origin's server applies ranges, conditions and HEAD to it. */
+export interface Response {
+  readonly status: number;
+  readonly headers: Headers;
+  readonly body: Buffer;
+  /** The resources that a browser or player loads because of this response. */
+  readonly names?: readonly Resource[];
+}
+
+/** All that a response may depend on besides its request. */
+export interface Moment {
+  /** Virtual ms. */
+  readonly now: number;
+  /** Number of earlier requests for the resource. */
+  readonly uses: number;
+}
+
+export interface Resource {
+  readonly kind: string;
+  readonly host: string;
+  /** Without a query, the resource answers all queries of its path. */
+  readonly target: string;
+  /** Must be pure, because the oracle calls it to learn what a client would have got. */
+  readonly respond: (request: Request, moment: Moment) => Response;
+  /** Time that the application computes before it responds, ms. */
+  readonly thinkMs?: number;
+  /** Number of requests of one PoP within two seconds, above which the server sends 429. */
+  readonly rateLimit?: number;
+  /** Whether the server resets the connection after it has read the first request. */
+  readonly resets?: boolean;
+}
+
+/** A request of a client, and what became of it. Times are virtual ms. */
+export interface Exchange {
+  readonly id: string;
+  readonly pop: number;
+  readonly address: string;
+  readonly resource: Resource;
+  readonly request: Request;
+  /** Further headers that the client has sent to mislead the origin. A PoP must keep them from it. */
+  readonly forged: Headers;
+  readonly startedAt: number;
+  /** Infinite while the client waits. */
+  endedAt: number;
+  received?: ClientResponse | undefined;
+}
+
+/** A request as the origin has received it. Times are virtual ms. */
+export interface Arrival {
+  readonly id: string;
+  readonly pop: number;
+  /** Undefined for a URL that the site does not have. */
+  readonly resource: Resource | undefined;
+  readonly request: Request;
+  readonly sentAt: number;
+  readonly at: number;
+  /** Undefined if the connection was reset. */
+  readonly response: Response | undefined;
+  /** When the head of the response reached the PoP. */
+  readonly answeredAt: number;
+}
+
+/** A message between PoPs that contains the token of a URL. */
+export interface Mention {
+  readonly token: string;
+  readonly to: number;
+  readonly protocol: string;
+  readonly at: number;
+}
+
+/** The record of a run, which is all that the oracle sees. Each list is in the order of time. */
+export interface History {
+  readonly settings: Settings;
+  readonly exchanges: Exchange[];
+  readonly arrivals: Arrival[];
+  readonly mentions: Mention[];
+}
+
+/** Start of the random parts of URLs. It is long enough not to occur in hashes and signatures. */
+export const TOKEN_PREFIX = 'zqxjk';
+const TOKEN = new RegExp(`${TOKEN_PREFIX}[a-z]{8}`, 'g');
+
+export const tokensIn = (text: string): string[] => text.match(TOKEN) ?? [];
+
+export const pathOf = (target: string): string => target.replace(/\?.*/s, '');

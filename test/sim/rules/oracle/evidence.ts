@@ -1,0 +1,94 @@
+import {
+  ARRIVAL_ID,
+  type Arrival,
+  EXCHANGE_ID,
+  type Exchange,
+  type History,
+  type Request,
+  type Resource,
+  type Response,
+} from '../history.ts';
+import { NORMALIZED_HOST } from '../settings.ts';
+import { isPlain, lifetimeMs, normalized } from './http.ts';
+
+/** Upper bound on the time in which a request or its cancellation travels through the cluster, virtual ms. */
+export const TRAVEL_MS = 1_000;
+
+/** A broken rule, with the exchange or arrival that shows it. */
+export interface Finding {
+  readonly what: string;
+  readonly exchange?: Exchange | undefined;
+  readonly arrival?: Arrival;
+}
+
+export type Rule = (evidence: Evidence) => Iterable<Finding>;
+
+export const isMarked = ({ request }: Arrival): boolean => request.headers['sec-purpose'] === 'prefetch';
+
+/** Relates the requests of clients to those that the origin has received. */
+export class Evidence {
+  readonly history: History;
+  readonly #exchanges: ReadonlyMap<string | undefined, Exchange>;
+  readonly #arrivals: ReadonlyMap<string | undefined, Arrival>;
+  readonly #exchangesByResource: ReadonlyMap<Resource | undefined, Exchange[]>;
+  readonly #arrivalsByResource: ReadonlyMap<Resource | undefined, Arrival[]>;
+
+  constructor(history: History) {
+    this.history = history;
+    this.#exchanges = new Map(history.exchanges.map((exchange) => [exchange.id, exchange]));
+    this.#arrivals = new Map(history.arrivals.map((arrival) => [arrival.id, arrival]));
+    this.#exchangesByResource = Map.groupBy(history.exchanges, ({ resource }) => resource);
+    this.#arrivalsByResource = Map.groupBy(history.arrivals, ({ resource }) => resource);
+  }
+
+  exchangesFor(resource: Resource | undefined): readonly Exchange[] {
+    return this.#exchangesByResource.get(resource) ?? [];
+  }
+
+  arrivalsFor(resource: Resource | undefined): readonly Arrival[] {
+    return this.#arrivalsByResource.get(resource) ?? [];
+  }
+
+  /** Returns the arrival whose response, or whose confirmation of a stored one, a client has received. */
+  sourceOf({ received }: Exchange): Arrival | undefined {
+    return this.#arrivals.get(received?.headers.get(ARRIVAL_ID));
+  }
+
+  /** Returns the exchange whose request has arrived, or undefined if Presage has made the request up. */
+  causeOf(arrival: Arrival): Exchange | undefined {
+    const exchange = this.#exchanges.get(arrival.request.headers[EXCHANGE_ID]);
+    if (exchange?.resource !== arrival.resource || !exchange || isMarked(arrival)) return undefined;
+    const source = this.sourceOf(exchange);
+    // A client with a fresh response needs nothing more. A later request has only borrowed its headers.
+    const isServed =
+      source &&
+      source !== arrival &&
+      arrival.sentAt >= exchange.endedAt &&
+      exchange.endedAt + 2 * TRAVEL_MS < source.at + this.lifetimeOf(source);
+    return isServed ? undefined : exchange;
+  }
+
+  /** Returns the arrivals of a client's request. */
+  arrivalsOf(exchange: Exchange): Arrival[] {
+    return this.arrivalsFor(exchange.resource).filter((arrival) => this.causeOf(arrival) === exchange);
+  }
+
+  /** Returns how long the response to an arrival may be reused, ms. */
+  lifetimeOf({ request, response }: Arrival): number {
+    return lifetimeMs(request, response, this.history.settings);
+  }
+
+  /** Returns the request of a client without what the operator has told Presage to remove. */
+  intended({ request }: Exchange): Request {
+    if (request.host !== NORMALIZED_HOST || !isPlain(request)) return request;
+    return { ...request, target: normalized(request.target, this.history.settings) };
+  }
+
+  /** Returns what the origin would have given a client at a time, had it seen only the requests of clients. */
+  expected(exchange: Exchange, now: number): Response {
+    const request = this.intended(exchange);
+    const headers = { ...request.headers, 'x-forwarded-host': request.host };
+    const uses = this.exchangesFor(exchange.resource).indexOf(exchange);
+    return exchange.resource.respond({ ...request, headers }, { now, uses });
+  }
+}

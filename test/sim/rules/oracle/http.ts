@@ -1,0 +1,84 @@
+/** The part of RFC 9110 and RFC 9111 that the traffic needs. It shares no code with the product. */
+import { gunzipSync } from 'node:zlib';
+import type { Request, Response } from '../history.ts';
+import type { Settings } from '../settings.ts';
+
+const DAY_MS = 86_400_000;
+
+export const isSafe = ({ method }: Request): boolean => method === 'GET' || method === 'HEAD';
+
+/** Whether a cache may answer a request without the origin, or fetch a response for others with it. */
+export const isPlain = (request: Request): boolean =>
+  isSafe(request) && request.body === '' && request.headers.authorization === undefined;
+
+/** Whether a URL grants access in a way that Presage knows. */
+export const hasCredential = ({ target }: Request): boolean =>
+  /[?&](token|signature|x-amz-signature)=/i.test(target);
+
+function directiveOf({ headers }: Response, name: string): number | undefined {
+  const found = new RegExp(`(?:^|, )${name}(?:=(\\d+))?(?:,|$)`).exec(headers['cache-control'] ?? '');
+  return found ? Number(found[1] ?? 0) : undefined;
+}
+
+/** Whether a shared cache may store a response, and can use it later (RFC 9111 §3). */
+export function isStorable(request: Request, response: Response | undefined): response is Response {
+  if (!response || !isPlain(request)) return false;
+  const has = (name: string) => directiveOf(response, name) !== undefined;
+  if (has('no-store') || has('private')) return false;
+  return has('max-age') || has('s-maxage') || 'etag' in response.headers;
+}
+
+/** Returns how long a response may be served without the origin, ms. */
+export function lifetimeMs(
+  request: Request,
+  response: Response | undefined,
+  { heuristic }: Settings,
+): number {
+  if (!isStorable(request, response) || directiveOf(response, 'no-cache') !== undefined) return 0;
+  const seconds = directiveOf(response, 's-maxage') ?? directiveOf(response, 'max-age');
+  if (seconds !== undefined) return seconds * 1000;
+  return heuristic > 0 && 'last-modified' in response.headers && !hasCredential(request) ? DAY_MS : 0;
+}
+
+/** Returns how long a response may be served after its lifetime, while it is revalidated (RFC 5861), ms. */
+export const graceMs = (response: Response): number =>
+  1000 * (directiveOf(response, 'stale-while-revalidate') ?? 0);
+
+export const varyOf = ({ headers }: Response): string[] => headers.vary?.toLowerCase().split(', ') ?? [];
+
+export const accepts = ({ headers }: Request, coding: string): boolean =>
+  coding === 'identity' || (headers['accept-encoding'] ?? '').split(/, */).includes(coding);
+
+export const decoded = ({ headers, body }: Response): Buffer =>
+  headers['content-encoding'] === 'gzip' && body.length > 0 ? gunzipSync(body) : body;
+
+/** Applies the conditions and the range of a request to a complete response. */
+export function narrowed(response: Response, { method, headers }: Request): Response {
+  const { etag } = response.headers;
+  if (response.status !== 200 || !etag || (method !== 'GET' && method !== 'HEAD')) return response;
+  if (headers['if-none-match']?.split(/, */).includes(etag))
+    return { ...response, status: 304, body: Buffer.alloc(0) };
+  const [, first, last] = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '') ?? [];
+  if (first === undefined || method === 'HEAD' || (headers['if-range'] ?? etag) !== etag) return response;
+  const size = response.body.length;
+  const end = last ? Math.min(size, Number(last) + 1) : size;
+  return {
+    status: 206,
+    headers: { ...response.headers, 'content-range': `bytes ${first}-${end - 1}/${size}` },
+    body: response.body.subarray(Number(first), end),
+  };
+}
+
+/** Returns a target without the parameters that the rule of its site removes, and in the order that it asks for. */
+export function normalized(target: string, { normalise }: Settings): string {
+  const [path = '', query] = target.split('?');
+  const isDropped = (parameter: string) =>
+    normalise.dropParameters.some((name) =>
+      parameter.startsWith(name.endsWith('*') ? name.slice(0, -1) : `${name}=`),
+    );
+  const kept = normalise.ignoreQuery
+    ? []
+    : (query?.split('&') ?? []).filter((parameter) => !isDropped(parameter));
+  if (normalise.sortParameters) kept.sort();
+  return kept.length > 0 ? `${path}?${kept.join('&')}` : path;
+}

@@ -1,0 +1,105 @@
+import type { Arrival, Exchange, Headers, History, Request } from '../history.ts';
+import { Evidence, type Finding, type Rule } from './evidence.ts';
+import { once } from './once.ts';
+import { own } from './own.ts';
+import { reached } from './reached.ts';
+import { unchanged } from './unchanged.ts';
+import { whole } from './whole.ts';
+
+const RULES: Readonly<Record<string, Rule>> = {
+  Once: once,
+  Own: own,
+  Unchanged: unchanged,
+  Whole: whole,
+  Reached: reached,
+};
+/** Maximum number of origin requests that are shown for a violation. */
+const SHOWN_MAX = 5;
+
+export interface Violation {
+  readonly rule: string;
+  /** The kind of resource. */
+  readonly kind: string;
+  readonly what: string;
+  /** Number of times that it happened. */
+  readonly count: number;
+  /** The messages of the first time, one per line. */
+  readonly messages: readonly string[];
+}
+
+/** Applies all rules to a run. */
+export function judge(history: History): Violation[] {
+  const evidence = new Evidence(history);
+  return Object.entries(RULES).flatMap(([rule, check]) => {
+    const alike = Map.groupBy(check(evidence), (finding) => `${kindOf(finding)} ${finding.what}`);
+    return [...alike.values()].map((findings) => {
+      const first = findings[0]!;
+      return {
+        rule,
+        kind: kindOf(first),
+        what: first.what,
+        count: findings.length,
+        messages: messagesOf(first, evidence),
+      };
+    });
+  });
+}
+
+const kindOf = ({ exchange, arrival }: Finding): string => (exchange ?? arrival)?.resource?.kind ?? 'unknown';
+
+function messagesOf({ exchange, arrival }: Finding, evidence: Evidence): string[] {
+  if (!exchange) {
+    const all = evidence.arrivalsFor(arrival?.resource);
+    return all
+      .slice(0, all.indexOf(arrival!) + 1)
+      .slice(-SHOWN_MAX)
+      .flatMap(arrivalLines);
+  }
+  const source = evidence.sourceOf(exchange);
+  const related = evidence
+    .arrivalsFor(exchange.resource)
+    .filter(
+      (one) =>
+        one === source ||
+        evidence.causeOf(one) === exchange ||
+        (one.at >= exchange.startedAt && one.at <= exchange.endedAt),
+    );
+  return [...exchangeLines(exchange), ...related.slice(0, SHOWN_MAX).flatMap(arrivalLines)];
+}
+
+function exchangeLines({
+  id,
+  startedAt,
+  endedAt,
+  address,
+  pop,
+  request,
+  forged,
+  received,
+}: Exchange): string[] {
+  const response = received && { ...received, headers: Object.fromEntries(received.headers) };
+  return [
+    `${timeOf(startedAt)} ${id}: ${address} to PoP ${pop}: ${requestText({ ...request, headers: { ...request.headers, ...forged } })}`,
+    `${timeOf(endedAt)}   ${response ? responseText(response) : 'no response'}`,
+  ];
+}
+
+const arrivalLines = ({ id, at, answeredAt, pop, request, response }: Arrival): string[] => [
+  `${timeOf(at)} ${id}: PoP ${pop} to the origin: ${requestText(request)}`,
+  `${timeOf(answeredAt)}   ${response ? responseText(response) : 'connection reset'}`,
+];
+
+const timeOf = (ms: number): string => `${(ms / 1000).toFixed(3)} s`;
+
+const requestText = ({ method, host, target, headers, body }: Request): string =>
+  `${method} ${host}${target} ${fieldsText(headers)} ${body}`.trimEnd();
+
+function responseText({ status, headers, body }: { status: number; headers: Headers; body: Buffer }): string {
+  const text = body.toString('latin1', 0, 100);
+  return `${status} ${fieldsText(headers)} ${/^[ -~]*$/.test(text) ? text : `${body.length} bytes`}`;
+}
+
+const fieldsText = (headers: Headers): string =>
+  `{${Object.entries(headers)
+    .map(([name, value]) => `${name}: ${value}`)
+    .join(' | ')}}`;

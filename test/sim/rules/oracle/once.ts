@@ -1,0 +1,110 @@
+import { type Arrival, pathOf, type Resource, tokensIn } from '../history.ts';
+import { type Evidence, type Finding, isMarked, type Rule, TRAVEL_MS } from './evidence.ts';
+import { isPlain, isSafe, isStorable } from './http.ts';
+
+/** Number of useless responses for a pattern of URLs after which a PoP must have stopped prefetching it. */
+const PROOFS_MAX = 8;
+
+/** A client's request reaches the origin at most once, and Presage requests only what it can store. */
+export const once: Rule = function* (evidence) {
+  yield* repeatedRequests(evidence);
+  for (const arrival of evidence.history.arrivals) {
+    const what = evidence.causeOf(arrival)
+      ? undefined
+      : (whyUninvited(arrival, evidence) ?? whyDisguised(arrival, evidence));
+    if (what) yield { what, arrival };
+  }
+  yield* leakedUrls(evidence);
+};
+
+function* repeatedRequests(evidence: Evidence): Iterable<Finding> {
+  for (const exchange of evidence.history.exchanges) {
+    const [first, ...repeats] = evidence
+      .arrivalsOf(exchange)
+      .filter(({ response }) => response || !isSafe(exchange.request));
+    const resets = evidence.arrivalsOf(exchange).filter(({ response }) => !response);
+    if (!first || (repeats.length === 0 && resets.length <= 1)) continue;
+    // The first response decides whether the file can be stored, and so be fetched in parts.
+    const isInParts =
+      isStorable(first.request, first.response) &&
+      repeats.every(({ request }) => 'range' in request.headers || 'range' in first.request.headers);
+    if (!isInParts) yield { what: 'the request of a client reached the origin more than once', exchange };
+  }
+}
+
+/** Checks that Presage had a reason to make up a request, and had not learned better. */
+function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined {
+  const { resource, pop, sentAt } = arrival;
+  if (!resource) return 'Presage requested a URL that the site does not have';
+  if (!isSafe(arrival.request)) return 'Presage made up an unsafe request';
+  const earlier = evidence.arrivalsFor(resource).filter(({ answeredAt }) => answeredAt <= sentAt);
+  const isPart = 'range' in arrival.request.headers && isAwaited(arrival, evidence);
+  const isUseful = (one: Arrival) =>
+    isPart ? isStorable(one.request, one.response) : evidence.lifetimeOf(one) > 0;
+  const useful = earlier.findLast(isUseful);
+  // A PoP knows only the responses that it has received. Errors and personal responses say nothing about the URL.
+  const isProof = (one: Arrival) =>
+    one.pop === pop &&
+    isPlain(one.request) &&
+    one.answeredAt + TRAVEL_MS < sentAt &&
+    !isUseful(one) &&
+    one.response?.status === 200;
+  const proofs = earlier.filter((one) => isProof(one) && one.at > (useful?.at ?? 0));
+  if (useful) {
+    const hasLearned = proofs.some((one) => !('cookie' in one.request.headers));
+    return hasLearned ? 'Presage requested a URL whose last response could not be reused' : undefined;
+  }
+  const { arrivals } = evidence.history;
+  if (!arrivals.some(({ at, response }) => at < sentAt && response?.names?.includes(resource)))
+    return 'Presage requested a URL that had no reusable response, and that no content named';
+  if (proofs.length > 0) return 'Presage prefetched a URL that had proved useless';
+  const alike = arrivals.filter((one) => one.resource && patternOf(one.resource) === patternOf(resource));
+  return alike.filter(isProof).length >= PROOFS_MAX
+    ? 'Presage prefetched a pattern of URLs that had proved useless'
+    : undefined;
+}
+
+const patternOf = ({ host, target }: Resource): string => host + pathOf(target).replace(/\d+/g, '0');
+
+/** Checks that the origin can tell a request that Presage has made up from that of a client. */
+function whyDisguised(arrival: Arrival, evidence: Evidence): string | undefined {
+  const { headers } = arrival.request;
+  if (!/presage/i.test(headers['user-agent'] ?? ''))
+    return 'a made-up request has no User-Agent that names Presage';
+  if (!isMarked(arrival) && !isAwaited(arrival, evidence))
+    return 'a made-up request has no Sec-Purpose: prefetch';
+  return undefined;
+}
+
+/** Whether a client was waiting for the resource of an arrival. */
+const isAwaited = ({ resource, sentAt }: Arrival, evidence: Evidence): boolean =>
+  evidence
+    .exchangesFor(resource)
+    .some(({ startedAt, endedAt }) => startedAt <= sentAt && sentAt <= endedAt + TRAVEL_MS);
+
+/** The URL of an unstorable response may reach one more PoP for each request, while that PoP carries the request. */
+function* leakedUrls(evidence: Evidence): Iterable<Finding> {
+  const { exchanges, arrivals, mentions } = evidence.history;
+  const named = new Set(arrivals.flatMap(({ response }) => response?.names ?? []));
+  const byToken = Map.groupBy(mentions, ({ token }) => token);
+  const requested = Map.groupBy(exchanges, ({ request }) => tokensIn(request.target)[0] ?? '');
+  for (const [token, requests] of requested) {
+    const isPublic = requests.some(
+      ({ resource }) =>
+        named.has(resource) ||
+        evidence.arrivalsFor(resource).some((one) => isStorable(one.request, one.response)),
+    );
+    if (isPublic) continue;
+    const told = (byToken.get(token) ?? []).filter(({ to }) => !requests.some(({ pop }) => pop === to));
+    const carriers = told.filter(({ at }) =>
+      requests.some((one) => one.startedAt <= at && at <= one.endedAt),
+    );
+    const allowed = [...new Set(carriers.map(({ to }) => to))].slice(0, requests.length);
+    const leak = told.find(({ to }) => !allowed.includes(to));
+    if (leak)
+      yield {
+        what: `the URL of an unstorable response reached a further PoP over ${leak.protocol}`,
+        exchange: requests[0],
+      };
+  }
+}

@@ -1,0 +1,92 @@
+import type { ClientResponse } from '../../world/client.ts';
+import { type Arrival, EXCHANGE_ID, type Exchange, type Request, type Response } from '../history.ts';
+import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
+import { accepts, decoded, graceMs, isPlain, isStorable, narrowed, varyOf } from './http.ts';
+
+/** Fields without which a client cannot use a response. */
+const ESSENTIAL = ['access-control-allow-origin', 'content-type', 'location'];
+
+/** A client gets what the origin would have given it, or a response of another client that may be shared. */
+export const own: Rule = function* (evidence) {
+  for (const exchange of evidence.history.exchanges) {
+    const { received } = exchange;
+    const source = evidence.sourceOf(exchange);
+    // Whole and Reached judge the others.
+    if (!received?.whole || !source) continue;
+    const isOwn = evidence.causeOf(source) === exchange;
+    const what =
+      whyWrongContent(exchange, received, source, evidence) ??
+      whyWrongCookie(received, evidence.expected(exchange, source.at), isOwn) ??
+      (isOwn ? undefined : whyNotReusable(exchange, source, evidence));
+    if (what) yield { what, exchange };
+  }
+};
+
+function whyWrongContent(
+  exchange: Exchange,
+  received: ClientResponse,
+  source: Arrival,
+  evidence: Evidence,
+): string | undefined {
+  const { request, resource } = exchange;
+  if (!accepts(request, received.headers.get('content-encoding') ?? 'identity'))
+    return 'a client got a coding that it does not accept';
+  const difference = differenceFrom(evidence.expected(exchange, source.at), request, received);
+  if (!difference) return undefined;
+  // What Presage has fetched on its own is no excuse: some client must have been due this response.
+  const isShared = evidence.exchangesFor(resource).some((other) => {
+    if (other === exchange || other.startedAt > exchange.endedAt) return false;
+    const response = evidence.expected(other, source.at);
+    return (
+      mayShare(evidence.intended(other), response, evidence.intended(exchange)) &&
+      !differenceFrom(response, request, received)
+    );
+  });
+  return isShared ? undefined : `a client got another ${difference} than the origin would have given it`;
+}
+
+/** Returns the part in which a client's response differs from a complete one of the origin. */
+function differenceFrom(complete: Response, request: Request, received: ClientResponse): string | undefined {
+  const got = { status: received.status, headers: Object.fromEntries(received.headers), body: received.body };
+  // Ranges and conditions are optional, and servers differ in their validators.
+  const etag = received.headers.get('etag') ?? '';
+  const isNarrowed = got.status === 206 || got.status === 304;
+  const wanted = isNarrowed
+    ? narrowed({ ...complete, headers: { ...complete.headers, etag } }, request)
+    : complete;
+  if (got.status !== wanted.status) return 'status';
+  const field = [...ESSENTIAL, 'content-range'].find(
+    (name) => got.status !== 304 && name in wanted.headers && got.headers[name] !== wanted.headers[name],
+  );
+  return field ?? (request.method === 'HEAD' || decoded(got).equals(decoded(wanted)) ? undefined : 'body');
+}
+
+/** Whether the response to `first` may be given to `second`. Headers that no cache knows count as if Vary named them. */
+function mayShare(first: Request, response: Response, second: Request): boolean {
+  // Brackets and their escapes are one URL, unless the origin answers one of them with an error or a redirect.
+  const urlOf = ({ target }: Request) =>
+    response.status < 300 ? target.replaceAll('%5B', '[').replaceAll('%5D', ']') : target;
+  if (!isStorable(first, response) || !isPlain(second) || urlOf(first) !== urlOf(second)) return false;
+  const agrees = (name: string) => first.headers[name] === second.headers[name];
+  // A success for everybody suits a client with further headers, but an error or a redirect could lock it out.
+  const unknown = [first, ...(response.status < 300 ? [] : [second])].flatMap(unknownHeadersOf);
+  const reflected = response.headers['access-control-allow-origin'] === undefined ? [] : ['origin'];
+  return [...varyOf(response), ...unknown, ...reflected].every(agrees);
+}
+
+const unknownHeadersOf = ({ headers }: Request): string[] =>
+  Object.keys(headers).filter((name) => name.startsWith('x-') && name !== EXCHANGE_ID);
+
+function whyWrongCookie(received: ClientResponse, expected: Response, isOwn: boolean): string | undefined {
+  const cookie = received.headers.get('set-cookie');
+  if (cookie === expected.headers['set-cookie']) return undefined;
+  if (cookie !== undefined) return 'a client got a cookie that was not meant for it';
+  return isOwn ? 'a client did not get the cookie that its request caused' : undefined;
+}
+
+function whyNotReusable(exchange: Exchange, source: Arrival, evidence: Evidence): string | undefined {
+  const { request, response } = source;
+  if (!isStorable(request, response)) return 'a client got an unstorable response to another request';
+  const expiry = source.answeredAt + evidence.lifetimeOf(source) + graceMs(response);
+  return exchange.startedAt > expiry + TRAVEL_MS ? 'a client got a response that had expired' : undefined;
+}

@@ -1,0 +1,23 @@
+import type { Rule } from './evidence.ts';
+import { isSafe } from './http.ts';
+
+/**
+ * Each client gets a response of the origin, unless its connection broke, or Presage has refused the request aloud.
+ * Sockets, name lookups and timeouts are below the simulated origin client, and have their own tests.
+ */
+export const reached: Rule = function* (evidence) {
+  for (const exchange of evidence.history.exchanges) {
+    const { request, received } = exchange;
+    if (!received) yield { what: 'a client got no response', exchange };
+    if (!received?.whole || evidence.sourceOf(exchange)) continue;
+    // A 304 need not repeat the field that names its source.
+    if (received.status === 304 && received.headers.get('etag') === request.headers['if-none-match'])
+      continue;
+    const arrivals = evidence.arrivalsOf(exchange);
+    const isRefused =
+      isSafe(request) && request.body !== '' && received.status === 400 && arrivals.length === 0;
+    const isBroken = arrivals.length > 0 && arrivals.every(({ response }) => !response);
+    if (!isRefused && !isBroken)
+      yield { what: `a client got ${received.status} from Presage, although the origin works`, exchange };
+  }
+};

@@ -1,0 +1,39 @@
+import type { Arrival, Exchange } from '../history.ts';
+import type { Evidence, Rule } from './evidence.ts';
+import { accepts, isPlain, isSafe, isStorable } from './http.ts';
+
+/** Headers that a proxy adds. */
+const OF_PROXY = ['via', 'cdn-loop', 'x-forwarded-for', 'x-forwarded-host', 'x-forwarded-proto'];
+/** Headers that a cache chooses itself while it hopes for a response that it can store. */
+const OF_CACHE = ['accept-encoding', 'if-none-match', 'if-modified-since'];
+
+/** A request whose response is only passed on reaches the origin as it came. */
+export const unchanged: Rule = function* (evidence) {
+  for (const arrival of evidence.history.arrivals) {
+    const exchange = evidence.causeOf(arrival);
+    if (!exchange || isStorable(exchange.request, evidence.expected(exchange, arrival.at))) continue;
+    const changed = changedPart(exchange, arrival, evidence);
+    if (changed) yield { what: `the origin did not get the client's ${changed}`, exchange };
+  }
+};
+
+function changedPart(
+  exchange: Exchange,
+  { request: arrived }: Arrival,
+  evidence: Evidence,
+): string | undefined {
+  const sent = exchange.request;
+  if (arrived.method !== sent.method) return 'method';
+  if (arrived.target !== sent.target && arrived.target !== evidence.intended(exchange).target)
+    return 'target';
+  if (arrived.body !== sent.body) return 'body';
+  const free = isPlain(sent) ? [...OF_PROXY, ...OF_CACHE] : OF_PROXY;
+  const header = Object.keys({ ...sent.headers, ...arrived.headers }).find(
+    (name) => !free.includes(name) && arrived.headers[name] !== sent.headers[name],
+  );
+  if (header) return header;
+  if (['gzip', 'br'].some((coding) => accepts(arrived, coding) && !accepts(sent, coding)))
+    return 'accept-encoding';
+  const address = arrived.headers['x-forwarded-for'];
+  return address !== exchange.address && (address !== undefined || !isSafe(sent)) ? 'address' : undefined;
+}

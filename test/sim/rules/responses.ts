@@ -1,0 +1,69 @@
+import { hash } from 'node:crypto';
+import type { Headers, Moment, Resource, Response } from './history.ts';
+
+export const MIB = 1 << 20;
+/** Gives a response the longest heuristic lifetime. */
+export const LONG_AGO: Headers = { 'last-modified': 'Sun, 01 Jan 2023 00:00:00 GMT' };
+
+/** Returns a response with a strong ETag. An empty `control` omits Cache-Control. */
+export function ok(control: string, content: string | Buffer, headers: Headers = {}): Response {
+  const body = typeof content === 'string' ? Buffer.from(content) : content;
+  const etag = `"${body.length}-${hash('sha1', body.subarray(0, 4_096)).slice(0, 8)}"`;
+  return { status: 200, headers: { ...(control && { 'cache-control': control }), etag, ...headers }, body };
+}
+
+/** Returns a response without a validator. An empty `control` omits Cache-Control. */
+export function status(code: number, control: string, text = '', headers: Headers = {}): Response {
+  return {
+    status: code,
+    headers: { ...(control && { 'cache-control': control }), ...headers },
+    body: Buffer.from(`${code} ${text}`),
+  };
+}
+
+/** Returns a response that is given only to the first request. */
+export const once =
+  (response: Response): Resource['respond'] =>
+  (_, { uses }) =>
+    uses === 0 ? response : status(410, 'no-store', 'already used');
+
+/** Returns a page that embeds `parts`, and has links that only a click may follow. */
+export function page(control: string, parts: readonly Resource[], links: readonly Resource[] = []): Response {
+  const tags = [...parts.map(tagOf), ...links.map(({ target }) => `<a href="${target}">click</a>`)];
+  return { ...ok(control, `<!doctype html>${tags.join('')}`, { 'content-type': 'text/html' }), names: parts };
+}
+
+function tagOf({ target }: Resource): string {
+  if (target.endsWith('.woff2')) return `<link rel="preload" as="font" crossorigin href="${target}">`;
+  return target.endsWith('.js') ? `<script src="${target}"></script>` : `<img src="${target}">`;
+}
+
+/** Returns an HLS playlist. It is live if `sequence`, the number of its first segment, is given. */
+export function playlist(control: string, segments: readonly Resource[], sequence?: number): Response {
+  const lines = [
+    '#EXTM3U',
+    '#EXT-X-TARGETDURATION:2',
+    `#EXT-X-MEDIA-SEQUENCE:${sequence ?? 0}`,
+    ...segments.flatMap(({ target }) => ['#EXTINF:2,', target]),
+    sequence === undefined ? '#EXT-X-ENDLIST\n' : '',
+  ];
+  return {
+    ...ok(control, lines.join('\n'), { 'content-type': 'application/vnd.apple.mpegurl' }),
+    names: segments,
+  };
+}
+
+/** Returns a file whose server supports ranges. Its pattern has an odd length, so that a misplaced slice shows. */
+export function file(control: string, name: string, size: number, headers: Headers = {}): Response {
+  const pattern = hash('sha512', name, 'buffer').subarray(0, 61);
+  return ok(control, Buffer.alloc(size, pattern), { 'accept-ranges': 'bytes', ...headers });
+}
+
+export const withHeaders = (response: Response, headers: Headers): Response => ({
+  ...response,
+  headers: { ...response.headers, ...headers },
+});
+
+/** Returns a text that changes every ten seconds. */
+export const edition = (name: string, { now }: Moment): string =>
+  `${name}, edition ${Math.floor(now / 10_000)}`;

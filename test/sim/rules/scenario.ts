@@ -1,0 +1,145 @@
+import { loadConfig } from '../../../node/config/config.ts';
+import { credentialsOf, readRevocations } from '../cluster/operator.ts';
+import { CoalescingClock, VirtualClock } from '../world/clock.ts';
+import { VirtualNetwork } from '../world/links.ts';
+import { ClusterNetwork, type Tampering } from '../world/network.ts';
+import { SharedWork } from '../world/planner.ts';
+import { SimulatedPop } from '../world/pop.ts';
+import { SeededDraws } from '../world/random.ts';
+import { type History, TOKEN_PREFIX, tokensIn } from './history.ts';
+import { KINDS } from './kinds.ts';
+import { judge, type Violation } from './oracle/judge.ts';
+import { RecordingOrigin } from './origin.ts';
+import { charterFor, drawSettings, type Settings } from './settings.ts';
+import { Traffic } from './traffic.ts';
+
+/** Time in which the PoPs start and connect, virtual ms. */
+const START_MS = 3_000;
+/** Time in which visits begin, virtual ms. */
+const TRAFFIC_MS = 25_000;
+/** Time after which a visit that has not ended counts as stuck, virtual ms. */
+const VISIT_MS = 90_000;
+/** Number of epochs after the last visit, in which the cluster may still make up requests. */
+const IDLE_EPOCHS = 3;
+/** Probability that a run has a kind. In a smaller mix, one kind has more influence on what the PoPs learn. */
+const KIND_CHANCE = 0.6;
+const LINKS = { loss: 0, duplicates: 0, minMs: 5, maxMs: 60, stragglers: 0 };
+
+export interface ScenarioOptions {
+  readonly seed: number;
+  /** Drawn from the seed if absent. */
+  readonly pops?: number | undefined;
+  /** Names in `KINDS`. Drawn from the seed if absent. */
+  readonly kinds?: readonly string[] | undefined;
+}
+
+export interface Outcome {
+  readonly settings: Settings;
+  readonly violations: readonly Violation[];
+  /** How often things happened, so that tests can detect a run in which a feature was idle. */
+  readonly counts: Readonly<Record<string, number>>;
+}
+
+/** Sends the traffic of a seed through a cluster without faults, and judges what clients and the origin have seen. */
+export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions): Promise<Outcome> {
+  const draws = new SeededDraws(seed);
+  const drawn = drawSettings(draws.apart());
+  const settings = { ...drawn, pops: size ?? drawn.pops };
+  const history: History = { settings, exchanges: [], arrivals: [], mentions: [] };
+  const clock = new VirtualClock();
+  const origin = new RecordingOrigin(history, draws.apart());
+  const pops = buildCluster(history, clock, origin, draws.apart());
+  const started = Promise.all(pops.map((pop) => pop.start()));
+  await clock.runSettled(START_MS);
+  await started;
+
+  const traffic = new Traffic({ history, clock, origin, pops });
+  const visits = Object.entries(KINDS).map(([name, kind]) => {
+    const own = draws.apart();
+    const isDrawn = own.chance(KIND_CHANCE);
+    return (kinds?.includes(name) ?? isDrawn) ? traffic.play(name, kind, own, TRAFFIC_MS) : undefined;
+  });
+  let hasEnded = false;
+  const ended = Promise.all(visits).finally(() => {
+    hasEnded = true;
+  });
+  // A mistake in a kind must fail the run, but a visit that is stuck must not hold it up.
+  const timedOut = clock.runSettled(TRAFFIC_MS + VISIT_MS, () => hasEnded);
+  await Promise.race([ended, timedOut]);
+  await timedOut;
+  await clock.runSettled(IDLE_EPOCHS * settings.epochMs);
+  const counts = countsOf(history, pops);
+  for (const pop of pops) pop.crash();
+  return { settings, violations: judge(history), counts };
+}
+
+function countsOf({ exchanges, arrivals }: History, pops: readonly SimulatedPop[]): Outcome['counts'] {
+  const sum = (metric: string) => pops.reduce((total, { metrics }) => total + metrics.sum(metric), 0);
+  const counts: Record<string, number> = {
+    requests: exchanges.length,
+    'origin requests': arrivals.length,
+    refreshes: sum('edge_refreshes_total'),
+    audits: sum('audits_total'),
+    slices: arrivals.filter(({ request }) => 'if-range' in request.headers).length,
+  };
+  for (const { kind, copies } of pops.flatMap(
+    (pop) => pop.running?.store.replicas.catalogue.worth.copies ?? [],
+  ))
+    counts[`copies (${kind})`] = (counts[`copies (${kind})`] ?? 0) + copies;
+  return counts;
+}
+
+function buildCluster(
+  history: History,
+  clock: VirtualClock,
+  origin: RecordingOrigin,
+  draws: SeededDraws,
+): SimulatedPop[] {
+  const { pops, heuristic, audit } = history.settings;
+  const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, LINKS);
+  const network = new ClusterNetwork(links, {
+    clock,
+    random: draws.apart().random,
+    revocations: { read: readRevocations },
+  });
+  const base = loadConfig({ env: {}, cwd: '/' });
+  const config = {
+    ...base,
+    p2p: { ...base.p2p, bootstrap: pops > 1 ? ['simulated'] : [] },
+    http: { ...base.http, heuristic },
+    storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
+    cluster: { ...base.cluster, audit },
+    memory: { ...base.memory, history: 8 << 20 },
+  };
+  const work = new SharedWork();
+  return credentialsOf(pops, pops, charterFor(history.settings)).map(
+    (credentials, index) =>
+      new SimulatedPop({
+        index,
+        credentials,
+        config,
+        clock,
+        network,
+        origin: { client: (own) => origin.client(index, own) },
+        work,
+        random: draws.apart().random,
+        disk: { minMs: 1, maxMs: 8 },
+        speed: 1,
+        logLines: 0,
+        lies: { network: wiretap(history, clock) },
+        happened: () => undefined,
+      }),
+  );
+}
+
+/** Records which tokens of URLs a PoP sends to which other, and changes no message. */
+function wiretap({ mentions }: History, clock: VirtualClock): Tampering {
+  const read = (protocol: string, bytes: Uint8Array, to: number): Uint8Array => {
+    const message = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+    if (message.includes(TOKEN_PREFIX))
+      for (const token of tokensIn(message.toString('latin1')))
+        mentions.push({ token, to, protocol, at: clock.now });
+    return bytes;
+  };
+  return { gossip: (topic, bytes, to) => [read(topic, bytes, to)], request: read, reply: read };
+}
