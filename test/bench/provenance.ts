@@ -73,9 +73,14 @@ export async function run(): Promise<BenchResult> {
   const directory = scratch((remove) => process.once('exit', remove));
   const cluster = await startCluster(directory, 2, { origin: origin.url, site, epoch: '10m' });
   const { pops } = cluster;
-  const report = async (name: string, paths: () => readonly string[] | Promise<string[]>, connections = CONNECTIONS) => {
+  const report = async (
+    name: string,
+    paths: () => readonly string[] | Promise<string[]>,
+    connections = CONNECTIONS,
+  ) => {
     const costs: Cost[] = [];
-    for (let round = 0; round < ROUNDS; round += 1) costs.push(await measure(pops, await paths(), connections));
+    for (let round = 0; round < ROUNDS; round += 1)
+      costs.push(await measure(pops, await paths(), connections));
     const runs = costs.map(({ provenance }) => provenance);
     const [ours, peer] = [median(runs), median(costs.map(({ total }) => total))];
     process.stdout.write(`${name}: ${ours} of ${peer} µs, ${((100 * ours) / peer).toFixed(1)} %\n`);

@@ -39,7 +39,8 @@ export async function freshen(
   const known = new Set(surrogateKeysOf(stored.headers));
   if (surrogateKeysOf(update).some((key) => !known.has(key)) || !areStorable(shared)) return undefined;
   const replica = await context.deps.index.refresh(ticket, stored.replica, shared, requestedAt, receivedAt);
-  if (replica) return { kind: 'stored', replica, personal: update.filter(([name]) => terms.omit.includes(name)) };
+  if (replica)
+    return { kind: 'stored', replica, personal: update.filter(([name]) => terms.omit.includes(name)) };
   const isUsable = stored.replica.body && !context.deps.index.purgedSince(ticket, stored.replica.tags);
   return isUsable ? { kind: 'replaced', headers } : undefined;
 }

@@ -124,7 +124,10 @@ export class Upstream {
     const body = Readable.from(this.#context.read(stored.replica), { objectMode: false });
     const headers: Fields = [...freshened.headers, ['content-length', String(size)]];
     const response = { ...fetched.response, status, headers, body, length: size, framed: true };
-    return { kind: freshened.kind === 'replaced' ? 'replaced' : 'fetched', fetched: { ...fetched, response } };
+    return {
+      kind: freshened.kind === 'replaced' ? 'replaced' : 'fetched',
+      fetched: { ...fetched, response },
+    };
   }
 
   /** Whether a response could be stored, except that it was requested before a purge. */
