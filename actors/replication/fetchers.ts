@@ -43,7 +43,7 @@ export class Fetchers {
   /** Returns the PoPs that fetch a file, which may include this one. Its home is one of `peers`, or this PoP. */
   async claim(claim: Claim, peers: readonly PopId[], waiter: Waiter): Promise<readonly PopId[]> {
     const { self, clock, watchdog } = this.#deps;
-    const homes = rendezvous(claim.key16, [self, ...peers.filter((pop) => !watchdog.skips(pop, 'offers'))]);
+    const homes = rendezvous(claim.key16, [self, ...peers.filter((pop) => !watchdog.skips(pop, 'claims'))]);
     for (const home of homes.slice(0, HOME_ATTEMPTS)) {
       const fetchers = waiter.signal?.aborted ? undefined : await this.#ask(home, claim, waiter);
       if (!fetchers) continue;
@@ -78,6 +78,6 @@ export class Fetchers {
       deadlineMs: DEADLINE_MS,
       ...(signal && { signal }),
     });
-    return watchdog.reply(home, call, waiter).catch(() => undefined);
+    return watchdog.reply(home, 'claims', call, waiter).catch(() => undefined);
   }
 }

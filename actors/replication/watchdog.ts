@@ -68,18 +68,18 @@ export class PeerWatchdog {
   async offer(peer: PopId, request: ReplicaRequest, waiter: Waiter, site?: SiteId): Offer {
     if (this.skips(peer, site === undefined ? 'offers' : 'fetches')) return undefined;
     if (site === undefined)
-      return this.reply(peer, this.#requests.send(peer, request, waiter.signal), waiter);
+      return this.reply(peer, 'offers', this.#requests.send(peer, request, waiter.signal), waiter);
     return this.#record(peer, 'fetches', this.#fetched(peer, site, request, waiter));
   }
 
   /** Waits for a call that a peer answers from its own state. Throws its error, or `PEER_TIMEOUT`. */
-  reply<T>(peer: PopId, call: Promise<T>, { awaited, silent }: Waiter): Promise<T> {
+  reply<T>(peer: PopId, service: PeerService, call: Promise<T>, { awaited, silent }: Waiter): Promise<T> {
     const replied = async (): Promise<T> => {
       if (await this.#settles(call, this.#replyMs(peer), awaited)) return call;
       silent?.(peer);
       throw new PresageError('PEER_TIMEOUT');
     };
-    return this.#record(peer, 'offers', replied());
+    return this.#record(peer, service, replied());
   }
 
   /** Waits until a transfer has `begun`. Throws its error, or `PEER_TIMEOUT`. */

@@ -2,10 +2,10 @@ import { BoundedMap } from '../bounded-map.ts';
 import type { PopId } from '../ids.ts';
 
 /**
- * The work that a PoP does for others: offering stored responses, fetching as the home PoP, sending large bodies, and
- * forwarding slices that it is receiving.
+ * The work that a PoP does for others: offering stored responses, fetching for the cluster, sending large bodies,
+ * forwarding slices that it is receiving, and answering claims as the home PoP.
  */
-export const PEER_SERVICES = ['offers', 'fetches', 'transfers', 'relays'] as const;
+export const PEER_SERVICES = ['offers', 'fetches', 'transfers', 'relays', 'claims'] as const;
 export type PeerService = (typeof PEER_SERVICES)[number];
 
 /** Consecutive failures after which a peer is skipped. */

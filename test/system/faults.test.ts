@@ -122,19 +122,11 @@ const holds = async (index: number, path: string): Promise<boolean> => {
   return replicas.length > 0;
 };
 
-/**
- * Requests resources from PoP 0 and returns the first that PoP 1 does not store. PoP 1 stores those for which it is the
- * home PoP, so each attempt waits up to a second to see which PoP that is.
- */
+/** Requests resources from PoP 0 and returns the first that PoP 1 has not copied. */
 async function missingAtSecond(prefix: string): Promise<string> {
   for (let n = 0; ; n += 1) {
     const path = `${prefix}/${n}`;
     expect(await versionAt(0, path)).toBe(1);
-    for (let look = 0; look < 10 && !(await holds(1, path)); look += 1) {
-      const others = await Promise.all([2, 3].map((index) => holds(index, path)));
-      if (others.some(Boolean)) return path;
-      await new Promise((resolve) => setTimeout(resolve, 100));
-    }
     if (!(await holds(1, path))) return path;
   }
 }

@@ -54,18 +54,26 @@ async function limit(wanted: string) {
 }
 
 describe('A cluster with a hostile client', () => {
-  it('gives it half of the calls to the home PoP, and cancels these fetches when it leaves', async () => {
+  it('gives it half of the calls to another PoP, and frees them when it leaves', async () => {
     let requests = 0;
     await until('the peer fills misses', async () => {
-      const { headers } = await http({ url: `${pop.ready.http}/${requests++}` });
+      await http({ url: `${cluster.pops[1]!.ready.http}/${++requests}`, headers: { host: 'files.example' } });
+      const { headers } = await http({
+        url: `${pop.ready.http}/${requests}`,
+        headers: { host: 'files.example' },
+      });
       return String(headers['cache-status']).includes('detail=peer');
     });
-    const sockets = Array.from({ length: 100 }, (_, n) => {
-      const socket = connect({ host: '127.0.0.1', port: portOf(pop.ready.http), localAddress: HOSTILE });
-      socket.write(`GET /slow${n} HTTP/1.1\r\nHost: files.example\r\n\r\n`);
-      return socket;
-    });
-    await expect.poll(() => open).toBeGreaterThanOrEqual(100);
+    const requestAll = ({ ready }: Daemon, localAddress: string) =>
+      Array.from({ length: 100 }, (_, n) => {
+        const socket = connect({ host: '127.0.0.1', port: portOf(ready.http), localAddress });
+        socket.write(`GET /slow${n} HTTP/1.1\r\nHost: files.example\r\n\r\n`);
+        return socket;
+      });
+    const sockets = requestAll(cluster.pops[1]!, '127.0.0.1');
+    await expect.poll(() => open).toBe(100);
+    sockets.push(...requestAll(pop, HOSTILE));
+    await expect.poll(() => open).toBeGreaterThanOrEqual(184);
     expect((await limit('client.requests')).used).toBe(100);
     expect((await limit('client.shield')).rejected).toBeGreaterThan(0);
     for (const socket of sockets) socket.resetAndDestroy();
@@ -74,21 +82,14 @@ describe('A cluster with a hostile client', () => {
       await expect.poll(() => limit(name)).toMatchObject({ used: 0 });
   });
 
-  it('charges it for the bytes that the home PoP fetches', async () => {
-    let files = 0;
-    await until('a file from the home PoP exceeds the bandwidth', async () => {
-      const before = (await limit('client.bandwidth')).rejected;
-      const request = get(`${pop.ready.http}/file${++files}`, {
-        localAddress: `127.66.${files % 256}.1`,
-        agent: false,
-      });
-      const [response] = await once(request, 'response');
-      await text(response);
-      return (
-        response.headers['cache-status'].includes('detail=peer') &&
-        (await limit('client.bandwidth')).rejected > before
-      );
-    });
+  it('charges it for the bytes that its misses fetch', async () => {
+    const before = (await limit('client.bandwidth')).rejected;
+    const [response] = await once(
+      get(`${pop.ready.http}/file`, { localAddress: '127.66.1.1', agent: false }),
+      'response',
+    );
+    await text(response);
+    expect((await limit('client.bandwidth')).rejected).toBeGreaterThan(before);
   });
 
   it('limits its DNS responses by default', async () => {

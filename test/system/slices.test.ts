@@ -21,7 +21,7 @@ it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000
     for (let viewer = 0; viewer < 10; viewer++) await start();
     await untilStored(pops, path, 2);
     for (const each of pops) expect(await start(each)).toContain('hit');
-    // The first range bypasses the home PoP, which may copy it before it learns who stores it.
+    // Another PoP may copy the first range before it learns who stores it.
     const repeated = origin.sentBytes - 2 * MIB;
     expect(repeated).toBeLessThanOrEqual(2 * MIB);
     expect(await tagOf(pop, path)).toMatchObject({ size: film.length, slices: 10, storedSlices: 2 });
@@ -39,7 +39,7 @@ it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000
     await untilStored(pops, path, 10);
     const changed = origin.put(path, Buffer.from(film).fill(0, MIB, MIB + 100), '"a"');
     const before = await pulledBytes(pop);
-    // A PoP that knows of a purge before the home PoP would make its copies from the origin.
+    // A PoP that knows of a purge before the fetcher would make its copies from the origin.
     await pops[0].rpc('purge', { url, wait: true });
     await start(pop, changed);
     await download(pop, path, changed);

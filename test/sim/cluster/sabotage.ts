@@ -213,7 +213,8 @@ export const MUTATIONS: readonly Mutation[] = [
       if (!running) return;
       const { watchdog } = running.puller;
       const { offer } = watchdog;
-      watchdog.offer = (peer, request, { signal }) => offer.call(watchdog, peer, request, { signal });
+      watchdog.offer = (peer, request, { signal }, site) =>
+        offer.call(watchdog, peer, request, { signal }, site);
     },
   },
   {

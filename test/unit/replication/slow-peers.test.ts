@@ -103,7 +103,7 @@ describe('Peer fill with a slow peer', () => {
     await miss(2);
     expect(puller.watchdog.skipped(SLOW)).toEqual([]);
     await miss();
-    expect(puller.watchdog.skipped(SLOW)).toEqual(['offers']);
+    expect(puller.watchdog.skipped(SLOW)).toEqual(['claims']);
     expect(await miss()).toBe(0);
     expect(called).toEqual([NEXT]);
   });

@@ -49,8 +49,9 @@ export class PeerChecker implements Checker {
 
   calledStalled({ from, stall, request, signal }: StalledCall): void {
     // On a bad network, a reply from before the stall can arrive much later and count as a success.
-    if (this.#drawn.faults.has('network') || !REPLICA_PROTOCOL.request.decode(request)[0]?.fetchOnBehalf)
-      return;
+    if (this.#drawn.faults.has('network')) return;
+    const [first] = REPLICA_PROTOCOL.request.decode(request);
+    if (!first?.fetchOnBehalf && (first?.purpose !== 'relay' || first.arriving)) return;
     if (stall !== this.#stall) this.#timeouts.clear();
     this.#stall = stall;
     const timeouts = this.#timeouts.get(from) ?? [];
