@@ -23,8 +23,10 @@ describe('Responding to a compromised PoP', () => {
       const { replicas } = await honest.rpc<{ replicas: { standing: string }[] }>('replicas', { fetchedBy });
       return [...new Set(replicas.map(({ standing }) => standing))];
     };
+    // The other PoP fetches every second response.
     for (let n = 0; n < 40; n += 1)
-      await http({ url: `${honest.ready.http}/${n}`, headers: { host: 'a.test' } });
+      for (const { ready } of [cluster.pops[n % 2]!, honest])
+        await http({ url: `${ready.http}/${n}`, headers: { host: 'a.test' } });
     const listed = await presage('replicas', ...target);
     expect(listed).toMatch(/valid.*pop1/);
     expect(listed).not.toContain('pop0');
