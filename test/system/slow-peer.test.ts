@@ -16,17 +16,20 @@ describe('A cluster with a frozen PoP', () => {
     const [pop, frozen] = [cluster.pops[0]!, cluster.pops[1]!];
     let requests = 0;
     const miss = () => http({ url: `${pop.ready.http}/${requests++}`, headers: { host: 'files.example' } });
-    const usesPeer = async () => String((await miss()).headers['cache-status']).includes('detail=peer');
+    const usesPeer = async () => {
+      await http({ url: `${frozen.ready.http}/${requests}`, headers: { host: 'files.example' } });
+      return String((await miss()).headers['cache-status']).includes('detail=peer');
+    };
     const peer = async () => (await pop.rpc<{ peers: object[] }>('peers')).peers[1];
     await until('the peer fills misses', usesPeer);
 
     frozen.process.kill('SIGSTOP');
     for (const { status } of await Promise.all(Array.from({ length: 40 }, miss))) expect(status).toBe(200);
-    expect(await peer()).toMatchObject({ state: 'connected', skipped: ['fetches'] });
+    expect(await peer()).toMatchObject({ state: 'connected', skipped: ['claims'] });
     expect((await pop.rpc<{ lacks: string[] }>('status')).lacks.join()).toContain('pop1 is skipped');
 
     frozen.process.kill('SIGCONT');
     await until('the peer fills misses again', usesPeer);
-    expect(await peer()).toMatchObject({ skipped: [] });
+    await expect.poll(() => miss().then(peer)).toMatchObject({ skipped: [] });
   });
 });

@@ -59,7 +59,7 @@ async function timed(send: () => Promise<Dispatcher.ResponseData>) {
   return { first, last: performance.now() - startedAt };
 }
 
-/** Downloads files that no PoP has through their home PoP, and then again. Without Accept-Ranges, they are not sliced. */
+/** Downloads files that no PoP has, and then again. Without Accept-Ranges, they are not sliced. */
 const cold = () =>
   withCluster(2, {}, async ({ origin, originUrl, pops: [, pop], newPath }) => {
     origin.delayMs = ORIGIN_MS;

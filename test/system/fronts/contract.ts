@@ -63,11 +63,15 @@ function testCaching(kind: FrontKind): void {
     const [front] = rig.fronts;
     const large = rig.site.add({ size: (1 << 20) + 1 });
     const personal = [
-      { 'set-cookie': 'a=b' },
+      { 'cache-control': 'max-age=60', 'set-cookie': 'a=b' },
       { 'cache-control': 'private', 'x-accel-expires': '60', 'presage-lease': '60s' },
     ];
     for (const page of [large, ...personal.map((headers) => rig.site.add({ headers }))])
       for (let round = 0; round < 4; round++) expect(await front.isHit(page)).toBe(false);
+    const withCookie = rig.site.add({ headers: { 'set-cookie': 'a=b' } });
+    expect((await front.get(withCookie)).headers['set-cookie']).toBeDefined();
+    for (let round = 0; round < 4; round++)
+      expect((await front.get(withCookie)).headers['set-cookie']).toBeUndefined();
     expect((await front.get(large, { headers: { range: 'bytes=1000000-' } })).status).toBe(206);
     expect((await front.get(large, { headers: { 'if-none-match': '"1"' } })).status).toBe(304);
   });
