@@ -102,6 +102,11 @@ export const KEYS = {
     'off',
     'Whether all clients get the Set-Cookie of a stored response. Only without a charter.',
   ),
+  'http.ownRequests': key(
+    KINDS.toggle,
+    'on',
+    'Whether this PoP fetches what no client has requested: copies, prefetches and refreshes. Announcements and audits continue.',
+  ),
   'http.prefetch': key(
     KINDS.toggle,
     'on',

@@ -174,6 +174,7 @@ export class Edge {
     options: CopyOptions,
   ): Promise<Replica | undefined> {
     const { source, pace, bytes = 0, fields = [] } = options;
+    if (!options.isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
     const how = { source, pace, askPeers: true };
     const slice = sliceOf(name.key);
     if (slice) return this.#readerOf(site, slice.file, how)?.store(slice.index);
@@ -359,7 +360,7 @@ export class Edge {
   readonly #observe: OnServed = (client, requested, at, startedAt, served) => {
     const durationMs = this.#context.deps.clock.monotonic() - startedAt;
     this.#scheme.count(requested.request.secure, served.count);
-    this.#prefetcher.served(client, requested, at, served);
+    if (this.#context.options.makesOwnRequests) this.#prefetcher.served(client, requested, at, served);
     const { request, resolved } = requested;
     const replica = served.used?.replica;
     let mirrored = false;

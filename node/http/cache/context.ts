@@ -135,6 +135,8 @@ export interface EdgeOptions {
   readonly trusted: readonly string[];
   /** See `harmlessHeaders`. */
   readonly harmlessHeaders: readonly string[];
+  /** Whether the edge fetches what neither a client nor an operator has requested. */
+  readonly makesOwnRequests: boolean;
 }
 
 export const EDGE_DEFAULTS = {
@@ -146,6 +148,7 @@ export const EDGE_DEFAULTS = {
   backlogBytes: 64 * 1024 * 1024,
   trusted: [],
   harmlessHeaders: [],
+  makesOwnRequests: true,
 } satisfies Partial<EdgeOptions>;
 
 /** Options for `Edge`. Those with a default are optional. */
@@ -228,6 +231,7 @@ export function edgeOptions({ http, storage }: Pick<Config, 'http' | 'storage'>,
     quotas: http.client,
     trusted: http.trusted,
     harmlessHeaders: http.harmlessHeaders,
+    makesOwnRequests: http.ownRequests === 'on',
     staleIfErrorSeconds: seconds(staleIfError),
     ...(heuristic > 0 && { heuristic: { fraction: heuristic, maxSeconds: seconds(heuristicMax) } }),
   };

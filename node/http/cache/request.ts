@@ -34,7 +34,7 @@ export interface ResolvedRequest {
 export interface CountedRequest {
   readonly request: Pick<
     EdgeRequest,
-    'head' | 'method' | 'host' | 'target' | 'secure' | 'hasAuthorization' | 'negotiation'
+    'head' | 'method' | 'host' | 'target' | 'secure' | 'hasAuthorization' | 'negotiation' | 'isIdentified'
   >;
   readonly resolved: Resolved;
 }
@@ -146,6 +146,11 @@ export class EdgeRequest {
     const { resolved } = this;
     if (!resolved || resolved.site.private) return resolved?.path ?? this.target;
     return this.isVerbatim ? resolved.verbatim : resolved.spelled;
+  }
+
+  /** Whether the origin may know the client, by a cookie or by an unknown header such as an API key. */
+  get isIdentified(): boolean {
+    return this.#received('cookie').length > 0 || this.lines(FACTS.unknown).length > 0;
   }
 
   /** The fields that a prefetch repeats, so that it gets the variant that this client will request. */

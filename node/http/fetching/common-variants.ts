@@ -28,7 +28,8 @@ export class CommonVariants {
    * Never rejects.
    */
   async consider({ resolved, lines, requester }: FillRequest, replica: Replica): Promise<void> {
-    const { deps, via } = this.#context;
+    const { deps, via, options } = this.#context;
+    if (!options.makesOwnRequests) return;
     const { site, key16 } = resolved;
     const { status, lifetimeMs, bodyId, file } = this.#context.stored(replica, site);
     const variant = commonVariant(replica.variant);

@@ -88,7 +88,7 @@ export class Refresher {
   /** Queues the refresh after `delayMs` if a request is expected then. Times are demand ms. */
   #awaitDemand(name: VariantName, lifetimeMs: number, delayMs: number, rechecks: number): void {
     const { clock, demand, isExpectedWithin } = this.#context.deps;
-    if (!isExpectedWithin) return;
+    if (!isExpectedWithin || !this.#context.options.makesOwnRequests) return;
     const id = name.key16 + name.variant;
     this.#scheduled.get(id)?.();
     const cancel = clock.after(Math.ceil(delayMs / demand.speed), () => {

@@ -79,6 +79,8 @@ export class Prefetcher {
     if (used && at < used.prefetchAt) return;
     const { site, key, path } = resolved;
     if (!site.prefetch || request.method !== 'GET' || request.hasAuthorization) return;
+    // The parts of a personal response may be personal too. A prefetch would store those of a guest in their place.
+    if (!served.isReusable && request.isIdentified) return;
     if (used) used.prefetchAt = at + REPEAT_MS;
     const content = served.content ?? (used && this.#contentOf(used.replica));
     if (!content || (used?.replica.status ?? status) >= 300) return;

@@ -18,6 +18,8 @@ export interface HitRow {
   readonly secure: boolean;
   readonly hasAuthorization: boolean;
   readonly negotiation: Fields;
+  /** Set only for a response that is not reusable. */
+  readonly isIdentified: boolean;
   readonly variant: string | undefined;
   readonly address: string;
   readonly status: number;
@@ -69,6 +71,7 @@ export class HitLog {
       secure,
       hasAuthorization,
       negotiation: request.negotiation,
+      isIdentified: !isReusable && request.isIdentified,
       variant,
       address,
       status,
@@ -132,6 +135,7 @@ export function replayHits(row: HitRow, { context, lookup, clients, observe }: E
     hasAuthorization,
     head,
     negotiation: row.negotiation,
+    isIdentified: row.isIdentified,
   };
   const served = { hit: 'hit', status, bytes, size, isReusable, used, count } as const;
   observe(

@@ -90,6 +90,25 @@ describe('Once', () => {
     ]);
   });
 
+  it('makes up no request if the operator has switched that off', async () => {
+    await begin(sends({ ...FRESH, 'content-type': 'text/html' }, '<img src="/a.png">'), {
+      options: { makesOwnRequests: false },
+    });
+    for (const id of [1, 2, 3]) await get('/a', `X-Trace: ${id}`);
+    await get('/a');
+    await stored(4);
+    expect(
+      await prefetch({
+        ...under.observations[0]!,
+        site: under.site.id,
+        kind: 'parts',
+        isLocal: false,
+        fields: [],
+      }),
+    ).toBeUndefined();
+    expect([ordered, origin.seen.length]).toEqual([[], 4]);
+  });
+
   it('does not let requests wait for each other if similar URLs could not be stored', async () => {
     await begin(sends({ 'cache-control': 'no-store' }));
     for (let n = 0; n < 8; n += 1) await get(`/search?q=${n}`);
@@ -169,6 +188,21 @@ describe('Own', () => {
     });
     expect(origin.seen[1]?.headers.cookie).toBeUndefined();
   });
+
+  it.each(['Cookie: session=1', 'X-Api-Key: 1'])(
+    'prefetches no parts of a personal page for a client with %s',
+    async (field) => {
+      await begin(
+        ({ url }, response) =>
+          void response
+            .writeHead(200, { 'cache-control': 'private', 'content-type': 'text/html' })
+            .end(`<img src="${url}.png">`),
+      );
+      await get('/member', field);
+      await get('/guest');
+      await expect.poll(() => ordered.map(({ key }) => key)).toEqual(['www.example/guest.png']);
+    },
+  );
 
   it('does not serve a coding that the client has excluded, even without Vary', async () => {
     await begin(({ headers }, response) => {
