@@ -175,7 +175,7 @@ describe('Own', () => {
   it('prefetches with the Origin and the codings of the client', async () => {
     await begin(
       sends(
-        { ...FRESH, 'content-type': 'application/vnd.apple.mpegurl' },
+        { ...FRESH, 'content-type': 'application/vnd.apple.mpegurl', 'access-control-allow-origin': '*' },
         '#EXTM3U\n#EXTINF:2,\na.ts\n#EXT-X-ENDLIST\n',
       ),
     );
