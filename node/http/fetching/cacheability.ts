@@ -16,6 +16,9 @@ const STREAK = { noPrefetch: 2, noCollapsing: 8 };
 /** Value of the streak after a reusable response, so that a pattern with both kinds of responses stays collapsed. */
 const CREDIT = -64;
 
+/** Stands for all unknown headers. Responses to them stop prefetches and copies, but not the collapsing of others. */
+const ANY_HEADERS = '*';
+
 type Asked = Pick<FillRequest, 'resolved' | 'lines'>;
 type Resource = Pick<Asked['resolved'], 'key' | 'key16'>;
 
@@ -46,6 +49,7 @@ export class Cacheability {
 
   reusable(asked: Asked): void {
     this.#last.delete(idOf(asked));
+    this.#last.delete(asked.resolved.key16 + ANY_HEADERS);
     this.#streaks.set(patternOf(asked.resolved.key), CREDIT);
   }
 
@@ -56,7 +60,9 @@ export class Cacheability {
     // Any client can provoke errors, with URLs that do not exist.
     const isSuccess = status < 400;
     this.#last.set(id, { at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
-    if (isSuccess && id === asked.resolved.key16) this.refused(asked.resolved);
+    if (!isSuccess) return;
+    if (id === asked.resolved.key16) this.refused(asked.resolved);
+    else this.#last.set(asked.resolved.key16 + ANY_HEADERS, { at, until: at + REMEMBER_MS });
   }
 
   /** Counts a response against the pattern of its URL. */
@@ -83,7 +89,12 @@ export class Cacheability {
 
   /** Whether a request without a client would probably be in vain. */
   isFutile(resource: Resource): boolean {
-    return this.wasNotReusable(resource.key16) || this.#streakOf(resource) >= STREAK.noPrefetch;
+    const { key16 } = resource;
+    return (
+      this.wasNotReusable(key16) ||
+      this.#isRemembered(key16 + ANY_HEADERS) ||
+      this.#streakOf(resource) >= STREAK.noPrefetch
+    );
   }
 
   #isRemembered(id: string): boolean {

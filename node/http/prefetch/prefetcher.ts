@@ -87,7 +87,7 @@ export class Prefetcher {
     const { headers } = content;
     const format = formatOf(path, headers);
     if (!format && (this.#playback.isListed(key) || isMedia(path, headers)))
-      this.#play(client, resolved, headers, request.negotiation);
+      this.#play(client, resolved, headers, request.negotiation, served.isReusable);
     if (!format && firstOf(headers, 'link') === undefined) return;
     const isLocal = !served.isReusable || resolved.signed;
     this.#scan(resolved, content, { depth: 0, isLocal, fields: request.negotiation })
@@ -124,7 +124,7 @@ export class Prefetcher {
     return references;
   }
 
-  #play(client: Client, resolved: Resolved, headers: Fields, fields: Fields): void {
+  #play(client: Client, resolved: Resolved, headers: Fields, fields: Fields, isReusable: boolean): void {
     const listed = this.#playback.play(resolved.key);
     if (listed) {
       this.#order('segments', resolved, listed.next, { isLocal: listed.isPersonal, fields });
@@ -132,7 +132,7 @@ export class Prefetcher {
     }
     const now = this.#context.deps.clock.now();
     const modifiedAt = parseDate(firstOf(headers, 'last-modified') ?? '', now) ?? 0;
-    if (resolved.signed || now - modifiedAt < SETTLED_MS) return;
+    if (!isReusable || resolved.signed || now - modifiedAt < SETTLED_MS) return;
     // Other PoPs must not wait for a segment that may not exist yet.
     this.#order('segments', resolved, this.#playback.guess(resolved.key, client.prefixHash), {
       isLocal: true,

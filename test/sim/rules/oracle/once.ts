@@ -35,8 +35,9 @@ function* repeatedRequests(evidence: Evidence): Iterable<Finding> {
 /** Checks that Presage had a reason to make up a request, and had not learned better. */
 function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined {
   const { resource, pop, sentAt } = arrival;
-  if (!resource) return 'Presage requested a URL that the site does not have';
   if (!isSafe(arrival.request)) return 'Presage made up an unsafe request';
+  const isGuess = continuesSequence(arrival, evidence);
+  if (!resource) return isGuess ? undefined : 'Presage requested a URL that the site does not have';
   const earlier = evidence.arrivalsFor(resource).filter(({ answeredAt }) => answeredAt <= sentAt);
   const isPart = 'range' in arrival.request.headers && isAwaited(arrival, evidence);
   const isUseful = (one: Arrival) =>
@@ -55,13 +56,28 @@ function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined 
     return hasLearned ? 'Presage requested a URL whose last response could not be reused' : undefined;
   }
   const { arrivals } = evidence.history;
-  if (!arrivals.some(({ at, response }) => at < sentAt && response?.names?.includes(resource)))
+  if (!isGuess && !arrivals.some(({ at, response }) => at < sentAt && response?.names?.includes(resource)))
     return 'Presage requested a URL that had no reusable response, and that no content named';
   if (proofs.length > 0) return 'Presage prefetched a URL that had proved useless';
   const alike = arrivals.filter((one) => one.resource && patternOf(one.resource) === patternOf(resource));
   return alike.filter(isProof).length >= PROOFS_MAX
     ? 'Presage prefetched a pattern of URLs that had proved useless'
     : undefined;
+}
+
+/** Whether a request is for one of the next three segments after three in a row that could be reused. */
+function continuesSequence({ request, sentAt }: Arrival, evidence: Evidence): boolean {
+  const [, folder, digits, extension] = /^(.*\/)(\d+)(\.ts)$/.exec(request.target) ?? [];
+  const wasReusable = (back: number) =>
+    evidence.history.arrivals.some(
+      (one) =>
+        one.at < sentAt &&
+        one.request.target === `${folder}${Number(digits) - back}${extension}` &&
+        evidence.lifetimeOf(one) > 0,
+    );
+  return (
+    digits !== undefined && [1, 2, 3].some((back) => [0, 1, 2].every((more) => wasReusable(back + more)))
+  );
 }
 
 const patternOf = ({ host, target }: Resource): string => host + pathOf(target).replace(/\d+/g, '0');
