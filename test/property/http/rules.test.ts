@@ -9,7 +9,7 @@ describe('The five rules', () => {
   it.each([
     { seed: 10, pops: 1, features: ['refreshes', 'slices', ...PREFETCHES] },
     {
-      seed: 3,
+      seed: 6,
       pops: 3,
       features: ['refreshes', 'slices', 'audits', 'copies (demand)'],
     },
