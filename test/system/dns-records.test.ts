@@ -1,10 +1,10 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { startCluster } from '../cluster.ts';
-import { type Daemon, scratch, until } from '../daemon.ts';
-import { startOrigin } from '../origin.ts';
-import { ask, textsAt } from './resolver.ts';
+import { startCluster } from '../e2e/cluster.ts';
+import { type Daemon, scratch, until } from '../e2e/daemon.ts';
+import { ask, textsAt } from '../e2e/dns/resolver.ts';
+import { startOrigin } from '../e2e/origin.ts';
 
 interface Set {
   readonly acknowledged: { name: string }[];

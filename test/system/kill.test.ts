@@ -1,7 +1,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
-import { type Daemon, http, scratch, startDaemon, until } from '../daemon.ts';
-import { bodyOf, startOrigin } from '../origin.ts';
+import type { Result } from '../../node/rpc/methods/methods.ts';
+import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
+import { bodyOf, startOrigin } from '../e2e/origin.ts';
 
 const ROUNDS = 2;
 

@@ -4,11 +4,11 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { Signed } from '../../../node/cli/sign.ts';
-import { signatureQuery } from '../../../protocol/sites/signed-url.ts';
-import { startCluster, type TestCluster } from '../cluster.ts';
-import { type Daemon, http, scratch, until } from '../daemon.ts';
-import { bodyOf, startOrigin, type TestOrigin } from '../origin.ts';
+import type { Signed } from '../../node/cli/sign.ts';
+import { signatureQuery } from '../../protocol/sites/signed-url.ts';
+import { startCluster, type TestCluster } from '../e2e/cluster.ts';
+import { type Daemon, http, scratch, until } from '../e2e/daemon.ts';
+import { bodyOf, startOrigin, type TestOrigin } from '../e2e/origin.ts';
 
 const HOST = 'films.example';
 /** `LARGE` has several chunks, `SMALL` one. */

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { startCluster, type TestCluster } from '../cluster.ts';
-import { type Daemon, http, scratch, until } from '../daemon.ts';
-import { bodyOf, startOrigin, type TestOrigin } from '../origin.ts';
-import { resolve } from '../resolver.ts';
+import { startCluster, type TestCluster } from '../e2e/cluster.ts';
+import { type Daemon, http, scratch, until } from '../e2e/daemon.ts';
+import { bodyOf, startOrigin, type TestOrigin } from '../e2e/origin.ts';
+import { resolve } from '../e2e/resolver.ts';
 
 interface Status {
   readonly peers: { readonly connected: number };
