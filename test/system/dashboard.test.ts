@@ -117,19 +117,20 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
 
   it('shows the progress of a transfer at another PoP', async () => {
     const receiver = rpcClient(cluster.pops[1]!.dataDir);
-    let attempt = 0;
+    let [attempt, looks] = [0, 0];
     await until(
       'pop1 receives a file from pop0',
       async () => {
         const path = `/${attempt}/large.bin`;
         const { replication, holders } = await receiver.call('tag', { resource: HOST + path });
-        // If pop0 responds too slowly, pop1 gets the file from the origin, and the test needs a new one.
-        if (replication === 'held') attempt += 1;
+        // A copy that starts before pop0 has announced the file comes from the origin, so the test needs a new one.
+        if (replication === 'held' || ++looks % 20 === 0) attempt += 1;
         else if (!origin.asked.has(path)) await get(0, path);
         else if (holders.length > 0 && replication === 'none')
           await receiver.call('announce', { url: HOST + path, at: Date.now() });
         await sleep(1_000);
-        return Boolean((await rpc().call('overview', {})).pops[1]?.report?.transfers[0]?.sources.length);
+        const { pops } = await rpc().call('overview', {});
+        return pops[1]?.report?.transfers.some(({ sources }) => sources.length > 0) ?? false;
       },
       200_000,
     );
