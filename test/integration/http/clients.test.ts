@@ -151,8 +151,9 @@ describe.runIf(installed('chromium'))('Chromium', () => {
           ]);
       }
       // Only the early hint refers to the style sheet.
-      await browser.evaluate(`${secure}/hints`, '1');
-      await expect.poll(() => asked('/style.css')).toBe(1);
+      // A browser may ignore a hint, so the page is loaded until it follows one.
+      const load = () => browser.evaluate(`${secure}/hints`, '1').then(() => asked('/style.css'));
+      await expect.poll(load, { interval: 500 }).toBeGreaterThan(0);
     } finally {
       await browser.close();
       await agent.close();
