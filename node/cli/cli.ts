@@ -234,6 +234,7 @@ function configCommand(program: Command, io: CommandIo): void {
       const explained = effective(options, io);
       for (const warning of explained.warnings) io.stderr.write(`warning: ${printable(warning)}\n`);
       const { json } = options;
+      if (!options.running) (await import('../cluster/standalone.ts')).previewCharter(explained.config);
       const { print = JSON.stringify } = (await import('../rpc/methods/config.ts')).config;
       if (options.running) {
         await ask(io, { dataDir: explained.config.dataDir, ...(json && { json }) }, 'config', {}, print);

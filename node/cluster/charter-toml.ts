@@ -118,6 +118,17 @@ export function charterFromToml(
   } catch (error) {
     throw new PresageError('CHARTER_INVALID', coded(error).message, {}, error);
   }
+  return charterFromTable(raw, cluster, genesis, operator, previous);
+}
+
+/** Like `charterFromToml`, for TOML that is already parsed. */
+export function charterFromTable(
+  raw: unknown,
+  cluster: string,
+  genesis: Genesis,
+  operator: KeyObject,
+  previous?: Charter,
+): Charter {
   const result = v.safeParse(schema, raw, { abortEarly: true });
   if (!result.success) {
     const [issue] = result.issues;

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import { CHARTER_BYTES, openCharter, type SignedCharter } from '../../protocol/charter/document.ts';
 import type { WantedDocument } from '../../protocol/charter/messages.ts';
@@ -208,6 +209,14 @@ export class ActiveCharter {
     }
   }
 
+  /** Activates the unsigned charter of a standalone PoP. Returns whether it differs from the previous one. */
+  replace(charter: Charter): boolean {
+    if (isDeepStrictEqual(charter, this.#charter)) return false;
+    this.#charter = charter;
+    this.#notify();
+    return true;
+  }
+
   /** Reports two different charters with the same version. The active one stays. */
   #reportConflict({ version }: CharterTerms): void {
     const message = 'cluster.charter conflicts with another charter: raise the version and sign it again';
@@ -259,9 +268,13 @@ export class ActiveCharter {
     this.#put(signed);
     this.#store(signed);
     this.#report();
+    this.#notify();
+  }
+
+  #notify(): void {
     for (const listener of this.#listeners) {
       try {
-        listener(this.#charter, signed.terms);
+        listener(this.#charter, this.terms());
       } catch (error) {
         this.#deps.log.error('charter listener failed', { error });
       }

@@ -11,12 +11,12 @@ import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
 import { inspectCertificate, issueCertificate } from '../../protocol/membership/certificate.ts';
 import type { Founder } from '../../protocol/membership/founders.ts';
-import { type Genesis, genesisOf } from '../../protocol/membership/genesis.ts';
+import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { Config } from '../config/config.ts';
 import { loadMembership, type Membership, readCertificate } from './files.ts';
-import { standaloneCharter } from './standalone.ts';
+import { standaloneCharter, standaloneGenesis } from './standalone.ts';
 
 /** Identity of this PoP and of its cluster. */
 export interface Identity {
@@ -50,8 +50,6 @@ export async function readName({ name, cluster: { certificate: path } }: Config)
 }
 
 const STANDALONE_KEY = 'pop.key';
-/** Cluster name in the genesis of a standalone PoP. */
-const STANDALONE_CLUSTER = 'lone';
 /** Certificate expiry of a standalone PoP: the end of the year 9999, Unix ms. */
 const NEVER_MS = 253_402_300_799_000;
 
@@ -99,21 +97,11 @@ export async function loadIdentity(config: Config, now: number): Promise<Identit
  */
 async function standaloneIdentity(config: Config, now: number): Promise<Identity> {
   const privateKey = await standaloneKey(join(config.dataDir, STANDALONE_KEY));
-  const raw = Buffer.from(privateKey.export({ format: 'jwk' }).d ?? '', 'base64url');
-  const charter = standaloneCharter({
-    region: config.region,
-    origin: config.origin,
-    prefetch: config.http.prefetch === 'on',
-    clientAddress: config.http.clientAddress === 'on',
-    shareCookies: config.http.shareCookies === 'on',
-    httpsRedirect: config.http.httpsRedirect === 'on',
-    epochMs: config.epoch.length,
-    key: raw,
-  });
+  const charter = standaloneCharter(config, privateKey);
   const region = config.region as RegionId;
   const self = popIdOf(privateKey);
   const operatorKey = rawPublicKey(privateKey);
-  const genesis = genesisOf({ operatorKey, name: STANDALONE_CLUSTER, generation: 1 });
+  const genesis = standaloneGenesis(privateKey);
   const signed = issueCertificate(
     {
       ...{ genesis, pop: self, name: config.name.toLowerCase(), region },

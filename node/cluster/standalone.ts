@@ -1,65 +1,82 @@
-import { createHash } from 'node:crypto';
+import { createHash, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import type { Charter } from '../../protocol/charter/charter.ts';
-import { COMMITTEE_SIZE } from '../../protocol/charter/terms.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { PopId, RegionId, SiteId } from '../../protocol/ids.ts';
+import { encodeCharter } from '../../protocol/charter/document.ts';
+import { coded, PresageError } from '../../protocol/errors.ts';
+import type { PopId } from '../../protocol/ids.ts';
+import { type Genesis, genesisOf } from '../../protocol/membership/genesis.ts';
+import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
+import type { Config, ConfigPath } from '../config/config.ts';
+import { charterFromTable } from './charter-toml.ts';
 
-/** Planning horizon of a standalone PoP, demand ms. */
-const HORIZON_MS = 7_200_000;
+/** Cluster name in the genesis and the charter of a standalone PoP. */
+const CLUSTER = 'lone';
+/** Id of the site that the key `origin` stands for. */
+const DEFAULT_SITE = 'default';
+
+/** The configuration keys from which the sites of a standalone PoP follow, besides `Config.tables`. */
+export const SITE_KEYS: readonly ConfigPath[] = [
+  'origin',
+  'http.prefetch',
+  'http.httpsRedirect',
+  'http.clientAddress',
+  'http.shareCookies',
+];
+
+export const standaloneGenesis = (key: KeyObject): Genesis =>
+  genesisOf({ operatorKey: rawPublicKey(key), name: CLUSTER, generation: 1 });
 
 /**
- * Returns the charter of a standalone PoP: one region and, if an origin is set, one site for all host names. The site's
- * secret is derived from the PoP's key, so that key16s survive a restart.
+ * Returns the charter of a standalone PoP: one region, the sites of its file and, if `origin` is set, one for all other
+ * host names. The PoP is its own operator, so secrets are derived from its key, and key16s survive a restart. Throws
+ * `CONFIG_INVALID`.
  */
-export function standaloneCharter(options: {
-  readonly region: string;
-  readonly origin: string | undefined;
-  /** Default: true. */
-  readonly prefetch?: boolean;
-  readonly httpsRedirect?: boolean;
-  readonly clientAddress?: boolean;
-  readonly shareCookies?: boolean;
-  readonly epochMs: number;
-  readonly key: Uint8Array;
-}): Charter {
-  const region = options.region as RegionId;
-  const secret = createHash('sha256').update('presage/lone-site/1\0').update(options.key).digest();
-  return {
-    version: 0,
-    cluster: 'lone',
-    epochMs: options.epochMs,
-    horizonMs: HORIZON_MS,
-    committee: COMMITTEE_SIZE,
-    regions: [region],
-    distances: {},
-    networks: [],
-    countries: {},
-    defaultRegion: region,
-    sites:
-      options.origin === undefined
-        ? []
-        : [
-            {
-              id: 'default' as SiteId,
-              hosts: ['*'],
-              origin: options.origin,
-              secret: new Uint8Array(secret),
-              normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
-              allow: ['*'],
-              private: false,
-              shield: 'off',
-              prefetch: options.prefetch ?? true,
-              httpsRedirect: options.httpsRedirect ?? false,
-              cutOff: 'serve-stale',
-              ...(options.clientAddress === false && { clientAddress: false }),
-              ...(options.shareCookies && { shareCookies: true }),
-            },
-          ],
+export function standaloneCharter(config: Config, key: KeyObject): Charter {
+  const { file, values } = config.tables;
+  const genesis = standaloneGenesis(key);
+  try {
+    const table = { ...values, version: 1, regions: [config.region], sites: siteTables(config, key) };
+    const charter = charterFromTable(table, CLUSTER, genesis, key);
+    // Only encoding checks names, sizes and conflicts between sites.
+    encodeCharter(charter, genesis, key);
+    return { ...charter, version: 0, epochMs: config.epoch.length };
+  } catch (error) {
+    const { code, message } = coded(error);
+    if (code === 'INTERNAL') throw error;
+    throw new PresageError('CONFIG_INVALID', file ? `${file}: ${message}` : message, { file }, error);
+  }
+}
+
+/** Like `standaloneCharter`, for commands that only inspect the sites. Their secrets are random. */
+export const previewCharter = (config: Config): Charter =>
+  standaloneCharter(config, generateKeyPairSync('ed25519').privateKey);
+
+/** Returns the `[[sites]]` with the defaults of this PoP. The reader of charters refuses whatever is malformed. */
+function siteTables({ origin, http, tables }: Config, key: KeyObject): unknown {
+  const { sites = [] } = tables.values;
+  if (!Array.isArray(sites)) return sites;
+  const defaults = {
+    shield: 'off',
+    ...(http.prefetch === 'off' && { prefetch: false }),
+    ...(http.httpsRedirect === 'on' && { httpsRedirect: true }),
+    ...(http.clientAddress === 'off' && { clientAddress: false }),
+    ...(http.shareCookies === 'on' && { shareCookies: true }),
   };
+  const catchAll = origin === undefined ? [] : [{ id: DEFAULT_SITE, hosts: ['*'], origin }];
+  return [...sites, ...catchAll].map((site) => ({
+    ...defaults,
+    ...(site.id === DEFAULT_SITE && { secret: defaultSecret(key) }),
+    ...site,
+  }));
+}
+
+/** Returns the secret of the site `default` in hex. Responses that earlier releases stored are found only with it. */
+function defaultSecret(key: KeyObject): string {
+  const seed = Buffer.from(key.export({ format: 'jwk' }).d ?? '', 'base64url');
+  return createHash('sha256').update('presage/lone-site/1\0').update(seed).digest('hex');
 }
 
 /** Returns network ports without peers, so that a standalone PoP runs the usual actors without loading libp2p. */

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { parse, TomlError } from 'smol-toml';
 import { PresageError } from '../../protocol/errors.ts';
-import { type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
+import { CHARTER_TABLES, type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
 import { hasCertificates, printListener } from './listeners.ts';
 import { CACHE_KEYS, fittedCacheBytes, LEAST_CACHE_BYTES, leastMemory } from './memory.ts';
 import { RETIRED_KEYS } from './retired.ts';
@@ -69,7 +69,9 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   const cwd = sources.cwd ?? process.cwd();
   const given = sources.file ?? (env.PRESAGE_CONFIG || undefined);
   const file = given === undefined ? undefined : resolve(cwd, given);
-  const fromFile = file === undefined ? new Map<string, unknown>() : flatten(readToml(file));
+  const written = Object.entries(file === undefined ? {} : readToml(file));
+  const tables = Object.fromEntries(written.filter(([name]) => CHARTER_TABLES.includes(name)));
+  const fromFile = flatten(Object.fromEntries(written.filter(([name]) => !CHARTER_TABLES.includes(name))));
 
   refuseUnknown(
     fromFile.keys(),
@@ -115,7 +117,8 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   }
   if (problems.length > 0) throw invalid(problems);
   const fitted = fitTransfer(values, fitCaches(values, inheritTimeout(values, entries)));
-  const config = nest(values);
+  const hasTables = Object.keys(tables).length > 0;
+  const config = { ...nest(values), tables: { file: hasTables ? file : undefined, values: tables } };
   const wrong = contradictions(config);
   if (wrong.length > 0) throw invalid(wrong);
   return { config, entries: fitted, sources, file, warnings };
@@ -161,7 +164,7 @@ function fitCaches(values: Map<ConfigPath, unknown>, entries: readonly ConfigEnt
 }
 
 interface Problem {
-  readonly key: ConfigPath;
+  readonly key: string;
   readonly from: string;
   readonly value: unknown;
   readonly remedy: string;
@@ -282,6 +285,15 @@ function contradictions(config: Config): readonly Problem[] {
   }
   if (config.origin !== undefined && cluster.charter !== undefined) {
     report('origin', config.origin, 'remove it: the charter sets the origin of each site');
+  }
+  for (const key of cluster.charter === undefined ? [] : Object.keys(config.tables.values)) {
+    // The value may contain secrets.
+    found.push({
+      key,
+      value: '…',
+      from: `${config.tables.file}`,
+      remedy: 'move these tables into the charter',
+    });
   }
   for (const section of ['http', 'purge'] as const) {
     const { certificate, key } = config[section].tls;

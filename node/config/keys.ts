@@ -404,7 +404,17 @@ type Section<Prefix extends string> = {
  * The effective configuration, nested as in the file: sizes in bytes, rates in bytes per second, durations in ms,
  * paths absolute, lists read-only. A key that is not set is `undefined`.
  */
-export type Config = Section<''>;
+export type Config = Section<''> & { readonly tables: CharterTables };
+
+/** Names of the tables of a charter that a standalone PoP accepts in its own file. */
+export const CHARTER_TABLES: readonly string[] = ['sites', 'acme'];
+
+/** The `CHARTER_TABLES` of the configuration file. `standaloneCharter` checks their content. */
+export interface CharterTables {
+  /** Undefined if there is no such table. */
+  readonly file: string | undefined;
+  readonly values: Readonly<Record<string, unknown>>;
+}
 
 export const PATHS = Object.keys(KEYS) as readonly ConfigPath[];
 

@@ -62,7 +62,7 @@ const parseUrl = (raw: unknown): string => {
     throw new Error('expected a base URL such as "https://origin.example.net", without query');
   }
   if (url.username !== '' || url.password !== '') throw new Error('expected a URL without user and password');
-  return value.replace(/\/+$/, '');
+  return value.replace(/^https?:/i, url.protocol).replace(/\/+$/, '');
 };
 
 const parseWebSocket = (raw: unknown): string => {

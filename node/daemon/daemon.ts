@@ -48,6 +48,7 @@ import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { findProblems, type Phase, whyNotReady } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
+import { followSites } from './sites.ts';
 import { openSyslog } from './syslog.ts';
 import { openTelemetry, type Telemetry } from './telemetry.ts';
 
@@ -125,6 +126,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
+  const siteProblems = followSites(explained, identity, pop.operator.charters, world, onClose);
   followDrains(pop, world, onClose);
   metrics.onRead(() => metrics.gauge('draining', pop.drains.of(identity.self) ? 1 : 0));
   const purgeLog = await openPurgeLog(pop, world, onClose);
@@ -145,7 +147,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const health = () => ({
     ready: unready() === undefined,
     reason: unready(),
-    lacks: findProblems(parts, clock.now()),
+    lacks: [...findProblems(parts, clock.now()), ...siteProblems()],
     startedAt,
     addresses,
   });
@@ -172,7 +174,9 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     phase = 'stopping';
   });
   if (pop.operator.charters.current().sites.length === 0)
-    log.warn('no site is configured: start with --origin URL, or give a charter');
+    log.warn(
+      'no site is configured: start with --origin URL, add [[sites]] to the configuration, or give a charter',
+    );
   return { pop, identity, listeners: { http: addresses.http, dns, rpc, purge } };
 }
 

@@ -1,6 +1,7 @@
 import { codeOf } from '../../protocol/errors.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Identity } from '../cluster/identity.ts';
+import { SITE_KEYS } from '../cluster/standalone.ts';
 import { type Config, type ConfigEntry, type Explained, explainConfig } from '../config/config.ts';
 import { httpListeners, printListener } from '../config/listeners.ts';
 import { readTls } from '../http/connections/certificates.ts';
@@ -70,7 +71,7 @@ async function reloadConfig({ explained, log }: HttpParts, apply: (config: Confi
   });
   explained.entries = explained.entries.map((entry, at) => (isReloadable(entry) && entries[at]) || entry);
   const keys = entries
-    .filter(({ value }, at) => value !== explained.entries[at]?.value)
+    .filter(({ key, value }, at) => value !== explained.entries[at]?.value && !SITE_KEYS.includes(key))
     .map(({ key }) => key);
   if (keys.length > 0) log.warn('changed settings take effect only after a restart', { keys });
   log.info('listeners and TLS certificates reloaded');

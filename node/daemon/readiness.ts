@@ -50,7 +50,7 @@ export function findProblems(pop: Checked, now: number): string[] {
   else if (lacking !== undefined)
     problems.push(`version ${lacking} of the charter was decided, but no peer has sent it yet`);
   if (operator.charters.current().sites.length === 0)
-    problems.push('no site: start with --origin URL, or give a charter');
+    problems.push('no site: start with --origin URL, add [[sites]] to the configuration, or give a charter');
   const isLinked = network?.known().some((peer) => network.isLinked(peer));
   if (identity.membership && config.p2p.bootstrap.length > 0 && !isLinked) {
     problems.push('no peer is connected: check p2p.bootstrap and that its addresses are reachable');

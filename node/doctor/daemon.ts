@@ -24,11 +24,11 @@ export async function queryDaemon(dataDir: string): Promise<DaemonReport | undef
 
 export function checkDaemon(
   daemon: DaemonReport | undefined,
-  { dataDir, origin, cluster }: Config,
+  { dataDir, origin, tables, cluster }: Config,
 ): Finding[] {
   if (!daemon) {
     const remedy = 'Name the configuration with --config, set `origin`, or run `presage join`.';
-    const configured = origin !== undefined || cluster.charter !== undefined;
+    const configured = origin !== undefined || 'sites' in tables.values || cluster.charter !== undefined;
     return [
       configured ? skipped(`no daemon responds in ${dataDir}`) : warning('no site is configured', remedy),
     ];

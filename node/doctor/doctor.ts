@@ -1,7 +1,8 @@
 import { Resolver } from 'node:dns/promises';
-import type { Charter, Site } from '../../protocol/charter/charter.ts';
+import type { Charter } from '../../protocol/charter/charter.ts';
 import { coded } from '../../protocol/errors.ts';
 import { loadCharter, loadMembership } from '../cluster/files.ts';
+import { previewCharter } from '../cluster/standalone.ts';
 import type { Config } from '../config/config.ts';
 import { ZoneList } from '../dns/zones/list.ts';
 import { checkClock } from './clock.ts';
@@ -30,12 +31,13 @@ export async function diagnose(
     key && certificate
       ? await load('certificates', loadMembership({ key, certificate }, Date.now()))
       : undefined;
-  const charter =
-    membership && charterFile
-      ? (await load('charter', loadCharter(charterFile, membership)))?.charter
-      : undefined;
+  const readCharter = async () => {
+    if (charterFile === undefined) return previewCharter(config);
+    return membership && (await loadCharter(charterFile, membership)).charter;
+  };
+  const charter = await load('charter', readCharter());
   const daemon = await load('daemon', queryDaemon(config.dataDir));
-  const origins = probeOrigins(sitesOf(config, charter));
+  const origins = probeOrigins(charter?.sites ?? []);
   // Without the daemon, the addresses of the other PoPs are unknown.
   const addresses = membership &&
     daemon && [
@@ -75,12 +77,6 @@ export function failedCheck(check: string, error: unknown): Diagnosis {
   );
   return { check, ...failure(message, remedy) };
 }
-
-const sitesOf = (
-  { origin }: Config,
-  charter: Charter | undefined,
-): readonly Pick<Site, 'origin' | 'hosts'>[] =>
-  origin === undefined ? (charter?.sites ?? []) : [{ origin, hosts: [] }];
 
 async function checkZones(
   config: Config,

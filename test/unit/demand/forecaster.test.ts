@@ -8,7 +8,8 @@ import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { AccuracyTally } from '../../../forecasting/demand/accuracy.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
 import { inProcess } from '../../../forecasting/workers/thread.ts';
-import { standaloneCharter } from '../../../node/cluster/standalone.ts';
+import { previewCharter } from '../../../node/cluster/standalone.ts';
+import { loadConfig } from '../../../node/config/config.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 import type { Table } from '../../../protocol/ports/database.ts';
@@ -18,12 +19,9 @@ import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock
 const EPOCH_MS = 10_000;
 const self = `12D3KooW${'a'.repeat(44)}` as PopId;
 const region = 'local' as RegionId;
-const charter = standaloneCharter({
-  region,
-  origin: 'http://o.example',
-  epochMs: EPOCH_MS,
-  key: new Uint8Array(32),
-});
+const charter = previewCharter(
+  loadConfig({ flags: { region, origin: 'http://o.example', 'epoch-length': `${EPOCH_MS}ms` } }),
+);
 const KEY16 = '0123456789abcdef0123456789abcdef' as Key16;
 
 /** An in-memory table that outlives the actor. */

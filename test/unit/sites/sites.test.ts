@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { standaloneCharter } from '../../../node/cluster/standalone.ts';
+import { previewCharter } from '../../../node/cluster/standalone.ts';
+import { loadConfig } from '../../../node/config/config.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { Geography } from '../../../protocol/charter/geography.ts';
 import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
@@ -7,12 +8,7 @@ import { labelOfKey16 } from '../../../protocol/sites/label.ts';
 import { resourceHosts } from '../../../protocol/sites/resources.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 
-const standalone = standaloneCharter({
-  region: 'local',
-  origin: 'http://o.example',
-  epochMs: 30_000,
-  key: new Uint8Array(32),
-});
+const standalone = previewCharter(loadConfig({ flags: { origin: 'http://o.example' } }));
 const [fallback] = standalone.sites;
 
 describe('Sites', () => {
@@ -81,27 +77,5 @@ describe('A new charter', () => {
     geography.replace({ ...network('us'), countries: { US: 'us' as RegionId } });
     expect(geography.locateText('192.0.2.9')).toMatchObject({ region: 'us', by: 'network' });
     expect(geography.locate(Uint8Array.of(198, 51, 100, 1))).toMatchObject({ region: 'us', by: 'country' });
-  });
-});
-
-describe('standaloneCharter', () => {
-  it('derives the site secret from the key, and has no site without an origin', () => {
-    const again = standaloneCharter({
-      region: 'local',
-      origin: 'http://p.example',
-      epochMs: 1_000,
-      key: new Uint8Array(32),
-    });
-    const other = standaloneCharter({
-      region: 'local',
-      origin: 'http://o.example',
-      epochMs: 1_000,
-      key: new Uint8Array(32).fill(1),
-    });
-    expect(again.sites[0]?.secret).toEqual(fallback?.secret);
-    expect(other.sites[0]?.secret).not.toEqual(fallback?.secret);
-    expect(
-      standaloneCharter({ region: 'local', origin: undefined, epochMs: 1, key: new Uint8Array(32) }).sites,
-    ).toEqual([]);
   });
 });
