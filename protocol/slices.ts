@@ -1,4 +1,4 @@
-import type { ResourceKey } from './ids.ts';
+import type { Key16, ResourceKey } from './ids.ts';
 import type { Replica } from './replica.ts';
 
 /** Size of a slice, bytes. It equals that of a chunk, so a slice travels in one request. */
@@ -90,4 +90,11 @@ export function isWellFormed(replica: Head & Pick<Replica, 'size'>): boolean {
   if (!slice) return true;
   const { start, end } = rangeOfSlice(slice);
   return status === 200 && variant === '' && size === end - start;
+}
+
+/** The position of a slice in its file, and when the origin sent it, demand ms. */
+export interface SlicePlace {
+  readonly file: Key16;
+  readonly index: number;
+  readonly receivedAt: number;
 }

@@ -6,8 +6,11 @@ import type { Replica, ReplicaSignature } from '../protocol/replica.ts';
 
 /** A signature that is well-formed but invalid, for tests of codecs and transfers. */
 export const SIGNATURE: ReplicaSignature = {
-  ...{ signer: `12D3KooW${'a'.repeat(44)}` as PopId, reliesOn: [], receivedAt: 1 },
-  ...{ path: new Uint8Array(32), bytes: new Uint8Array(64) },
+  signer: `12D3KooW${'a'.repeat(44)}` as PopId,
+  reliesOn: [],
+  receivedAt: 1,
+  path: new Uint8Array(32),
+  bytes: new Uint8Array(64),
 };
 
 /** Signs a replica as if the owner of `key` had fetched it. */

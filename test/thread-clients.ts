@@ -1,6 +1,6 @@
 import { Client } from 'undici';
-import type { ThreadState } from '../node/http/connections/listeners.ts';
-import { HEALTH_PATH } from '../node/http/probes.ts';
+import { HEALTH_PATH } from '../node/http/admission/probes.ts';
+import type { ThreadState } from '../node/http/listeners/listeners.ts';
 
 /** Opens connections until there is one to each HTTP thread, in their order. No other client may be active. */
 export async function connectToEachThread(

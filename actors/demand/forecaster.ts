@@ -217,7 +217,10 @@ class Forecaster implements Behavior<Message> {
         return;
       case 'status':
         this.#answer(message.reply, planner.status(), (status) => ({
-          ...{ ...status, epochs: [...this.#epochs], planned: this.#planned, newest: new Map(this.#newest) },
+          ...status,
+          epochs: [...this.#epochs],
+          planned: this.#planned,
+          newest: new Map(this.#newest),
           forecasting: { ...status.forecasting, restarts: this.#restarts, lastMs: this.#forecastMs },
         }));
         return;
@@ -328,7 +331,9 @@ class Forecaster implements Behavior<Message> {
 
   #decided(decision: Decision, plan: PlanSummary | undefined): void {
     this.#deps.events.emit('decision', {
-      ...{ height: decision.height, hash: decision.hash, stateHash: decision.stateHash },
+      height: decision.height,
+      hash: decision.hash,
+      stateHash: decision.stateHash,
       // The plan may already belong to a later height.
       planHash: plan?.height === decision.height ? plan.hash : null,
       included: decision.included,
@@ -341,9 +346,19 @@ class Forecaster implements Behavior<Message> {
 
   #record(epoch: number, now: number, { resources, forecasts }: EpochForecast): void {
     this.#epochs.push({
-      ...{ epoch, startedAt: this.#startedAt, endedAt: now, resources, forecasts },
-      ...{ summaries: this.#summaries, requests: this.#requests, ...this.#pulls },
-      ...{ basis: 'undecided', decision: undefined, planHash: undefined, placements: 0, tookMs: 0 },
+      epoch,
+      startedAt: this.#startedAt,
+      endedAt: now,
+      resources,
+      forecasts,
+      summaries: this.#summaries,
+      requests: this.#requests,
+      ...this.#pulls,
+      basis: 'undecided',
+      decision: undefined,
+      planHash: undefined,
+      placements: 0,
+      tookMs: 0,
     });
     if (this.#epochs.length > EPOCHS_KEPT) this.#epochs.shift();
     this.#startedAt = now;

@@ -1,8 +1,8 @@
 import type { BurstDetector } from '../../forecasting/signals/bursts.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { ReportedDemand } from '../../protocol/catalogue/replica-worth.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import type { Key16, RegionId } from '../../protocol/ids.ts';
+import type { ReportedDemand } from '../../protocol/placement/replica-worth.ts';
 import type { DemandClock } from '../../protocol/ports/clock.ts';
 import type { Events } from '../../protocol/ports/events.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';

@@ -81,7 +81,9 @@ export class ContentTransfer {
   progress(elapsedMs: number): TransferProgress {
     const { key16, size } = this.#content.replica;
     return {
-      ...{ key16, size, sources: [...this.#senders] },
+      key16,
+      size,
+      sources: [...this.#senders],
       missingBytes: Math.max(0, size - this.#resumedBytes - this.#receivedBytes),
       bytesPerSecond: (1000 * this.#receivedBytes) / Math.max(1, elapsedMs),
     };

@@ -341,7 +341,11 @@ export class Puller {
     tokens.put(holders[0], String(body));
     const connected = new Set(peers.connected());
     return new ContentTransfer(this.#deps, content, {
-      ...{ tokens, signal, pace, awaited, encrypted: this.#isPrivate(replica) },
+      tokens,
+      signal,
+      pace,
+      awaited,
+      encrypted: this.#isPrivate(replica),
       forwardable: this.#bulkPulls.get(key16)?.resolve,
       holders: [...new Set(holders)],
       receivers: receivers.filter(

@@ -1,12 +1,12 @@
 import { Catalogue } from '../../protocol/catalogue/catalogue.ts';
 import type { CatalogueChange, Moment } from '../../protocol/catalogue/change.ts';
 import { HeldReplica } from '../../protocol/catalogue/held-replica.ts';
-import type { WorthExplanation } from '../../protocol/catalogue/replica-worth.ts';
 import { type VariantId, variantHash, variantId } from '../../protocol/catalogue/versions.ts';
 import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { HybridClock } from '../../protocol/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
+import type { WorthExplanation } from '../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../protocol/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Entries, Entry, EntryPolicy } from '../../protocol/ports/entries.ts';
@@ -101,11 +101,26 @@ export class ReplicaStore implements ReplicaIndex {
     this.#tables = new CatalogueTables(deps.database);
     this.#worth = new WorthArchive({ learned, yieldTurn, log, metrics });
     this.catalogue = new Catalogue({
-      ...{ self, purges, clock: hybrid, entries, budgetBytes, memoryBytes, reconciled, cutOff },
-      ...{ trust, incarnation, random, trackedResources },
+      self,
+      purges,
+      clock: hybrid,
+      entries,
+      budgetBytes,
+      memoryBytes,
+      reconciled,
+      cutOff,
+      trust,
+      incarnation,
+      random,
+      trackedResources,
     });
     this.scrubber = new Scrubber({
-      ...{ entries, blobs, clock, log, bytesPerSecond, ruleOf },
+      entries,
+      blobs,
+      clock,
+      log,
+      bytesPerSecond,
+      ruleOf,
       refetch: (key16) => this.onDamage(key16),
       isPurged: (replica) => this.catalogue.validity(replica) === 'gone',
       drop: (id) => this.commit(this.catalogue.drop(id)),

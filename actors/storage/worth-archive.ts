@@ -1,5 +1,5 @@
-import type { ReplicaWorth } from '../../protocol/catalogue/replica-worth.ts';
 import { codeOf } from '../../protocol/errors.ts';
+import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
 import type { Table } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';

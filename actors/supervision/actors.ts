@@ -1,7 +1,7 @@
 import type { PresageError } from '../../protocol/errors.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { ActorSystem } from '../kernel/system.ts';
-import { createAnnouncer } from '../replication/announcer.ts';
+import { createAnnouncer } from '../placement/announcer.ts';
 import { createRouter } from '../routing/router.ts';
 import { superviseDemand } from './demand.ts';
 import { INTENSITY } from './intensity.ts';
@@ -38,7 +38,8 @@ export async function startActors(
 function routerOf(parts: PopParts) {
   const { self, charter, network, storage } = parts;
   return createRouter({
-    ...{ self, peers: network.peers },
+    self,
+    peers: network.peers,
     charter: () => charter.current(),
     certificateOf: (pop) => network.certificateOf(pop),
     isAvoided: (pop) => network.isAvoided(pop),
@@ -54,7 +55,10 @@ function routerOf(parts: PopParts) {
 function announcerOf({ copier }: References, parts: PopParts, { demand }: World) {
   const { self, network, storage, resources } = parts;
   return createAnnouncer({
-    ...{ self: self.pop, gossip: network.gossip, demand, names: resources.names },
+    self: self.pop,
+    gossip: network.gossip,
+    demand,
+    names: resources.names,
     table: storage.announcements,
     popsFor: (region) => {
       if (region !== undefined && region !== self.region) return 0;

@@ -6,8 +6,8 @@ import type { World } from '../../protocol/ports/world.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
 import { fileKeyOf } from '../../protocol/slices.ts';
-import type { CopierDeps } from '../replication/copier.ts';
-import { sourceOf } from '../replication/copy-queue.ts';
+import type { CopierDeps } from '../placement/copier.ts';
+import { sourceOf } from '../placement/copy-queue.ts';
 import { findName } from '../replication/name-finder.ts';
 import type { PopParts } from './parts.ts';
 import type { References } from './references.ts';
@@ -24,7 +24,11 @@ export function copierDeps(
   const { worth } = replicas.catalogue;
   const { names, sites } = resources;
   return {
-    ...{ worth, peers, demand, events, bytesPerSecond: copying.bytesPerSecond },
+    worth,
+    peers,
+    demand,
+    events,
+    bytesPerSecond: copying.bytesPerSecond,
     save: () => replicas.saveWorth(),
     isStored: (key16, kind) =>
       replicas.catalogue.has(key16) && !(kind === 'announcement' && worth.isPartial(key16)),
@@ -37,7 +41,9 @@ export function copierDeps(
     tariff: () => tariffAt(charter.current().hours ?? [], self.region, demand.now()),
     nameOf: (key16) =>
       findName(key16, {
-        ...{ streams, peers, holders: (wanted) => replicas.holders(wanted, peers.connected()) },
+        streams,
+        peers,
+        holders: (wanted) => replicas.holders(wanted, peers.connected()),
         nameOf: (known) => names.get(known),
         learn: (wanted, key) => learnName(parts, wanted, key),
       }),

@@ -8,7 +8,7 @@ import { createObserver } from '../demand/observer.ts';
 import { createSentinel } from '../demand/sentinel.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
-import { createCopier } from '../replication/copier.ts';
+import { createCopier } from '../placement/copier.ts';
 import { newestReplica } from '../replication/server.ts';
 import { preferredKey } from '../routing/router.ts';
 import { copierDeps } from './copying.ts';
@@ -54,8 +54,11 @@ class CurrentPlanner {
   start(): PlannerThread {
     const { self, charter, planning } = this.#parts;
     this.#thread = planning.start({
-      ...{ self: self.pop, region: self.region, members: membersOf(this.#parts) },
-      ...{ charter: charter.current(), charterHash: charter.terms().hash },
+      self: self.pop,
+      region: self.region,
+      members: membersOf(this.#parts),
+      charter: charter.current(),
+      charterHash: charter.terms().hash,
       historyBytes: planning.historyBytes,
     });
     return this.#thread;
@@ -77,7 +80,12 @@ function forecasterOf(
   const { charter, planning, storage, capacities } = parts;
   const { history, learned, accuracy } = storage;
   return createForecaster({
-    ...{ demand, events, history, learned, accuracy, capacities },
+    demand,
+    events,
+    history,
+    learned,
+    accuracy,
+    capacities,
     planner: () => planner.start(),
     neuralNetwork: () => planning.neuralNetwork(),
     members: () => membersOf(parts),
@@ -109,8 +117,13 @@ function agreementOf(
     const membership = planning.membership();
     return (
       membership && {
-        ...{ self: self.pop, database: storage.database, gossip, streams, peers },
-        ...{ genesis: membership.setup.genesis, joining: membership.joining },
+        self: self.pop,
+        database: storage.database,
+        gossip,
+        streams,
+        peers,
+        genesis: membership.setup.genesis,
+        joining: membership.joining,
         machine: machineOf(membership),
         leave: (from, to) => membership.leave(from, to),
         decided: (decision) => {
@@ -127,7 +140,11 @@ function sentinelOf({ copier }: References, { network, storage }: PopParts, { de
   const { gossip, peers } = network;
   const { replicas } = storage;
   return createSentinel({
-    ...{ bursts: new BurstDetector(FAST_BURSTS), gossip, peers, events, demand },
+    bursts: new BurstDetector(FAST_BURSTS),
+    gossip,
+    peers,
+    events,
+    demand,
     held: (key16) => newestReplica(replicas, replicas.get(key16), undefined),
     burst: (burst) => void copier.tell({ type: 'burst', burst }),
   });
@@ -140,7 +157,12 @@ function observerOf(
 ) {
   const { gossip, peers } = network;
   return createObserver({
-    ...{ observations, gossip, peers, demand, capacities, epochMs: charter.current().epochMs },
+    observations,
+    gossip,
+    peers,
+    demand,
+    capacities,
+    epochMs: charter.current().epochMs,
     // The clock gives a number above all earlier ones, even if the disk was lost.
     sequence: Math.floor(clock.now() / 1_000),
     rateSums: () => storage.replicas.catalogue.worth.rateSums,

@@ -22,7 +22,7 @@ import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { ObservationBuffer } from '../demand/observer.ts';
-import type { OwnAnnouncement } from '../replication/announcer.ts';
+import type { OwnAnnouncement } from '../placement/announcer.ts';
 import type { PopAddresses } from '../routing/router.ts';
 import type { NoticeStore } from '../storage/notice-store.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';

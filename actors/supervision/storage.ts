@@ -26,7 +26,14 @@ export function superviseStorage(
   system.run(
     notices,
     createNotices({
-      ...{ store, purges, texts, gossip, streams, peers, verify, alone },
+      store,
+      purges,
+      texts,
+      gossip,
+      streams,
+      peers,
+      verify,
+      alone,
       certified: (pop) => pop === self.pop || network.certificateOf(pop) !== undefined,
       sites: () => resources.sites.all.map(({ id }) => id),
       roster: () => network.known(),

@@ -1,8 +1,8 @@
-import type { Forecast } from '../../protocol/catalogue/replica-worth.ts';
 import type { AgreementStatus, DecidedResource } from '../../protocol/decision/participant.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
+import type { Forecast } from '../../protocol/placement/replica-worth.ts';
 import type { Exclusion, Targets } from '../../protocol/placement/targets.ts';
 import type { AccuracyChanges, AccuracyRow, AccuracyTally } from '../demand/accuracy.ts';
 import type { DemandForecast } from '../demand/history.ts';

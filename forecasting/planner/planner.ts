@@ -1,6 +1,5 @@
 import type { AgreementInput } from '../../protocol/agreement/steps.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { Forecast } from '../../protocol/catalogue/replica-worth.ts';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import type { LocalForecast } from '../../protocol/decision/application.ts';
 import { expectedRequests } from '../../protocol/decision/demand-vector.ts';
@@ -17,6 +16,7 @@ import { RING_BYTES } from '../../protocol/demand/rings.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
 import { sizeOfClass } from '../../protocol/math/size-class.ts';
+import type { Forecast } from '../../protocol/placement/replica-worth.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import { ShortSeries } from '../cold-start/class-profiles.ts';
 import { Accuracy } from '../demand/accuracy.ts';
@@ -289,14 +289,17 @@ export class Planner {
     const own = this.#plan.pops.find(({ id }) => id === this.#options.self);
     return {
       demand: known && {
-        ...{ size: known.size, requests: known.total, clients: this.#history.clients(known) },
+        size: known.size,
+        requests: known.total,
+        clients: this.#history.clients(known),
         regions: known.regions.map(({ region, total, last }) => ({ region, requests: total, last })),
         pops: known.pops.map(({ pop }) => pop),
       },
       forecasts: this.#forecasts
         .filter((one) => one.key16 === key16)
         .map(({ forecast, region }) => ({
-          ...{ ...forecast, region },
+          ...forecast,
+          region,
           recent: this.#history.series(key16, region, 'minute', now)?.values ?? [],
         })),
       timelines: this.#timelines(key16, now),
@@ -320,7 +323,8 @@ export class Planner {
       bytes: resources.reduce((sum, { resource }) => sum + sizeOfClass(resource.sizeClass), 0),
       listed: resources
         .map(({ resource, requests }) => ({
-          ...{ key16: resource.key16, size: sizeOfClass(resource.sizeClass) },
+          key16: resource.key16,
+          size: sizeOfClass(resource.sizeClass),
           expected: expectedRequests(resource) / 1000,
           targets: [...requests].sort((a, b) => b[1] - a[1]).map(([target]) => target),
         }))
@@ -422,7 +426,10 @@ export class Planner {
     const { storageFreeMiB: _, ...cap } = input.capacities;
     this.#proposedIn.set(height, epoch);
     return {
-      ...{ at, window, windowMs, cap },
+      at,
+      window,
+      windowMs,
+      cap,
       forecasts: this.#proposed(),
       observed: (key16, region, from, lengthMs) => this.#reports.observed(key16, region, from, lengthMs),
     };

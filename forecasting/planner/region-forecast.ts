@@ -35,7 +35,9 @@ export function proposedResources(
     else resources.set(one.key16, { first: one, regions: [proposed] });
   }
   return [...resources.values()].map(({ first: { key16, site, size }, regions }) => ({
-    ...{ key16, site, sizeClass: sizeClassOf(size) },
+    key16,
+    site,
+    sizeClass: sizeClassOf(size),
     regions: regions.sort((a, b) => byBytes(a.region, b.region)),
   }));
 }

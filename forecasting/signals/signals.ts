@@ -196,7 +196,12 @@ export class Signals {
         const mean = Math.round(1000 * requests);
         return [
           {
-            ...{ id, key16, region, site: signal.site, model: 'signals', class: 'new' },
+            id,
+            key16,
+            region,
+            site: signal.site,
+            model: 'signals',
+            class: 'new',
             next: Math.round((mean * windowMs) / this.#options.horizonMs()),
             mean,
             upper: Math.max(mean, 1000 * countQuantile(requests, requests, level)),

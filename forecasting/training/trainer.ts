@@ -336,8 +336,10 @@ export class NetworkTrainer {
       this.#outcomes[outcome] += 1;
       metrics.count('network_trainings_total', { outcome });
       log.info(`a neural network was trained and ${outcome}`, {
-        ...{ learnedFrom: series.length, triedOn: trial.series },
-        ...{ errorWithout: trial.without, errorWith: trial.with },
+        learnedFrom: series.length,
+        triedOn: trial.series,
+        errorWithout: trial.without,
+        errorWith: trial.with,
       });
       if (!better) return;
       const saved = { parameters, trainedAt: now, trial };

@@ -6,11 +6,11 @@ import { type LogFormat, readLogFile } from '../ingest/log-reader.ts';
 import { addressBytes } from '../platform/address.ts';
 import { openGeoip } from '../platform/geoip.ts';
 import { bytes, type CommandIo, printable } from '../platform/terminal.ts';
-import { comparePolicies } from '../policies/comparison.ts';
-import { readLayout } from '../policies/layout.ts';
-import { htmlReport, textReport, verdict } from '../policies/report.ts';
-import { retiredFields } from '../policies/retired.ts';
-import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../policies/trace.ts';
+import { comparePolicies } from '../simulation/comparison.ts';
+import { readLayout } from '../simulation/layout.ts';
+import { htmlReport, textReport, verdict } from '../simulation/report.ts';
+import { retiredFields } from '../simulation/retired.ts';
+import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../simulation/trace.ts';
 
 export interface SimulateOptions {
   readonly log: readonly string[];

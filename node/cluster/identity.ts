@@ -104,9 +104,17 @@ async function standaloneIdentity(config: Config, now: number): Promise<Identity
   const genesis = standaloneGenesis(privateKey);
   const signed = issueCertificate(
     {
-      ...{ genesis, pop: self, name: config.name.toLowerCase(), region },
-      ...{ addressesV4: [], addressesV6: [], ports: { http: 0, https: 0, dns: 0 } },
-      ...{ storageCeilingMiB: 0, fillCeilingKiBps: 0, notBefore: now, expiry: NEVER_MS },
+      genesis,
+      pop: self,
+      name: config.name.toLowerCase(),
+      region,
+      addressesV4: [],
+      addressesV6: [],
+      ports: { http: 0, https: 0, dns: 0 },
+      storageCeilingMiB: 0,
+      fillCeilingKiBps: 0,
+      notBefore: now,
+      expiry: NEVER_MS,
     },
     privateKey,
   );
@@ -161,7 +169,11 @@ export function agreementMembership(
   const { genesis, operatorKey, founders } = cluster;
   return {
     setup: {
-      ...{ genesis, operatorKey, founders, epochMs, seed: random.uint32() },
+      genesis,
+      operatorKey,
+      founders,
+      epochMs,
+      seed: random.uint32(),
       privateKey: new Uint8Array(privateKey.export({ format: 'der', type: 'pkcs8' })),
     },
     joining: membership && encodeOperation({ kind: 'join', certificate: membership.certificate }),

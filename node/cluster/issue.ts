@@ -161,7 +161,10 @@ export async function draftCertificate(
   if (region === undefined) throw new PresageError('CONFIG_INVALID', 'a new PoP needs --region');
   const ports = previous?.ports ?? { http: 80, https: 0, dns: 53 };
   const certificate: Certificate = {
-    ...{ genesis: operator.genesis, pop, name, region: region as RegionId },
+    genesis: operator.genesis,
+    pop,
+    name,
+    region: region as RegionId,
     addressesV4: fields.addressesV4 ?? previous?.addressesV4 ?? [],
     addressesV6: fields.addressesV6 ?? previous?.addressesV6 ?? [],
     ports: {

@@ -15,7 +15,7 @@ import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import { type Config, type Endpoint, type Explained, isDefault } from '../config/config.ts';
-import { createOrigin } from '../http/connections/origin.ts';
+import { createOrigin } from '../http/origins/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
 import { Monitor } from '../monitor/monitor.ts';
 import type { Parts as MonitorParts } from '../monitor/parts.ts';
@@ -136,7 +136,13 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
 
   // Each listener and each RPC method declares which of these parts it needs.
   const parts = {
-    ...{ ...pop, config, explained, identity, trainer, signals, purgeLog },
+    ...pop,
+    config,
+    explained,
+    identity,
+    trainer,
+    signals,
+    purgeLog,
     memory: platform.memory,
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
@@ -258,7 +264,10 @@ function openSignals(
   const deliver = (list: readonly Signal[]) =>
     void actors.forecaster.tell({ type: 'signals', signals: list });
   const relay = new SignalRelay({
-    ...{ ...world, ...terms, gossip, deliver },
+    ...world,
+    ...terms,
+    gossip,
+    deliver,
     nameOf: (pop) => nameOf(pop) ?? pop,
     shareable: (key16) => {
       const site = names.get(key16)?.site;
@@ -266,7 +275,10 @@ function openSignals(
     },
   });
   return SignalSources.open(config.signals, {
-    ...{ ...world, ...terms, sites, names },
+    ...world,
+    ...terms,
+    sites,
+    names,
     deliver: (list) => {
       deliver(list);
       void relay.tell(list);
@@ -313,7 +325,7 @@ async function connect(
   const { listen, announce } = config.p2p;
   const bootstrap = [...config.p2p.bootstrap, ...formerPeers(known.cards, membership, deps.clock.now())];
   const network = await startNetwork(
-    { ...{ ...membership, listen, announce, bootstrap, known: known.cards }, transfer: transfers },
+    { ...membership, listen, announce, bootstrap, known: known.cards, transfer: transfers },
     {
       ...deps,
       onPeerRecord: ({ certificate: { pop }, transfer }, bytes) => {

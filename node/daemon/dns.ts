@@ -61,7 +61,10 @@ async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServe
     threads > 1
       ? await openThreads(daemon, { ...options, threads }, onClose)
       : createDnsServer(options, {
-          ...{ clock, log, metrics, random },
+          clock,
+          log,
+          metrics,
+          random,
           table: daemon.table,
           regionOf: (address, prefixLength) => geography.locate(address, prefixLength),
           siteOfName: (name, listed) => sites.ofHost(name, listed)?.id,
@@ -145,7 +148,11 @@ async function openThreads(
   const threads = await DnsThreads.start(
     { ...options, geoDatabase: config.geo.database },
     {
-      ...{ clock, log, metrics, random, charter: operator.charters.current() },
+      clock,
+      log,
+      metrics,
+      random,
+      charter: operator.charters.current(),
       holders: (key16) => daemon.table().holders(key16),
     },
   );
@@ -179,7 +186,9 @@ async function startChecks(daemon: DnsDeps, onClose: OnClose): Promise<void> {
     {
       targets: () => [own, ...(network?.known() ?? []).flatMap(certificateOf)],
       checked: (answered) => void actors.router.tell({ type: 'checked', answered }),
-      ...{ clock, log, metrics },
+      clock,
+      log,
+      metrics,
     },
   );
   onClose('service checks', () => checks.close());

@@ -2,13 +2,13 @@ import { X509Certificate } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
-import type { CopierStatus } from '../../actors/replication/copier.ts';
+import type { CopierStatus } from '../../actors/placement/copier.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
-import type { EdgeTls } from '../http/connections/certificates.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
+import type { EdgeTls } from '../tls/certificates.ts';
 import type { Pop } from './pop.ts';
 import type { Telemetry } from './telemetry.ts';
 

@@ -37,9 +37,9 @@ import { ClusterFronts } from '../front/cluster-fronts.ts';
 import { Front } from '../front/front.ts';
 import { frontSettings } from '../front/settings.ts';
 import { edgeOptions } from '../http/cache/context.ts';
-import type { OriginClient } from '../http/connections/origin.ts';
 import { Edge } from '../http/edge.ts';
-import { peerFill } from '../http/fetching/peers.ts';
+import { peerFill } from '../http/fills/peers.ts';
+import type { OriginClient } from '../http/origins/origin.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
 import type { Network } from '../network/network.ts';
@@ -195,7 +195,8 @@ export async function startPop(
     resources: { sites, names },
     planning: planningOf(config, identity, operator, platform, world),
     copying: copyingOf(config, edge),
-    ...{ observations, capacities: () => capacity.report() },
+    observations,
+    capacities: () => capacity.report(),
     purged: (purges) => fronts.own?.purged(purges),
     publish: (next) => {
       table = next;
@@ -250,13 +251,33 @@ function createPuller(
   const { fetchTimes } = index.catalogue.worth;
   const { purges, signatures } = store;
   const offers = new OfferValidator({
-    ...{ sites, purges, blobs, signatures, name, nameOf, clock, demand, log, metrics },
+    sites,
+    purges,
+    blobs,
+    signatures,
+    name,
+    nameOf,
+    clock,
+    demand,
+    log,
+    metrics,
     versions: index.catalogue.versions,
     siteOfBlob: (content) => index.catalogue.references.siteOf(content),
   });
   const puller = new Puller({
     offers,
-    ...{ index, blobs, streams, peers, transfers, clock, demand, log, metrics, tracer, name, fetchTimes },
+    index,
+    blobs,
+    streams,
+    peers,
+    transfers,
+    clock,
+    demand,
+    log,
+    metrics,
+    tracer,
+    name,
+    fetchTimes,
     site: (id) => sites.ofId(id),
     maxObjectBytes: config.storage.maxObject,
     patienceMs: config.p2p.patience,
@@ -321,7 +342,15 @@ function createEdge(
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
   return new Edge(edgeOptions(config, name), {
-    ...{ index, blobs, origin, demand, clock, log, metrics, fetchTimes, yieldTurn },
+    index,
+    blobs,
+    origin,
+    demand,
+    clock,
+    log,
+    metrics,
+    fetchTimes,
+    yieldTurn,
     ...(memory && { memory }),
     site: (host) => sites.ofHost(host),
     audits: store.audits,
@@ -329,7 +358,12 @@ function createEdge(
     hostOf: resourceHosts(() => operator.charters.current(), names),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
     fill: peerFill({
-      ...{ puller, peers, replicas: index, nameOf, name, metrics },
+      puller,
+      peers,
+      replicas: index,
+      nameOf,
+      name,
+      metrics,
       fetchers: pop.fetchers,
       reconciled: () => store.notices.reconciled,
       isAvoided: (peer) => pop.drains.isAvoided(peer),
@@ -353,8 +387,11 @@ function createEdge(
 
 const addressesOf = (config: PopConfig, identity: Identity): PopAddresses =>
   identity.membership?.own ?? {
-    ...{ pop: identity.self, name: identity.name, region: identity.region },
-    ...{ addressesV4: standaloneAddresses(config, 4), addressesV6: standaloneAddresses(config, 6) },
+    pop: identity.self,
+    name: identity.name,
+    region: identity.region,
+    addressesV4: standaloneAddresses(config, 4),
+    addressesV6: standaloneAddresses(config, 6),
   };
 
 const networkOf = (
@@ -362,7 +399,11 @@ const networkOf = (
   { gossip, streams, peers, network, drains, operator }: Connections & Pick<Pop, 'operator'>,
   alone: boolean,
 ): PopNetwork => ({
-  ...{ gossip, streams, peers, alone, verify: verifyByPop },
+  gossip,
+  streams,
+  peers,
+  alone,
+  verify: verifyByPop,
   certificateOf: (pop) => (pop === self.pop ? self : network?.certificateOf(pop)),
   known: () => network?.known() ?? [],
   isAvoided: (pop) => drains.isAvoided(pop),
@@ -370,9 +411,15 @@ const networkOf = (
 });
 
 const storageOf = ({ database, notices, purges, texts, replicas }: Store): PopStorage => ({
-  ...{ database, notices, purges, texts, replicas },
-  ...{ history: database.table(HISTORY), learned: database.table(LEARNED) },
-  ...{ accuracy: database.table(ACCURACY), announcements: database.table(ANNOUNCEMENTS) },
+  database,
+  notices,
+  purges,
+  texts,
+  replicas,
+  history: database.table(HISTORY),
+  learned: database.table(LEARNED),
+  accuracy: database.table(ACCURACY),
+  announcements: database.table(ANNOUNCEMENTS),
 });
 
 function planningOf(
@@ -389,7 +436,9 @@ function planningOf(
     neuralNetwork: () => platform.neuralNetwork(),
     membership: () =>
       agreementMembership(identity, {
-        ...{ cluster: founders.cluster(), random, epochMs: charters.current().epochMs },
+        cluster: founders.cluster(),
+        random,
+        epochMs: charters.current().epochMs,
         decided: (decision) => operator.decided(decision),
       }),
   };
@@ -411,7 +460,16 @@ function servePeers(
   const { store, streams, transfers, sites, names, edge, nameOf } = pop;
   const { replicas: index, blobs } = store;
   serveReplicas({
-    ...{ index, blobs, streams, transfers, clock, demand, tracer, self, sites, nameOf },
+    index,
+    blobs,
+    streams,
+    transfers,
+    clock,
+    demand,
+    tracer,
+    self,
+    sites,
+    nameOf,
     signer: new ReplicaSigner({ self, privateKey, clock, metrics, yieldTurn }),
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),

@@ -4,9 +4,9 @@ import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/invalidatio
 import type { World } from '../../protocol/ports/world.ts';
 import type { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config } from '../config/config.ts';
-import { readTls } from '../http/connections/certificates.ts';
 import { type PurgeNeeds, purge } from '../rpc/methods/purge.ts';
 import { type PurgesNeeds, purges } from '../rpc/methods/purges.ts';
+import { readTls } from '../tls/certificates.ts';
 import type { OnClose, Pop } from './pop.ts';
 
 /** Interval at which acknowledgments are written to the purge log, real ms. */
@@ -19,7 +19,10 @@ export async function openPurgeLog(
   onClose: OnClose,
 ): Promise<PurgeLog> {
   const purgeLog = await PurgeLog.open({
-    ...{ database: store.database, receipts: store.notices.ledger.receipts, clock, log },
+    database: store.database,
+    receipts: store.notices.ledger.receipts,
+    clock,
+    log,
     roster: () => network?.known() ?? [],
   });
   streams.handle(PURGE_LOG_PROTOCOL, async (from, query) => {
@@ -55,7 +58,10 @@ export async function openPurgeApi(
   // A purge continues when its client disconnects, because many plugins do not wait for the response.
   const { signal } = new AbortController();
   const { handle } = new PurgeApi({
-    ...{ tokens, clock, log, metrics },
+    tokens,
+    clock,
+    log,
+    metrics,
     purge: (params, caller) => purge.call(params, daemon, { signal, caller }),
     purges: (params) => purges.call(params, daemon, { signal }),
   });

@@ -15,7 +15,9 @@ export async function openSyslog(
   const syslog = await listenSyslog(
     { listen: config.ingest.syslog, host: config.ingest.host },
     {
-      ...{ clock, log, metrics },
+      clock,
+      log,
+      metrics,
       receive: (batch) => {
         for (const seen of batch) {
           const demand = logDemand.of(seen, config.ingest.host);

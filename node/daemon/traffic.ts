@@ -1,4 +1,4 @@
-import type { ReplicaWorth } from '../../protocol/catalogue/replica-worth.ts';
+import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
 import type { Events } from '../../protocol/ports/events.ts';
 import type { ServedRequest } from '../http/cache/observation.ts';
 

@@ -5,8 +5,8 @@ import type { Certificate } from '../../protocol/membership/certificate.ts';
 import { loadIdentity } from '../cluster/identity.ts';
 import { type Config, isLoopback } from '../config/config.ts';
 import { tcpListeners } from '../config/listeners.ts';
-import { readTls } from '../http/connections/certificates.ts';
 import { instant, span } from '../platform/terminal.ts';
+import { readTls } from '../tls/certificates.ts';
 import type { DaemonReport } from './daemon.ts';
 import { type Finding, failure, ok, warning } from './finding.ts';
 

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Site } from '../../protocol/charter/charter.ts';
 import { coded } from '../../protocol/errors.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
-import { headerOf } from '../http/connections/messages.ts';
+import { headerOf } from '../http/messages/messages.ts';
 import { type Front, TEST_PATH, type TestResource } from './front.ts';
 import { requestHead } from './kinds/request.ts';
 import { LEASE_SLACK_MS } from './leases.ts';

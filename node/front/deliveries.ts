@@ -1,6 +1,6 @@
 import { PresageError } from '../../protocol/errors.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
-import type { ClientSocket } from '../http/connections/messages.ts';
+import type { ClientSocket } from '../http/messages/messages.ts';
 
 /** Idle time before a connection is closed, ms. Closing a busy one could collide with its next request. */
 const IDLE_MS = 20;

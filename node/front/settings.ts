@@ -24,7 +24,9 @@ export function frontSettings(
   const preset = adapter.recaller ? LONG_LEASE_SECONDS : SHORT_LEASE_SECONDS;
   const key = privateKey.export({ type: 'pkcs8', format: 'der' });
   return {
-    ...{ kind, name, cache },
+    kind,
+    name,
+    cache,
     address: address ?? { host: '127.0.0.1', port: 80 },
     leaseSeconds: lease === undefined ? preset : Math.ceil(lease / 1000),
     log: log ?? adapter.log,

@@ -8,31 +8,31 @@ import { hostName } from '../../protocol/sites/key.ts';
 import { type Slice, type SlicedFile, STORED_HEAD_BYTES, sliceOf } from '../../protocol/slices.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
 import type { Endpoint } from '../config/units.ts';
-import { Admission } from './admission.ts';
-import { type Client, Clients } from './cache/client.ts';
+import type { EdgeTls } from '../tls/certificates.ts';
+import { Admission } from './admission/admission.ts';
+import { type Client, Clients } from './admission/client.ts';
+import { redirectToHttps } from './admission/https-redirect.ts';
+import { answerProbe, HEALTH_PATH } from './admission/probes.ts';
+import { Quotas, type Requester } from './admission/quotas.ts';
+import type { Exchange, Resolved, ResolvedRequest } from './admission/request.ts';
+import { Prefetcher } from './ahead/prefetcher.ts';
+import { Refresher, type VariantName } from './ahead/refresher.ts';
+import { UsualScheme } from './ahead/usual-scheme.ts';
 import { EDGE_DEFAULTS, EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
-import { sendError } from './cache/error-response.ts';
 import { Lookup } from './cache/lookup.ts';
 import type { RequestRecorder } from './cache/observation.ts';
-import { Quotas, type Requester } from './cache/quotas.ts';
-import type { Exchange, Resolved, ResolvedRequest } from './cache/request.ts';
-import { abortStalled } from './cache/stalled-responses.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
-import { UsualScheme } from './cache/usual-scheme.ts';
-import type { EdgeTls } from './connections/certificates.ts';
-import { type ListenerGroup, Listeners } from './connections/listeners.ts';
-import { type HttpRequest, type HttpResponse, hasBody, hostOf, onHead } from './connections/messages.ts';
-import { backgroundRequest, commonFields, fieldsSelecting } from './fetching/background.ts';
-import type { FillRequest, Uncacheable } from './fetching/fill.ts';
-import { Fills } from './fetching/fills.ts';
-import { Refresher, type VariantName } from './fetching/refresher.ts';
-import { SliceReader } from './fetching/slice-reader.ts';
-import { forwardUnsafe } from './fetching/unsafe.ts';
-import { redirectToHttps } from './https-redirect.ts';
+import { sendError } from './delivery/errors.ts';
+import { abortStalled } from './delivery/stalled-responses.ts';
+import { backgroundRequest, commonFields, fieldsSelecting } from './fills/background.ts';
+import type { FillRequest, Uncacheable } from './fills/fill.ts';
+import { Fills } from './fills/fills.ts';
+import { Server } from './fills/misses.ts';
+import { SliceReader } from './fills/slice-reader.ts';
+import { type ListenerGroup, Listeners } from './listeners/listeners.ts';
 import { MemoryHits, type OnServed } from './memory-hits.ts';
-import { Prefetcher } from './prefetch/prefetcher.ts';
-import { answerProbe, HEALTH_PATH } from './probes.ts';
-import { Server } from './server.ts';
+import { type HttpRequest, type HttpResponse, hasBody, hostOf, onHead } from './messages/messages.ts';
+import { forwardUnsafe } from './proxy/proxy.ts';
 
 /** Maximum number of aborted responses that are named in the log. */
 const CUT_LOGGED_MAX = 20;
@@ -306,9 +306,16 @@ export class Edge {
     const permit = this.#quotas.admit(client);
     const usedSlice = ({ key, key16, site, signed, hasQuery }: Resolved, size: number, isReusable: boolean) =>
       this.#context.deps.observeSlice?.({
-        ...{ key, key16, site, size, region: client.region, clientPrefixHash: client.prefixHash },
+        key,
+        key16,
+        site,
+        size,
+        region: client.region,
+        clientPrefixHash: client.prefixHash,
         // The request for the file counts all bytes.
-        ...{ bytes: 0, at: this.#context.deps.demand.now(), query: hasQuery },
+        bytes: 0,
+        at: this.#context.deps.demand.now(),
+        query: hasQuery,
         shareable: isReusable && !received.request.hasAuthorization && !signed,
       });
     const exchange = { ...received, permit, usedSlice };

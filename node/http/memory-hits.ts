@@ -1,16 +1,16 @@
 import { PIECE_BYTES } from '../../protocol/ports/blobs.ts';
-import { Admission } from './admission.ts';
-import type { Client, Clients } from './cache/client.ts';
+import { Admission } from './admission/admission.ts';
+import type { Client, Clients } from './admission/client.ts';
+import type { CountedRequest, EdgeRequest, ResolvedRequest } from './admission/request.ts';
 import type { HitContext } from './cache/context.ts';
 import type { Lookup } from './cache/lookup.ts';
 import type { Served } from './cache/observation.ts';
-import type { CountedRequest, EdgeRequest, ResolvedRequest } from './cache/request.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
-import { evaluate, type Precondition } from './caching/validators.ts';
-import type { FindHit } from './connections/known-requests.ts';
-import { type HttpRequest, hasBody } from './connections/messages.ts';
-import type { PreparedResponse } from './connections/prepared-response.ts';
-import { PreparedResponses } from './prepared-responses.ts';
+import { PreparedResponses } from './delivery/prepared-responses.ts';
+import type { FindHit } from './messages/known-requests.ts';
+import { type HttpRequest, hasBody } from './messages/messages.ts';
+import type { PreparedResponse } from './messages/prepared-response.ts';
+import { evaluate, type Precondition } from './semantics/validators.ts';
 
 /** Reports a response. The request arrived `at` demand ms and `startedAt` monotonic ms. */
 export type OnServed = (

@@ -1,4 +1,4 @@
-import type { CopierStatus } from '../../actors/replication/copier.ts';
+import type { CopierStatus } from '../../actors/placement/copier.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { isSlice, type Key16 } from '../../protocol/ids.ts';
 import { AMOUNT_MAX, type CopyReport, type PopReport, ROWS_MAX } from '../../protocol/monitoring/messages.ts';
@@ -56,19 +56,15 @@ export class CopyLog {
     const worth = replicas.explainWorth(key16);
     return {
       ...(stored.length > 0 ? { state: isAhead ? 'ahead' : 'held', detail: '' } : await this.#absence(key16)),
-      ...{
-        responses: stored.length,
-        size: stored.length > 0 ? (replicas.catalogue.metadataOf(key16).size ?? 0) : 0,
-        copied,
-        used,
-      },
+      responses: stored.length,
+      size: stored.length > 0 ? (replicas.catalogue.metadataOf(key16).size ?? 0) : 0,
+      copied,
+      used,
       worth: worth
         ? {
-            ...{
-              requestsPerHour: worth.requestsPerHour,
-              savedMs: worth.savedMs,
-              value: perMiBHour(worth.worth),
-            },
+            requestsPerHour: worth.requestsPerHour,
+            savedMs: worth.savedMs,
+            value: perMiBHour(worth.worth),
             lastEvicted: worth.lastEvicted === undefined ? null : perMiBHour(worth.lastEvicted),
           }
         : null,

@@ -11,9 +11,9 @@ import {
 import { TrafficHistory } from '../../protocol/monitoring/traffic-history.ts';
 import type { PopEvent } from '../../protocol/ports/events.ts';
 import type { History } from '../rpc/methods/history.ts';
-import { popName } from '../rpc/methods/names.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
+import { popName } from '../rpc/results/names.ts';
 import { Archive } from './archive.ts';
 import { CopyLog } from './copy-log.ts';
 import { Members } from './members.ts';

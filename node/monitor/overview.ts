@@ -3,8 +3,8 @@ import type { Announcement } from '../../protocol/demand/announcement.ts';
 import { type PopReport, ROWS_MAX } from '../../protocol/monitoring/messages.ts';
 import { VERSION } from '../platform/version.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
-import { keysOf, popName } from '../rpc/methods/names.ts';
 import type { Overview, PopRow } from '../rpc/methods/overview.ts';
+import { keysOf, popName } from '../rpc/results/names.ts';
 import { forecastErrors } from './forecast-errors.ts';
 import type { Parts } from './parts.ts';
 import type { PopState } from './pops.ts';
@@ -30,12 +30,21 @@ export async function overviewOf(
   const describe = (list: Announcement[]) =>
     list.slice(0, ROWS_MAX).map((one) => announcedEvent(parts, one, pops.length));
   return {
-    ...{ name: identity.name, version: VERSION, regions: [...regions] },
-    ...{ now, demandNow: Math.floor(demand.at(now)), demandSpeed: demand.speed },
+    name: identity.name,
+    version: VERSION,
+    regions: [...regions],
+    now,
+    demandNow: Math.floor(demand.at(now)),
+    demandSpeed: demand.speed,
     headline: headlineOf(pops, problems, now),
     problems,
     pops: pops.map(({ name, region, state, since, certificateExpires, fallback, report }) => ({
-      ...{ name, region, state, since, certificateExpires, fallback },
+      name,
+      region,
+      state,
+      since,
+      certificateExpires,
+      fallback,
       recent: recentOf(name),
       report: report ? reportRow(parts, report) : null,
     })),
@@ -52,13 +61,20 @@ function reportRow(parts: Parts, report: PopReport): PopRow['report'] {
   const { version, startedAt, load, diskBytes, diskBudget, freeBytes, nearestMs, rates } = report;
   const perRequest = (sum: number) => (Number.isFinite(sum / rates.requests) ? sum / rates.requests : null);
   return {
-    ...{ version, startedAt, load, diskBytes, diskBudget, freeBytes, nearestMs },
+    version,
+    startedAt,
+    load,
+    diskBytes,
+    diskBudget,
+    freeBytes,
+    nearestMs,
     requestsPerSecond: rates.requests,
     dnsPerSecond: rates.dnsQueries,
     waitMs: perRequest(rates.waitMs),
     hitRatio: perRequest(rates.hits),
     transfers: report.transfers.map((transfer) => ({
-      ...{ ...transfer, ...keysOf(parts, transfer.key16) },
+      ...transfer,
+      ...keysOf(parts, transfer.key16),
       sources: transfer.sources.map((pop) => popName(parts, pop)),
     })),
   };

@@ -12,7 +12,7 @@ import type { Network } from '../network/network.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import type { EventHub } from '../rpc/events.ts';
 import type { MethodNeeds, Result } from '../rpc/methods/methods.ts';
-import type { Naming } from '../rpc/methods/names.ts';
+import type { Naming } from '../rpc/results/names.ts';
 import type { Store } from '../storage/storage.ts';
 
 /** The parts of the daemon that the monitor reads. Each of its files picks the ones that it needs. */

@@ -3,8 +3,8 @@ import type { PopId, RegionId } from '../../protocol/ids.ts';
 import { FULL_MESH } from '../../protocol/membership/topology.ts';
 import type { Drain } from '../../protocol/routing/drains.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
-import { popName } from '../rpc/methods/names.ts';
 import type { PopRow } from '../rpc/methods/overview.ts';
+import { popName } from '../rpc/results/names.ts';
 import type { Member, SavedMember } from './members.ts';
 import type { Parts } from './parts.ts';
 
@@ -37,7 +37,11 @@ export function popStates(parts: Needs, members: ReadonlyMap<PopId, Member>): Po
     const state = drain ? 'drained' : isUp ? 'up' : 'lost';
     const isCurrent = clock.now() < currentUntil;
     return {
-      ...{ ...place, isUp, state, drain, lastOutage },
+      ...place,
+      isUp,
+      state,
+      drain,
+      lastOutage,
       since: drain?.since ?? since,
       report: isCurrent || state === 'lost' ? report : undefined,
       isIndirect: isCurrent && members.size <= FULL_MESH && !connected.has(id),

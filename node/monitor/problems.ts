@@ -61,7 +61,10 @@ function loss({ name, region, since, fallback }: PopState, consequences: readonl
     ? `Clients in ${region} go to ${fallback.name}${delay}.`
     : 'No other PoP is in service.';
   return {
-    ...{ severity: 'lost', pops: [name], what: `${name} does not respond`, since },
+    severity: 'lost',
+    pops: [name],
+    what: `${name} does not respond`,
+    since,
     effect: [detour, ...consequences].join(' '),
     remedy: `Check the machine and its network. When ${name} is back, it catches up by itself.`,
   };
@@ -77,7 +80,10 @@ const leftBehind = ({ name, since, incompatibility }: PopState): Problem => ({
 });
 
 const brokenLink = ({ name, since }: PopState, self: string): Problem => ({
-  ...{ severity: 'warning', pops: [name], what: `${self} has no connection to ${name}`, since },
+  severity: 'warning',
+  pops: [name],
+  what: `${self} has no connection to ${name}`,
+  since,
   effect: `Other PoPs reach ${name}, but these two exchange no copies.`,
   remedy: 'Check the firewall and the route between them.',
 });
@@ -87,7 +93,10 @@ function maintenance({ name, since, drain, isUp, report }: PopState, now: number
   const rate = report?.rates.requests;
   const left = rate ? `${decimal(rate)} requests per second are left.` : 'It reports no requests.';
   return {
-    ...{ severity: 'planned', pops: [name], what: `${name} is drained`, since },
+    severity: 'planned',
+    pops: [name],
+    what: `${name} is drained`,
+    since,
     effect: reason + (isUp ? left : 'It does not respond.'),
     remedy: drain?.until
       ? `Nothing to do. The drain ends in ${span(MINUTE_MS * Math.ceil((drain.until - now) / MINUTE_MS))}.`

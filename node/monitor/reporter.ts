@@ -72,7 +72,12 @@ export class Reporter {
     const { clock, metrics, traffic } = this.#parts;
     const { total: requests, hits, mirroredHits: savedHits, waitMs, savedMs, plainOriginBytes } = traffic;
     const totals = {
-      ...{ requests, hits, savedHits, waitMs, savedMs, plainOriginBytes },
+      requests,
+      hits,
+      savedHits,
+      waitMs,
+      savedMs,
+      plainOriginBytes,
       originBytes: await metrics.value('origin_bytes_total'),
       peerBytes: await metrics.value('pulled_bytes_total'),
       dnsQueries: await metrics.value('dns_queries_total'),
@@ -91,7 +96,10 @@ export class Reporter {
       metrics.series('origin_down_since_timestamp_seconds'),
     ]);
     return {
-      ...{ name, now, ready, lacks },
+      name,
+      now,
+      ready,
+      lacks,
       // Some network file systems report exabytes.
       freeBytes: free ? Math.min(AMOUNT_MAX, free.value) : null,
       growth: free ? this.#disk.add(clock.monotonic(), free.value, storage.diskBytes) : 0,
@@ -111,7 +119,9 @@ export class Reporter {
     this.#problems = problemsOf(condition)
       .slice(0, ROWS_MAX)
       .map(({ what, effect, remedy }) => ({
-        ...{ what: cut(what), effect, remedy: cut(remedy) },
+        what: cut(what),
+        effect,
+        remedy: cut(remedy),
         since: starts.get(kindOf(what)) ?? condition.now,
       }));
     return this.#problems;

@@ -5,7 +5,7 @@ import type { Announcement } from '../../protocol/demand/announcement.ts';
 import type { Key16 } from '../../protocol/ids.ts';
 import { ROWS_MAX } from '../../protocol/monitoring/messages.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
-import { keysOf } from '../rpc/methods/names.ts';
+import { keysOf } from '../rpc/results/names.ts';
 import { type Parts, realTime } from './parts.ts';
 import type { PopState } from './pops.ts';
 
@@ -42,7 +42,9 @@ export function keyOf(
   const { key } = keysOf(parts, key16);
   if (key !== key16) return key;
   void findName(key16, {
-    ...{ streams, peers, holders: () => store.replicas.holders(key16, peers.connected()) },
+    streams,
+    peers,
+    holders: () => store.replicas.holders(key16, peers.connected()),
     nameOf: () => names.get(key16),
     learn: (_, found) => learnName({ self: identity, resources: parts }, key16, found),
   });

@@ -3,8 +3,8 @@ import { TIMELINE_MINUTES, type Timeline } from '../../forecasting/demand/timeli
 import type { Key16 } from '../../protocol/ids.ts';
 import { COPIES_PROTOCOL, type CopyReport } from '../../protocol/monitoring/messages.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
-import { keysOf, resourceOf } from '../rpc/methods/names.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
+import { keysOf, resourceOf } from '../rpc/results/names.ts';
 import { answerOf, copyAt, copyIn, type Placement } from './copies.ts';
 import { type Parts, realTime } from './parts.ts';
 import type { PopState } from './pops.ts';
@@ -76,7 +76,8 @@ async function assemble(
     at,
     stepMs,
     regions: regions.map((region) => ({
-      ...{ region, copy: copyIn(region, placements) },
+      region,
+      copy: copyIn(region, placements),
       ...demandOf(
         explanation.timelines.find((one) => one.region === region),
         signs.announcements

@@ -24,9 +24,18 @@ const RATE = { perSecond: 50, burst: 2_048 };
 const BUCKETS_MAX = 1_024;
 
 const STATUS: Partial<Record<ErrorCode, number>> = {
-  ...{ RPC_PARAMS: 400, HTTP_MALFORMED: 400, HTTP_TOO_LARGE: 400, RESOURCE_UNKNOWN: 400 },
-  ...{ PURGE_TOKEN: 401, PURGE_SCOPE: 403, HTTP_UNKNOWN_SITE: 403, RPC_METHOD: 404 },
-  ...{ RPC_TOO_LARGE: 413, PURGE_RATE: 429, PURGE_LIMITED: 429, INTERNAL: 500 },
+  RPC_PARAMS: 400,
+  HTTP_MALFORMED: 400,
+  HTTP_TOO_LARGE: 400,
+  RESOURCE_UNKNOWN: 400,
+  PURGE_TOKEN: 401,
+  PURGE_SCOPE: 403,
+  HTTP_UNKNOWN_SITE: 403,
+  RPC_METHOD: 404,
+  RPC_TOO_LARGE: 413,
+  PURGE_RATE: 429,
+  PURGE_LIMITED: 429,
+  INTERNAL: 500,
 };
 const EXTRA_HEADERS: Readonly<Record<number, readonly string[]>> = {
   401: ['www-authenticate', 'Bearer realm="presage", Basic realm="presage"'],

@@ -4,7 +4,7 @@ import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo, Socket } from 'node:net';
 import { declareLimit, type Metrics } from '../../protocol/ports/metrics.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
-import { Certificates, contextOptions, type EdgeTls } from '../http/connections/certificates.ts';
+import { Certificates, contextOptions, type EdgeTls } from '../tls/certificates.ts';
 
 const CONNECTIONS_MAX = 512;
 /** Timeout for the handshake, for a request, and between requests, real ms. */
@@ -12,8 +12,11 @@ const TIMEOUT_MS = 10_000;
 /** Time that requests in progress get to finish when the listener closes, real ms. */
 const CLOSE_MS = 4_000;
 const LIMITS = {
-  ...{ headersTimeout: TIMEOUT_MS, requestTimeout: TIMEOUT_MS, handshakeTimeout: TIMEOUT_MS },
-  ...{ connectionsCheckingInterval: 2_000, maxHeaderSize: 64 * 1024 },
+  headersTimeout: TIMEOUT_MS,
+  requestTimeout: TIMEOUT_MS,
+  handshakeTimeout: TIMEOUT_MS,
+  connectionsCheckingInterval: 2_000,
+  maxHeaderSize: 64 * 1024,
 };
 
 export interface PurgeListener {

@@ -10,8 +10,11 @@ import {
 
 /** Headers with surrogate keys, and their separators. */
 const KEY_LISTS = Object.entries({
-  ...{ 'surrogate-key': /[ \t]/, 'cache-tag': /,/ },
-  ...{ xkey: /[ \t,]/, 'xkey-purge': /[ \t,]/, 'xkey-softpurge': /[ \t,]/ },
+  'surrogate-key': /[ \t]/,
+  'cache-tag': /,/,
+  xkey: /[ \t,]/,
+  'xkey-purge': /[ \t,]/,
+  'xkey-softpurge': /[ \t,]/,
 });
 /** Headers with a regular expression that lists surrogate keys, as Drupal, FOSHttpCache and Magento send them. */
 const KEY_PATTERNS = [

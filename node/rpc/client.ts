@@ -47,7 +47,9 @@ function send(
   const { promise, resolve, reject } = Promise.withResolvers<string>();
   const timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
   const call = request({
-    ...{ socketPath, path, method: body === undefined ? 'GET' : 'POST' },
+    socketPath,
+    path,
+    method: body === undefined ? 'GET' : 'POST',
     headers: {
       host: 'localhost',
       ...(body !== undefined && {

@@ -6,7 +6,7 @@ import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
 import { ASSET_HEADERS, findAsset } from '../dashboard/assets.ts';
-import { answerProbe } from '../http/probes.ts';
+import { answerProbe } from '../http/admission/probes.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { clearSocket } from '../platform/unix-socket.ts';
 import { authorised, openToken, refuseForeign } from './auth.ts';

@@ -81,7 +81,11 @@ export class SignalRelay {
     if (taken.length > 0) {
       deliver(
         taken.map(({ way, key16, site, strength, at, region }) => ({
-          ...{ source: source(way), key16, site, strength, at },
+          source: source(way),
+          key16,
+          site,
+          strength,
+          at,
           ...(region !== undefined && { region }),
         })),
       );

@@ -47,7 +47,10 @@ export class SignalSources {
     const sources = new SignalSources(validator);
     const { clock, random, log, metrics } = deps;
     const connecting = {
-      ...{ clock, random, log, metrics },
+      clock,
+      random,
+      log,
+      metrics,
       concerns: (url: string) => validator.concerns(url),
       take: (source: string, mentions: readonly Mention[]) => void validator.take(source, mentions),
     };

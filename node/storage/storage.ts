@@ -2,7 +2,7 @@ import { createHash, hkdfSync, type KeyObject } from 'node:crypto';
 import { chmod, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
-import type { OwnAnnouncement } from '../../actors/replication/announcer.ts';
+import type { OwnAnnouncement } from '../../actors/placement/announcer.ts';
 import { META } from '../../actors/storage/meta.ts';
 import { NoticeStore } from '../../actors/storage/notice-store.ts';
 import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/storage/replicas.ts';
@@ -43,16 +43,25 @@ export const LEARNED: TableSpec<unknown> = recordTable('learned', v.unknown());
 const finite = v.pipe(v.number(), v.finite());
 const sum = v.pipe(finite, v.minValue(0));
 const ACCURACY_SUMS = v.strictObject({
-  ...{ samples: sum, absolute: sum, scaled: sum, naive: sum },
-  ...{ signed: finite, actual: sum, covered: sum, pinball: sum },
+  samples: sum,
+  absolute: sum,
+  scaled: sum,
+  naive: sum,
+  signed: finite,
+  actual: sum,
+  covered: sum,
+  pinball: sum,
 });
 
 /** Forecast accuracy, one row per model, class of series and region. */
 export const ACCURACY: TableSpec<AccuracyTally> = recordTable(
   'accuracy',
   v.strictObject({
-    ...{ model: v.string(), class: v.string(), region: regionId },
-    ...{ next: ACCURACY_SUMS, horizon: ACCURACY_SUMS },
+    model: v.string(),
+    class: v.string(),
+    region: regionId,
+    next: ACCURACY_SUMS,
+    horizon: ACCURACY_SUMS,
   }),
 );
 export const NEURAL_NETWORK: TableSpec<SavedNetwork> = recordTable('neuralNetwork', SAVED_NETWORK);
@@ -196,12 +205,24 @@ export async function openStore(
   const index = await ReplicaStore.open(
     replicaOptions({ storage, memory }, sites, identity.name, notices),
     {
-      ...{ self, database, blobs, purges, trust, hybrid },
+      self,
+      database,
+      blobs,
+      purges,
+      trust,
+      hybrid,
       reconciled: () => notices.reconciled && !notices.damaged,
       openEntries: async (policy) =>
         SegmentStore.open({
-          ...{ disk: await deps.openDisk('responses'), clock, random, log, metrics, policy },
-          ...{ secret: encryptionKey(privateKey), capacity: storage.objects, budgetBytes: storage.budget },
+          disk: await deps.openDisk('responses'),
+          clock,
+          random,
+          log,
+          metrics,
+          policy,
+          secret: encryptionKey(privateKey),
+          capacity: storage.objects,
+          budgetBytes: storage.budget,
         }),
       learned: database.table(LEARNED),
       yieldTurn: () => deps.yieldTurn(),

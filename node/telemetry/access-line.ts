@@ -2,7 +2,7 @@ import ipaddr from 'ipaddr.js';
 import { isCredential } from '../../protocol/sites/key.ts';
 import type { Config } from '../config/config.ts';
 import type { FinishedRequest } from '../http/cache/observation.ts';
-import { headerOf, hostOf } from '../http/connections/messages.ts';
+import { headerOf, hostOf } from '../http/messages/messages.ts';
 
 /** Formats a request that ended at `now`, Unix ms, as one line of the access log. */
 export function accessLine(

@@ -3,7 +3,7 @@ import { coded, type PresageError } from '../../protocol/errors.ts';
 import type { Tracer } from '../../protocol/ports/tracer.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
-import type { OriginClient, OriginRequest, OriginResponse } from '../http/connections/origin.ts';
+import type { OriginClient, OriginRequest, OriginResponse } from '../http/origins/origin.ts';
 
 const ORIGINS_MAX = 4_096;
 /** Limit on new outages of one origin, so that an origin that fails every other request cannot flood the log. */

@@ -18,7 +18,7 @@ import type { SpanOptions, Tracer } from '../../protocol/ports/tracer.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
 import type { FinishedRequest } from '../http/cache/observation.ts';
-import { headerOf, hostOf } from '../http/connections/messages.ts';
+import { headerOf, hostOf } from '../http/messages/messages.ts';
 import { VERSION } from '../platform/version.ts';
 
 /** Limit on traced requests, because any client can ask for a trace. */

@@ -1,6 +1,7 @@
 import type { TLSSocket } from 'node:tls';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
-import { HEADER_BYTES_MAX, type Head, readHead } from '../http/connections/request-head.ts';
+import { type Head, readHead } from '../http/http1/request-head.ts';
+import { HEADER_BYTES_MAX } from '../http/messages/messages.ts';
 
 /** Maximum time that a peer may take to read one write, ms. */
 const READ_MS = 30_000;

@@ -4,7 +4,7 @@ import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import { type BlobHash, isBlobHash, type PopId } from '../../protocol/ids.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
-import type { Head } from '../http/connections/request-head.ts';
+import type { Head } from '../http/http1/request-head.ts';
 import { prefixOf } from '../platform/address.ts';
 import { compress } from '../platform/compression.ts';
 import { type BlobPlace, ChunkFile } from '../storage/blobs/chunk-file.ts';
@@ -65,7 +65,11 @@ export class TransferServer {
     this.#connections.set(this.#own, new Set());
     this.#server = createServer(
       {
-        ...{ cert: certificate, key, minVersion: 'TLSv1.3', requestCert: true, rejectUnauthorized: false },
+        cert: certificate,
+        key,
+        minVersion: 'TLSv1.3',
+        requestCert: true,
+        rejectUnauthorized: false,
         handshakeTimeout: HANDSHAKE_MS,
       },
       (socket) => {

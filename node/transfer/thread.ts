@@ -55,7 +55,8 @@ export class TransferThread {
   async start(options: ServerOptions, listen: TransferAddress | undefined): Promise<number | Failure> {
     this.#options = options;
     this.#server = new TransferServer(options, {
-      ...{ buffers: this.#buffers, metrics: this.#records.metrics },
+      buffers: this.#buffers,
+      metrics: this.#records.metrics,
       arriving: (content) => this.#arriving.get(content),
       partial: (content) => this.#files.get(`${this.#assemblers.get(content)}`),
     });
@@ -137,7 +138,10 @@ export class TransferThread {
       (file) =>
         this.#withConnection(pop, connections, (connection) =>
           connection.fetch({
-            ...{ content, token, start, length },
+            content,
+            token,
+            start,
+            length,
             progress: (bytes) => arriving?.received(bytes),
             accept: (bytes) =>
               file

@@ -211,7 +211,9 @@ export class Agreement {
     const past = heights.chain.answer(height);
     const almost = past ? undefined : heights.almostDecided(height);
     const decision = past ?? {
-      ...{ headers: [], snapshot: almost?.state ?? new Uint8Array(0), tip: almost?.tip },
+      headers: [],
+      snapshot: almost?.state ?? new Uint8Array(0),
+      tip: almost?.tip,
     };
     heights.send(to, { kind: 'decision', ...decision, held });
   }

@@ -281,7 +281,10 @@ export function buildHeader(
   }
   const { state, roster, operations = [] } = application.apply(context, included);
   const header: Header = {
-    ...{ height: context.height, previous: context.chain, included: chosen, stateHash: digestOf(state) },
+    height: context.height,
+    previous: context.chain,
+    included: chosen,
+    stateHash: digestOf(state),
     roster: roster && inSlotOrder(roster),
   };
   const bytes = encodeHeader(header);

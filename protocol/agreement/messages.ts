@@ -160,13 +160,19 @@ const JOIN = messageSpec('JOIN', joinSchema);
 
 /** Proposals and votes. They are opaque here because the planner's thread decodes them. */
 export const AGREEMENT_TOPIC = gossipTopic({
-  ...{ name: 'agree', id: 'agree/2', flood: false, message: opaque(GOSSIP_BYTES) },
+  name: 'agree',
+  id: 'agree/2',
+  flood: false,
+  message: opaque(GOSSIP_BYTES),
 });
 
 /** Bodies, decisions and requests for them, also decoded in the planner's thread. The reply is empty. */
 export const AGREEMENT_PROTOCOL = streamProtocol({
-  ...{ name: 'agreeSync', id: '/presage/agree-sync/1', concurrency: 16 },
-  ...{ request: opaque(DIRECT_BYTES), reply: opaque(0) },
+  name: 'agreeSync',
+  id: '/presage/agree-sync/1',
+  concurrency: 16,
+  request: opaque(DIRECT_BYTES),
+  reply: opaque(0),
 });
 
 const raw = (id: Digest): Uint8Array => Buffer.from(id, 'hex');

@@ -125,7 +125,11 @@ export class OwnVotes {
       else alternative.push([slot, id]);
     }
     return {
-      ...{ kind: 'vote', height: this.height, seq: this.seq, ready: wireBits(ready), alternative },
+      kind: 'vote',
+      height: this.height,
+      seq: this.seq,
+      ready: wireBits(ready),
+      alternative,
       rounds: this.#rounds.map(([b0, b1, a0, a1]) => [
         wireBits(b0),
         wireBits(b1),

@@ -1,14 +1,8 @@
 import type { BlobHash, Key16, SiteId } from '../ids.ts';
 import { EvictableMap } from '../placement/least-worth.ts';
 import type { Random } from '../ports/random.ts';
+import type { SlicePlace } from '../slices.ts';
 import type { VariantId } from './versions.ts';
-
-/** The position of a slice in its file, and when the origin sent it, demand ms. */
-export interface SlicePlace {
-  readonly file: Key16;
-  readonly index: number;
-  readonly receivedAt: number;
-}
 
 /** The part of a large replica that always stays in memory. Its URL and header fields are read from disk on demand. */
 export interface BlobReference {

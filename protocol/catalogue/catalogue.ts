@@ -2,6 +2,7 @@ import type { HybridClock } from '../hybrid-clock.ts';
 import { type BlobHash, type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../ids.ts';
 import { key16OfPurge, type PurgeNotice } from '../invalidation/purge.ts';
 import type { PurgeSet } from '../invalidation/purge-set.ts';
+import { ReplicaWorth } from '../placement/replica-worth.ts';
 import { type Entries, tagOf } from '../ports/entries.ts';
 import type { Random } from '../ports/random.ts';
 import { SOURCES_MAX } from '../provenance/signature.ts';
@@ -15,7 +16,6 @@ import { type Holder, HoldingsLog, PeerHoldings } from './holdings.ts';
 import { Inventory } from './inventory.ts';
 import type { CatalogueRow } from './messages.ts';
 import type { ReplicationStatus, ResourceMetadata } from './metadata.ts';
-import { ReplicaWorth } from './replica-worth.ts';
 import {
   key16OfVariant,
   type VariantId,
@@ -188,8 +188,23 @@ export class Catalogue {
       ? this.#options.clock.next(now.real)
       : this.#note(id, { content, size, validator: validatorOf(headers) }, now, draft).stamp;
     const replica: Replica = {
-      ...{ key, key16, site, variant, status, headers, content, size, body, requestedAt, receivedAt },
-      ...{ fence, tags, version, source, group: 0, rules: 0 },
+      key,
+      key16,
+      site,
+      variant,
+      status,
+      headers,
+      content,
+      size,
+      body,
+      requestedAt,
+      receivedAt,
+      fence,
+      tags,
+      version,
+      source,
+      group: 0,
+      rules: 0,
     };
     this.#put(new HeldReplica(replica, handle), now.demand, draft);
     this.#trim(2, draft);
@@ -260,7 +275,12 @@ export class Catalogue {
     const next = new HeldReplica(
       {
         ...plainReplica(existing),
-        ...{ headers: renewed, fence, requestedAt, receivedAt, version: version.stamp, provenance },
+        headers: renewed,
+        fence,
+        requestedAt,
+        receivedAt,
+        version: version.stamp,
+        provenance,
         // Otherwise each revalidation would be followed by another first use of the copy.
         source: existing.uses > 0 ? 'client' : existing.source,
       },
@@ -369,7 +389,9 @@ export class Catalogue {
     const held = this.get(key16).find((replica) => !replica.dropped && this.validity(replica) !== 'gone');
     const newest = this.versions.get(held?.id ?? key16);
     return {
-      ...{ key: held?.key, site: held?.site, status: held ? statusOf(held) : 'none' },
+      key: held?.key,
+      site: held?.site,
+      status: held ? statusOf(held) : 'none',
       updatedAt: held?.receivedAt,
       version: newest?.stamp ?? held?.version,
       content: held?.content ?? newest?.content,

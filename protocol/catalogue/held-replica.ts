@@ -1,7 +1,7 @@
 import type { BlobHash, Key16, ResourceKey, SiteId } from '../ids.ts';
 import type { PurgeHandle } from '../invalidation/scopes.ts';
 import type { Provenance, PurgeFence, Replica, ReplicaSource, Stamp, Validity } from '../replica.ts';
-import type { SlicePlace } from './blob-references.ts';
+import type { SlicePlace } from '../slices.ts';
 import { type VariantId, variantHash, variantId } from './versions.ts';
 
 /** Copies a view of a much larger buffer, which it would keep in memory. Node cuts small buffers from pools of 64 KiB. */

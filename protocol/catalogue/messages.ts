@@ -128,7 +128,9 @@ function unpack(names: readonly PopId[], list: readonly v.InferOutput<typeof row
 
 /** Announces the replicas of a PoP and the newest versions that it knows. */
 export const CATALOGUE_TOPIC = gossipTopic({
-  ...{ name: 'catalogue', id: 'catalogue/1', flood: false },
+  name: 'catalogue',
+  id: 'catalogue/1',
+  flood: false,
   message: messageCodec(
     'catalogue gossip',
     within(
@@ -189,7 +191,9 @@ function unpackReply(reply: v.InferOutput<typeof replySchema>): CatalogueReply {
 
 /** Versions and holdings that a peer missed. */
 export const CATALOGUE_PROTOCOL = streamProtocol({
-  ...{ name: 'catalogue', id: '/presage/catalogue/1', concurrency: 4 },
+  name: 'catalogue',
+  id: '/presage/catalogue/1',
+  concurrency: 4,
   request: call,
   reply: messageCodec('catalogue reply', within(REPLY_BYTES, replySchema), packReply, unpackReply),
 });

@@ -47,7 +47,9 @@ function unpackRequest(row: v.InferOutput<typeof requestSchema>): WantedDocument
  * the signature.
  */
 export const DOCUMENT_PROTOCOL = streamProtocol({
-  ...{ name: 'charter', id: '/presage/charter/1', concurrency: 4 },
+  name: 'charter',
+  id: '/presage/charter/1',
+  concurrency: 4,
   request: messageCodec('request for a document', requestSchema, packRequest, unpackRequest),
   reply: messageCodec(
     'document',

@@ -81,7 +81,8 @@ export class ForecastApplication implements Application {
   apply(context: HeightContext, included: readonly Included[]): Transition {
     const previous = this.stateOf(context.state);
     const proposals = included.map(({ slot, body }) => ({
-      ...{ slot, proposal: this.#proposalOf(body, context.roster.length) },
+      slot,
+      proposal: this.#proposalOf(body, context.roster.length),
     }));
     const next = transition(previous, context.chain, proposals, this.#options.trust);
     const operations = proposals.flatMap(({ proposal }) => proposal?.operations ?? []);

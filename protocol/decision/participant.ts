@@ -177,7 +177,11 @@ export class Participant {
     return {
       decision: this.decision,
       members: members.map(({ pop, name, region, weight, missed }) => ({
-        ...{ pop, name, region, weight, missed },
+        pop,
+        name,
+        region,
+        weight,
+        missed,
       })),
       voting: this.#machine.voting,
       degraded: this.#machine.degraded,

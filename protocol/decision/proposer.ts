@@ -42,7 +42,10 @@ function withObserved(
 ): ProposedResource {
   const known = new Map(forecast.regions.map((one) => [one.region, one]));
   const regions = [...new Set([...known.keys(), ...scored])].sort(byBytes).map((region) => ({
-    ...{ region, next: 0, mean: 0, ...known.get(region) },
+    region,
+    next: 0,
+    mean: 0,
+    ...known.get(region),
     observed: Math.min(VALUE_MAX, view.observed(forecast.key16, region, window, windowMs)),
   }));
   return { ...forecast, regions };
@@ -75,7 +78,12 @@ export function buildProposal(view: ProposalView, state: DecidedState, committee
   const limit = proposalBytesMax(state.members.length);
   const { rulesMin, rulesMax, at, window, windowMs, cap } = view;
   const head = {
-    ...{ rulesMin, rulesMax, at, window, windowMs, cap },
+    rulesMin,
+    rulesMax,
+    at,
+    window,
+    windowMs,
+    cap,
     operations: fitting(view.operations, quotient(limit, 2)),
   };
   const bare = encodeProposal({ ...head, resources: [] });

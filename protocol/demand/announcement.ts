@@ -20,7 +20,9 @@ export const ANNOUNCEMENTS_MAX = 256;
 
 /** Announcements of one PoP's operator. The PoP resends them until their time has passed. */
 export const ANNOUNCEMENT_TOPIC = gossipTopic({
-  ...{ name: 'announcement', id: 'announcement/1', flood: false },
+  name: 'announcement',
+  id: 'announcement/1',
+  flood: false,
   // `[1, [[key16, at, expect, region | nil]…]]`
   message: messageCodec(
     'announcement',

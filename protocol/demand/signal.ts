@@ -27,7 +27,9 @@ const STRENGTH_MAX = 0x7fff_ffff;
 
 /** Signals that one PoP has received from outside the cluster. */
 export const SIGNAL_TOPIC = gossipTopic({
-  ...{ name: 'signal', id: 'signal/1', flood: false },
+  name: 'signal',
+  id: 'signal/1',
+  flood: false,
   // `[1, [[way, key16, site, strength, at, region | nil]…]]`
   message: messageCodec(
     'signal',
@@ -63,7 +65,10 @@ export const SIGNAL_TOPIC = gossipTopic({
         ([way, key, site, strength, at, region]): SharedSignal => ({
           way: SIGNAL_WAYS[way] ?? 'webhook',
           key16: key,
-          ...{ site, strength, at, region: region ?? undefined },
+          site,
+          strength,
+          at,
+          region: region ?? undefined,
         }),
       ),
   ),

@@ -287,7 +287,12 @@ function pack(summary: Summary): unknown[] {
     return at;
   };
   const resources = summary.resources.map((r) => [
-    ...[idBytes(r.key16), indexOf(siteAt, r.site), r.size, r.kind, r.group, ...r.clients],
+    idBytes(r.key16),
+    indexOf(siteAt, r.site),
+    r.size,
+    r.kind,
+    r.group,
+    ...r.clients,
     r.regions.flatMap(({ region, count, bytes }) => [
       indexOf(regionAt, region),
       count,
@@ -296,7 +301,13 @@ function pack(summary: Summary): unknown[] {
   ]);
   const { capacities: c, tail } = summary;
   return [
-    ...[1, summary.pop, summary.sequence, summary.from, summary.to, summary.requests, summary.bytes],
+    1,
+    summary.pop,
+    summary.sequence,
+    summary.from,
+    summary.to,
+    summary.requests,
+    summary.bytes,
     [c.storageBudgetMiB, c.storageFreeMiB, c.fillKiBps, c.load, POP_STATES.indexOf(c.state)],
     [tail.requests, tail.bytes],
     [...regionAt.keys()],
@@ -379,6 +390,8 @@ function triplesOf(flat: readonly number[]): (readonly [number, number, number])
 
 /** The requests that each PoP received in its last window. `fitSummary` shortens a summary to the size of a message. */
 export const SUMMARY_TOPIC = gossipTopic({
-  ...{ name: 'summary', id: 'summary/1', flood: false },
+  name: 'summary',
+  id: 'summary/1',
+  flood: false,
   message: messageCodec('summary', within(SUMMARY_BYTES, schema), pack, unpack),
 });

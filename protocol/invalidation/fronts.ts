@@ -26,7 +26,9 @@ export interface Clearance {
 
 /** Asks whether a PoP has a front. */
 export const PARENT_PROTOCOL = streamProtocol({
-  ...{ name: 'parent', id: '/presage/parent/1', concurrency: 2 },
+  name: 'parent',
+  id: '/presage/parent/1',
+  concurrency: 2,
   request: messageCodec(
     'parent query',
     v.strictTuple([]),
@@ -43,7 +45,9 @@ export const PARENT_PROTOCOL = streamProtocol({
 
 /** Waits, for at most the given ms, until a PoP's front is clear of all purges that the PoP has applied. */
 export const CLEARANCE_PROTOCOL = streamProtocol({
-  ...{ name: 'clearance', id: '/presage/clearance/1', concurrency: 32 },
+  name: 'clearance',
+  id: '/presage/clearance/1',
+  concurrency: 32,
   request: messageCodec(
     'clearance query',
     v.strictTuple([uint(600_000)]),

@@ -57,14 +57,26 @@ const row = v.strictTuple([
 ]);
 
 const pack = ({ at, seq, kind, target, site, soft, by, receipts }: LoggedPurge) => [
-  ...[at, seq, LOGGED_KINDS.indexOf(kind), target, site, soft, by],
+  at,
+  seq,
+  LOGGED_KINDS.indexOf(kind),
+  target,
+  site,
+  soft,
+  by,
   receipts.map(({ pop, acknowledged, afterMs }) => [pop, acknowledged, afterMs]),
 ];
 
 const unpack = ([at, seq, kind, target, site, soft, by, receipts]: v.InferOutput<
   typeof row
 >): LoggedPurge => ({
-  ...{ at, seq, kind: LOGGED_KINDS[kind] ?? 'url', target, site, soft, by },
+  at,
+  seq,
+  kind: LOGGED_KINDS[kind] ?? 'url',
+  target,
+  site,
+  soft,
+  by,
   receipts: receipts.map(([pop, acknowledged, afterMs]) => ({ pop, acknowledged, afterMs })),
 });
 
@@ -72,7 +84,9 @@ export const LOGGED_PURGE = messageCodec('logged purge', row, pack, unpack);
 
 /** Requests the purges that a PoP has issued, newest first. */
 export const PURGE_LOG_PROTOCOL = streamProtocol({
-  ...{ name: 'purge-log', id: '/presage/purge-log/1', concurrency: 2 },
+  name: 'purge-log',
+  id: '/presage/purge-log/1',
+  concurrency: 2,
   request: messageCodec(
     'purge query',
     v.strictTuple([uint(MAX_LISTED), v.nullable(siteId), v.nullable(uint())]),

@@ -222,7 +222,9 @@ export class PurgeSet implements NoticeKind<Purge> {
       this.#sites,
       target.site,
       (): SitePurges => ({
-        ...{ prefixLengths: new Map(), lastPrefix: 0, lastTag: 0 },
+        prefixLengths: new Map(),
+        lastPrefix: 0,
+        lastTag: 0,
       }),
     );
     if (target.kind === 'tag') {

@@ -107,7 +107,14 @@ export function inspectCertificate(
     throw new PresageError('ADMIT_CERTIFICATE', 'the certificate belongs to another cluster');
   }
   return {
-    ...{ genesis, pop, name, region, addressesV4, addressesV6, notBefore, expiry },
+    genesis,
+    pop,
+    name,
+    region,
+    addressesV4,
+    addressesV6,
+    notBefore,
+    expiry,
     ports: { http: ports[0], https: ports[1], dns: ports[2] },
     storageCeilingMiB: storage,
     fillCeilingKiBps: fill,

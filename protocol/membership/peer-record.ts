@@ -67,8 +67,12 @@ export function signPeerRecord(
   key: KeyObject,
 ): Uint8Array {
   const fields = [
-    ...[3, certificate, sequence, addresses.slice(0, MAX_ADDRESSES)],
-    ...[Buffer.from(transfer.fingerprint, 'hex'), transfer.addresses.slice(0, MAX_ADDRESSES)],
+    3,
+    certificate,
+    sequence,
+    addresses.slice(0, MAX_ADDRESSES),
+    Buffer.from(transfer.fingerprint, 'hex'),
+    transfer.addresses.slice(0, MAX_ADDRESSES),
     version,
   ];
   return signEnvelope(KIND, encode(fields), key);

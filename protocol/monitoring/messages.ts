@@ -94,13 +94,17 @@ const mapCodec = <T>(name: string, schema: v.GenericSchema<unknown, T>, maxBytes
 });
 
 export const REPORT_TOPIC = gossipTopic({
-  ...{ name: 'report', id: 'report/1', flood: false },
+  name: 'report',
+  id: 'report/1',
+  flood: false,
   message: mapCodec('report', popReport, 64 * 1024),
 });
 
 /** Requests the state of resources at a PoP. The reply has the order of the request. */
 export const COPIES_PROTOCOL = streamProtocol({
-  ...{ name: 'copies', id: '/presage/copies/1', concurrency: 2 },
+  name: 'copies',
+  id: '/presage/copies/1',
+  concurrency: 2,
   request: mapCodec('copies request', rows(key16, ROWS_MAX), 512),
   reply: mapCodec('copies reply', rows(copyReport, ROWS_MAX), 8 * 1024),
 });

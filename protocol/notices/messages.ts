@@ -56,7 +56,9 @@ const unpackMap = (list: readonly (readonly [PopId, Uint8Array])[]) =>
 
 /** Purges, drains and short-lived TXT records. */
 export const NOTICES_TOPIC = gossipTopic({
-  ...{ name: 'notices', id: 'notices/1', flood: true },
+  name: 'notices',
+  id: 'notices/1',
+  flood: true,
   message: messageCodec(
     'notices',
     rows(unverified, MAX_GOSSIPED_NOTICES),
@@ -130,7 +132,9 @@ function unpackReply(reply: v.InferOutput<typeof replySchema>): NoticesReply {
 
 /** Delivery and reconciliation of notices. The reply to a delivery is its acknowledgment. */
 export const NOTICES_PROTOCOL = streamProtocol({
-  ...{ name: 'notices', id: '/presage/notices/1', concurrency: 8 },
+  name: 'notices',
+  id: '/presage/notices/1',
+  concurrency: 8,
   request: messageCodec('notices call', within(FRAME_BYTES, callSchema), packCall, unpackCall),
   reply: messageCodec('notices reply', within(FRAME_BYTES, replySchema), packReply, unpackReply),
 });

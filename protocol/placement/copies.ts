@@ -189,7 +189,11 @@ export class Copies {
   save(): SavedCopies {
     const accounts = [...this.#accounts.values()];
     const unused = [...this.#unused].map(([resource, { account, chance, size, protectedUntil }]) => ({
-      ...{ resource, account: accounts.indexOf(account), chance, size, protectedUntil },
+      resource,
+      account: accounts.indexOf(account),
+      chance,
+      size,
+      protectedUntil,
     }));
     return { accounts, unused };
   }

@@ -17,7 +17,9 @@ export const BURST_REPORTS_MAX = 32;
 
 /** Bursts of demand that a PoP has counted. */
 export const BURST_TOPIC = gossipTopic({
-  ...{ name: 'rising', id: 'rising/1', flood: true },
+  name: 'rising',
+  id: 'rising/1',
+  flood: true,
   // `[1, [[key16, size, expected]…]]`
   message: messageCodec(
     'rising',

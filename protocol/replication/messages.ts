@@ -200,8 +200,20 @@ function offerOf(row: NonNullable<v.InferOutput<typeof offerSchema>>): OfferedRe
   return {
     sentAt,
     replica: {
-      ...{ key: key as ResourceKey, site: site as SiteId, variant, status, headers, content, size },
-      ...{ requestedAt, receivedAt, fence: new Map<PopId, number>(fence), tags, version, group: 0, rules: 0 },
+      key: key as ResourceKey,
+      site: site as SiteId,
+      variant,
+      status,
+      headers,
+      content,
+      size,
+      requestedAt,
+      receivedAt,
+      fence: new Map<PopId, number>(fence),
+      tags,
+      version,
+      group: 0,
+      rules: 0,
     },
     chunks,
     body,
@@ -244,8 +256,11 @@ const replicaReplies = messageCodec<typeof repliesSchema, readonly ReplicaReply[
 
 /** Metadata of replicas, and how to fetch their blobs. */
 export const REPLICA_PROTOCOL = streamProtocol({
-  ...{ name: 'replica', id: '/presage/replica/7', concurrency: 32 },
-  ...{ request: replicaRequests, reply: replicaReplies },
+  name: 'replica',
+  id: '/presage/replica/7',
+  concurrency: 32,
+  request: replicaRequests,
+  reply: replicaReplies,
 });
 
 /** Maximum number of key16s per request. */
@@ -253,7 +268,9 @@ const NAMES_MAX = 32;
 
 /** Resolves key16s to canonical keys. The reply omits those whose site does not allow the calling PoP. */
 export const NAME_PROTOCOL = streamProtocol({
-  ...{ name: 'name', id: '/presage/name/1', concurrency: 4 },
+  name: 'name',
+  id: '/presage/name/1',
+  concurrency: 4,
   request: messageCodec(
     'name request',
     v.strictTuple([v.literal(1), rows(key16, NAMES_MAX)]),

@@ -53,7 +53,11 @@ export class Transfer {
     this.#left = missing.length;
     this.#sources = holders
       .map(({ pop, roundTripMs = 1_000 }) => ({
-        ...{ pop, roundTripMs, absent: new Set<number>(), inFlight: 0, failures: 0 },
+        pop,
+        roundTripMs,
+        absent: new Set<number>(),
+        inFlight: 0,
+        failures: 0,
       }))
       .sort((a, b) => a.roundTripMs - b.roundTripMs || (a.pop < b.pop ? -1 : 1));
   }

@@ -80,7 +80,9 @@ export function nextControl(
   }
   const measured = (isNewEpoch ? previous : previous?.measured) ?? { keep: new Map(), received: new Map() };
   return {
-    ...{ epoch: previous ? Math.max(epoch, previous.epoch) : epoch, keep, lost },
+    epoch: previous ? Math.max(epoch, previous.epoch) : epoch,
+    keep,
+    lost,
     measured: { keep: measured.keep, received: measured.received },
   };
 }

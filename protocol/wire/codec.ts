@@ -85,7 +85,8 @@ export function messageCodec<S extends v.GenericSchema, T>(
 ): MessageCodec<S, T> {
   const spec = messageSpec(name, schema);
   return {
-    ...{ schema, maxBytes: spec.maxBytes },
+    schema,
+    maxBytes: spec.maxBytes,
     encode: (value) => encode(pack(value)),
     decode: (bytes) => unpack(decode(bytes, spec)),
   };

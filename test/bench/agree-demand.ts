@@ -51,7 +51,9 @@ function estimate(expected: number, pop: number, epoch: number, n: number): numb
 export function viewOf(pop: number, epoch: number, epochMs: number): LocalForecast {
   const window = epoch * epochMs;
   const forecasts = KNOWN.map(({ key16: key, site, size, demand }, n) => ({
-    ...{ key16: key, site, sizeClass: sizeClassOf(size) },
+    key16: key,
+    site,
+    sizeClass: sizeClassOf(size),
     regions: demand.map(([region, expected]) => {
       const next = estimate(expected, pop, epoch, n);
       return { region, next, mean: HORIZON_EPOCHS * next, observed: 0 };
@@ -60,7 +62,10 @@ export function viewOf(pop: number, epoch: number, epochMs: number): LocalForeca
   const expected = (key: Key16, region: RegionId) =>
     BY_KEY.get(key)?.demand.find(([one]) => one === region)?.[1] ?? 0;
   return {
-    ...{ at: Date.now(), window, windowMs: epochMs, forecasts },
+    at: Date.now(),
+    window,
+    windowMs: epochMs,
+    forecasts,
     cap: { storageBudgetMiB: 200_000, fillKiBps: 50_000, load: 3, state: 'up' },
     observed: (key, region) => estimate(expected(key, region), 0, epoch, 1),
   };
@@ -73,7 +78,8 @@ export function summaryOf(pop: number, self: PopId, epoch: number, epochMs: numb
     const regions = demand
       .filter(([region]) => region === own || n % 7 === pop % 7)
       .map(([region, expected]) => ({
-        ...{ region, count: Math.ceil(estimate(expected, pop, epoch, n) / 1_000 / Math.max(1, pops / 6)) },
+        region,
+        count: Math.ceil(estimate(expected, pop, epoch, n) / 1_000 / Math.max(1, pops / 6)),
         bytes: one.size,
       }));
     return regions.length === 0
@@ -82,8 +88,14 @@ export function summaryOf(pop: number, self: PopId, epoch: number, epochMs: numb
   });
   return fitSummary(
     {
-      ...{ pop: self, sequence: epoch, from: epoch * epochMs, to: (epoch + 1) * epochMs, requests: 90_000 },
-      ...{ bytes: 9e9, tail: { requests: 20_000, bytes: 1e9 }, resources },
+      pop: self,
+      sequence: epoch,
+      from: epoch * epochMs,
+      to: (epoch + 1) * epochMs,
+      requests: 90_000,
+      bytes: 9e9,
+      tail: { requests: 20_000, bytes: 1e9 },
+      resources,
       capacities: {
         storageBudgetMiB: 200_000,
         storageFreeMiB: 90_000,

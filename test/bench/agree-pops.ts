@@ -118,7 +118,10 @@ class Pops {
       (pop) =>
         new Member(
           {
-            ...{ operator: this.#operator, key: keyOf(pops[pop]!.key), directory, epochMs },
+            operator: this.#operator,
+            key: keyOf(pops[pop]!.key),
+            directory,
+            epochMs,
             view: () => viewOf(pop, this.#epoch, epochMs),
             heard: ({ height, hash, included }) =>
               say({ type: 'decided', pop, height, hash, included, at: monotonicMs() }),
@@ -208,7 +211,8 @@ if (process.send) {
       case 'count': {
         const { user, system } = process.cpuUsage();
         const bytes: Bytes = {
-          ...{ agreeGossip: copies.bytes(AGREEMENT_TOPIC), summaryGossip: copies.bytes(SUMMARY_TOPIC) },
+          agreeGossip: copies.bytes(AGREEMENT_TOPIC),
+          summaryGossip: copies.bytes(SUMMARY_TOPIC),
           agreeStreams: pops?.streamBytes() ?? 0,
         };
         const messages: Messages = { said: pops?.said() ?? 0, copies: copies.copies(AGREEMENT_TOPIC) };

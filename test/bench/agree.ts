@@ -91,13 +91,16 @@ async function measure({ pops, warmUp, heights, epochMs }: Size) {
     const agreeBytes = Math.round(per(({ bytes }) => 2 * bytes.agreeGossip + bytes.agreeStreams));
     const summaryBytes = Math.round(per(({ bytes }) => 2 * bytes.summaryGossip));
     return {
-      ...{ pops, heights },
+      pops,
+      heights,
       heightsPerSecond: rounded((1_000 * heights) / deciding, 100),
       epochsPerSecond: rounded(heights / seconds, 100),
       p50Ms: rounded(quantile(delays, 0.5)),
       p99Ms: rounded(quantile(delays, 0.99)),
       lastMs: rounded(quantile(bySlowest, 0.5)),
-      ...{ agreeBytes, summaryBytes, ratio: rounded(agreeBytes / summaryBytes, 100) },
+      agreeBytes,
+      summaryBytes,
+      ratio: rounded(agreeBytes / summaryBytes, 100),
       said: rounded(per(({ messages }) => messages.said)),
       copies: Math.round(per(({ messages }) => messages.copies)),
       cpuMsPerPopAndHeight: rounded(per(({ cpuMs }) => cpuMs)),

@@ -8,6 +8,8 @@ export interface BenchResult {
   readonly peer: number;
   readonly ratio: number;
   readonly runs: readonly number[];
+  /** All cases, if the benchmark has several. */
+  readonly rows?: unknown;
 }
 
 interface BenchModule {

@@ -19,7 +19,9 @@ export function decisionLoad(resources: number, pops: number): { state: DecidedS
   const upTo = (max: number) => random.uint32() % (max + 1);
   const origin = genesisStateOf(pops);
   const vector = Array.from({ length: resources }, (_, n) => ({
-    ...{ key16: key16(n), site: SITES[n % 2]!, sizeClass: 80 + (n % 100) },
+    key16: key16(n),
+    site: SITES[n % 2]!,
+    sizeClass: 80 + (n % 100),
     regions: Array.from({ length: EXPECTED }, (__, i) => ({
       region: REGIONS[(n + 7 * i) % REGIONS.length]!,
       expected: 1 + upTo(20_000),

@@ -271,7 +271,8 @@ async function underFlood({ port }: Contender, names: readonly string[]): Promis
     clientsPerSecond: Math.round(flooded.right / RUN_SECONDS),
     clientsPerSecondInPeace: Math.round(peace.right / RUN_SECONDS),
     ratio: Math.round((100 * flooded.right) / Math.max(1, peace.right)) / 100,
-    ...{ wrong: flooded.wrong, askedAgain: flooded.lost },
+    wrong: flooded.wrong,
+    askedAgain: flooded.lost,
   };
 }
 

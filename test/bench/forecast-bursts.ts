@@ -229,7 +229,10 @@ function windowsOf({ id, values, seasons }: Sample): WindowScore {
   // Scale the settings for minutes to the step of the series.
   const detector = new BurstDetector({
     ...MINUTE_BURSTS,
-    ...{ currentMs: 3 * stepMs, blockMs: 3 * stepMs, usualMs: 30 * stepMs, longMs: 360 * stepMs },
+    currentMs: 3 * stepMs,
+    blockMs: 3 * stepMs,
+    usualMs: 30 * stepMs,
+    longMs: 360 * stepMs,
   });
   const ranges = nabWindows(id);
   const hit = new Set<number>();

@@ -1,7 +1,7 @@
 import { ShortSeries } from '../../forecasting/cold-start/class-profiles.ts';
 import { forecastDemand } from '../../forecasting/demand/forecast.ts';
 import { readLogFile } from '../../node/ingest/log-reader.ts';
-import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/policies/trace.ts';
+import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
 import { History } from '../../protocol/demand/history.ts';
 import { groupOfKey, kindOfPath, type Summary, type SummaryResource } from '../../protocol/demand/summary.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
@@ -86,17 +86,28 @@ function fold(history: History, { trace, names }: NamedTrace, from: number, now:
     const name = names[resource]!;
     const count = (pops[pop]!.get(resource)?.regions[0]?.count ?? 0) + 1;
     pops[pop]!.set(resource, {
-      ...{ key16: keyOf(resource), site: 'site' as SiteId, size: trace.sizes[resource]!, clients: [0, 0] },
-      ...{ kind: kindOfPath(name), group: groupOfKey(name) },
+      key16: keyOf(resource),
+      site: 'site' as SiteId,
+      size: trace.sizes[resource]!,
+      clients: [0, 0],
+      kind: kindOfPath(name),
+      group: groupOfKey(name),
       regions: [{ region: regionOf(pop), count, bytes: 0 }],
     });
   }
   pops.forEach((resources, pop) => {
     const summary: Summary = {
-      ...{ pop: `pop ${pop}` as PopId, sequence: now, from: now - WINDOW_MS, to: now, requests: 0, bytes: 0 },
+      pop: `pop ${pop}` as PopId,
+      sequence: now,
+      from: now - WINDOW_MS,
+      to: now,
+      requests: 0,
+      bytes: 0,
       tail: { requests: 0, bytes: 0 },
       capacities: { storageBudgetMiB: 1, storageFreeMiB: 1, fillKiBps: 1, load: 0, state: 'up' },
-      ...{ resources: [...resources.values()], rateSums: [], companions: [] },
+      resources: [...resources.values()],
+      rateSums: [],
+      companions: [],
     };
     history.add(summary);
   });

@@ -50,7 +50,11 @@ export function modelTable(samples: readonly Sample[]): ModelRow[] {
     const { owa, mase, msPerSeries } = scoreM4(samples, 0, alone(model));
     const own = { weight: weights.get(model.name) ?? 0, heaviest: heaviest.get(model.name) ?? 0 };
     return {
-      ...{ model: model.name, owa, mase, msPerSeries, ...own },
+      model: model.name,
+      owa,
+      mase,
+      msPerSeries,
+      ...own,
       epochs: EPOCH_MODELS.includes(model) || model === network,
     };
   };

@@ -17,17 +17,23 @@ export interface Case {
 const KB = 1024;
 
 const hits = (name: string, bytes: number, kind: Case['kind'], headers: string[] = []): Case => ({
-  ...{ name, bytes, kind },
+  name,
+  bytes,
+  kind,
   load: (server) => byWrk(server, `/${bytes}`, headers),
 });
 
 const http2Hits = (name: string, bytes: number): Case => ({
-  ...{ name, bytes, kind: 'tls' },
+  name,
+  bytes,
+  kind: 'tls',
   load: (server) => byH2load(server, `/${bytes}`),
 });
 
 const handshakes = (kind: 'full' | 'resumed'): Case => ({
-  ...{ name: `${kind} handshakes`, bytes: KB, kind: 'tls' },
+  name: `${kind} handshakes`,
+  bytes: KB,
+  kind: 'tls',
   load: (server) => byConnector(server, `/${KB}`, kind),
 });
 
@@ -65,7 +71,9 @@ const MIXED_PATHS = Array.from({ length: 200 }, (_, n) =>
 );
 
 const mixed = (name: string, options: readonly string[]): Case => ({
-  ...{ name, bytes: KB, kind: 'tls' },
+  name,
+  bytes: KB,
+  kind: 'tls',
   load: (server) => byH2load(server, MIXED_PATHS, [...options, ...BROWSER]),
 });
 

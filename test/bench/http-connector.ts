@@ -15,8 +15,12 @@ const secureContext = createSecureContext({ ecdhCurve: 'X25519', minVersion: 'TL
 function exchange(session: Buffer | undefined): Promise<Buffer | undefined> {
   return new Promise((resolve, reject) => {
     const socket = connect({
-      ...{ host: hostname, port: Number(port), servername: 'one.example', rejectUnauthorized: false },
-      ...{ secureContext, session },
+      host: hostname,
+      port: Number(port),
+      servername: 'one.example',
+      rejectUnauthorized: false,
+      secureContext,
+      session,
     });
     let ticket: Buffer | undefined;
     let received = '';

@@ -122,8 +122,11 @@ export class Pops {
     const began = monotonicMs();
     const { issuer, seq, acknowledged, missing } = await pop.purge(url(path));
     return {
-      ...{ name: nameOf(issuer, seq), began, acknowledged: monotonicMs() },
-      ...{ holders: acknowledged.size, missing: missing.length },
+      name: nameOf(issuer, seq),
+      began,
+      acknowledged: monotonicMs(),
+      holders: acknowledged.size,
+      missing: missing.length,
     };
   }
 

@@ -71,7 +71,9 @@ function simulate() {
   });
   const p99 = quantile(inForce, 0.99);
   return {
-    ...{ pops, simulated: true, purges },
+    pops,
+    simulated: true,
+    purges,
     p99Ms: rounded(p99),
     oneWayMs: rounded(slowestPathMs),
     ratio: rounded(p99 / slowestPathMs, 100),

@@ -63,9 +63,15 @@ export async function run(options: {
   const stages = Object.values(sizes[POPS]!);
   const ours = stages.reduce((total, { ms }) => total + ms, 0);
   const result = {
-    ...{ name: 'plan', unit: 'ms', ours, peer: LIMIT_MS, ratio: ours / LIMIT_MS },
+    name: 'plan',
+    unit: 'ms',
+    ours,
+    peer: LIMIT_MS,
+    ratio: ours / LIMIT_MS,
     runs: Array.from({ length: RUNS }, (_, i) => stages.reduce((total, { runs }) => total + runs[i]!, 0)),
-    ...{ resources: RESOURCES, pops: POPS, deciding: sizes },
+    resources: RESOURCES,
+    pops: POPS,
+    deciding: sizes,
   };
   if (!options.json) {
     console.log(`${RESOURCES} resources; CPU time, median (range) of ${RUNS} runs, ms`);

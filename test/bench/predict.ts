@@ -1,7 +1,7 @@
 import { Agent, request } from 'node:http';
-import { ringLayout } from '../../node/policies/layout.ts';
-import { PresagePolicy } from '../../node/policies/presage.ts';
-import { Replay } from '../../node/policies/replay.ts';
+import { ringLayout } from '../../node/simulation/layout.ts';
+import { PresagePolicy } from '../../node/simulation/presage.ts';
+import { Replay } from '../../node/simulation/replay.ts';
 import { type Random, seededRandom } from '../../protocol/ports/random.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import { scratch } from '../e2e/daemon.ts';
@@ -47,7 +47,9 @@ function zipf(random: Random): () => number {
 function predict(requests: readonly SentRequest[], sizes: Float64Array) {
   const sorted = [...requests].sort((a, b) => a.at - b.at);
   const trace = {
-    ...{ requests: sorted.length, pops: POPS, sizes },
+    requests: sorted.length,
+    pops: POPS,
+    sizes,
     at: Float64Array.from(sorted, ({ at }) => at),
     client: Uint32Array.from(sorted, ({ client }) => client),
     resource: Uint32Array.from(sorted, ({ resource }) => resource),

@@ -132,7 +132,11 @@ export async function run({ json }: { json: boolean }) {
     rmSync(directory, { recursive: true, force: true });
   }
   const rows = groups.map(({ load, lifetimeS, requests, waited, missed, originRequests }) => ({
-    ...{ load, lifetimeS, requests, waited, missed },
+    load,
+    lifetimeS,
+    requests,
+    waited,
+    missed,
     originPerLifetime: Number(((originRequests * lifetimeS * 1000) / MEASURED_MS / RESOURCES).toFixed(2)),
   }));
   if (!json) console.table(rows);

@@ -28,13 +28,11 @@ import { CountingMetrics, silentLog } from '../step-clock.ts';
 /** Number of concurrent replica requests, as in the daemon. */
 const AT_ONCE = 256;
 const SITE = {
-  ...{
-    id: 'files' as SiteId,
-    hosts: ['*'],
-    secret: new Uint8Array(32).fill(3),
-    allow: ['*'],
-    private: false,
-  },
+  id: 'files' as SiteId,
+  hosts: ['*'],
+  secret: new Uint8Array(32).fill(3),
+  allow: ['*'],
+  private: false,
 } as unknown as Site;
 const keyOf = (number: number) => `files.example/objects/${number}.html` as ResourceKey;
 const key16At = (number: number) => key16Of(keyOf(number), SITE.secret);
@@ -93,8 +91,12 @@ export class ObjectPeer {
     }
     const network = this.#network!;
     serveReplicas({
-      ...{ streams: network.streams, transfers: standaloneNetwork(network.self).transfers, demand },
-      ...{ self: network.self, clock: realClock, arriving: () => undefined },
+      streams: network.streams,
+      transfers: standaloneNetwork(network.self).transfers,
+      demand,
+      self: network.self,
+      clock: realClock,
+      arriving: () => undefined,
       index: {
         load: async (key16: Key16) =>
           (await store.get(key16)).map((entry) => replicaOf(entry, { has: () => true })),
@@ -124,19 +126,27 @@ export class ObjectPeer {
     const { self } = this.#network!;
     const date = new Date().toUTCString();
     return {
-      ...{ key: keyOf(number), key16: key16At(number), site: SITE.id, variant: '', status: 200, tags: [] },
+      key: keyOf(number),
+      key16: key16At(number),
+      site: SITE.id,
+      variant: '',
+      status: 200,
+      tags: [],
       headers: [
         ['content-type', 'text/html; charset=utf-8'],
         ['cache-control', 'public, max-age=3600'],
         ...(['date', 'last-modified'] as const).map((name) => [name, date] as const),
         ['etag', `"${content.slice(0, 32)}"`],
       ],
-      ...{ content, size: body.length, requestedAt: Date.now(), receivedAt: Date.now(), group: 0, rules: 0 },
-      ...{
-        fence: new Map([[self, 1]]),
-        version: { time: Date.now(), counter: 0, pop: self },
-        source: 'client',
-      },
+      content,
+      size: body.length,
+      requestedAt: Date.now(),
+      receivedAt: Date.now(),
+      group: 0,
+      rules: 0,
+      fence: new Map([[self, 1]]),
+      version: { time: Date.now(), counter: 0, pop: self },
+      source: 'client',
     };
   }
 
@@ -195,9 +205,15 @@ export class ObjectPeer {
 
   async #open(): Promise<SegmentStore> {
     this.#store ??= await SegmentStore.open({
-      ...{ disk: await openDirectory(join(this.#directory, 'segments')), clock: realClock, log: silentLog },
-      ...{ metrics: new CountingMetrics(), secret: new Uint8Array(32), capacity: 200_000 },
-      ...{ random: systemRandom, budgetBytes: 2 ** 32, policy: usePolicy },
+      disk: await openDirectory(join(this.#directory, 'segments')),
+      clock: realClock,
+      log: silentLog,
+      metrics: new CountingMetrics(),
+      secret: new Uint8Array(32),
+      capacity: 200_000,
+      random: systemRandom,
+      budgetBytes: 2 ** 32,
+      policy: usePolicy,
     });
     return this.#store;
   }

@@ -85,7 +85,9 @@ process.on('message', async ([name, ...values]: [keyof Orders, ...unknown[]]) =>
 process.on('disconnect', () => void pop.close().then(() => process.exit(0)));
 process.send?.({
   value: {
-    ...{ pop: pop.pop, fingerprint: pop.transfers.fingerprint },
-    ...{ port: pop.transfers.address?.port, plainPort: (plain.address() as AddressInfo).port },
+    pop: pop.pop,
+    fingerprint: pop.transfers.fingerprint,
+    port: pop.transfers.address?.port,
+    plainPort: (plain.address() as AddressInfo).port,
   },
 });

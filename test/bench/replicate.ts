@@ -94,11 +94,17 @@ export async function run(_options: { json: boolean }) {
     const of = (who: 'ours' | 'peer', what: keyof Sample) => median(samples.map((one) => one[who][what]));
     const cpu = (who: 'ours' | 'peer') => ({ receiver: of(who, 'receiver'), sender: of(who, 'sender') });
     const result = {
-      ...{ name: 'replicate', unit: 'MB/s', ours: of('ours', 'rate'), peer: of('peer', 'rate') },
+      name: 'replicate',
+      unit: 'MB/s',
+      ours: of('ours', 'rate'),
+      peer: of('peer', 'rate'),
       ratio: median(samples.map(({ ours, peer }) => ours.rate / peer.rate)),
       runs: samples.map(({ ours }) => ours.rate),
-      ...{ peerRuns: samples.map(({ peer }) => peer.rate), cpuSecondsPerGB: cpu('ours') },
-      ...{ peerCpuSecondsPerGB: cpu('peer'), latency, objects },
+      peerRuns: samples.map(({ peer }) => peer.rate),
+      cpuSecondsPerGB: cpu('ours'),
+      peerCpuSecondsPerGB: cpu('peer'),
+      latency,
+      objects,
     };
     say(`CPU s/GB: receiver ${result.cpuSecondsPerGB.receiver}, sender ${result.cpuSecondsPerGB.sender}`);
     say(`median latency of hits: idle ${latency.idleMs} ms, during a transfer ${latency.busyMs} ms`);

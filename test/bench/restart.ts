@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { Agent, get } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { HEALTH_PATH } from '../../node/http/probes.ts';
+import { HEALTH_PATH } from '../../node/http/admission/probes.ts';
 import type { Result } from '../../node/rpc/methods/methods.ts';
 import { ANSWER_TTL_SECONDS } from '../../protocol/routing/drains.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
@@ -121,7 +121,9 @@ export async function run(): Promise<BenchResult> {
     scratch((remove) => process.on('exit', remove)),
     POPS,
     {
-      ...{ origin: origin.url, addresses: ADDRESSES, epoch: '30s' },
+      origin: origin.url,
+      addresses: ADDRESSES,
+      epoch: '30s',
       flags: (index) => ['--http', `${ADDRESSES[index]}:${port}`],
     },
   );

@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import { loadIdentity } from '../../node/cluster/identity.ts';
 import { loadConfig } from '../../node/config/config.ts';
 import { systemClock } from '../../node/platform/clock.ts';
-import type { Trace } from '../../node/policies/trace.ts';
+import type { Trace } from '../../node/simulation/trace.ts';
 import { openDirectory } from '../../node/storage/disk.ts';
 import { openBlobFiles, openDatabase, openStore, type Store } from '../../node/storage/storage.ts';
 import { type Key16, key16Of, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
@@ -51,7 +51,10 @@ async function openPop(dataDir: string, budget: number, demand: DemandClock) {
   const database = await openDatabase(config, world);
   const identity = await loadIdentity(config, Date.now());
   const store = await openStore(config, identity, new Sites(identity.charter), true, database, {
-    ...{ ...world, demand, clock: systemClock, yieldTurn: () => setImmediate() },
+    ...world,
+    demand,
+    clock: systemClock,
+    yieldTurn: () => setImmediate(),
     openBlobs: openBlobFiles(config, identity, world),
     openDisk: (name) => openDirectory(join(dataDir, name)),
   });
@@ -64,8 +67,16 @@ async function storeResponse({ replicas, blobs }: Store, key: ResourceKey, size:
   const body = size <= MAX_BODY_BYTES ? bytes : undefined;
   const content = body ? chunkHashOf(body) : await blobs.put(bytes);
   await replicas.store(replicas.begin(key, key16Of(key, SECRET), SITE), {
-    ...{ variant: '', status: 200, headers: [], tags: [], content, size, body },
-    ...{ requestedAt: 0, receivedAt: 0, source: 'client' },
+    variant: '',
+    status: 200,
+    headers: [],
+    tags: [],
+    content,
+    size,
+    body,
+    requestedAt: 0,
+    receivedAt: 0,
+    source: 'client',
   });
 }
 

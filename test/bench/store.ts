@@ -76,8 +76,12 @@ type EntryOf = Awaited<ReturnType<typeof entriesOf>>;
 
 const open = async (directory: string) =>
   SegmentStore.open({
-    ...{ disk: await openDirectory(directory), clock: systemClock, log: silentLog },
-    ...{ metrics: new CountingMetrics(), secret: new Uint8Array(32), random },
+    disk: await openDirectory(directory),
+    clock: systemClock,
+    log: silentLog,
+    metrics: new CountingMetrics(),
+    secret: new Uint8Array(32),
+    random,
     capacity: OBJECTS,
     budgetBytes: OBJECTS * BUDGET_PER_OBJECT,
     policy: usePolicy,
@@ -178,7 +182,11 @@ export async function run(_options: { json: boolean }) {
     const hitRatio = await hitRatios(directory);
     say(JSON.stringify(hitRatio));
     return {
-      ...{ name: 'store', unit: 'stores/s', ours: stores.perSecond, peer, ratio: stores.perSecond / peer },
+      name: 'store',
+      unit: 'stores/s',
+      ours: stores.perSecond,
+      peer,
+      ratio: stores.perSecond / peer,
       runs: [stores.perSecond],
       rows: { objects, stores, writtenPerStoredByte, coldReads, daemon, hitRatio },
     };

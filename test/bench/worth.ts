@@ -1,11 +1,11 @@
 import { resolve } from 'node:path';
 import { nullLoad } from '../../node/demo/load/null.ts';
 import { readLogFile } from '../../node/ingest/log-reader.ts';
-import { ringLayout } from '../../node/policies/layout.ts';
-import { REACTIVE_POLICIES } from '../../node/policies/policies.ts';
-import { PresagePolicy } from '../../node/policies/presage.ts';
-import { type Policy, Replay } from '../../node/policies/replay.ts';
-import { type Trace, TraceBuilder, topLevelDomain } from '../../node/policies/trace.ts';
+import { ringLayout } from '../../node/simulation/layout.ts';
+import { REACTIVE_POLICIES } from '../../node/simulation/policies.ts';
+import { PresagePolicy } from '../../node/simulation/presage.ts';
+import { type Policy, Replay } from '../../node/simulation/replay.ts';
+import { type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
 
 const LOGS = [
@@ -74,7 +74,10 @@ export async function run(_options: { json: boolean }) {
       const play = (policy: Policy) => new Replay(trace, options, policy).run();
       const [ours, peer] = [play(new PresagePolicy()), play(cooperative)];
       rows.push({
-        ...{ log, storage: share, ours: ours.latencyMs.mean, peer: peer.latencyMs.mean },
+        log,
+        storage: share,
+        ours: ours.latencyMs.mean,
+        peer: peer.latencyMs.mean,
         latency: ours.latencyMs.mean / peer.latencyMs.mean,
         originBytes: ours.originBytes / peer.originBytes,
         unused: ours.wastedBytes / Math.max(1, ours.prefetchedBytes),

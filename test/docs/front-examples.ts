@@ -5,8 +5,14 @@ import type { FrontKind } from '../../protocol/invalidation/fronts.ts';
 function example(kind: FrontKind): string {
   const { log, configure } = ADAPTERS[kind];
   const files = configure({
-    ...{ kind, log, name: 'fra1', hosts: ['www.example.net'], secret: 'SECRET-OF-THE-POP' },
-    ...{ leaseSeconds: 60, cache: '/var/cache/presage-nginx', servesStale: true },
+    kind,
+    log,
+    name: 'fra1',
+    hosts: ['www.example.net'],
+    secret: 'SECRET-OF-THE-POP',
+    leaseSeconds: 60,
+    cache: '/var/cache/presage-nginx',
+    servesStale: true,
     address: { host: '127.0.0.1', port: 80 },
     daemon: { host: '127.0.0.1', port: 8080 },
     backups: [{ host: '10.0.0.2', port: 8080 }],

@@ -73,7 +73,9 @@ export async function startCluster(
   for (const [index, name] of names.entries()) {
     mkdirSync(join(directory, name));
     const fields = {
-      ...{ name, region: regions[index] ?? 'r0', addressesV4: [addressOf(index)] },
+      name,
+      region: regions[index] ?? 'r0',
+      addressesV4: [addressOf(index)],
       ...(options.httpPorts && { http: options.httpPorts[index] ?? 0 }),
     };
     files.push(await createPop(operator, fields, { directory: join(directory, name), now: Date.now() }));

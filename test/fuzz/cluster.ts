@@ -40,14 +40,23 @@ export class FuzzedCluster {
     const network = new ClusterNetwork(
       new VirtualNetwork(new CoalescingClock(clock), random, drawn.network),
       {
-        ...{ clock, random, revocations: { read: readRevocations } },
+        clock,
+        random,
+        revocations: { read: readRevocations },
         tap: { rejected: (_by, _author, topic, code) => this.refused(topic, code) },
       },
     );
     const env = { PRESAGE_STORAGE_OBJECTS: '10000', PRESAGE_MEMORY_HISTORY: '8MiB' };
     const common = {
-      ...{ clock, network, random, config: loadConfig({ env, cwd: '/' }), work: new SharedWork() },
-      ...{ disk: drawn.disk, speed: drawn.speed, logLines: 50, happened: () => undefined },
+      clock,
+      network,
+      random,
+      config: loadConfig({ env, cwd: '/' }),
+      work: new SharedWork(),
+      disk: drawn.disk,
+      speed: drawn.speed,
+      logLines: 50,
+      happened: () => undefined,
       origin: new VirtualOrigin(drawn.resources, random, drawn.origin),
     };
     const [first, second] = credentialsOf(2, 2, charterOf(EPOCH_MS, drawn.speed));

@@ -141,7 +141,12 @@ export async function fuzz(target: Target, options: FuzzOptions): Promise<Report
     } else slowestMs = Math.max(slowestMs, tookMs);
   }
   return {
-    ...{ target: target.name, inputs, accepted, refused, outcomes: outcomes.size },
-    ...{ slowestMs: Math.round(slowestMs * 10) / 10, findings },
+    target: target.name,
+    inputs,
+    accepted,
+    refused,
+    outcomes: outcomes.size,
+    slowestMs: Math.round(slowestMs * 10) / 10,
+    findings,
   };
 }

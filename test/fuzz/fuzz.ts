@@ -84,7 +84,9 @@ async function part(target: string, inputs: number, seed: number): Promise<Repor
   const input = existsSync(file) ? readFileSync(file) : Buffer.alloc(0);
   rmSync(directory, { recursive: true });
   const finding: Finding = {
-    ...{ target, what: outcome.how, bytes: input.length },
+    target,
+    what: outcome.how,
+    bytes: input.length,
     input: input.subarray(0, 4_096).toString('hex'),
   };
   const none = { accepted: 0, refused: {}, outcomes: 0, slowestMs: 0 };

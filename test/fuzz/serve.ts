@@ -1,6 +1,6 @@
 import { type IncomingMessage, ServerResponse } from 'node:http';
-import { variantOf, varyNames } from '../../node/http/caching/vary.ts';
 import { Edge } from '../../node/http/edge.ts';
+import { variantOf, varyNames } from '../../node/http/semantics/vary.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { key16Of, type RegionId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
@@ -24,14 +24,22 @@ const site: Site = {
   secret: new Uint8Array(32),
   allow: ['*'],
   normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
-  ...{ private: false, shield: 'off', prefetch: true, cutOff: 'serve-stale' },
+  private: false,
+  shield: 'off',
+  prefetch: true,
+  cutOff: 'serve-stale',
 };
 const index = new MemoryIndex();
 const metrics = new CountingMetrics();
 const edge = new Edge(
   { name: 'pop', maxObjectBytes: 1_000, staleIfErrorSeconds: 3600 },
   {
-    ...{ index, metrics, clock: new StepClock(), log: silentLog, site: () => site, observe: () => undefined },
+    index,
+    metrics,
+    clock: new StepClock(),
+    log: silentLog,
+    site: () => site,
+    observe: () => undefined,
     blobs: { peek: () => BODY } as Partial<Blobs> as Blobs,
     fill: { fill: async () => undefined },
     origin: {
@@ -53,15 +61,27 @@ export async function serve({ status, headers }: Pick<Replica, 'status' | 'heade
   index.replicas.clear();
   const names = varyNames(headers);
   const stored = await index.store(index.begin(KEY, key16Of(KEY, site.secret), site.id), {
-    ...{ status, headers, variant: names === '*' ? '' : variantOf(names, () => []) },
-    ...{ content: 'ab'.repeat(32) as Replica['content'], size: BODY.length, tags: [], source: 'client' },
-    ...{ requestedAt: START, receivedAt: START },
+    status,
+    headers,
+    variant: names === '*' ? '' : variantOf(names, () => []),
+    content: 'ab'.repeat(32) as Replica['content'],
+    size: BODY.length,
+    tags: [],
+    source: 'client',
+    requestedAt: START,
+    receivedAt: START,
   });
   const message = {
-    ...{ method: 'GET', url: '/a', rawHeaders: ['Host', 'shop.example'], headers: {} },
+    method: 'GET',
+    url: '/a',
+    rawHeaders: ['Host', 'shop.example'],
+    headers: {},
     // Loopback has no quotas, which would never refill with a clock that stands still.
     socket: { remoteAddress: '127.0.0.1' },
-    ...{ httpVersionMajor: 1, httpVersionMinor: 1, complete: true, readableEnded: true },
+    httpVersionMajor: 1,
+    httpVersionMinor: 1,
+    complete: true,
+    readableEnded: true,
   } as unknown as IncomingMessage;
   const response = new ServerResponse(message);
   edge.handle(message, response);

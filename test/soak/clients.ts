@@ -45,7 +45,9 @@ export class Clients {
       const pop = randomInt(POPS.length);
       if (pop === this.avoided) continue;
       const connection = new Client(this.#pops.at(pop).ready.http ?? '', {
-        ...{ allowH2: randomInt(2) === 0, headersTimeout: TIMEOUT_MS, bodyTimeout: TIMEOUT_MS },
+        allowH2: randomInt(2) === 0,
+        headersTimeout: TIMEOUT_MS,
+        bodyTimeout: TIMEOUT_MS,
         connect: { ca: ONE.certificate, servername: HOST, timeout: TIMEOUT_MS },
       });
       this.#connections.set(connection, pop);

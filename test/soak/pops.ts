@@ -58,7 +58,11 @@ export class Pops {
       ...['--storage-max-object', '2MiB', '--access-log', 'json', '--access-log-sample', '0.01'],
     ];
     const cluster = await startCluster(directory, POPS.length, {
-      ...{ origin, links, flags, epoch: '10s', addresses: POPS.map(addressOf) },
+      origin,
+      links,
+      flags,
+      epoch: '10s',
+      addresses: POPS.map(addressOf),
     });
     const pops = new Pops(cluster, links, options, journal);
     await cluster.meshed();

@@ -23,7 +23,11 @@ async function startAuthority(directory: string, dns: string): Promise<{ url: st
   const config = {
     listenAddress: `127.0.0.1:${listen}`,
     managementListenAddress: `127.0.0.1:${management}`,
-    ...{ certificate, privateKey: key, httpPort: 5002, tlsPort: 5001, ocspResponderURL: '' },
+    certificate,
+    privateKey: key,
+    httpPort: 5002,
+    tlsPort: 5001,
+    ocspResponderURL: '',
     externalAccountBindingRequired: false,
   };
   const file = join(directory, 'pebble.json');

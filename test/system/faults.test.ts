@@ -101,7 +101,9 @@ beforeAll(async () => {
     scratch((fn) => cleanups.push(fn)),
     SIZE,
     {
-      ...{ origin: origin.url, links, epoch: '1s' },
+      origin: origin.url,
+      links,
+      epoch: '1s',
       site: `cutOff = "serve-stale"\n[[sites]]\nid = "strict"\nhosts = ["${STRICT}"]\norigin = "${origin.url}"\ncutOff = "revalidate"\n`,
     },
   );

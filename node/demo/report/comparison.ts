@@ -1,7 +1,7 @@
-import { LeastRecentlyUsed } from '../../policies/eviction-order.ts';
-import { ringLayout } from '../../policies/layout.ts';
-import { Replay } from '../../policies/replay.ts';
-import { type Trace, TraceBuilder } from '../../policies/trace.ts';
+import { LeastRecentlyUsed } from '../../simulation/eviction-order.ts';
+import { ringLayout } from '../../simulation/layout.ts';
+import { Replay } from '../../simulation/replay.ts';
+import { type Trace, TraceBuilder } from '../../simulation/trace.ts';
 import type { ClientResult } from '../cluster/clients.ts';
 import { ORIGIN_PACE, type OriginFetch } from '../cluster/origin.ts';
 import { itemAt } from '../load/load.ts';

@@ -39,8 +39,19 @@ export const HEX = last((tokens) => decoded(tokens.words().join(''), 'hex'));
 export const BASE64 = last((tokens) => decoded(tokens.words().join(''), 'base64'));
 
 export const ALGORITHM = unsigned(1, {
-  ...{ RSAMD5: 1, DH: 2, DSA: 3, RSASHA1: 5, NSEC3DSA: 6, NSEC3RSASHA1: 7, RSASHA256: 8, RSASHA512: 10 },
-  ...{ ECCGOST: 12, ECDSAP256SHA256: 13, ECDSAP384SHA384: 14, ED25519: 15, ED448: 16 },
+  RSAMD5: 1,
+  DH: 2,
+  DSA: 3,
+  RSASHA1: 5,
+  NSEC3DSA: 6,
+  NSEC3RSASHA1: 7,
+  RSASHA256: 8,
+  RSASHA512: 10,
+  ECCGOST: 12,
+  ECDSAP256SHA256: 13,
+  ECDSAP384SHA384: 14,
+  ED25519: 15,
+  ED448: 16,
 });
 export const DIGEST_TYPE = unsigned(1, { 'SHA-1': 1, 'SHA-256': 2, 'SHA-384': 4 });
 /** RFC 4398 §2.1. */

@@ -1,7 +1,7 @@
 import type { FrontKind } from '../../../protocol/invalidation/fronts.ts';
 import type { Endpoint } from '../../config/units.ts';
-import type { Fields } from '../../http/caching/fields.ts';
-import type { RequestHead } from '../../http/connections/messages.ts';
+import type { RequestHead } from '../../http/messages/messages.ts';
+import type { Fields } from '../../http/semantics/fields.ts';
 
 export interface FrontSettings {
   readonly kind: FrontKind;

@@ -1,6 +1,6 @@
 import { basename, dirname } from 'node:path';
 import { printEndpoint } from '../../config/units.ts';
-import { hostOf } from '../../http/connections/messages.ts';
+import { hostOf } from '../../http/messages/messages.ts';
 import type { Adapter, Layout } from './adapter.ts';
 import { leaseOnly } from './lease.ts';
 import { forEachConcurrently, refusal, requestHead } from './request.ts';

@@ -1,7 +1,7 @@
 import { printEndpoint } from '../../config/units.ts';
-import { linesOf, membersOf } from '../../http/caching/fields.ts';
-import { ageValue } from '../../http/caching/freshness.ts';
-import { OTHER_CACHE_CONTROL } from '../../http/caching/policy.ts';
+import { linesOf, membersOf } from '../../http/semantics/fields.ts';
+import { ageValue } from '../../http/semantics/freshness.ts';
+import { OTHER_CACHE_CONTROL } from '../../http/semantics/policy.ts';
 import type { Adapter, Layout } from './adapter.ts';
 
 /** Directives that could extend a lease. */

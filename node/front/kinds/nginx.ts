@@ -2,8 +2,8 @@ import { hash } from 'node:crypto';
 import { opendir, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { printEndpoint } from '../../config/units.ts';
-import { varyNames } from '../../http/caching/vary.ts';
-import { headerOf } from '../../http/connections/messages.ts';
+import { headerOf } from '../../http/messages/messages.ts';
+import { varyNames } from '../../http/semantics/vary.ts';
 import type { Adapter, Layout } from './adapter.ts';
 import { forEachConcurrently } from './request.ts';
 

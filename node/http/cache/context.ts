@@ -1,8 +1,8 @@
-import type { Part } from '../../../protocol/catalogue/replica-worth.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import type { Part } from '../../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
@@ -11,20 +11,20 @@ import type { ArrivingReplica, Replica, ReplicaIndex, ReplicaSource } from '../.
 import { STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
-import type { Heuristic } from '../caching/freshness.ts';
-import { RANGES_MAX } from '../caching/ranges.ts';
-import { type Terms, termsOf } from '../caching/terms.ts';
-import type { ResponseHead } from '../caching/variants.ts';
-import { VARIANT_LENGTH_MAX } from '../caching/vary.ts';
-import type { OriginClient } from '../connections/origin.ts';
-import { HEADER_BYTES_MAX } from '../connections/request-head.ts';
+import type { QuotaOptions } from '../admission/quotas.ts';
+import type { Resolved } from '../admission/request.ts';
+import { HEADER_BYTES_MAX } from '../messages/messages.ts';
+import type { OriginClient } from '../origins/origin.ts';
+import type { Heuristic } from '../semantics/freshness.ts';
+import { RANGES_MAX } from '../semantics/ranges.ts';
+import { type Terms, termsOf } from '../semantics/terms.ts';
+import type { ResponseHead } from '../semantics/variants.ts';
+import { VARIANT_LENGTH_MAX } from '../semantics/vary.ts';
 import { EquivalentUrls } from './equivalent-urls.ts';
 import type { Lender } from './lender.ts';
 import type { Demand, ServedRequest } from './observation.ts';
 import { PartialResponses } from './partial-responses.ts';
 import { ProxiedStreams } from './proxied-streams.ts';
-import type { QuotaOptions } from './quotas.ts';
-import type { Resolved } from './request.ts';
 import { ruleOf, type SiteSettings, StoredResponse } from './stored-response.ts';
 
 /** Maximum number of variants per resource, since clients can create them. */

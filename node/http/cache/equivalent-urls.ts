@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
-import { type SearchVariance, significantQuery } from '../caching/search-variance.ts';
+import { type SearchVariance, significantQuery } from '../semantics/search-variance.ts';
 
 /** Maximum number of paths with No-Vary-Search rules. */
 const PATHS_MAX = 4_096;

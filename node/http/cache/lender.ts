@@ -1,5 +1,5 @@
 import type { Key16 } from '../../../protocol/ids.ts';
-import type { HttpRequest, HttpResponse } from '../connections/messages.ts';
+import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import type { StoredResponse } from './stored-response.ts';
 
 /** A response to a front, which may not cache it unless it gets a lease. */

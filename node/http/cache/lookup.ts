@@ -4,10 +4,10 @@ import { key16Of } from '../../../protocol/ids.ts';
 import type { Validity } from '../../../protocol/replica.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/sites/key.ts';
 import { SIGNATURE } from '../../../protocol/sites/signed-url.ts';
-import { INVALID } from '../caching/directives.ts';
-import type { RequestLines } from '../caching/vary.ts';
+import type { EdgeRequest, Resolved } from '../admission/request.ts';
+import { INVALID } from '../semantics/directives.ts';
+import type { RequestLines } from '../semantics/vary.ts';
 import type { HitContext } from './context.ts';
-import type { EdgeRequest, Resolved } from './request.ts';
 import type { Aged, StoredResponse } from './stored-response.ts';
 
 /** Maximum number of memoized request targets. */

@@ -1,10 +1,10 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { BlobHash, Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
-import type { Fields } from '../caching/fields.ts';
-import type { RequestHead } from '../connections/messages.ts';
-import type { Body } from '../scanning/text.ts';
-import type { Client } from './client.ts';
-import type { Sent } from './response.ts';
+import type { Client } from '../admission/client.ts';
+import type { Sent } from '../delivery/delivery.ts';
+import type { Body } from '../formats/text.ts';
+import type { RequestHead } from '../messages/messages.ts';
+import type { Fields } from '../semantics/fields.ts';
 import type { StoredResponse } from './stored-response.ts';
 
 /**

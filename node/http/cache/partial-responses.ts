@@ -6,14 +6,14 @@ import type { DemandClock } from '../../../protocol/ports/clock.ts';
 import type { FetchTicket, ReplicaIndex } from '../../../protocol/replica.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { areStorable, tagsFit } from '../../../protocol/wire/http-metadata.ts';
-import { type Fields, firstOf } from '../caching/fields.ts';
-import { ageValue } from '../caching/freshness.ts';
-import { type ContentRange, OF_MESSAGE, rangeIn } from '../caching/ranges.ts';
-import { surrogateKeysOf } from '../caching/surrogate-keys.ts';
-import { type Terms, whyNotStored } from '../caching/terms.ts';
-import { type ResponseHead, variantFor } from '../caching/variants.ts';
-import type { RequestLines } from '../caching/vary.ts';
-import type { Resolved, ResolvedRequest } from './request.ts';
+import type { Resolved, ResolvedRequest } from '../admission/request.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
+import { ageValue } from '../semantics/freshness.ts';
+import { type ContentRange, OF_MESSAGE, rangeIn } from '../semantics/ranges.ts';
+import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
+import { type Terms, whyNotStored } from '../semantics/terms.ts';
+import { type ResponseHead, variantFor } from '../semantics/variants.ts';
+import type { RequestLines } from '../semantics/vary.ts';
 import { type Aged, type Fetched, storedFields } from './stored-response.ts';
 
 /** Maximum memory of all partial responses, bytes. */

@@ -2,15 +2,15 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
 import { fileOfHead, type SlicedFile } from '../../../protocol/slices.ts';
-import { formatDate, parseDate } from '../caching/date.ts';
-import { type Fields, firstOf, linesOf, membersOf } from '../caching/fields.ts';
-import { ageValue, type Heuristic, initialAge, type StaleLimits } from '../caching/freshness.ts';
-import { markPrivate } from '../caching/policy.ts';
-import { type SearchVariance, searchVariance } from '../caching/search-variance.ts';
-import { type Rule, termsOf } from '../caching/terms.ts';
-import { suits, variantFor } from '../caching/variants.ts';
-import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from '../caching/vary.ts';
-import type { OriginResponse } from '../connections/origin.ts';
+import type { OriginResponse } from '../origins/origin.ts';
+import { formatDate, parseDate } from '../semantics/date.ts';
+import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
+import { ageValue, type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
+import { markPrivate } from '../semantics/policy.ts';
+import { type SearchVariance, searchVariance } from '../semantics/search-variance.ts';
+import { type Rule, termsOf } from '../semantics/terms.ts';
+import { suits, variantFor } from '../semantics/variants.ts';
+import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from '../semantics/vary.ts';
 
 /** Fields that the edge writes itself when it serves a stored response. */
 const OWN = new Set(['content-length', 'age', 'connection', 'via', 'cache-status', 'transfer-encoding']);

@@ -1,5 +1,5 @@
 import { validateHeaderName, validateHeaderValue } from 'node:http';
-import { forEachLine } from '../caching/fields.ts';
+import { forEachLine } from '../semantics/fields.ts';
 import { encodeFields } from './hpack.ts';
 
 const PSEUDO_HEADERS = [':method', ':scheme', ':path', ':authority'];

@@ -1,4 +1,4 @@
-import { forEachLine } from '../caching/fields.ts';
+import { forEachLine } from '../semantics/fields.ts';
 import { EMPTY, ERROR, ensure } from './frames.ts';
 import { decodeHuffman } from './huffman.ts';
 

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ListenerSpec } from '../../config/listeners.ts';
-import { Acceptors } from '../connections/acceptors.ts';
+import { Acceptors } from '../listeners/acceptors.ts';
 
 const WILDCARDS = new Set(['::', '0.0.0.0']);
 

@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { hash32 } from '../../../protocol/math/rendezvous.ts';
-import type { SharedCounts } from '../connections/connections.ts';
+import type { SharedCounts } from '../listeners/connections.ts';
 
 /** Clients share counters by their hash. */
 const COUNTERS = 1 << 16;

@@ -3,7 +3,7 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Invalidations, Replica } from '../../../protocol/replica.ts';
-import type { ResolvedRequest } from '../cache/request.ts';
+import type { ResolvedRequest } from '../admission/request.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { EdgeCore } from '../edge.ts';
 import type { ChangeCounters } from './change-counters.ts';

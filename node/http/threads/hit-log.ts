@@ -1,10 +1,10 @@
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Resolved } from '../admission/request.ts';
 import type { FinishedRequest } from '../cache/observation.ts';
-import type { Resolved } from '../cache/request.ts';
-import type { Fields } from '../caching/fields.ts';
 import type { EdgeCore } from '../edge.ts';
 import type { OnServed } from '../memory-hits.ts';
+import type { Fields } from '../semantics/fields.ts';
 
 /** Maximum number of rows that wait for the main thread, and the maximum length of their texts. */
 const ROWS_MAX = 8_192;

@@ -1,5 +1,5 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
-import type { RequestHead } from '../connections/messages.ts';
+import type { RequestHead } from '../messages/messages.ts';
 import type { Copy } from './copies.ts';
 
 /** A batch leaves before the end of the turn if it has this many frames or bytes, so that both threads have work. */

@@ -1,4 +1,4 @@
-import type { ClientSocket, HttpRequest } from '../connections/messages.ts';
+import type { ClientSocket, HttpRequest } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
 import { CopySender, type CopySenderDeps } from './copy-sender.ts';
 import { Link, type LinkEnd, type RelayedRequest } from './link.ts';

@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { validateHeaderName, validateHeaderValue } from 'node:http';
-import { forEachLine } from '../caching/fields.ts';
-import type { HttpResponse } from '../connections/messages.ts';
+import type { HttpResponse } from '../messages/messages.ts';
+import { forEachLine } from '../semantics/fields.ts';
 import type { Frame, Link, NamedFields, RelayedRequest } from './link.ts';
 
 /** Bytes that may be written before the client's thread must confirm that it has sent them. */

@@ -1,7 +1,7 @@
 import { type Remote, startThread, type Thread } from '../../../forecasting/workers/thread.ts';
 import { coded, codeOf } from '../../../protocol/errors.ts';
 import { publishReport } from '../../platform/thread-report.ts';
-import type { ListenerPlan, ThreadState } from '../connections/listeners.ts';
+import type { ListenerPlan, ThreadState } from '../listeners/listeners.ts';
 import { totalsOf } from './connection-counts.ts';
 import type { CopySenderDeps } from './copy-sender.ts';
 import { replayHits } from './hit-log.ts';

@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { declareLimit } from '../../../protocol/ports/metrics.ts';
 import type { Invalidations } from '../../../protocol/replica.ts';
 import type { ListenerSpec } from '../../config/listeners.ts';
-import type { ListenerGroup, ListenerPlan, ThreadState } from '../connections/listeners.ts';
 import type { EdgeCore } from '../edge.ts';
+import type { ListenerGroup, ListenerPlan, ThreadState } from '../listeners/listeners.ts';
 import { type Binding, canSharePorts, chooseAddresses } from './addresses.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { connectionTable, totalsOf } from './connection-counts.ts';
@@ -37,7 +37,10 @@ export class HttpThreads implements ListenerGroup {
     const { options, via, pop, deps } = edge.context;
     const changes = new ChangeCounters();
     const settings: WorkerSettings = {
-      ...{ ...rest, options, via, pop },
+      ...rest,
+      options,
+      via,
+      pop,
       demand: { offsetMs: deps.demand.at(0), speed: deps.demand.speed },
       hasLender: deps.lender !== undefined,
       changes: changes.memory,

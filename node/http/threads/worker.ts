@@ -8,14 +8,14 @@ import type { Replica } from '../../../protocol/replica.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { collectGarbage } from '../../platform/memory.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
-import { Clients } from '../cache/client.ts';
+import { Clients } from '../admission/client.ts';
 import type { HitContext } from '../cache/context.ts';
 import { EquivalentUrls } from '../cache/equivalent-urls.ts';
 import { Lookup } from '../cache/lookup.ts';
 import { StoredResponse } from '../cache/stored-response.ts';
-import { type ListenerPlan, Listeners } from '../connections/listeners.ts';
-import type { HttpRequest, HttpResponse } from '../connections/messages.ts';
+import { type ListenerPlan, Listeners } from '../listeners/listeners.ts';
 import { MemoryHits } from '../memory-hits.ts';
+import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { type ConnectionTable, countsOf } from './connection-counts.ts';
 import { Copies } from './copies.ts';
@@ -148,7 +148,10 @@ export class HttpWorker {
 function hitContext({ options, via, pop, demand, hasLender }: WorkerSettings, copies: Copies): HitContext {
   const parsed = new WeakMap<Replica, StoredResponse>();
   return {
-    ...{ options, via, pop, equivalentUrls: new EquivalentUrls() },
+    options,
+    via,
+    pop,
+    equivalentUrls: new EquivalentUrls(),
     stored(replica, site = { private: false }) {
       const known = parsed.get(replica);
       if (known) return known;

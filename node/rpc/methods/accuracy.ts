@@ -7,10 +7,10 @@ import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
-import { choice, count, instant, list, nullable, number, text } from './fields.ts';
+import { choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
+import { type Naming, popName, regionOf } from '../results/names.ts';
+import { accuracyFields, accuracyValues } from '../results/retired.ts';
 import { ASK_MS, method } from './method.ts';
-import { type Naming, popName, regionOf } from './names.ts';
-import { accuracyFields, accuracyValues } from './retired.ts';
 
 /** Weights are integers, thousandths. */
 const MILLI = 1_000;
@@ -121,7 +121,10 @@ export const accuracy = method({
     const { worth } = daemon.store.replicas.catalogue;
     return {
       proposers: members.map(({ pop, weight, missed }) => ({
-        ...{ pop, name: popName(daemon, pop), weight: weight / MILLI, missed },
+        pop,
+        name: popName(daemon, pop),
+        weight: weight / MILLI,
+        missed,
       })),
       forecasts: status.forecastAccuracy
         .filter((row) => region === undefined || row.region === region)
@@ -154,7 +157,11 @@ export const accuracy = method({
 function networkOf({ trainer }: Needs): Accuracy['network'] {
   const { state, trainedAt, trial, adopted, refused, failed } = trainer.status;
   return {
-    ...{ state, adopted, refused, failed, trainedAt: trainedAt ?? null },
+    state,
+    adopted,
+    refused,
+    failed,
+    trainedAt: trainedAt ?? null,
     triedOn: trial?.series ?? null,
     errorWithout: trial?.without ?? null,
     errorWith: trial?.with ?? null,
@@ -165,8 +172,13 @@ const copiesTable = (found: Accuracy): string =>
   table(
     ['copies for', '>copies', '>bytes', '>used', '>evicted unused', '>waiting', '>trust'],
     found.copies.map((one) => [
-      ...[one.kind, one.copies, bytes(one.bytes), bytes(one.usedBytes), bytes(one.evictedBytes)],
-      ...[bytes(one.waitingBytes), one.copies === 0 ? null : decimal(one.trust)],
+      one.kind,
+      one.copies,
+      bytes(one.bytes),
+      bytes(one.usedBytes),
+      bytes(one.evictedBytes),
+      bytes(one.waitingBytes),
+      one.copies === 0 ? null : decimal(one.trust),
     ]),
   );
 
@@ -187,7 +199,9 @@ function networkLine({ network: { trainedAt, triedOn, errorWithout, errorWith } 
 function signalsTable({ signals }: Accuracy): string[] {
   if (signals.length === 0) return [];
   const rows = signals.map(({ source, judged, open, uplift, gain, trust }) => [
-    ...[source, judged, open],
+    source,
+    judged,
+    open,
     ...(judged === 0 ? [null, null, null] : [decimal(uplift), decimal(gain), percent(trust)]),
   ]);
   return [table(['signals', '>judged', '>open', '>uplift', '>gain', '>trust'], rows)];
@@ -198,8 +212,15 @@ function forecastsTable({ forecasts }: Accuracy): string {
   const titles = ['proposer', 'model', 'class', 'region', 'step', '>samples', '>MASE', '>wAPE', '>bias'];
   const rows = forecasts.flatMap((one) =>
     one.steps.map((step) => [
-      ...[one.proposer, one.model, one.class, one.region, step.step, step.samples],
-      ...[decimal(step.error), percent(step.wape), percent(step.bias)],
+      one.proposer,
+      one.model,
+      one.class,
+      one.region,
+      step.step,
+      step.samples,
+      decimal(step.error),
+      percent(step.wape),
+      percent(step.bias),
       percent(step.coverage),
       decimal(step.pinball),
       decimal(one.weight),

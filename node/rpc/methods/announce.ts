@@ -2,9 +2,9 @@ import * as v from 'valibot';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { instant as formatInstant, printable } from '../../platform/terminal.ts';
-import { boolean, count, instant, named, text } from './fields.ts';
+import { boolean, count, instant, named, text } from '../results/fields.ts';
+import { type Naming, namedResource, regionOf } from '../results/names.ts';
 import { method } from './method.ts';
-import { type Naming, namedResource, regionOf } from './names.ts';
 
 /** Expected requests by default: enough for a copy at every PoP of a large cluster. */
 const EXPECTED_REQUESTS = 1_000;

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import type { Explained } from '../../config/config.ts';
 import { table } from '../../platform/terminal.ts';
-import { choice, list, nullable, text } from './fields.ts';
+import { choice, list, nullable, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 /** `presage config` prints the configuration without this call, unless it is given `--running`. */
@@ -29,7 +29,8 @@ export const config = method({
 
   print({ file, values }) {
     const rows = values.map(({ key, value, source, from }) => [
-      ...[key, value],
+      key,
+      value,
       source === 'default' || source === 'unset' ? source : `${source} ${from}`,
     ]);
     const shown = table(['key', 'value', 'source'], rows);

@@ -11,8 +11,8 @@ import {
   exitCode,
   WAITING_OPTIONS,
   waiting,
-} from './delivery.ts';
-import { choice, instant, integer, text } from './fields.ts';
+} from '../results/delivery.ts';
+import { choice, instant, integer, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 interface Needs extends DeliveryNeeds {

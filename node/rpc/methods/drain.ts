@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { CopierStatus } from '../../../actors/replication/copier.ts';
+import type { CopierStatus } from '../../../actors/placement/copier.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
@@ -15,11 +15,11 @@ import type { Sites } from '../../../protocol/sites/sites.ts';
 import type { Edge } from '../../http/edge.ts';
 import type { Network } from '../../network/network.ts';
 import { printable } from '../../platform/terminal.ts';
-import { type DeliveryNeeds, deliver, delivery, deliveryTable } from './delivery.ts';
-import { drainLines, drainState, drainStateOf } from './drain-state.ts';
-import { boolean, count, integer, list, nullable, text } from './fields.ts';
+import { type DeliveryNeeds, deliver, delivery, deliveryTable } from '../results/delivery.ts';
+import { drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
+import { boolean, count, integer, list, nullable, text } from '../results/fields.ts';
+import { popName } from '../results/names.ts';
 import { ASK_MS, method } from './method.ts';
-import { popName } from './names.ts';
 
 const DAY_MS = 86_400_000;
 /** Longest wait for the acknowledgments of other PoPs, real ms. */

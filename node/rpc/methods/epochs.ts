@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import { bytes, instant as formatInstant, span, table } from '../../platform/terminal.ts';
-import { choice, count, instant, limit, list, nullable, number, text } from './fields.ts';
+import { choice, count, instant, limit, list, nullable, number, text } from '../results/fields.ts';
 import { ASK_MS, method } from './method.ts';
 
 const epoch = v.object({
@@ -49,9 +49,19 @@ export const epochs = method({
     return table(
       [...titles, '>forecasts', '>placed', '>pulls', '>bytes', '>took'],
       rows.map((one) => [
-        ...[one.number, one.height, one.decision?.slice(0, 12), formatInstant(one.endedAt), one.state],
-        ...[one.summaries, one.requests, one.resources, one.forecasts, one.placements],
-        ...[one.pulls, bytes(one.pulledBytes), span(one.tookMs)],
+        one.number,
+        one.height,
+        one.decision?.slice(0, 12),
+        formatInstant(one.endedAt),
+        one.state,
+        one.summaries,
+        one.requests,
+        one.resources,
+        one.forecasts,
+        one.placements,
+        one.pulls,
+        bytes(one.pulledBytes),
+        span(one.tookMs),
       ]),
     );
   },
@@ -60,7 +70,9 @@ export const epochs = method({
 function rowOf(record: ForecasterStatus['epochs'][number]): v.InferOutput<typeof epoch> {
   const { epoch: number, basis, decision, planHash, ...rest } = record;
   return {
-    ...{ ...rest, number, state: basis },
+    ...rest,
+    number,
+    state: basis,
     height: decision?.height ?? null,
     decision: decision?.stateHash ?? null,
     header: decision?.hash ?? null,

@@ -1,20 +1,20 @@
 import * as v from 'valibot';
 import type { ForecastExplanation, PlanState } from '../../../actors/demand/forecaster.ts';
-import type { CopierStatus } from '../../../actors/replication/copier.ts';
+import type { CopierStatus } from '../../../actors/placement/copier.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
-import type { WorthExplanation } from '../../../protocol/catalogue/replica-worth.ts';
 import type { DecidedResource } from '../../../protocol/decision/participant.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import type { CopyKind } from '../../../protocol/placement/copies.ts';
+import type { WorthExplanation } from '../../../protocol/placement/replica-worth.ts';
 import type { CopyRefusal } from '../../../protocol/placement/worth.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Edge } from '../../http/edge.ts';
 import { fields, instant as formatInstant, printable } from '../../platform/terminal.ts';
-import { boolean, choice, instant, list, named, nullable, resource, text } from './fields.ts';
+import { boolean, choice, instant, list, named, nullable, resource, text } from '../results/fields.ts';
+import { keysOf, type Naming, popName, resourceOf, stampText } from '../results/names.ts';
+import { EXCLUSIONS, reasonOf } from '../results/reasons.ts';
 import { ASK_MS, method } from './method.ts';
-import { keysOf, type Naming, popName, resourceOf, stampText } from './names.ts';
-import { EXCLUSIONS, reasonOf } from './reasons.ts';
 
 /** Forecasts and weights are integers, thousandths. */
 const MILLI = 1_000;
@@ -115,7 +115,9 @@ function demandStep(demand: ForecastExplanation['demand'], nameOf: (pop: PopId) 
     code: null,
     at: Math.floor(Math.max(0, ...regions.map(({ last }) => last))),
     facts: {
-      ...{ requests, clients, bytes: size },
+      requests,
+      clients,
+      bytes: size,
       ...Object.fromEntries(regions.map((one) => [`requests in ${one.region}`, one.requests])),
     },
   };
@@ -125,10 +127,14 @@ const forecastSteps = (forecasts: ForecastExplanation['forecasts']): Step[] =>
   forecasts.map(({ region, model, next, mean, upper }) => ({
     step: 'proposals',
     verdict: `${(mean / MILLI).toFixed(1)} requests expected from ${region} (${model})`,
-    ...{ code: null, at: null },
+    code: null,
+    at: null,
     facts: {
-      ...{ region, model },
-      ...{ nextWindow: next / MILLI, horizonMean: mean / MILLI, horizonUpper: upper / MILLI },
+      region,
+      model,
+      nextWindow: next / MILLI,
+      horizonMean: mean / MILLI,
+      horizonUpper: upper / MILLI,
     },
   }));
 
@@ -173,7 +179,10 @@ function agreedSteps(
     const requests = expected / MILLI;
     const verdict = `decided at height ${height}: ${requests.toFixed(2)} requests expected from ${region}; ${use}`;
     return {
-      ...{ step: 'decision', verdict, code: null, at },
+      step: 'decision',
+      verdict,
+      code: null,
+      at,
       facts: { height, hash, region, expected: requests },
     };
   });
@@ -193,7 +202,8 @@ const targetSteps = (
     return {
       step: 'plan',
       verdict: `${region}: ${where}${rest}${own}`,
-      ...{ code: exclusion ?? null, at: null },
+      code: exclusion ?? null,
+      at: null,
       facts: { region, 'place of this PoP': pops.indexOf(self) + 1 || null },
     };
   });
@@ -234,7 +244,9 @@ function worthSteps(explanation: WorthExplanation | undefined): Step[] {
     {
       step: 'plan',
       verdict: refusal ? `no copy ${because}: ${REFUSALS[refusal]}` : `copied ${because}`,
-      ...{ code: refusal ?? null, at: null, facts: { chance, trust } },
+      code: refusal ?? null,
+      at: null,
+      facts: { chance, trust },
     },
   ];
 }
@@ -251,7 +263,9 @@ function transferSteps(result: CopierStatus['result']): Step[] {
     {
       step: 'transfer',
       verdict: stored ? 'copied to this PoP' : `the last copy to this PoP ended with ${result}`,
-      ...{ code: stored ? null : result, at: null, facts: {} },
+      code: stored ? null : result,
+      at: null,
+      facts: {},
     },
   ];
 }
@@ -271,5 +285,7 @@ const servingStep = (
   verdict:
     SERVING[standing] +
     (slices.length > 0 ? `; ${slices.filter(Boolean).length} of ${slices.length} slices are stored` : ''),
-  ...{ code: null, at: null, facts: { source, uses, version: stampText(version), content } },
+  code: null,
+  at: null,
+  facts: { source, uses, version: stampText(version), content },
 });

@@ -10,9 +10,9 @@ import {
   span,
   table,
 } from '../../platform/terminal.ts';
-import { count, instant, list, named, nullable, number, resource, text } from './fields.ts';
+import { count, instant, list, named, nullable, number, resource, text } from '../results/fields.ts';
+import { keysOf, type Naming, regionOf, resourceOf } from '../results/names.ts';
 import { ASK_MS, method } from './method.ts';
-import { keysOf, type Naming, regionOf, resourceOf } from './names.ts';
 
 /** Forecasts are integers, thousandths of a request. */
 const MILLI = 1_000;
@@ -55,7 +55,10 @@ export const forecast = method({
       .sort((a, b) => b.mean - a.mean)
       .map(
         (one): RegionForecast => ({
-          ...{ region: one.region, model: one.model, start: planned.madeAt, stepMs: horizonMs },
+          region: one.region,
+          model: one.model,
+          start: planned.madeAt,
+          stepMs: horizonMs,
           class: one.class === 'burst' ? 'rising' : one.class === 'new' ? 'new' : 'established',
           mean: [one.mean / MILLI],
           lower: [0],

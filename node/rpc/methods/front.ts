@@ -9,7 +9,7 @@ import { FrontCheck } from '../../front/check.ts';
 import { type ClusterFronts, isWildcard } from '../../front/cluster-fronts.ts';
 import { ADAPTERS, frontSettings } from '../../front/settings.ts';
 import { printable } from '../../platform/terminal.ts';
-import { boolean, choice, integer, list, nullable, text } from './fields.ts';
+import { boolean, choice, integer, list, nullable, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 interface Needs {

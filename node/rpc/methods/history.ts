@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { count, instant, integer, list, nullable, number, text } from './fields.ts';
+import { count, instant, integer, list, nullable, number, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 const HOUR_MS = 3_600_000;

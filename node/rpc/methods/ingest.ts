@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import type { ObservationBuffer } from '../../../actors/demand/observer.ts';
 import type { Config } from '../../config/config.ts';
 import type { LogDemand } from '../../ingest/demand.ts';
-import { count, instant, integer, list, text } from './fields.ts';
+import { count, instant, integer, list, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 /** Maximum number of requests in one call. */

@@ -1,9 +1,9 @@
 import * as v from 'valibot';
 import { labelOfKey16, resourceHost } from '../../../protocol/sites/label.ts';
 import { fields } from '../../platform/terminal.ts';
-import { nullable, text } from './fields.ts';
+import { nullable, text } from '../results/fields.ts';
+import { type Naming, resourceOf } from '../results/names.ts';
 import { method } from './method.ts';
-import { type Naming, resourceOf } from './names.ts';
 
 export const link = method({
   summary: 'Print the DNS name of a resource',

@@ -88,6 +88,9 @@ export const bindMethods = <Needs>(
   daemon: Needs,
 ): RpcMethod[] =>
   Object.entries(methods).map(([name, { summary, params, result, call }]) => ({
-    ...{ name, summary, params, result },
+    name,
+    summary,
+    params,
+    result,
     call: (given, context) => call(given, daemon, context),
   }));

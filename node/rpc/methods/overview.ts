@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { decimal, instant as formatInstant, percent, printable, table } from '../../platform/terminal.ts';
-import { choice, count, instant, list, named, nullable, number, text } from './fields.ts';
+import { choice, count, instant, list, named, nullable, number, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 const severity = choice(

@@ -12,10 +12,10 @@ import { type IncompatibilityNeeds, incompatibilityOf } from '../../network/inco
 import type { Network } from '../../network/network.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
 import { VERSION } from '../../platform/version.ts';
-import { type DrainNeeds, drainLines, drainState, drainStateOf } from './drain-state.ts';
-import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
+import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
+import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
+import { popName } from '../results/names.ts';
 import { ASK_MS, method } from './method.ts';
-import { popName } from './names.ts';
 
 const peer = v.object({
   pop: text('Peer id'),
@@ -84,7 +84,8 @@ export const peers = method({
     const listed = table(
       [...titles, 'version', 'certificate until', 'peer id'],
       rows.map((one) => [
-        ...[one.name, one.region],
+        one.name,
+        one.region,
         [
           one.state,
           one.incompatibility && 'incompatible',
@@ -94,9 +95,14 @@ export const peers = method({
         ]
           .filter(Boolean)
           .join(', '),
-        ...[format(one.weight, decimal), one.missed, format(one.roundTripMs, decimal)],
-        ...[format(one.load, percent), format(one.storageFreeBytes, bytes)],
-        ...[one.version, formatInstant(one.certificateExpires), one.pop],
+        format(one.weight, decimal),
+        one.missed,
+        format(one.roundTripMs, decimal),
+        format(one.load, percent),
+        format(one.storageFreeBytes, bytes),
+        one.version,
+        formatInstant(one.certificateExpires),
+        one.pop,
       ]),
     );
     return [listed, ...drainLines(rows)].join('\n');
@@ -104,27 +110,36 @@ export const peers = method({
 });
 
 const ownRow = ({ identity, network }: Needs) => ({
-  ...{ pop: identity.self, name: identity.name, region: identity.region, state: 'self' as const },
+  pop: identity.self,
+  name: identity.name,
+  region: identity.region,
+  state: 'self' as const,
   version: VERSION,
   incompatibility: null,
   charterFeatures: [...CHARTER_FEATURES],
   addresses: [...(network?.addresses() ?? [])],
   certificateExpires: identity.membership?.own.expiry ?? null,
-  ...{ roundTripMs: null, since: null, purgesInStep: null, transferProblem: null },
+  roundTripMs: null,
+  since: null,
+  purgesInStep: null,
+  transferProblem: null,
 });
 
 function peerRow(daemon: Needs, pop: PopId, { inSync }: NoticesStatus) {
   const { identity, network, transfers } = daemon;
   const certificate = network?.certificateOf(pop);
   return {
-    ...{ pop, name: popName(daemon, pop), region: certificate?.region ?? identity.region },
+    pop,
+    name: popName(daemon, pop),
+    region: certificate?.region ?? identity.region,
     state: network?.isLinked(pop) ? ('connected' as const) : ('lost' as const),
     version: network?.versionOf(pop) ?? null,
     incompatibility: incompatibilityOf(daemon, pop) ?? null,
     charterFeatures: network?.profileOf(pop)?.features.slice() ?? null,
     addresses: [...(certificate?.addressesV4 ?? []), ...(certificate?.addressesV6 ?? [])],
     certificateExpires: certificate?.expiry ?? null,
-    ...{ roundTripMs: network?.peers.roundTripMs(pop) ?? null, since: daemon.monitor.since(pop) ?? null },
+    roundTripMs: network?.peers.roundTripMs(pop) ?? null,
+    since: daemon.monitor.since(pop) ?? null,
     purgesInStep: inSync.includes(pop),
     transferProblem: transfers.problem(pop) ?? null,
   };

@@ -4,10 +4,10 @@ import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { Key16, PopId } from '../../../protocol/ids.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import { bytes, decimal, table } from '../../platform/terminal.ts';
-import { boolean, choice, count, instant, limit, list, named, number, text } from './fields.ts';
+import { boolean, choice, count, instant, limit, list, named, number, text } from '../results/fields.ts';
+import { keysOf, type Naming, popName } from '../results/names.ts';
+import { PLACEMENT_VALUES, placementFields, targetFields, targetValues } from '../results/retired.ts';
 import { ASK_MS, method } from './method.ts';
-import { keysOf, type Naming, popName } from './names.ts';
-import { PLACEMENT_VALUES, placementFields, targetFields, targetValues } from './retired.ts';
 
 const placement = v.object({
   ...named,
@@ -56,7 +56,11 @@ export const plan = method({
     );
     const { epoch, basis, madeAt, resources, bytes: size } = listed;
     return {
-      ...{ epoch, state: basis, madeAt, resources, bytes: size },
+      epoch,
+      state: basis,
+      madeAt,
+      resources,
+      bytes: size,
       placements: listed.listed.map((one) => ({
         ...keysOf(daemon, one.key16),
         expected: one.expected,
@@ -73,7 +77,9 @@ export const plan = method({
   print({ epoch, state, resources, bytes: size, placements }) {
     const basis = state === 'agreed' ? 'from the agreed decision' : 'from forecasts of this PoP';
     const rows = placements.map((one) => [
-      ...[one.key, decimal(one.expected), bytes(one.bytes)],
+      one.key,
+      decimal(one.expected),
+      bytes(one.bytes),
       one.targets.map(({ name, held }) => (held ? `${name} (held)` : name)).join(', '),
     ]);
     const head = `epoch ${epoch}, ${basis}: ${resources} resources, ${bytes(size)}`;

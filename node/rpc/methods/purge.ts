@@ -6,15 +6,15 @@ import { fetcherTag, type PurgeScope } from '../../../protocol/invalidation/scop
 import type { Replica } from '../../../protocol/replica.ts';
 import { canonicalPrefix, hostName } from '../../../protocol/sites/key.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
-import { surrogateKeysIn } from '../../http/caching/surrogate-keys.ts';
+import { surrogateKeysIn } from '../../http/semantics/surrogate-keys.ts';
 import { printable } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
-import { deliver, delivery, deliveryTable, exitCode, WAITING_OPTIONS, waiting } from './delivery.ts';
-import { type FetchedByNeeds, popsCalled } from './fetched-by.ts';
-import { boolean, choice, count, text } from './fields.ts';
-import { awaitFronts, type FrontDeliveryNeeds, fronts, frontTable } from './front-delivery.ts';
+import { deliver, delivery, deliveryTable, exitCode, WAITING_OPTIONS, waiting } from '../results/delivery.ts';
+import { type FetchedByNeeds, popsCalled } from '../results/fetched-by.ts';
+import { boolean, choice, count, text } from '../results/fields.ts';
+import { awaitFronts, type FrontDeliveryNeeds, fronts, frontTable } from '../results/front-delivery.ts';
+import { type Naming, namedResource, siteOf, splitUrl } from '../results/names.ts';
 import { method } from './method.ts';
-import { type Naming, namedResource, siteOf, splitUrl } from './names.ts';
 
 const target = {
   url: v.optional(text('URL or canonical key to purge')),

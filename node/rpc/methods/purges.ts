@@ -11,11 +11,11 @@ import type { Streams } from '../../../protocol/ports/streams.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Network } from '../../network/network.ts';
 import { instant as formatInstant, printable, table } from '../../platform/terminal.ts';
-import { popFields } from './delivery.ts';
-import type { DrainNeeds } from './drain-state.ts';
-import { boolean, choice, count, instant, integer, list, nullable, number, text } from './fields.ts';
+import { popFields } from '../results/delivery.ts';
+import type { DrainNeeds } from '../results/drain-state.ts';
+import { boolean, choice, count, instant, integer, list, nullable, number, text } from '../results/fields.ts';
+import { type Naming, popName, siteOf } from '../results/names.ts';
 import { method } from './method.ts';
-import { type Naming, popName, siteOf } from './names.ts';
 
 /** Longest wait for the list of a peer, real ms. */
 const PEER_MS = 5_000;
@@ -91,7 +91,10 @@ export const purges = method({
 
   print({ purges: rows, unreachable }) {
     const cells = rows.map((one) => [
-      ...[formatInstant(one.at), one.issuerName, one.by, one.soft ? `${one.kind}, soft` : one.kind],
+      formatInstant(one.at),
+      one.issuerName,
+      one.by,
+      one.soft ? `${one.kind}, soft` : one.kind,
       ...[one.acknowledged, one.missing, one.drained].map(namesOf),
       one.target || '(hidden)',
     ]);
@@ -115,7 +118,9 @@ function rowOf(
     .filter(({ pop, acknowledged }) => !acknowledged && daemon.nameOf(pop))
     .map(({ pop }) => named(pop));
   return {
-    ...{ ...purge, issuer, issuerName: popName(daemon, issuer) },
+    ...purge,
+    issuer,
+    issuerName: popName(daemon, issuer),
     acknowledged: applied.map(({ pop, afterMs }) => ({ ...named(pop), afterMs })),
     missing: others.filter(({ pop }) => !daemon.drains.of(pop)),
     drained: others.filter(({ pop }) => daemon.drains.of(pop)),

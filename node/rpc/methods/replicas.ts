@@ -7,10 +7,10 @@ import type { StoredResponse } from '../../http/cache/stored-response.ts';
 import type { Edge } from '../../http/edge.ts';
 import { bytes, instant as formatInstant, printable, table } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
-import { type FetchedByNeeds, popsCalled } from './fetched-by.ts';
-import { choice, count, instant, limit, list, named, nullable, text } from './fields.ts';
+import { type FetchedByNeeds, popsCalled } from '../results/fetched-by.ts';
+import { choice, count, instant, limit, list, named, nullable, text } from '../results/fields.ts';
+import { stampText } from '../results/names.ts';
 import { method } from './method.ts';
-import { stampText } from './names.ts';
 
 const source = choice(
   ['client', 'plan', 'speculative'],
@@ -109,8 +109,15 @@ export const replicas = method({
     ];
     const lines = rows.map((each) => [
       each.variant === '' ? each.key : `${each.key} [${each.variant}]`,
-      ...[each.status, bytes(each.size), each.tier, each.source, each.standing],
-      ...[formatInstant(each.freshUntil), each.hits, each.content.slice(0, 12), each.fetchedBy.join(', ')],
+      each.status,
+      bytes(each.size),
+      each.tier,
+      each.source,
+      each.standing,
+      formatInstant(each.freshUntil),
+      each.hits,
+      each.content.slice(0, 12),
+      each.fetchedBy.join(', '),
     ]);
     const more = next === null ? '' : `; more with --after ${printable(next)}`;
     return `${table(titles, lines)}\n${rows.length} of ${total}${more}`;
@@ -124,7 +131,13 @@ function rowOf(
 ): Replica {
   const { key, key16, variant, status, content, size, version, receivedAt, tags, uses } = held;
   return {
-    ...{ key: shortKey(key), key16, variant, status, content, size, source: held.source },
+    key: shortKey(key),
+    key16,
+    variant,
+    status,
+    content,
+    size,
+    source: held.source,
     tier: (held.body ? index.get(key16).includes(held) : blobs.peek(content)) ? 'memory' : 'disk',
     standing: index.validity(held),
     version: stampText(version),

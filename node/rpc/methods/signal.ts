@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { printable } from '../../platform/terminal.ts';
 import type { SignalSources } from '../../signals/sources.ts';
-import { boolean, instant, named, nullable, number, text } from './fields.ts';
+import { boolean, instant, named, nullable, number, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 /** Signals change forecasts only as far as earlier signals by RPC were followed by demand. */
@@ -25,7 +25,8 @@ export const signal = method({
 
   run({ url, strength, at, region }, { signals }: { readonly signals: Pick<SignalSources, 'tell'> }) {
     const { resource, verdict } = signals.tell({
-      ...{ url, strength },
+      url,
+      strength,
       ...(at !== undefined && { at }),
       ...(region !== undefined && { region }),
     });

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { choice, count, instant, list, named, nullable, number, resource, text } from './fields.ts';
+import { choice, count, instant, list, named, nullable, number, resource, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 const copy = v.object({

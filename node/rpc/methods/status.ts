@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
-import type { CopierStatus } from '../../../actors/replication/copier.ts';
+import type { CopierStatus } from '../../../actors/placement/copier.ts';
 import type { NoticesStatus } from '../../../actors/storage/notices.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../forecasting/training/trainer.ts';
@@ -26,11 +26,11 @@ import {
 import { VERSION } from '../../platform/version.ts';
 import type { SignalSources } from '../../signals/sources.ts';
 import type { Store } from '../../storage/storage.ts';
-import { auditProblems, auditRows, audits, auditsOf } from './audits.ts';
-import { type DrainNeeds, drainLines, drainState, drainStateOf } from './drain-state.ts';
-import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
-import { httpThreads, httpThreadsTable } from './http-threads.ts';
-import { limitRow, limitsTable } from './limits.ts';
+import { auditProblems, auditRows, audits, auditsOf } from '../results/audits.ts';
+import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
+import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
+import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
+import { limitRow, limitsTable } from '../results/limits.ts';
 import { ASK_MS, method } from './method.ts';
 
 const agreement = v.object({
@@ -211,9 +211,13 @@ export const status = method({
         ...auditProblems(auditsOf(store)),
         ...daemon.zones.problems,
       ],
-      ...{ startedAt, now: Math.floor(clock.now()), demandNow: Math.floor(demand.now()) },
+      startedAt,
+      now: Math.floor(clock.now()),
+      demandNow: Math.floor(demand.now()),
       addresses: {
-        ...{ http: opened.http ?? null, dns: opened.dns ?? null, rpc: [...opened.rpc] },
+        http: opened.http ?? null,
+        dns: opened.dns ?? null,
+        rpc: [...opened.rpc],
         p2p: [...(network?.addresses() ?? [])],
       },
       epoch: epochOf(daemon, forecaster),
@@ -292,7 +296,10 @@ function storageOf({ config, store }: Needs, { active }: CopierStatus): Pick<Sta
   const { replicas, diskBytes, memoryBytes } = store.replicas.usage();
   return {
     storage: {
-      ...{ replicas, diskBytes, memoryBytes, contents: store.blobs.usage().contents },
+      replicas,
+      diskBytes,
+      memoryBytes,
+      contents: store.blobs.usage().contents,
       diskBudget: config.storage.budget,
       memoryBudget: config.storage.memory,
     },
@@ -328,12 +335,16 @@ function agreementOf(
     planHeight: planned.height,
     included: decision?.included ?? 0,
     members: members.length,
-    ...{ member: own !== undefined, voting, degraded, diverged },
+    member: own !== undefined,
+    voting,
+    degraded,
+    diverged,
     passive: decision?.passive ?? false,
     rules,
     charterVersion: decision?.charter.version ?? 0,
     weight: (own?.weight ?? 0) / 1_000,
-    ...{ resources, stateBytes },
+    resources,
+    stateBytes,
   };
 }
 

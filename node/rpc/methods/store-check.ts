@@ -3,7 +3,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Config } from '../../config/config.ts';
 import { bytes, decimal, fields } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
-import { count, integer, number } from './fields.ts';
+import { count, integer, number } from '../results/fields.ts';
 import { method } from './method.ts';
 
 interface Needs {

@@ -2,9 +2,9 @@ import * as v from 'valibot';
 import { fileOfHead, shortKey, sliceCount } from '../../../protocol/slices.ts';
 import { bytes, decimal, fields, instant as formatInstant, table } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
-import { choice, count, instant, list, named, nullable, number, resource, text } from './fields.ts';
+import { choice, count, instant, list, named, nullable, number, resource, text } from '../results/fields.ts';
+import { keysOf, type Naming, popName, resourceOf, stampText } from '../results/names.ts';
 import { method } from './method.ts';
-import { keysOf, type Naming, popName, resourceOf, stampText } from './names.ts';
 
 const result = v.object({
   ...named,

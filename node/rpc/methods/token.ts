@@ -4,9 +4,9 @@ import type { SiteId } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { PurgeTokens } from '../../cluster/purge-tokens.ts';
 import { instant as formatInstant, printable, table } from '../../platform/terminal.ts';
-import { instant, integer, list, nullable, text } from './fields.ts';
+import { instant, integer, list, nullable, text } from '../results/fields.ts';
+import { type Naming, siteOf } from '../results/names.ts';
 import { method } from './method.ts';
-import { type Naming, siteOf } from './names.ts';
 
 const LIFE_MAX_MS = 3_650 * 86_400_000;
 

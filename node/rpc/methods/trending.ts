@@ -3,9 +3,9 @@ import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { Trending } from '../../../forecasting/signals/trends.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { decimal, instant as formatInstant, table } from '../../platform/terminal.ts';
-import { boolean, choice, count, instant, limit, list, named, number, text } from './fields.ts';
+import { boolean, choice, count, instant, limit, list, named, number, text } from '../results/fields.ts';
+import { keysOf, type Naming, regionOf } from '../results/names.ts';
 import { ASK_MS, method } from './method.ts';
-import { keysOf, type Naming, regionOf } from './names.ts';
 
 const trend = v.object({
   ...named,
@@ -61,8 +61,14 @@ export const trending = method({
     return table(
       titles,
       resources.map((one) => [
-        ...[one.key, one.region, decimal(one.perMinute), decimal(one.usualPerMinute)],
-        ...[decimal(one.expectedPerMinute), formatInstant(one.since), one.noticedBy, one.held],
+        one.key,
+        one.region,
+        decimal(one.perMinute),
+        decimal(one.usualPerMinute),
+        decimal(one.expectedPerMinute),
+        formatInstant(one.since),
+        one.noticedBy,
+        one.held,
       ]),
     );
   },

@@ -55,7 +55,9 @@ export async function run({ cases }: { readonly cases: readonly string[] }): Pro
   return {
     name: 'hostile',
     unit: 'requests/s during the worst attack',
-    ...{ ours: typical.attacked.rate, peer: typical.quiet.rate, ratio: worst.rateRatio },
+    ours: typical.attacked.rate,
+    peer: typical.quiet.rate,
+    ratio: worst.rateRatio,
     runs: judged.map(({ rateRatio }) => rateRatio),
     ...details,
   };
@@ -87,8 +89,19 @@ async function measure(stage: Stage, name: string, { what, isDistributed }: Atta
       `${pace < GOAL.pace ? `, attacker at ×${pace} of its rate` : ''}${meetsGoal ? '' : ': misses the goal'}`,
   );
   return {
-    ...{ name, what, isDistributed, rateRatio, rateSpread, p99Ratio, p99Spread, failed, peakMiB, meetsGoal },
-    ...{ rounds, origin, limits: Object.fromEntries(enforced) },
+    name,
+    what,
+    isDistributed,
+    rateRatio,
+    rateSpread,
+    p99Ratio,
+    p99Spread,
+    failed,
+    peakMiB,
+    meetsGoal,
+    rounds,
+    origin,
+    limits: Object.fromEntries(enforced),
   };
 }
 
@@ -101,7 +114,11 @@ async function round(stage: Stage, name: string, attackMs: number) {
   attacker.kill();
   await once(attacker, 'exit');
   return {
-    ...{ attackMs, sent, pace: rounded(pace), quiet, attacked },
+    attackMs,
+    sent,
+    pace: rounded(pace),
+    quiet,
+    attacked,
     rateRatio: rounded(attacked.rate / quiet.rate),
     p99Ratio: rounded(attacked.p99Ms / quiet.p99Ms),
   };

@@ -35,7 +35,10 @@ export async function withCluster<T>(
   const origin = new FileOrigin();
   const originUrl = await origin.listen(originHost);
   const cluster = await startCluster(directory, count, {
-    ...{ origin: originUrl, epoch: '10m', founders: false, ...options },
+    origin: originUrl,
+    epoch: '10m',
+    founders: false,
+    ...options,
     site: `secret = "${SECRET.toString('hex')}"\n${site}`,
   });
   const ids = cluster.pops.map(({ ready }) => ready.id as PopId);

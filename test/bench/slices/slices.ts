@@ -116,5 +116,5 @@ export async function run({ cases }: { cases: readonly string[] }): Promise<Benc
   }
   const [first] = rows;
   if (!first) throw new Error(`the cases are ${Object.keys(CASES).join(', ')}`);
-  return { ...{ ...first, rows }, name: 'slices', ratio: first.ours / first.peer, runs: [first.ours] };
+  return { ...first, rows, name: 'slices', ratio: first.ours / first.peer, runs: [first.ours] };
 }

@@ -61,7 +61,9 @@ export const measurePurges = () =>
 
 async function purge(rpc: Pool, params: object): Promise<void> {
   const { body } = await rpc.request({
-    ...{ method: 'POST', path: '/rpc', headers: { 'content-type': 'application/json' } },
+    method: 'POST',
+    path: '/rpc',
+    headers: { 'content-type': 'application/json' },
     body: JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'purge', params }),
   });
   const reply = await body.text();

@@ -50,7 +50,9 @@ async function compare(name: ScalingCase, one: Daemon, two: Daemon) {
   }
   const runs = rounds.map(({ ratio }) => ratio);
   return {
-    ...{ name, ratio: median(runs), runs },
+    name,
+    ratio: median(runs),
+    runs,
     oneThreadPerCpu: median(rounds.map(({ single }) => single.perCpu)),
     twoThreadsPerCpu: median(rounds.map(({ double }) => double.perCpu)),
     mainThreadShare: median(rounds.map(({ double }) => double.mainShare)),

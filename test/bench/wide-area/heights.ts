@@ -161,9 +161,19 @@ export function decideHeights(options: HeightsOptions): Heights {
   const machines: SimulatedPop[] = founders.map((pop, at) => {
     const random = seededRandom(world.random.uint32());
     return new SimulatedPop({
-      ...{ index: at, founders, origin, world, random, epochMs: EPOCH_MS, disk: DISK, witness: watch },
-      ...{ forgetful: false, crashAtWrite: () => false, tearsWrite: () => false },
-      ...{ pass: () => undefined, crashed: () => undefined },
+      index: at,
+      founders,
+      origin,
+      world,
+      random,
+      epochMs: EPOCH_MS,
+      disk: DISK,
+      witness: watch,
+      forgetful: false,
+      crashAtWrite: () => false,
+      tearsWrite: () => false,
+      pass: () => undefined,
+      crashed: () => undefined,
       application: forecasts.of(pop, () => viewOf(at, epoch, EPOCH_MS)),
       carrier: {
         gossip: (from, bytes) => {
@@ -171,7 +181,10 @@ export function decideHeights(options: HeightsOptions): Heights {
           const [plain, compact] = forms(message, bytes.length);
           if (message.kind === 'propose') extra.bodies += message.length;
           network.publish({
-            ...{ topic: 'agree', from: from.index, length: bytes.length, flood: false },
+            topic: 'agree',
+            from: from.index,
+            length: bytes.length,
+            flood: false,
             heard: (to) => machines[to]!.step({ type: 'gossip', from: from.pop, bytes }),
             copied: () => {
               extra.plain += plain - bytes.length;
@@ -204,7 +217,9 @@ export function decideHeights(options: HeightsOptions): Heights {
     let lastSummary = endOfWindow;
     for (const [at, pop] of founders.entries()) {
       network.publish({
-        ...{ topic: 'summary', from: at, flood: false },
+        topic: 'summary',
+        from: at,
+        flood: false,
         length: SUMMARY_TOPIC.message.encode(summaryOf(at, pop, epoch, EPOCH_MS, pops)).length,
         heard: () => {
           lastSummary = clock.now;
@@ -238,7 +253,9 @@ export function decideHeights(options: HeightsOptions): Heights {
   const agreeBytes = both(agree) + both(streams);
   const summaryBytes = both(summaries);
   return {
-    ...{ pops, committees, included },
+    pops,
+    committees,
+    included,
     p50Ms: quantile(delays, 0.5),
     p99Ms: quantile(delays, 0.99),
     summariesMs: Math.max(...lastSummaries),

@@ -73,7 +73,8 @@ class Node {
     this.#machine = new Notices({
       ledger: new Ledger({ self, sign: (bytes) => mac(self, bytes), kinds: [this.#purges] }),
       verify: (pop, bytes, signature) => mac(pop, bytes).equals(signature),
-      ...{ standalone: false, unwritten: [] },
+      standalone: false,
+      unwritten: [],
       certified: () => true,
       roster: () => world.roster,
     });

@@ -63,7 +63,9 @@ export function placePops(trips: RoundTrips, pops: number, random: Random): Wide
     return from === to ? 0 : trips.between(countries[from]!, countries[to]!) / 2;
   });
   return {
-    ...{ pops, countries, slowestMs: delays.reduce((most, ms) => Math.max(most, ms), 0) },
+    pops,
+    countries,
+    slowestMs: delays.reduce((most, ms) => Math.max(most, ms), 0),
     oneWayMs: (from, to) => delays[from * pops + to]!,
   };
 }

@@ -26,7 +26,9 @@ describe('DNS health checks', () => {
     const httpPorts = [await freePort(near), await freePort(far)];
     await front(far, httpPorts[1] ?? 0);
     const cluster = await startCluster(scratch(onTestFinished), 2, {
-      ...{ origin: origin.url, addresses: ADDRESSES, httpPorts },
+      origin: origin.url,
+      addresses: ADDRESSES,
+      httpPorts,
       flags: () => ['--dns-check', 'http'],
     });
     onTestFinished(async () => {

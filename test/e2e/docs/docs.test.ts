@@ -54,9 +54,11 @@ async function run(script: string): Promise<{ code: number | null; output: strin
     detached: true,
     env: {
       PRESAGE_HTTP_THREADS: '1',
-      ...{ HOME, PATH: `${directory}/bin:${directory}/global/bin:${PATH}` },
+      HOME,
+      PATH: `${directory}/bin:${directory}/global/bin:${PATH}`,
       NODE_COMPILE_CACHE: join(directory, 'cache'),
-      ...{ npm_config_prefix: join(directory, 'global'), npm_config_offline: 'true' },
+      npm_config_prefix: join(directory, 'global'),
+      npm_config_offline: 'true',
     },
   });
   const end = () => void (shell.pid && process.kill(-shell.pid, 'SIGKILL'));

@@ -38,7 +38,9 @@ const operations: RosterOperation[] = [
   { kind: 'ban', revocations: Uint8Array.of(1) },
   { kind: 'charter', terms: Uint8Array.of(1) },
   {
-    ...{ kind: 'evidence', pop: newcomer.pop, height: 4 },
+    kind: 'evidence',
+    pop: newcomer.pop,
+    height: 4,
     proposals: [
       [digest('a'), signature],
       [digest('b'), signature],
@@ -62,35 +64,44 @@ function follows(input: Uint8Array): unknown {
 /** Proposals, states, headers and operations of agreement. */
 export const agreedTargets: readonly Target[] = [
   {
-    ...{ name: 'proposal', shape, seeds: proposals, maxBytes: 64 * 1024 },
+    name: 'proposal',
+    shape,
+    seeds: proposals,
+    maxBytes: 64 * 1024,
     run: roundTrip(decodeProposal, encodeProposal),
   },
   { name: 'transition', shape, seeds: proposals, share: 0.2, run: follows },
   {
-    ...{
-      name: 'state',
-      shape,
-      seeds: [encodeState(genesisStateOf(2)), encodeState(state)],
-      maxBytes: 64 * 1024,
-    },
+    name: 'state',
+    shape,
+    seeds: [encodeState(genesisStateOf(2)), encodeState(state)],
+    maxBytes: 64 * 1024,
     run: roundTrip(decodeState, encodeState),
   },
   {
-    ...{ name: 'header', shape },
+    name: 'header',
+    shape,
     seeds: [
       encodeHeader({
-        ...{ height: 4, previous: digest('p'), included: [[0, digest('a')]], stateHash: digest('s') },
+        height: 4,
+        previous: digest('p'),
+        included: [[0, digest('a')]],
+        stateHash: digest('s'),
         roster: [newcomer.pop],
       }),
     ],
     run: roundTrip(decodeHeader, encodeHeader),
   },
   {
-    ...{ name: 'operation', shape, seeds: operations.map(encodeOperation) },
+    name: 'operation',
+    shape,
+    seeds: operations.map(encodeOperation),
     run: roundTrip(decodeOperation, encodeOperation),
   },
   {
-    ...{ name: 'operations-applied', shape, seeds: operations.map(encodeOperation) },
+    name: 'operations-applied',
+    shape,
+    seeds: operations.map(encodeOperation),
     run: (input) => applyOperations(state, [input], trust).members.length,
   },
 ];

@@ -134,12 +134,16 @@ function decodeBlock(input: Uint8Array): string {
 export const http2Targets: readonly Target[] = [
   { name: 'hpack', shape: 'bytes', share: 3, seeds: [join(...BLOCKS), head('/')], run: decodeBlock },
   {
-    ...{ name: 'http2-bytes', shape: 'bytes', seeds: [join(...FRAMES), ...FRAMES] },
+    name: 'http2-bytes',
+    shape: 'bytes',
+    seeds: [join(...FRAMES), ...FRAMES],
     run: (input) =>
       converse([join(input.subarray(0, input.length >> 1)), 'wait', join(input.subarray(input.length >> 1))]),
   },
   {
-    ...{ name: 'http2-script', shape: 'bytes', maxBytes: 64 },
+    name: 'http2-script',
+    shape: 'bytes',
+    maxBytes: 64,
     seeds: [
       Uint8Array.from({ length: 32 }, (_, n) => n),
       Uint8Array.of(18, 1, 3, 30, 15, 8, 30, 6, 233, 31, 19, 78),

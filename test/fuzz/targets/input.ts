@@ -83,7 +83,8 @@ export const inputTargets: readonly Target[] = [
     name: 'log-combined',
     shape: text,
     seeds: [bytesOf(COMBINED), bytesOf(`www.example:80 ${COMBINED}`)],
-    ...{ words: ['" 200 5', '[17/May/2015:10:05:03 -0700]', 'HTTP/', '\\x22'], maxBytes: 64 * 1024 },
+    words: ['" 200 5', '[17/May/2015:10:05:03 -0700]', 'HTTP/', '\\x22'],
+    maxBytes: 64 * 1024,
     run: (input) => observed(parseCombined(textOf(input), 'd')),
   },
   {
@@ -96,7 +97,11 @@ export const inputTargets: readonly Target[] = [
     run: (input) => observed(parseJsonLine(textOf(input), 'd')),
   },
   {
-    ...{ name: 'log-tsv', share: 3, shape: text, words: ['\t', 'host', 'time', 'url'], maxBytes: 64 * 1024 },
+    name: 'log-tsv',
+    share: 3,
+    shape: text,
+    words: ['\t', 'host', 'time', 'url'],
+    maxBytes: 64 * 1024,
     seeds: [bytesOf('h.example\t-\t807256800\tGET\t/a\t200\t5\t\t'), bytesOf(TSV)],
     run: (input) => {
       const line = textOf(input);
@@ -104,7 +109,10 @@ export const inputTargets: readonly Target[] = [
     },
   },
   {
-    ...{ name: 'syslog', share: 3, shape: text, maxBytes: 64 * 1024 },
+    name: 'syslog',
+    share: 3,
+    shape: text,
+    maxBytes: 64 * 1024,
     seeds: [
       bytesOf(`<190>May 17 10:05:03 edge nginx: ${COMBINED}`),
       bytesOf(`<190>1 2015-05-17T10:05:03Z edge nginx 1 - [a b="c"][d] ${JSON_LINE}`),
@@ -123,7 +131,11 @@ export const inputTargets: readonly Target[] = [
     run: pieces,
   },
   {
-    ...{ name: 'rpc', share: 3, shape: text, run: rpc, maxBytes: 64 * 1024 },
+    name: 'rpc',
+    share: 3,
+    shape: text,
+    run: rpc,
+    maxBytes: 64 * 1024,
     seeds: [
       call('status', {}),
       call('purge', { url: 'http://a/b', soft: true, wait: true, timeoutMs: 50 }),
@@ -148,7 +160,11 @@ export const inputTargets: readonly Target[] = [
     ],
   },
   {
-    ...{ name: 'config', shape: text, run: config, maxBytes: 16 * 1024, share: 0.2 },
+    name: 'config',
+    shape: text,
+    run: config,
+    maxBytes: 16 * 1024,
+    share: 0.2,
     seeds: [
       bytesOf(
         'name = "fra1"\nregion = "eu"\ndataDir = "/d"\norigin = "http://o.example"\n[http]\nlisten = "127.0.0.1:80"\n[storage]\nbudget = "10GiB"\nmemory = "64MiB"\n[p2p]\nlisten = ["/ip4/0.0.0.0/tcp/1"]\n[clock]\nspeed = 2\n',

@@ -29,12 +29,16 @@ export const joiningTargets: readonly Target[] = [
     run: (input) => openToken(textOf(input)).cluster.name,
   },
   {
-    ...{ name: 'join-call', shape: 'messagepack', share: 0.2 },
+    name: 'join-call',
+    shape: 'messagepack',
+    share: 0.2,
     seeds: [['submit', request], ['list'], ['grant', request, new Uint8Array(8)]].map(encode),
     run: (input) => new JoinRelay(token.trust).receive(popIdOf(key), input, 0)[0],
   },
   {
-    ...{ name: 'join-reply', shape: 'messagepack', share: 0.2 },
+    name: 'join-reply',
+    shape: 'messagepack',
+    share: 0.2,
     seeds: [['stored'], ['requests', [request]], ['refused', 'expired']].map(encode),
     run: (input) => decode(input, JOIN_REPLY)[0],
   },

@@ -3,26 +3,26 @@ import * as packets from 'dns-packet';
 import { parseDictionary, parseItem, parseList } from 'structured-headers';
 import { Query } from '../../../node/dns/answers/query.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
-import { EdgeRequest } from '../../../node/http/cache/request.ts';
-import { parseDate } from '../../../node/http/caching/date.ts';
-import { Directives } from '../../../node/http/caching/directives.ts';
-import { endToEnd, type Fields, trailingFields } from '../../../node/http/caching/fields.ts';
-import { initialAge } from '../../../node/http/caching/freshness.ts';
-import { policyOf } from '../../../node/http/caching/policy.ts';
-import { parseRanges } from '../../../node/http/caching/ranges.ts';
+import { EdgeRequest } from '../../../node/http/admission/request.ts';
+import { parseDate } from '../../../node/http/semantics/date.ts';
+import { Directives } from '../../../node/http/semantics/directives.ts';
+import { endToEnd, type Fields, trailingFields } from '../../../node/http/semantics/fields.ts';
+import { initialAge } from '../../../node/http/semantics/freshness.ts';
+import { policyOf } from '../../../node/http/semantics/policy.ts';
+import { parseRanges } from '../../../node/http/semantics/ranges.ts';
 import {
   type SearchVariance,
   searchVariance,
   significantQuery,
-} from '../../../node/http/caching/search-variance.ts';
-import { termsOf, whyNotStored } from '../../../node/http/caching/terms.ts';
+} from '../../../node/http/semantics/search-variance.ts';
+import { termsOf, whyNotStored } from '../../../node/http/semantics/terms.ts';
 import {
   evaluate,
   freshenedFields,
   ifRangeMatches,
   parseTags,
-} from '../../../node/http/caching/validators.ts';
-import { preferredLanguage, variantOf, varyNames } from '../../../node/http/caching/vary.ts';
+} from '../../../node/http/semantics/validators.ts';
+import { preferredLanguage, variantOf, varyNames } from '../../../node/http/semantics/vary.ts';
 import { canonicalHost, canonicalTarget } from '../../../protocol/sites/key.ts';
 import { checkSignature, signatureClaim, signatureQuery } from '../../../protocol/sites/signed-url.ts';
 import { checkToken, mintToken } from '../../../protocol/sites/token.ts';
@@ -201,7 +201,10 @@ export const listenerTargets: readonly Target[] = [
   { name: 'dns-udp', share: 4, shape: 'bytes', seeds: queries, maxBytes: 1_500, run: answered('udp') },
   { name: 'dns-tcp', share: 4, shape: 'bytes', seeds: queries, maxBytes: 65_535, run: answered('tcp') },
   {
-    ...{ name: 'zone-file', shape: text, seeds: [bytesOf(zone)], maxBytes: 64 * 1024 },
+    name: 'zone-file',
+    shape: text,
+    seeds: [bytesOf(zone)],
+    maxBytes: 64 * 1024,
     words: [
       '$ORIGIN',
       '$TTL',
@@ -224,7 +227,11 @@ export const listenerTargets: readonly Target[] = [
     },
   },
   {
-    ...{ name: 'http-request', share: 2, shape: text, run: requestRead, maxBytes: 16 * 1024 },
+    name: 'http-request',
+    share: 2,
+    shape: text,
+    run: requestRead,
+    maxBytes: 16 * 1024,
     seeds: [
       'GET /a/b/../c%2Fd?utm_x=1&b=2&a=%41 HTTP/1.1\nHost: shop.example:80\nAccept-Language: de, en;q=0.5\nRange: bytes=0-9,20-29,-5',
       'GET http://shop.example/x?q HTTP/1.1\nHost: other\nCache-Control: no-cache, max-age="5", max-stale\nIf-None-Match: W/"a", "b"\nIf-Modified-Since: Sunday, 06-Nov-94 08:49:37 GMT',
@@ -245,7 +252,11 @@ export const listenerTargets: readonly Target[] = [
     ],
   },
   {
-    ...{ name: 'http-response', share: 2, shape: text, run: responseRead, maxBytes: 16 * 1024 },
+    name: 'http-response',
+    share: 2,
+    shape: text,
+    run: responseRead,
+    maxBytes: 16 * 1024,
     seeds: [
       'Cache-Control: max-age=60, private="set-cookie, x", stale-if-error=5\nAge: 5\nDate: Sun, 06 Nov 1994 08:49:37 GMT\nVary: Accept, *',
       'CDN-Cache-Control: max-age=5, no-cache="a"\nExpires: Sun Nov  6 08:49:37 1994\nConnection: x-a, close\nX-A: 1\nETag: "x"',
@@ -264,7 +275,11 @@ export const listenerTargets: readonly Target[] = [
     ],
   },
   {
-    ...{ name: 'structured-field', share: 3, shape: text, run: structured, maxBytes: 8_192 },
+    name: 'structured-field',
+    share: 3,
+    shape: text,
+    run: structured,
+    maxBytes: 8_192,
     seeds: [
       'max-age=60, a;b=1, (1 2);c',
       '"text", :AQI=:, ?1, @1659578233, %"f%c3%bc"',

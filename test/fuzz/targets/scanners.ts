@@ -1,9 +1,9 @@
-import { scanCss } from '../../../node/http/scanning/css.ts';
-import { scanDash } from '../../../node/http/scanning/dash.ts';
-import { scanHls } from '../../../node/http/scanning/hls.ts';
-import { scanHtml } from '../../../node/http/scanning/html.ts';
-import { scanLinks } from '../../../node/http/scanning/links.ts';
-import { Outline, PARTS_MAX, type Scanner, URL_MAX } from '../../../node/http/scanning/outline.ts';
+import { scanCss } from '../../../node/http/formats/css.ts';
+import { scanDash } from '../../../node/http/formats/dash.ts';
+import { scanHls } from '../../../node/http/formats/hls.ts';
+import { scanHtml } from '../../../node/http/formats/html.ts';
+import { scanLinks } from '../../../node/http/formats/links.ts';
+import { Outline, PARTS_MAX, type Scanner, URL_MAX } from '../../../node/http/formats/outline.ts';
 import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../scanner-samples.ts';
 import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
 

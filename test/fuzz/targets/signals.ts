@@ -16,21 +16,23 @@ const validator = new SignalValidator({
   sites: new Sites({
     sites: [
       {
-        ...{ id: site, hosts: ['www.example.net'], origin: 'http://origin.invalid' },
-        ...{
-          secret: new Uint8Array(32),
-          allow: ['*'],
-          private: false,
-          shield: 'home',
-          prefetch: true,
-          cutOff: 'revalidate',
-        },
+        id: site,
+        hosts: ['www.example.net'],
+        origin: 'http://origin.invalid',
+        secret: new Uint8Array(32),
+        allow: ['*'],
+        private: false,
+        shield: 'home',
+        prefetch: true,
+        cutOff: 'revalidate',
         normalise: { dropParameters: ['utm_*'], sortParameters: true, ignoreQuery: false },
       },
     ],
   }),
   names: new Names(),
-  ...{ regions: () => [region], horizonMs: () => 7_200_000, clock },
+  regions: () => [region],
+  horizonMs: () => 7_200_000,
+  clock,
   demand: { speed: 1, now: () => clock.now(), at: (real) => real },
   metrics: { count: () => undefined, gauge: () => undefined, observe: () => undefined },
   deliver: (signals) => {
@@ -39,9 +41,13 @@ const validator = new SignalValidator({
 });
 
 const post = JSON.stringify({
-  ...{ did: 'did:plc:a', time_us: 1_700_000_000_000_000, kind: 'commit' },
+  did: 'did:plc:a',
+  time_us: 1_700_000_000_000_000,
+  kind: 'commit',
   commit: {
-    ...{ operation: 'create', collection: 'app.bsky.feed.post', rkey: '3l' },
+    operation: 'create',
+    collection: 'app.bsky.feed.post',
+    rkey: '3l',
     record: {
       text: 'look',
       embed: { $type: 'app.bsky.embed.external', external: { uri: 'https://www.example.net/a' } },
@@ -53,7 +59,8 @@ const post = JSON.stringify({
 /** Signals from social feeds, webhooks and other PoPs. */
 export const signalTargets: readonly Target[] = [
   {
-    ...{ name: 'signal', shape: 'messagepack' },
+    name: 'signal',
+    shape: 'messagepack',
     seeds: [
       SIGNAL_TOPIC.message.encode([
         { way: 'rpc', key16: key16(1), site, strength: 4, at: START, region },
@@ -63,14 +70,17 @@ export const signalTargets: readonly Target[] = [
     run: published(SIGNAL_TOPIC),
   },
   {
-    ...{ name: 'signal-url', shape: 'text' },
+    name: 'signal-url',
+    shape: 'text',
     seeds: ['https://www.example.net/a?b=1&utm_source=x', 'http://www.example.net:80/%2e/', '/a'].map(
       bytesOf,
     ),
     run: (input) => validator.take('fuzz', [{ url: textOf(input), strength: 1 }])[0],
   },
   {
-    ...{ name: 'jetstream-post', shape: 'text', seeds: [bytesOf(post)] },
+    name: 'jetstream-post',
+    shape: 'text',
+    seeds: [bytesOf(post)],
     words: ['"external"', '"facets"', '"features"', '"uri"', '"record"', '"commit"', 'null', '[]'],
     run(input) {
       const read = readPost(textOf(input));

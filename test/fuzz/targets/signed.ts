@@ -28,7 +28,11 @@ const pop = founder(1, { addressesV4: ['192.0.2.1'], addressesV6: ['2001:db8::1'
 const region = 'eu' as RegionId;
 
 const charter: Charter = {
-  ...{ version: 3, cluster: 'fuzz', epochMs: 30_000, horizonMs: 3_600_000, committee: 13 },
+  version: 3,
+  cluster: 'fuzz',
+  epochMs: 30_000,
+  horizonMs: 3_600_000,
+  committee: 13,
   regions: [region, 'us' as RegionId],
   distances: { eu: { us: 90, eu: 5 }, us: { eu: 90 } },
   networks: [{ cidr: '10.0.0.0/8', region }],
@@ -106,7 +110,11 @@ function bodyTarget(name: string): Target {
   const [domain, sealed, maxBytes, open] = opened[name]!;
   const kind: EnvelopeKind = { domain: `presage/${domain}/1`, maxBytes: 1 << 20, code: 'WIRE_SCHEMA' };
   return {
-    ...{ name: `${name}-body`, shape, seeds: [openEnvelope(kind, sealed).body], maxBytes, share: 0.2 },
+    name: `${name}-body`,
+    shape,
+    seeds: [openEnvelope(kind, sealed).body],
+    maxBytes,
+    share: 0.2,
     run: (body) => open(signEnvelope(kind, body, operator)),
   };
 }
@@ -139,31 +147,44 @@ function openResigned(body: Uint8Array): unknown {
 export const signedTargets: readonly Target[] = [
   ...Object.entries(opened).map(
     ([name, [, sealed, maxBytes, open]]): Target => ({
-      ...{ name, shape, seeds: [sealed], maxBytes },
+      name,
+      shape,
+      seeds: [sealed],
+      maxBytes,
       run: open,
     }),
   ),
   ...Object.keys(opened).map(bodyTarget),
   {
-    ...{ name: 'peer-card', shape, seeds: [card] },
+    name: 'peer-card',
+    shape,
+    seeds: [card],
     run: (sealed) => verifyPeerRecord(sealed, operatorKey, genesis, START).addresses.length,
   },
   {
-    ...{ name: 'charter', shape, seeds: [document], maxBytes: 32_768 },
+    name: 'charter',
+    shape,
+    seeds: [document],
+    maxBytes: 32_768,
     run: (sealed) => openCharter(sealed, operatorKey, genesis).charter.cluster,
   },
   {
-    ...{ name: 'charter-body', shape, maxBytes: 32_768, share: 0.2 },
+    name: 'charter-body',
+    shape,
+    maxBytes: 32_768,
+    share: 0.2,
     seeds: [decode(document, PARTS)[1]],
     run: openResigned,
   },
   {
-    ...{ name: 'cluster', shape },
+    name: 'cluster',
+    shape,
     seeds: [encodeCluster({ operatorKey, name: 'fuzz', generation: 1 })],
     run: roundTrip(decodeCluster, encodeCluster),
   },
   {
-    ...{ name: 'notice', shape: 'bytes' },
+    name: 'notice',
+    shape: 'bytes',
     seeds: notices.map((notice) => joined(notice.bytes, notice.signature)),
     run: (input) => {
       const notice = readNotice(pair(input), noticeKinds);
@@ -172,11 +193,15 @@ export const signedTargets: readonly Target[] = [
     },
   },
   {
-    ...{ name: 'notice-body', shape, seeds: notices.map((notice) => notice.bytes) },
+    name: 'notice-body',
+    shape,
+    seeds: notices.map((notice) => notice.bytes),
     run: (message) => readNotice([message, new Uint8Array(64)], noticeKinds).kind,
   },
   {
-    ...{ name: 'certificate-file', shape: 'text', words: ['-----BEGIN PRESAGE CERTIFICATE-----\n'] },
+    name: 'certificate-file',
+    shape: 'text',
+    words: ['-----BEGIN PRESAGE CERTIFICATE-----\n'],
     seeds: [bytesOf(encodeCertificateFile({ operatorKey, name: 'fuzz', generation: 1 }, certificate))],
     run: (input) => decodeCertificateFile(textOf(input), 'fuzz').cluster.generation,
   },

@@ -17,7 +17,10 @@ const table = <T>(
   spec: Omit<TableSpec<T>, 'name'> & { readonly name: string },
   seeds: readonly T[],
 ): Target => ({
-  ...{ name: `record-${spec.name}`, shape, seeds: seeds.map(spec.encode), maxBytes: 64 * 1024 },
+  name: `record-${spec.name}`,
+  shape,
+  seeds: seeds.map(spec.encode),
+  maxBytes: 64 * 1024,
   run: roundTrip(spec.decode, spec.encode),
 });
 
@@ -77,11 +80,15 @@ export const storedTargets: readonly Target[] = [
     { content: replica.content, size: 4, validator: '11'.repeat(8), stamp: { time: START, counter: 0, pop } },
   ]),
   {
-    ...{ name: 'record', shape, seeds: [things.encode({ id: 4, name: 'four', at: new Map([['x', 1]]) })] },
+    name: 'record',
+    shape,
+    seeds: [things.encode({ id: 4, name: 'four', at: new Map([['x', 1]]) })],
     run: (input) => things.decode(input).id,
   },
   {
-    ...{ name: 'blob-frame', shape: 'bytes', maxBytes: 16 * 1024 },
+    name: 'blob-frame',
+    shape: 'bytes',
+    maxBytes: 16 * 1024,
     seeds: [frame, sealed].map(({ header, table: rows }) => new Uint8Array(Buffer.concat([header, rows]))),
     run: (input) => {
       const bytes = Buffer.from(input);
@@ -89,7 +96,10 @@ export const storedTargets: readonly Target[] = [
     },
   },
   {
-    ...{ name: 'stream-frames', shape: 'bytes', maxBytes: 16 * 1024, run: readFrames },
+    name: 'stream-frames',
+    shape: 'bytes',
+    maxBytes: 16 * 1024,
+    run: readFrames,
     seeds: [framed(5, 1, CALL), framed(100, 2, REPLY), framed(4_096, 3, CALL)],
   },
 ];

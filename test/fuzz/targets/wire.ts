@@ -56,8 +56,14 @@ const agreement: AgreementMessage[] = [
     ],
   },
   {
-    ...{ kind: 'vote', height: 7, seq: 4, ready: bits, alternative: [[1, digest]] },
-    ...{ rounds: [[bits, bits, bits, bits]], decided: [bits, bits], commit: { hash: digest, signature } },
+    kind: 'vote',
+    height: 7,
+    seq: 4,
+    ready: bits,
+    alternative: [[1, digest]],
+    rounds: [[bits, bits, bits, bits]],
+    decided: [bits, bits],
+    commit: { hash: digest, signature },
   },
   { kind: 'sync', height: 7 },
   { kind: 'body-request', id: digest },
@@ -90,13 +96,25 @@ const rows = [
 const delta: CatalogueDelta = { incarnation: START, after: 3, upTo: 6, rows };
 
 export const replica: Replica = {
-  ...{ key, key16: key16(1), site: 'shop' as SiteId, variant: 'accept-language\n=de\n', status: 200 },
+  key,
+  key16: key16(1),
+  site: 'shop' as SiteId,
+  variant: 'accept-language\n=de\n',
+  status: 200,
   headers: [
     ['content-type', 'text/html'],
     ['cache-control', 'max-age=60'],
   ],
-  ...{ content, size: 9, requestedAt: START, receivedAt: START + 5, fence, tags: ['news'] },
-  ...{ version: version.stamp, source: 'plan', group: 0, rules: 0 },
+  content,
+  size: 9,
+  requestedAt: START,
+  receivedAt: START + 5,
+  fence,
+  tags: ['news'],
+  version: version.stamp,
+  source: 'plan',
+  group: 0,
+  rules: 0,
 };
 const inlined = {
   signature: SIGNATURE,
@@ -108,11 +126,20 @@ const inlined = {
 };
 
 const summary = SUMMARY_TOPIC.message.encode({
-  ...{ pop: one.pop, sequence: 5, from: START, to: START + 30_000, requests: 90, bytes: 9_000 },
+  pop: one.pop,
+  sequence: 5,
+  from: START,
+  to: START + 30_000,
+  requests: 90,
+  bytes: 9_000,
   tail: { requests: 3, bytes: 100 },
   capacities: { storageBudgetMiB: 9, storageFreeMiB: 4, fillKiBps: 7, load: 2, state: 'up' },
   resources: [1, 2, 3].map((n) => ({
-    ...{ key16: key16(n), site: 'shop' as SiteId, size: 1_000 * n, kind: n, group: n },
+    key16: key16(n),
+    site: 'shop' as SiteId,
+    size: 1_000 * n,
+    kind: n,
+    group: n,
     clients: [n, 0] as const,
     regions: [
       { region, count: n, bytes: 1_024 * n },
@@ -128,20 +155,28 @@ const certificateOf = (bytes: Uint8Array) => verifyCertificate(bytes, rawPublicK
 /** Messages of all topics and stream protocols. */
 export const wireTargets: readonly Target[] = [
   {
-    ...{ name: 'agreement', shape, seeds: agreement.map(encodeAgreement), maxBytes: 64 * 1024 },
+    name: 'agreement',
+    shape,
+    seeds: agreement.map(encodeAgreement),
+    maxBytes: 64 * 1024,
     run: (input) => roundTrip(decodeAgreement, encodeAgreement)(input) && published(AGREEMENT_TOPIC)(input),
   },
   {
-    ...{ name: 'summary', shape, seeds: [summary], maxBytes: 64 * 1024 },
+    name: 'summary',
+    shape,
+    seeds: [summary],
+    maxBytes: 64 * 1024,
     run: published(SUMMARY_TOPIC),
   },
   {
-    ...{ name: 'rising', shape },
+    name: 'rising',
+    shape,
     seeds: [BURST_TOPIC.message.encode([{ key16: key16(1), size: 9, expected: 90 }])],
     run: published(BURST_TOPIC),
   },
   {
-    ...{ name: 'announcement', shape },
+    name: 'announcement',
+    shape,
     seeds: [
       ANNOUNCEMENT_TOPIC.message.encode([
         { key16: key16(1), at: START, expect: 100, region },
@@ -157,7 +192,8 @@ export const wireTargets: readonly Target[] = [
     run: published(NOTICES_TOPIC),
   },
   {
-    ...{ name: 'notices-call', shape },
+    name: 'notices-call',
+    shape,
     seeds: [
       NOTICES_PROTOCOL.request.encode({ type: 'push', notices: [unverifiedOf(notice)] }),
       NOTICES_PROTOCOL.request.encode({
@@ -170,7 +206,9 @@ export const wireTargets: readonly Target[] = [
   },
   ...noticeReplies.map(
     (reply): Target => ({
-      ...{ name: `notices-reply-${reply.type}`, shape, seeds: [NOTICES_PROTOCOL.reply.encode(reply)] },
+      name: `notices-reply-${reply.type}`,
+      shape,
+      seeds: [NOTICES_PROTOCOL.reply.encode(reply)],
       run: roundTrip(NOTICES_PROTOCOL.reply.decode, NOTICES_PROTOCOL.reply.encode),
     }),
   ),
@@ -182,7 +220,8 @@ export const wireTargets: readonly Target[] = [
     run: published(CATALOGUE_TOPIC),
   },
   {
-    ...{ name: 'catalogue-call', shape },
+    name: 'catalogue-call',
+    shape,
     seeds: [
       CATALOGUE_PROTOCOL.request.encode({ kind: 'log', incarnation: 4, after: 5 }),
       CATALOGUE_PROTOCOL.request.encode({ kind: 'page', shard: 7 }),
@@ -190,7 +229,9 @@ export const wireTargets: readonly Target[] = [
     run: called(CATALOGUE_PROTOCOL),
   },
   {
-    ...{ name: 'catalogue-reply', shape, maxBytes: 256 * 1024 },
+    name: 'catalogue-reply',
+    shape,
+    maxBytes: 256 * 1024,
     seeds: [
       CATALOGUE_PROTOCOL.reply.encode({ kind: 'log', more: true, ...delta }),
       CATALOGUE_PROTOCOL.reply.encode({ kind: 'page', incarnation: 4, upTo: 5, next: 6, rows }),
@@ -199,7 +240,8 @@ export const wireTargets: readonly Target[] = [
     run: roundTrip(CATALOGUE_PROTOCOL.reply.decode, CATALOGUE_PROTOCOL.reply.encode),
   },
   {
-    ...{ name: 'replica-request', shape },
+    name: 'replica-request',
+    shape,
     seeds: [
       REPLICA_PROTOCOL.request.encode([{ key16: key16(1), variant: undefined }]),
       REPLICA_PROTOCOL.request.encode([
@@ -210,12 +252,16 @@ export const wireTargets: readonly Target[] = [
     run: called(REPLICA_PROTOCOL),
   },
   {
-    ...{ name: 'replica-replies', shape, maxBytes: 64 * 1024 },
+    name: 'replica-replies',
+    shape,
+    maxBytes: 64 * 1024,
     seeds: [REPLICA_PROTOCOL.reply.encode([REPLICA_OFFER.encode(undefined), 'CONTENT_FORBIDDEN'])],
     run: roundTrip(REPLICA_PROTOCOL.reply.decode, REPLICA_PROTOCOL.reply.encode),
   },
   {
-    ...{ name: 'replica-offer', shape, maxBytes: 64 * 1024 },
+    name: 'replica-offer',
+    shape,
+    maxBytes: 64 * 1024,
     seeds: [
       REPLICA_OFFER.encode(inlined),
       REPLICA_OFFER.encode({ ...inlined, body: 'token' }),
@@ -228,15 +274,20 @@ export const wireTargets: readonly Target[] = [
     },
   },
   {
-    ...{ name: 'name-request', shape, seeds: [NAME_PROTOCOL.request.encode([key16(1), key16(2)])] },
+    name: 'name-request',
+    shape,
+    seeds: [NAME_PROTOCOL.request.encode([key16(1), key16(2)])],
     run: called(NAME_PROTOCOL),
   },
   {
-    ...{ name: 'name-reply', shape, seeds: [NAME_PROTOCOL.reply.encode([[key16(1), key]])] },
+    name: 'name-reply',
+    shape,
+    seeds: [NAME_PROTOCOL.reply.encode([[key16(1), key]])],
     run: roundTrip(NAME_PROTOCOL.reply.decode, NAME_PROTOCOL.reply.encode),
   },
   {
-    ...{ name: 'document-request', shape },
+    name: 'document-request',
+    shape,
     seeds: [
       DOCUMENT_PROTOCOL.request.encode({ kind: 'charter', hash: digest }),
       DOCUMENT_PROTOCOL.request.encode({ kind: 'founders' }),
@@ -251,7 +302,8 @@ export const wireTargets: readonly Target[] = [
     run: roundTrip(DOCUMENT_PROTOCOL.reply.decode, DOCUMENT_PROTOCOL.reply.encode),
   },
   {
-    ...{ name: 'admission', shape },
+    name: 'admission',
+    shape,
     seeds: [encode([0, one.signed]), encode([1]), encode([2, 'ADMIT_EXPIRED'])],
     run: (input) => admission('listener', other.signed, certificateOf).receive(input).accepted?.name,
   },

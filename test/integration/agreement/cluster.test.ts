@@ -11,16 +11,21 @@ const SIZE = 4;
 const EPOCH_MS = 1_000;
 /** Returns a random forecast for one resource, so that the proposals of the PoPs differ. */
 const viewAt = (at: number): LocalForecast => ({
-  ...{ at, window: at, windowMs: EPOCH_MS },
+  at,
+  window: at,
+  windowMs: EPOCH_MS,
   cap: { storageBudgetMiB: 100, fillKiBps: 1_000, load: 0, state: 'up' },
   forecasts: [
     {
       key16: '0123456789abcdef0123456789abcdef' as Key16,
-      ...{ site: 'main' as SiteId, sizeClass: 90 },
+      site: 'main' as SiteId,
+      sizeClass: 90,
       regions: [
         {
           region: 'eu' as RegionId,
-          ...{ next: 100, mean: 1_000 + (systemRandom.uint32() % 1_000), observed: 0 },
+          next: 100,
+          mean: 1_000 + (systemRandom.uint32() % 1_000),
+          observed: 0,
         },
       ],
     },

@@ -88,11 +88,20 @@ export class Member {
     this.#agreement = this.#system.run(
       this.#system.reference<AgreementMessage>('agreement', MAILBOX),
       createAgreement(() => ({
-        ...{ self: this.self, genesis, database, gossip, streams, peers },
+        self: this.self,
+        genesis,
+        database,
+        gossip,
+        streams,
+        peers,
         machine: {
           join: async (records) => {
             const setup: AgreementSetup = {
-              ...{ genesis, operatorKey: cluster.operatorKey, founders, records, epochMs },
+              genesis,
+              operatorKey: cluster.operatorKey,
+              founders,
+              records,
+              epochMs,
               seed: systemRandom.uint32(),
               privateKey: new Uint8Array(key.export({ format: 'der', type: 'pkcs8' })),
             };

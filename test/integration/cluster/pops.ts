@@ -113,7 +113,10 @@ export class DocumentCluster {
     const database: Database = await openLevel(join(directory, name, 'db'), { log, metrics });
     const documents = await ClusterDocuments.open(config, identity, { database, log, metrics });
     const exchange = new DocumentExchange({
-      ...{ clock: this.clock, log, metrics, random: seededRandom(1) },
+      clock: this.clock,
+      log,
+      metrics,
+      random: seededRandom(1),
       streams: this.#streams(identity.self),
       peers: {
         self: identity.self,
@@ -139,7 +142,13 @@ export class DocumentCluster {
       },
     );
     const pop: DocumentPop = {
-      ...{ identity, documents, metrics, charterFile, errors, proposed, revoked },
+      identity,
+      documents,
+      metrics,
+      charterFile,
+      errors,
+      proposed,
+      revoked,
       close: async () => {
         this.#running.delete(pop);
         this.#handlers.delete(identity.self);

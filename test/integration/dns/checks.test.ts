@@ -13,7 +13,9 @@ async function listen(server: Server): Promise<number> {
 }
 
 const target = (name: string, port: number, over: Partial<CheckTarget> = {}): CheckTarget => ({
-  ...{ pop: name as PopId, addressesV4: ['127.0.0.1'], addressesV6: [] },
+  pop: name as PopId,
+  addressesV4: ['127.0.0.1'],
+  addressesV6: [],
   ports: { http: port, https: 0, dns: 53 },
   ...over,
 });
@@ -23,7 +25,10 @@ async function check(kind: 'tcp' | 'http', targets: CheckTarget[], timeoutMs = 2
   const checks = new ServiceChecks(
     { kind, timeoutMs },
     {
-      ...{ targets: () => targets, clock: systemClock, log: silentLog, metrics: new CountingMetrics() },
+      targets: () => targets,
+      clock: systemClock,
+      log: silentLog,
+      metrics: new CountingMetrics(),
       checked: (outcome) => {
         answered = outcome;
       },

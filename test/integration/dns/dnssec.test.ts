@@ -75,7 +75,10 @@ describe('Zone keys', () => {
           table: () => RoutingTable.empty(),
           regionOf: () => ({ region: 'eu' as never, scope: 0 }),
           siteOfName: () => undefined,
-          ...{ clock: systemClock, log: silentLog, metrics: new CountingMetrics(), random: seededRandom(1) },
+          clock: systemClock,
+          log: silentLog,
+          metrics: new CountingMetrics(),
+          random: seededRandom(1),
         },
       );
       ({

@@ -33,7 +33,10 @@ const given = (fields: Readonly<Record<string, string>>): string[] =>
 /** Returns the clients to test. `authority` is the path of the edge's certificate, and `ca` its PEM text. */
 export function clientPrograms(authority: string, ca: string): ClientProgram[] {
   const curl = (name: string, tls: boolean, ...options: string[]): ClientProgram => ({
-    ...{ name, program: 'curl', tls, hidesInterim: false },
+    name,
+    program: 'curl',
+    tls,
+    hidesInterim: false,
     get: async (url, fields) => {
       const args = [
         '-sS',
@@ -50,7 +53,10 @@ export function clientPrograms(authority: string, ca: string): ClientProgram[] {
     },
   });
   const nghttp: ClientProgram = {
-    ...{ name: 'nghttp, HTTP/2', program: 'nghttp', tls: true, hidesInterim: false },
+    name: 'nghttp, HTTP/2',
+    program: 'nghttp',
+    tls: true,
+    hidesInterim: false,
     get: async (url, fields) => {
       const args = ['-v', '-n', `--timeout=${TIMEOUT_S}`, ...given(fields), url];
       const { stdout: log } = await run('nghttp', args);
@@ -107,20 +113,28 @@ function parseNghttp(log: string): Omit<ClientResponse, 'body'> {
 
 function undici(name: string, allowH2: boolean, ca: string): ClientProgram {
   return {
-    ...{ name, program: undefined, tls: allowH2, hidesInterim: allowH2 },
+    name,
+    program: undefined,
+    tls: allowH2,
+    hidesInterim: allowH2,
     get: async (url, fields) => {
       const agent = new Agent({ allowH2, connect: { ca } });
       const interim: { status: number; fields: Record<string, string> }[] = [];
       try {
         const { origin, pathname } = new URL(url);
         const answer = await agent.request({
-          ...{ origin, path: pathname, method: 'GET', headers: fields },
+          origin,
+          path: pathname,
+          method: 'GET',
+          headers: fields,
           onInfo: ({ statusCode, headers }) =>
             void interim.push({ status: statusCode, fields: headers as Record<string, string> }),
         });
         const received = Object.entries(answer.headers).map(([key, value]) => [key, String(value)]);
         return {
-          ...{ status: answer.statusCode, version: '', interim },
+          status: answer.statusCode,
+          version: '',
+          interim,
           fields: Object.fromEntries(received),
           body: await answer.body.text(),
         };

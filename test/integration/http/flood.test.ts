@@ -115,7 +115,10 @@ it('disconnects a rapid-reset attacker and keeps serving (CVE-2023-44487)', asyn
 });
 
 const h2Options = (port: number) => ({
-  ...{ host: '127.0.0.1', port, ALPNProtocols: ['h2'], rejectUnauthorized: false },
+  host: '127.0.0.1',
+  port,
+  ALPNProtocols: ['h2'],
+  rejectUnauthorized: false,
 });
 
 const SETTINGS = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0', 'latin1');

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Part } from '../../../protocol/catalogue/replica-worth.ts';
+import type { Part } from '../../../protocol/placement/replica-worth.ts';
 import { isParticular } from '../../../protocol/replica.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
 import { type Handler, type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';

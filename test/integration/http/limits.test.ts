@@ -3,7 +3,7 @@ import { connect as connectH2 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { StreamingBody } from '../../../node/http/fetching/streaming-body.ts';
+import { StreamingBody } from '../../../node/http/fills/streaming-body.ts';
 import { MemoryMonitor } from '../../../node/platform/memory.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';

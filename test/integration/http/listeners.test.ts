@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { Acceptors } from '../../../node/http/connections/acceptors.ts';
+import { Acceptors } from '../../../node/http/listeners/acceptors.ts';
 import { http } from '../../e2e/daemon.ts';
 import { type EdgeSetting, startEdge } from '../../edge-under-test.ts';
 import { startOrigin } from './origin.ts';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import type { Part } from '../../../protocol/catalogue/replica-worth.ts';
+import type { Part } from '../../../protocol/placement/replica-worth.ts';
 import { startEdge } from '../../edge-under-test.ts';
 import { StepClock } from '../../step-clock.ts';
 

@@ -2,7 +2,7 @@ import { type ClientHttp2Session, connect } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { Client } from 'undici';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { variantOf } from '../../../node/http/caching/vary.ts';
+import { variantOf } from '../../../node/http/semantics/vary.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
 import { ONE } from './certificates.ts';
@@ -40,9 +40,15 @@ async function store(protocol: string, ...fields: [name: string, value: string][
   const variant = variantOf([], () => [protocol === 'HTTP/1.1' ? 'http' : 'https']);
   const body = Buffer.from('from the store');
   await under.index.store(under.index.begin(KEY, key16, under.site.id), {
-    ...{ variant, status: 200, content: await under.blobs.put(body), size: body.length, tags: [] },
+    variant,
+    status: 200,
+    content: await under.blobs.put(body),
+    size: body.length,
+    tags: [],
     headers: [['cache-control', 'max-age=60'], ['x-stored', 'yes'], ...fields],
-    ...{ requestedAt: Date.now(), receivedAt: Date.now(), source: 'client' },
+    requestedAt: Date.now(),
+    receivedAt: Date.now(),
+    source: 'client',
   });
 }
 

@@ -10,11 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
-import {
-  createOrigin,
-  type OriginOptions,
-  type OriginRequest,
-} from '../../../node/http/connections/origin.ts';
+import { createOrigin, type OriginOptions, type OriginRequest } from '../../../node/http/origins/origin.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { realClock, startEdge } from '../../edge-under-test.ts';
 import { selfSigned } from '../../self-signed.ts';

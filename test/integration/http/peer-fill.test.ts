@@ -35,9 +35,21 @@ describe('Peer fill', () => {
           };
           const headers = [['cache-control', 'max-age=60']] as const;
           const replica: Replica = {
-            ...{ key, key16, site: site.id, variant: '', status: 200, headers, tags: [], source: 'client' },
-            ...{ content: manifest.hash, size: bytes.length, group: 0, rules: 0, fence: new Map() },
-            ...{ requestedAt: Date.now(), receivedAt: Date.now() },
+            key,
+            key16,
+            site: site.id,
+            variant: '',
+            status: 200,
+            headers,
+            tags: [],
+            source: 'client',
+            content: manifest.hash,
+            size: bytes.length,
+            group: 0,
+            rules: 0,
+            fence: new Map(),
+            requestedAt: Date.now(),
+            receivedAt: Date.now(),
             version: { time: 1, counter: 0, pop: 'peer' as PopId },
           };
           return { replica, stored: stored.promise };
@@ -107,8 +119,14 @@ describe('Peer fill', () => {
             const headers = [['cache-control', 'max-age=1'] as const, ['etag', '"p"'] as const];
             const then = Date.now() - 50_000;
             return storeArrived(index, index.begin(ticket.key, ticket.key16, ticket.site.id), {
-              ...{ variant: '', status: 200, headers, size: 4, tags: [], source: 'client' },
-              ...{ requestedAt: then, receivedAt: then },
+              variant: '',
+              status: 200,
+              headers,
+              size: 4,
+              tags: [],
+              source: 'client',
+              requestedAt: then,
+              receivedAt: then,
               content: await blobs.put(Buffer.from('peer')),
             });
           },
@@ -148,14 +166,12 @@ describe('Peer fill with Vary', () => {
             const headers = [['cache-control', 'max-age=60'] as const, ['vary', 'accept-language'] as const];
             const times = { requestedAt: Date.now(), receivedAt: Date.now() };
             return storeArrived(index, index.begin(ticket.key, ticket.key16, ticket.site.id), {
-              ...{
-                variant: 'accept-language\n=fr\n',
-                status: 200,
-                headers,
-                size: 2,
-                tags: [],
-                source: 'client',
-              },
+              variant: 'accept-language\n=fr\n',
+              status: 200,
+              headers,
+              size: 2,
+              tags: [],
+              source: 'client',
               ...times,
               content: await blobs.put(Buffer.from('fr')),
             });

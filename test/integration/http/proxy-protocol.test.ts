@@ -3,8 +3,8 @@ import { Duplex, PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { Listeners } from '../../../node/http/connections/listeners.ts';
-import { parseProxyHeader } from '../../../node/http/connections/proxy-protocol.ts';
+import { Listeners } from '../../../node/http/listeners/listeners.ts';
+import { parseProxyHeader } from '../../../node/http/listeners/proxy-protocol.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { CountingMetrics } from '../../step-clock.ts';
 import { ONE } from './certificates.ts';
@@ -24,8 +24,11 @@ async function exchange(header: Buffer, { isSecure = false, isTrusted = true }):
   const listeners = new Listeners(
     { clientTimeoutMs: 60_000, maxConnections: 8 },
     {
-      ...{ clock: systemClock, metrics: new CountingMetrics(), isFront: () => isTrusted },
-      ...{ hit: () => undefined, refused: () => undefined },
+      clock: systemClock,
+      metrics: new CountingMetrics(),
+      isFront: () => isTrusted,
+      hit: () => undefined,
+      refused: () => undefined,
       handle: ({ socket }, response) => response.end(socket.remoteAddress),
     },
   );

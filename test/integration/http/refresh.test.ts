@@ -22,7 +22,9 @@ async function start(deps: Partial<EdgeDependencies> = {}, fields = {}, headers 
   const under = await startEdge({
     origin: origin.url,
     deps: {
-      ...{ clock, demand: demandClock(clock), isExpectedWithin: () => true },
+      clock,
+      demand: demandClock(clock),
+      isExpectedWithin: () => true,
       fill: { fill: async () => void state.fills++ },
       ...deps,
     },

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { readIntoSharedBuffer } from '../../../node/http/connections/shared-buffer.ts';
+import { readIntoSharedBuffer } from '../../../node/http/messages/shared-buffer.ts';
 
 /** Unless `supported`, hides `useUserBuffer` to force the fallback to `data` events. */
 const withSupport = (socket: Socket, supported: boolean): Socket => {

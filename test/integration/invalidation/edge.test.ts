@@ -1,8 +1,8 @@
 import { request } from 'undici';
 import { describe, expect, it } from 'vitest';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
-import { createOrigin } from '../../../node/http/connections/origin.ts';
 import { Edge } from '../../../node/http/edge.ts';
+import { createOrigin } from '../../../node/http/origins/origin.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { RegionId } from '../../../protocol/ids.ts';
 import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';
@@ -26,14 +26,27 @@ async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>):
     const demand = { speed: 1, now: () => Date.now(), at: (real: number) => real };
     const origin = createOrigin({}, { clock: realClock, log: quiet, metrics });
     const site: Site = {
-      ...{ id: SITE, hosts: ['*'], origin: scripted.url, secret: secretOf(SITE)!, allow: ['*'] },
+      id: SITE,
+      hosts: ['*'],
+      origin: scripted.url,
+      secret: secretOf(SITE)!,
+      allow: ['*'],
       normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
-      ...{ private: false, shield: 'off', prefetch: true, cutOff: 'serve-stale' },
+      private: false,
+      shield: 'off',
+      prefetch: true,
+      cutOff: 'serve-stale',
     };
     const edge = new Edge(
       { name: 'pop-1', maxObjectBytes: 1_000_000, staleIfErrorSeconds: 3600 },
       {
-        ...{ index: pop.replicas, blobs: pop.blobs, origin, demand, clock: realClock, log: quiet, metrics },
+        index: pop.replicas,
+        blobs: pop.blobs,
+        origin,
+        demand,
+        clock: realClock,
+        log: quiet,
+        metrics,
         site: () => site,
         fill: { fill: async () => undefined },
         fetchTimes: new FetchTimes(),

@@ -100,7 +100,10 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
       maxObjectBytes: 1_000_000,
     },
     {
-      ...{ log, metrics, random: systemRandom, freeSpace },
+      log,
+      metrics,
+      random: systemRandom,
+      freeSpace,
       lost: (hash) => void replicas?.lost(hash),
       usedElsewhere: () => replicas?.entryBytes ?? 0,
     },
@@ -130,19 +133,24 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
       cutOff: () => options.cutOff ?? 'serve-stale',
     },
     {
-      ...{ self, database, blobs, purges, hybrid },
+      self,
+      database,
+      blobs,
+      purges,
+      hybrid,
       reconciled: () => notices.reconciled && !notices.damaged,
       trust,
       openEntries: async (policy) =>
         SegmentStore.open({
-          ...{
-            disk: await openDirectory(join(directory, 'responses')),
-            clock,
-            random: systemRandom,
-            log,
-            metrics,
-          },
-          ...{ secret: new Uint8Array(32), capacity: 10_000, budgetBytes: 10_000_000, policy },
+          disk: await openDirectory(join(directory, 'responses')),
+          clock,
+          random: systemRandom,
+          log,
+          metrics,
+          secret: new Uint8Array(32),
+          capacity: 10_000,
+          budgetBytes: 10_000_000,
+          policy,
         }),
       learned: database.table(LEARNED),
       yieldTurn: () => setImmediate(),
@@ -160,7 +168,12 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const actor: ActorRef<NoticesMessage> = system.run(
     system.reference<NoticesMessage>('notices', MAILBOX),
     createNotices({
-      ...{ ...network, store: notices, purges, texts, alone, verify: verifyByPop },
+      ...network,
+      store: notices,
+      purges,
+      texts,
+      alone,
+      verify: verifyByPop,
       sites: () => [SITE],
       certified: () => true,
       roster: options.roster ?? (() => []),
@@ -181,13 +194,23 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
     ticket: FetchTicket,
   ) =>
     index.store(ticket, {
-      ...{ ...content, variant: '', status: 200, tags },
+      ...content,
+      variant: '',
+      status: 200,
+      tags,
       headers: [['etag', `"${content.content.slice(0, 8)}"`]],
-      ...{ requestedAt: clock.now(), receivedAt: clock.now(), source: 'client' },
+      requestedAt: clock.now(),
+      receivedAt: clock.now(),
+      source: 'client',
     });
   return {
     trust,
-    ...{ self, database, blobs, notices, purges, replicas: index },
+    self,
+    database,
+    blobs,
+    notices,
+    purges,
+    replicas: index,
     purge: (scope, { soft = false, wait = true, waitMs = 60_000 } = {}) => {
       const request = { kind: purges.name, bodies: purges.purgesFor(SITE, scope, soft), wait, waitMs };
       return actor.ask<Acknowledged>((reply) => ({ type: 'issue', request, reply }), 70_000);

@@ -72,8 +72,18 @@ export class CompromisedCluster {
     this.pops = credentialsOf(3, 3, this.charter).map(
       (credentials, index) =>
         new SimulatedPop({
-          ...{ index, credentials, config, clock, network, work, random, origin: this.origin },
-          ...{ disk: delays, speed: 1, logLines: 20, happened: () => undefined },
+          index,
+          credentials,
+          config,
+          clock,
+          network,
+          work,
+          random,
+          origin: this.origin,
+          disk: delays,
+          speed: 1,
+          logLines: 20,
+          happened: () => undefined,
           lies: index === TRAITOR ? { network: tampering } : undefined,
         }),
     );

@@ -7,10 +7,10 @@ import { Fetchers } from '../../../actors/replication/fetchers.ts';
 import { OfferValidator } from '../../../actors/replication/offer-validator.ts';
 import { Puller } from '../../../actors/replication/puller.ts';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
-import { variantOf } from '../../../node/http/caching/vary.ts';
-import { createOrigin } from '../../../node/http/connections/origin.ts';
 import { Edge } from '../../../node/http/edge.ts';
-import { peerFill } from '../../../node/http/fetching/peers.ts';
+import { peerFill } from '../../../node/http/fills/peers.ts';
+import { createOrigin } from '../../../node/http/origins/origin.ts';
+import { variantOf } from '../../../node/http/semantics/vary.ts';
 import { CATALOGUE_PROTOCOL, type CatalogueRow, SHARDS } from '../../../protocol/catalogue/messages.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { BlobHash, RegionId } from '../../../protocol/ids.ts';
@@ -58,7 +58,10 @@ beforeAll(async () => {
     const offers = offersOf(hostile.self);
     hostile.streams.handle(CATALOGUE_PROTOCOL, async () => ({
       kind: 'page' as const,
-      ...{ incarnation: 1, upTo: 1, next: SHARDS, rows: offers.rows },
+      incarnation: 1,
+      upTo: 1,
+      next: SHARDS,
+      rows: offers.rows,
     }));
     hostile.streams.handle(REPLICA_PROTOCOL, async (_from, requests) =>
       requests.map(({ key16 }) => {
@@ -83,9 +86,16 @@ beforeAll(async () => {
     });
     const origin = createOrigin({}, { clock: realClock, log: quiet, metrics });
     const site: Site = {
-      ...{ id: SITE, hosts: ['*'], origin: scripted.url, secret: secretOf(SITE)!, allow: ['*'] },
+      id: SITE,
+      hosts: ['*'],
+      origin: scripted.url,
+      secret: secretOf(SITE)!,
+      allow: ['*'],
       normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
-      ...{ private: false, shield: 'off', prefetch: true, cutOff: 'serve-stale' },
+      private: false,
+      shield: 'off',
+      prefetch: true,
+      cutOff: 'serve-stale',
     };
     const pop = await openPop(1, { directory, metrics, site, network: () => network });
     const shared = {
@@ -98,15 +108,22 @@ beforeAll(async () => {
     };
     const puller = new Puller({
       patienceMs: 60_000,
-      ...{ ...shared, index: pop.replicas, streams, peers, transfers, site: () => site },
-      ...{ name: 'victim', maxObjectBytes: 1_000_000 },
+      ...shared,
+      index: pop.replicas,
+      streams,
+      peers,
+      transfers,
+      site: () => site,
+      name: 'victim',
+      maxObjectBytes: 1_000_000,
       offers: new OfferValidator({
-        ...{ ...shared, sites: new Sites({ sites: [site] }), name: 'victim', nameOf: () => 'hostile' },
-        ...{
-          purges: pop.purges,
-          versions: pop.replicas.catalogue.versions,
-          signatures: new SignatureVerifier(),
-        },
+        ...shared,
+        sites: new Sites({ sites: [site] }),
+        name: 'victim',
+        nameOf: () => 'hostile',
+        purges: pop.purges,
+        versions: pop.replicas.catalogue.versions,
+        signatures: new SignatureVerifier(),
       }),
     });
     // The peer would be skipped after three malformed offers, and the others would not be tested.
@@ -114,12 +131,21 @@ beforeAll(async () => {
     const edge = new Edge(
       { name: 'victim', maxObjectBytes: 1_000_000, staleIfErrorSeconds: 3600 },
       {
-        ...{ ...shared, index: pop.replicas, origin, site: () => site, observe: () => undefined },
+        ...shared,
+        index: pop.replicas,
+        origin,
+        site: () => site,
+        observe: () => undefined,
         fill: peerFill({
           isAvoided: () => false,
-          ...{ puller, peers, replicas: pop.replicas, name: 'victim', metrics },
+          puller,
+          peers,
+          replicas: pop.replicas,
+          name: 'victim',
+          metrics,
           fetchers: new Fetchers({ self: peers.self, streams, clock: realClock, watchdog: puller.watchdog }),
-          ...{ reconciled: () => true, nameOf: () => 'hostile' },
+          reconciled: () => true,
+          nameOf: () => 'hostile',
         }),
         prefetch: () => undefined,
         regionOf: () => 'home' as RegionId,
@@ -168,10 +194,22 @@ function offersOf(self: Replica['version']['pop']) {
       const { status = 200, headers = [] } = metadata;
       const variant = variantOf([], () => [protocol === 'http2' ? 'https' : 'http']);
       replicas.set(key16, {
-        ...{ key, key16, site, variant, status, content: CONTENT, size: BODY.length, tags: [] },
+        key,
+        key16,
+        site,
+        variant,
+        status,
+        content: CONTENT,
+        size: BODY.length,
+        tags: [],
         headers: [['cache-control', 'max-age=3600'], ['x-source', 'peer'], ...headers],
-        ...{ requestedAt: Date.now(), receivedAt: Date.now(), fence: new Map(), source: 'client' },
-        ...{ version: { time: Date.now(), counter: 0, pop: self }, group: 0, rules: 0 },
+        requestedAt: Date.now(),
+        receivedAt: Date.now(),
+        fence: new Map(),
+        source: 'client',
+        version: { time: Date.now(), counter: 0, pop: self },
+        group: 0,
+        rules: 0,
       });
     }
   return { rows, replicas };

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { auditProblems, auditsOf } from '../../../node/rpc/methods/audits.ts';
+import { auditProblems, auditsOf } from '../../../node/rpc/results/audits.ts';
 import type { ResourceKey } from '../../../protocol/ids.ts';
 import { fetcherTag } from '../../../protocol/invalidation/scopes.ts';
 import { chunkHashOf } from '../../../protocol/ports/blobs.ts';

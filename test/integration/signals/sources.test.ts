@@ -24,7 +24,10 @@ afterEach(async () => {
 });
 
 const log: Log = {
-  ...{ debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined },
+  debug: () => undefined,
+  info: () => undefined,
+  warn: () => undefined,
+  error: () => undefined,
   child: () => log,
 };
 const errors: string[] = [];
@@ -54,7 +57,12 @@ async function sources(config: Partial<Parameters<typeof SignalSources.open>[0]>
   const opened = await SignalSources.open(
     { mastodon: [], jetstream: undefined, webhook: { listen: undefined, secret: undefined }, ...config },
     {
-      ...{ sites: new Sites({ sites }), names, clock: systemClock, random: seededRandom(1), log, metrics },
+      sites: new Sites({ sites }),
+      names,
+      clock: systemClock,
+      random: seededRandom(1),
+      log,
+      metrics,
       regions: () => ['eu' as RegionId],
       horizonMs: () => 7_200_000,
       demand: demandClock(systemClock, { offsetMs: 0, speed: 1 }),
@@ -93,7 +101,11 @@ const trend = (url: string, accounts: readonly number[]) => ({
 });
 const until = (check: () => void) => vi.waitFor(check, { timeout: 10_000, interval: 20 });
 const connecting = (take: (source: string, mentions: readonly unknown[]) => void) => ({
-  ...{ clock: systemClock, random: seededRandom(1), log, metrics, take },
+  clock: systemClock,
+  random: seededRandom(1),
+  log,
+  metrics,
+  take,
   concerns: (url: string) => url.includes('www.example.net'),
 });
 
@@ -170,7 +182,11 @@ describe('JetstreamConnector', () => {
       time_us: timeUs,
       kind: 'commit',
       commit: {
-        ...{ rev: '3l', operation: 'create', collection: 'app.bsky.feed.post', rkey: '3l', cid: 'bafy' },
+        rev: '3l',
+        operation: 'create',
+        collection: 'app.bsky.feed.post',
+        rkey: '3l',
+        cid: 'bafy',
         record: {
           $type: 'app.bsky.feed.post',
           createdAt: '2026-01-01T00:00:00Z',

@@ -21,8 +21,12 @@ export const bodyOf = (version: number): Buffer =>
 /** Opens a store that is too small for all resources, so that the cleaner runs constantly. */
 export async function openTestStore(directory: string): Promise<SegmentStore> {
   return SegmentStore.open({
-    ...{ disk: await openDirectory(directory), clock: systemClock, log: silentLog },
-    ...{ metrics: new CountingMetrics(), secret: new Uint8Array(32), capacity: 10_000 },
+    disk: await openDirectory(directory),
+    clock: systemClock,
+    log: silentLog,
+    metrics: new CountingMetrics(),
+    secret: new Uint8Array(32),
+    capacity: 10_000,
     random: { float: Math.random, uint32: () => Math.floor(Math.random() * 2 ** 32) },
     budgetBytes: 6 * 2 ** 20,
     policy: usePolicy,

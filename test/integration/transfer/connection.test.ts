@@ -36,7 +36,9 @@ async function connectTo(
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port };
   const connection = await PeerConnection.open(address, {
-    ...{ fingerprint: expected, own, buffers: new ChunkBuffers() },
+    fingerprint: expected,
+    own,
+    buffers: new ChunkBuffers(),
     timeouts: { silenceMs: 300, chunkMs: 1_000 },
   });
   open.push(connection);

@@ -43,7 +43,13 @@ export async function openTransferPop(
     { ...deps, clock: systemClock, roundTripMs: () => undefined, ...more },
   );
   return {
-    ...{ pop: popOf(number), certificate, directory, encryptionKey, blobs, transfers, metrics },
+    pop: popOf(number),
+    certificate,
+    directory,
+    encryptionKey,
+    blobs,
+    transfers,
+    metrics,
     async close() {
       await transfers.close();
       await blobs.close();

@@ -34,7 +34,10 @@ const message: fc.Arbitrary<AgreementMessage> = fc.oneof(
   vote,
   fc.record({
     kind: fc.constant('propose' as const),
-    ...{ height, id: digest, length: fc.nat(1000), signature },
+    height,
+    id: digest,
+    length: fc.nat(1000),
+    signature,
     body: fc.option(fc.uint8Array({ maxLength: 50 }), { nil: undefined }),
   }),
   fc.record({ kind: fc.constant('echo' as const), height, echoes: pairs }),

@@ -194,7 +194,8 @@ test('the aggregate includes a resource only if more than b PoPs list it', () =>
       const { maxFaulty } = quorumOf(size);
       const listing = Math.min(listers, size);
       const proposals = Array.from({ length: size }, (_, slot) => ({
-        ...{ slot, weight: 1000 },
+        slot,
+        weight: 1000,
         proposal: proposal({ resources: slot < listing ? [resource(1, [requests(REGIONS[0]!)])] : [] }),
       }));
       const agreed = aggregate(proposals, wholeRoster(maxFaulty));
@@ -206,7 +207,8 @@ test('the aggregate includes a resource only if more than b PoPs list it', () =>
 
 test('the aggregate ignores up to b proposals that assign a resource to the wrong site', () => {
   const proposals = Array.from({ length: 7 }, (_, slot) => ({
-    ...{ slot, weight: 500 },
+    slot,
+    weight: 500,
     proposal: proposal({
       resources: [
         slot < 2
@@ -222,7 +224,8 @@ test('the aggregate ignores up to b proposals that assign a resource to the wron
 
 test('the aggregate counts only the proposals of a key’s committee', () => {
   const proposals = Array.from({ length: 20 }, (_, slot) => ({
-    ...{ slot, weight: 500 },
+    slot,
+    weight: 500,
     proposal: proposal({
       resources: [resource(1, [requests(REGIONS[0]!, { mean: slot < 13 ? 100 : 900 })])],
     }),

@@ -74,7 +74,10 @@ export const key16 = (number: number): Key16 => sha(`key ${number}`).toString('h
 
 /** Creates the forecast for one region, in thousandths of a request. */
 export const requests = (region: RegionId, change: Partial<ProposedRegion> = {}): ProposedRegion => ({
-  ...{ region, next: 1000, mean: 20_000, observed: 1000 },
+  region,
+  next: 1000,
+  mean: 20_000,
+  observed: 1000,
   ...change,
 });
 

@@ -57,7 +57,9 @@ const bodies: fc.Arbitrary<Proposal> = fc
     rulesMin: fc.integer({ min: 1, max: 3 }),
     rulesMax: fc.integer({ min: 3, max: 9 }),
     cap: fc.record({
-      ...{ storageBudgetMiB: value, fillKiBps: value, load: fc.integer({ min: 0, max: 15 }) },
+      storageBudgetMiB: value,
+      fillKiBps: value,
+      load: fc.integer({ min: 0, max: 15 }),
       state: fc.constantFrom('up' as const, 'drain' as const, 'sick' as const),
     }),
     operations: fc.array(fc.uint8Array({ minLength: 1, maxLength: 50 }), { maxLength: 4 }),
@@ -171,9 +173,14 @@ describe('buildProposal', () => {
   });
 
   const sampleOf = (numbers: readonly number[]): Sample => ({
-    ...{ window: START - 2 * WINDOW, windowMs: WINDOW, pops: [] },
+    window: START - 2 * WINDOW,
+    windowMs: WINDOW,
+    pops: [],
     keys: numbers.map((n) => ({
-      ...{ key16: key16(n), site: SITES[1]!, sizeClass: 90, forecasts: [] },
+      key16: key16(n),
+      site: SITES[1]!,
+      sizeClass: 90,
+      forecasts: [],
       agreed: [[REGIONS[2]!, 5]] as const,
     })),
   });
@@ -188,7 +195,9 @@ describe('buildProposal', () => {
     const view = viewOf({ forecasts, observed });
     const proposed = new Map(built(view, state).map((one) => [one.key16, one]));
     expect(proposed.get(key16(77))).toEqual({
-      ...{ key16: key16(77), site: SITES[1], sizeClass: 90 },
+      key16: key16(77),
+      site: SITES[1],
+      sizeClass: 90,
       regions: [requests(REGIONS[2]!, { next: 0, mean: 0, observed: 7 })],
     });
     expect(proposed.get(key16(100))?.regions).toEqual([
@@ -202,7 +211,9 @@ describe('buildProposal', () => {
   test('lists the resources due for a refresh, and others only if they would change the decision', () => {
     const vector = [1, 2, 3, 4]
       .map((n) => ({
-        ...{ key16: key16(n), site: SITES[0]!, sizeClass: 120 },
+        key16: key16(n),
+        site: SITES[0]!,
+        sizeClass: 120,
         regions: [{ region: REGIONS[0]!, expected: 5000 }],
       }))
       .sort((a, b) => (a.key16 < b.key16 ? -1 : 1));

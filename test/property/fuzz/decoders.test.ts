@@ -28,7 +28,10 @@ describe('Decoders of untrusted input', () => {
 
 describe('Fuzzer', () => {
   const target = (run: Target['run']): Target => ({
-    ...{ name: 'defect', shape: 'bytes', seeds: [Uint8Array.of(1, 2, 3, 4)], maxBytes: 4_096 },
+    name: 'defect',
+    shape: 'bytes',
+    seeds: [Uint8Array.of(1, 2, 3, 4)],
+    maxBytes: 4_096,
     run,
   });
   const whatIsFound = async (run: Target['run']) => {

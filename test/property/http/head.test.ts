@@ -2,7 +2,7 @@ import { createServer, type IncomingMessage } from 'node:http';
 import { Duplex } from 'node:stream';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { readHead, withEscapedTarget } from '../../../node/http/connections/request-head.ts';
+import { readHead, withEscapedTarget } from '../../../node/http/http1/request-head.ts';
 
 /** Returns the first request that Node's parser reads, or `undefined` if the bytes are invalid or incomplete. */
 async function byNode(bytes: Buffer): Promise<{ method: string; url: string; raw: string[] } | undefined> {

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { StreamingBody, WINDOW_BYTES } from '../../../node/http/fetching/streaming-body.ts';
+import { StreamingBody, WINDOW_BYTES } from '../../../node/http/fills/streaming-body.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';

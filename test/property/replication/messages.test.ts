@@ -50,15 +50,21 @@ const mismatch = expect.objectContaining({ code: 'WIRE_SCHEMA' });
 describe('Replica message codec', () => {
   it('rejects a huge size without allocating its chunk list', () => {
     const offer: Replica = {
-      ...{
-        key: 'a/b' as ResourceKey,
-        key16: '0'.repeat(32) as Key16,
-        site: 's' as SiteId,
-        variant: '',
-        status: 200,
-      },
-      ...{ headers: [], content: '0'.repeat(64) as BlobHash, size: Number.MAX_SAFE_INTEGER, tags: [] },
-      ...{ requestedAt: 1, receivedAt: 1, fence: new Map(), source: 'client', group: 0, rules: 0 },
+      key: 'a/b' as ResourceKey,
+      key16: '0'.repeat(32) as Key16,
+      site: 's' as SiteId,
+      variant: '',
+      status: 200,
+      headers: [],
+      content: '0'.repeat(64) as BlobHash,
+      size: Number.MAX_SAFE_INTEGER,
+      tags: [],
+      requestedAt: 1,
+      receivedAt: 1,
+      fence: new Map(),
+      source: 'client',
+      group: 0,
+      rules: 0,
       version: { time: 1, counter: 0, pop: `12D3KooW${'a'.repeat(44)}` as PopId },
     };
     const wire = REPLICA_OFFER.encode({

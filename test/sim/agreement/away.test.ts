@@ -36,9 +36,18 @@ class Cluster {
     this.pops = founders.map((self, index) => {
       const random = seededRandom(world.random.uint32());
       return new SimulatedPop({
-        ...{ index, founders, origin, world, random, epochMs: EPOCH_MS, witness },
-        ...{ disk: { minMs: 1, maxMs: 5 }, forgetful: false },
-        ...{ crashAtWrite: () => false, tearsWrite: () => false, crashed: () => undefined },
+        index,
+        founders,
+        origin,
+        world,
+        random,
+        epochMs: EPOCH_MS,
+        witness,
+        disk: { minMs: 1, maxMs: 5 },
+        forgetful: false,
+        crashAtWrite: () => false,
+        tearsWrite: () => false,
+        crashed: () => undefined,
         pass: () => admission(self),
         application: new SimulatedApplication({ self, random, bodyBytes: 64, witness, lies: false }),
         carrier: {

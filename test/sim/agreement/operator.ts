@@ -28,9 +28,17 @@ function certified(pop: PopId): Certified {
   const known = issued.get(pop);
   if (known) return known;
   const certificate: Certificate = {
-    ...{ genesis: GENESIS, pop, name: pop.toLowerCase(), region: REGIONS[pop.charCodeAt(9) % 4] as RegionId },
-    ...{ addressesV4: [], addressesV6: [], ports: { http: 0, https: 0, dns: 0 } },
-    ...{ storageCeilingMiB: 0, fillCeilingKiBps: 0, notBefore: 0, expiry: 2 ** 45 },
+    genesis: GENESIS,
+    pop,
+    name: pop.toLowerCase(),
+    region: REGIONS[pop.charCodeAt(9) % 4] as RegionId,
+    addressesV4: [],
+    addressesV6: [],
+    ports: { http: 0, https: 0, dns: 0 },
+    storageCeilingMiB: 0,
+    fillCeilingKiBps: 0,
+    notBefore: 0,
+    expiry: 2 ** 45,
   };
   const one = { certificate, signed: issueCertificate(certificate, operator) };
   issued.set(pop, one);

@@ -128,7 +128,8 @@ export class SimulatedPop {
       random,
       epochMs,
       sign: (message) => signatureOf(this.pop, message),
-      ...{ records: this.#disk.records(), decode: decodeOnce },
+      records: this.#disk.records(),
+      decode: decodeOnce,
     });
     const effects = this.#machine.step({ type: 'start' }, this.#now);
     const told = effects.find(

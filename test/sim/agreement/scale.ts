@@ -42,7 +42,9 @@ for (const pops of values.pops.split(',').map(Number)) {
   const byKind = new Map<string, number>();
   const total: [number, number, number] = [0, 0, 0];
   const outcome = new Scenario({
-    ...{ seed: Number(values.seed), pops, calm: { liars: Number(values.liars) } },
+    seed: Number(values.seed),
+    pops,
+    calm: { liars: Number(values.liars) },
     published: (message) => {
       const bytes = bytesOf(message);
       byKind.set(message.kind, (byKind.get(message.kind) ?? 0) + bytes[0]);

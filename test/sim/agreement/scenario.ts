@@ -145,7 +145,12 @@ export class Scenario {
     const { seed } = this.#options;
     const heights = this.#witness.highest;
     return {
-      ...{ seed, pops: this.#size, liars: this.#liars.size, broken, heights, convergedMs },
+      seed,
+      pops: this.#size,
+      liars: this.#liars.size,
+      broken,
+      heights,
+      convergedMs,
       attack: this.#attack?.kind,
       messages: this.#world.network.delivered,
       crashes: this.#crashes,
@@ -171,7 +176,13 @@ export class Scenario {
       const witness = lies ? undefined : this.#witness;
       machines.push(
         new SimulatedPop({
-          ...{ index, founders, origin, world, random, epochMs: this.#epochMs, witness },
+          index,
+          founders,
+          origin,
+          world,
+          random,
+          epochMs: this.#epochMs,
+          witness,
           pass: () => (popOf(index) === this.#leaver ? undefined : admission(popOf(index))),
           application: new (this.#forecasts ? SimulatedForecasts : SimulatedApplication)({
             self: popOf(index),

@@ -127,7 +127,13 @@ export function draw(
   };
   const hostileMs = pops > 10 ? 6_000 : draws.between(3_000, 10_000);
   return {
-    ...{ pops, faults, liars, leaver, revoked, hostileMs, wild: false },
+    pops,
+    faults,
+    liars,
+    leaver,
+    revoked,
+    hostileMs,
+    wild: false,
     joiner: has('join') && !large ? pops : undefined,
     network: has('network') ? rough : sound,
     origin: {

@@ -62,7 +62,7 @@ function liarOf(
 ): Liar {
   const { key } = popOf(index);
   const signed = (message: Uint8Array) => new Uint8Array(sign(null, message, key));
-  return new Liar({ ...{ genesis: GENESIS, draws, lies, size, side, decode: work.decode }, sign: signed });
+  return new Liar({ genesis: GENESIS, draws, lies, size, side, decode: work.decode, sign: signed });
 }
 
 class TamperedNetwork implements Tampering {

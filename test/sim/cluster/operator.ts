@@ -40,8 +40,13 @@ export function popOf(index: number): Certified {
   if (known) return known;
   const key = keyOf(`simulated pop ${index}`);
   const certificate: Certificate = {
-    ...{ genesis: GENESIS, pop: popIdOf(key), name: `pop-${index}`, region: regionOf(index) },
-    ...{ addressesV4: [], addressesV6: [], ports: { http: 0, https: 0, dns: 0 } },
+    genesis: GENESIS,
+    pop: popIdOf(key),
+    name: `pop-${index}`,
+    region: regionOf(index),
+    addressesV4: [],
+    addressesV6: [],
+    ports: { http: 0, https: 0, dns: 0 },
     storageCeilingMiB: 0,
     fillCeilingKiBps: 0,
     notBefore: BEGIN_MS - YEAR_MS,
@@ -61,19 +66,30 @@ export const addressIn = (index: number, client: number): string =>
 /** Creates a charter whose plans look four windows ahead. `speed` is the ratio of demand time to real time. */
 export function charterOf(epochMs: number, speed: number, first: Partial<Site> = {}): Charter {
   const site = (id: string, host: string, cutOff: 'serve-stale' | 'revalidate') => ({
-    ...{ id: id as SiteId, hosts: [host], origin: `http://${host}` },
+    id: id as SiteId,
+    hosts: [host],
+    origin: `http://${host}`,
     secret: new Uint8Array(createHash('sha256').update(id).digest()),
     normalise: { dropParameters: [], sortParameters: true, ignoreQuery: false },
-    ...{ allow: ['*'], private: false, shield: 'home' as const, prefetch: true, cutOff },
+    allow: ['*'],
+    private: false,
+    shield: 'home' as const,
+    prefetch: true,
+    cutOff,
   });
   return {
-    ...{ version: 1, cluster: 'simulated', epochMs, horizonMs: 4 * epochMs * speed, committee: 13 },
+    version: 1,
+    cluster: 'simulated',
+    epochMs,
+    horizonMs: 4 * epochMs * speed,
+    committee: 13,
     regions: REGIONS,
     distances: Object.fromEntries(
       REGIONS.map((a) => [a, Object.fromEntries(REGIONS.map((b) => [b, a === b ? 10 : 90]))]),
     ),
     networks: REGIONS.map((region, at) => ({ cidr: `10.${at}.0.0/16`, region })),
-    ...{ countries: {}, defaultRegion: REGIONS[0]! },
+    countries: {},
+    defaultRegion: REGIONS[0]!,
     sites: [
       { ...site('files', STALE_HOST, 'serve-stale'), ...first },
       site('strict', STRICT_HOST, 'revalidate'),
@@ -109,7 +125,11 @@ export function credentialsOf(pops: number, founders: number, charter: Charter):
     const { key, certificate, signed } = popOf(index);
     const founding = index < founders;
     return {
-      ...{ key, own: { certificate, signed }, cluster: CLUSTER, genesis: GENESIS, charter: signedDocument },
+      key,
+      own: { certificate, signed },
+      cluster: CLUSTER,
+      genesis: GENESIS,
+      charter: signedDocument,
       founders: founding ? list : undefined,
       signedFounders: founding ? signedFounders : undefined,
     };

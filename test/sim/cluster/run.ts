@@ -50,16 +50,14 @@ interface Totals {
 /** Runs the seeds, prints a summary, and returns the number of failures. */
 export async function runClusters(options: RunOptions): Promise<number> {
   const totals: Totals = {
-    ...{
-      passed: 0,
-      failed: 0,
-      heights: 0,
-      messages: 0,
-      crashes: 0,
-      liars: 0,
-      convergedMs: 0,
-      mirroredBytes: 0,
-    },
+    passed: 0,
+    failed: 0,
+    heights: 0,
+    messages: 0,
+    crashes: 0,
+    liars: 0,
+    convergedMs: 0,
+    mirroredBytes: 0,
     counts: {},
   };
   const batches = batchesOf(options);
@@ -146,7 +144,8 @@ function add(totals: Totals, report: Report, { pops, faults, verbose }: RunOptio
 async function play({ seeds, pops, faults, verbose }: Batch, say: (report: Report) => void): Promise<void> {
   for (const seed of seeds) {
     const options = {
-      ...{ seed, verbose },
+      seed,
+      verbose,
       ...(pops !== undefined && { pops }),
       ...(faults !== undefined && { faults: new Set(faults) }),
     };

@@ -36,17 +36,19 @@ const purgesOf = (pop: SimulatedPop): PurgeSet | undefined => pop.running?.store
 
 /** A workload in which every PoP is the home of some resources, which the others copy early and keep. */
 const manyCopies = ({ origin }: Draw): Partial<Draw> => ({
-  ...{
-    verify: 'none',
-    audit: 0,
-    wild: true,
-    speed: 1,
-    requestMs: 20,
-    hostileMs: 8_000,
-    origin: { ...origin, maxMs: 60 },
-  },
+  verify: 'none',
+  audit: 0,
+  wild: true,
+  speed: 1,
+  requestMs: 20,
+  hostileMs: 8_000,
+  origin: { ...origin, maxMs: 60 },
   resources: Array.from({ length: 32 }, (_, at) => ({
-    ...{ key: `${STALE_HOST}/docs/${at}`, tags: ['tag-all'], size: 100, maxAgeSeconds: 3_600, version: 1 },
+    key: `${STALE_HOST}/docs/${at}`,
+    tags: ['tag-all'],
+    size: 100,
+    maxAgeSeconds: 3_600,
+    version: 1,
     askedFrom: Object.fromEntries(REGIONS.map((region) => [region, 0])),
   })),
 });
@@ -54,7 +56,10 @@ const manyCopies = ({ origin }: Draw): Partial<Draw> => ({
 export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'fsync returns before the data is on disk',
-    ...{ seed: 1, by: 'agreement', pops: 4, faults: ['crash', 'torn'] },
+    seed: 1,
+    by: 'agreement',
+    pops: 4,
+    faults: ['crash', 'torn'],
     // Disable purges, or their loss would be detected first.
     redraw: () => ({ purgeMs: Number.MAX_SAFE_INTEGER }),
     build: (pop) => {
@@ -63,17 +68,26 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'decisions are forgotten at a restart',
-    ...{ seed: 1, by: 'agreement', pops: 1, faults: ['crash'] },
+    seed: 1,
+    by: 'agreement',
+    pops: 1,
+    faults: ['crash'],
     start: (pop) => pop.database.forget('agreement'),
   },
   {
     name: 'purges are forgotten at a restart',
-    ...{ seed: 1, by: 'durable', pops: 1, faults: ['crash'] },
+    seed: 1,
+    by: 'durable',
+    pops: 1,
+    faults: ['crash'],
     start: (pop) => pop.database.forget('notices'),
   },
   {
     name: 'purges are acknowledged before they are on disk',
-    ...{ seed: 6, by: 'durable', pops: 3, faults: ['torn'] },
+    seed: 6,
+    by: 'durable',
+    pops: 3,
+    faults: ['torn'],
     redraw: () => ({ purgeMs: 1_000, tear: 0.02 }),
     running: (pop) => {
       const notices = pop.running?.store.notices;
@@ -89,7 +103,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'a fetch that began before a purge is stored as if it had begun after',
-    ...{ seed: 3, by: 'stale', pops: 3, faults: ['origin'] },
+    seed: 3,
+    by: 'stale',
+    pops: 3,
+    faults: ['origin'],
     redraw: (drawn) => ({ origin: { ...drawn.origin, minMs: 300, maxMs: 1_500, failures: 0 }, purgeMs: 400 }),
     running: (pop) => {
       const own = purgesOf(pop);
@@ -101,7 +118,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'clocks are compared instead of fences',
-    ...{ seed: 6, by: 'stale', pops: 3, faults: ['skew', 'partition'] },
+    seed: 6,
+    by: 'stale',
+    pops: 3,
+    faults: ['skew', 'partition'],
     redraw: (drawn) => ({ skews: drawn.skews.map((_, at) => at * 20_000), purgeMs: 800 }),
     running: (pop) => {
       const own = purgesOf(pop);
@@ -112,7 +132,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'replicas from peers are accepted regardless of their purge fence',
-    ...{ seed: 1, by: 'stale', pops: 5, faults: ['one-way', 'network'] },
+    seed: 1,
+    by: 'stale',
+    pops: 5,
+    faults: ['one-way', 'network'],
     redraw: () => ({ purgeMs: 300, requestMs: 20 }),
     running: (pop) => {
       const index = pop.running?.store.replicas;
@@ -127,7 +150,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'no provenance check: signatures of replicas are not verified',
-    ...{ seed: 1, by: 'content', pops: 4, faults: ['liars'] },
+    seed: 1,
+    by: 'content',
+    pops: 4,
+    faults: ['liars'],
     redraw: (drawn) => ({ ...manyCopies(drawn), forgeries: ['body', 'field'] }),
     running: ({ running }) => {
       if (running) running.store.signatures.isValid = () => true;
@@ -135,7 +161,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'fence believed: a fence may name purges that were never issued',
-    ...{ seed: 1, by: 'stale', pops: 4, faults: ['liars'] },
+    seed: 1,
+    by: 'stale',
+    pops: 4,
+    faults: ['liars'],
     redraw: (drawn) => ({ ...manyCopies(drawn), forgeries: ['fence'], purgeMs: 700 }),
     running: ({ running }) => {
       if (running) running.store.purges.wasIssued = () => true;
@@ -143,7 +172,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'metadata not counted: only bodies count against the memory budget',
-    ...{ seed: 1, by: 'replicas', pops: 2, faults: [] },
+    seed: 1,
+    by: 'replicas',
+    pops: 2,
+    faults: [],
     redraw: ({ resources }) => ({
       storageBytes: 1 << 20,
       resources: resources.map((one) => ({ ...one, size: 50, paddingBytes: 55_000 })),
@@ -157,7 +189,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'provenance is not checked again after a revocation',
-    ...{ seed: 1, by: 'replicas', pops: 4, faults: ['revoke'] },
+    seed: 1,
+    by: 'replicas',
+    pops: 4,
+    faults: ['revoke'],
     redraw: manyCopies,
     running: ({ running }) => {
       if (running) running.store.trust.update = () => undefined;
@@ -165,7 +200,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'stored blobs are served without verification',
-    ...{ seed: 4, by: 'content', pops: 2, faults: ['damage'] },
+    seed: 4,
+    by: 'content',
+    pops: 2,
+    faults: ['damage'],
     redraw: ({ resources }) => ({ resources: resources.map((one) => ({ ...one, size: 70_000 + one.size })) }),
     build: (pop) => {
       pop.blobs.verifies = false;
@@ -173,17 +211,26 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'all messages that carry purges are lost',
-    ...{ seed: 1, by: 'progress', pops: 4, faults: [] },
+    seed: 1,
+    by: 'progress',
+    pops: 4,
+    faults: [],
     tampering: withoutCalls('notices'),
   },
   {
     name: 'all catalogue messages are lost',
-    ...{ seed: 1, by: 'catalogues', pops: 4, faults: [] },
+    seed: 1,
+    by: 'catalogues',
+    pops: 4,
+    faults: [],
     tampering: withoutCalls('catalogue'),
   },
   {
     name: 'place leaked: call slots stay reserved when a connection closes',
-    ...{ seed: 2, by: 'peers', pops: 3, faults: ['slow-peer', 'crash', 'partition'] },
+    seed: 2,
+    by: 'peers',
+    pops: 3,
+    faults: ['slow-peer', 'crash', 'partition'],
     redraw: () => ({ requestMs: 40, purgeMs: 500, hostileMs: 10_000 }),
     build: (_pop, network) => {
       network.leaksSlots = true;
@@ -191,7 +238,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'lost purge ignored: a PoP trusts a database that has lost writes',
-    ...{ seed: 1, by: 'durable', pops: 1, faults: ['lost-writes'] },
+    seed: 1,
+    by: 'durable',
+    pops: 1,
+    faults: ['lost-writes'],
     redraw: () => ({ purgeMs: 500 }),
     running: ({ running }) => {
       if (running) running.store.notices.damaged = false;
@@ -199,7 +249,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'failing peer not skipped',
-    ...{ seed: 1, by: 'peers', pops: 2, faults: ['slow-peer'] },
+    seed: 1,
+    by: 'peers',
+    pops: 2,
+    faults: ['slow-peer'],
     redraw: () => ({ requestMs: 40, purgeMs: 300, hostileMs: 10_000 }),
     running: ({ running }) => {
       if (running) running.puller.watchdog.skips = () => false;
@@ -207,7 +260,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'clients wait for a silent peer',
-    ...{ seed: 1, by: 'peers', pops: 2, faults: ['slow-peer'] },
+    seed: 1,
+    by: 'peers',
+    pops: 2,
+    faults: ['slow-peer'],
     redraw: ({ origin }) => ({ origin: { ...origin, maxMs: 60 }, purgeMs: 300, hostileMs: 10_000 }),
     running: ({ running }) => {
       if (!running) return;
@@ -219,7 +275,10 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'too many Byzantine PoPs propose absurd forecasts',
-    ...{ seed: 1, by: 'demand', pops: 4, faults: ['liars'] },
+    seed: 1,
+    by: 'demand',
+    pops: 4,
+    faults: ['liars'],
     redraw: () => ({ liars: new Set([0, 1, 2]), wild: true }),
   },
 ];

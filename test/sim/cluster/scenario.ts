@@ -106,7 +106,9 @@ export class Scenario {
     const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, drawn.network);
     const byId = (id: string) => this.#pops.find((pop) => pop.id === id && !drawn.liars.has(pop.index));
     this.#network = new ClusterNetwork(links, {
-      ...{ clock, random: draws.apart().random, revocations: { read: readRevocations } },
+      clock,
+      random: draws.apart().random,
+      revocations: { read: readRevocations },
       tap: {
         calledStalled: (call) => this.#watch.tell('calledStalled', call),
         disconnected: (by, at, slots) => this.#watch.tell('disconnected', by, at, slots),
@@ -148,11 +150,19 @@ export class Scenario {
     this.#pops = this.#build(draws.apart(), origin);
     const honest = this.#pops.filter(({ index }) => !drawn.liars.has(index));
     this.#workload = new Workload({
-      ...{ drawn, clock, watch: this.#watch, draws: draws.apart() },
+      drawn,
+      clock,
+      watch: this.#watch,
+      draws: draws.apart(),
       pops: () => honest.filter((pop) => pop.running),
     });
     this.#faults = new FaultInjector({
-      ...{ drawn, clock, origin, network: this.#network, pops: this.#pops, draws: draws.apart() },
+      drawn,
+      clock,
+      origin,
+      network: this.#network,
+      pops: this.#pops,
+      draws: draws.apart(),
       start: (pop) => this.#start(pop),
       crash: (pop) => this.#crash(pop),
       stop: (pop) => void pop.stop(),
@@ -169,10 +179,19 @@ export class Scenario {
     const { seed } = this.#options;
     const { pops, liars, faults } = this.#drawn;
     return {
-      ...{ seed, pops, liars: liars.size, faults: [...faults], broken: this.#watch.broken },
-      ...{ heights: this.#agreement.height, convergedMs, messages: this.#network.links.delivered },
-      ...{ crashes: this.#crashes, plans: this.#plans.hashes.size, mirroredBytes: this.#budgets.bytes },
-      ...{ counts: this.#watch.counts, trace: this.#watch.trace },
+      seed,
+      pops,
+      liars: liars.size,
+      faults: [...faults],
+      broken: this.#watch.broken,
+      heights: this.#agreement.height,
+      convergedMs,
+      messages: this.#network.links.delivered,
+      crashes: this.#crashes,
+      plans: this.#plans.hashes.size,
+      mirroredBytes: this.#budgets.bytes,
+      counts: this.#watch.counts,
+      trace: this.#watch.trace,
     };
   }
 
@@ -229,7 +248,8 @@ export class Scenario {
         work,
         disk,
         speed,
-        ...{ random: draws.apart().random, logLines: this.#options.verbose ? 2_000 : 20 },
+        random: draws.apart().random,
+        logLines: this.#options.verbose ? 2_000 : 20,
         lies: lies ?? this.#honestly(index),
         happened: (one, event) => this.#happened(one, event),
         synced: (one) => this.#faults.tear(one),
@@ -348,7 +368,11 @@ export class Scenario {
     const honest = this.#pops.filter(({ index }) => !liars.has(index));
     const { gone, unconfirmedLeaves, originFailed, disksFailed, clocksApartMs } = this.#faults;
     return {
-      ...{ now: this.#clock.now, honest, resources, originFailed, disksFailed },
+      now: this.#clock.now,
+      honest,
+      resources,
+      originFailed,
+      disksFailed,
       comparable: liars.size === 0 && clocksApartMs < MAX_DRIFT_MS,
       faultless: faults.size === 0,
       members: honest.filter((pop) => !gone.has(pop)),

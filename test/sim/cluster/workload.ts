@@ -67,7 +67,8 @@ export class Workload {
     // Half of the large files are opened as a player does, so they are stored in slices.
     const isPlayed = resource.size > 100_000 && resource.size % 2 === 0;
     const response = await pop.request({
-      ...{ host: resource.key.slice(0, slash), path: resource.key.slice(slash) },
+      host: resource.key.slice(0, slash),
+      path: resource.key.slice(slash),
       headers: isPlayed ? ['Range', 'bytes=0-'] : [],
       address: addressIn(draws.chance(0.8) ? pop.index : draws.between(0, drawn.pops), draws.between(0, 200)),
     });
@@ -75,7 +76,13 @@ export class Workload {
     const { body, headers } = response;
     const status = isPlayed && response.status === 206 ? 200 : response.status;
     watch.served({
-      ...{ pop, resource, startedAt, status, headers, body, reconciled },
+      pop,
+      resource,
+      startedAt,
+      status,
+      headers,
+      body,
+      reconciled,
       cacheStatus: headers.get('cache-status'),
     });
   }
@@ -125,7 +132,9 @@ export class Workload {
     if (!site) return;
     const region = draws.chance(0.5) ? undefined : draws.pick(REGIONS);
     const announcement = {
-      ...{ key16: key16Of(key, site.secret), expect: 0, region },
+      key16: key16Of(key, site.secret),
+      expect: 0,
+      region,
       at: pop.demandNow + draws.between(0, 4 * drawn.epochMs * drawn.speed),
     };
     watch.tell('announced');
@@ -170,7 +179,9 @@ export class Workload {
     if (draws.chance(0.85)) for (const one of hit) if (draws.chance(0.8)) one.version += 1;
     if (!pop?.running || draws.chance(0.1)) return;
     const ordered: RequestedPurge = {
-      ...{ scope, soft: draws.chance(0.15), at: clock.now },
+      scope,
+      soft: draws.chance(0.15),
+      at: clock.now,
       floors: new Map(hit.map(({ key, version }) => [key, version])),
     };
     const { notices, purges } = pop.running.store;

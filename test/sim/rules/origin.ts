@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/connections/origin.ts';
+import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { SeededDraws } from '../world/random.ts';

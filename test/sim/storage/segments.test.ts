@@ -53,8 +53,13 @@ class World {
     let store: SegmentStore | undefined;
     void SegmentStore.open({
       disk: this.disk.open({ clock, random: this.random, conditions, refuses: () => this.refuses }),
-      ...{ clock, random: this.random, log: silentLog, metrics: new CountingMetrics() },
-      ...{ secret: SECRET, capacity: 4_000, budgetBytes: this.budgetBytes },
+      clock,
+      random: this.random,
+      log: silentLog,
+      metrics: new CountingMetrics(),
+      secret: SECRET,
+      capacity: 4_000,
+      budgetBytes: this.budgetBytes,
       policy: usePolicy,
     }).then((opened) => {
       store = opened;

@@ -229,8 +229,12 @@ export class OpenBlobs implements Blobs {
     };
     return {
       request: (index) => ({
-        ...{ content: hash, size: manifest.size, index, hash: chunks[index]! },
-        ...{ encrypted: false, assembler: 0 },
+        content: hash,
+        size: manifest.size,
+        index,
+        hash: chunks[index]!,
+        encrypted: false,
+        assembler: 0,
       }),
       missing: () => chunks.flatMap((_, index) => (held.has(index) ? [] : [index])),
       written: () => wake(partial),

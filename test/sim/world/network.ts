@@ -140,9 +140,19 @@ export class ClusterNetwork {
   ): Network {
     const { pop } = certificate;
     const node: Node = {
-      ...{ index, pop, life, certificate, tampering: own.tampering, onRevocations: own.onRevocations },
-      ...{ receivers: new Map(), handlers: new Map(), watchers: new Set() },
-      ...{ links: new Set(), queues: new Map(), slots: new Map(), revocations: NONE },
+      index,
+      pop,
+      life,
+      certificate,
+      tampering: own.tampering,
+      onRevocations: own.onRevocations,
+      receivers: new Map(),
+      handlers: new Map(),
+      watchers: new Set(),
+      links: new Set(),
+      queues: new Map(),
+      slots: new Map(),
+      revocations: NONE,
     };
     this.#nodes.set(pop, node);
     if (!this.#certificates.has(pop)) this.#pops = [...this.#pops, pop];

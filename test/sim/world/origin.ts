@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
-import { contentRange, parseRanges } from '../../../node/http/caching/ranges.ts';
-import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/connections/origin.ts';
+import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
+import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
@@ -112,7 +112,11 @@ export class VirtualOrigin {
     if (aborted()) throw aborted();
     if (failing) throw new PresageError('ORIGIN_UNREACHABLE');
     const answer = (status: number, fields: readonly (readonly [string, string])[], body: Uint8Array) => ({
-      ...{ status, headers: fields, requestedAt, receivedAt: clock.now(), framed: true },
+      status,
+      headers: fields,
+      requestedAt,
+      receivedAt: clock.now(),
+      framed: true,
       body: Readable.from(method === 'HEAD' ? [] : [body]),
       length: body.length,
       trailers: () => [],

@@ -158,7 +158,11 @@ export class SimulatedPop {
       config,
       identityOf(credentials),
       {
-        ...{ clock, random, log, metrics, demand: demandClock(clock, { speed }) },
+        clock,
+        random,
+        log,
+        metrics,
+        demand: demandClock(clock, { speed }),
         events: {
           emit: (type, data) => {
             if (life.alive) this.#options.happened(this, { type, data } as PopEvent);
@@ -169,7 +173,8 @@ export class SimulatedPop {
         database: this.database.open({ ...disk, ...(synced && { synced: () => synced(this) }) }),
         openBlobs: async (hooks) => {
           blobs = this.blobs.open({
-            ...{ ...disk, ...hooks },
+            ...disk,
+            ...hooks,
             budgetBytes: config.storage.budget,
             memoryBytes: config.storage.memory,
             maxObjectBytes: config.storage.maxObject,
@@ -247,10 +252,20 @@ function identityOf({
   const { certificate, signed } = own;
   const { operatorKey } = cluster;
   return {
-    ...{ self: certificate.pop, name: certificate.name, region: certificate.region, privateKey: key, own },
+    self: certificate.pop,
+    name: certificate.name,
+    region: certificate.region,
+    privateKey: key,
+    own,
     charter: charter.charter,
     membership: {
-      ...{ privateKey: key, certificate: signed, operatorKey, genesis, cluster, own: certificate, charter },
+      privateKey: key,
+      certificate: signed,
+      operatorKey,
+      genesis,
+      cluster,
+      own: certificate,
+      charter,
       ...(founders && signedFounders && { founders: { list: founders, signed: signedFounders } }),
       warnings: [],
     },

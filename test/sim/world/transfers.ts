@@ -14,8 +14,11 @@ const SILENCE_MS = 5_000;
 
 /** Replaces the HTTPS connections of real transfers. A request consists of a token and a chunk index. */
 const CHUNK = streamProtocol({
-  ...{ name: 'chunk', id: '/simulated/chunk', concurrency: 16 },
-  ...{ request: opaque(64), reply: opaque(CHUNK_BYTES) },
+  name: 'chunk',
+  id: '/simulated/chunk',
+  concurrency: 16,
+  request: opaque(64),
+  reply: opaque(CHUNK_BYTES),
 });
 
 interface Permit {

@@ -103,7 +103,9 @@ export async function startRig(kind: FrontKind, finish: (cleanup: () => unknown)
   const places = [await placeOf('front0'), await placeOf('front1')] as const;
   const offset = (1 - SPEED) * Date.now();
   const cluster = await startCluster(root, 2, {
-    ...{ origin: site.url, epoch, charter: withThreeRegions },
+    origin: site.url,
+    epoch,
+    charter: withThreeRegions,
     flags(index) {
       const { directory, port, daemon } = places[index]!;
       return [
@@ -138,7 +140,11 @@ export async function startRig(kind: FrontKind, finish: (cleanup: () => unknown)
       return before === (await metric('http_requests_total'));
     };
     return {
-      ...{ ...client, pop, metric, isHit, stop: () => program?.stop() },
+      ...client,
+      pop,
+      metric,
+      isHit,
+      stop: () => program?.stop(),
       warm: (page: Page, options?: Options) =>
         until('the front has the page', () => isHit(page, options), 30_000),
       async start(change = (content: string) => content) {

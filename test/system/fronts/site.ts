@@ -29,8 +29,11 @@ export async function startSite() {
     const plain = Buffer.alloc(size, `${version} `);
     const body = isZipped ? gzipSync(plain) : plain;
     response.writeHead(status, {
-      ...{ 'cache-control': 'public, max-age=864000, stale-while-revalidate=600', etag: `"${version}"` },
-      ...{ 'surrogate-key': `all ${path}`, 'x-version': version, 'content-length': body.length },
+      'cache-control': 'public, max-age=864000, stale-while-revalidate=600',
+      etag: `"${version}"`,
+      'surrogate-key': `all ${path}`,
+      'x-version': version,
+      'content-length': body.length,
       'x-language': request.headers['accept-language'] ?? '',
       ...(isZipped && { 'content-encoding': 'gzip' }),
       ...headers,

@@ -7,7 +7,7 @@ import { buffer, text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { HEALTH_PATH } from '../../../node/http/probes.ts';
+import { HEALTH_PATH } from '../../../node/http/admission/probes.ts';
 import type { Result } from '../../../node/rpc/methods/methods.ts';
 import { presage as run } from '../../command.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
@@ -66,7 +66,9 @@ beforeAll(async () => {
   const pem = join(directory, 'purge.pem');
   writeFileSync(pem, `${ONE.certificate}\n${ONE.key}\n`, { mode: 0o600 });
   cluster = await startCluster(directory, 2, {
-    ...{ origin: origin.url, addresses: ADDRESSES, epoch: '30s' },
+    origin: origin.url,
+    addresses: ADDRESSES,
+    epoch: '30s',
     site: `shield = "off"\n[[sites]]\nid = "shop"\nhosts = ["${SHOP}"]\norigin = "${origin.url}"\nallow = ["pop1"]`,
     flags: () => [
       ...['--purge-listen', '127.0.0.1:0', '--purge-tls-certificate', pem, '--purge-tls-key', pem],

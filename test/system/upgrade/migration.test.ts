@@ -10,7 +10,7 @@ import { PARAMETERS } from '../../../forecasting/models/recurrent.ts';
 import { loadIdentity } from '../../../node/cluster/identity.ts';
 import { PurgeTokens } from '../../../node/cluster/purge-tokens.ts';
 import { type Config, loadConfig } from '../../../node/config/config.ts';
-import { HTTPS_VARIANT } from '../../../node/http/caching/vary.ts';
+import { HTTPS_VARIANT } from '../../../node/http/semantics/vary.ts';
 import { demandClock, systemClock } from '../../../node/platform/clock.ts';
 import { openDirectory } from '../../../node/storage/disk.ts';
 import { KnownPeers } from '../../../node/storage/known-peers.ts';

@@ -26,7 +26,9 @@ function decided(founders: readonly PopId[], heights: number): DecidedChain {
     const roster = chain.roster;
     const state = Uint8Array.of(height & 255);
     const header = {
-      ...{ height, previous: chain.hash, stateHash: digestOf(state) },
+      height,
+      previous: chain.hash,
+      stateHash: digestOf(state),
       included: roster.map((pop, slot) => [slot, digestOf(Buffer.from(pop))] as const),
       roster: roster.length === founders.length ? more : founders,
     };

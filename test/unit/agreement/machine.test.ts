@@ -34,7 +34,8 @@ function machine(self: number, size: number, records: AgreementRecords): Agreeme
     genesisState: Uint8Array.of(0),
     application,
     records,
-    ...{ random: seededRandom(self + 1), epochMs: EPOCH_MS },
+    random: seededRandom(self + 1),
+    epochMs: EPOCH_MS,
     sign: (message) => signatureOf(popOf(self), message),
     verify: (pop, message, signature) => Buffer.compare(signatureOf(pop, message), signature) === 0,
   });
@@ -201,7 +202,10 @@ describe('Agreement with several members', () => {
         genesis: GENESIS,
         founders: [0, 1, 2, 3].map(popOf),
         genesisState: Uint8Array.of(0),
-        ...{ application: app, records: disk, random: seededRandom(1), epochMs: EPOCH_MS },
+        application: app,
+        records: disk,
+        random: seededRandom(1),
+        epochMs: EPOCH_MS,
         sign: (message) => signatureOf(popOf(1), message),
         verify: () => true,
       });

@@ -79,7 +79,8 @@ describe('A leaving PoP', () => {
       genesisState: Uint8Array.of(0),
       application,
       records,
-      ...{ random: seededRandom(self + 1), epochMs: 1_000 },
+      random: seededRandom(self + 1),
+      epochMs: 1_000,
       sign: (message) => signatureOf(popOf(self), message),
       verify: (pop, message, signature) => Buffer.compare(signatureOf(pop, message), signature) === 0,
     });

@@ -35,6 +35,7 @@ const FOLDERS = [
   'actors/kernel',
   'actors/storage',
   'actors/replication',
+  'actors/placement',
   'actors/routing',
   'actors/demand',
   'actors/supervision',
@@ -46,13 +47,20 @@ const FOLDERS = [
   'node/storage',
   'node/network',
   'node/joining',
-  'node/http/caching',
-  'node/http/scanning',
+  'node/tls',
+  'node/http/semantics',
+  'node/http/formats',
+  'node/http/messages',
+  'node/http/http1',
   'node/http/http2',
-  'node/http/connections',
+  'node/http/listeners',
+  'node/http/origins',
+  'node/http/admission',
   'node/http/cache',
-  'node/http/fetching',
-  'node/http/prefetch',
+  'node/http/delivery',
+  'node/http/proxy',
+  'node/http/fills',
+  'node/http/ahead',
   'node/http',
   'node/http/threads',
   'node/transfer',
@@ -66,6 +74,7 @@ const FOLDERS = [
   'node/front',
   'node/signals',
   'node/telemetry',
+  'node/rpc/results',
   'node/rpc/methods',
   'node/dashboard',
   'node/dashboard/browser',
@@ -75,7 +84,7 @@ const FOLDERS = [
   'node/upgrade',
   'node/daemon',
   'node/doctor',
-  'node/policies',
+  'node/simulation',
   'node/demo/load',
   'node/demo/cluster',
   'node/demo/trials',
@@ -89,7 +98,13 @@ const FOLDERS = [
 const FIRST_IMPURE = 'actors/kernel';
 
 /** Impure folders that take the time from `Clock`, so that the simulator can run them. */
-const TIMED_BY_CLOCK = ['actors/', 'node/http/fetching/', 'node/http/caching/', 'node/http/prefetch/'];
+const TIMED_BY_CLOCK = [
+  'actors/',
+  'node/http/semantics/',
+  'node/http/proxy/',
+  'node/http/fills/',
+  'node/http/ahead/',
+];
 
 /** Files in pure folders that run threads. */
 const THREADS = new Set([

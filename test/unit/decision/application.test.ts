@@ -75,7 +75,11 @@ class Room {
       snapshot: none,
     };
     const machine = new Agreement({
-      ...{ self, genesis, application, records, epochMs: EPOCH_MS },
+      self,
+      genesis,
+      application,
+      records,
+      epochMs: EPOCH_MS,
       founders: this.#founders,
       genesisState: this.#genesisState,
       sign: (message) => signed(key, message),
@@ -168,7 +172,9 @@ describe('ForecastApplication', () => {
   const [one] = foundersOf(4);
   const application = new ForecastApplication({ self: one!.pop, trust, view: () => viewOf(() => 0, false) });
   const epoch = {
-    ...{ height: 1, chain: '00'.repeat(32), roster: rosterOf(genesisStateOf(4)) },
+    height: 1,
+    chain: '00'.repeat(32),
+    roster: rosterOf(genesisStateOf(4)),
     state: encodeState(genesisStateOf(4)),
   };
 

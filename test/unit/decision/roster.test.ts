@@ -101,7 +101,10 @@ describe('Join operation', () => {
 describe('Leave operation', () => {
   const [first] = foundersOf(5);
   const leave = (from: number, to: number, key = first!.key): RosterOperation => ({
-    ...{ kind: 'leave', pop: first!.pop, from, to },
+    kind: 'leave',
+    pop: first!.pop,
+    from,
+    to,
     signature: signed(key, leaveStatement(genesis, from, to)),
   });
 
@@ -138,7 +141,10 @@ describe('Ban operation', () => {
 
 describe('Several roster operations at one height', () => {
   const leave = (number: number): RosterOperation => ({
-    ...{ kind: 'leave', pop: founder(number).pop, from: 1, to: 9 },
+    kind: 'leave',
+    pop: founder(number).pop,
+    from: 1,
+    to: 9,
     signature: signed(founder(number).key, leaveStatement(genesis, 1, 9)),
   });
   const ban = (pops: readonly PopId[]): RosterOperation => ({
@@ -225,7 +231,9 @@ describe('Evidence of equivocation', () => {
   const signatureOf = (digest: string, h: number, key = culprit.key) =>
     [digest, signed(key, proposeStatement(genesis, h, digest))] as const;
   const evidence = (one: string, other: string, h = 1, key = culprit.key): RosterOperation => ({
-    ...{ kind: 'evidence', pop: culprit.pop, height: h },
+    kind: 'evidence',
+    pop: culprit.pop,
+    height: h,
     proposals: [signatureOf(one, h, key), signatureOf(other, h, key)],
   });
   const weightOf = (state: DecidedState) => state.members.find(({ pop }) => pop === culprit.pop)?.weight;
@@ -310,7 +318,9 @@ it('round-trips roster operations and throws coded errors for malformed ones', (
     { kind: 'ban', revocations: Uint8Array.of(1, 2) },
     { kind: 'charter', terms: Uint8Array.of(3) },
     {
-      ...{ kind: 'evidence', pop: founder(1).pop, height: 4 },
+      kind: 'evidence',
+      pop: founder(1).pop,
+      height: 4,
       proposals: [
         ['aa'.repeat(32), new Uint8Array(64)],
         ['bb'.repeat(32), new Uint8Array(64)],

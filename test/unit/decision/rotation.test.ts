@@ -6,7 +6,9 @@ import { key16, REGIONS, SITES } from '../../property/decision/cluster.ts';
 
 const resources = (count: number, from = 0): VectorResource[] =>
   Array.from({ length: count }, (_, n) => ({
-    ...{ key16: key16(from + n), site: SITES[0]!, sizeClass: 100 },
+    key16: key16(from + n),
+    site: SITES[0]!,
+    sizeClass: 100,
     regions: REGIONS.slice(0, 1 + (n % 3)).map((region) => ({ region, expected: 1000 })),
   })).sort((a, b) => (a.key16 < b.key16 ? -1 : 1));
 

@@ -14,8 +14,11 @@ const sums = (samples: number) => ({
   pinball: 0.1,
 });
 const tally: AccuracyTally = {
-  ...{ model: 'burst:fading-2+growth-fast', class: 'burst', region: 'eu' as RegionId },
-  ...{ next: sums(4), horizon: sums(0.5) },
+  model: 'burst:fading-2+growth-fast',
+  class: 'burst',
+  region: 'eu' as RegionId,
+  next: sums(4),
+  horizon: sums(0.5),
 };
 
 describe('Accuracy table', () => {

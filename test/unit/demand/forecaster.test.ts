@@ -87,8 +87,12 @@ async function forecaster(options: {
       planner: () => {
         const members = [{ id: self, name: 'a', region }];
         const planner = {
-          ...{ self, region, charter, charterHash: '', members },
-          ...{ historyBytes: 64 << 20 },
+          self,
+          region,
+          charter,
+          charterHash: '',
+          members,
+          historyBytes: 64 << 20,
         };
         return {
           remote: inProcess(new Planner(planner, options)),

@@ -49,7 +49,10 @@ async function observer(timerJitterMs = 0) {
   const actor = system.run(
     system.reference<never>('observer', MAILBOX),
     createObserver({
-      ...{ observations, gossip, epochMs: EPOCH_MS, sequence: 100 },
+      observations,
+      gossip,
+      epochMs: EPOCH_MS,
+      sequence: 100,
       demand: { speed: 1, now: () => clock.now(), at: (real) => real },
       peers: {
         self: pop('a'),
@@ -118,8 +121,14 @@ describe('ObservationBuffer', () => {
   it('merges the equal requests of a network until they are taken', () => {
     const buffer = new ObservationBuffer(new CountingMetrics());
     const one: Observation = {
-      ...{ key16: 'a' as Key16, site: 's' as SiteId, region: 'r' as RegionId },
-      ...{ bytes: 9, size: 9, clientPrefix: 1, at: 0, shareable: true },
+      key16: 'a' as Key16,
+      site: 's' as SiteId,
+      region: 'r' as RegionId,
+      bytes: 9,
+      size: 9,
+      clientPrefix: 1,
+      at: 0,
+      shareable: true,
     };
     for (const change of [{ key16: 'b' as Key16 }, { clientPrefix: 2 }, { bytes: 0 }, { shareable: false }]) {
       for (const each of [one, { ...one, count: 2 }, { ...one, ...change }]) buffer.merge(each);

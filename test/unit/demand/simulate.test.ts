@@ -5,7 +5,7 @@ import { PassThrough, Readable, Writable } from 'node:stream';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { simulate } from '../../../node/cli/simulate.ts';
 import type { CommandIo } from '../../../node/platform/terminal.ts';
-import type { Outcome } from '../../../node/policies/comparison.ts';
+import type { Outcome } from '../../../node/simulation/comparison.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 
 let directory: string;

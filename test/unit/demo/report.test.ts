@@ -9,12 +9,28 @@ import { details, summary } from '../../../node/demo/report/text.ts';
 import { View } from '../../../node/demo/report/view.ts';
 
 const request = (sentAt: number, pop: string, path: string, hit = false): ClientResult => ({
-  ...{ at: sentAt, sentAt, doneAt: sentAt + 5, firstByteMs: 2, region: 0, path, pop, hit },
-  ...{ status: 200, bytes: 100, hash: 'h', version: 1 },
+  at: sentAt,
+  sentAt,
+  doneAt: sentAt + 5,
+  firstByteMs: 2,
+  region: 0,
+  path,
+  pop,
+  hit,
+  status: 200,
+  bytes: 100,
+  hash: 'h',
+  version: 1,
 });
 const load: Load = {
-  ...{ name: 'zipf', description: 'a load', start: 0, end: 5_000 },
-  ...{ requests: [], files: new Map(), skipped: {}, scenes: [] },
+  name: 'zipf',
+  description: 'a load',
+  start: 0,
+  end: 5_000,
+  requests: [],
+  files: new Map(),
+  skipped: {},
+  scenes: [],
 };
 const mirror = { pop: 'b', path: '/x', source: 'speculative', at: 1_500 } as const;
 const purge = {
@@ -28,14 +44,30 @@ const purge = {
 } as const;
 const decisions = { heights: 45, sharedHeights: 44, sharedPlans: 40, differing: [] };
 const restart = {
-  ...{ pop: 'b', readyMs: 900, caughtUpMs: 200, caughtUp: true, restored: true },
-  ...{ askedMeanwhile: 50, servedMeanwhile: 50, askedAfter: 3, staleAnswers: 0 },
-  ...{ seriesBefore: 100, seriesAfter: 100, replicasBefore: 40, replicasAfter: 39 },
+  pop: 'b',
+  readyMs: 900,
+  caughtUpMs: 200,
+  caughtUp: true,
+  restored: true,
+  askedMeanwhile: 50,
+  servedMeanwhile: 50,
+  askedAfter: 3,
+  staleAnswers: 0,
+  seriesBefore: 100,
+  seriesAfter: 100,
+  replicasBefore: 40,
+  replicasAfter: 39,
 };
 
 const reportOf = (changes: Partial<Findings> = {}) =>
   report({
-    ...{ load, seed: 3, speed: 1, epochMs: 1_000, pops: 3, storageBytes: 1_000, planning: 'agreed' },
+    load,
+    seed: 3,
+    speed: 1,
+    epochMs: 1_000,
+    pops: 3,
+    storageBytes: 1_000,
+    planning: 'agreed',
     results: [
       request(1_000, 'a', '/x'),
       request(2_000, 'b', '/x', true),
@@ -45,23 +77,37 @@ const reportOf = (changes: Partial<Findings> = {}) =>
     mirrors: [mirror],
     copies: [{ kind: 'burst', bytes: 300, usedBytes: 100 }],
     fetches: [{ path: '/x', from: 1_001, to: 1_004, bytes: 100 }],
-    ...{ lateness: { meanMs: 1, mostMs: 2 }, peerBytes: 400, storedBytes: 300, epochs: 40, realSeconds: 42 },
-    ...{ decisions, purges: [purge], restart, wrongResponses: [], crashes: [], exits: { a: 0, b: 0, c: 0 } },
+    lateness: { meanMs: 1, mostMs: 2 },
+    peerBytes: 400,
+    storedBytes: 300,
+    epochs: 40,
+    realSeconds: 42,
+    decisions,
+    purges: [purge],
+    restart,
+    wrongResponses: [],
+    crashes: [],
+    exits: { a: 0, b: 0, c: 0 },
     ...changes,
   });
 
 describe('report', () => {
   it('computes the documented figures', () => {
     expect(reportOf()).toMatchObject({
-      ...{
-        requests: 4,
-        pairsRequested: 3,
-        mirroredBeforeFirstRequest: 1,
-        hitRatio: 0.5,
-        reactiveHitRatio: 0.25,
-      },
-      ...{ originBytes: 100, peerBytes: 400, mirroredBytes: 300, unusedMirroredBytes: 200 },
-      ...{ purgeMs: 80, epochs: 40, decisionsIdentical: true, waited: 2, waitedForOrigin: 1 },
+      requests: 4,
+      pairsRequested: 3,
+      mirroredBeforeFirstRequest: 1,
+      hitRatio: 0.5,
+      reactiveHitRatio: 0.25,
+      originBytes: 100,
+      peerBytes: 400,
+      mirroredBytes: 300,
+      unusedMirroredBytes: 200,
+      purgeMs: 80,
+      epochs: 40,
+      decisionsIdentical: true,
+      waited: 2,
+      waitedForOrigin: 1,
       baselines: {
         reactive: { waited: 3, waitedForOrigin: 3, originBytes: 300 },
         cooperative: { waited: 3, waitedForOrigin: 1, originBytes: 100 },

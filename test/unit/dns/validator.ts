@@ -52,7 +52,9 @@ export function parse(packet: Uint8Array): Message {
       const length = bytes.readUInt16BE(owner.end + 8);
       const dataAt = owner.end + 10;
       records.push({
-        ...{ owner: hex(owner.name), type: bytes.readUInt16BE(owner.end), section },
+        owner: hex(owner.name),
+        type: bytes.readUInt16BE(owner.end),
+        section,
         ttl: bytes.readUInt32BE(owner.end + 4),
         data: Buffer.from(bytes.subarray(dataAt, dataAt + length)),
       });
@@ -61,7 +63,8 @@ export function parse(packet: Uint8Array): Message {
   }
   if (at !== bytes.length) throw new Error('bytes are left over');
   return {
-    ...{ rcode: bytes.readUInt8(3) & 15, records },
+    rcode: bytes.readUInt8(3) & 15,
+    records,
     question: { name: hex(name), type: bytes.readUInt16BE(end) },
   };
 }

@@ -23,11 +23,21 @@ interface Asked {
 let sequence = 0;
 function fold(history: History, from: number, asked: readonly Asked[]): void {
   const summary: Summary = {
-    ...{ pop: 'a' as PopId, sequence: ++sequence, from, to: from + WINDOW, requests: 0, bytes: 0 },
+    pop: 'a' as PopId,
+    sequence: ++sequence,
+    from,
+    to: from + WINDOW,
+    requests: 0,
+    bytes: 0,
     tail: { requests: 0, bytes: 0 },
     capacities: { storageBudgetMiB: 1, storageFreeMiB: 1, fillKiBps: 1, load: 0, state: 'up' },
     resources: asked.map(({ n, region, count, kind = 1, group = 1 }) => ({
-      ...{ key16: key(n), site: 's' as SiteId, size: 10, kind, group, clients: [0, 0] as const },
+      key16: key(n),
+      site: 's' as SiteId,
+      size: 10,
+      kind,
+      group,
+      clients: [0, 0] as const,
       regions: [{ region, count, bytes: 0 }],
     })),
     rateSums: [],

@@ -17,14 +17,25 @@ const summaryOf = (
   to = from + WINDOW,
   region = REGIONS[pop % 2]!,
 ): Summary => ({
-  ...{ pop: `pop-${pop}` as PopId, sequence: from + 1, from, to, requests: 0, bytes: 0 },
+  pop: `pop-${pop}` as PopId,
+  sequence: from + 1,
+  from,
+  to,
+  requests: 0,
+  bytes: 0,
   tail: { requests: 0, bytes: 0 },
   capacities: { storageBudgetMiB: 100, storageFreeMiB: 100, fillKiBps: 1_000, load: 0, state: 'up' },
   resources: counts.map((count, n) => ({
-    ...{ key16: key(n), site: 'site' as SiteId, size: 2_048, kind: 1, group: 0, clients: [1, 0] as const },
+    key16: key(n),
+    site: 'site' as SiteId,
+    size: 2_048,
+    kind: 1,
+    group: 0,
+    clients: [1, 0] as const,
     regions: [{ region, count, bytes: 0 }],
   })),
-  ...{ rateSums: [], companions: [] },
+  rateSums: [],
+  companions: [],
 });
 
 describe('RecentDemand', () => {

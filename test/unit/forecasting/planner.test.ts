@@ -3,10 +3,10 @@ import type { PlanSummary } from '../../../forecasting/planner/messages.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
 import type { AgreementInput } from '../../../protocol/agreement/steps.ts';
 import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
-import { ReplicaWorth } from '../../../protocol/catalogue/replica-worth.ts';
 import type { Capacities, Summary } from '../../../protocol/demand/summary.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
+import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
 import { charterOf } from '../../property/decision/charter.ts';
 import { founder, genesis, operator, REGIONS, SITES } from '../../property/decision/cluster.ts';
 
@@ -36,7 +36,11 @@ class Driver {
   yielded = (): void => undefined;
   readonly planner = new Planner(
     {
-      ...{ self: FOUNDER.pop, region: eu, members, historyBytes: 8 << 20, charterHash: '' },
+      self: FOUNDER.pop,
+      region: eu,
+      members,
+      historyBytes: 8 << 20,
+      charterHash: '',
       charter: CHARTER,
     },
     { yieldTurn: async () => this.yielded() },
@@ -52,11 +56,21 @@ class Driver {
       this.#sequence += 1;
       const rows = asked.filter(([, where]) => where === region);
       const summary: Summary = {
-        ...{ pop: id, sequence: this.#sequence, from, to: this.now, requests: rows.length, bytes: 0 },
+        pop: id,
+        sequence: this.#sequence,
+        from,
+        to: this.now,
+        requests: rows.length,
+        bytes: 0,
         tail: { requests: 0, bytes: 0 },
         capacities,
         resources: rows.map(([n, where, count]) => ({
-          ...{ key16: key(n), site: SITES[0]!, size: 1_000, kind: 2, group: 1, clients: [n, 0] },
+          key16: key(n),
+          site: SITES[0]!,
+          size: 1_000,
+          kind: 2,
+          group: 1,
+          clients: [n, 0],
           regions: [{ region: where, count, bytes: count * 1_000 }],
         })),
         rateSums: [],
@@ -65,8 +79,13 @@ class Driver {
       this.planner.addSummary(summary);
     }
     return this.planner.prepare({
-      ...{ epoch: this.#sequence, now: this.now, at: this.now, window: this.now, windowMs: WINDOW },
-      ...{ capacities, members },
+      epoch: this.#sequence,
+      now: this.now,
+      at: this.now,
+      window: this.now,
+      windowMs: WINDOW,
+      capacities,
+      members,
     });
   }
 
@@ -89,7 +108,11 @@ class Driver {
   decide(): PlanSummary | undefined {
     const none = new Map<string, Uint8Array>();
     this.planner.join({
-      ...{ genesis, operatorKey: rawPublicKey(operator), founders: [FOUNDER], epochMs: 1_000, seed: 1 },
+      genesis,
+      operatorKey: rawPublicKey(operator),
+      founders: [FOUNDER],
+      epochMs: 1_000,
+      seed: 1,
       privateKey: FOUNDER.key.export({ format: 'der', type: 'pkcs8' }),
       records: { own: none, body: none, header: none, snapshot: none },
     });

@@ -16,7 +16,12 @@ const window = (
   rows: readonly [n: number, region: RegionId, count: number][],
 ): Pick<Summary, 'resources'> => ({
   resources: rows.map(([n, region, count]) => ({
-    ...{ key16: key(n), site: 's' as SiteId, size: 1, kind: 1, group: 1, clients: [0, 0] as const },
+    key16: key(n),
+    site: 's' as SiteId,
+    size: 1,
+    kind: 1,
+    group: 1,
+    clients: [0, 0] as const,
     regions: [{ region, count, bytes: 0 }],
   })),
 });

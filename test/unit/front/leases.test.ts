@@ -31,7 +31,8 @@ async function simulate(seed: number, mutation?: (typeof MUTATIONS)[number]) {
     else if (mutation !== 'lost recall confirmed') throw new Error('lost');
   };
   const leases = new Leases(5, {
-    ...{ clock, metrics: new CountingMetrics() },
+    clock,
+    metrics: new CountingMetrics(),
     recaller: { remove: (_tokens, names) => remove(names), removeAll: () => remove(['own']) },
     deliveries: { settle: async () => (mutation === 'no wait for deliveries' ? undefined : delivery) },
   });

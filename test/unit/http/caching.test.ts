@@ -1,19 +1,19 @@
 import { describe, expect, it } from 'vitest';
-import { parseDate } from '../../../node/http/caching/date.ts';
-import { DELTA_MAX, Directives, INVALID } from '../../../node/http/caching/directives.ts';
-import { endToEnd, type Fields, membersOf } from '../../../node/http/caching/fields.ts';
+import { parseDate } from '../../../node/http/semantics/date.ts';
+import { DELTA_MAX, Directives, INVALID } from '../../../node/http/semantics/directives.ts';
+import { endToEnd, type Fields, membersOf } from '../../../node/http/semantics/fields.ts';
 import {
   ageValue,
   explicitLifetime,
   heuristicLifetime,
   initialAge,
   staleLimits,
-} from '../../../node/http/caching/freshness.ts';
-import { policyOf } from '../../../node/http/caching/policy.ts';
-import { surrogateKeysOf } from '../../../node/http/caching/surrogate-keys.ts';
-import { termsOf, whyNotStored } from '../../../node/http/caching/terms.ts';
-import { freshenedFields, revalidationFields } from '../../../node/http/caching/validators.ts';
-import { canonicalEncodings, variantOf, varyNames } from '../../../node/http/caching/vary.ts';
+} from '../../../node/http/semantics/freshness.ts';
+import { policyOf } from '../../../node/http/semantics/policy.ts';
+import { surrogateKeysOf } from '../../../node/http/semantics/surrogate-keys.ts';
+import { termsOf, whyNotStored } from '../../../node/http/semantics/terms.ts';
+import { freshenedFields, revalidationFields } from '../../../node/http/semantics/validators.ts';
+import { canonicalEncodings, variantOf, varyNames } from '../../../node/http/semantics/vary.ts';
 
 const NOW = Date.UTC(2026, 10, 23, 5, 0, 0);
 const at = (seconds: number) => new Date(NOW + seconds * 1000).toUTCString();

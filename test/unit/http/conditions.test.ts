@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { Fields } from '../../../node/http/caching/fields.ts';
-import { parseRanges } from '../../../node/http/caching/ranges.ts';
-import { evaluate, ifRangeMatches, parseTags } from '../../../node/http/caching/validators.ts';
+import type { Fields } from '../../../node/http/semantics/fields.ts';
+import { parseRanges } from '../../../node/http/semantics/ranges.ts';
+import { evaluate, ifRangeMatches, parseTags } from '../../../node/http/semantics/validators.ts';
 
 const NOW = Date.UTC(2026, 10, 23, 5, 0, 0);
 const at = (seconds: number) => new Date(NOW + seconds * 1000).toUTCString();

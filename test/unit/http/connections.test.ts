@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
-import { Connections } from '../../../node/http/connections/connections.ts';
+import { Connections } from '../../../node/http/listeners/connections.ts';
 import { prefixOf } from '../../../node/platform/address.ts';
 import { CountingMetrics } from '../../step-clock.ts';
 

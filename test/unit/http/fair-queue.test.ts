@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { FairQueue } from '../../../node/http/connections/fair-queue.ts';
+import { FairQueue } from '../../../node/platform/fair-queue.ts';
 
 /** Makes one claim for each letter, which names its network. */
 function claimed(queue: FairQueue, networks: string) {

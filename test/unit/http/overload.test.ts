@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import type { Client } from '../../../node/http/cache/client.ts';
-import { Quotas } from '../../../node/http/cache/quotas.ts';
-import type { Exchange } from '../../../node/http/cache/request.ts';
-import { abortStalled } from '../../../node/http/cache/stalled-responses.ts';
-import { Backlog } from '../../../node/http/fetching/backlog.ts';
+import type { Client } from '../../../node/http/admission/client.ts';
+import { Quotas } from '../../../node/http/admission/quotas.ts';
+import type { Exchange } from '../../../node/http/admission/request.ts';
+import { abortStalled } from '../../../node/http/delivery/stalled-responses.ts';
+import { Backlog } from '../../../node/http/fills/backlog.ts';
 import { type Memory, MemoryMonitor } from '../../../node/platform/memory.ts';
 import { declareLimit } from '../../../protocol/ports/metrics.ts';
 import { CountingMetrics, StepClock, settled } from '../../step-clock.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { Resolved } from '../../../node/http/cache/request.ts';
-import { LivePlaylists } from '../../../node/http/prefetch/live.ts';
-import { Playback } from '../../../node/http/prefetch/playback.ts';
+import type { Resolved } from '../../../node/http/admission/request.ts';
+import { LivePlaylists } from '../../../node/http/ahead/live.ts';
+import { Playback } from '../../../node/http/ahead/playback.ts';
 import type { ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
 import { Worth } from '../../../protocol/placement/worth.ts';
@@ -11,7 +11,8 @@ import { StepClock } from '../../step-clock.ts';
 const key = (text: string) => text as ResourceKey;
 /** A playlist with one letter per segment. */
 const playlist = (updateMs: number | undefined, ...tracks: string[]) => ({
-  ...{ parts: [], updateMs },
+  parts: [],
+  updateMs,
   tracks: tracks.map((letters, i) => ({ segments: [...letters].map(key), isDefault: i === 0 })),
 });
 
@@ -78,13 +79,12 @@ describe('PartBudgets', () => {
 describe('Trust in parts', () => {
   it('stops the prefetches of a crawled site, until clients request its parts again', () => {
     const surroundings = {
-      ...{
-        isStored: () => false,
-        sizeOf: () => 0,
-        nearestPeer: () => undefined,
-        randomStored: () => undefined,
-      },
-      ...{ originOf: () => ({ firstByteMs: 100, byteMs: 0 }), storage: 1e9 },
+      isStored: () => false,
+      sizeOf: () => 0,
+      nearestPeer: () => undefined,
+      randomStored: () => undefined,
+      originOf: () => ({ firstByteMs: 100, byteMs: 0 }),
+      storage: 1e9,
     };
     const worth = new Worth({ pop: 1, capacity: 1001, cluster: new ClusterDemand(1001), surroundings });
     for (let resource = 0; resource < 1000; resource += 1) {

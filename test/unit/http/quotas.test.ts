@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import type { Client } from '../../../node/http/cache/client.ts';
-import { Quotas } from '../../../node/http/cache/quotas.ts';
+import type { Client } from '../../../node/http/admission/client.ts';
+import { Quotas } from '../../../node/http/admission/quotas.ts';
 import { CountingMetrics, StepClock } from '../../step-clock.ts';
 
 it('Quotas delays a bounded number of rejections, and no other errors', async () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { preferredLanguage, variantOf } from '../../../node/http/caching/vary.ts';
+import { preferredLanguage, variantOf } from '../../../node/http/semantics/vary.ts';
 import type { Key16, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { Names } from '../../../protocol/sites/resources.ts';
 

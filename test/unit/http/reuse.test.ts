@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { reuseOf } from '../../../node/http/cache/lookup.ts';
-import { Directives } from '../../../node/http/caching/directives.ts';
+import { Directives } from '../../../node/http/semantics/directives.ts';
 
 /** Returns the reuse of a response at the age of `now` ms. `whileRevalidate` is in seconds. */
 const useAt = (now: number, lifetimeMs: number, whileRevalidate: number) => {

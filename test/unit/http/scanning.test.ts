@@ -1,9 +1,9 @@
 import { brotliCompressSync, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { type Format, SCANNERS } from '../../../node/http/scanning/formats.ts';
-import { scanLinks } from '../../../node/http/scanning/links.ts';
-import { Outline, PARTS_MAX, SEGMENTS_MAX } from '../../../node/http/scanning/outline.ts';
-import { readText, TEXT_BYTES_MAX } from '../../../node/http/scanning/text.ts';
+import { type Format, SCANNERS } from '../../../node/http/formats/formats.ts';
+import { scanLinks } from '../../../node/http/formats/links.ts';
+import { Outline, PARTS_MAX, SEGMENTS_MAX } from '../../../node/http/formats/outline.ts';
+import { readText, TEXT_BYTES_MAX } from '../../../node/http/formats/text.ts';
 import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../scanner-samples.ts';
 
 const BASE = 'http://site.test/';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { searchVariance, significantQuery } from '../../../node/http/caching/search-variance.ts';
+import { searchVariance, significantQuery } from '../../../node/http/semantics/search-variance.ts';
 
 const read = (...lines: string[]) => searchVariance(lines.map((line) => ['no-vary-search', line] as const));
 /** Whether two queries name one resource under a rule. */

@@ -42,7 +42,8 @@ class Fixture {
       purges: this.purges,
       trust: new Trust(() => undefined),
       clock: new HybridClock(popOf(n)),
-      ...{ budgetBytes, memoryBytes: 1_000_000 },
+      budgetBytes,
+      memoryBytes: 1_000_000,
       entries: {
         bytes: 0,
         capacity: 1_000,
@@ -150,8 +151,15 @@ describe('Catalogue with purges', () => {
     const ticket = catalogue.begin(page.key, page.key16, page.site);
     purgeAt(purges, tag('news'), { soft: true });
     const response: FetchedResponse = {
-      ...{ variant: '', status: 200, headers: [], content: hashOf('x'), size: 1, tags: page.tags },
-      ...{ requestedAt: 0, receivedAt: 0, source: 'client' },
+      variant: '',
+      status: 200,
+      headers: [],
+      content: hashOf('x'),
+      size: 1,
+      tags: page.tags,
+      requestedAt: 0,
+      receivedAt: 0,
+      source: 'client',
     };
     expect(catalogue.store(ticket, response, at(1))).toBeUndefined();
     expect(catalogue.get(page.key16)).toEqual([]);
@@ -238,14 +246,14 @@ describe('Catalogue storage', () => {
     const request = (i: number, at: number) =>
       catalogue.worth.request([
         {
-          ...{
-            key16: sized(i).key16,
-            site: sized(i).site,
-            region: 'eu' as RegionId,
-            bytes: 1_000,
-            size: 1_000,
-          },
-          ...{ clientPrefix: i, at, shareable: true },
+          key16: sized(i).key16,
+          site: sized(i).site,
+          region: 'eu' as RegionId,
+          bytes: 1_000,
+          size: 1_000,
+          clientPrefix: i,
+          at,
+          shareable: true,
         },
       ]);
     for (const i of [1, 2, 3, 4]) {
@@ -432,8 +440,12 @@ describe('Catalogue metadata', () => {
     expect(catalogue.metadataOf(page.key16)).toMatchObject({ status: 'none', labels: [] });
     const held = fetch(page, 'x', { source: 'plan' })!;
     expect(catalogue.metadataOf(page.key16)).toMatchObject({
-      ...{ status: 'mirrored', content: hashOf('x'), labels: ['news'] },
-      ...{ version: held.version, site: page.site, size: 1 },
+      status: 'mirrored',
+      content: hashOf('x'),
+      labels: ['news'],
+      version: held.version,
+      site: page.site,
+      size: 1,
     });
     catalogue.touch(held);
     expect(catalogue.metadataOf(page.key16).status).toBe('client');

@@ -29,9 +29,17 @@ const NOW = 1_800_000_000_000;
 const certificateOf = (name: string, by = operator, at = genesis, key = name) =>
   issueCertificate(
     {
-      ...{ genesis: at, pop: popIdOf(keyOf(key)), name, region: 'eu' as RegionId },
-      ...{ addressesV4: [], addressesV6: [], ports: { http: 80, https: 0, dns: 53 } },
-      ...{ storageCeilingMiB: 0, fillCeilingKiBps: 0, notBefore: NOW, expiry: NOW + 1 },
+      genesis: at,
+      pop: popIdOf(keyOf(key)),
+      name,
+      region: 'eu' as RegionId,
+      addressesV4: [],
+      addressesV6: [],
+      ports: { http: 80, https: 0, dns: 53 },
+      storageCeilingMiB: 0,
+      fillCeilingKiBps: 0,
+      notBefore: NOW,
+      expiry: NOW + 1,
     },
     by,
   );

@@ -10,19 +10,45 @@ import { encode } from '../../../protocol/wire/codec.ts';
 
 const DAY = 86_400_000;
 const WELL: Condition = {
-  ...{ name: 'a', now: 0, ready: true, lacks: [] },
-  ...{ freeBytes: 1e12, growth: 0, certificates: [], downSites: [] },
+  name: 'a',
+  now: 0,
+  ready: true,
+  lacks: [],
+  freeBytes: 1e12,
+  growth: 0,
+  certificates: [],
+  downSites: [],
 };
 
 const report = (condition: Partial<Condition> = {}, since = 0): PopReport => ({
-  ...{ version: '1', startedAt: 0, rates: figuresOf(() => 0.5), load: 0, diskBytes: 0, diskBudget: 1 },
-  ...{ freeBytes: null, nearestMs: null, copiedBytes: 0, usedBytes: 0, awaited: [] },
-  ...{ upcoming: [], bursts: [], transfers: [] },
+  version: '1',
+  startedAt: 0,
+  rates: figuresOf(() => 0.5),
+  load: 0,
+  diskBytes: 0,
+  diskBudget: 1,
+  freeBytes: null,
+  nearestMs: null,
+  copiedBytes: 0,
+  usedBytes: 0,
+  awaited: [],
+  upcoming: [],
+  bursts: [],
+  transfers: [],
   problems: problemsOf({ ...WELL, ...condition }).map((problem) => ({ ...problem, since })),
 });
 const pop = (name: string, state: Partial<PopState> = {}): PopState => ({
-  ...{ id: name as PopId, name, region: 'eu', state: 'up', isUp: true, since: 0, isIndirect: false },
-  ...{ drain: undefined, certificateExpires: null, fallback: { name: 'a', extraMs: 9 }, ...state },
+  id: name as PopId,
+  name,
+  region: 'eu',
+  state: 'up',
+  isUp: true,
+  since: 0,
+  isIndirect: false,
+  drain: undefined,
+  certificateExpires: null,
+  fallback: { name: 'a', extraMs: 9 },
+  ...state,
 });
 const lost = (name: string) => pop(name, { state: 'lost', isUp: false });
 const problems = (...pops: PopState[]) => clusterProblems(pops, 'a', 0);

@@ -14,10 +14,17 @@ const never = () => new Promise<Uint8Array>(ignore);
 /** Serves a stream whose peer reads no reply. */
 function served(slots: CallSlots, answer: StreamServerDeps['answer']) {
   const stream = Object.assign(new EventTarget(), {
-    ...{ status: 'open', writeStatus: 'writable', writableNeedsDrain: true, resume: ignore },
+    status: 'open',
+    writeStatus: 'writable',
+    writableNeedsDrain: true,
+    resume: ignore,
   });
   serveStream(stream as typeof stream & Stream, AGREEMENT_PROTOCOL, {
-    ...{ slots: slots.open(PEER), answer, received: ignore, answered: ignore, violation: ignore },
+    slots: slots.open(PEER),
+    answer,
+    received: ignore,
+    answered: ignore,
+    violation: ignore,
   });
   return {
     header(call: number, kind = CALL, bytes = 0) {

@@ -11,13 +11,16 @@ import { popOf, purgeAt, purgesOf, resource, SITE, url } from '../invalidation/p
 const [A, B, C] = [popOf(1), popOf(2), popOf(3)];
 const page = resource('a/page');
 const request = {
-  ...{ kind: 'purge', wait: true },
+  kind: 'purge',
+  wait: true,
   bodies: purgesOf(1).purgesFor(SITE, url('a/page'), false),
 };
 
 /** Options of a PoP in a cluster whose PoPs all have valid certificates. */
 const defaults: Omit<NoticesOptions, 'ledger'> = {
-  ...{ standalone: false, unwritten: [], verify: verifyByPop },
+  standalone: false,
+  unwritten: [],
+  verify: verifyByPop,
   certified: () => true,
   roster: () => [],
 };
@@ -84,7 +87,8 @@ describe('Issuing a notice', () => {
       };
       const acknowledge = (token: number, id: string) =>
         bench.step({
-          ...{ type: 'answered', token },
+          type: 'answered',
+          token,
           reply: { type: 'push', acknowledged: [id] },
         });
       return { bench, issue, acknowledge };

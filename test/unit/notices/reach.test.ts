@@ -19,9 +19,13 @@ class Links {
       const purges = purgesOf(n);
       this.purges.set(popOf(n), purges);
       const machine = new Notices({
-        ...{ ledger: purges.ledger, standalone: false, unwritten: [] },
+        ledger: purges.ledger,
+        standalone: false,
+        unwritten: [],
         // Signatures have tests of their own.
-        ...{ verify: () => true, certified: () => true, roster: () => [] },
+        verify: () => true,
+        certified: () => true,
+        roster: () => [],
       });
       this.machines.set(popOf(n), machine);
     }

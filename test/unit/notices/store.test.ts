@@ -55,7 +55,11 @@ const open = (disk: Disk, freeSpace = () => Promise.resolve()) =>
   NoticeStore.open(
     { self: popOf(1), sign: noticeSigner(keyOf(1)), kinds: [purgesIn()], alone: false },
     {
-      ...{ database: disk, freeSpace, clock, log: testLog(), metrics: recorder() },
+      database: disk,
+      freeSpace,
+      clock,
+      log: testLog(),
+      metrics: recorder(),
       disk: disk.witness.open({ clock, random: systemRandom, conditions: () => ({ minMs: 0, maxMs: 0 }) }),
     },
   );

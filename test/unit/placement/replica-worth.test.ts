@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
 import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
-import { ReplicaWorth } from '../../../protocol/catalogue/replica-worth.ts';
 import type { Observation } from '../../../protocol/demand/window.ts';
 import type { BlobHash, Key16, PopId, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 
 const START = Date.UTC(2026, 0, 5);
@@ -12,14 +12,26 @@ const SITE = 'www' as SiteId;
 const OTHER = 'other' as PopId;
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 const request = (n: number, at: number, client = 1): Observation => ({
-  ...{ key16: key(n), site: SITE, region: 'eu' as RegionId, bytes: 1_000, size: 1_000 },
-  ...{ clientPrefix: client, at, shareable: true },
+  key16: key(n),
+  site: SITE,
+  region: 'eu' as RegionId,
+  bytes: 1_000,
+  size: 1_000,
+  clientPrefix: client,
+  at,
+  shareable: true,
 });
 const replicaOf = (n: number) =>
   new HeldReplica(
     {
-      ...{ key: '', key16: key(n), variant: '', headers: [], tags: [] },
-      ...{ content: String(n) as BlobHash, size: 1_000, site: SITE },
+      key: '',
+      key16: key(n),
+      variant: '',
+      headers: [],
+      tags: [],
+      content: String(n) as BlobHash,
+      size: 1_000,
+      site: SITE,
     } as unknown as Replica,
     { key: '' as ResourceKey, site: undefined, scopes: [] },
   );
@@ -113,7 +125,11 @@ describe('ReplicaWorth', () => {
   it('orders only one copy of a resource that two PoPs announced', () => {
     const worth = createWorth();
     const announced = [OTHER, 'third' as PopId].map((reporter) => ({
-      ...{ key16: key(1), size: 0, reporter, requests: 10, start: START },
+      key16: key(1),
+      size: 0,
+      reporter,
+      requests: 10,
+      start: START,
     }));
     expect(worth.announce(announced, START)).toHaveLength(1);
     expect(worth.announce(announced, START + MINUTE_MS)).toEqual([]);

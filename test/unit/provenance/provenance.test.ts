@@ -13,14 +13,17 @@ import { keyOf, popOf, resource, SITE } from '../invalidation/pops.ts';
 
 const replicaAt = (path: number): Replica => ({
   ...resource(`a.example/${path}`),
-  ...{
-    variant: '',
-    status: 200,
-    headers: [['etag', '"1"']],
-    content: chunkHashOf(Buffer.from('a')),
-    size: 1,
-  },
-  ...{ requestedAt: 1, receivedAt: 2, fence: new Map(), source: 'client', group: 0, rules: 0 },
+  variant: '',
+  status: 200,
+  headers: [['etag', '"1"']],
+  content: chunkHashOf(Buffer.from('a')),
+  size: 1,
+  requestedAt: 1,
+  receivedAt: 2,
+  fence: new Map(),
+  source: 'client',
+  group: 0,
+  rules: 0,
   version: { time: 1, counter: 0, pop: popOf(1) },
 });
 

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
-import type { AnnouncerMessage } from '../../../actors/replication/announcer.ts';
+import type { AnnouncerMessage } from '../../../actors/placement/announcer.ts';
 import {
   type AnnouncerDeps,
   createAnnouncer,
   type OwnAnnouncement,
-} from '../../../actors/replication/announcer.ts';
+} from '../../../actors/placement/announcer.ts';
 import { ANNOUNCEMENT_TOPIC, type Announcement } from '../../../protocol/demand/announcement.ts';
 import type { Key16, PopId, RegionId } from '../../../protocol/ids.ts';
 import type { Table } from '../../../protocol/ports/database.ts';
@@ -87,7 +87,10 @@ describe('Announcer', () => {
   it('does not let one PoP replace or evict the announcements of another', async () => {
     const { clock, receive, announced } = await startAnnouncer();
     const announce = (n: number, expected: number) => ({
-      ...{ key16: key(n), at: clock.now(), expect: expected, region: undefined },
+      key16: key(n),
+      at: clock.now(),
+      expect: expected,
+      region: undefined,
     });
     receive(FRIEND, [announce(1, 400)]);
     receive(

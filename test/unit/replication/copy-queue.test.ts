@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { CopyQueue, type CopyQueueDeps } from '../../../actors/replication/copy-queue.ts';
-import type { CopyRequest } from '../../../protocol/catalogue/replica-worth.ts';
+import { CopyQueue, type CopyQueueDeps } from '../../../actors/placement/copy-queue.ts';
 import type { Key16, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import type { CopyRequest } from '../../../protocol/placement/replica-worth.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { CountingMetrics, StepClock } from '../../step-clock.ts';
 
@@ -14,7 +14,9 @@ function createQueue(deps: Partial<CopyQueueDeps> = {}) {
   const fetched: Key16[] = [];
   const copied: [Key16, boolean][] = [];
   const queue = new CopyQueue({
-    ...{ clock, metrics: new CountingMetrics(), events: { emit: () => undefined } },
+    clock,
+    metrics: new CountingMetrics(),
+    events: { emit: () => undefined },
     bytesPerSecond: BYTES_PER_SECOND,
     isStored: () => false,
     nameOf: async () => ({ key: 'www/a' as ResourceKey, site: 'www' as SiteId }),

@@ -30,9 +30,22 @@ const OTHER = manifestOf(Buffer.alloc(CHUNK_BYTES * 2, 'another version '));
 const site = { id: 'files' as SiteId, secret: new Uint8Array(32).fill(3), allow: ['*'] } as unknown as Site;
 const key16 = key16Of(KEY, site.secret);
 const replica: Replica = {
-  ...{ key: KEY, key16, site: site.id, variant: '', status: 200, headers: [], tags: [], source: 'client' },
-  ...{ content: MANIFEST.hash, size: BODY.length, requestedAt: 1, receivedAt: 1, group: 0, rules: 0 },
-  ...{ version: { time: 1, counter: 0, pop: FAR }, fence: new Map([[FAR, 0]]) },
+  key: KEY,
+  key16,
+  site: site.id,
+  variant: '',
+  status: 200,
+  headers: [],
+  tags: [],
+  source: 'client',
+  content: MANIFEST.hash,
+  size: BODY.length,
+  requestedAt: 1,
+  receivedAt: 1,
+  group: 0,
+  rules: 0,
+  version: { time: 1, counter: 0, pop: FAR },
+  fence: new Map([[FAR, 0]]),
 };
 
 /** Behavior of a fake holder. By default, it offers the blob and sends correct chunks. */
@@ -70,7 +83,12 @@ afterEach(async () => {
 async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {}, clock = new StepClock()) {
   const puller = new Puller({
     patienceMs: 200,
-    ...{ index: new MemoryIndex(), blobs, clock, log: silentLog, name: 'pop-here', metrics },
+    index: new MemoryIndex(),
+    blobs,
+    clock,
+    log: silentLog,
+    name: 'pop-here',
+    metrics,
     demand: { speed: 1, now: () => 2, at: (ms) => ms },
     fetchTimes: new FetchTimes(),
     streams: typedStreams({
@@ -107,11 +125,9 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
       },
     },
     peers: {
-      ...{
-        self: popOf(3),
-        connected: () => [...holders.keys()],
-        roundTripMs: (pop) => (pop === FAR ? 90 : 1),
-      },
+      self: popOf(3),
+      connected: () => [...holders.keys()],
+      roundTripMs: (pop) => (pop === FAR ? 90 : 1),
       watch: () => () => undefined,
     },
     site: () => site,

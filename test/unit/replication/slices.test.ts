@@ -3,8 +3,11 @@ import type { ResourceKey } from '../../../protocol/ids.ts';
 import { HEAD_BYTES, isWellFormed, SLICE_BYTES, sliceKey, sliceOf } from '../../../protocol/slices.ts';
 
 const file = {
-  ...{ key: 'a.example/film?x=1' as ResourceKey, size: 2 * SLICE_BYTES },
-  ...{ validator: '"a#1.2"', coding: 'gzip', variant: 'origin\n-\n' },
+  key: 'a.example/film?x=1' as ResourceKey,
+  size: 2 * SLICE_BYTES,
+  validator: '"a#1.2"',
+  coding: 'gzip',
+  variant: 'origin\n-\n',
 };
 const key = sliceKey({ file, index: 1 });
 
@@ -25,7 +28,10 @@ describe('Slices from peers', () => {
   it('rejects a slice of another length, and a partial response that is no head', () => {
     const slice = { key, variant: '', status: 200, headers: [], size: SLICE_BYTES };
     const head = (range: string) => ({
-      ...{ ...slice, key: file.key, status: 206, size: HEAD_BYTES },
+      ...slice,
+      key: file.key,
+      status: 206,
+      size: HEAD_BYTES,
       headers: Object.entries({ etag: '"1"', 'content-range': `bytes ${range}/${file.size}` }),
     });
     expect([slice, { ...slice, size: 1 }, head('0-32767'), head('1-32768')].map(isWellFormed)).toEqual([

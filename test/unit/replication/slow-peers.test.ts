@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { Fetchers } from '../../../actors/replication/fetchers.ts';
 import { Puller, type PullerDeps } from '../../../actors/replication/puller.ts';
-import { type PeerFillDeps, peerFill } from '../../../node/http/fetching/peers.ts';
+import { type PeerFillDeps, peerFill } from '../../../node/http/fills/peers.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
@@ -62,13 +62,21 @@ beforeEach(() => {
   const shared = { clock, peers, metrics: new CountingMetrics(), name: 'self' };
   // No peer has a replica, so the store is never used.
   puller = new Puller({
-    ...{ ...shared, streams, log: silentLog, fetchTimes: new FetchTimes() },
-    ...{ patienceMs: 200, offers: { begin: () => undefined } },
+    ...shared,
+    streams,
+    log: silentLog,
+    fetchTimes: new FetchTimes(),
+    patienceMs: 200,
+    offers: { begin: () => undefined },
   } as unknown as PullerDeps);
   const { fill } = peerFill({
-    ...{ ...shared, puller, replicas: { holders: () => holders } },
+    ...shared,
+    puller,
+    replicas: { holders: () => holders },
     fetchers: new Fetchers({ self: SELF, streams, clock, watchdog: puller.watchdog }),
-    ...{ reconciled: () => true, isAvoided: () => false, nameOf: String },
+    reconciled: () => true,
+    isAvoided: () => false,
+    nameOf: String,
   } as unknown as PeerFillDeps);
   const unused = [...RESOURCES];
   miss = async (count = 1, signal = new AbortController().signal) => {

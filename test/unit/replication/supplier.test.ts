@@ -76,8 +76,15 @@ beforeEach(async () => {
   const ticket = index.begin(KEY, key16, site.id);
   const content = await blobs.put(BODY, { encrypted: true });
   const stored = await index.store(ticket, {
-    ...{ variant: '', status: 200, headers: [], content, size: BODY.length },
-    ...{ requestedAt: 1, receivedAt: 1, tags: [], source: 'client' },
+    variant: '',
+    status: 200,
+    headers: [],
+    content,
+    size: BODY.length,
+    requestedAt: 1,
+    receivedAt: 1,
+    tags: [],
+    source: 'client',
   });
   const self = popIdOf(generateKeyPairSync('ed25519').privateKey);
   const version = { time: 1, counter: 0, pop: self };
@@ -86,18 +93,16 @@ beforeEach(async () => {
   const handlers = new Map<string, (from: PopId, input: Uint8Array) => Promise<Uint8Array>>();
   ask = async (from, protocol, request) => handlers.get(protocol)!(from, request);
   serveReplicas({
-    ...{
-      index,
-      blobs,
-      transfers: {
-        permit: (peer, content) => `${peer.slice(-8)} may fetch ${content.slice(0, 8)}`,
-        fetch: async () => 0,
-        problem: () => undefined,
-        receivers: async () => 0,
-      },
-      clock: new StepClock(),
-      demand: { speed: 1, now: () => 2, at: (ms: number) => ms },
+    index,
+    blobs,
+    transfers: {
+      permit: (peer, content) => `${peer.slice(-8)} may fetch ${content.slice(0, 8)}`,
+      fetch: async () => 0,
+      problem: () => undefined,
+      receivers: async () => 0,
     },
+    clock: new StepClock(),
+    demand: { speed: 1, now: () => 2, at: (ms: number) => ms },
     streams: typedStreams({
       call: async () => new Uint8Array(),
       handle: ({ name }, handler) =>

@@ -11,11 +11,16 @@ import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock
 const eu = 'eu' as RegionId;
 const site = 'www' as SiteId;
 const addressesOf = (name: string): PopAddresses => ({
-  ...{ pop: name as PopId, name, region: eu },
-  ...{ addressesV4: ['192.0.2.1'], addressesV6: [] },
+  pop: name as PopId,
+  name,
+  region: eu,
+  addressesV4: ['192.0.2.1'],
+  addressesV6: [],
 });
 const charter = {
-  ...{ regions: [eu], defaultRegion: eu, distances: { eu: { here: 10, near: 5 } } },
+  regions: [eu],
+  defaultRegion: eu,
+  distances: { eu: { here: 10, near: 5 } },
   sites: [{ id: site, allow: ['*'] }],
 } as unknown as Charter;
 
@@ -33,9 +38,12 @@ async function router() {
   const actor = system.run(
     system.reference<RouterMessage>('router', MAILBOX),
     createRouter({
-      ...{ charter: () => charter, self: addressesOf('here'), holders: () => undefined },
+      charter: () => charter,
+      self: addressesOf('here'),
+      holders: () => undefined,
       peers: {
-        ...{ self: 'here' as PopId, roundTripMs: () => undefined },
+        self: 'here' as PopId,
+        roundTripMs: () => undefined,
         connected: () => [...connected],
         watch: (listener) => {
           linked = listener;

@@ -120,8 +120,12 @@ describe('Notices with text records', () => {
   it('accepts a record only if its issuer has a valid certificate', () => {
     const pop = new Pop(1);
     const machine = new Notices({
-      ...{ ledger: pop.ledger, standalone: false, unwritten: [], verify: verifyByPop },
-      ...{ certified: (one) => one === A || one === B, roster: () => [] },
+      ledger: pop.ledger,
+      standalone: false,
+      unwritten: [],
+      verify: verifyByPop,
+      certified: (one) => one === A || one === B,
+      roster: () => [],
     });
     const notices = [new Pop(2).set('certified'), new Pop(3).set('uncertified')].map(unverifiedOf);
     const effects = machine.step(

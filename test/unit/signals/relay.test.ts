@@ -29,7 +29,10 @@ function pair() {
   });
   const received: Signal[] = [];
   const shared = {
-    ...{ clock, regions: () => [eu], horizonMs: () => HORIZON, nameOf: () => 'fra1' },
+    clock,
+    regions: () => [eu],
+    horizonMs: () => HORIZON,
+    nameOf: () => 'fra1',
     demand: { speed: 1, now: () => clock.now(), at: (real: number) => real },
     metrics: { count: () => undefined, gauge: () => undefined, observe: () => undefined },
     shareable: (key16: Key16) => key16 !== key(13),
@@ -62,7 +65,11 @@ describe('SignalRelay', () => {
   it('splits many signals into messages within the size limit', async () => {
     const { clock, first, sent } = pair();
     const many = Array.from({ length: 300 }, (_, n) => ({
-      ...{ source: 'rpc', key16: key(n + 100), site, strength: 1e12, at: clock.now() },
+      source: 'rpc',
+      key16: key(n + 100),
+      site,
+      strength: 1e12,
+      at: clock.now(),
       region: 'a-region-with-a-name-that-is-full'.slice(0, 32) as RegionId,
     }));
     await first.tell(many);

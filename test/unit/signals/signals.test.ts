@@ -32,7 +32,9 @@ function validator(sites: readonly Site[] = [www]) {
   const made = new SignalValidator({
     sites: new Sites({ sites }),
     names,
-    ...{ regions: () => [eu], horizonMs: () => 7_200_000, clock },
+    regions: () => [eu],
+    horizonMs: () => 7_200_000,
+    clock,
     demand: { speed: 1, now: () => clock.now(), at: (real) => real },
     metrics: { count: () => undefined, gauge: () => undefined, observe: () => undefined },
     deliver: (signals) => void delivered.push(...signals),

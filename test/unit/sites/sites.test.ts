@@ -69,7 +69,9 @@ describe('A new charter', () => {
 
   it('locates clients by the new networks', () => {
     const network = (region: string) => ({
-      ...{ ...standalone, regions: [region as RegionId], defaultRegion: 'local' as RegionId },
+      ...standalone,
+      regions: [region as RegionId],
+      defaultRegion: 'local' as RegionId,
       networks: [{ cidr: '192.0.2.0/24', region: region as RegionId }],
     });
     const geography = new Geography(network('eu'), () => ({ country: 'US', prefixLength: 8 }));

@@ -41,7 +41,10 @@ async function pair(aheadMs = 0) {
     const database = new VirtualDatabase().open(disk);
     const sizes = { budgetBytes: 1 << 20, memoryBytes: 1 << 18, maxObjectBytes: 1 << 18 };
     const blobs = new VirtualBlobs().open({
-      ...{ ...disk, ...sizes, freeSpace: async () => undefined, lost: () => undefined },
+      ...disk,
+      ...sizes,
+      freeSpace: async () => undefined,
+      lost: () => undefined,
     });
     const hybrid = new HybridClock(self);
     const world = { clock, demand, random: seededRandom(1), log: silentLog, metrics };
@@ -82,7 +85,8 @@ async function pair(aheadMs = 0) {
       system.reference<CatalogueMessage>('catalogue', MAILBOX),
       createCatalogue({
         isAllowed: () => true,
-        ...{ index, demand },
+        index,
+        demand,
         gossip: typedGossip({
           publish: async (_topic, bytes) => {
             air.gossips.push(CATALOGUE_TOPIC.message.decode(bytes).rows.length);
@@ -110,8 +114,15 @@ async function pair(aheadMs = 0) {
       await steps.advance(10);
       const content = await putting;
       const storing = index.store(index.begin(page.key, page.key16, page.site), {
-        ...{ variant: '', status: 200, content, size: body.length, tags: [], headers: [] },
-        ...{ requestedAt: clock.now(), receivedAt: clock.now(), source: 'client' },
+        variant: '',
+        status: 200,
+        content,
+        size: body.length,
+        tags: [],
+        headers: [],
+        requestedAt: clock.now(),
+        receivedAt: clock.now(),
+        source: 'client',
       });
       await steps.advance(10);
       await storing;

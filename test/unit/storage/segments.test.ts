@@ -35,13 +35,21 @@ const openDisk = (): Disk =>
         return () => undefined;
       },
     },
-    ...{ random, conditions: () => ({ minMs: 0, maxMs: 0 }), refuses: () => refuses },
+    random,
+    conditions: () => ({ minMs: 0, maxMs: 0 }),
+    refuses: () => refuses,
   });
 
 async function open(options: Partial<SegmentStoreOptions> = {}): Promise<SegmentStore> {
   const store = await SegmentStore.open({
-    ...{ disk: openDisk(), clock, log: silentLog, metrics, random },
-    ...{ secret: new Uint8Array(32), capacity: 10_000, budgetBytes: 64 << 20 },
+    disk: openDisk(),
+    clock,
+    log: silentLog,
+    metrics,
+    random,
+    secret: new Uint8Array(32),
+    capacity: 10_000,
+    budgetBytes: 64 << 20,
     policy: usePolicy,
     ...options,
   });

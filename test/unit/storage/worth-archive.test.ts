@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { WorthArchive } from '../../../actors/storage/worth-archive.ts';
 import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
-import { ReplicaWorth } from '../../../protocol/catalogue/replica-worth.ts';
 import type { Key16, PopId } from '../../../protocol/ids.ts';
+import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
 import type { Table } from '../../../protocol/ports/database.ts';
 import { CountingMetrics, settled, silentLog } from '../../step-clock.ts';
 

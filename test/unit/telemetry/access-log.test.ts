@@ -18,7 +18,12 @@ const COMBINED = { format: 'combined', client: 'address' } as const;
 const request = (url = '/a?b=c', headers: string[] = [], address = '::ffff:192.0.2.7'): FinishedRequest => ({
   head: { method: 'GET', url, httpVersionMajor: 2, rawHeaders: [':authority', 'a.example', ...headers] },
   client: { address } as FinishedRequest['client'],
-  ...{ site: undefined, status: 200, bytes: 12, cache: 'hit', durationMs: 0.5, mirrored: false },
+  site: undefined,
+  status: 200,
+  bytes: 12,
+  cache: 'hit',
+  durationMs: 0.5,
+  mirrored: false,
 });
 
 describe('accessLine', () => {

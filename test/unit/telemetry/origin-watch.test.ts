@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { OriginRequest, OriginResponse } from '../../../node/http/connections/origin.ts';
+import type { OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { OriginWatch } from '../../../node/telemetry/origin-watch.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';

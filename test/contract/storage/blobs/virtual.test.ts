@@ -10,8 +10,12 @@ blobsContract('the simulated disk', async () => {
   return {
     open: async () => {
       opened = blobs.open({
-        ...{ clock: systemClock, random, conditions: () => ({ minMs: 0, maxMs: 2 }) },
-        ...{ budgetBytes: 2 ** 30, memoryBytes: 2 ** 24, maxObjectBytes: 2 ** 27 },
+        clock: systemClock,
+        random,
+        conditions: () => ({ minMs: 0, maxMs: 2 }),
+        budgetBytes: 2 ** 30,
+        memoryBytes: 2 ** 24,
+        maxObjectBytes: 2 ** 27,
         freeSpace: async () => undefined,
         lost: () => undefined,
       });

@@ -3,7 +3,7 @@ import { connect } from 'node:http2';
 import { type AddressInfo, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { headerOf } from '../../../../node/http/connections/messages.ts';
+import { headerOf } from '../../../../node/http/messages/messages.ts';
 import { Site } from './site.ts';
 
 describe('HTTP/2 without TLS', () => {

@@ -1,8 +1,8 @@
 import { PassThrough } from 'node:stream';
-import { FastPath } from '../../../../node/http/connections/fast-path.ts';
-import type { HttpRequest, HttpResponse } from '../../../../node/http/connections/messages.ts';
-import { PreparedResponse } from '../../../../node/http/connections/prepared-response.ts';
-import { NodeServer } from '../../../../node/http/connections/slow-path.ts';
+import { NodeServer } from '../../../../node/http/http1/node-server.ts';
+import { FastPath } from '../../../../node/http/listeners/fast-path.ts';
+import type { HttpRequest, HttpResponse } from '../../../../node/http/messages/messages.ts';
+import { PreparedResponse } from '../../../../node/http/messages/prepared-response.ts';
 import { CountingMetrics, StepClock } from '../../../step-clock.ts';
 
 export const IDLE_MS = 60_000;
@@ -27,7 +27,11 @@ export class Site {
     const refused = (code: string) => metrics.count(code);
     this.slowPath = new NodeServer(IDLE_MS, { metrics, refused, handle: this.#handle });
     this.fastPath = new FastPath(IDLE_MS, {
-      ...{ clock, metrics, refused, slowPath: this.slowPath, isFront: () => false },
+      clock,
+      metrics,
+      refused,
+      slowPath: this.slowPath,
+      isFront: () => false,
       hit: (request) => {
         request.memo = true;
         return request.url.startsWith('/hit')

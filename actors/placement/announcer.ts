@@ -1,0 +1,143 @@
+import {
+  ANNOUNCEMENT_TOPIC,
+  ANNOUNCEMENTS_MAX,
+  type Announcement,
+} from '../../protocol/demand/announcement.ts';
+import { PresageError } from '../../protocol/errors.ts';
+import type { PopId, RegionId } from '../../protocol/ids.ts';
+import type { ReportedDemand } from '../../protocol/placement/replica-worth.ts';
+import { ANNOUNCED_S } from '../../protocol/placement/worth.ts';
+import type { DemandClock } from '../../protocol/ports/clock.ts';
+import type { Table } from '../../protocol/ports/database.ts';
+import type { Gossip } from '../../protocol/ports/gossip.ts';
+import type { Name, Names } from '../../protocol/sites/resources.ts';
+import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import { publish, subscribe } from '../kernel/gossip.ts';
+
+/** An announcement made on this PoP, with the name that other PoPs need to fetch the resource. */
+export interface OwnAnnouncement {
+  readonly announcement: Announcement;
+  readonly name: Name;
+}
+
+export type AnnouncerMessage =
+  /** An operator's announcement; answered when it is durable. */
+  | { readonly type: 'announce'; readonly own: OwnAnnouncement; readonly reply: Reply<void> }
+  /** The open announcements of all PoPs. */
+  | { readonly type: 'list'; readonly reply: Reply<readonly Announcement[]> };
+
+/** Public messages, and the private ones that only the actor itself can send. */
+type Message = AnnouncerMessage | { readonly type: 'tick' };
+
+export interface AnnouncerDeps {
+  readonly self: PopId;
+  readonly gossip: Gossip;
+  readonly demand: DemandClock;
+  readonly table: Table<OwnAnnouncement>;
+  readonly names: Names;
+  /** PoPs among which demand from a region, or from everywhere, is divided; 0 if this PoP is none of them. */
+  popsFor(region: RegionId | undefined): number;
+  /** Receives all announcements that concern this PoP now. */
+  announced(announced: readonly (ReportedDemand & { readonly start: number })[]): void;
+}
+
+/** How long before and after its start an announcement has effect, demand ms. */
+const LEAD_MS = 1_000 * ANNOUNCED_S;
+const TICK_MS = 5_000;
+/** Interval at which own announcements are repeated, real ms, because a PoP may have joined or missed them. */
+const REPEAT_MS = 60_000;
+
+/** Tracks the announcements of all PoPs and reports those that are due to the copier. */
+export const createAnnouncer =
+  (deps: AnnouncerDeps): CreateBehavior<Message> =>
+  async (context) => {
+    const own: Announcement[] = [];
+    for await (const [, { announcement, name }] of deps.table.entries()) {
+      own.push(announcement);
+      deps.names.learn(announcement.key16, name);
+    }
+    return new Announcer(deps, context, own);
+  };
+
+class Announcer implements Behavior<Message> {
+  readonly #deps: AnnouncerDeps;
+  readonly #context: ActorContext<Message>;
+  /** The latest announcements of each PoP. Only those of this PoP are on disk, because the others repeat theirs. */
+  readonly #announcements = new Map<PopId, readonly Announcement[]>();
+  #publishedAt = 0;
+
+  constructor(deps: AnnouncerDeps, context: ActorContext<Message>, own: readonly Announcement[]) {
+    this.#deps = deps;
+    this.#context = context;
+    this.#announcements.set(deps.self, own);
+    subscribe(context, deps.gossip, ANNOUNCEMENT_TOPIC, (author, list) => {
+      this.#announcements.set(author, list);
+      return { verdict: 'accept' };
+    });
+    // Where demand time is fast, as in the demo, the time before the start is short.
+    context.every(Math.min(TICK_MS, LEAD_MS / 4 / deps.demand.speed), { type: 'tick' });
+  }
+
+  receive(message: Message): void | Promise<void> {
+    switch (message.type) {
+      case 'announce':
+        return this.#announce(message.own, message.reply);
+      case 'list':
+        return message.reply.ok([...this.#announcements.values()].flat());
+      case 'tick':
+        return this.#tick();
+    }
+  }
+
+  get #own(): readonly Announcement[] {
+    return this.#announcements.get(this.#deps.self) ?? [];
+  }
+
+  async #announce(announced: OwnAnnouncement, reply: Reply<void>): Promise<void> {
+    const { announcement, name } = announced;
+    const others = this.#own.filter(({ key16 }) => key16 !== announcement.key16);
+    if (others.length >= ANNOUNCEMENTS_MAX) {
+      reply.fail(new PresageError('MAILBOX_FULL', `${ANNOUNCEMENTS_MAX} announcements are open already`));
+      return;
+    }
+    await this.#deps.table.put(announcement.key16, announced, { sync: true });
+    this.#deps.names.learn(announcement.key16, name);
+    this.#announcements.set(this.#deps.self, [...others, announcement]);
+    reply.ok();
+    await this.#publish();
+  }
+
+  async #tick(): Promise<void> {
+    const { self, table, demand, popsFor, announced } = this.#deps;
+    const now = demand.now();
+    for (const [pop, list] of this.#announcements) {
+      const open = list.filter(({ at }) => now <= at + LEAD_MS);
+      if (open.length === list.length) continue;
+      this.#announcements.set(pop, open);
+      if (pop !== self) continue;
+      for (const { key16, at } of list) if (now > at + LEAD_MS) await table.del(key16);
+    }
+    if (this.#context.clock.monotonic() - this.#publishedAt >= REPEAT_MS) await this.#publish();
+    announced(
+      [...this.#announcements].flatMap(([reporter, list]) =>
+        list
+          .filter(({ at }) => now >= at - LEAD_MS)
+          .map(({ key16, at, expect, region }) => ({ key16, at, expect, pops: popsFor(region) }))
+          .filter(({ pops }) => pops > 0)
+          .map(({ key16, at, expect, pops }) => ({
+            key16,
+            reporter,
+            size: 0,
+            requests: expect / pops,
+            start: at,
+          })),
+      ),
+    );
+  }
+
+  async #publish(): Promise<void> {
+    this.#publishedAt = this.#context.clock.monotonic();
+    if (this.#own.length === 0) return;
+    await publish(this.#context, this.#deps.gossip, ANNOUNCEMENT_TOPIC, this.#own);
+  }
+}

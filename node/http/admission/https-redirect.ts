@@ -1,0 +1,30 @@
+import { PresageError } from '../../../protocol/errors.ts';
+import { canonicalHost, hostName } from '../../../protocol/sites/key.ts';
+import type { Sent } from '../delivery/delivery.ts';
+import type { HttpResponse } from '../messages/messages.ts';
+import type { ResolvedRequest } from './request.ts';
+
+/** The HTTP-01 challenge (RFC 8555 §8.3), which must work before the site has a certificate. */
+const ACME_CHALLENGE = /^\/\.well-known\/acme-challenge\/[\w-]+$/;
+
+/** Throws `HTTP_INSECURE` if the request must be redirected to HTTPS. */
+export function requireHttps({ request, resolved }: ResolvedRequest): void {
+  if (!resolved.site.httpsRedirect || request.secure || ACME_CHALLENGE.test(request.target)) return;
+  const { method, target, isFromFront } = request;
+  const host = canonicalHost(request.host, 80);
+  const name = hostName(host);
+  // Port 80, or a front, suggests that port 443 leads to the TLS listener, whatever its own port is.
+  const needsPort = host !== name && !isFromFront;
+  throw new PresageError('HTTP_INSECURE', undefined, { method, name, needsPort, target });
+}
+
+/** Responds to the error of `requireHttps`. `tlsPort` is the port of a TLS listener. */
+export function redirectToHttps(response: HttpResponse, { data }: PresageError, tlsPort = 443): Sent {
+  const { method, name, needsPort, target } = data;
+  // After 301, clients would repeat other methods as GET.
+  const status = method === 'GET' || method === 'HEAD' ? 301 : 308;
+  const location = `https://${name}${needsPort && tlsPort !== 443 ? `:${tlsPort}` : ''}${target}`;
+  // A shared cache that ignores the scheme would create a loop.
+  response.writeHead(status, ['location', location, 'cache-control', 'private', 'content-length', '0']).end();
+  return { status, bytes: 0 };
+}

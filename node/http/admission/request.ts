@@ -1,0 +1,221 @@
+import type { TLSSocket } from 'node:tls';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
+import type { Loan } from '../cache/lender.ts';
+import type { HttpRequest, HttpResponse, RequestHead } from '../messages/messages.ts';
+import { Directives } from '../semantics/directives.ts';
+import { endToEnd, type Fields } from '../semantics/fields.ts';
+import { harmlessHeaders, isDropped, isSuspicious, withoutOptions } from '../semantics/request-fields.ts';
+import type { Conditions, Precondition } from '../semantics/validators.ts';
+import { crossOriginOf, FACTS } from '../semantics/variants.ts';
+import { canonicalEncodings, SCHEME_FIELD } from '../semantics/vary.ts';
+import type { Client } from './client.ts';
+import type { Permit } from './quotas.ts';
+
+/** Maximum number of header lines per request. */
+const LINES_MAX = 128;
+const NO_CACHE = new Directives(['no-cache']);
+const HARMLESS = harmlessHeaders([]);
+const HTTP = ['http'];
+const HTTPS = ['https'];
+const ABSOLUTE = /^https?:\/\/([^/?#@]*)(?:\/|(?=\?)|$)([^#]*)$/i;
+/** Host of an HTTP/1.0 request without one, such as a health check. A catch-all site serves it. */
+const DEFAULT_HOST = 'localhost';
+
+/** A request and the resource that it is for. */
+export interface ResolvedRequest {
+  readonly request: EdgeRequest;
+  readonly resolved: Resolved;
+}
+
+/** The part of a request that is needed to count it. */
+export interface CountedRequest {
+  readonly request: Pick<
+    EdgeRequest,
+    'head' | 'method' | 'host' | 'target' | 'secure' | 'hasAuthorization' | 'negotiation' | 'isIdentified'
+  >;
+  readonly resolved: Resolved;
+}
+
+/** A resolved request with the objects that read its body and write its response. */
+export interface Exchange extends ResolvedRequest {
+  readonly client: Client;
+  readonly message: HttpRequest;
+  readonly response: HttpResponse;
+  readonly permit: Permit;
+  /** Set if a cache in front has sent the request. */
+  readonly loan?: Loan | undefined;
+  /** Counts the demand for a slice of the response. */
+  readonly usedSlice: (slice: Resolved, size: number, isReusable: boolean) => void;
+}
+
+/** The site and resource that a request is for. */
+export interface Resolved extends Target {
+  readonly site: Site;
+  readonly host: string;
+  /** The host without its port. */
+  readonly name: string;
+  readonly key16: Key16;
+}
+
+/** The parsed head of a request. Throws `HTTP_TOO_LARGE`, or `HTTP_MALFORMED` if the host is ambiguous. */
+export class EdgeRequest {
+  /** The head as it arrived. It has no socket, because requests are memoized beyond their connection. */
+  readonly head: Omit<RequestHead, 'socket'>;
+  readonly method: string;
+  readonly target: string;
+  readonly host: string;
+  /** Header lines, `[name, value, …]`. */
+  raw: readonly string[];
+  /** Whether a trusted front sent the request. */
+  readonly isFromFront: boolean;
+  /** Whether the client used TLS, to this PoP or to its front. */
+  readonly secure: boolean;
+  readonly range: string | undefined;
+  readonly via: string | undefined;
+  readonly conditions: Conditions;
+  readonly conditional: boolean;
+  readonly directives: Directives;
+  hasAuthorization: boolean;
+  /** Memoized result of evaluating the preconditions against stored headers. It must not keep the body in memory. */
+  evaluated: { readonly headers: Fields; readonly verdict: Precondition } | undefined;
+  /** The resource, once the request is admitted. */
+  resolved: Resolved | undefined;
+  readonly #harmless: RegExp;
+  #unknown: readonly string[] | undefined;
+  #crossOrigin: readonly string[] | undefined;
+
+  constructor(message: RequestHead, isFromFront = false, harmless = HARMLESS) {
+    const raw = message.rawHeaders;
+    if (raw.length > 2 * LINES_MAX) throw new PresageError('HTTP_TOO_LARGE', 'too many header lines');
+    const { method, url, httpVersion, httpVersionMajor } = message;
+    this.head = { method, url, httpVersion, httpVersionMajor, rawHeaders: raw };
+    this.raw = raw;
+    this.method = message.method ?? '';
+    this.#harmless = harmless;
+    this.isFromFront = isFromFront;
+    // A front that appends to the header writes the last member.
+    const stated = isFromFront
+      ? this.#value(SCHEME_FIELD)?.split(',').at(-1)?.trim().toLowerCase()
+      : undefined;
+    this.secure = stated ? stated === 'https' : (message.socket as TLSSocket).encrypted === true;
+    this.raw = withoutOptions(raw, this.lines('connection'));
+    if ((this.#value('transfer-encoding')?.toLowerCase() ?? 'chunked') !== 'chunked')
+      throw new PresageError('HTTP_MALFORMED', 'only the transfer coding chunked is supported', {
+        status: 501,
+      });
+    this.range = this.#value('range');
+    this.via = this.#value('via');
+    this.hasAuthorization = this.#value('authorization') !== undefined;
+    const control = this.lines('cache-control');
+    const noCache = control.length === 0 && this.#value('pragma')?.toLowerCase().includes('no-cache');
+    this.directives = control.length > 0 ? new Directives(control) : noCache ? NO_CACHE : Directives.NONE;
+    this.conditions = {
+      ifMatch: this.#value('if-match'),
+      ifNoneMatch: this.#value('if-none-match'),
+      ifModifiedSince: this.#value('if-modified-since'),
+      ifUnmodifiedSince: this.#value('if-unmodified-since'),
+      ifRange: this.#value('if-range'),
+    };
+    this.conditional = Object.values(this.conditions).some((value) => value !== undefined);
+    const target = escapeBytes(message.url ?? '');
+    const absolute = target.startsWith('/') ? null : ABSOLUTE.exec(target);
+    // The authority of an absolute target overrides Host (RFC 9112 §3.2.2).
+    const host = this.#namedHost() || (message.httpVersion === '1.0' ? DEFAULT_HOST : '');
+    this.host = absolute?.[1] ?? host;
+    this.target = absolute ? `/${absolute[2]}` : target;
+  }
+
+  /** Removes an Authorization header that was meant for the edge. */
+  consumeAuthorization(): void {
+    this.hasAuthorization = false;
+    this.raw = this.raw.filter((_, at) => this.raw[at & ~1]?.toLowerCase() !== 'authorization');
+  }
+
+  /** Whether the origin gets the request as it came, because a signature may cover it or because it is not a read. */
+  get isVerbatim(): boolean {
+    return (
+      (this.method !== 'GET' && this.method !== 'HEAD') || this.hasAuthorization || !!this.resolved?.signed
+    );
+  }
+
+  /** Path and query for the origin. Access to a private site was checked for the canonical form. */
+  get path(): string {
+    const { resolved } = this;
+    if (!resolved || resolved.site.private) return resolved?.path ?? this.target;
+    return this.isVerbatim ? resolved.verbatim : resolved.spelled;
+  }
+
+  /** Whether the origin may know the client, by a cookie or by an unknown header such as an API key. */
+  get isIdentified(): boolean {
+    return this.#received('cookie').length > 0 || this.lines(FACTS.unknown).length > 0;
+  }
+
+  /** The fields that a prefetch repeats, so that it gets the variant that this client will request. */
+  get negotiation(): Fields {
+    const origins = this.#received('origin').map((origin) => ['origin', origin] as const);
+    return [
+      [SCHEME_FIELD, this.secure ? 'https' : 'http'],
+      ['accept-encoding', canonicalEncodings(this.#received('accept-encoding')) || 'identity'],
+      ...origins.slice(0, 1),
+    ];
+  }
+
+  /** Returns all values of a header, the actual scheme for `SCHEME_FIELD`, and `FACTS`. `name` must be in lower case. */
+  lines = (name: string): readonly string[] => {
+    switch (name) {
+      case SCHEME_FIELD:
+        return this.secure ? HTTPS : HTTP;
+      case FACTS.unknown:
+        this.#unknown ??= this.#unknownLines();
+        return this.#unknown;
+      case FACTS.spelling:
+        return this.path === this.resolved?.path ? [] : [this.path];
+      case FACTS.crossOrigin:
+        this.#crossOrigin ??= crossOriginOf(this.lines, this.resolved?.host ?? this.host);
+        return this.#crossOrigin;
+      default:
+        return this.#received(name);
+    }
+  };
+
+  #unknownLines(): readonly string[] {
+    const { path, resolved, isVerbatim } = this;
+    const lines = endToEnd(this.raw)
+      .filter(
+        (field) =>
+          (field[0] === 'via' || !isDropped(field[0], isVerbatim)) && isSuspicious(field, this.#harmless),
+      )
+      .map(([name, value]) => `${name}: ${value}`);
+    const isUsual = !resolved || path === resolved.path || isUsualSpelling(path, resolved.path);
+    return isUsual ? lines : [...lines, `:path: ${path}`];
+  }
+
+  #received(name: string): readonly string[] {
+    const lines: string[] = [];
+    for (let at = 0; at < this.raw.length; at += 2) {
+      const candidate = this.raw[at]!;
+      if (candidate.length === name.length && candidate.toLowerCase() === name) lines.push(this.raw[at + 1]!);
+    }
+    return lines;
+  }
+
+  /** Returns the combined value of a header (RFC 9110 §5.3). */
+  #value(name: string): string | undefined {
+    const lines = this.#received(name);
+    return lines.length > 1 ? lines.join(', ') : lines[0];
+  }
+
+  #namedHost(): string {
+    const hosts = this.lines('host');
+    if (hosts.length > 1) throw new PresageError('HTTP_MALFORMED', 'more than one Host field');
+    const [host] = hosts;
+    const authority = this.#value(':authority');
+    // RFC 9113 §8.3.1: the two must name the same host.
+    if (authority !== undefined && host !== undefined && authority.toLowerCase() !== host.toLowerCase())
+      throw new PresageError('HTTP_MALFORMED', 'Host and :authority differ');
+    return host ?? authority ?? '';
+  }
+}

@@ -1,0 +1,227 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { siteAllows } from '../../../protocol/charter/charter.ts';
+import { codeOf } from '../../../protocol/errors.ts';
+import { type Key16, key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import type { PartKind } from '../../../protocol/placement/copies.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import type { Client } from '../admission/client.ts';
+import type { CountedRequest, Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Lookup } from '../cache/lookup.ts';
+import type { Content, Served } from '../cache/observation.ts';
+import { fieldsSelecting } from '../fills/background.ts';
+import type { Cacheability } from '../fills/cacheability.ts';
+import { formatOf, isMedia } from '../formats/formats.ts';
+import { parseDate } from '../semantics/date.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
+import { LivePlaylists } from './live.ts';
+import { Playback } from './playback.ts';
+import { Reader, type References } from './reader.ts';
+import type { Refresher } from './refresher.ts';
+
+/** Time before another hit on a response causes prefetches, demand ms. Its parts may have been evicted meanwhile. */
+const REPEAT_MS = 30_000;
+/** The same for live playlists, whose hits show that clients still watch. */
+const REPEAT_LIVE_MS = 500;
+/** Maximum length of a chain of prefetches, such as style sheet, imported style sheet, font. */
+const DEPTH_MAX = 3;
+const ORDERED_MAX = 4_096;
+/** How often a live playlist that arrives stale is checked. */
+const CHECKS_PER_UPDATE = 4;
+/** Longest time for which the new version of a live playlist waits for its segments, real ms. */
+const HOLD_MAX_MS = 2_000;
+/** Timers can fire slightly early, real ms. */
+const TIMER_SLACK_MS = 10;
+/** Segments that are younger than this may be live, real ms. A guess could then fetch a half-written file. */
+const SETTLED_MS = 60_000;
+
+/** How a response was reached. */
+interface Trail {
+  /** Number of prefetches between a client's request and the response. */
+  readonly depth: number;
+  /** Whether the URLs that the response names may be personal. */
+  readonly isLocal: boolean;
+  /** See `Part.fields`. */
+  readonly fields: Fields;
+}
+
+/**
+ * Predicts requests from the content that the edge serves: the parts of pages, and the next segments of streams. The
+ * copier decides which of them are fetched.
+ */
+export class Prefetcher {
+  readonly #context: EdgeContext;
+  readonly #lookup: Lookup;
+  readonly #refresher: Refresher;
+  readonly #cacheability: Cacheability;
+  readonly #reader: Reader;
+  readonly #live: LivePlaylists;
+  readonly #playback = new Playback();
+  /** Parts whose own parts are prefetched when they arrive. */
+  readonly #ordered = new BoundedMap<Key16, Trail>(ORDERED_MAX);
+  /** Callbacks for the segments on which a live playlist waits. */
+  readonly #awaited = new Map<Key16, () => void>();
+
+  constructor(context: EdgeContext, lookup: Lookup, refresher: Refresher, cacheability: Cacheability) {
+    this.#cacheability = cacheability;
+    this.#context = context;
+    this.#lookup = lookup;
+    this.#refresher = refresher;
+    this.#reader = new Reader(context.deps);
+    this.#live = new LivePlaylists(context.deps.clock, (resolved) =>
+      this.#checkLive(resolved).catch(this.#failed),
+    );
+  }
+
+  /** Handles a response that a client received. Most hits return after one comparison. */
+  served(client: Client, { request, resolved }: CountedRequest, at: number, served: Served): void {
+    const { used, status } = served;
+    if (used && at < used.prefetchAt) return;
+    const { site, key, path } = resolved;
+    if (!site.prefetch || request.method !== 'GET' || request.hasAuthorization) return;
+    // The parts of a personal response may be personal too. A prefetch would store those of a guest in their place.
+    if (!served.isReusable && request.isIdentified) return;
+    if (used) used.prefetchAt = at + REPEAT_MS;
+    const content = served.content ?? (used && this.#contentOf(used.replica));
+    if (!content || (used?.replica.status ?? status) >= 300) return;
+    const { headers } = content;
+    const format = formatOf(path, headers);
+    if (!format && (this.#playback.isListed(key) || isMedia(path, headers)))
+      this.#play(client, resolved, headers, request.negotiation, served.isReusable);
+    if (!format && firstOf(headers, 'link') === undefined) return;
+    const isLocal = !served.isReusable || resolved.signed;
+    this.#scan(resolved, content, { depth: 0, isLocal, fields: request.negotiation })
+      .then((references) => {
+        if (references?.updateMs === undefined || isLocal) return;
+        if (used) used.prefetchAt = at + REPEAT_LIVE_MS;
+        this.#live.watch(resolved, references.updateMs);
+      })
+      .catch(this.#failed);
+  }
+
+  /** Handles a response that was stored without a client's request. */
+  fetched(resolved: Resolved, replica: Replica): void {
+    this.#awaited.get(resolved.key16)?.();
+    const trail = this.#ordered.get(resolved.key16);
+    this.#ordered.delete(resolved.key16);
+    // Browsers load the parts of a style sheet immediately, but not those of a prefetched page or a playlist.
+    if (trail && replica.status === 200 && formatOf(resolved.path, replica.headers) === 'css')
+      this.#scan(resolved, this.#contentOf(replica), trail).catch(this.#failed);
+  }
+
+  close(): void {
+    this.#live.close();
+  }
+
+  async #scan(resolved: Resolved, content: Content, trail: Trail): Promise<References | undefined> {
+    const references = await this.#reader.read(resolved, content);
+    if (!references) return undefined;
+    const { depth, isLocal } = trail;
+    const parts = this.#order('parts', resolved, references.parts, trail);
+    if (depth + 1 < DEPTH_MAX)
+      for (const key16 of parts) this.#ordered.set(key16, { ...trail, depth: depth + 1 });
+    this.#order('segments', resolved, this.#playback.list(references, isLocal), trail);
+    return references;
+  }
+
+  #play(client: Client, resolved: Resolved, headers: Fields, fields: Fields, isReusable: boolean): void {
+    const listed = this.#playback.play(resolved.key);
+    if (listed) {
+      this.#order('segments', resolved, listed.next, { isLocal: listed.isPersonal, fields });
+      return;
+    }
+    const now = this.#context.deps.clock.now();
+    const modifiedAt = parseDate(firstOf(headers, 'last-modified') ?? '', now) ?? 0;
+    if (!isReusable || resolved.signed || now - modifiedAt < SETTLED_MS) return;
+    // Other PoPs must not wait for a segment that may not exist yet.
+    this.#order('segments', resolved, this.#playback.guess(resolved.key, client.prefixHash), {
+      isLocal: true,
+      fields,
+    });
+  }
+
+  /**
+   * Reloads a live playlist after half of its lifetime, which leaves the other half for fetching its new segments.
+   * Returns the real ms until the next check, or undefined if the playlist is no longer live.
+   */
+  async #checkLive(resolved: Resolved): Promise<number | undefined> {
+    const { index, demand } = this.#context.deps;
+    if (!this.#lookup.isCurrent(resolved)) return undefined;
+    const [held] = [...(await index.load(resolved.key16))].sort((a, b) => b.receivedAt - a.receivedAt);
+    if (!held) return undefined;
+    const halfLifeMs = this.#context.stored(held).lifetimeMs / demand.speed / 2;
+    const trail = { depth: 0, isLocal: false, fields: fieldsSelecting(held.variant) ?? [] };
+    const beforeStore = (content: Content) =>
+      this.#awaitSegments(resolved, content, trail, this.#freshForMs(held)).catch(this.#failed);
+    const replica =
+      this.#freshForMs(held) > halfLifeMs + TIMER_SLACK_MS
+        ? held
+        : await this.#refresher.refreshOnBehalf(resolved.site, held, { beforeStore });
+    // Reloading a playlist that no client can reuse would only add to the requests of the players.
+    if (replica?.status !== 200 || this.#context.stored(replica).lifetimeMs === 0) return undefined;
+    const references = await this.#scan(resolved, this.#contentOf(replica), trail);
+    if (references?.updateMs === undefined) return undefined;
+    const freshMs = this.#freshForMs(replica);
+    return freshMs > 0 ? freshMs - halfLifeMs : references.updateMs / CHECKS_PER_UPDATE;
+  }
+
+  /** Orders the new segments of a playlist, and waits up to `timeoutMs` until they are stored. */
+  async #awaitSegments(
+    resolved: Resolved,
+    playlist: Content,
+    trail: Trail,
+    timeoutMs: number,
+  ): Promise<void> {
+    const references = await this.#reader.read(resolved, playlist);
+    if (!references) return;
+    const ordered = this.#order('segments', resolved, this.#playback.list(references, false), trail);
+    const arrivals = ordered.map(
+      (key16) => new Promise<void>((arrived) => this.#awaited.set(key16, arrived)),
+    );
+    const timeout = Promise.withResolvers<void>();
+    const cancel = this.#context.deps.clock.after(Math.min(timeoutMs, HOLD_MAX_MS), timeout.resolve);
+    await Promise.race([Promise.all(arrivals), timeout.promise]);
+    cancel();
+    for (const key16 of ordered) this.#awaited.delete(key16);
+  }
+
+  /** Returns how long a response can still be served without revalidation, real ms. */
+  #freshForMs(replica: Replica): number {
+    const { index, demand } = this.#context.deps;
+    if (index.validity(replica) !== 'valid') return 0;
+    return Math.max(0, -this.#context.stored(replica).stalenessMs(demand.now()) / demand.speed);
+  }
+
+  /** Passes the resources that are not in memory, and can probably be reused, to the copier, and returns their key16s. */
+  #order(
+    kind: PartKind,
+    { site }: Resolved,
+    keys: readonly ResourceKey[],
+    { isLocal, fields }: Omit<Trail, 'depth'>,
+  ): Key16[] {
+    const { deps, options } = this.#context;
+    if (!siteAllows(site, options.name)) return [];
+    const parts = keys.map((key) => ({
+      kind,
+      key,
+      key16: key16Of(key, site.secret),
+      site: site.id,
+      fields,
+      // A query may identify the client.
+      isLocal: isLocal || key.includes('?'),
+    }));
+    const missing = parts.filter(
+      (part) => deps.index.get(part.key16).length === 0 && !this.#cacheability.isFutile(part),
+    );
+    if (missing.length > 0) deps.prefetch(missing);
+    return missing.map(({ key16 }) => key16);
+  }
+
+  #contentOf(replica: Replica): Content {
+    return { headers: replica.headers, hash: replica.content, read: () => this.#context.read(replica) };
+  }
+
+  readonly #failed = (error: unknown): undefined => {
+    this.#context.deps.metrics.count('errors_total', { code: codeOf(error) });
+  };
+}

@@ -1,0 +1,142 @@
+import { LRUCache } from 'lru-cache';
+import type { ResourceKey } from '../../../protocol/ids.ts';
+import type { World } from '../../../protocol/ports/world.ts';
+import { canonicalTarget } from '../../../protocol/sites/key.ts';
+import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { Content } from '../cache/observation.ts';
+import { type Format, formatOf, SCANNERS } from '../formats/formats.ts';
+import { scanLinks } from '../formats/links.ts';
+import { absolute, Outline } from '../formats/outline.ts';
+import { readText } from '../formats/text.ts';
+import { firstOf, linesOf } from '../semantics/fields.ts';
+
+/** Time after which a scan yields to the event loop, and after which it stops, ms. */
+const SLICE_MS = 2;
+const SCAN_MS = 500;
+/** Time that the scans of one site and format may take, ms. */
+const TIME: Rate = { perSecond: 50, burst: 2_000 };
+/** Maximum concurrent scans per format. */
+const ACTIVE_MAX = 16;
+/** Memory for the results of scans, and the overhead of each key in it, bytes. */
+const MEMORY_BYTES = 8 * 1024 * 1024;
+const KEY_BYTES = 128;
+
+/** An `Outline`, reduced to the keys that may be prefetched. */
+export interface References {
+  readonly parts: readonly ResourceKey[];
+  readonly tracks: readonly { readonly segments: readonly ResourceKey[]; readonly isDefault: boolean }[];
+  readonly updateMs: number | undefined;
+}
+
+/**
+ * Scans responses within limits of time and memory. Each format has its own limits, so that a crawler of pages cannot
+ * delay live playlists.
+ */
+export class Reader {
+  readonly #world: Pick<World, 'clock' | 'metrics'>;
+  readonly #budgets = new Map<string, TokenBucket>();
+  readonly #active = { html: 0, css: 0, hls: 0, dash: 0, link: 0 };
+  readonly #results = new LRUCache<string, References & { readonly hash: string }>({
+    maxSize: MEMORY_BYTES,
+    sizeCalculation: ({ parts, tracks }) =>
+      parts
+        .concat(...tracks.map(({ segments }) => segments))
+        .reduce((sum, key) => sum + key.length + KEY_BYTES, 4 * KEY_BYTES),
+  });
+
+  constructor(world: Pick<World, 'clock' | 'metrics'>) {
+    this.#world = world;
+  }
+
+  /** Returns what a response refers to; undefined if it is unreadable or a limit is reached. Never rejects. */
+  async read(resolved: Resolved, content: Content): Promise<References | undefined> {
+    const { hash, headers } = content;
+    const known = this.#results.get(resolved.key16);
+    if (known && known.hash === hash) return known;
+    const format = formatOf(resolved.path, headers) ?? 'link';
+    const count = (outcome: string) => this.#world.metrics.count('scans_total', { format, outcome });
+    this.#active[format] += 1;
+    try {
+      const references = await this.#scan(resolved, content, format);
+      if (references && hash) this.#results.set(resolved.key16, { ...references, hash });
+      count(references ? 'scanned' : 'limited');
+      return references;
+    } catch {
+      count('unreadable');
+      return undefined;
+    } finally {
+      this.#active[format] -= 1;
+    }
+  }
+
+  async #scan(
+    resolved: Resolved,
+    { headers, read }: Content,
+    format: Format | 'link',
+  ): Promise<References | undefined> {
+    const now = this.#world.clock.monotonic();
+    const id = `${format} ${resolved.site.id}`;
+    const budget = this.#budgets.get(id) ?? new TokenBucket(TIME, now);
+    this.#budgets.set(id, budget);
+    // Each scan is charged one slice for reading and decompressing, which cannot be timed.
+    if (this.#active[format] > ACTIVE_MAX || !budget.take(now, SLICE_MS)) return undefined;
+    const outline = new Outline(`http://${resolved.key}`);
+    scanLinks(linesOf(headers, 'link'), outline);
+    if (format !== 'link') {
+      const { text, isWhole } = await readText(read(), firstOf(headers, 'content-encoding'));
+      // The start of a page is useful, but a truncated playlist would seem to be live.
+      if (!isWhole && (format === 'hls' || format === 'dash')) return undefined;
+      const scan = await SCANNERS[format]();
+      await this.#run(scan(text, outline), budget);
+    }
+    return this.#run(referencesOf(outline, resolved), budget);
+  }
+
+  /** Runs `steps` in slices. Returns undefined if they take more than `SCAN_MS`. */
+  async #run<T>(steps: Generator<void, T>, budget: TokenBucket): Promise<T | undefined> {
+    const { clock } = this.#world;
+    for (let slice = 0; slice < SCAN_MS / SLICE_MS; slice += 1) {
+      const start = clock.monotonic();
+      try {
+        do {
+          const step = steps.next();
+          if (step.done) return step.value;
+        } while (clock.monotonic() - start < SLICE_MS);
+      } finally {
+        budget.spend(clock.monotonic(), clock.monotonic() - start);
+      }
+      await new Promise<void>((resolve) => void clock.after(0, resolve));
+    }
+    return undefined;
+  }
+}
+
+function* referencesOf(outline: Outline, from: Resolved): Generator<void, References> {
+  function* keysOf(references: Iterable<string>, base: string): Generator<void, ResourceKey[]> {
+    const keys: ResourceKey[] = [];
+    for (const reference of references) {
+      const key = keyOf(absolute(reference, base), from);
+      if (key && key !== from.key) keys.push(key);
+      yield;
+    }
+    return keys;
+  }
+  const tracks = [];
+  for (const { segments, base, isDefault } of outline.tracks)
+    tracks.push({ segments: yield* keysOf(segments, base), isDefault });
+  return { parts: yield* keysOf(outline.parts, outline.base), tracks, updateMs: outline.updateMs };
+}
+
+/** Returns the key of a URL of the same site. Skips URLs with a token for the origin, which may be valid only once. */
+function keyOf(url: URL | undefined, { host, site }: Resolved): ResourceKey | undefined {
+  // A site for all hosts (`*`) must not claim those of third parties.
+  if (!url || url.host === '*' || (url.host !== host && !site.hosts.includes(url.host))) return undefined;
+  try {
+    const { key, signed } = canonicalTarget(url.host, url.pathname + url.search, site.normalise);
+    return signed ? undefined : key;
+  } catch {
+    // The edge would reject a client's request for this URL, too.
+    return undefined;
+  }
+}

@@ -1,0 +1,46 @@
+import type { Replica } from '../../../protocol/replica.ts';
+import { areStorable } from '../../../protocol/wire/http-metadata.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
+import { type StoringRequest, whyNotStored } from '../semantics/terms.ts';
+import { confirms, freshenedFields } from '../semantics/validators.ts';
+import type { EdgeContext } from './context.ts';
+import { type Fetched, type StoredResponse, storedFields } from './stored-response.ts';
+
+/** A stored response after the origin has confirmed its body. */
+export type Freshened =
+  /** `personal` are the fields of the update that were not stored, because they are only for its client. */
+  | { readonly kind: 'stored'; readonly replica: Replica; readonly personal: Fields }
+  /** The updated response may not be stored, so it is only for the client that asked. */
+  | { readonly kind: 'personal'; readonly headers: Fields }
+  /** Another response has taken its place in the meantime, and its body is still in memory. */
+  | { readonly kind: 'replaced'; readonly headers: Fields };
+
+/**
+ * Updates a stored response from a 304 or a response to HEAD (RFC 9111 §4.3.4). Returns `undefined` if it must be fetched
+ * again instead: the update is for another representation, or adds surrogate keys, which the purge fence of the stored
+ * response does not cover.
+ */
+export async function freshen(
+  context: EdgeContext,
+  request: StoringRequest,
+  resolved: Resolved,
+  stored: StoredResponse,
+  { ticket, response, requestedAt, receivedAt }: Fetched,
+): Promise<Freshened | undefined> {
+  const update = storedFields(response, []);
+  if (!confirms(update, stored.headers, response.receivedAt)) return undefined;
+  const kept = stored.headers.filter(([name]) => name !== 'set-cookie' || stored.setsCookie);
+  const headers = freshenedFields(kept, update);
+  const terms = context.termsOf(resolved, { status: stored.status, headers }, response.receivedAt);
+  if (whyNotStored(request, terms)) return { kind: 'personal', headers };
+  const shared = headers.filter(([name]) => !terms.omit.includes(name));
+  const known = new Set(surrogateKeysOf(stored.headers));
+  if (surrogateKeysOf(update).some((key) => !known.has(key)) || !areStorable(shared)) return undefined;
+  const replica = await context.deps.index.refresh(ticket, stored.replica, shared, requestedAt, receivedAt);
+  if (replica)
+    return { kind: 'stored', replica, personal: update.filter(([name]) => terms.omit.includes(name)) };
+  const isUsable = stored.replica.body && !context.deps.index.purgedSince(ticket, stored.replica.tags);
+  return isUsable ? { kind: 'replaced', headers } : undefined;
+}

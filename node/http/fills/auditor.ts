@@ -1,0 +1,152 @@
+import { createHash } from 'node:crypto';
+import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
+import { statedDigest, verdictOn } from '../../../protocol/provenance/comparison.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import { sliceOf } from '../../../protocol/slices.ts';
+import { areStorable } from '../../../protocol/wire/http-metadata.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import { type Fetched, storedFields } from '../cache/stored-response.ts';
+import { OWN_NETWORK } from '../origins/origin.ts';
+import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
+import { whyNotStored } from '../semantics/terms.ts';
+import { variantFor } from '../semantics/variants.ts';
+import { backgroundRequest, fieldsSelecting } from './background.ts';
+import type { Fill, FillRequest, Outcome } from './fill.ts';
+
+/** Maximum number of concurrent audits. Further ones are skipped. */
+const ACTIVE_MAX = 64;
+/** Statuses that result from the range, the conditions or the rate of requests, and say nothing about the resource. */
+const INCONCLUSIVE = new Set([206, 304, 412, 416, 429]);
+
+/**
+ * Compares replicas from peers with the origin. A conditional request cannot do that: a forged body with the true ETag
+ * gets a 304, too. The body must come from the origin, or match a digest from there.
+ */
+export class Auditor {
+  readonly #context: EdgeContext;
+  readonly #complete: (request: FillRequest) => Promise<unknown>;
+  readonly #limit: Limit;
+  #active = 0;
+
+  /** `complete` runs a fill without a client. */
+  constructor(context: EdgeContext, complete: (request: FillRequest) => Promise<unknown>) {
+    this.#context = context;
+    this.#complete = complete;
+    this.#limit = declareLimit(context.deps.metrics, 'origin.audits', {
+      max: ACTIVE_MAX,
+      used: () => this.#active,
+    });
+  }
+
+  /** Audits a replica that has just arrived from a peer, if it is selected. Never rejects. */
+  async sample(request: FillRequest, replica: Replica | undefined): Promise<void> {
+    if (!replica?.provenance) return;
+    const stored = this.#context.stored(replica);
+    if (!this.#context.deps.audits?.selects(replica.site, stored.lifetimeMs)) return;
+    const selecting = this.#requestFor(request, replica);
+    if (!selecting) return;
+    if (this.#active >= ACTIVE_MAX) return void this.#limit.reject();
+    const { resolved, path, lines, headers, hasAuthorization, directives } = selecting;
+    this.#active += 1;
+    // The origin client counts failures.
+    await this.#complete({
+      resolved,
+      path,
+      lines,
+      headers,
+      hasAuthorization,
+      directives,
+      stored,
+      source: replica.source,
+      requester: { network: OWN_NETWORK },
+      isAudit: true,
+      askPeers: false,
+      uncollapsed: true,
+      staleIfError: true,
+      requiredStatus: stored.status,
+      extent: stored.file ? 'head' : 'whole',
+    }).catch(() => undefined);
+    this.#active -= 1;
+  }
+
+  /**
+   * Compares a replica with the result of a fill. Returns it as this PoP's own if the response to `head` proves its
+   * body. Otherwise the fill must continue with an unconditional request.
+   */
+  async verify(
+    fill: Fill,
+    request: FillRequest,
+    suspect: Replica,
+    head: () => Promise<Fetched>,
+  ): Promise<Replica | undefined> {
+    if (!this.#selects(request, suspect)) return undefined;
+    // The response to a request with credentials may be different for good reasons.
+    if (request.hasAuthorization || request.directives.has('no-store')) return undefined;
+    void this.#conclude(fill, suspect);
+    if (!statedDigest(suspect) || this.#context.stored(suspect).file) return undefined;
+    const { ticket, response, requestedAt, receivedAt } = await head();
+    response.body.resume();
+    const terms = this.#context.termsOf(request.resolved, response, response.receivedAt);
+    if (whyNotStored(request, terms) || response.status !== suspect.status) return undefined;
+    const headers = storedFields(response, terms.omit);
+    if (!areStorable(headers) || variantFor(request.lines, response) !== suspect.variant) return undefined;
+    if (!(await this.#hasDigest(suspect, statedDigest(response))) || fill.invalidated) return undefined;
+    const { index, audits } = this.#context.deps;
+    const { variant, status, content, size, body } = suspect;
+    audits?.observeLifetime(suspect.site, terms.lifetimeMs);
+    const own = { variant, status, headers, content, size, body, requestedAt, receivedAt };
+    return index
+      .store(ticket, { ...own, tags: surrogateKeysOf(headers), source: request.source })
+      .catch(() => undefined);
+  }
+
+  /**
+   * Returns a request for the variant of a replica. A client's request, which a peer has answered, is used only if nothing
+   * else can select the variant.
+   */
+  #requestFor(request: FillRequest, replica: Replica): ReturnType<typeof backgroundRequest> | undefined {
+    const isSelected = this.#selects(request, replica);
+    // Only the request for a slice has the range and the variant of its file.
+    if (isSelected && (request.isMadeUp || sliceOf(replica.key))) return request;
+    const fields = fieldsSelecting(replica.variant);
+    if (fields) return backgroundRequest(this.#context.via, request.resolved.site, replica, fields);
+    return isSelected ? request : undefined;
+  }
+
+  #selects({ lines }: FillRequest, replica: Replica): boolean {
+    return variantFor(lines, this.#context.stored(replica)) === replica.variant;
+  }
+
+  async #hasDigest(replica: Replica, digest: string | undefined): Promise<boolean> {
+    if (digest === undefined) return false;
+    const hash = createHash('sha256');
+    try {
+      for await (const piece of this.#context.read(replica)) hash.update(piece);
+    } catch {
+      // The blob was evicted, or is damaged.
+      return false;
+    }
+    return hash.digest('base64') === digest;
+  }
+
+  /** Records the result once the fill has ended, and drops a replica that the origin did not confirm or replace. */
+  async #conclude(fill: Fill, suspect: Replica): Promise<void> {
+    const { audits, index, metrics, log } = this.#context.deps;
+    const [outcome, original] = await Promise.all([fill.outcome, fill.done]);
+    if (!original && !provesUncacheable(outcome)) return;
+    const verdict = original ? verdictOn(suspect, original) : 'different';
+    const { key16, variant, provenance } = suspect;
+    const signer = provenance?.sources.at(-1)?.name ?? '';
+    audits?.record(suspect, verdict);
+    metrics.count('audits_total', { signer, verdict });
+    if (verdict === 'forged')
+      log.error('a PoP has signed a body that the origin did not send', { signer, key16 });
+    // If the write fails, the replica is still removed from memory.
+    if (original?.variant !== variant) await index.drop(key16, variant).catch(() => undefined);
+  }
+}
+
+function provesUncacheable(outcome: Outcome): boolean {
+  if (outcome.kind !== 'uncacheable' || outcome.why === 'overload') return false;
+  return outcome.response.status < 500 && !INCONCLUSIVE.has(outcome.response.status);
+}

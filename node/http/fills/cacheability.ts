@@ -1,0 +1,121 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { hash32 } from '../../../protocol/math/rendezvous.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { unknownPartOf } from '../semantics/variants.ts';
+import type { FillRequest, Uncacheable } from './fill.ts';
+
+/** Maximum number of resources, and of patterns, that are remembered. */
+const REMEMBERED_MAX = 16_384;
+/** How long requests for a resource pass by the cache after a response could not be reused, real ms. */
+const PASS_MS = 60_000;
+/** How long a success that could not be reused is remembered, real ms. Unlike an error, it seldom ends soon. */
+const REMEMBER_MS = 3_600_000;
+/** Responses in a row that cannot be reused, after which URLs of their pattern are not prefetched, and not collapsed. */
+const STREAK = { noPrefetch: 2, noCollapsing: 8 };
+/** Value of the streak after a reusable response, so that a pattern with both kinds of responses stays collapsed. */
+const CREDIT = -64;
+
+/** Stands for all unknown headers. Responses to them stop prefetches and copies, but not the collapsing of others. */
+const ANY_HEADERS = '*';
+
+type Asked = Pick<FillRequest, 'resolved' | 'lines'>;
+type Resource = Pick<Asked['resolved'], 'key' | 'key16'>;
+
+/**
+ * Remembers the resources, and the patterns of URLs, whose responses could not be reused: they could not be stored, or
+ * had no lifetime. Requests for them do not wait for each other, and Presage does not request them on its own.
+ */
+export class Cacheability {
+  readonly #clock: Clock;
+  readonly #reasons = new BoundedMap<Key16, Uncacheable>(REMEMBERED_MAX);
+  /** The last response that could not be reused, by resource and unknown request headers. Times are monotonic ms. */
+  readonly #last = new BoundedMap<string, { readonly at: number; readonly until: number }>(REMEMBERED_MAX);
+  readonly #streaks = new BoundedMap<number, number>(REMEMBERED_MAX);
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Records why the last response for a resource could not be stored, or that it could. */
+  explain(key16: Key16, why: Uncacheable | undefined): void {
+    if (why) this.#reasons.set(key16, why);
+    else this.#reasons.delete(key16);
+  }
+
+  whyUncacheable(key16: Key16): Uncacheable | undefined {
+    return this.#reasons.get(key16);
+  }
+
+  reusable(asked: Asked): void {
+    this.#last.delete(idOf(asked));
+    this.#last.delete(asked.resolved.key16 + ANY_HEADERS);
+    this.#streaks.set(patternOf(asked.resolved.key), CREDIT);
+  }
+
+  /** Records a response that the origin does not let others reuse. Its effect is limited to requests like `asked`. */
+  notReusable(asked: Asked, status: number): void {
+    const at = this.#clock.monotonic();
+    const id = idOf(asked);
+    // Any client can provoke errors, with URLs that do not exist.
+    const isSuccess = status < 400;
+    this.#last.set(id, { at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
+    if (!isSuccess) return;
+    if (id === asked.resolved.key16) this.refused(asked.resolved);
+    else this.#last.set(asked.resolved.key16 + ANY_HEADERS, { at, until: at + REMEMBER_MS });
+  }
+
+  /** Counts a response against the pattern of its URL. */
+  refused({ key }: Resource): void {
+    const pattern = patternOf(key);
+    this.#streaks.set(pattern, Math.min(STREAK.noCollapsing, (this.#streaks.get(pattern) ?? 0) + 1));
+  }
+
+  /** Whether a recent response to such a request could not be reused (hit-for-miss in Varnish). */
+  isPassed(asked: Asked): boolean {
+    const last = this.#last.get(idOf(asked));
+    return last !== undefined && this.#clock.monotonic() < last.at + PASS_MS;
+  }
+
+  /** Whether a request would probably wait in vain for the response to another one. */
+  skipsCollapsing(asked: Asked): boolean {
+    return this.#isRemembered(idOf(asked)) || this.#streakOf(asked.resolved) >= STREAK.noCollapsing;
+  }
+
+  /** Whether the last response for a resource could not be reused. */
+  wasNotReusable(key16: Key16): boolean {
+    return this.#isRemembered(key16);
+  }
+
+  /** Whether a request without a client would probably be in vain. */
+  isFutile(resource: Resource): boolean {
+    const { key16 } = resource;
+    return (
+      this.wasNotReusable(key16) ||
+      this.#isRemembered(key16 + ANY_HEADERS) ||
+      this.#streakOf(resource) >= STREAK.noPrefetch
+    );
+  }
+
+  #isRemembered(id: string): boolean {
+    return (this.#last.get(id)?.until ?? 0) > this.#clock.monotonic();
+  }
+
+  #streakOf({ key }: Resource): number {
+    return this.#streaks.get(patternOf(key)) ?? 0;
+  }
+}
+
+const idOf = ({ resolved, lines }: Asked): string => resolved.key16 + unknownPartOf(lines);
+
+/**
+ * Returns a hash that similar URLs share. A URL with a query resembles those with the same path. Any other resembles those
+ * with the same extension and folders, where all folders with a digit count as equal.
+ */
+function patternOf(key: string): number {
+  const mark = key.indexOf('?');
+  if (mark >= 0) return hash32(key.slice(0, mark + 1));
+  const [host, ...folders] = key.replace(/\/$/, '').split('/');
+  const extension = /\.\w{1,8}$/.exec(folders.pop() ?? '')?.[0] ?? '';
+  return hash32([host, ...folders.map((folder) => (/\d/.test(folder) ? '' : folder)), extension].join('/'));
+}

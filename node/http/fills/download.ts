@@ -1,0 +1,164 @@
+import { Readable } from 'node:stream';
+import { PresageError } from '../../../protocol/errors.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { SLICE_BYTES } from '../../../protocol/slices.ts';
+import type { Requester } from '../admission/quotas.ts';
+import type { Fetched } from '../cache/stored-response.ts';
+import type { ByteRange } from '../semantics/ranges.ts';
+
+/** Time without readers after which a download is paused, real ms. */
+const IDLE_MS = 2_000;
+/** Maximum number of bytes that are discarded to save a range request. */
+const SKIPPED_MAX = 2 * SLICE_BYTES;
+/** Slices that are read ahead may be requested out of order. One waits this long, real ms, if it is this near, bytes. */
+const OVERTAKING = { ms: 250, bytes: 8 * SLICE_BYTES };
+
+/** The reader of one range. */
+type Reader = Pick<Requester, 'signal' | 'received'>;
+
+export interface DownloadOptions {
+  /** The bytes that the response contains. */
+  readonly range: ByteRange;
+  /** Aborts when the client that caused the response has left. Until then, the response is its to read. */
+  readonly owner: AbortSignal | undefined;
+  /** Whether the response may stay open after a pause of this length, real ms. */
+  mayPause(ms: number): boolean;
+}
+
+/**
+ * An origin response that is cut into ranges, in ascending order and only on demand. A client that reads a whole file
+ * thus costs one origin request instead of one for each slice. The origin may never answer a second request, so no byte
+ * is skipped while that client is there.
+ */
+export class Download {
+  readonly fetched: Fetched;
+  readonly #clock: Clock;
+  readonly #options: DownloadOptions;
+  readonly #pieces: AsyncIterator<Buffer>;
+  /** Bytes that were received beyond the last range. They start at `#position`. */
+  #rest: Buffer = Buffer.alloc(0);
+  #position: number;
+  /** The end of the last range that was cut, and the time when it has been read. */
+  #last: { readonly end: number; readonly read: Promise<void> };
+  #cancelIdle: (() => void) | undefined;
+  /** Called after each cut. */
+  readonly #watchers = new Set<() => void>();
+
+  /** @param start the first byte that will be cut */
+  constructor(fetched: Fetched, start: number, options: DownloadOptions, clock: Clock) {
+    const { body } = fetched.response;
+    this.fetched = fetched;
+    this.#clock = clock;
+    this.#options = options;
+    this.#pieces = body[Symbol.asyncIterator]();
+    this.#position = options.range.start;
+    this.#last = { end: start, read: Promise.resolve() };
+    this.#rests(0);
+    body.once('close', () => this.#cancelIdle?.());
+  }
+
+  get #isOwned(): boolean {
+    return this.#options.owner?.aborted === false;
+  }
+
+  /** Whether a range is part of the response, and comes after those that were cut. */
+  contains({ start, end }: ByteRange): boolean {
+    return this.isOpen && start >= this.#last.end && end <= this.#options.range.end;
+  }
+
+  /** Whether a range may be cut next. */
+  reaches(range: ByteRange): boolean {
+    return this.contains(range) && range.start - this.#last.end <= (this.#isOwned ? 0 : SKIPPED_MAX);
+  }
+
+  /** Waits briefly for the ranges before this one to be cut. */
+  turnOf(range: ByteRange): Promise<void> | undefined {
+    const isEarly = () => this.contains(range) && range.start > this.#last.end;
+    if (!isEarly() || range.start - this.#last.end > OVERTAKING.bytes) return undefined;
+    return new Promise((resolve) => {
+      const end = () => {
+        cancel();
+        this.#watchers.delete(check);
+        resolve();
+      };
+      const check = () => isEarly() || end();
+      const cancel = this.#clock.after(OVERTAKING.ms, end);
+      this.#watchers.add(check);
+    });
+  }
+
+  /** Returns a range, followed by `suffix`. Without an owner, all later ranges fail if it is cancelled or destroyed. */
+  cut(range: ByteRange, reader: Reader, suffix?: Buffer): Readable {
+    const body = Readable.from(this.#read(this.#last.read, range, reader, suffix), { objectMode: false });
+    const read = Promise.withResolvers<void>();
+    const last = { end: range.end, read: read.promise };
+    this.#last = last;
+    this.#cancelIdle?.();
+    for (const check of this.#watchers) check();
+    const cancel = () => {
+      if (!this.#isOwned) this.#close();
+    };
+    reader.signal?.addEventListener('abort', cancel);
+    return body.once('close', () => {
+      reader.signal?.removeEventListener('abort', cancel);
+      read.resolve();
+      if (!body.readableEnded) cancel();
+      if (this.#last === last) this.#rests(0);
+    });
+  }
+
+  /** Returns a range for the owner, however far ahead it is, unless its start has been read. */
+  async rest(range: ByteRange, owner: Reader): Promise<Readable | undefined> {
+    for (let last: unknown; last !== this.#last; await this.#last.read) last = this.#last;
+    const isThere = this.isOpen && this.#position <= range.start && range.end <= this.#options.range.end;
+    return isThere ? this.cut(range, owner) : undefined;
+  }
+
+  /** A body closes when its last piece is taken. */
+  get isOpen(): boolean {
+    const { body } = this.fetched.response;
+    return !body.destroyed || (body.readableEnded && this.#rest.length > 0);
+  }
+
+  #close(): void {
+    this.fetched.response.body.destroy();
+  }
+
+  #rests(ms: number): void {
+    if (this.fetched.response.body.destroyed) return;
+    this.#cancelIdle = this.#clock.after(IDLE_MS, () => {
+      if (this.#options.mayPause(ms + IDLE_MS)) this.#rests(ms + IDLE_MS);
+      else this.#close();
+    });
+  }
+
+  async *#read(
+    turn: Promise<void>,
+    { start, end }: ByteRange,
+    reader: Reader,
+    suffix: Buffer | undefined,
+  ): AsyncGenerator<Buffer> {
+    await turn;
+    if (this.#position > start) throw new PresageError('CONTENT_MISSING', 'the range has already been read');
+    while (this.#position < start) {
+      const { length } = await this.#nextPiece(start);
+      await reader.received?.(length);
+    }
+    while (this.#position < end) yield await this.#nextPiece(end);
+    // Only a body that is read to its end leaves the connection usable.
+    if (end === this.#options.range.end) await this.#pieces.next();
+    if (suffix) yield suffix;
+  }
+
+  async #nextPiece(end: number): Promise<Buffer> {
+    if (this.#rest.length === 0) {
+      const next = await this.#pieces.next();
+      if (next.done) throw new PresageError('ORIGIN_UNREACHABLE', 'the body ended early');
+      this.#rest = next.value;
+    }
+    const piece = this.#rest.subarray(0, end - this.#position);
+    this.#rest = this.#rest.subarray(piece.length);
+    this.#position += piece.length;
+    return piece;
+  }
+}

@@ -1,0 +1,162 @@
+import { coded, PresageError } from '../../../protocol/errors.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { exceeds } from '../../../protocol/ports/metrics.ts';
+import { isParticular, type Replica } from '../../../protocol/replica.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
+import { ageValue } from '../semantics/freshness.ts';
+import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
+import { Backlog } from './backlog.ts';
+import { ContentWriter } from './content-writer.ts';
+import type { Fill, FillRequest, Streaming } from './fill.ts';
+import { StreamingBody } from './streaming-body.ts';
+
+/** Size up to which a body is fetched at full speed, bytes. Larger ones follow their fastest client, as slices do. */
+const EAGER_BYTES_MAX = 8 * 1024 * 1024;
+
+/** Writes the origin responses of fills to the store. */
+export class FillWriter {
+  readonly #context: EdgeContext;
+  readonly #backlog: Backlog;
+  readonly #withdraw: (fill: Fill) => void;
+
+  /** `withdraw` receives the fills whose response could not be stored. */
+  constructor(context: EdgeContext, withdraw: (fill: Fill) => void) {
+    this.#context = context;
+    this.#backlog = new Backlog(context.options.backlogBytes, context.deps);
+    this.#withdraw = withdraw;
+  }
+
+  /** See `Backlog.accepts`. */
+  accepts(length: number | undefined): boolean {
+    return this.#backlog.accepts(length);
+  }
+
+  /** Starts to store a response, which clients can read in the meantime. */
+  stream(
+    fill: Fill,
+    request: FillRequest,
+    fetched: Fetched,
+    metadata: Pick<Streaming, 'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs' | 'isReusable'>,
+  ): Streaming {
+    const { status, headers, length } = fetched.response;
+    const body = new StreamingBody(this.#context.deps.blobs);
+    fill.headReceived = true;
+    this.#backlog.reserve(length, fill.done);
+    fill.waiters.streaming(body, length);
+    return {
+      ...metadata,
+      kind: 'streaming',
+      bornAt: fetched.receivedAt - ageValue(metadata.headers) * 1000,
+      // A response cannot be served stale before it is stored.
+      limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
+      status,
+      received: headers,
+      length,
+      body,
+      stored: this.#pump(fill, request, fetched, metadata, body).catch(() => undefined),
+    };
+  }
+
+  /** Streams the body from the origin to both the clients and the store. */
+  async #pump(
+    fill: Fill,
+    { resolved, source, beforeStore, requiredBody }: FillRequest,
+    { response, ticket, requestedAt, receivedAt }: Fetched,
+    { headers, variant, file }: Pick<Streaming, 'headers' | 'variant' | 'file'>,
+    body: StreamingBody,
+  ): Promise<Replica | undefined> {
+    const { blobs, index, clock, fetchTimes } = this.#context.deps;
+    const startedAt = clock.monotonic();
+    let isPaced = fill.pace !== undefined;
+    let writer: ContentWriter | undefined = new ContentWriter(blobs, { encrypted: resolved.site.private });
+    const stopStoring = async (error: unknown): Promise<void> => {
+      this.notStored(resolved, error);
+      await writer?.abort().catch(() => undefined);
+      writer = undefined;
+      this.#withdraw(fill);
+      body.stored(undefined);
+    };
+    try {
+      for await (const chunk of response.body as AsyncIterable<Buffer>) {
+        const stall = (response.length ?? body.length) > EAGER_BYTES_MAX ? body.stalled() : undefined;
+        isPaced ||= stall !== undefined;
+        if (stall) await stall;
+        if (fill.pace) await fill.pace(chunk.length);
+        await fill.waiters.received(chunk.length);
+        body.push(chunk);
+        // With a known length, clients are served before the last write has returned.
+        if (body.length === response.length) this.#backlog.add(body.length, fill.done);
+        if (writer) await writer.write(chunk).catch(stopStoring);
+        if (!writer && !(await body.room()))
+          throw new PresageError('CANCELLED', 'no client is reading the body');
+      }
+    } catch (error) {
+      await writer?.abort().catch(() => undefined);
+      body.fail(coded(error, 'ORIGIN_UNREACHABLE'));
+      return undefined;
+    }
+    body.end(response.trailers());
+    fill.waiters.retain();
+    if (!response.length) this.#backlog.add(body.length, fill.done);
+    if (!writer) return undefined;
+    if (!isPaced) fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
+    if (beforeStore && body.inMemory) await beforeStore({ headers, read: () => body.read() });
+    if (fill.invalidated && body.inMemory) {
+      await stopStoring(new PresageError('CONTENT_FENCED'));
+      return undefined;
+    }
+    fill.ending = true;
+    try {
+      const content = await writer.finish();
+      body.stored(content.content);
+      const { status } = response;
+      fill.invalidated ||= requiredBody !== undefined && requiredBody !== bodyIdOf(file, content.content);
+      if (fill.invalidated && content.body) return undefined;
+      const stored = await index.store(ticket, {
+        ...content,
+        variant,
+        status,
+        headers,
+        requestedAt,
+        receivedAt,
+        source,
+        tags: surrogateKeysOf(headers),
+      });
+      // Index its No-Vary-Search rule now, so that equivalent URLs hit immediately.
+      if (stored) this.#context.stored(stored, resolved.site);
+      await this.#limitVariants(resolved.key16);
+      // The invalidated response was stored only for readers that had fallen behind the memory window.
+      if (fill.invalidated && stored) await index.drop(stored.key16, stored.variant);
+      return fill.invalidated ? undefined : stored;
+    } catch (error) {
+      await stopStoring(error);
+      return undefined;
+    }
+  }
+
+  async #limitVariants(key16: Key16): Promise<void> {
+    const { index } = this.#context.deps;
+    const held = await index.load(key16);
+    const { variants } = this.#context.limits;
+    if (!exceeds(variants, held.length)) return;
+    const usedAt = (replica: Replica): number =>
+      Math.max(this.#context.stored(replica).usedAt, replica.receivedAt);
+    // Any client can create particular variants, so they go first.
+    const rank = ({ variant }: Replica): number => Number(isParticular(variant));
+    const least = [...held].sort((a, b) => rank(a) - rank(b) || usedAt(b) - usedAt(a)).slice(variants.max);
+    for (const { variant } of least) await index.drop(key16, variant);
+  }
+
+  /** Counts and logs a response that could not be stored. */
+  notStored({ key16 }: Resolved, error: unknown): void {
+    const failure = coded(error, 'STORE_IO');
+    this.#context.deps.metrics.count('edge_not_stored_total', { code: failure.code });
+    this.#context.deps.log.warn('response could not be stored', {
+      key16,
+      code: failure.code,
+      reason: failure.message,
+    });
+  }
+}

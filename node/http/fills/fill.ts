@@ -1,0 +1,166 @@
+import { coded, type PresageError } from '../../../protocol/errors.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import type { ArrivingReplica, FetchTicket, Replica, ReplicaSource } from '../../../protocol/replica.ts';
+import type { SlicedFile } from '../../../protocol/slices.ts';
+import type { Requester } from '../admission/quotas.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { Younger } from '../cache/context.ts';
+import type { Content } from '../cache/observation.ts';
+import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts';
+import type { OriginRequest } from '../origins/origin.ts';
+import type { Directives } from '../semantics/directives.ts';
+import type { Fields } from '../semantics/fields.ts';
+import type { NotStored } from '../semantics/terms.ts';
+import { FACTS, unkeyedNames } from '../semantics/variants.ts';
+import type { RequestLines } from '../semantics/vary.ts';
+import type { StreamingBody } from './streaming-body.ts';
+import type { Waiters } from './waiters.ts';
+
+/** One fetch from a peer or the origin, which collapsed requests share. */
+export class Fill {
+  readonly key16: Key16;
+  /** Keys under which other requests can find this fill. */
+  readonly names = new Set<string>();
+  readonly waiters: Waiters;
+  readonly outcome: Promise<Outcome>;
+  /** The replica, once it is stored. Never rejects. */
+  readonly done: Promise<Replica | undefined>;
+  /** Whether an unsafe request changed the resource during the fill. If so, the response must not be stored. */
+  invalidated = false;
+  /** Whether the response head has arrived. Requests that join later must check the age of the response. */
+  headReceived = false;
+  /** Whether the body is complete and only remains to be stored. */
+  ending = false;
+  /** Records which purges were applied before the request. */
+  ticket: FetchTicket;
+  /** Surrogate keys of the response, once its head has arrived. */
+  tags: readonly string[] | undefined;
+  /** Delays a copy, so that it takes no more than its share of the bandwidth, until a client waits for it. */
+  readonly pace: Pace | undefined;
+  readonly #awaited = Promise.withResolvers<void>();
+
+  constructor(
+    key16: Key16,
+    ticket: FetchTicket,
+    waiters: Waiters,
+    run: (fill: Fill) => Promise<Outcome>,
+    pace: Pace | undefined,
+  ) {
+    this.key16 = key16;
+    this.ticket = ticket;
+    this.waiters = waiters;
+    this.pace = pace && ((bytes) => Promise.race([pace(bytes), this.awaited]));
+    this.outcome = Promise.resolve(this)
+      .then(run)
+      .catch((error) => ({ kind: 'failed', error: coded(error) }));
+    this.done = this.outcome.then((outcome) => ('stored' in outcome ? outcome.stored : undefined));
+  }
+
+  /** Resolves when a client waits for the response. */
+  get awaited(): Promise<void> {
+    return this.#awaited.promise;
+  }
+
+  hurry(): void {
+    this.#awaited.resolve();
+  }
+}
+
+/** Resolves when `bytes` more may be received. */
+export type Pace = (bytes: number) => Promise<void>;
+
+/** Parameters of a fill. */
+export interface FillRequest {
+  readonly resolved: Resolved;
+  /** Path and query for the origin. */
+  readonly path: string;
+  readonly requester: Requester;
+  readonly lines: RequestLines;
+  /** Fields for the origin, without conditions and ranges. */
+  readonly headers: Fields;
+  /** `head` requests only the start of a large file, and `whole` prevents slicing. By default, the size decides. */
+  readonly extent?: 'head' | 'whole';
+  /** With the extent `head`: the client's own range and conditions, while the response may turn out to be its only one. */
+  readonly ownRange?: Fields;
+  /** Maximum size of a body that is worth fetching. */
+  readonly maxBytes?: number;
+  /** See `Pull.isBulk`. */
+  readonly isBulk?: boolean;
+  readonly hasAuthorization: boolean;
+  readonly directives: Directives;
+  /** The stored response to revalidate. */
+  readonly stored: StoredResponse | undefined;
+  /** Whether the stored response may be served if the origin fails. */
+  readonly staleIfError: boolean;
+  readonly source: ReplicaSource;
+  readonly askPeers: boolean;
+  /** Whether `stored` is compared with the origin even if it is trusted. */
+  readonly isAudit?: boolean;
+  /** Set for a refresh, which needs a younger response than the stored one. */
+  readonly younger?: Younger;
+  /** Time after which the fill falls back from other PoPs to the origin, real ms. */
+  readonly peersTimeoutMs?: number;
+  /** The only status that may be stored, so that an error or a redirect cannot replace a response that is still fresh. */
+  readonly requiredStatus?: number;
+  /** The only body that may be stored; see `bodyIdOf`. */
+  readonly requiredBody?: string;
+  /** Whether no client has sent this request. */
+  readonly isMadeUp?: boolean;
+  /** Set for copies, for which no client waits. */
+  readonly pace?: Pace;
+  /** True if no other request may share this response, for example because the client sent `Authorization`. */
+  readonly uncollapsed: boolean;
+  /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */
+  readonly beforeStore?: (content: Content) => Promise<unknown>;
+  readonly ticket?: FetchTicket;
+  readonly interim?: NonNullable<OriginRequest['interim']>;
+}
+
+/** The reason why a response cannot be stored. */
+export type Uncacheable = NotStored | 'size' | 'framing' | 'overload';
+
+/** The result of a fill. */
+export type Outcome =
+  /** The response comes from a peer, or the origin has confirmed the stored one, by a 304 or by its digest. */
+  | (ArrivingReplica & {
+      readonly kind: 'stored';
+      readonly how: 'peer' | 'revalidated' | 'verified';
+      /** Fields for the leader alone, such as Set-Cookie. */
+      readonly personal?: Fields;
+    })
+  /** The response is arriving from the origin and can be read while it is stored. */
+  | Streaming
+  /** The response cannot be stored. The leader may proxy it; collapsed requests must fetch their own. */
+  | (Fetched & { readonly kind: 'uncacheable'; readonly why: Uncacheable })
+  | { readonly kind: 'failed'; readonly error: PresageError };
+
+/** An origin response that is still arriving. Collapsed requests can use it while it is fresh. */
+export interface Streaming extends Aged {
+  readonly kind: 'streaming';
+  /** Set if the body is only the head of a file. */
+  readonly file: SlicedFile | undefined;
+  readonly status: number;
+  /** Headers as the origin sent them, for the leader. */
+  readonly received: Fields;
+  /** Headers as they are stored, for collapsed requests. */
+  readonly headers: Fields;
+  readonly names: readonly string[];
+  readonly variant: string;
+  /** See `StoredResponse.isReusable`. */
+  readonly isReusable: boolean;
+  readonly body: StreamingBody;
+  readonly length: number | undefined;
+  /** The replica, or `undefined` if it could not be stored. Never rejects. */
+  readonly stored: Promise<Replica | undefined>;
+}
+
+/** Returns a request for a common response: without the unknown headers that its Vary does not name, and canonical. */
+export function withoutUnkeyed(request: FillRequest, response: Fields): FillRequest {
+  const unkeyed = new Set(unkeyedNames(request.lines, { headers: response }));
+  return {
+    ...request,
+    path: unkeyed.has(':path') ? request.resolved.path : request.path,
+    headers: request.headers.filter(([name]) => !unkeyed.has(name)),
+    lines: (name) => (unkeyed.has(name) || name === FACTS.unknown ? [] : request.lines(name)),
+  };
+}

@@ -1,0 +1,274 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import type { Key16, SiteId } from '../../../protocol/ids.ts';
+import { exceeds } from '../../../protocol/ports/metrics.ts';
+import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
+import { sliceOf } from '../../../protocol/slices.ts';
+import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
+import type { Requester } from '../admission/quotas.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import { type Fetched, storedFields } from '../cache/stored-response.ts';
+import { bodiless } from '../messages/messages.ts';
+import { firstOf } from '../semantics/fields.ts';
+import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
+import { whyNotStored } from '../semantics/terms.ts';
+import { unknownPartOf, variantFor } from '../semantics/variants.ts';
+import { variantOf } from '../semantics/vary.ts';
+import { Auditor } from './auditor.ts';
+import { Cacheability } from './cacheability.ts';
+import { CommonVariants } from './common-variants.ts';
+import { Fill, type FillRequest, type Outcome, type Uncacheable } from './fill.ts';
+import { FillWriter } from './fill-writer.ts';
+import { headFields, Slicer } from './slicer.ts';
+import { FAILURES, Upstream } from './upstream.ts';
+import { Waiters } from './waiters.ts';
+
+/** Maximum number of resources whose Vary names are remembered. */
+const REMEMBERED_MAX = 16_384;
+/** Fields without which a head cannot name its slices. */
+const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'vary']);
+
+/** The fills in progress. Collapses requests for the same resource and variant. */
+export class Fills {
+  readonly slicer: Slicer;
+  readonly cacheability: Cacheability;
+  readonly #commonVariants: CommonVariants;
+  readonly #context: EdgeContext;
+  readonly #upstream: Upstream;
+  readonly #writer: FillWriter;
+  readonly #running = new Map<string, Fill>();
+  readonly #all = new Set<Fill>();
+  readonly #varyNames = new BoundedMap<Key16, readonly string[]>(REMEMBERED_MAX);
+
+  constructor(context: EdgeContext) {
+    this.#context = context;
+    this.slicer = new Slicer(context);
+    this.cacheability = new Cacheability(context.deps.clock);
+    this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
+    const auditor = new Auditor(context, (request) => this.complete(request));
+    this.#upstream = new Upstream(context, this.slicer, auditor);
+    this.#writer = new FillWriter(context, (fill) => this.withdraw(fill));
+  }
+
+  /** Whether the last storable response for this resource had a Vary header. */
+  varies(key16: Key16): boolean {
+    return (this.#varyNames.get(key16)?.length ?? 0) > 0;
+  }
+
+  /** See `Upstream.hangs`. */
+  hangs(site: SiteId): boolean {
+    return this.#upstream.hangs(site);
+  }
+
+  /** Whether a request would probably join a fill instead of starting one. */
+  isRunning(request: FillRequest): boolean {
+    return !request.uncollapsed && this.#running.has(this.#nameOf(request));
+  }
+
+  #nameOf({ resolved: { key16 }, lines, stored }: FillRequest): string {
+    const names = this.#varyNames.get(key16);
+    return key16 + variantOf(names ?? stored?.names ?? [], lines) + unknownPartOf(lines);
+  }
+
+  /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
+  join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean } {
+    const name = this.#nameOf(request);
+    const running = request.uncollapsed ? undefined : this.#running.get(name);
+    if (running) {
+      // A request that arrives after a purge must not share a response that was requested before it.
+      if (
+        !running.waiters.signal.aborted &&
+        !this.#context.deps.index.purgedSince(running.ticket, running.tags)
+      ) {
+        running.waiters.add(request.requester);
+        if (!request.pace) running.hurry();
+        return { fill: running, leader: false };
+      }
+      this.withdraw(running);
+    }
+    const ticket = request.ticket ?? this.#upstream.ticket(request.resolved);
+    const fill = this.#begin(request, ticket, (begun) => this.#run(begun, request));
+    if (!request.pace) fill.hurry();
+    if (!request.uncollapsed) this.#publish(fill, name);
+    return { fill, leader: true };
+  }
+
+  /** Runs or joins a fill without a client. Returns `undefined` if nothing was stored. Throws if the origin fails. */
+  async complete(request: FillRequest): Promise<Replica | undefined> {
+    const { fill, leader } = this.join(request);
+    const outcome = await fill.outcome;
+    if (outcome.kind === 'failed') throw outcome.error;
+    if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
+    if (outcome.kind === 'streaming') outcome.body.hurry();
+    return fill.done;
+  }
+
+  /** Waits for a peer until the fills of a resource that others may share have ended. */
+  async finish(key16: Key16, peer: Requester): Promise<void> {
+    const running = [...this.#all].filter(
+      (fill) => fill.key16 === key16 && (fill.names.size > 0 || fill.ending),
+    );
+    await Promise.all(
+      running.map(async (fill) => {
+        fill.waiters.add(peer);
+        fill.hurry();
+        const outcome = await fill.outcome;
+        if (outcome.kind === 'streaming') outcome.body.hurry();
+        await fill.done;
+      }),
+    );
+  }
+
+  /** Stores a response that was fetched outside a fill, unless the resource is invalidated in the meantime. */
+  storeFetched(request: FillRequest, fetched: Fetched): void {
+    this.#begin(request, fetched.ticket, async (fill) => {
+      const outcome = this.#evaluate(fill, request, fetched);
+      if (outcome.kind !== 'streaming') fetched.response.body.destroy();
+      return outcome;
+    });
+  }
+
+  /** Marks the fills of a changed resource as outdated. They still serve their waiting clients, but store nothing. */
+  invalidate(key16: Key16): void {
+    this.#context.partials.invalidate(key16);
+    for (const fill of this.#all) {
+      if (fill.key16 !== key16) continue;
+      fill.invalidated = true;
+      this.withdraw(fill);
+    }
+  }
+
+  /** Returns a fill of this resource whose complete response is being written to disk, if any. */
+  ending(key16: Key16): Fill | undefined {
+    for (const fill of this.#all) if (fill.ending && fill.key16 === key16) return fill;
+    return undefined;
+  }
+
+  /** Waits until all complete responses are written to disk, so that they survive a restart. */
+  async stored(): Promise<void> {
+    await Promise.allSettled([...this.#all].filter(({ ending }) => ending).map(({ done }) => done));
+  }
+
+  #publish(fill: Fill, name: string): void {
+    fill.names.add(name);
+    this.#running.set(name, fill);
+  }
+
+  /** Prevents further requests from joining a fill. */
+  withdraw(fill: Fill): void {
+    for (const name of fill.names) if (this.#running.get(name) === fill) this.#running.delete(name);
+    fill.names.clear();
+  }
+
+  #begin(
+    { resolved, requester, pace }: FillRequest,
+    ticket: FetchTicket,
+    run: (fill: Fill) => Promise<Outcome>,
+  ): Fill {
+    const fill = new Fill(
+      resolved.key16,
+      ticket,
+      new Waiters(this.#context.deps.clock, requester),
+      run,
+      pace,
+    );
+    this.#all.add(fill);
+    void fill.done.then(() => {
+      fill.waiters.retain();
+      this.#all.delete(fill);
+      this.withdraw(fill);
+    });
+    return fill;
+  }
+
+  async #run(fill: Fill, request: FillRequest): Promise<Outcome> {
+    const obtained = await this.#upstream.obtain(fill, request);
+    if (obtained.kind === 'stored') {
+      const { lifetimeMs, status } = this.#context.stored(obtained.replica);
+      if (sliceOf(request.resolved.key)) return obtained;
+      if (lifetimeMs === 0) this.cacheability.notReusable(request, status);
+      // A peer's replica may be older than the last response.
+      else if (obtained.how !== 'peer') this.cacheability.reusable(request);
+      return obtained;
+    }
+    if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
+    const outcome = this.#evaluate(fill, request, obtained.fetched);
+    if (outcome.kind === 'streaming' && isParticular(outcome.variant))
+      void outcome.stored.then((replica) => replica && this.#commonVariants.consider(request, replica));
+    return outcome;
+  }
+
+  #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): Outcome {
+    const { options, limits } = this.#context;
+    const { response } = fetched;
+    const file = this.slicer.fileOf(request, response);
+    const { status, length = 0 } = file ? { status: 200 } : response;
+    const { resolved, lines } = request;
+    const { key16 } = resolved;
+    const { cacheability } = this;
+    const isSlice = sliceOf(resolved.key) !== undefined;
+    if (request.staleIfError && FAILURES.has(status)) {
+      response.body.destroy();
+      const error = new PresageError('ORIGIN_UNREACHABLE', `the origin responded with status ${status}`, {
+        status,
+      });
+      return { kind: 'failed', error };
+    }
+    const uncacheable = (why: Uncacheable): Outcome => {
+      cacheability.explain(key16, why);
+      return { ...fetched, kind: 'uncacheable', why };
+    };
+    cacheability.explain(key16, undefined);
+    // The origin wants a credential, which no request without a client has.
+    if (request.isMadeUp && (status === 401 || status === 403)) cacheability.refused(resolved);
+    if (status !== (request.requiredStatus ?? status))
+      return uncacheable(status === 206 ? 'partial' : 'status');
+    if (request.maxBytes && (response.length ?? Number.POSITIVE_INFINITY) > request.maxBytes)
+      return uncacheable('partial');
+    const terms = this.#context.termsOf(resolved, { ...response, status }, response.receivedAt);
+    const framed = response.framed || bodiless(status);
+    const why =
+      whyNotStored(request, terms) ??
+      (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
+    if (why) {
+      // A client must not be able to disable collapsing for other clients with its own request headers.
+      const clientMade = request.hasAuthorization || request.directives.has('no-store');
+      if (status < 500 && !clientMade && !isSlice) cacheability.notReusable(request, status);
+      return uncacheable(why);
+    }
+    const fields = storedFields(response, terms.omit);
+    const headers = file ? headFields(fields, file.size) : fields;
+    if (file && terms.omit.some((name) => VERSION_FIELDS.has(name))) return uncacheable('private');
+    if (!areStorable(headers) || exceeds(limits.key, request.resolved.key.length)) return uncacheable('size');
+    fill.tags = surrogateKeysOf(headers);
+    if (!tagsFit(fill.tags)) {
+      const reason = `its surrogate keys have more than ${TAGS_LENGTH_MAX} characters`;
+      this.#writer.notStored(request.resolved, new PresageError('ORIGIN_PROTOCOL', reason));
+      cacheability.notReusable(request, status);
+      return uncacheable('size');
+    }
+    const { names, lifetimeMs } = terms;
+    if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
+    const variant = variantFor(lines, { status, headers });
+    if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
+    if (!this.#writer.accepts(file || isSlice ? 0 : response.length)) return uncacheable('overload');
+    this.#context.deps.audits?.observeLifetime(request.resolved.site.id, lifetimeMs);
+    if (lifetimeMs === 0 && !isSlice) {
+      // Each request needs its own revalidation, so collapsing would only delay it.
+      cacheability.notReusable(request, status);
+      this.withdraw(fill);
+    } else {
+      if (!isSlice) cacheability.reusable(request);
+      if (fill.names.size > 0) this.#publish(fill, this.#nameOf({ ...request, stored: undefined }));
+    }
+    this.#context.partials.drop(key16);
+    return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {
+      file,
+      headers,
+      names,
+      variant,
+      lifetimeMs,
+      isReusable: lifetimeMs > 0 && !isParticular(variant) && firstOf(headers, 'set-cookie') === undefined,
+    });
+  }
+}

@@ -1,0 +1,303 @@
+import { buffer } from 'node:stream/consumers';
+import { coded, PresageError } from '../../../protocol/errors.ts';
+import { key16Of } from '../../../protocol/ids.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import {
+  HEAD_BYTES,
+  rangeOfSlice,
+  SLICE_BYTES,
+  type SlicedFile,
+  sliceKey,
+} from '../../../protocol/slices.ts';
+import type { Requester } from '../admission/quotas.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { ByteRange } from '../semantics/ranges.ts';
+import type { Download } from './download.ts';
+import type { FillRequest, Outcome } from './fill.ts';
+import type { Fills } from './fills.ts';
+import { ReadAhead } from './read-ahead.ts';
+import { StreamingBody } from './streaming-body.ts';
+
+/** Length up to which a range is probably read to its end, like a segment of a stream. */
+const SEGMENT_BYTES_MAX = 2 * SLICE_BYTES;
+/** Attempts to get a slice. It may be evicted before its turn, and a connection may break. */
+const ATTEMPTS_MAX = 3;
+/** Errors that another attempt would repeat. */
+const FINAL = new Set(['ORIGIN_CHANGED', 'ORIGIN_TIMEOUT', 'ORIGIN_BUSY', 'HTTP_LIMITED']);
+
+/** A slice that is stored or arriving. */
+interface OpenSlice {
+  readonly resolved: Resolved;
+  content: Replica | StreamingBody;
+  /** The position of the content within the slice, if it is only a part. */
+  readonly offset?: number;
+  readonly stored: Promise<Replica | undefined>;
+}
+
+/** The slices that are open ahead of a reader, with their numbers. */
+interface SliceWindow extends Iterable<[index: number, opening: Promise<OpenSlice>]> {
+  /** Opens further slices after the reader has taken `ms` for more bytes. */
+  advance(bytes: number, ms: number): void;
+}
+
+/** The client that reads. */
+export interface SliceClient {
+  /** See `Permit.beforeFetch`. */
+  beforeFetch(): Promise<void> | undefined;
+  /** Called when the client begins to receive a slice. */
+  used(slice: Resolved, size: number): void;
+}
+
+/** Reads the slices of one file for one request or copy, and fetches those that are missing. */
+export class SliceReader {
+  /** The most distant source so far; undefined if all slices were stored. */
+  fetched: 'peer' | 'miss' | undefined;
+  readonly #context: EdgeContext;
+  readonly #fills: Fills;
+  readonly #file: SlicedFile;
+  readonly #request: FillRequest;
+  readonly #client: SliceClient | undefined;
+
+  /** `request` is that for the file, without unkeyed headers. */
+  constructor(
+    context: EdgeContext,
+    fills: Fills,
+    file: SlicedFile,
+    request: FillRequest,
+    client?: SliceClient,
+  ) {
+    this.#context = context;
+    this.#fills = fills;
+    this.#file = file;
+    this.#request = request;
+    this.#client = client;
+  }
+
+  /** Returns the first slice of a range that is not stored, if any. */
+  async firstMissing(range: ByteRange): Promise<number | undefined> {
+    const { first, last } = indexesOf(range);
+    for (let index = first; index <= last; index++) {
+      const held = await this.#load(this.#resolve(index));
+      if (!held || !this.#context.deps.index.isTrusted(held)) return index;
+    }
+    return undefined;
+  }
+
+  /** Yields the bytes of a range, except those in the head. Throws `ORIGIN_CHANGED`, or the error of a fill. */
+  async *read(range: ByteRange): AsyncGenerator<Uint8Array> {
+    const { clock } = this.#context.deps;
+    const window = this.#windowOver(range);
+    for (const [index, opening] of window) {
+      const { start, end } = rangeOfSlice({ file: this.#file, index });
+      let at = Math.max(range.start, start) - start;
+      for (let attempt = 1; ; attempt++) {
+        try {
+          const {
+            content,
+            resolved,
+            offset = 0,
+          } = await (attempt === 1 ? opening : this.#open(index, attempt));
+          if (attempt === 1) this.#client?.used(resolved, end - start);
+          for await (const piece of this.#bytesOf(
+            content,
+            at - offset,
+            Math.min(range.end, end) - start - offset,
+          )) {
+            at += piece.length;
+            const offeredAt = clock.monotonic();
+            yield piece;
+            window.advance(piece.length, clock.monotonic() - offeredAt);
+          }
+          break;
+        } catch (error) {
+          const { code, data } = coded(error);
+          if (attempt === ATTEMPTS_MAX || FINAL.has(code) || data.retryAfterMs !== undefined) throw error;
+        }
+      }
+    }
+  }
+
+  /** Stores the slices up to the offset `end`, in order. Throws if one cannot be fetched or stored. */
+  async copy(end: number): Promise<void> {
+    const window = this.#windowOver({ start: 0, end });
+    for (const [index, opening] of window) {
+      const stored = (await (await opening).stored) ?? (await this.store(index));
+      if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${index} could not be stored`);
+      window.advance(stored.size, 0);
+    }
+  }
+
+  /** Resolves when a slice begins to arrive. Throws the error of its fill. */
+  async open(index: number): Promise<void> {
+    await this.#open(index);
+  }
+
+  /** Stores one slice. Throws if it cannot be fetched. */
+  async store(index: number): Promise<Replica | undefined> {
+    return (await this.#open(index)).stored;
+  }
+
+  /** Returns the slices of a range for one pass in ascending order. */
+  #windowOver(range: ByteRange): SliceWindow {
+    const { clock, memory } = this.#context.deps;
+    const { first, last } = indexesOf(range);
+    const isDownload = this.#request.isBulk || range.end - range.start <= SEGMENT_BYTES_MAX;
+    const ahead = new ReadAhead(isDownload ? 'download' : 'player');
+    const opened: [number, Promise<OpenSlice>][] = [];
+    let position = Math.max(range.start, HEAD_BYTES);
+    let next = first;
+    const open = () => {
+      const horizon = position + (memory?.isExhausted ? 0 : ahead.bytes);
+      for (; next <= last && next * SLICE_BYTES <= horizon; next++) {
+        const startedAt = clock.monotonic();
+        const opening = this.#openFor(range, next);
+        // A failure matters only if the reader gets this far.
+        opening.then(
+          () => ahead.opened(clock.monotonic() - startedAt),
+          () => undefined,
+        );
+        opened.push([next, opening]);
+      }
+    };
+    return {
+      *[Symbol.iterator]() {
+        open();
+        for (let slice = opened.shift(); slice; slice = opened.shift()) yield slice;
+      },
+      advance(bytes, ms) {
+        position += bytes;
+        ahead.read(bytes, ms);
+        open();
+      },
+    };
+  }
+
+  /** Opens a slice. If the response to the client's own range has only the part that it needs, the client reads that. */
+  async #openFor(range: ByteRange, index: number): Promise<OpenSlice> {
+    const { requester } = this.#request;
+    const slice = rangeOfSlice({ file: this.#file, index });
+    const part = { start: Math.max(range.start, slice.start), end: Math.min(range.end, slice.end) };
+    const own = this.#own;
+    if (!own?.contains(part) || own.contains(slice)) return this.#open(index);
+    await own.turnOf(part);
+    if (!own.reaches(part)) return this.#open(index);
+    const content = new StreamingBody(this.#context.deps.blobs);
+    void pump(own.cut(part, requester), content, requester);
+    let stored: OpenSlice['stored'] = Promise.resolve(undefined);
+    try {
+      await this.#client?.beforeFetch();
+      stored = this.#open(index, 1, true).then(
+        (whole) => whole.stored,
+        () => undefined,
+      );
+      // The fill must have started before the client leaves.
+      await this.#load(this.#resolve(index));
+    } catch {
+      // The client does not depend on the whole slice.
+    }
+    this.fetched = 'miss';
+    return { resolved: this.#resolve(index), content, offset: part.start - slice.start, stored };
+  }
+
+  get #own(): Download | undefined {
+    return this.#fills.slicer.downloadOf(this.#request.requester, this.#file);
+  }
+
+  async #open(index: number, attempt = 1, isCounted = false): Promise<OpenSlice> {
+    const resolved = this.#resolve(index);
+    let held = await this.#load(resolved);
+    const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
+    const isArriving = this.#own?.contains(rangeOfSlice({ file: this.#file, index })) === true;
+    const delay = isUsable(held) || isArriving || isCounted ? undefined : this.#client?.beforeFetch();
+    if (delay) held = await delay.then(() => this.#load(resolved));
+    // The last attempt depends on neither the disk nor other PoPs or clients.
+    const isLast = attempt === ATTEMPTS_MAX;
+    if (held && isUsable(held) && !isLast) return { resolved, content: held, stored: Promise.resolve(held) };
+    const { requester, headers, askPeers, uncollapsed, isBulk } = this.#request;
+    requester.signal?.throwIfAborted();
+    const { fill, leader } = this.#fills.join({
+      ...this.#request,
+      resolved,
+      lines: () => [],
+      staleIfError: false,
+      extent: 'whole',
+      headers: [
+        ...headers.filter(([name]) => name !== 'accept-encoding'),
+        ['accept-encoding', this.#file.coding],
+      ],
+      stored: held && this.#context.stored(held),
+      askPeers: askPeers && !held && !isLast && !isArriving && resolved.site.verify !== 'origin',
+      uncollapsed: uncollapsed || isLast,
+    });
+    // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
+    if (this.#client && !isBulk) fill.waiters.retain();
+    const outcome = await fill.outcome;
+    if (outcome.kind === 'stored' && outcome.how === 'peer') this.fetched ??= 'peer';
+    else this.fetched = 'miss';
+    return releasing({ resolved, content: await this.#contentOf(outcome, leader), stored: fill.done });
+  }
+
+  async #contentOf(outcome: Outcome, isLeader: boolean): Promise<OpenSlice['content']> {
+    if (outcome.kind === 'stored') return outcome.replica;
+    if (outcome.kind === 'streaming') return outcome.body;
+    // The headers of another client may have provoked the response.
+    if (!isLeader && (outcome.kind === 'uncacheable' || outcome.error.code === 'ORIGIN_CHANGED'))
+      throw new PresageError('CONTENT_MISSING', 'the response for a slice cannot be shared');
+    if (outcome.kind === 'failed') throw outcome.error;
+    const body = new StreamingBody(this.#context.deps.blobs);
+    body.push(await buffer(outcome.response.body));
+    body.end();
+    await this.#request.requester.received?.(body.length);
+    return body;
+  }
+
+  async *#bytesOf(content: OpenSlice['content'], start: number, end: number): AsyncGenerator<Uint8Array> {
+    if (content instanceof StreamingBody) return yield* content.read(start, end);
+    try {
+      this.#context.deps.index.touch(content);
+      yield* this.#context.read(content, start, end);
+    } catch (error) {
+      await this.#context.lost(content, error);
+      throw error;
+    }
+  }
+
+  #resolve(index: number): Resolved {
+    const { resolved } = this.#request;
+    const key = sliceKey({ file: this.#file, index });
+    return { ...resolved, key, key16: key16Of(key, resolved.site.secret) };
+  }
+
+  /** Returns a stored slice of any age. Its head decides whether the version is current. */
+  async #load({ key16 }: Resolved): Promise<Replica | undefined> {
+    const { index } = this.#context.deps;
+    return (await index.load(key16)).find((replica) => index.validity(replica) !== 'gone');
+  }
+}
+
+/** Returns the first and last slice of a range. If it has none, `last` is less than `first`. */
+const indexesOf = ({ start, end }: ByteRange) => ({
+  first: Math.floor(start / SLICE_BYTES),
+  last: end > HEAD_BYTES ? Math.floor((end - 1) / SLICE_BYTES) : -1,
+});
+
+async function pump(source: AsyncIterable<Buffer>, body: StreamingBody, requester: Requester): Promise<void> {
+  try {
+    for await (const piece of source) {
+      await requester.received?.(piece.length);
+      body.push(piece);
+    }
+    body.end();
+  } catch (error) {
+    body.fail(coded(error, 'ORIGIN_UNREACHABLE'));
+  }
+}
+
+/** Releases the memory of a slice once it is stored, because a slow client may need it much later. */
+function releasing(slice: OpenSlice): OpenSlice {
+  void slice.stored.then((replica) => {
+    if (replica) slice.content = replica;
+  });
+  return slice;
+}

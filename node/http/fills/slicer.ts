@@ -1,0 +1,307 @@
+import { hash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { coded } from '../../../protocol/errors.ts';
+import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
+import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
+import { statedDigest } from '../../../protocol/provenance/comparison.ts';
+import { commonVariant } from '../../../protocol/replica.ts';
+import {
+  fileOfHead,
+  HEAD_BYTES,
+  HEAD_STATUS,
+  rangeOfSlice,
+  SLICE_BYTES,
+  type Slice,
+  type SlicedFile,
+  STORED_HEAD_BYTES,
+  sliceCount,
+  sliceKey,
+} from '../../../protocol/slices.ts';
+import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
+import type { Requester } from '../admission/quotas.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Fetched } from '../cache/stored-response.ts';
+import { formatOf } from '../formats/formats.ts';
+import type { OriginResponse } from '../origins/origin.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
+import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../semantics/ranges.ts';
+import { termsOf, whyNotStored } from '../semantics/terms.ts';
+import { ifRangeMatches } from '../semantics/validators.ts';
+import { variantFor } from '../semantics/variants.ts';
+import { fieldsSelecting } from './background.ts';
+import { Download } from './download.ts';
+import type { Fill, FillRequest } from './fill.ts';
+import { fetchRest, isVersion, rangeField, refusalOf, type Send, sized } from './origin-ranges.ts';
+
+/** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
+const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
+/** How long a version is not sliced after the origin has failed to send a range of it, real ms. */
+const RETIRED_MS = 10 * 60_000;
+const RETIRED_MAX = 16_384;
+/** Maximum time that a client's range waits for the head of its file, real ms. */
+const HEAD_WAIT_MS = 2_500;
+const HEAD_RANGE = { start: 0, end: HEAD_BYTES };
+/** Statuses with which an origin shows its current version, or that it has none. Others may be temporary or personal. */
+const CONCLUSIVE = new Set([200, 206, 404, 410, 412, 416]);
+/** Fields that only the head keeps. */
+const OF_HEAD =
+  /^(?:content-.*|(?:repr-)?digest|accept-ranges|last-modified|vary|no-vary-search|set-cookie|link)$/;
+
+const idOf = (file: SlicedFile): string => hash('sha256', sliceKey({ file, index: 0 }));
+const isHead = ({ start, end }: ByteRange): boolean => start === 0 && end === HEAD_BYTES;
+
+/** Requests heads and slices from origins, and turns them into responses that a fill stores like any other. */
+export class Slicer {
+  readonly #context: EdgeContext;
+  /** Each of them occupies an origin connection, which limits their number. */
+  readonly #downloads = new Map<string, Download>();
+  /** The last download that each client has caused, and its version. */
+  readonly #owned = new WeakMap<Requester, { readonly id: string; readonly download: Download }>();
+  /** The heads of the files of which these bodies are another range. */
+  readonly #heads = new WeakMap<Readable, Buffer>();
+  readonly #paused: FairQueue;
+  readonly #pausedLimit: Limit;
+  /** Retired versions, until this monotonic time, ms. */
+  readonly #retired = new BoundedMap<string, number>(RETIRED_MAX);
+
+  constructor(context: EdgeContext) {
+    const max = Math.ceil(context.options.originConnections / 4);
+    this.#context = context;
+    this.#paused = new FairQueue(max, 0);
+    this.#pausedLimit = declareLimit(context.deps.metrics, 'origin.paused', {
+      max,
+      used: () => this.#paused.active,
+    });
+  }
+
+  /** Returns the response that the origin has sent for this client's own request, if it is being cut into slices. */
+  downloadOf(requester: Requester, file: SlicedFile): Download | undefined {
+    const owned = this.#owned.get(requester);
+    return owned && owned.id === idOf(file) ? owned.download : undefined;
+  }
+
+  /** Whether the file of which a response is a part may be stored. */
+  isStorable(request: FillRequest, response: OriginResponse): boolean {
+    const whole = { ...response, status: 200 };
+    return !whyNotStored(request, this.#context.termsOf(request.resolved, whole, response.receivedAt));
+  }
+
+  /**
+   * Sends a client's range as it came. Further requests follow only if the file can be sliced, and the client does not
+   * depend on them.
+   */
+  async fetchOwnRange(request: FillRequest, fields: Fields, send: Send): Promise<Fetched> {
+    const fetched = await send(fields);
+    const { response } = fetched;
+    const range = response.status === 206 ? rangeIn(response) : undefined;
+    if (!range || !this.isStorable(request, response)) return fetched;
+    const part = sized(response, range);
+    const file =
+      range.size > wholeMaxOf(request, response) ? this.#describe(request, part, range.size) : undefined;
+    // After If-Range, a 206 may lack fields of the complete response (RFC 9110 §15.3.7).
+    const hasAllFields = firstOf(fields, 'if-range') === undefined;
+    const isStart = range.start === 0 && hasAllFields;
+    if (file && isStart && range.end >= HEAD_BYTES) return { ...fetched, response: part };
+    if (file) return { ...fetched, response: await this.#withHead(file, part, send) };
+    const isWhole = isStart && range.end === range.size && range.size <= this.#context.options.maxObjectBytes;
+    return isWhole ? { ...fetched, response: asWhole(part) } : fetched;
+  }
+
+  /** Requests the head for a response with another range. Returns the response, which is usable in any case. */
+  async #withHead(file: SlicedFile, part: OriginResponse, send: Send): Promise<OriginResponse> {
+    // A short body must not keep the connection that the head may need.
+    const body = (part.length ?? 0) <= SLICE_BYTES ? Readable.from([await bytesOf(part)]) : part.body;
+    const requested = send([rangeField(HEAD_RANGE)]).then(async ({ response }) => {
+      const range = response.status === 206 && isVersion(response, file) ? rangeIn(response) : undefined;
+      if (range && isHead(range))
+        return { headers: response.headers, bytes: await bytesOf(sized(response, range)) };
+      response.body.destroy();
+      return undefined;
+    });
+    const late = Promise.withResolvers<undefined>();
+    const cancel = this.#context.deps.clock.after(HEAD_WAIT_MS, () => late.resolve(undefined));
+    const head = await Promise.race([requested.catch(() => undefined), late.promise]).finally(cancel);
+    if (!head) return { ...part, body };
+    this.#heads.set(body, head.bytes);
+    const isMissing = (name: string) => !OF_MESSAGE.test(name) && firstOf(part.headers, name) === undefined;
+    return { ...part, body, headers: [...part.headers, ...head.headers.filter(([name]) => isMissing(name))] };
+  }
+
+  /**
+   * Whether the origin has failed to send a range of this version, usually because the file has changed. If the version
+   * appears again, as with two servers that have different ETags, it is stored in one piece.
+   */
+  isRetired(file: SlicedFile | undefined): boolean {
+    if (!file || this.#retired.size === 0) return false;
+    return (this.#retired.get(idOf(file)) ?? 0) > this.#context.deps.clock.monotonic();
+  }
+
+  /** Requests the start of a file. A small file is returned as a complete response. */
+  async fetchHead(request: FillRequest, send: Send): Promise<Fetched> {
+    const fetched = await send([rangeField(HEAD_RANGE)]);
+    const { response } = fetched;
+    const range = rangeIn(response);
+    if (response.status !== 206 || !range) return fetched;
+    if (range.start === 0 && range.end === range.size) return { ...fetched, response: asWhole(response) };
+    const part = sized(response, range);
+    if (range.size > wholeMaxOf(request, response) || !isHead(range)) return { ...fetched, response: part };
+    const body = await bytesOf(part);
+    return fetchRest({ range, headers: response.headers, body }, send, response.receivedAt);
+  }
+
+  /** Returns the file whose head should be stored in place of a response, if any. */
+  fileOf(request: FillRequest, response: OriginResponse): SlicedFile | undefined {
+    const size = this.#heads.has(response.body) ? rangeIn(response)?.size : sizeToSlice(request, response);
+    return size === undefined ? undefined : this.#describe(request, response, size);
+  }
+
+  #describe(request: FillRequest, response: OriginResponse, size: number): SlicedFile | undefined {
+    const { options, limits } = this.#context;
+    if (options.maxObjectBytes < SLICE_BYTES) return undefined;
+    const variant = variantFor(request.lines, { ...response, status: 200 });
+    const headers = headFields(response.headers, size);
+    const file = fileOfHead({ key: request.resolved.key, variant, status: HEAD_STATUS, headers });
+    const isUsable =
+      file &&
+      ifRangeMatches(file.validator, headers, response.receivedAt) &&
+      fieldsSelecting(commonVariant(variant)) &&
+      sliceKey({ file, index: sliceCount(file) }).length <= limits.key.max;
+    return isUsable && !this.isRetired(file) ? file : undefined;
+  }
+
+  /** Cuts the head from a response. The rest of the body stays available to `fetchSlice`. */
+  cutHead(file: SlicedFile, fetched: Fetched, { waiters }: Fill): Fetched {
+    // PoPs recognize a new version by its content, and two versions may start with the same bytes.
+    const suffix = Buffer.from(idOf(file), 'hex');
+    const head = this.#heads.get(fetched.response.body);
+    const download = this.#open(file, fetched, waiters.leader, head ? HEAD_BYTES : 0);
+    const response = {
+      ...fetched.response,
+      status: HEAD_STATUS,
+      headers: headFields(fetched.response.headers, file.size),
+      length: STORED_HEAD_BYTES,
+      body: head ? Readable.from([head, suffix]) : download.cut(HEAD_RANGE, waiters, suffix),
+    };
+    return { ...fetched, response };
+  }
+
+  /** Returns a slice as a complete response. Throws `ORIGIN_CHANGED`, or any other `ORIGIN_*`. */
+  async fetchSlice(slice: Slice, fill: Fill, send: Send): Promise<Fetched> {
+    const { file } = slice;
+    const wanted = rangeOfSlice(slice);
+    const own = this.downloadOf(fill.waiters.leader, file);
+    const open = own?.contains(wanted) ? own : this.#downloads.get(idOf(file));
+    const turn = open?.turnOf(wanted);
+    if (turn) await turn;
+    if (open?.reaches(wanted) && !this.#context.deps.index.purgedSince(open.fetched.ticket))
+      return cutSlice(open, wanted, fill);
+    const fetched = await send([rangeField(wanted), ['if-range', file.validator]]);
+    const { response } = fetched;
+    const { status } = response;
+    const range = isVersion(response, file) ? rangeIn(response) : undefined;
+    if (range?.start === wanted.start && range.end === wanted.end)
+      return { ...fetched, response: asSlice(sized(response, range)) };
+    if (CONCLUSIVE.has(status))
+      this.#retired.set(idOf(file), this.#context.deps.clock.monotonic() + RETIRED_MS);
+    // The origin has ignored the range. Responses in progress can still be completed.
+    if (range && status === 200)
+      return cutSlice(this.#open(file, fetched, fill.waiters.leader, wanted.start), wanted, fill);
+    response.body.destroy();
+    throw refusalOf(response);
+  }
+
+  #open(file: SlicedFile, fetched: Fetched, requester: Requester, start: number): Download {
+    const { deps, options } = this.#context;
+    const { body, receivedAt } = fetched.response;
+    const range = rangeIn(fetched.response) ?? HEAD_RANGE;
+    const isClient = requester.hasQuotas !== undefined;
+    const owner = isClient ? requester.signal : undefined;
+    const terms = termsOf(fetched.response, { heuristic: undefined, sharesCookies: false }, receivedAt);
+    // Such a link may well work only once, so it keeps its connection like any response that is passed on.
+    const isPersonal = isClient && !(terms.isExplicit && terms.lifetimeMs > 0);
+    let place: Claim | undefined;
+    const mayPause = (ms: number) => {
+      // Another PoP reads slices for its client, and does not say when that has left.
+      const isAwaited = isClient
+        ? !owner?.aborted
+        : requester.signal !== undefined && ms < options.clientTimeoutMs;
+      if (!isAwaited || isPersonal) return isAwaited;
+      place ??= this.#paused.claim(requester.network, () => undefined);
+      if (!place) this.#pausedLimit.reject();
+      return place !== undefined;
+    };
+    const download = new Download(
+      fetched,
+      Math.max(start, range.start),
+      { range, owner, mayPause },
+      deps.clock,
+    );
+    const id = idOf(file);
+    if (isClient && !this.downloadOf(requester, file)?.isOpen) this.#owned.set(requester, { id, download });
+    if (range.end - range.start > HEAD_BYTES) this.#downloads.set(id, download);
+    body.once('close', () => {
+      place?.release();
+      if (this.#downloads.get(id) === download) this.#downloads.delete(id);
+    });
+    return download;
+  }
+}
+
+/** Returns the fields of a head, given those of a response with any part of the file. */
+export const headFields = (headers: Fields, size: number): Fields => [
+  ...headers.filter(([name]) => name !== 'accept-ranges' && !OF_MESSAGE.test(name)),
+  ['accept-ranges', 'bytes'],
+  ['content-range', contentRange(HEAD_RANGE, size)],
+];
+
+/** Returns the size of the file if a response starts with its head, and the origin supports ranges. */
+function sizeToSlice(request: FillRequest, response: OriginResponse): number | undefined {
+  const { extent, ownRange, resolved } = request;
+  const { status, headers, length = 0 } = response;
+  if (extent === 'head' && status === 206) {
+    const range = rangeIn(response);
+    if (!range || !ownRange) return range && isHead(range) ? range.size : undefined;
+    const hasHead =
+      range.start === 0 && range.end >= HEAD_BYTES && firstOf(ownRange, 'if-range') === undefined;
+    return hasHead && range.size > wholeMaxOf(request, response) ? range.size : undefined;
+  }
+  if (extent || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
+  // A token for the origin may expire before a slow client needs the last slice.
+  if (resolved.signed) return undefined;
+  // A digest proves a copy of the whole file, but not a slice.
+  if (resolved.site.verify === 'origin' && statedDigest(response)) return undefined;
+  return firstOf(headers, 'accept-ranges')?.toLowerCase() === 'bytes' ? length : undefined;
+}
+
+/** Only a response in one piece can be sent in one write, or scanned for its parts. */
+const wholeMaxOf = ({ resolved }: FillRequest, { headers }: OriginResponse): number =>
+  formatOf(resolved.path, headers) ? SLICE_BYTES : PIECE_BYTES;
+
+const asWhole = (response: OriginResponse): OriginResponse => ({
+  ...response,
+  status: 200,
+  headers: response.headers.filter(([name]) => name !== 'content-range'),
+});
+
+const bytesOf = ({ body }: OriginResponse): Promise<Buffer> =>
+  buffer(body).catch((error) => Promise.reject(coded(error, 'ORIGIN_UNREACHABLE')));
+
+function cutSlice(download: Download, range: ByteRange, { ticket, waiters }: Fill): Fetched {
+  const { fetched } = download;
+  const body = download.cut(range, waiters);
+  return {
+    ...fetched,
+    // The purge fence must be that of the origin request.
+    ticket: { ...ticket, ordinal: fetched.ticket.ordinal },
+    response: asSlice({ ...fetched.response, body, length: range.end - range.start }),
+  };
+}
+
+function asSlice(response: OriginResponse): OriginResponse {
+  const headers = response.headers.filter(([name]) => !OF_HEAD.test(name));
+  // The key names the version, so any constant is a strong validator. Without one, a slice would need a lifetime.
+  if (firstOf(headers, 'etag') === undefined) headers.push(['etag', '"slice"']);
+  return { ...response, status: 200, headers };
+}

@@ -1,0 +1,237 @@
+import { Readable } from 'node:stream';
+import { coded, codeOf, PresageError } from '../../../protocol/errors.ts';
+import type { SiteId } from '../../../protocol/ids.ts';
+import { arrived, type FetchTicket } from '../../../protocol/replica.ts';
+import { sliceOf } from '../../../protocol/slices.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext, PeerFill } from '../cache/context.ts';
+import { freshen } from '../cache/freshen.ts';
+import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
+import { whyNotStored } from '../semantics/terms.ts';
+import { revalidationFields } from '../semantics/validators.ts';
+import { FACTS, unkeyedNames, withImpliedVary } from '../semantics/variants.ts';
+import type { Auditor } from './auditor.ts';
+import type { Fill, FillRequest, Outcome } from './fill.ts';
+import { fetchRest } from './origin-ranges.ts';
+import type { Slicer } from './slicer.ts';
+
+/** Maximum number of retries after a purge during a fetch, so that continuous purges cannot stall clients. */
+const REPEATS_MAX = 2;
+/** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */
+const PEERS_TIMEOUT_MS = 10_000;
+/** Timeouts in a row after which an origin is taken to hang. */
+const TIMEOUTS_MAX = 2;
+/** Origin statuses that count as errors for stale-if-error (RFC 5861 §4). */
+export const FAILURES = new Set([500, 502, 503, 504]);
+
+/** A replica, or an origin response. A `replaced` one has the body of an older replica, and must not be stored. */
+type Obtained =
+  Extract<Outcome, { kind: 'stored' }> | { readonly kind: 'fetched' | 'replaced'; readonly fetched: Fetched };
+
+/** Gets the response for a fill: from other PoPs if possible, otherwise from the origin. */
+export class Upstream {
+  readonly #context: EdgeContext;
+  readonly #slicer: Slicer;
+  readonly #auditor: Auditor;
+  /** Timeouts since the last response of each site's origin. */
+  readonly #timeouts = new Map<SiteId, number>();
+
+  constructor(context: EdgeContext, slicer: Slicer, auditor: Auditor) {
+    this.#context = context;
+    this.#slicer = slicer;
+    this.#auditor = auditor;
+  }
+
+  /** Records the purges that are applied now. */
+  ticket({ key, key16, site }: Resolved): FetchTicket {
+    return this.#context.deps.index.begin(key, key16, site.id);
+  }
+
+  /** Whether the last requests to the origin of a site have timed out. */
+  hangs(site: SiteId): boolean {
+    return (this.#timeouts.get(site) ?? 0) >= TIMEOUTS_MAX;
+  }
+
+  /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of a request in vain that no client has sent. */
+  async obtain(fill: Fill, request: FillRequest): Promise<Obtained> {
+    const { index, demand, audits } = this.#context.deps;
+    const answer = request.askPeers ? await this.#askPeers(fill, request) : undefined;
+    if (answer === 'uncacheable' && request.isMadeUp) throw new PresageError('CONTENT_UNCACHEABLE');
+    const found = answer === 'uncacheable' ? undefined : answer;
+    let isAudit = request.isAudit ?? false;
+    if (found && index.isTrusted(found.replica)) {
+      const stored = this.#context.stored(found.replica, request.resolved.site);
+      if (stored.fresh(demand.now()) || request.isMadeUp)
+        void found.stored.then((replica) => this.#auditor.sample(request, replica));
+      // The client's request must go to the origin anyway, so it also serves as the audit.
+      else isAudit = audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
+      if (stored.fresh(demand.now())) return { ...found, kind: 'stored', how: 'peer' };
+      // A stale replica must be stored before it can be revalidated.
+      const replica = await found.stored;
+      if (replica && !isAudit) return { ...arrived(replica), kind: 'stored', how: 'peer' };
+    }
+    if (request.askPeers) fill.ticket = this.ticket(request.resolved);
+    const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
+    if (!suspect) return this.#askOrigin(fill, request, request.stored);
+    const head = () => this.#send(request, [], fill, 'HEAD');
+    const proven = await this.#auditor.verify(fill, request, suspect.replica, head);
+    return proven
+      ? { ...arrived(proven), kind: 'stored', how: 'verified' }
+      : this.#askOrigin(fill, request, undefined);
+  }
+
+  /** Fetches a resource, or revalidates `held`. Repeats the request only after a response that could be stored. */
+  async #askOrigin(fill: Fill, request: FillRequest, held: StoredResponse | undefined): Promise<Obtained> {
+    // Unknown headers must not change a common response through a 304.
+    const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
+    let stored = isUnkeyed ? undefined : held;
+    for (let repeated = 0; ; ) {
+      const fetched = await this.#fetch(request, stored, fill);
+      const { response } = fetched;
+      if (response.status === 304 && stored) {
+        response.body.destroy();
+        const confirmed = fill.invalidated ? undefined : await this.#confirmed(request, stored, fetched);
+        if (confirmed) return confirmed;
+        // The resource was invalidated during revalidation, or the 304 cannot be used. Fetch it unconditionally.
+      } else if (repeated < REPEATS_MAX && this.#isPurged(request, fetched)) {
+        // No client has received any of the response, so it can be fetched again.
+        response.body.destroy();
+        repeated++;
+      } else return { kind: 'fetched', fetched };
+      stored = undefined;
+      fill.ticket = this.ticket(request.resolved);
+    }
+  }
+
+  /** Applies a 304. If the result may not be stored, it becomes a response for the leader, with the stored body. */
+  async #confirmed(
+    request: FillRequest,
+    stored: StoredResponse,
+    fetched: Fetched,
+  ): Promise<Obtained | undefined> {
+    const freshened = await freshen(this.#context, request, request.resolved, stored, fetched);
+    if (freshened?.kind === 'stored')
+      return {
+        ...arrived(freshened.replica),
+        kind: 'stored',
+        how: 'revalidated',
+        personal: freshened.personal,
+      };
+    if (!freshened || stored.file) return undefined;
+    const { status, size } = stored.replica;
+    const body = Readable.from(this.#context.read(stored.replica), { objectMode: false });
+    const headers: Fields = [...freshened.headers, ['content-length', String(size)]];
+    const response = { ...fetched.response, status, headers, body, length: size, framed: true };
+    return {
+      kind: freshened.kind === 'replaced' ? 'replaced' : 'fetched',
+      fetched: { ...fetched, response },
+    };
+  }
+
+  /** Whether a response could be stored, except that it was requested before a purge. */
+  #isPurged(request: FillRequest, { ticket, response }: Fetched): boolean {
+    if (!this.#context.deps.index.purgedSince(ticket, surrogateKeysOf(response.headers))) return false;
+    const whole = response.status === 206 ? { ...response, status: 200 } : response;
+    return !whyNotStored(request, this.#context.termsOf(request.resolved, whole, response.receivedAt));
+  }
+
+  #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
+    const slice = sliceOf(request.resolved.key);
+    const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
+    const send = (fields: Fields) => this.#send(request, [...conditions, ...fields], fill);
+    if (slice) return this.#slicer.fetchSlice(slice, fill, send);
+    if (request.ownRange) return this.#slicer.fetchOwnRange(request, request.ownRange, send);
+    if (request.extent === 'head') return this.#slicer.fetchHead(request, send);
+    const { partials, deps } = this.#context;
+    // The fields of a shared response must not make a personal one look cacheable.
+    const known =
+      stored || request.uncollapsed ? undefined : partials.select(request.resolved, request.lines);
+    return known ? fetchRest(known, send, deps.clock.now()) : send([]);
+  }
+
+  async #send(
+    { resolved, path, requester, headers, interim, stored, staleIfError, source }: FillRequest,
+    fields: Fields,
+    { ticket, waiters }: Fill,
+    method: 'GET' | 'HEAD' = 'GET',
+  ): Promise<Fetched> {
+    const { demand, origin, clock, fetchTimes } = this.#context.deps;
+    const { site, host } = resolved;
+    const requestedAt = demand.now();
+    const startedAt = clock.monotonic();
+    const response = await origin
+      .fetch({
+        site,
+        method,
+        path,
+        host,
+        headers: [...headers, ...fields],
+        network: requester.network,
+        isDispensable: staleIfError || source !== 'client',
+        signal: waiters.signal,
+        queued: (claim) => waiters.queued(claim),
+        ...(interim && { interim }),
+      })
+      .catch((error: unknown) => {
+        if (codeOf(error) === 'ORIGIN_TIMEOUT')
+          this.#timeouts.set(site.id, (this.#timeouts.get(site.id) ?? 0) + 1);
+        throw error;
+      });
+    this.#timeouts.delete(site.id);
+    if (!FAILURES.has(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
+    const keyed = { ...response, headers: withImpliedVary(response.headers, headers, stored?.headers) };
+    return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
+  }
+
+  async #askPeers(
+    fill: Fill,
+    {
+      resolved,
+      requester,
+      source,
+      younger,
+      lines,
+      uncollapsed,
+      isBulk = false,
+      peersTimeoutMs = PEERS_TIMEOUT_MS,
+    }: FillRequest,
+  ): ReturnType<PeerFill['fill']> {
+    const { fill: peers, metrics, clock } = this.#context.deps;
+    const { pace, awaited } = fill;
+    const controller = new AbortController();
+    const { signal } = fill.waiters;
+    signal.addEventListener('abort', () => controller.abort(signal.reason));
+    let isOver = false;
+    let cancelTimeout: (() => void) | undefined;
+    void awaited.then(() => {
+      if (!isOver) cancelTimeout = clock.after(peersTimeoutMs, () => controller.abort());
+    });
+    try {
+      return await peers.fill(resolved, {
+        source,
+        awaited,
+        signal: controller.signal,
+        isBulk,
+        holdersOnly:
+          uncollapsed ||
+          resolved.signed ||
+          resolved.key.length > this.#context.limits.key.max ||
+          lines(FACTS.unknown).length > 0,
+        ...(requester.hasQuotas && {
+          network: requester.network,
+          charge: (bytes) => fill.waiters.received(bytes),
+        }),
+        ...younger,
+        ...(pace && { pace }),
+      });
+    } catch (error) {
+      if (!signal.aborted) metrics.count('edge_peer_failures_total', { code: coded(error).code });
+      return undefined;
+    } finally {
+      isOver = true;
+      cancelTimeout?.();
+    }
+  }
+}

@@ -1,0 +1,28 @@
+import { type Fields, firstOf } from '../semantics/fields.ts';
+import type { Scanner } from './outline.ts';
+
+export type Format = 'html' | 'css' | 'hls' | 'dash';
+
+/** Loads scanners on first use, so that the parsers do not delay the start of the daemon. */
+export const SCANNERS: Readonly<Record<Format, () => Promise<Scanner>>> = {
+  html: async () => (await import('./html.ts')).scanHtml,
+  css: async () => (await import('./css.ts')).scanCss,
+  hls: async () => (await import('./hls.ts')).scanHls,
+  dash: async () => (await import('./dash.ts')).scanDash,
+};
+
+/** Returns the format of a response, if it has a scanner. */
+export function formatOf(path: string, headers: Fields): Format | undefined {
+  const type = firstOf(headers, 'content-type') ?? '';
+  if (/^(?:text\/html|application\/xhtml)\b/i.test(type)) return 'html';
+  if (/^text\/css\b/i.test(type)) return 'css';
+  // Players ignore the media type of playlists, so many origins send a generic one.
+  if (/mpegurl/i.test(type) || /\.m3u8(?:$|\?)/.test(path)) return 'hls';
+  if (/dash\+xml/i.test(type) || /\.mpd(?:$|\?)/.test(path)) return 'dash';
+  return undefined;
+}
+
+/** Whether a response is video or audio. */
+export const isMedia = (path: string, headers: Fields): boolean =>
+  /^(?:video|audio)\//i.test(firstOf(headers, 'content-type') ?? '') ||
+  /\.(?:ts|m4[sav]|mp4|cmf[av]|aac|webm)(?:$|\?)/.test(path);

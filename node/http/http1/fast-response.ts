@@ -1,0 +1,174 @@
+import { EventEmitter } from 'node:events';
+import type { Socket } from 'node:net';
+import { fieldLines, flat, headText, JOINED_MAX } from '../messages/head-text.ts';
+import { bodiless, type HttpResponse } from '../messages/messages.ts';
+import { forEachLine } from '../semantics/fields.ts';
+
+/** The `persistence` of the last response on a connection. */
+export const CLOSE = 'Connection: close\r\n';
+
+/** The connection that sends a response. */
+export interface ResponseHost {
+  readonly socket: Socket;
+  /** The serialized Connection and Keep-Alive headers. */
+  readonly persistence: string;
+  /** Marks the response as complete. The connection then reads the next request, or closes. */
+  finished(keepAlive: boolean): void;
+}
+
+/** A response on a `FastConnection`. The body is chunked unless Content-Length is given (RFC 9112 §6). */
+export class FastResponse implements HttpResponse {
+  headersSent = false;
+  writableFinished = false;
+  shouldKeepAlive: boolean;
+  readonly #host: ResponseHost;
+  readonly #isHead: boolean;
+  readonly #persistence: string;
+  /** The serialized head, buffered until the first write of the body. */
+  #head = '';
+  #omitsBody = false;
+  #chunked = false;
+  #trailers = '';
+  /** Remaining bytes of Content-Length. */
+  #left: number | undefined;
+  #events: EventEmitter | undefined;
+
+  constructor(host: ResponseHost, isHead: boolean) {
+    this.#host = host;
+    this.#isHead = isHead;
+    this.#persistence = host.persistence;
+    this.shouldKeepAlive = host.persistence !== CLOSE;
+  }
+
+  get destroyed(): boolean {
+    return this.#host.socket.destroyed;
+  }
+  get writableNeedDrain(): boolean {
+    return this.#host.socket.writableNeedDrain;
+  }
+
+  writeHead(status: number, fields: readonly string[] = []): this {
+    if (this.headersSent) throw new Error('the response head was already sent');
+    let dated = false;
+    this.#left = undefined;
+    forEachLine(fields, (name, value) => {
+      if (name.length === 4 && name.toLowerCase() === 'date') dated = true;
+      else if (name.length === 14 && name.toLowerCase() === 'content-length') this.#left = Number(value);
+    });
+    this.#omitsBody = this.#isHead || bodiless(status);
+    this.#chunked = !this.#omitsBody && this.#left === undefined;
+    const persistence = this.shouldKeepAlive ? this.#persistence : CLOSE;
+    const date = dated ? '' : `Date: ${new Date().toUTCString()}\r\n`;
+    const framing = this.#chunked ? 'Transfer-Encoding: chunked\r\n' : '';
+    this.#head = `${headText(status, fields, persistence)}${date}${framing}\r\n`;
+    this.headersSent = true;
+    return this;
+  }
+
+  write(bytes: Uint8Array): boolean {
+    const { socket } = this.#host;
+    if (socket.destroyed || this.writableFinished) return false;
+    if (this.#omitsBody || bytes.length === 0) return this.#flush();
+    if (this.#left !== undefined) {
+      this.#left -= bytes.length;
+      if (this.#left < 0) {
+        // The client would parse bytes beyond Content-Length as the next response.
+        socket.destroy();
+        return false;
+      }
+    }
+    if (!this.#chunked) {
+      if (this.#head === '') return socket.write(bytes);
+      if (bytes.length <= JOINED_MAX) {
+        const head = Buffer.from(this.#head, 'latin1');
+        this.#head = '';
+        return this.#host.socket.write(Buffer.concat([head, bytes]));
+      }
+    }
+    socket.cork();
+    this.#flush();
+    if (this.#chunked) socket.write(`${bytes.length.toString(16)}\r\n`, 'latin1');
+    let more = socket.write(bytes);
+    if (this.#chunked) more = socket.write('\r\n', 'latin1');
+    socket.uncork();
+    return more;
+  }
+
+  end(body?: Uint8Array | string): void {
+    const { socket } = this.#host;
+    if (this.writableFinished) return;
+    if (!this.headersSent)
+      this.writeHead(200, ['content-length', String(body === undefined ? 0 : Buffer.byteLength(body))]);
+    const bytes = typeof body === 'string' ? Buffer.from(body) : body;
+    if (this.#chunked) {
+      socket.cork();
+      if (bytes) this.write(bytes);
+      this.#flush();
+      socket.write(`0\r\n${this.#trailers}\r\n`, 'latin1');
+      socket.uncork();
+    } else {
+      if (bytes) this.write(bytes);
+      this.#flush();
+    }
+    this.writableFinished = true;
+    // A body shorter than Content-Length would leave the client waiting for the rest.
+    if (!this.#omitsBody && this.#left !== undefined && this.#left > 0) socket.destroy();
+    else this.#finish();
+  }
+
+  /** Sets the trailers. As in Node, they are sent only with a chunked body. */
+  addTrailers(trailers: Readonly<Record<string, string | readonly string[]>>): void {
+    this.#trailers = fieldLines(flat(trailers));
+  }
+
+  /** Closes the connection, so that the client can detect a truncated body. */
+  destroy(): void {
+    this.#host.socket.destroy();
+  }
+
+  writeProcessing(): void {
+    if (!this.headersSent) this.#host.socket.write('HTTP/1.1 102 Processing\r\n\r\n', 'latin1');
+  }
+
+  writeEarlyHints(hints: Readonly<Record<string, string | readonly string[]>>): void {
+    if (this.headersSent) return;
+    this.#host.socket.write(`${headText(103, flat(hints), '')}\r\n`, 'latin1');
+  }
+
+  on(event: 'drain' | 'close', listener: () => void): this {
+    this.#emitter().on(event, listener);
+    return this;
+  }
+  once(event: 'drain' | 'close', listener: () => void): this {
+    this.#emitter().once(event, listener);
+    return this;
+  }
+  off(event: 'drain' | 'close', listener: () => void): this {
+    this.#events?.off(event, listener);
+    return this;
+  }
+
+  /** Returns an emitter that repeats the events of the socket until the response is complete. */
+  #emitter(): EventEmitter {
+    if (this.#events) return this.#events;
+    this.#events = new EventEmitter();
+    if (!this.writableFinished) this.#host.socket.on('drain', this.#drained).on('close', this.#closed);
+    return this.#events;
+  }
+
+  readonly #drained = () => this.#events?.emit('drain');
+  readonly #closed = () => this.#events?.emit('close');
+
+  #finish(): void {
+    this.#host.socket.off('drain', this.#drained).off('close', this.#closed);
+    this.#host.finished(this.shouldKeepAlive);
+  }
+
+  #flush(): boolean {
+    if (this.#head === '') return !this.#host.socket.writableNeedDrain;
+    const head = this.#head;
+    this.#head = '';
+    if (this.#chunked) return this.#host.socket.write(head, 'latin1');
+    return this.#host.socket.write(Buffer.from(head, 'latin1'));
+  }
+}

@@ -1,0 +1,155 @@
+import {
+  createServer,
+  type IncomingMessage,
+  type Server,
+  type ServerResponse,
+  STATUS_CODES,
+} from 'node:http';
+import type { Socket } from 'node:net';
+import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import {
+  HEADER_BYTES_MAX,
+  type HttpRequest,
+  type HttpResponse,
+  problemDetails,
+} from '../messages/messages.ts';
+import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
+import { declareTimeouts, HEADERS_TIMEOUT_MS, type Timeouts } from '../messages/timeouts.ts';
+import { closeWithConnection } from './pipelining.ts';
+import { withEscapedTarget } from './request-head.ts';
+import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
+
+/** Interval at which Node checks the header timeout, real ms. */
+const CHECKING_INTERVAL_MS = 2_000;
+
+export interface NodeServerDeps {
+  readonly metrics: Metrics;
+  /** Handles a request over HTTP/1.1 or HTTP/2. */
+  readonly handle: (message: HttpRequest, response: HttpResponse) => void;
+  readonly refused: Refused;
+}
+
+/** The slow path, with Node's HTTP/1.1 server, which does not listen itself. */
+export class NodeServer implements SlowPath {
+  readonly handle: NodeServerDeps['handle'];
+  readonly #retired = new WeakSet<Socket>();
+  readonly #createServer: () => Server;
+  /** Created for the first connection, because it starts a real timer, which a simulated PoP must not have. */
+  #http1: Server | undefined;
+
+  /** @param clientTimeoutMs idle timeout of connections, real ms */
+  constructor(clientTimeoutMs: number, deps: NodeServerDeps) {
+    const timeouts = declareTimeouts(deps.metrics, clientTimeoutMs);
+    this.handle = deps.handle;
+    this.#createServer = () => http1Server(timeouts, this.#retired, deps);
+  }
+
+  takeOver(socket: Socket, bytes: Buffer, isRetired: boolean): ServedConnection {
+    if (isRetired) this.#retired.add(socket);
+    this.#http1 ??= this.#createServer();
+    this.#http1.emit('connection', socket);
+    socket.emit('data', withEscapedTarget(bytes));
+    return {
+      get idle() {
+        return !responseOn(socket);
+      },
+      retire: () => this.#retired.add(socket),
+    };
+  }
+
+  /** Stops the timer that checks timeouts. Call it after the last connection has closed. */
+  close(): void {
+    this.#http1?.close();
+  }
+}
+
+function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeServerDeps): Server {
+  const options = {
+    maxHeaderSize: HEADER_BYTES_MAX,
+    headersTimeout: HEADERS_TIMEOUT_MS,
+    // A large body may take any time. `Upload` checks its progress.
+    requestTimeout: 0,
+    connectionsCheckingInterval: CHECKING_INTERVAL_MS,
+    keepAliveTimeout: timeouts.idle.max,
+    // Skips stream events for requests without a body, which saves about 15% of the cost of a hit.
+    optimizeEmptyRequests: true,
+    // The edge rejects a missing Host itself, with an error code.
+    requireHostHeader: false,
+    IncomingMessage: UpgradableMessage as typeof IncomingMessage,
+  };
+  const server = createServer(options, (message, response) => {
+    if (retired.has(message.socket)) response.shouldKeepAlive = false;
+    closeWithConnection(response);
+    deps.handle(message, response);
+  });
+  server.setTimeout(timeouts.idle.max, (socket) => {
+    const response = responseOn(socket);
+    // The wait for a response has its own timeouts, which may be longer.
+    if (response?.headersSent === false && response.req.complete && socket.writableLength === 0) {
+      socket.setTimeout(timeouts.idle.max);
+      return;
+    }
+    timeouts.idle.reject();
+    socket.destroy();
+  });
+  server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => {
+    if (error.code?.endsWith('_TIMEOUT')) timeouts.head.reject();
+    onClientError(error, socket, deps);
+  });
+  server.on('upgrade', (message: IncomingMessage, socket: Socket, early: Buffer) => {
+    // A handshake cannot be pipelined behind a response in progress.
+    if (responseOn(socket)) socket.destroy();
+    else acceptUpgrade(message, early, deps.handle);
+  });
+  // This event makes Node start to check the header timeout.
+  server.emit('listening');
+  return server;
+}
+
+/** The response that Node's HTTP/1.1 server is sending on a connection. Node does not document it. */
+const responseOn = (socket: Socket): ServerResponse | undefined =>
+  (socket as Socket & { _httpMessage?: ServerResponse | null })._httpMessage ?? undefined;
+
+/** Responds to input that could not be parsed, or closes the connection if a response would be unsafe. */
+function onClientError(error: NodeJS.ErrnoException, socket: Socket, deps: NodeServerDeps): void {
+  // An error response would corrupt a response in progress. Node's default handler makes the same check.
+  const begun = responseOn(socket)?.headersSent === true;
+  if (begun || !socket.writable || error.code === 'ECONNRESET') {
+    socket.destroy();
+    return;
+  }
+  const respond = (status: number, field: string, body = '') => {
+    const head = [
+      `HTTP/1.1 ${status} ${STATUS_CODES[status]}`,
+      field,
+      'cache-control: no-store',
+      'connection: close',
+      `content-length: ${Buffer.byteLength(body)}`,
+    ];
+    socket.end(`${head.join('\r\n')}\r\n\r\n${body}`);
+  };
+  const location = responseOn(socket) ? undefined : escapedLocation(error);
+  if (location) {
+    respond(308, `location: ${location}`);
+    return;
+  }
+  const tooLarge = error.code === 'HPE_HEADER_OVERFLOW';
+  const code = tooLarge ? 'HTTP_TOO_LARGE' : 'HTTP_MALFORMED';
+  const status = tooLarge ? 431 : error.code === 'ERR_HTTP_REQUEST_TIMEOUT' ? 408 : 400;
+  deps.refused(code);
+  respond(status, 'content-type: application/problem+json', problemDetails(status, code, error.message));
+}
+
+/**
+ * If Node's parser has stopped at a byte beyond ASCII in a target, returns the escaped target for a redirect (RFC 9112
+ * §3). The parser reads such a connection directly, and cannot continue after an error.
+ */
+function escapedLocation({
+  code,
+  rawPacket,
+}: NodeJS.ErrnoException & { rawPacket?: Buffer }): string | undefined {
+  const escaped = code === 'HPE_INVALID_URL' && rawPacket && withEscapedTarget(rawPacket);
+  if (!escaped || escaped === rawPacket) return undefined;
+  // A second slash would name another host.
+  return /^\S+ (\/(?![/\\])[!-~]*) /.exec(escaped.toString('latin1'))?.[1];
+}

@@ -1,0 +1,45 @@
+import { IncomingMessage, ServerResponse } from 'node:http';
+import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
+import { tunnelProtocols } from '../messages/upgrade.ts';
+
+/**
+ * Lets Node's server hand over a connection only if a tunnel may follow. Other requests with Upgrade are served as
+ * ordinary ones. Node 22.19 has no `shouldUpgradeCallback`.
+ */
+export class UpgradableMessage extends IncomingMessage {
+  /** Set by Node's parser, and first by the constructor of the base class. */
+  declare offersUpgrade: boolean;
+
+  set upgrade(offered: boolean) {
+    this.offersUpgrade = offered;
+  }
+
+  get upgrade(): boolean {
+    return this.offersUpgrade && (this.method === 'CONNECT' || isHandshake(this));
+  }
+}
+
+function isHandshake({ httpVersion, headers, rawHeaders }: IncomingMessage): boolean {
+  const hasBody = 'transfer-encoding' in headers || (headers['content-length'] ?? '0') !== '0';
+  return httpVersion === '1.1' && !hasBody && tunnelProtocols({ rawHeaders }).length > 0;
+}
+
+/** Passes a handshake to `handle` like any other request. The connection closes if the response ends. */
+export function acceptUpgrade(
+  message: IncomingMessage,
+  early: Buffer,
+  handle: (message: HttpRequest, response: HttpResponse) => void,
+): void {
+  const { socket } = message;
+  const response = new ServerResponse(message);
+  response.shouldKeepAlive = false;
+  response.assignSocket(socket);
+  response.once('finish', () => socket.destroySoon());
+  socket.on('drain', () => response.emit('drain'));
+  socket.on('error', () => socket.destroy());
+  // The wait for the head has its own timeouts. Its first byte restarts the idle timeout.
+  const written = socket.bytesWritten;
+  socket.on('timeout', () => socket.bytesWritten > written && socket.destroy());
+  socket.unshift(early);
+  handle(message, response);
+}

@@ -1,0 +1,374 @@
+import type { Socket } from 'node:net';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { type FastRequest, KNOWN_BYTES_MAX, type KnownRequests } from '../messages/known-requests.ts';
+import { HEADER_BYTES_MAX, type HttpRequest, headerOf, problemDetails } from '../messages/messages.ts';
+import { PreparedResponse } from '../messages/prepared-response.ts';
+import type { Refused, SlowPath } from '../messages/served-connection.ts';
+import type { Timeouts } from '../messages/timeouts.ts';
+import { areRegular, readRequest, responseBlock } from './fields.ts';
+import type { Http2Limits, NetworkResets, Overhead } from './floods.ts';
+import {
+  contentOf,
+  DEFAULT_WINDOW,
+  EMPTY,
+  ERROR,
+  ensure,
+  FLAG,
+  type Frame,
+  frameOf,
+  type OutgoingFrame,
+  resetFrame,
+  TYPE,
+  UINT31_MAX,
+  windowUpdateFrame,
+} from './frames.ts';
+import { HeaderDecoder } from './hpack.ts';
+import { RequestBody } from './request-body.ts';
+import { Http2Response } from './response.ts';
+import type { Sender } from './sender.ts';
+import { Stream } from './stream.ts';
+
+/** Number of reset streams whose late frames are ignored. */
+const IGNORED_MAX = 256;
+/**
+ * Size of unsent hits at which further requests wait, bytes. Their bodies stay in memory even if the cache evicts them,
+ * and no quota counts them.
+ */
+const UNSENT_HITS_MAX = 1024 * 1024;
+/** Number of checks for stalled responses within the idle timeout. */
+const STALL_CHECKS = 4;
+
+const TOO_LARGE = new PreparedResponse(
+  431,
+  ['content-type', 'application/problem+json', 'cache-control', 'no-store'],
+  Buffer.from(problemDetails(431, 'HTTP_TOO_LARGE', 'the header section is too long')),
+);
+
+export interface Http2Deps {
+  readonly clock: Clock;
+  readonly requests: KnownRequests;
+  readonly slowPath: Pick<SlowPath, 'handle'>;
+  readonly timeouts: Timeouts;
+  readonly limits: Http2Limits;
+  readonly resets: NetworkResets;
+  /** Returns the client network of an address, or `undefined` if the address may stand for all clients. */
+  readonly networkOf: (address: string) => string | undefined;
+  readonly refused: Refused;
+}
+
+/** The connection to which streams belong. */
+export interface StreamHost {
+  readonly socket: Socket;
+  readonly sender: Sender;
+  readonly overhead: Overhead;
+  /** Called whenever the last open stream closes. */
+  emptied(): void;
+  /** Ends the connection. */
+  failed(error: unknown): void;
+}
+
+/** The streams of a connection (RFC 9113 §5.1). Each gets a prepared response, or is passed to the slow path. */
+export class Streams {
+  /** The highest stream that may have been processed. */
+  lastAccepted = 0;
+  isAccepting = true;
+  readonly #host: StreamHost;
+  readonly #deps: Http2Deps;
+  readonly #decoder = new HeaderDecoder();
+  readonly #open = new Map<number, Stream>();
+  readonly #ignored = new BoundedMap<number, true>(IGNORED_MAX);
+  /** Requests that wait because of `UNSENT_HITS_MAX`, oldest first. */
+  readonly #deferred = new Map<Stream, FastRequest>();
+  #unsentHitBytes = 0;
+  #lastSeen = 0;
+  #initialWindow = DEFAULT_WINDOW;
+  #network: string | undefined;
+  #cancelCheck: (() => void) | undefined;
+
+  constructor(host: StreamHost, deps: Http2Deps) {
+    this.#host = host;
+    this.#deps = deps;
+  }
+
+  get size(): number {
+    return this.#open.size;
+  }
+
+  /** Whether a complete request has no response head yet. */
+  get awaitsHead(): boolean {
+    return [...this.#open.values()].some(
+      ({ writer, body }) => writer?.headersSent === false && body?.isComplete !== false,
+    );
+  }
+
+  /** Handles a complete header block, which starts a stream or contains trailers. */
+  onHeaders({ id, flags, payload }: Frame): void {
+    const fields = this.#decoder.decode(payload, HEADER_BYTES_MAX);
+    ensure(id % 2 === 1, ERROR.protocol, 'clients must use odd stream identifiers');
+    if (id <= this.#lastSeen) {
+      this.#onTrailers(id, flags, fields);
+      return;
+    }
+    this.#lastSeen = id;
+    if (!this.isAccepting || this.size >= this.#deps.limits.streams.max)
+      this.#reject(id, ERROR.refusedStream);
+    else if (!fields) this.#refuseAsTooLarge(this.#accept(id, flags));
+    else this.#onRequest(id, flags, fields);
+  }
+
+  onData(frame: Frame): void {
+    const { id, flags, payload } = frame;
+    const body = this.#find(id)?.body;
+    const isLast = (flags & FLAG.endStream) !== 0;
+    const content = contentOf(frame);
+    if (this.#ignored.has(id)) this.#host.overhead.spend();
+    else if (!body || body.isComplete) this.#reject(id, ERROR.streamClosed);
+    else if (payload.length > body.window) this.#reject(id, ERROR.flowControl);
+    else {
+      if (content.length === 0 && !isLast) this.#host.overhead.waste();
+      body.window -= payload.length;
+      if (!body.add(content, isLast)) this.#reject(id, ERROR.protocol);
+    }
+  }
+
+  onReset(id: number): void {
+    const stream = this.#find(id);
+    if (!stream) {
+      this.#host.overhead.spend();
+      return;
+    }
+    this.#remove(stream);
+    this.#countReset(stream);
+  }
+
+  onWindowUpdate(id: number, bytes: number): void {
+    const stream = this.#find(id);
+    if (!stream) return;
+    stream.sendWindow += bytes;
+    if (bytes === 0) this.#reject(id, ERROR.protocol);
+    else if (stream.sendWindow > UINT31_MAX) this.#reject(id, ERROR.flowControl);
+  }
+
+  setInitialWindow(bytes: number): void {
+    for (const stream of this.#open.values()) {
+      stream.sendWindow += bytes - this.#initialWindow;
+      ensure(stream.sendWindow <= UINT31_MAX, ERROR.flowControl, 'the window of a stream is too large');
+    }
+    this.#initialWindow = bytes;
+  }
+
+  /** Advances the state of a stream after a part of its response has left the queue. */
+  onSent(stream: Stream, { type, flags, payload }: OutgoingFrame): void {
+    stream.stalls = 0;
+    this.#host.overhead.earn(payload.length);
+    if (type === TYPE.data) stream.writer?.sent(payload.length);
+    if (!(flags & FLAG.endStream)) return;
+    // The rest of the request is no longer needed (RFC 9113 §8.1).
+    if (stream.body?.isComplete === false) this.#reset(stream.id, ERROR.none);
+    else this.#remove(stream);
+  }
+
+  /** Starts to check for responses that the client does not accept. PING would keep the socket from timing out. */
+  watchStalls(): void {
+    if (this.size === 0 || this.#cancelCheck) return;
+    const { clock, timeouts } = this.#deps;
+    this.#cancelCheck = clock.after(timeouts.idle.max / STALL_CHECKS, () => {
+      this.#cancelCheck = undefined;
+      for (const stream of this.#open.values()) {
+        stream.stalls = stream.queue.length > 0 ? stream.stalls + 1 : 0;
+        if (stream.stalls <= STALL_CHECKS) continue;
+        timeouts.idle.reject();
+        this.#reset(stream.id, ERROR.cancel);
+      }
+      this.watchStalls();
+    });
+  }
+
+  /** Aborts all streams. */
+  close(): void {
+    for (const stream of this.#open.values()) this.#release(stream);
+    this.#cancelCheck?.();
+  }
+
+  /** Returns a stream unless it is closed. Throws a `ConnectionError` if it is idle. */
+  #find(id: number): Stream | undefined {
+    ensure(id % 2 === 1 && id <= this.#lastSeen, ERROR.protocol, 'the stream has not been opened');
+    return this.#open.get(id);
+  }
+
+  #accept(id: number, flags: number, length?: number): Stream {
+    const { limits } = this.#deps;
+    const stream = new Stream(id, this.#initialWindow);
+    if (!(flags & FLAG.endStream)) stream.body = new RequestBody(length, (bytes) => this.#grant(id, bytes));
+    this.#open.set(id, stream);
+    this.lastAccepted = id;
+    limits.streams.record(this.size);
+    if (this.size === limits.streams.max) limits.streams.reject();
+    return stream;
+  }
+
+  #refuseAsTooLarge(stream: Stream): void {
+    this.#deps.refused('HTTP_TOO_LARGE');
+    this.#host.overhead.waste();
+    this.#respond(stream, TOO_LARGE);
+  }
+
+  #onRequest(id: number, flags: number, rawHeaders: readonly string[]): void {
+    const text = textOf(rawHeaders);
+    const known = text === undefined ? undefined : this.#deps.requests.get(text);
+    // A field with a line feed could imitate several valid ones.
+    if (known?.rawHeaders.length === rawHeaders.length && flags & FLAG.endStream) {
+      this.#serve(this.#accept(id, flags), known);
+      return;
+    }
+    const head = readRequest(rawHeaders);
+    if (!head || (head.length && flags & FLAG.endStream)) {
+      this.#reject(id, ERROR.protocol);
+      return;
+    }
+    const { method, url, length } = head;
+    this.#serve(this.#accept(id, flags, length), {
+      method,
+      url,
+      rawHeaders,
+      httpVersionMajor: 2,
+      text,
+      memo: undefined,
+    });
+  }
+
+  #onTrailers(id: number, flags: number, fields: readonly string[] | undefined): void {
+    if (this.#ignored.has(id)) {
+      this.#host.overhead.spend();
+      return;
+    }
+    const stream = this.#open.get(id);
+    ensure(stream, id === this.#lastSeen ? ERROR.streamClosed : ERROR.protocol, 'the stream is closed');
+    const areValid = fields && flags & FLAG.endStream && areRegular(fields);
+    if (!stream.body || stream.body.isComplete) this.#reject(id, ERROR.streamClosed);
+    else if (!areValid || !stream.body.add(EMPTY, true)) this.#reject(id, ERROR.protocol);
+  }
+
+  #serve(stream: Stream, request: FastRequest): void {
+    if (stream.body || request.method !== 'GET') this.#pass(stream, request);
+    else if (this.#unsentHitBytes >= UNSENT_HITS_MAX || this.#deferred.size > 0)
+      this.#deferred.set(stream, request);
+    else this.#lookUp(stream, request);
+  }
+
+  #lookUp(stream: Stream, request: FastRequest): void {
+    const hit = this.#deps.requests.hit(request, this.#host.socket);
+    if (hit) this.#respond(stream, hit);
+    else this.#pass(stream, request);
+  }
+
+  #serveDeferred(): void {
+    try {
+      for (const [stream, request] of this.#deferred) {
+        if (this.#unsentHitBytes >= UNSENT_HITS_MAX) break;
+        this.#deferred.delete(stream);
+        this.#lookUp(stream, request);
+      }
+      this.#host.sender.flush();
+    } catch (error) {
+      this.#host.failed(error);
+    }
+  }
+
+  #respond(stream: Stream, prepared: PreparedResponse): void {
+    const { body } = prepared;
+    const headerBlock = prepared.headerBlock(responseBlock);
+    const { sender } = this.#host;
+    stream.hitBytes = body?.length ?? 0;
+    this.#unsentHitBytes += stream.hitBytes;
+    sender.enqueue(stream, frameOf(TYPE.headers, body?.length ? 0 : FLAG.endStream, stream.id, headerBlock));
+    if (body?.length) sender.enqueue(stream, frameOf(TYPE.data, FLAG.endStream, stream.id, body));
+  }
+
+  /** Passes a request on after the input of this turn, or later. If it is reset before, it costs almost nothing. */
+  #pass(stream: Stream, request: FastRequest): void {
+    const { clock, slowPath, networkOf, resets } = this.#deps;
+    const { socket, sender } = this.#host;
+    const reset = () => this.#reset(stream.id, ERROR.internal);
+    const response = new Http2Response(stream, sender, request.method === 'HEAD', reset);
+    stream.writer = response;
+    const start = () => {
+      if (response.destroyed || socket.destroyed) return;
+      if (stream.body && headerOf(request, 'expect')?.toLowerCase() === '100-continue')
+        response.writeContinue();
+      slowPath.handle(messageOf(request, socket, stream.body), response);
+    };
+    this.#network ??= networkOf(socket.remoteAddress ?? '');
+    const delayMs = this.#network === undefined ? 0 : resets.delayMs(this.#network);
+    if (delayMs > 0) clock.after(delayMs, start);
+    else setImmediate(start);
+  }
+
+  #grant(id: number, bytes: number): void {
+    const { sender, overhead } = this.#host;
+    overhead.earn(bytes);
+    sender.control(windowUpdateFrame(id, bytes));
+    sender.flushSoon();
+  }
+
+  /** Ends a stream because of the client's error. This counts like a reset by the client, which it could replace. */
+  #reject(id: number, code: number): void {
+    const stream = this.#open.get(id);
+    if (code !== ERROR.refusedStream) this.#deps.refused('HTTP_MALFORMED');
+    this.#reset(id, code);
+    this.#countReset(stream);
+  }
+
+  #countReset(stream: Stream | undefined): void {
+    if (stream?.writer && this.#network !== undefined) this.#deps.resets.count(this.#network);
+    this.#host.overhead.waste();
+  }
+
+  #reset(id: number, code: number): void {
+    const stream = this.#open.get(id);
+    this.#ignored.set(id, true);
+    this.#host.sender.control(resetFrame(id, code));
+    this.#host.sender.flushSoon();
+    if (stream) this.#remove(stream);
+  }
+
+  #remove(stream: Stream): void {
+    this.#release(stream);
+    // The sender may be going through its queues now.
+    if (this.#deferred.size > 0) setImmediate(() => this.#serveDeferred());
+    if (this.size === 0) this.#host.emptied();
+  }
+
+  #release(stream: Stream): void {
+    this.#open.delete(stream.id);
+    this.#deferred.delete(stream);
+    this.#unsentHitBytes -= stream.hitBytes;
+    this.#host.sender.discard(stream);
+    stream.body?.destroy();
+    stream.writer?.closed();
+  }
+}
+
+/** See `FastRequest.text`. */
+function textOf(fields: readonly string[]): string | undefined {
+  let length = 0;
+  for (const field of fields) length += field.length + 1;
+  return length <= KNOWN_BYTES_MAX ? fields.join('\n') : undefined;
+}
+
+const messageOf = (
+  { method, url, rawHeaders }: FastRequest,
+  socket: Socket,
+  body?: RequestBody,
+): HttpRequest => ({
+  method,
+  url,
+  rawHeaders,
+  socket,
+  httpVersionMajor: 2,
+  complete: !body,
+  readableEnded: !body,
+  stream: { endAfterHeaders: !body },
+  ...(body && { pipe: body.pipe.bind(body) }),
+});

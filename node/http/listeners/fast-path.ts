@@ -1,0 +1,61 @@
+import type { Socket } from 'node:net';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import { isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
+import { FastConnection, type FastConnectionDeps } from '../http1/fast-connection.ts';
+import { Pipeline, pipelinePlaces } from '../http1/pipelining.ts';
+import { Http2Connection } from '../http2/connection.ts';
+import { declareHttp2Limits, NetworkResets } from '../http2/floods.ts';
+import type { Http2Deps } from '../http2/streams.ts';
+import { type FindHit, KnownRequests } from '../messages/known-requests.ts';
+import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
+import { declareTimeouts } from '../messages/timeouts.ts';
+
+export interface FastPathDeps {
+  readonly hit: FindHit;
+  readonly slowPath: SlowPath;
+  readonly clock: Clock;
+  readonly metrics: Metrics;
+  readonly isFront: (address: string) => boolean;
+  readonly refused: Refused;
+}
+
+/** Serves connections: answers hits with prepared responses, and passes everything else to the slow path. */
+export class FastPath {
+  readonly #http1: FastConnectionDeps;
+  readonly #http2: Http2Deps;
+
+  /** @param clientTimeoutMs idle timeout of connections, real ms */
+  constructor(clientTimeoutMs: number, { hit, slowPath, clock, metrics, isFront, refused }: FastPathDeps) {
+    const timeouts = declareTimeouts(metrics, clientTimeoutMs);
+    const limits = declareHttp2Limits(metrics);
+    const networkOf = (address: string) =>
+      isFront(address) || isLocalhost(senderAddress(address)) ? undefined : prefixOf(address);
+    const places = pipelinePlaces();
+    this.#http1 = {
+      pipelineOf: (socket) => new Pipeline(socket, places, networkOf(socket.remoteAddress ?? '') ?? ''),
+      slowPath,
+      timeouts,
+      requests: new KnownRequests(hit),
+      keepAlive: `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(clientTimeoutMs / 1000)}\r\n`,
+      serveHttp2: (socket, bytes) => new Http2Connection(socket, this.#http2, bytes),
+    };
+    this.#http2 = {
+      slowPath,
+      timeouts,
+      limits,
+      clock,
+      refused,
+      requests: new KnownRequests(hit),
+      resets: new NetworkResets(clock, limits.resets),
+      networkOf,
+    };
+  }
+
+  /** Serves a plain connection, or a TLS connection after its handshake. */
+  serve(socket: Socket): ServedConnection {
+    if ('alpnProtocol' in socket && socket.alpnProtocol === 'h2')
+      return new Http2Connection(socket, this.#http2);
+    return new FastConnection(socket, this.#http1);
+  }
+}

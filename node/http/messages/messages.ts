@@ -1,0 +1,100 @@
+import { STATUS_CODES } from 'node:http';
+import type { Duplex, Readable } from 'node:stream';
+import type { ErrorCode } from '../../../protocol/errors.ts';
+
+/** Maximum size of a request's header section, bytes. Longer ones get 431. */
+export const HEADER_BYTES_MAX = 16 * 1024;
+
+/** The socket of a client, or a stream that represents it outside its thread. */
+export interface ClientSocket extends Duplex {
+  readonly remoteAddress?: string | undefined;
+  readonly encrypted?: boolean;
+  destroySoon(): void;
+  /** Absent outside the socket's thread, which enforces the idle timeout. */
+  setTimeout?(idleMs: number, onIdle: () => void): void;
+}
+
+/** The members of Node's `IncomingMessage` that are needed to parse a request. */
+export interface RequestHead {
+  readonly method?: string | undefined;
+  readonly url?: string | undefined;
+  readonly rawHeaders: readonly string[];
+  readonly httpVersionMajor: number;
+  /** Absent on the fast paths, which serve only 1.1 and 2.0. */
+  readonly httpVersion?: string | undefined;
+  readonly socket: ClientSocket | { readonly encrypted: boolean };
+}
+
+/** A request from Node's HTTP/1.1 server, or from the fast path. */
+export interface HttpRequest extends RequestHead {
+  readonly socket: ClientSocket;
+  readonly complete: boolean;
+  readonly readableEnded: boolean;
+  /** Absent if the request comes from the fast path and has no body. */
+  readonly pipe?: Readable['pipe'];
+  /** Whether the client asks for a tunnel, such as a WebSocket. */
+  readonly upgrade?: boolean;
+  /** Set only for HTTP/2. */
+  readonly stream?: { readonly endAfterHeaders: boolean } | undefined;
+}
+
+/** The members of Node's `ServerResponse` that the edge uses. */
+export interface HttpResponse {
+  readonly req?: Pick<RequestHead, 'httpVersion'>;
+  readonly headersSent: boolean;
+  readonly destroyed: boolean;
+  readonly writableFinished: boolean;
+  readonly writableNeedDrain: boolean;
+  /** True while earlier responses on the connection are incomplete. `drain` follows when they are. */
+  readonly isQueued?: boolean;
+  /** Whether an HTTP/1.1 connection stays open after this response. */
+  shouldKeepAlive: boolean;
+  writeProcessing(): void;
+  writeEarlyHints(hints: Record<string, string | string[]>): void;
+  writeHead(status: number, fields: string[]): this;
+  /** Also sends the head, even if `bytes` is empty. */
+  write(bytes: Uint8Array): boolean;
+  addTrailers(trailers: Record<string, string | string[]>): void;
+  end(body?: Uint8Array | string): void;
+  destroy(): void;
+  on(event: 'drain' | 'close', listener: () => void): void;
+  once(event: 'drain' | 'close', listener: () => void): void;
+  off(event: 'drain' | 'close', listener: () => void): void;
+}
+
+/** Returns the first value of a request header, without validating it. `name` must be in lower case. */
+export function headerOf({ rawHeaders }: Pick<RequestHead, 'rawHeaders'>, name: string): string | undefined {
+  for (let at = 0; at < rawHeaders.length; at += 2)
+    if (rawHeaders[at]?.toLowerCase() === name) return rawHeaders[at + 1];
+  return undefined;
+}
+
+/** Returns the host that a request names, without validating it. */
+export const hostOf = (head: Pick<RequestHead, 'rawHeaders'>): string =>
+  headerOf(head, 'host') ?? headerOf(head, ':authority') ?? '';
+
+/** Whether a request has a body, with any method. */
+export function hasBody(message: HttpRequest): boolean {
+  if (!message.pipe) return false;
+  const length = headerOf(message, 'content-length');
+  if (length !== undefined) return Number(length) !== 0;
+  return message.stream
+    ? !message.stream.endAfterHeaders
+    : headerOf(message, 'transfer-encoding') !== undefined;
+}
+
+/** Calls `listener` when the head of a response is written. Node has no event for this. */
+export function onHead(response: HttpResponse, listener: () => void): void {
+  const { writeHead } = response;
+  response.writeHead = (status, fields) => {
+    listener();
+    return writeHead.call(response, status, fields);
+  };
+}
+
+/** Whether responses with this status never have a body. */
+export const bodiless = (status: number): boolean => status === 204 || status === 304 || status < 200;
+
+/** Returns the body of an error response (RFC 9457). */
+export const problemDetails = (status: number, code: ErrorCode, detail: string): string =>
+  `${JSON.stringify({ title: STATUS_CODES[status], status, code, detail })}\n`;

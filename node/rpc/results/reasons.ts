@@ -1,0 +1,65 @@
+import type { ForecastExplanation } from '../../../actors/demand/forecaster.ts';
+import type { CopyResult } from '../../../actors/placement/copy-queue.ts';
+import { QUERY_PREFIXES_MIN } from '../../../protocol/demand/window.ts';
+import type { Exclusion } from '../../../protocol/placement/targets.ts';
+import type { ReplicaSource } from '../../../protocol/replica.ts';
+import type { Uncacheable } from '../../http/fills/fill.ts';
+
+/** Reasons why a PoP does not receive clients for a region. */
+export const EXCLUSIONS: Readonly<Record<Exclusion, string>> = {
+  'not-allowed': 'the site does not allow it',
+  drain: 'it is being drained',
+  sick: 'it is unhealthy or does not respond',
+  overloaded: 'it is overloaded',
+  'too-far': 'it is too far from these clients',
+};
+
+const SOURCES: Readonly<Record<ReplicaSource, string>> = {
+  client: 'a client requested it',
+  plan: 'Presage copied it before a client of this PoP requested it',
+  speculative: 'another PoP reported a burst',
+};
+
+const UNCACHEABLE: Readonly<Record<Uncacheable, string>> = {
+  'no-store': 'Cache-Control says no-store',
+  private: "the origin's Cache-Control says private",
+  freshness: 'the response has no freshness. Let the origin send Cache-Control with max-age or s-maxage',
+  'set-cookie': 'the response sets a cookie',
+  authorization: "the request has Authorization, and the origin's Cache-Control does not say public",
+  vary: 'Vary is *, or names request headers that are too long',
+  status: "the status of the origin's response cannot be stored",
+  'event-stream': 'the response is a stream of server-sent events',
+  'must-understand': 'Cache-Control says must-understand, and the status is unknown',
+  partial: 'the origin sent only a part of it',
+  size: 'its body exceeds storage.maxObject, or its URL or headers are too long',
+  overload: 'the disk was too slow, or memory was short',
+  framing: 'the response has neither a length nor chunks, so it could be incomplete',
+};
+
+interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
+  /** Undefined if the resource is not stored. */
+  readonly source: ReplicaSource | undefined;
+  readonly uncacheable: Uncacheable | undefined;
+  readonly result: CopyResult | undefined;
+  readonly hasQuery: boolean;
+}
+
+/** Says in a sentence why a resource is or is not stored at this PoP. */
+export function reasonOf(findings: Findings): string {
+  const { source, hasQuery, demand } = findings;
+  if (!source) return `It is not here: ${absenceOf(findings)}.`;
+  const unshared = hasQuery && !demand ? ` It is not mirrored: ${TOO_FEW_NETWORKS}.` : '';
+  return `It is here because ${SOURCES[source]}.${unshared}`;
+}
+
+const TOO_FEW_NETWORKS = `too few client networks have requested it; a URL with a query needs ${QUERY_PREFIXES_MIN}`;
+
+function absenceOf({ uncacheable, result, targets, demand, hasQuery }: Findings): string {
+  if (uncacheable) return UNCACHEABLE[uncacheable];
+  if (result === 'mirrored') return 'a copy was made and has been evicted or purged';
+  if (result) return `the last copy ended with ${result}`;
+  const exclusion = targets.every((one) => one.exclusion) ? targets[0]?.exclusion : undefined;
+  if (exclusion) return `this PoP receives no clients for it, because ${EXCLUSIONS[exclusion]}`;
+  if (demand) return 'it was purged or evicted, or a copy has not been worth its space yet';
+  return hasQuery ? TOO_FEW_NETWORKS : 'it was purged or evicted, or no client has requested it';
+}

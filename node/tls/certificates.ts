@@ -1,0 +1,111 @@
+import { X509Certificate } from 'node:crypto';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { createSecureContext, type SecureContext } from 'node:tls';
+import { PresageError } from '../../protocol/errors.ts';
+import type { Config } from '../config/config.ts';
+
+/** Maximum number of certificates in `http.tls.directory`. */
+const CERTIFICATES_MAX = 4096;
+
+/** Certificate chain and private key, PEM text. */
+export interface KeyPair {
+  readonly certificate: string;
+  readonly key: string;
+  /** The DNS names in the certificate, if it was parsed before. */
+  readonly names?: readonly string[];
+}
+
+/** The certificates of a TLS listener: the default one, and others that SNI can select. */
+export interface EdgeTls extends KeyPair {
+  readonly others?: readonly KeyPair[];
+  /** Keys for session tickets, 48 bytes; random by default. */
+  readonly ticketKeys?: Uint8Array;
+}
+
+/** Selects a certificate by the requested server name (SNI, RFC 6066 §3). */
+export class Certificates {
+  readonly #byName = new Map<string, () => SecureContext>();
+
+  /** The pairs must be valid. If certificates share a name, the first one wins. */
+  constructor({ certificate, key, others = [] }: EdgeTls) {
+    for (const pair of [{ certificate, key }, ...others]) {
+      // Creating thousands of contexts at once would stall all connections during a reload.
+      let created: SecureContext | undefined;
+      const context = () => (created ??= createSecureContext(contextOptions(pair)));
+      for (const name of pair.names ?? namesOf(pair.certificate)) {
+        if (!this.#byName.has(name)) this.#byName.set(name, context);
+      }
+    }
+  }
+
+  /** Returns the certificate with exactly this name, or else a matching wildcard certificate. */
+  of(servername: string): SecureContext | undefined {
+    const name = servername.toLowerCase().replace(/\.$/, '');
+    const dot = name.indexOf('.');
+    const context = this.#byName.get(name) ?? (dot < 0 ? undefined : this.#byName.get(`*${name.slice(dot)}`));
+    return context?.();
+  }
+}
+
+/**
+ * Reads the PEM files of `http.tls`: the default pair, and each `NAME.key` in the directory with its `NAME.pem` or
+ * `NAME.crt`. Without a default pair, uses the first in alphabetical order. Returns `undefined` if TLS is not
+ * configured. Throws `CONFIG_INVALID`.
+ */
+export async function readTls(
+  { http: { tls } }: { readonly http: Pick<Config['http'], 'tls'> },
+  section = 'http.tls',
+): Promise<EdgeTls | undefined> {
+  try {
+    const own =
+      tls.certificate === undefined || tls.key === undefined
+        ? undefined
+        : await readPair(tls.certificate, tls.key);
+    const others = tls.directory === undefined ? [] : await readDirectory(tls.directory);
+    const [first] = own ? [own] : others;
+    if (!first) {
+      if (tls.directory === undefined) return undefined;
+      throw new Error(`${tls.directory} contains no certificate`);
+    }
+    return { ...first, others };
+  } catch (error) {
+    throw new PresageError('CONFIG_INVALID', `${section}: ${(error as Error).message}`, {}, error);
+  }
+}
+
+export const contextOptions = ({ certificate, key }: KeyPair) => ({
+  cert: certificate,
+  key,
+  minVersion: 'TLSv1.2' as const,
+});
+
+/** Returns the DNS names of the leaf certificate, in lower case. Ignores the common name, as browsers do. */
+function namesOf(certificate: string): string[] {
+  const { subjectAltName } = new X509Certificate(certificate);
+  return subjectAltName?.match(/(?<=(?:^|, )DNS:)[^,"]+/g)?.map((name) => name.toLowerCase()) ?? [];
+}
+
+async function readPair(certificate: string, key: string): Promise<KeyPair> {
+  const [chain, secret] = await Promise.all([readFile(certificate, 'utf8'), readFile(key, 'utf8')]);
+  const pair = { certificate: chain, key: secret };
+  // Detect a mismatched pair now, before a client connects.
+  createSecureContext(contextOptions(pair));
+  return { ...pair, names: namesOf(chain) };
+}
+
+async function readDirectory(directory: string): Promise<KeyPair[]> {
+  const names = new Set(await readdir(directory));
+  const keys = [...names].filter((name) => name.endsWith('.key')).sort();
+  if (keys.length > CERTIFICATES_MAX)
+    throw new Error(`${directory} has more than ${CERTIFICATES_MAX} certificates`);
+  const pairs: KeyPair[] = [];
+  // One at a time, so that clients are served in between.
+  for (const key of keys) {
+    const base = key.slice(0, -'.key'.length);
+    const certificate = [`${base}.pem`, `${base}.crt`].find((name) => names.has(name));
+    if (certificate === undefined) throw new Error(`${join(directory, key)} has no matching ${base}.pem`);
+    pairs.push(await readPair(join(directory, certificate), join(directory, key)));
+  }
+  return pairs;
+}

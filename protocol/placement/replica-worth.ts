@@ -1,0 +1,486 @@
+import type { Summary } from '../demand/summary.ts';
+import type { Observation } from '../demand/window.ts';
+import type { Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
+import { hash32 } from '../math/rendezvous.ts';
+import { type EntrySummary, tagOf } from '../ports/entries.ts';
+import type { Replica } from '../replica.ts';
+import { SLICE_BYTES, type SlicePlace } from '../slices.ts';
+import { ClusterDemand } from './cluster-demand.ts';
+import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type PartKind } from './copies.ts';
+import { FetchTimes } from './fetch-times.ts';
+import { LastRequests } from './last-requests.ts';
+import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
+import { ResourceNumbers } from './resource-numbers.ts';
+import { COPY_SHARE_MAX, type CopyExplanation, type CopyOrder, type Source, Worth } from './worth.ts';
+import { restoreSnapshot, takeSnapshot, type WorthSnapshot, type WorthState } from './worth-snapshot.ts';
+
+/** Defaults for sources without measurements: time to first byte, ms, and time per byte at 10 MiB/s. */
+const PEER_MS = 50;
+const ORIGIN_MS = 200;
+const BYTE_MS = 1000 / (10 * 2 ** 20);
+/** Summaries carry the sums of `RateWeights` as integers, in thousandths. */
+const MILLI = 1000;
+
+/** A copy that this PoP should make. */
+export interface CopyRequest {
+  readonly key16: Key16;
+  readonly kind: CopyKind;
+  readonly size: number;
+  /** Expected uses per MiB, in thousandths. The greatest value is copied first. */
+  readonly value: number;
+  /** Set if content named the resource. */
+  readonly part?: Part;
+}
+
+/** A resource that a page or a stream refers to. */
+export interface Part {
+  readonly kind: PartKind;
+  readonly key: ResourceKey;
+  readonly key16: Key16;
+  readonly site: SiteId;
+  /** Whether the copy must bypass the home PoP, because its URL may be personal or a guess. */
+  readonly isLocal: boolean;
+  /** The request headers by which the client that will request the part selects a variant. */
+  readonly fields: Replica['headers'];
+}
+
+/** The parts of a resource's worth: expected requests × latency saved ÷ bytes. */
+export interface WorthExplanation {
+  readonly requestsPerHour: number;
+  readonly savedMs: number;
+  readonly bytes: number;
+  /** Latency that a stored byte saves, ms per second. */
+  readonly worth: number;
+  readonly lastEvicted: number | undefined;
+  /** Undefined if the replica was stored for a client's request. */
+  readonly copy: CopyExplanation | undefined;
+}
+
+/** Demand for a resource that is expected at this PoP. */
+export interface Forecast {
+  readonly key16: Key16;
+  readonly site: SiteId;
+  readonly size: number;
+  /** Requests per second. */
+  readonly rate: number;
+}
+
+/** Demand that `reporter` announced or that it expects from a burst. */
+export interface ReportedDemand {
+  readonly key16: Key16;
+  /** 0 if unknown. */
+  readonly size: number;
+  readonly reporter: PopId;
+  /** Requests that are expected at this PoP. */
+  readonly requests: number;
+}
+
+/** Requests for one resource in a batch. */
+interface Requests {
+  readonly site: SiteId;
+  size: number;
+  count: number;
+  readonly clients: Set<number>;
+  /** Of the first request; see `Observation.askedOrigin`. */
+  readonly askedOrigin: boolean;
+}
+
+/** The view of the store that `ReplicaWorth` needs. */
+export interface StoredReplicas {
+  readonly budgetBytes: number;
+  has(key16: Key16): boolean;
+  /** Whether the head of a file is stored, but not all slices of its first `bytes`. */
+  lacksSlices?(key16: Key16, bytes: number): boolean;
+  random(): EntrySummary | undefined;
+}
+
+/**
+ * Worth of one use of an untracked one-byte resource, ms per second. Recently requested resources are tracked, so this
+ * value ranks untracked ones below nearly all of them.
+ */
+const UNTRACKED_WORTH = 1e-6;
+/** Half-life of the worth that a slice inherits from its file, ms. Slices of old versions must not keep it. */
+const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
+
+/** Tells which other PoPs store a resource. */
+interface PeerHoldings {
+  holders(key16: Key16): readonly { readonly pop: PopId }[];
+}
+
+/** Ranks resources by worth, to decide which ones this PoP evicts and copies. Times are demand time, ms. */
+export class ReplicaWorth {
+  readonly fetchTimes = new FetchTimes();
+  /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
+  isTarget: (site: SiteId) => boolean = () => true;
+  /** See `Site.prefetch`, which also covers companions. */
+  prefetches: (site: SiteId) => boolean = () => true;
+  /** See `Site.originPrice`. */
+  originPriceOf: (site: SiteId) => number = () => 0;
+  readonly #self: PopId;
+  readonly #stored: StoredReplicas;
+  readonly #peers: PeerHoldings;
+  readonly #numbers: ResourceNumbers<Key16>;
+  readonly #sizes: Float64Array;
+  /** Resources by the tags of their entries. */
+  readonly #byTag = new Map<number, number>();
+  /** Time at which each replica was stored; 0 if unknown. */
+  readonly #storedAt: Float64Array;
+  readonly #sites: (SiteId | undefined)[] = [];
+  readonly #cluster: ClusterDemand;
+  /** Requests at all PoPs. */
+  readonly #lastRequests: LastRequests;
+  readonly #worth: Worth;
+  readonly #sums = new Map<PopId, RateSums>();
+  /** Worth of the last evicted replica; undefined before the first eviction. */
+  #lastEvicted: number | undefined;
+  /** Copies that were ordered and have not arrived. */
+  readonly #ordered = new Set<Key16>();
+  /** Responses stored for clients since the last batch of requests. Without their requests, they would seem worthless. */
+  readonly #uncounted = new Set<Key16>();
+
+  constructor(self: PopId, stored: StoredReplicas, peers: PeerHoldings, resources: number) {
+    this.#self = self;
+    this.#stored = stored;
+    this.#peers = peers;
+    this.#sizes = new Float64Array(resources);
+    this.#storedAt = new Float64Array(resources);
+    this.#cluster = new ClusterDemand(resources);
+    this.#lastRequests = new LastRequests(resources);
+    this.#numbers = new ResourceNumbers(resources, (resource, key16) => {
+      if (this.#byTag.get(tagOf(key16)) === resource) this.#byTag.delete(tagOf(key16));
+      this.#cluster.forget(resource);
+      this.#lastRequests.clear(resource);
+      this.#worth.forget(resource);
+      this.#sizes[resource] = 0;
+      this.#storedAt[resource] = 0;
+      this.#sites[resource] = undefined;
+    });
+    this.#worth = new Worth({
+      pop: hash32(self),
+      capacity: resources,
+      cluster: this.#cluster,
+      surroundings: {
+        isStored: (resource) => this.#isStored(resource),
+        isPartial: (resource) => {
+          const key16 = this.#numbers.keyOf(resource);
+          return key16 !== undefined && this.isPartial(key16);
+        },
+        sizeOf: (resource) => this.#sizes[resource] ?? 0,
+        nearestPeer: (resource) => this.#nearestPeer(resource),
+        originOf: (resource) => this.#originOf(this.#sites[resource]),
+        storage: stored.budgetBytes,
+        randomStored: () => this.#randomStored(),
+      },
+    });
+  }
+
+  /** Sums for this PoP's next summary, which show how well each rate predicted requests. */
+  get rateSums(): readonly number[] {
+    const { actual, predicted } = this.#worth.weights.sums;
+    return [...actual, ...predicted].map((sum) => Math.round(sum * MILLI));
+  }
+
+  /** Outcome of the copies, by kind. */
+  get copies(): readonly (CopyOutcome & CopyCounts & { readonly kind: CopyKind })[] {
+    const { copies } = this.#worth;
+    return COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
+  }
+
+  /** In off-peak hours, copies need a lower chance of use. */
+  setOffPeak(isOffPeak: boolean): void {
+    this.#worth.isOffPeak = isOffPeak;
+  }
+
+  /** Counts requests of clients at this PoP. Returns the companions to copy. */
+  request(requests: readonly Observation[]): CopyRequest[] {
+    const now = (requests.at(-1)?.at ?? 0) / 1000;
+    this.#uncounted.clear();
+    // Busy PoPs receive many requests for few resources, so each resource and client is handled once.
+    const resources = new Map<Key16, Requests>();
+    for (const { key16, site, size, clientPrefix, shareable, askedOrigin = false, count = 1 } of requests) {
+      const known = resources.get(key16) ?? { site, size: 0, count: 0, clients: new Set(), askedOrigin };
+      resources.set(key16, known);
+      known.size = Math.max(known.size, size);
+      known.count += count;
+      // A private response must not become a companion, because other clients cannot use it.
+      if (shareable) known.clients.add(clientPrefix);
+    }
+    return [...resources].flatMap(([key16, { site, size, count, clients, askedOrigin }]) => {
+      const resource = this.#use(key16, size, site);
+      // A copy counts as used only if it saved a client the wait for the origin.
+      if (askedOrigin && !this.#ordered.has(key16)) this.#worth.copies.evicted(resource);
+      this.#worth.count(resource, now, count);
+      this.#lastRequests.add(resource, now, count);
+      const companions = (client: number) =>
+        this.#worth.visit(resource, client, now).filter((order) => this.#mayPrefetch(order));
+      return [...clients].flatMap((client) => this.#order(companions(client), now));
+    });
+  }
+
+  /** Adds the summary of a PoP. Returns resources to copy because clients of that PoP request them. */
+  fold(summary: Summary, pops: number): CopyRequest[] {
+    const { pop, resources, companions, rateSums } = summary;
+    const now = summary.to / 1000;
+    const bit = hash32(pop);
+    const numbers = resources.map(({ key16, size, site }) => this.#use(key16, size, site));
+    const counts = resources.map(({ regions }) => regions.reduce((sum, { count }) => sum + count, 0));
+    this.#cluster.pops = pops;
+    this.#cluster.add(
+      bit,
+      numbers.map((resource, i) => [resource, counts[i] ?? 0] as const),
+      now,
+    );
+    if (rateSums.length === 2 * RATES) {
+      const sums = Float64Array.from(rateSums, (sum) => sum / MILLI);
+      this.#sums.set(pop, { actual: sums.subarray(0, RATES), predicted: sums.subarray(RATES) });
+    }
+    if (pop === this.#self) {
+      // Update the weights only once per epoch, because medians over many PoPs are expensive. `request` has already
+      // counted this PoP's visits.
+      this.#worth.weights.replace(weightsOf([...this.#sums.values()]));
+      // A PoP without clients still stores responses for the clients of its peers.
+      this.#uncounted.clear();
+      return [];
+    }
+    numbers.forEach((resource, i) => {
+      this.#cluster.companions.addVisits(resource, counts[i]);
+      this.#lastRequests.add(resource, now, counts[i] ?? 0);
+    });
+    for (const [leader, follower, visits] of companions)
+      this.#cluster.companions.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
+    return this.#copyForDemand(numbers, now);
+  }
+
+  /** Replaces the forecast on which the PoPs agreed: requests per second that are expected here. */
+  expect(forecasts: readonly Forecast[], now: number): CopyRequest[] {
+    const rates = forecasts.map(
+      ({ key16, site, size, rate }) => [this.#use(key16, size, site), rate] as const,
+    );
+    this.#worth.setForecasts(rates);
+    return this.#copyForDemand(
+      rates.map(([resource]) => resource),
+      now / 1000,
+    );
+  }
+
+  /** Replaces all announcements; `start`: when demand begins. Returns the resources to copy now. */
+  announce(announced: readonly (ReportedDemand & { readonly start: number })[], now: number): CopyRequest[] {
+    const demand = announced.map(({ key16, size, reporter, requests, start }) => ({
+      resource: this.#use(key16, size),
+      reporter: hash32(reporter),
+      requests,
+      start: start / 1000,
+    }));
+    return this.#order(this.#worth.announce(demand, now / 1000), now / 1000);
+  }
+
+  /** Counts a burst that another PoP reports. Returns the copy to make. */
+  burst({ key16, size, reporter, requests }: ReportedDemand, now: number): CopyRequest[] {
+    const order = this.#worth.burst(this.#use(key16, size), hash32(reporter), requests, now / 1000);
+    return order ? this.#order([order], now / 1000) : [];
+  }
+
+  /** Whether a client of any PoP is expected to request the resource within `periodMs`. */
+  isExpectedWithin(key16: Key16, periodMs: number, now: number): boolean {
+    const resource = this.#numbers.find(key16);
+    return resource !== undefined && this.#lastRequests.recursWithin(resource, periodMs / 1000, now / 1000);
+  }
+
+  /** Returns the copy to make because a client received content that refers to `part`. */
+  part(part: Part, now: number): CopyRequest[] {
+    const { key16, kind, site } = part;
+    const order = this.#worth.part(this.#use(key16, 0, site), kind, hash32(site));
+    return this.#order(order ? [order] : [], now / 1000).map((request) => ({ ...request, part }));
+  }
+
+  /** Whether a copy of the resource was ordered and has not arrived yet. */
+  isOrdered(key16: Key16): boolean {
+    return this.#ordered.has(key16);
+  }
+
+  /** Whether the resource was copied, and no request for it has been counted yet. */
+  isUnusedCopy(key16: Key16): boolean {
+    const resource = this.#numbers.find(key16);
+    return resource !== undefined && this.#worth.copies.get(resource) !== undefined;
+  }
+
+  /** Expected time to the first byte if the resource were not stored here, ms. */
+  missMs(key16: Key16, site: SiteId): number {
+    const resource = this.#numbers.find(key16);
+    const peer = resource === undefined ? undefined : this.#nearestPeer(resource);
+    return (peer ?? this.#originOf(site)).firstByteMs;
+  }
+
+  /** Whether the resource is a sliced file that a copy could complete. */
+  isPartial(key16: Key16): boolean {
+    return this.#stored.lacksSlices?.(key16, COPY_SHARE_MAX * this.#stored.budgetBytes) ?? false;
+  }
+
+  /**
+   * Returns how many bytes a copy takes from the start of a sliced file. Demand at an edge has the size of the head,
+   * because slices have their own. Demand from a log has the size of the response.
+   */
+  extentOf({ kind, part, size }: CopyRequest): number {
+    return kind === 'announcement' || part ? Math.floor(COPY_SHARE_MAX * this.#stored.budgetBytes) : size;
+  }
+
+  /** Records that an ordered copy was stored. `copiedBytes` includes the slices that were copied with a head. */
+  copied(key16: Key16, size: number, now: number, copiedBytes = size): void {
+    this.#ordered.delete(key16);
+    const resource = this.#numbers.find(key16);
+    if (resource === undefined) return;
+    this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, size);
+    this.#worth.arrived(resource, now / 1000, copiedBytes);
+  }
+
+  /** Records that an ordered copy failed. */
+  notCopied(key16: Key16): void {
+    this.#ordered.delete(key16);
+    const resource = this.#numbers.find(key16);
+    if (resource !== undefined) this.#worth.copies.cancelled(resource);
+  }
+
+  /** Returns the state to keep across restarts. See `takeSnapshot`. */
+  save(now: number): Generator<undefined, WorthSnapshot> {
+    return takeSnapshot(this.#state, now / 1000);
+  }
+
+  /** Continues from a snapshot. Throws `STORE_CORRUPT` and changes nothing if it is damaged. */
+  restore(saved: unknown): void {
+    const { unused } = restoreSnapshot(this.#state, saved);
+    for (const [key16, resource] of this.#numbers) this.#byTag.set(tagOf(key16), resource);
+    for (const { resource } of unused) if (!this.#isStored(resource)) this.#worth.copies.evicted(resource);
+  }
+
+  /** Cancels all copies that have not arrived yet. */
+  cancelOrders(): void {
+    for (const key16 of this.#ordered) this.notCopied(key16);
+  }
+
+  /** Returns the factors of a resource's worth, or undefined if it is not tracked. */
+  explain(key16: Key16, now: number): WorthExplanation | undefined {
+    const resource = this.#numbers.find(key16);
+    if (resource === undefined) return undefined;
+    const copy = this.#worth.explainCopy(resource, now / 1000);
+    return {
+      requestsPerHour: 3_600 * this.#worth.expected(resource, now / 1000),
+      savedMs: this.#worth.savedMs(resource),
+      bytes: this.#sizes[resource] ?? 0,
+      worth: this.#worth.savedPerByte(resource, now / 1000),
+      lastEvicted: this.#lastEvicted,
+      copy: copy.refusal === 'stored' ? undefined : copy,
+    };
+  }
+
+  /** Latency that a stored byte of an entry saves, ms per second. */
+  ofEntry({ tag, bytes, uses }: EntrySummary, now: number): number {
+    const resource = this.#byTag.get(tag);
+    if (resource === undefined) return (UNTRACKED_WORTH * (uses + 1)) / bytes;
+    return this.#worth.worth(resource, now / 1000);
+  }
+
+  /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
+  of(
+    { key16, slice }: { readonly key16: Key16; readonly slice?: SlicePlace | undefined },
+    now: number,
+  ): number {
+    if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
+    const resource = this.#numbers.find(key16);
+    const own = resource === undefined ? 0 : this.#worth.worth(resource, now / 1000);
+    return slice ? own + this.#inherited(slice, now) : own;
+  }
+
+  /** Returns the worth that a slice has from the demand for its file. The later the slice, the fewer clients reach it. */
+  #inherited({ file, index, receivedAt }: SlicePlace, now: number): number {
+    const resource = this.#numbers.find(file);
+    if (resource === undefined) return 0;
+    const perByte = this.#worth.worth(resource, now / 1000);
+    if (perByte === Number.POSITIVE_INFINITY) return perByte;
+    const share = 2 ** (Math.min(0, receivedAt - now) / INHERITED_HALF_LIFE_MS) / (index + 1);
+    return share * perByte * Math.min(1, (this.#sizes[resource] ?? 0) / SLICE_BYTES);
+  }
+
+  stored({ key16, size, site, source }: Replica, now: number): void {
+    this.#storedAt[this.#use(key16, size, site)] = now;
+    if (source === 'client') this.#uncounted.add(key16);
+  }
+
+  evicted(tag: number, now: number): void {
+    const resource = this.#byTag.get(tag);
+    this.#lastEvicted = resource === undefined ? 0 : this.#worth.savedPerByte(resource, now / 1000);
+    if (resource === undefined) return;
+    this.#worth.evicted(resource, (this.#storedAt[resource] || now) / 1000, now / 1000);
+  }
+
+  get #state(): WorthState {
+    return { numbers: this.#numbers, sizes: this.#sizes, cluster: this.#cluster, worth: this.#worth };
+  }
+
+  #use(key16: Key16, size: number, site?: SiteId): number {
+    const resource = this.#numbers.use(key16);
+    this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, size);
+    if (site !== undefined) this.#sites[resource] = site;
+    this.#byTag.set(tagOf(key16), resource);
+    return resource;
+  }
+
+  /** Orders one copy after the other, because each lowers the trust in the next. */
+  #copyForDemand(resources: readonly number[], now: number): CopyRequest[] {
+    const sites = new Set(resources.map((resource) => this.#sites[resource]));
+    for (const site of sites) if (site !== undefined && !this.isTarget(site)) sites.delete(site);
+    return resources.flatMap((resource) => {
+      if (!sites.has(this.#sites[resource])) return [];
+      const order = this.#worth.demandElsewhere(resource, now);
+      return order ? this.#order([order], now) : [];
+    });
+  }
+
+  #order(orders: readonly CopyOrder[], now: number): CopyRequest[] {
+    return orders.flatMap((order) => {
+      const { resource, kind, chance } = order;
+      const key16 = this.#numbers.keyOf(resource);
+      // Two PoPs may have announced the same resource.
+      if (key16 === undefined || this.#ordered.has(key16)) return [];
+      this.#ordered.add(key16);
+      this.#worth.copied(order, now);
+      const size = this.#sizes[resource] ?? 0;
+      return [{ key16, kind, size, value: Math.ceil((MILLI * chance * 2 ** 20) / (size + 1)) }];
+    });
+  }
+
+  #mayPrefetch({ resource }: CopyOrder): boolean {
+    const site = this.#sites[resource];
+    return site === undefined || this.prefetches(site);
+  }
+
+  #isStored(resource: number): boolean {
+    const key16 = this.#numbers.keyOf(resource);
+    return key16 === undefined || this.#ordered.has(key16) || this.#stored.has(key16);
+  }
+
+  #nearestPeer(resource: number): Source | undefined {
+    const key16 = this.#numbers.keyOf(resource);
+    if (key16 === undefined) return undefined;
+    let nearest: Source | undefined;
+    for (const { pop } of this.#peers.holders(key16)) {
+      const peer = this.#sourceTimes(pop, PEER_MS);
+      if (!nearest || peer.firstByteMs < nearest.firstByteMs) nearest = peer;
+    }
+    return nearest;
+  }
+
+  #originOf(site: SiteId | undefined): Source {
+    const { firstByteMs, byteMs } = this.#sourceTimes(site, ORIGIN_MS);
+    return { firstByteMs, byteMs, price: site === undefined ? 0 : this.originPriceOf(site) };
+  }
+
+  #sourceTimes(source: PopId | SiteId | undefined, firstByteMs: number): Source {
+    const measured = source === undefined ? undefined : this.fetchTimes.of(source);
+    return { firstByteMs: measured?.firstByteMs ?? firstByteMs, byteMs: measured?.byteMs ?? BYTE_MS };
+  }
+
+  #randomStored(): number | undefined {
+    const entry = this.#stored.random();
+    return entry && this.#byTag.get(entry.tag);
+  }
+}
