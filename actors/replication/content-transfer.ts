@@ -151,7 +151,7 @@ export class ContentTransfer {
         signal,
         forwardable,
       );
-      fetchTimes.transfer(source, length, ms);
+      fetchTimes.peerTransfer(source, length, ms);
       assembler.written(index);
       transfer.arrived(index);
       this.#receivedBytes += length;

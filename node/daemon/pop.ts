@@ -249,6 +249,7 @@ function createPuller(
 ): Puller {
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
+  fetchTimes.roundTripTo = (pop) => peers.roundTripMs(pop);
   const { purges, signatures } = store;
   const offers = new OfferValidator({
     sites,

@@ -1,5 +1,6 @@
 import { ClusterDemand } from '../../protocol/placement/cluster-demand.ts';
 import { leastWorth } from '../../protocol/placement/least-worth.ts';
+import { peerSource, type Source } from '../../protocol/placement/miss-cost.ts';
 import { weightsOf } from '../../protocol/placement/rate-weights.ts';
 import { Worth } from '../../protocol/placement/worth.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
@@ -23,8 +24,10 @@ export class PresagePolicy implements Policy {
     const { trace, options } = replay;
     const capacity = trace.sizes.length;
     const random = seededRandom(pop + 1);
-    const origin = {
+    const origin: Source = {
+      kind: 'origin',
       firstByteMs: options.originMs,
+      roundTripMs: 0,
       byteMs: 1000 / options.fetchRate,
       price: options.originPrice ?? 0,
     };
@@ -38,8 +41,8 @@ export class PresagePolicy implements Policy {
         isStored: (resource) => replay.has(pop, resource),
         sizeOf: (resource) => trace.sizes[resource] ?? 0,
         nearestPeer: (resource) => {
-          const firstByteMs = replay.peerMs(pop, resource);
-          return firstByteMs === undefined ? undefined : { firstByteMs, byteMs: origin.byteMs };
+          const roundTripMs = replay.peerMs(pop, resource);
+          return roundTripMs === undefined ? undefined : peerSource(roundTripMs, origin.byteMs);
         },
         originOf: () => origin,
         storage: options.storage,

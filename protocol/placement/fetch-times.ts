@@ -1,40 +1,106 @@
 import { BoundedMap } from '../bounded-map.ts';
 import type { PopId, SiteId } from '../ids.ts';
+import { peerSource, type Source, transferMs } from './miss-cost.ts';
 
 /** Weight of the newest fetch in the moving averages. */
 const STEP = 0.1;
-/** Minimum body size for measuring the transfer rate, bytes. Shorter bodies arrive together with the header. */
-const RATED_BYTES_MIN = 64 * 1024;
+/** Minimum body size for measuring the rate, bytes. The time of a shorter body shows the round trip instead. */
+const RATED_BYTES_MIN = 512 * 1024;
+/** Defaults for sources without measurements, ms. */
+const PEER_MS = 50;
+const ORIGIN_MS = 200;
+/** Time per byte at 200 Mbit/s, ms. Faster sources count as equal, because few clients could tell them apart. */
+const BYTE_MS_MIN = 1 / 25_000;
+/** Failures in a row after which an origin counts as taking `FAILING_MS`, until it responds again. */
+const FAILURES_MAX = 2;
+const FAILING_MS = 10_000;
 const SOURCES_MAX = 4_096;
 
-/** Moving averages of one source, ms; undefined until there is a measurement. */
+/** Moving averages of one source; undefined until there is a measurement. */
 interface SourceTimes {
   readonly firstByteMs?: number;
-  /** Transfer time per byte. */
+  /** What each doubling of an origin's window takes. It is below the round trip if connections stay warm. */
+  readonly roundTripMs?: number;
+  /** Transfer time per byte, without that of the slow start. */
   readonly byteMs?: number;
+  /** Size of an origin's bodies. */
+  readonly bytes?: number;
 }
 
 /** How fast this PoP receives content from each other PoP and from the origin of each site. */
 export class FetchTimes {
+  /** Returns the measured round trip to another PoP, ms. */
+  roundTripTo: (pop: PopId) => number | undefined = () => undefined;
   readonly #sources = new BoundedMap<PopId | SiteId, SourceTimes>(SOURCES_MAX);
+  readonly #responses = new BoundedMap<PopId | SiteId, number>(SOURCES_MAX);
+  readonly #failures = new BoundedMap<PopId | SiteId, number>(SOURCES_MAX);
 
   of(source: PopId | SiteId): SourceTimes {
     return this.#sources.get(source) ?? {};
   }
 
+  /** Describes a PoP by its pings, which stay current while it is not used. */
+  peer(pop: PopId): Source {
+    return peerSource(this.roundTripTo(pop) ?? PEER_MS, Math.max(BYTE_MS_MIN, this.of(pop).byteMs ?? 0));
+  }
+
+  /** Returns the nearest of some PoPs. */
+  nearest(pops: readonly PopId[]): Source | undefined {
+    let nearest: Source | undefined;
+    for (const pop of pops) {
+      const peer = this.peer(pop);
+      if (!nearest || peer.roundTripMs < nearest.roundTripMs) nearest = peer;
+    }
+    return nearest;
+  }
+
+  origin(site: SiteId | undefined, price = 0): Source {
+    const { firstByteMs = ORIGIN_MS, roundTripMs = firstByteMs, byteMs = 0 } = site ? this.of(site) : {};
+    const isFailing = site !== undefined && (this.#failures.get(site) ?? 0) >= FAILURES_MAX;
+    return {
+      kind: 'origin',
+      firstByteMs: isFailing ? Math.max(FAILING_MS, firstByteMs) : firstByteMs,
+      roundTripMs: Math.min(roundTripMs, firstByteMs),
+      byteMs: Math.max(BYTE_MS_MIN, byteMs),
+      price,
+    };
+  }
+
   /** Records the time from a request to the first byte of the response, ms. */
   firstByte(source: PopId | SiteId, ms: number): void {
-    const before = this.of(source);
-    this.#sources.set(source, { ...before, firstByteMs: mean(before.firstByteMs, ms) });
+    const responses = (this.#responses.get(source) ?? 0) + 1;
+    this.#responses.set(source, responses);
+    this.#failures.delete(source);
+    // The first response includes a handshake, which must not dominate the average for long.
+    this.#record(source, 'firstByteMs', ms, Math.max(STEP, 1 / responses));
   }
 
-  /** Records the time from the first byte to the last one, ms. */
-  transfer(source: PopId | SiteId, bytes: number, ms: number): void {
-    const before = this.of(source);
-    if (bytes >= RATED_BYTES_MIN)
-      this.#sources.set(source, { ...before, byteMs: mean(before.byteMs, ms / bytes) });
+  /** Records that an origin has not responded, or with an error of its own. */
+  failed(site: SiteId): void {
+    this.#failures.set(site, (this.#failures.get(site) ?? 0) + 1);
+  }
+
+  /** Records the time from the first byte of a peer's body to the last one, ms. */
+  peerTransfer(pop: PopId, bytes: number, ms: number): void {
+    if (bytes >= RATED_BYTES_MIN) this.#rate(pop, this.peer(pop), bytes, ms);
+  }
+
+  /** Records the time from the first byte of an origin's body to the last one, ms. */
+  transfer(site: SiteId, bytes: number, ms: number): void {
+    this.#record(site, 'bytes', bytes);
+    const roundTrips = transferMs({ kind: 'origin', roundTripMs: 1, byteMs: 0 }, bytes);
+    if (bytes >= RATED_BYTES_MIN) this.#rate(site, this.origin(site), bytes, ms);
+    else if (roundTrips > 0) this.#record(site, 'roundTripMs', ms / roundTrips);
+  }
+
+  #rate(id: PopId | SiteId, source: Source, bytes: number, ms: number): void {
+    const slowStartMs = transferMs({ ...source, byteMs: 0 }, bytes);
+    this.#record(id, 'byteMs', Math.max(0, ms - slowStartMs) / bytes);
+  }
+
+  #record(source: PopId | SiteId, field: keyof SourceTimes, newest: number, step = STEP): void {
+    const times = this.of(source);
+    const before = times[field] ?? newest;
+    this.#sources.set(source, { ...times, [field]: before + step * (newest - before) });
   }
 }
-
-const mean = (before: number | undefined, newest: number): number =>
-  before === undefined ? newest : before + STEP * (newest - before);

@@ -9,15 +9,12 @@ import { ClusterDemand } from './cluster-demand.ts';
 import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type PartKind } from './copies.ts';
 import { FetchTimes } from './fetch-times.ts';
 import { LastRequests } from './last-requests.ts';
+import { type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
 import { ResourceNumbers } from './resource-numbers.ts';
-import { COPY_SHARE_MAX, type CopyExplanation, type CopyOrder, type Source, Worth } from './worth.ts';
+import { COPY_SHARE_MAX, type CopyExplanation, type CopyOrder, Worth } from './worth.ts';
 import { restoreSnapshot, takeSnapshot, type WorthSnapshot, type WorthState } from './worth-snapshot.ts';
 
-/** Defaults for sources without measurements: time to first byte, ms, and time per byte at 10 MiB/s. */
-const PEER_MS = 50;
-const ORIGIN_MS = 200;
-const BYTE_MS = 1000 / (10 * 2 ** 20);
 /** Summaries carry the sums of `RateWeights` as integers, in thousandths. */
 const MILLI = 1000;
 
@@ -308,7 +305,8 @@ export class ReplicaWorth {
   missMs(key16: Key16, site: SiteId): number {
     const resource = this.#numbers.find(key16);
     const peer = resource === undefined ? undefined : this.#nearestPeer(resource);
-    return (peer ?? this.#originOf(site)).firstByteMs;
+    const size = resource === undefined ? 0 : (this.#sizes[resource] ?? 0);
+    return sourceOfMiss(peer, this.#originOf(site), size).firstByteMs;
   }
 
   /** Whether the resource is a sliced file that a copy could complete. */
@@ -460,23 +458,11 @@ export class ReplicaWorth {
 
   #nearestPeer(resource: number): Source | undefined {
     const key16 = this.#numbers.keyOf(resource);
-    if (key16 === undefined) return undefined;
-    let nearest: Source | undefined;
-    for (const { pop } of this.#peers.holders(key16)) {
-      const peer = this.#sourceTimes(pop, PEER_MS);
-      if (!nearest || peer.firstByteMs < nearest.firstByteMs) nearest = peer;
-    }
-    return nearest;
+    return key16 && this.fetchTimes.nearest(this.#peers.holders(key16).map(({ pop }) => pop));
   }
 
   #originOf(site: SiteId | undefined): Source {
-    const { firstByteMs, byteMs } = this.#sourceTimes(site, ORIGIN_MS);
-    return { firstByteMs, byteMs, price: site === undefined ? 0 : this.originPriceOf(site) };
-  }
-
-  #sourceTimes(source: PopId | SiteId | undefined, firstByteMs: number): Source {
-    const measured = source === undefined ? undefined : this.fetchTimes.of(source);
-    return { firstByteMs: measured?.firstByteMs ?? firstByteMs, byteMs: measured?.byteMs ?? BYTE_MS };
+    return this.fetchTimes.origin(site, site === undefined ? 0 : this.originPriceOf(site));
   }
 
   #randomStored(): number | undefined {

@@ -3,6 +3,7 @@ import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
 import { Copies, type CopyKind, type PartKind } from './copies.ts';
 import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
+import { costMs, fetchMs, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
 
 /** Metadata of a stored response, bytes. */
@@ -42,18 +43,6 @@ const DOUBTED_MAX = 4_096;
 
 /** Time until which an unused copy is not evicted, s. */
 const protectionOf = (kind: CopyKind, now: number): number => (kind === 'demand' ? 0 : now + VISIT_S);
-
-/** How long it takes to fetch from another PoP or from an origin, ms. */
-export interface Source {
-  readonly firstByteMs: number;
-  /** Time that each byte takes. */
-  readonly byteMs: number;
-  /** Price of a MiB, for traffic that costs money; see `Site.originPrice`. */
-  readonly price?: number;
-}
-
-/** Returns the price of `size` bytes from a source, ms. */
-const priceOf = ({ price = 0 }: Source, size: number): number => (price * size) / 2 ** 20;
 
 /** The policy's view of the storage of this PoP and its peers. */
 export interface Surroundings {
@@ -310,14 +299,9 @@ export class Worth {
     const { surroundings } = this.#options;
     const size = surroundings.sizeOf(resource);
     const peer = surroundings.nearestPeer(resource);
-    if (peer) return peer.firstByteMs + size * peer.byteMs;
     const origin = surroundings.originOf(resource);
-    return (
-      origin.firstByteMs +
-      LAST_COPY_MS +
-      (1 + LAST_COPY_TRANSFERS) * size * origin.byteMs +
-      priceOf(origin, size)
-    );
+    const lastCopyMs = peer ? 0 : LAST_COPY_MS + LAST_COPY_TRANSFERS * size * origin.byteMs;
+    return costMs(sourceOfMiss(peer, origin, size), size) + lastCopyMs;
   }
 
   /** Records an eviction. `storedAt`: when the replica was stored, s. */
@@ -348,11 +332,12 @@ export class Worth {
     if (chance < (peer ? PEER_CHANCE_MIN : ORIGIN_CHANCE_MIN)) return 'unlikely';
     const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind);
     if (unused + size > surroundings.storage * COPY_SHARE_MAX) return 'too-large';
-    const source = peer ?? surroundings.originOf(resource);
-    const savedMs = source.firstByteMs + size * source.byteMs;
+    const origin = surroundings.originOf(resource);
+    const savedMs = fetchMs(sourceOfMiss(peer, origin, size), size);
     const unusedMs = size * (this.isOffPeak ? OFF_PEAK_UNUSED_BYTE_MS : UNUSED_BYTE_MS);
     // If the copy is used, the price of its traffic would have been paid anyway.
-    const pays = chance * savedMs >= unusedMs * (1 - 2 * chance) + priceOf(source, size) * (1 - chance);
+    const pays =
+      chance * savedMs >= unusedMs * (1 - 2 * chance) + priceOf(peer ?? origin, size) * (1 - chance);
     return pays ? undefined : 'not-worth-its-bytes';
   }
 

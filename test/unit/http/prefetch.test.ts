@@ -83,7 +83,7 @@ describe('Trust in parts', () => {
       sizeOf: () => 0,
       nearestPeer: () => undefined,
       randomStored: () => undefined,
-      originOf: () => ({ firstByteMs: 100, byteMs: 0 }),
+      originOf: () => ({ kind: 'origin' as const, firstByteMs: 100, roundTripMs: 0, byteMs: 0 }),
       storage: 1e9,
     };
     const worth = new Worth({ pop: 1, capacity: 1001, cluster: new ClusterDemand(1001), surroundings });

@@ -1,16 +1,18 @@
 import { describe, expect, it } from 'vitest';
-import type { SiteId } from '../../../protocol/ids.ts';
+import type { PopId, SiteId } from '../../../protocol/ids.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
 import { CompanionCounts } from '../../../protocol/placement/companion-counts.ts';
 import { Copies } from '../../../protocol/placement/copies.ts';
 import { DecayingCounts, SPEEDS } from '../../../protocol/placement/decaying-counts.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import type { Source } from '../../../protocol/placement/miss-cost.ts';
 import { RATES, RateWeights, weightsOf } from '../../../protocol/placement/rate-weights.ts';
 import { ResourceNumbers } from '../../../protocol/placement/resource-numbers.ts';
 import { type Surroundings, Worth } from '../../../protocol/placement/worth.ts';
 
 const MIB = 2 ** 20;
-const PEER = { firstByteMs: 30, byteMs: 1 / 10_000 };
+const PEER: Source = { kind: 'peer', firstByteMs: 30, roundTripMs: 0, byteMs: 1 / 10_000 };
+const ORIGIN: Source = { ...PEER, kind: 'origin', firstByteMs: 200 };
 /** Number of the PoP that announces demand. */
 const ANNOUNCER = 2;
 
@@ -26,7 +28,7 @@ function createWorth(surroundings: Partial<Surroundings> = {}) {
       isStored: () => false,
       sizeOf: () => 1_024,
       nearestPeer: () => PEER,
-      originOf: () => ({ firstByteMs: 200, byteMs: 1 / 10_000 }),
+      originOf: () => ORIGIN,
       storage: MIB,
       randomStored: () => undefined,
       ...surroundings,
@@ -70,6 +72,15 @@ describe('Worth', () => {
     expect(announce(priced(0), { requests: 1 }, 900)).toHaveLength(1);
     expect(announce(priced(1_000), { requests: 1 }, 900)).toHaveLength(0);
     expect(announce(priced(1_000), { requests: 10 }, 900)).toHaveLength(1);
+  });
+
+  it('values a replica by the source that a miss would use', () => {
+    const savedMs = (roundTripMs: number) =>
+      createWorth({ nearestPeer: () => ({ ...PEER, firstByteMs: roundTripMs, roundTripMs }) }).worth.savedMs(
+        7,
+      );
+    expect(savedMs(100)).toBeCloseTo(100, 0);
+    expect(savedMs(400)).toBeCloseTo(200, 0);
   });
 
   it('ranks frequent, small and rare content above the rest', () => {
@@ -266,16 +277,45 @@ describe('Copies', () => {
 });
 
 describe('FetchTimes', () => {
-  it('keeps moving averages per source, measuring the rate only for long bodies', () => {
+  const site = 'www' as SiteId;
+
+  it('soon forgets the handshake of the first response', () => {
     const times = new FetchTimes();
-    const site = 'www' as SiteId;
-    times.firstByte(site, 100);
-    times.firstByte(site, 200);
-    times.transfer(site, 1_000, 900);
-    expect(times.of(site)).toEqual({ firstByteMs: 110 });
-    times.transfer(site, MIB, MIB / 1_000);
-    expect(times.of(site).byteMs).toBe(0.001);
+    for (const ms of [200, 100, 100, 100]) times.firstByte(site, ms);
+    expect(times.origin(site).firstByteMs).toBeCloseTo(125);
     expect(times.of('img' as SiteId)).toEqual({});
+  });
+
+  it('learns the round trip of an origin from short bodies, and its rate from long ones', () => {
+    const times = new FetchTimes();
+    times.firstByte(site, 500);
+    times.transfer(site, 1_000, 900);
+    expect(times.origin(site).roundTripMs).toBe(500);
+    times.transfer(site, 100_000, 40);
+    times.transfer(site, MIB, 6 * 20 + MIB / 1_000);
+    expect(times.origin(site)).toMatchObject({
+      firstByteMs: 500,
+      roundTripMs: 20,
+      byteMs: expect.closeTo(0.001, 6),
+    });
+  });
+
+  it('takes a failing origin to be slow, until it responds again', () => {
+    const times = new FetchTimes();
+    times.firstByte(site, 50);
+    times.failed(site);
+    expect(times.origin(site).firstByteMs).toBe(50);
+    times.failed(site);
+    expect(times.origin(site).firstByteMs).toBeGreaterThan(5_000);
+    times.firstByte(site, 50);
+    expect(times.origin(site).firstByteMs).toBe(50);
+  });
+
+  it('finds the nearest PoP by its pings', () => {
+    const times = new FetchTimes();
+    times.roundTripTo = Number;
+    expect(times.nearest(['90', '40', '70'] as PopId[])?.roundTripMs).toBe(40);
+    expect(times.nearest([])).toBeUndefined();
   });
 });
 

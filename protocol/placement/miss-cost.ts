@@ -1,0 +1,70 @@
+import { CHUNK_BYTES } from '../ports/blobs.ts';
+
+/**
+ * Bytes that a source sends in its first round trip. After a pause, TCP starts again with ten segments (RFC 6928). The
+ * connections between PoPs keep their window.
+ */
+const FIRST_WINDOW_BYTES = { origin: 14_480, peer: 128 * 1024 } as const;
+/** Time that a PoP needs to read and sign a replica, and the other one to check it, ms. */
+const PEER_WORK_MS = 3;
+/** Round trip that no client notices, ms. Below it, measurements differ by noise, so the origin is always spared. */
+const NEAR_MS = 10;
+/** Share of the origin's time that a client may wait longer, if that can spare the origin a request. */
+const PATIENCE = 0.1;
+
+/** Another PoP or an origin, as a PoP sees it. Times are ms. */
+export interface Source {
+  readonly kind: 'origin' | 'peer';
+  /** Time from a request to the first byte of the response. */
+  readonly firstByteMs: number;
+  readonly roundTripMs: number;
+  /** Time that each byte takes at the full rate of the path. */
+  readonly byteMs: number;
+  /** Price of a MiB, for traffic that costs money; see `Site.originPrice`. */
+  readonly price?: number;
+}
+
+export const peerSource = (roundTripMs: number, byteMs: number): Source => ({
+  kind: 'peer',
+  firstByteMs: roundTripMs + PEER_WORK_MS,
+  roundTripMs,
+  byteMs,
+});
+
+/** Returns the time from the first byte of a body to its last one, ms. The window doubles until it fills the path. */
+export function transferMs({ kind, roundTripMs, byteMs }: Omit<Source, 'firstByteMs'>, size: number): number {
+  let ms = 0;
+  let left = size;
+  for (let window = FIRST_WINDOW_BYTES[kind]; window < left && window * byteMs < roundTripMs; window *= 2) {
+    ms += roundTripMs;
+    left -= window;
+  }
+  return ms + left * byteMs;
+}
+
+/** Returns the expected time of a miss until its last byte, ms. A peer's first reply holds at most one chunk. */
+export function fetchMs(source: Source, size: number): number {
+  const secondRequestMs = source.kind === 'peer' && size > CHUNK_BYTES ? source.roundTripMs : 0;
+  return source.firstByteMs + secondRequestMs + transferMs(source, size);
+}
+
+/** Returns the price of `size` bytes from a source, ms. */
+export const priceOf = ({ price = 0 }: Source, size: number): number => (price * size) / 2 ** 20;
+
+/** Returns the time of a miss plus the price of its bytes, ms. */
+export const costMs = (source: Source, size: number): number => fetchMs(source, size) + priceOf(source, size);
+
+/** Returns how much longer than for the origin a client may wait to spare it, ms. */
+const allowanceMs = (origin: Source, size: number): number =>
+  PATIENCE * fetchMs(origin, size) + priceOf(origin, size);
+
+/** Returns the source of a miss, given the nearest PoP that stores the response. */
+export function sourceOfMiss(holder: Source | undefined, origin: Source, size: number): Source {
+  if (!holder) return origin;
+  const delayMs = fetchMs(holder, size) - fetchMs(origin, size);
+  return holder.roundTripMs <= NEAR_MS || delayMs <= allowanceMs(origin, size) ? holder : origin;
+}
+
+/** Whether a miss waits for the home PoP to say who fetches the file. If not, it goes to the origin in the meantime. */
+export const waitsForHome = (roundTripMs: number, origin: Source, size: number): boolean =>
+  roundTripMs <= Math.max(NEAR_MS, allowanceMs(origin, size));
