@@ -2,95 +2,71 @@ import { createPrivateKey, hkdfSync, type KeyObject } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
-import { type AccessKey, type Charter, type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
+import type { AccessKey, Charter, Site } from '../../protocol/charter/charter.ts';
+import { SITES_MAX } from '../../protocol/charter/features.ts';
 import { minuteOf } from '../../protocol/charter/hours.ts';
-import { COMMITTEE_MAX, COMMITTEE_SIZE } from '../../protocol/charter/terms.ts';
+import { duration, listOf, readBy, textLike } from '../../protocol/charter/rule-settings.ts';
+import { COMMITTEE_MAX, COMMITTEE_SIZE, EPOCH_MAX_MS, EPOCH_MIN_MS } from '../../protocol/charter/terms.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
-import type { RegionId, SiteId } from '../../protocol/ids.ts';
+import type { RegionId } from '../../protocol/ids.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
-import { parseDuration, parseRate } from '../config/units.ts';
+import { parseNetwork } from '../../protocol/networks.ts';
+import { parseRate, printDuration } from '../config/units.ts';
+import { readSite, type WrittenAccessKey } from './site-toml.ts';
+import { readTable } from './toml-issues.ts';
 
-const hex32 = v.pipe(v.string(), v.regex(/^[0-9a-fA-F]{64}$/, '64 hex digits'));
-const texts = v.array(v.string());
-/** A number with a unit. */
-const quantity = (read: (raw: unknown) => number) =>
-  v.pipe(
-    v.union([v.string(), v.number()]),
-    v.rawTransform(({ dataset, addIssue, NEVER }) => {
-      try {
-        return read(dataset.value);
-      } catch (error) {
-        addIssue({ message: (error as Error).message });
-        return NEVER;
-      }
-    }),
-  );
-const duration = quantity(parseDuration);
-const budget = v.optional(v.pipe(quantity(parseRate), v.minValue(1024, 'at least 1KiB/s')));
+const region = textLike(/^[a-z0-9][a-z0-9-]{0,31}$/, 'at most 32 lower-case letters, digits and hyphens');
+const whole = (min: number, max = Number.MAX_SAFE_INTEGER) =>
+  v.pipe(v.number(), v.safeInteger(), v.minValue(min), v.maxValue(max));
+const budget = v.optional(v.pipe(readBy(parseRate), v.minValue(1024, 'expected at least "1KiB/s"')));
+const cidr = readBy((raw) => {
+  try {
+    parseNetwork(raw as string);
+    return raw as string;
+  } catch {
+    throw new Error('expected a network such as "192.0.2.0/24"');
+  }
+});
 const dailyWindow = v.pipe(
   v.string(),
-  v.regex(/^([01]\d|2[0-3]):[0-5]\d-(([01]\d|2[0-3]):[0-5]\d|24:00)$/, 'a window such as "23:00-06:00"'),
+  v.regex(
+    /^([01]\d|2[0-3]):[0-5]\d-(([01]\d|2[0-3]):[0-5]\d|24:00)$/,
+    'expected a window such as "23:00-06:00"',
+  ),
   v.transform((text) => [minuteOf(text.slice(0, 5)), minuteOf(text.slice(6))] as const),
 );
 const regionHours = v.strictObject({
   timeZone: v.optional(v.string(), 'UTC'),
-  offPeak: v.optional(v.array(dailyWindow), []),
+  offPeak: v.optional(listOf(dailyWindow, 24), []),
   peakBudget: budget,
   offPeakBudget: budget,
 });
-const normalise = v.strictObject({
-  dropParameters: v.optional(texts, []),
-  sortParameters: v.optional(v.boolean(), false),
-  ignoreQuery: v.optional(v.boolean(), false),
-});
-const site = v.strictObject({
-  id: v.string(),
-  hosts: texts,
-  origin: v.string(),
-  originHost: v.optional(v.string()),
-  originPrice: v.optional(duration),
-  secret: v.optional(hex32),
-  normalise: v.optional(normalise, {}),
-  allow: v.optional(texts, ['*']),
-  verify: v.exactOptional(v.picklist(VERIFY_RULES)),
-  httpsRedirect: v.exactOptional(v.boolean()),
-  clientAddress: v.exactOptional(v.boolean()),
-  shareCookies: v.exactOptional(v.boolean()),
-  private: v.optional(v.boolean(), false),
-  accessKeys: v.optional(
-    v.array(
-      v.union([
-        v.string(),
-        v.strictObject({
-          id: v.string(),
-          secret: v.pipe(v.string(), v.regex(/^([0-9a-fA-F]{2}){32,64}$/, '64 to 128 hex digits')),
-        }),
-        v.strictObject({ id: v.string(), publicKey: hex32 }),
-      ]),
-    ),
-  ),
-  shield: v.optional(v.picklist(['home', 'off']), 'home'),
-  prefetch: v.optional(v.boolean(), true),
-  cutOff: v.optional(v.picklist(['serve-stale', 'revalidate']), 'serve-stale'),
-  zone: v.optional(v.string()),
-});
 /** The charter as an operator writes it in TOML. */
 const schema = v.strictObject({
-  version: v.pipe(v.number(), v.safeInteger(), v.minValue(1)),
-  epoch: v.optional(duration, '30s'),
-  horizon: v.optional(duration, '2h'),
-  committee: v.optional(
-    v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(COMMITTEE_MAX)),
-    COMMITTEE_SIZE,
+  version: whole(1),
+  epoch: v.optional(
+    v.pipe(
+      duration,
+      v.check(
+        (ms) => ms >= EPOCH_MIN_MS && ms <= EPOCH_MAX_MS,
+        `expected "${printDuration(EPOCH_MIN_MS)}" to "${printDuration(EPOCH_MAX_MS)}"`,
+      ),
+    ),
+    '30s',
   ),
-  regions: v.pipe(texts, v.minLength(1)),
-  defaultRegion: v.optional(v.string()),
-  distances: v.optional(v.record(v.string(), v.record(v.string(), v.number())), {}),
-  countries: v.optional(v.record(v.string(), v.string()), {}),
-  networks: v.optional(v.array(v.strictObject({ cidr: v.string(), region: v.string() })), []),
-  hours: v.optional(v.record(v.string(), regionHours), {}),
-  sites: v.optional(v.array(site), []),
+  horizon: v.optional(v.pipe(duration, v.minValue(1000, 'expected at least "1s"')), '2h'),
+  committee: v.optional(whole(0, COMMITTEE_MAX), COMMITTEE_SIZE),
+  regions: v.pipe(listOf(region), v.minLength(1, 'expected at least one region')),
+  defaultRegion: v.optional(region),
+  distances: v.optional(v.record(region, v.record(v.string(), whole(0, 60_000))), {}),
+  countries: v.optional(
+    v.record(textLike(/^[A-Z]{2}$/, 'a country code in capitals, such as DE'), region),
+    {},
+  ),
+  networks: v.optional(listOf(v.strictObject({ cidr, region }), 8192), []),
+  hours: v.optional(v.record(region, regionHours), {}),
+  sites: v.optional(listOf(v.looseObject({}), SITES_MAX), []),
 });
 
 /** Id of the access key of a private site that lists none. */
@@ -101,7 +77,7 @@ const PKCS8_PREFIX = '302e020100300506032b657004220420';
 const fromHex = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'hex'));
 
 /**
- * Parses a charter. Throws `CHARTER_INVALID` with the name of the invalid key. Omitted secrets of sites and access keys
+ * Parses a charter. Throws `CHARTER_INVALID` with the invalid key and its value. Omitted secrets of sites and access keys
  * are derived from the operator's key and their ids, so they are the same in every version. `previous` is the charter
  * that this one replaces.
  */
@@ -129,13 +105,8 @@ export function charterFromTable(
   operator: KeyObject,
   previous?: Charter,
 ): Charter {
-  const result = v.safeParse(schema, raw, { abortEarly: true });
-  if (!result.success) {
-    const [issue] = result.issues;
-    throw new PresageError('CHARTER_INVALID', `${v.getDotPath(issue) ?? 'charter'}: ${issue.message}`);
-  }
   const { epoch, horizon, regions, defaultRegion, countries, networks, hours, sites, ...unchanged } =
-    result.output;
+    readTable(schema, raw);
   return {
     ...unchanged,
     cluster,
@@ -151,18 +122,15 @@ export function charterFromTable(
       peakBudget,
       offPeakBudget,
     })),
-    sites: sites.map(
-      ({ id, secret, originHost, originPrice, zone, accessKeys, ...rest }): Site => ({
+    sites: sites.map(readSite).map(
+      ({ id, secret, accessKeys, ...rest }): Site => ({
         ...rest,
-        id: id as SiteId,
+        id,
         ...(rest.private && {
           accessKeys: (accessKeys ?? [FIRST_ACCESS_KEY]).map((key) =>
             accessKey(operator, genesis, { id, allow: rest.allow }, key, previous),
           ),
         }),
-        ...(originHost !== undefined && { originHost }),
-        ...(originPrice !== undefined && { originPrice }),
-        ...(zone !== undefined && { zone }),
         secret: secret ? fromHex(secret) : siteSecret(operator, genesis, id),
       }),
     ),
@@ -176,7 +144,7 @@ function accessKey(
   operator: KeyObject,
   genesis: Genesis,
   site: { readonly id: string; readonly allow: readonly string[] },
-  given: string | { id: string; secret: string } | { id: string; publicKey: string },
+  given: WrittenAccessKey,
   previous: Charter | undefined,
 ): AccessKey {
   if (typeof given !== 'string') {

@@ -1,4 +1,7 @@
 import { isIP } from 'node:net';
+import { AMOUNT } from '../../protocol/durations.ts';
+
+export { parseDuration, parseOffset, printDuration } from '../../protocol/durations.ts';
 
 /**
  * Parsers and formatters of sizes, rates, durations and endpoints. Parsers throw a plain `Error` with the expected
@@ -23,16 +26,6 @@ const SIZE_UNITS: Readonly<Record<string, number>> = {
   gib: 1024 ** 3,
   tib: 1024 ** 4,
 };
-
-const DURATION_UNITS: Readonly<Record<string, number>> = {
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
-
-const AMOUNT = /^([+-]?\d+(?:\.\d+)?)\s*([a-z]+)$/i;
 
 const HOST_NAME = /^(?=.{1,253}$)[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_]([a-z0-9_-]{0,62}))*\.?$/i;
 
@@ -60,29 +53,6 @@ export function parseRate(raw: unknown): number {
   } catch {
     throw new Error('expected a rate such as "50MiB/s"');
   }
-}
-
-/** Parses a duration such as `30s`, `1.5h` or `250ms` into ms. The unit is required. */
-export function parseDuration(raw: unknown): number {
-  const ms = parseOffset(typeof raw === 'number' ? `${raw}?` : raw);
-  if (ms < 0 || /^\s*0*\d+\s*$/.test(String(raw))) {
-    throw new Error('expected a duration with its unit, such as "250ms", "30s", "10m" or "2h"');
-  }
-  return ms;
-}
-
-/** Parses a duration that may be negative into ms. The default unit is ms. */
-export function parseOffset(raw: unknown): number {
-  if (typeof raw === 'number' && Number.isSafeInteger(raw)) return raw;
-  const text = String(raw).trim();
-  if (/^[+-]?\d+$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text);
-  const [, amount, unit] = AMOUNT.exec(text) ?? [];
-  const factor = DURATION_UNITS[unit?.toLowerCase() ?? ''];
-  const ms = Math.round(Number(amount) * (factor ?? Number.NaN));
-  if (!Number.isSafeInteger(ms)) {
-    throw new Error('expected a duration with its unit, such as "250ms", "30s", "10m" or "2h"');
-  }
-  return ms;
 }
 
 /** Parses `HOST:PORT`, `[IPV6]:PORT` or `:PORT` (all addresses). Returns `undefined` for `off` or empty text. */
@@ -128,17 +98,4 @@ export function printSize(bytes: number): string {
     if (bytes >= factor && bytes % factor === 0) return `${bytes / factor}${unit}`;
   }
   return `${bytes}B`;
-}
-
-/** Formats a duration in the largest unit that divides it exactly. */
-export function printDuration(ms: number): string {
-  for (const [unit, factor] of [
-    ['d', 86_400_000],
-    ['h', 3_600_000],
-    ['m', 60_000],
-    ['s', 1000],
-  ] as const) {
-    if (ms !== 0 && ms % factor === 0) return `${ms / factor}${unit}`;
-  }
-  return `${ms}ms`;
 }

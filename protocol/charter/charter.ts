@@ -1,5 +1,6 @@
 import type { RegionId, SiteId } from '../ids.ts';
 import type { RegionHours } from './hours.ts';
+import type { Preset, Rule } from './rule.ts';
 
 /**
  * The configuration that all PoPs of a cluster share, signed by the operator. Settings of a single PoP, such as
@@ -73,6 +74,10 @@ export interface Site {
   readonly cutOff: 'serve-stale' | 'revalidate';
   /** DNS zone of this site, whose responses depend on the client. */
   readonly zone?: string;
+  /** The site's own rules. Settings that are written on the site itself form the last one, `SITE_RULE`. */
+  readonly rules?: readonly Rule[];
+  /** Rules that apply after the site's own. */
+  readonly preset?: Preset;
 }
 
 export type AccessKey = SharedAccessKey | PublicAccessKey;

@@ -1,8 +1,11 @@
 import * as v from 'valibot';
 import { PresageError } from '../errors.ts';
+import type { SiteId } from '../ids.ts';
 import { decode, encode, messageSpec } from '../wire/codec.ts';
-import { rows, siteId } from '../wire/schemas.ts';
+import { rows, siteId, text } from '../wire/schemas.ts';
 import type { Charter, Site } from './charter.ts';
+import { presetSchema, RULES_LENGTH_MAX, rulesSchema } from './rule.ts';
+import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
 
 /**
  * A part of the charter that not every release can read. The document lists only the features that it uses, each as a
@@ -46,19 +49,64 @@ function siteFeature<K extends keyof Site, S extends v.GenericSchema<unknown, No
       });
       return used.length > 0 ? encode(used) : undefined;
     },
-    apply(charter, encoded) {
-      const listed = decode(encoded, spec);
-      const values = new Map(listed);
-      if (charter.sites.filter(({ id }) => values.has(id)).length !== listed.length) {
-        throw new PresageError('CHARTER_INVALID', `${name} names an unknown site, or a site twice`);
+    apply: (charter, encoded) => withSiteValues(charter, key, decode(encoded, spec)),
+  };
+}
+
+function withSiteValues(
+  charter: Charter,
+  key: keyof Site,
+  listed: readonly (readonly [SiteId, unknown])[],
+): Charter {
+  const values = new Map(listed);
+  if (charter.sites.filter(({ id }) => values.has(id)).length !== listed.length) {
+    throw new PresageError('CHARTER_INVALID', `sites.${key} names an unknown site, or a site twice`);
+  }
+  const sites = charter.sites.map((site) =>
+    values.has(site.id) ? { ...site, [key]: values.get(site.id) } : site,
+  );
+  return { ...charter, sites };
+}
+
+/**
+ * Declares a key of a site that contains rules. They are encoded as the operator wrote them, in JSON, so that one schema
+ * checks the TOML file and the document. Sites with equal rules share one text.
+ */
+function rulesFeature(key: 'rules' | 'preset', schema: v.GenericSchema): CharterFeature {
+  const name = `sites.${key}`;
+  const json = v.pipe(
+    text(RULES_LENGTH_MAX),
+    v.parseJson(),
+    v.check((value) => v.is(schema, value), 'invalid rules'),
+  );
+  const spec = messageSpec(name, rows(v.strictTuple([json, rows(siteId, SITES_MAX)]), SITES_MAX));
+  return {
+    name,
+    encode({ sites }) {
+      const users = new Map<string, SiteId[]>();
+      for (const { id, [key]: value } of sites) {
+        if (value === undefined) continue;
+        const written = JSON.stringify(value);
+        users.set(written, [...(users.get(written) ?? []), id]);
       }
-      const sites = charter.sites.map((site) =>
-        values.has(site.id) ? { ...site, [key]: values.get(site.id) } : site,
-      );
-      return { ...charter, sites };
+      return users.size > 0 ? encode([...users]) : undefined;
+    },
+    apply(charter, encoded) {
+      const listed = decode(encoded, spec).flatMap(([value, ids]) => ids.map((id) => [id, value] as const));
+      return withSiteValues(charter, key, listed);
     },
   };
 }
+
+/** Marks that a rule has a setting, so that a release without the setting can name it. */
+const settingFeature = (setting: SettingName): CharterFeature => ({
+  name: `rules.${setting}`,
+  encode({ sites }) {
+    const rules = sites.flatMap(({ rules = [], preset }) => [...rules, ...(preset?.rules ?? [])]);
+    return rules.some((rule) => setting in rule) ? encode(true) : undefined;
+  },
+  apply: (charter) => charter,
+});
 
 const siteFlag = (key: 'clientAddress' | 'shareCookies', absent: boolean): CharterFeature =>
   siteFeature(key, v.boolean(), (value) => (value === absent ? undefined : value));
@@ -67,6 +115,9 @@ const siteFlag = (key: 'clientAddress' | 'shareCookies', absent: boolean): Chart
 const FEATURES: readonly CharterFeature[] = [
   siteFlag('clientAddress', true),
   siteFlag('shareCookies', false),
+  rulesFeature('rules', rulesSchema),
+  rulesFeature('preset', presetSchema),
+  ...SETTING_NAMES.map(settingFeature),
 ];
 
 /** Names of the features that this release can read. */

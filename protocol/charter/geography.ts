@@ -1,7 +1,10 @@
 import ipaddr from 'ipaddr.js';
 import { PresageError } from '../errors.ts';
 import type { RegionId } from '../ids.ts';
+import { isAddress, parseNetwork } from '../networks.ts';
 import type { Charter } from './charter.ts';
+
+export { parseNetwork };
 
 /** Maximum number of networks in a charter. Each takes up to 128 nodes of 12 bytes. */
 const MAX_NETWORKS = 100_000;
@@ -177,19 +180,4 @@ const bitAt = (bytes: ArrayLike<number>, bit: number) => (byteAt(bytes, bit >> 3
 function isMapped(address: Uint8Array): boolean {
   for (let i = 0; i < 10; i += 1) if (address[i] !== 0) return false;
   return address[10] === 0xff && address[11] === 0xff;
-}
-
-/** Whether text is a complete address. The library alone would also accept `10.1.3` and octal numbers. */
-const isAddress = (text: string) => ipaddr.IPv4.isValidFourPartDecimal(text) || ipaddr.IPv6.isValid(text);
-
-/** Parses a CIDR network, or an address as a network of its own. Throws `CONFIG_INVALID`. */
-export function parseNetwork(cidr: string): { readonly bytes: readonly number[]; readonly length: number } {
-  const fail = () => new PresageError('CONFIG_INVALID', `not a network: ${cidr}`, { cidr });
-  const [text = '', suffix, ...more] = cidr.trim().split('/');
-  if (more.length > 0 || !isAddress(text) || text.includes('%')) throw fail();
-  const bytes = ipaddr.parse(text).toByteArray();
-  if (suffix !== undefined && !/^\d{1,3}$/.test(suffix)) throw fail();
-  const length = suffix === undefined ? bytes.length * 8 : Number(suffix);
-  if (length > bytes.length * 8) throw fail();
-  return { bytes, length };
 }

@@ -1,0 +1,153 @@
+import { parse } from 'smol-toml';
+import * as v from 'valibot';
+import { type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
+import {
+  type Preset,
+  RULES_LENGTH_MAX,
+  RULES_MAX,
+  type Rule,
+  ruleNamed,
+  SITE_RULE,
+} from '../../protocol/charter/rule.ts';
+import {
+  duration,
+  listOf,
+  SETTING_ENTRIES,
+  SETTING_NAMES,
+  textLike,
+} from '../../protocol/charter/rule-settings.ts';
+import type { SiteId } from '../../protocol/ids.ts';
+import { presetNames, presetText } from './presets.ts';
+import { invalid, readTable } from './toml-issues.ts';
+
+type Table = Readonly<Record<string, unknown>>;
+
+/** A `[[sites]]` table as a site. Its secrets are still as written, because omitted ones come from the operator's key. */
+export interface WrittenSite extends Omit<Site, 'secret' | 'accessKeys'> {
+  readonly secret?: string;
+  readonly accessKeys?: readonly WrittenAccessKey[];
+}
+
+export type WrittenAccessKey = v.InferOutput<typeof accessKey>;
+
+const name = (expected: string) => textLike(/^\S{1,253}$/, expected);
+const hex32 = textLike(/^[0-9a-fA-F]{64}$/, '64 hex digits');
+const keyId = textLike(/^[\w.-]{1,32}$/, 'an id of 1 to 32 letters, digits, dots, underscores and hyphens');
+const accessKey = v.union(
+  [
+    keyId,
+    v.strictObject({ id: keyId, secret: textLike(/^([0-9a-fA-F]{2}){32,64}$/, '64 to 128 hex digits') }),
+    v.strictObject({ id: keyId, publicKey: hex32 }),
+  ],
+  'expected an id in quotes, { id, secret } or { id, publicKey }',
+);
+
+const ruleName = v.pipe(
+  textLike(
+    /^[a-z][\w.-]{0,39}$/i,
+    'a letter, then at most 39 letters, digits, dots, underscores and hyphens',
+  ),
+  v.check(
+    (text) => text !== SITE_RULE,
+    'this name stands for the settings on the site itself; choose another',
+  ),
+);
+const rule = ruleNamed(v.optional(ruleName));
+
+/** Keys of a site that a preset may have too, and that rules cannot. */
+const DEFAULTS = {
+  originHost: v.exactOptional(name('a host name')),
+  normalise: v.optional(
+    v.strictObject({
+      dropParameters: v.optional(listOf(textLike(/^.{1,128}$/, 'a name of 1 to 128 characters')), []),
+      sortParameters: v.optional(v.boolean(), false),
+      ignoreQuery: v.optional(v.boolean(), false),
+    }),
+    {},
+  ),
+  prefetch: v.optional(v.boolean(), true),
+};
+
+/** Keys that become fields of `Site`. The other settings become a rule. */
+const FIELDS = {
+  id: textLike(
+    /^[a-z0-9][a-z0-9._-]{0,63}$/,
+    'at most 64 lower-case letters, digits, dots, underscores and hyphens',
+  ),
+  hosts: listOf(
+    textLike(/^(\*|[a-z0-9._-]{1,253})$/, 'a host name in lower case without scheme and port, or "*"'),
+  ),
+  origin: textLike(/^https?:\/\/[^\s/?#]+/, 'a URL that starts with http:// or https://'),
+  ...DEFAULTS,
+  originPrice: v.exactOptional(duration),
+  secret: v.exactOptional(hex32),
+  allow: v.optional(listOf(name('the name of a PoP, or "*"'), 1024), ['*']),
+  verify: v.exactOptional(v.picklist(VERIFY_RULES)),
+  httpsRedirect: v.exactOptional(v.boolean()),
+  clientAddress: v.exactOptional(v.boolean()),
+  shareCookies: v.exactOptional(v.boolean()),
+  private: v.optional(v.boolean(), false),
+  accessKeys: v.exactOptional(listOf(accessKey, 16)),
+  shield: v.optional(v.picklist(['home', 'off']), 'home'),
+  cutOff: v.optional(v.picklist(['serve-stale', 'revalidate']), 'serve-stale'),
+  zone: v.exactOptional(name('the name of a DNS zone')),
+};
+
+const RULES = { ...SETTING_ENTRIES, rules: v.optional(listOf(rule, RULES_MAX), []) };
+const presetTable = v.strictObject({ ...RULES, ...DEFAULTS });
+const siteTable = v.strictObject({ ...RULES, ...FIELDS, preset: v.exactOptional(v.string()) });
+const presetChoice = () => v.object({ preset: v.exactOptional(v.picklist(presetNames())) });
+const NO_PRESET: { preset?: Preset; defaults: Table } = { defaults: {} };
+
+/**
+ * Reads a `[[sites]]` table, with the preset that it names. Throws `CHARTER_INVALID` with the site, the rule, the key
+ * and its value. `position` counts from 0, and names a site without an id.
+ */
+export function readSite(table: Table, position = 0): WrittenSite {
+  const where = `site ${v.is(FIELDS.id, table.id) ? table.id : position + 1}`;
+  readTable(siteTable, table, where);
+  const chosen = table.preset === undefined ? undefined : readTable(presetChoice(), table, where).preset;
+  const { preset, defaults } = chosen === undefined ? NO_PRESET : readPreset(chosen, presetText(chosen));
+  const normalise = { ...(defaults.normalise as Table), ...(table.normalise as Table) };
+  const fields = readTable(v.object(FIELDS), { ...defaults, ...table, normalise }, where);
+  const onSite = SETTING_NAMES.filter((setting) => !(setting in FIELDS));
+  const rules = rulesIn(table, onSite, where);
+  return {
+    ...fields,
+    id: fields.id as SiteId,
+    ...(rules.length > 0 && { rules }),
+    ...(preset && { preset }),
+  };
+}
+
+/** Reads the file of a preset. `defaults` are its keys that rules cannot have. Throws `CHARTER_INVALID`. */
+export function readPreset(name: string, text: string): { preset: Preset; defaults: Table } {
+  const table = parse(text);
+  const where = `preset ${name}`;
+  readTable(presetTable, table, where);
+  const rules = rulesIn(table, SETTING_NAMES, where).map((own) => ({
+    ...own,
+    name: own.name === SITE_RULE ? name : `${name}/${own.name}`,
+  }));
+  return { preset: { name, rules }, defaults: picked(table, Object.keys(DEFAULTS)) };
+}
+
+/** Returns the checked rules of a table with their names, and then one rule with its `settings`, if it has any. */
+function rulesIn(table: Table, settings: readonly string[], where: string): Rule[] {
+  const rules = ((table.rules ?? []) as Table[]).map((own, at) => ({ name: `rule-${at + 1}`, ...own }));
+  const twice = rules.find(({ name }, at) => rules.findIndex((other) => other.name === name) !== at);
+  if (twice) throw invalid(where, `two rules have the name ${twice.name}`);
+  const outside = picked(table, settings);
+  if (Object.keys(outside).length > 0) {
+    readTable(rule, outside, where);
+    rules.push({ name: SITE_RULE, ...outside });
+  }
+  const text = JSON.stringify(rules);
+  if (text.length > RULES_LENGTH_MAX)
+    throw invalid(where, `the rules have ${text.length} characters, at most ${RULES_LENGTH_MAX}`);
+  // Plain data, as the charter's document returns it.
+  return JSON.parse(text);
+}
+
+const picked = (table: Table, keys: readonly string[]): Table =>
+  Object.fromEntries(Object.entries(table).filter(([key]) => keys.includes(key)));

@@ -1,0 +1,56 @@
+import type { RuledRequest } from './conditions.ts';
+import { type CompiledRule, filledIn, type Ruling, withoutQuery } from './ruling.ts';
+
+/** What a rule does with a request instead of using the cache. */
+export type Action =
+  | { readonly kind: 'respond'; readonly rule: CompiledRule; readonly status: number }
+  | { readonly kind: 'bypass'; readonly rule: CompiledRule };
+
+/** Returns the action for a request, or undefined if the cache handles it. `respond` goes before `bypass`. */
+export function actionOf({ responders, bypassers }: Ruling, request: RuledRequest): Action | undefined {
+  const holds = ({ tests }: CompiledRule) => tests.every((test) => test.holds(request));
+  const responder = responders.find(holds);
+  const status = responder?.settings.respond;
+  if (responder && status) return { kind: 'respond', rule: responder, status };
+  const bypasser = bypassers.find(holds);
+  return bypasser?.settings.bypass ? { kind: 'bypass', rule: bypasser } : undefined;
+}
+
+/** Whether any request for the URL can get an action. */
+export const mayAct = ({ responders, bypassers }: Ruling): boolean =>
+  responders.length > 0 || bypassers.length > 0;
+
+/** Whether the action depends on the client's address, so that equal request heads can get different ones. */
+export const dependsOnAddress = ({ responders, bypassers }: Ruling): boolean =>
+  [...responders, ...bypassers].some(({ tests }) => tests.some(({ kind }) => kind === 'from'));
+
+/** Whether every GET of a canonical target gets an action, so that no client could use a stored response. */
+export function alwaysActs({ responders, bypassers }: Ruling, target: string): boolean {
+  const request = { method: 'GET', query: queryOf(target), address: '', raw: [] };
+  const always = (rules: readonly CompiledRule[], setting: 'respond' | 'bypass'): boolean => {
+    for (const { tests, settings } of rules) {
+      const known = tests.filter(({ kind }) => kind === 'method' || kind === 'query');
+      if (!known.every((test) => test.holds(request))) continue;
+      if (settings[setting] === false) return false;
+      if (known.length === tests.length) return true;
+    }
+    return false;
+  };
+  return always(responders, 'respond') || always(bypassers, 'bypass');
+}
+
+/** Returns the query of a target, without the question mark. */
+export function queryOf(target: string): string {
+  const mark = target.indexOf('?');
+  return mark < 0 ? '' : target.slice(mark + 1);
+}
+
+/** Returns where a rule redirects a target with a canonical path, if it does. The query is kept. */
+export function locationOf(rule: CompiledRule, target: string, query: string): string | undefined {
+  if (rule.settings.location === undefined) return undefined;
+  // A client would read two slashes at the start as a host.
+  const filled = filledIn(rule.settings.location, rule, withoutQuery(target)).replace(/^\/+/, '/');
+  if (query === '') return filled;
+  const [, url = '', fragment = ''] = /^([^#]*)(.*)$/.exec(filled) ?? [];
+  return `${url}${url.includes('?') ? '&' : '?'}${query}${fragment}`;
+}

@@ -1,0 +1,120 @@
+import { BoundedMap } from '../bounded-map.ts';
+import { type Conditions, REQUEST_CONDITIONS, type RequestCondition } from '../charter/rule.ts';
+import { addressBytes, isInNetwork, parseNetwork } from '../networks.ts';
+import {
+  covers,
+  decoded,
+  holds,
+  listed,
+  matches,
+  type Pattern,
+  patternOf,
+  urlPatternOf,
+} from './patterns.ts';
+
+/** Maximum number of client addresses for which a condition remembers its result. */
+const ADDRESSES_MAX = 1024;
+
+/** The parts of a request that conditions look at. */
+export interface RuledRequest {
+  readonly method: string;
+  /** The query as the client sent it, without the question mark. */
+  readonly query: string;
+  /** The client's address; empty if it is unknown. */
+  readonly address: string;
+  /** Header lines, `[name, value, …]`. */
+  readonly raw: readonly string[];
+}
+
+/** A compiled request condition. */
+export interface Test {
+  readonly kind: RequestCondition;
+  readonly entries: readonly string[];
+  holds(request: RuledRequest): boolean;
+}
+
+type Pair = readonly [name: string, value: string];
+
+/** Splits `name=value`. */
+export function pairOf(text: string): Pair {
+  const mark = text.indexOf('=');
+  return mark < 0 ? [text.trim(), ''] : [text.slice(0, mark).trim(), text.slice(mark + 1).trim()];
+}
+
+const parametersOf = ({ query }: RuledRequest): Pair[] =>
+  query === ''
+    ? []
+    : query.split('&').map((parameter) => {
+        const [name, value] = pairOf(parameter.replaceAll('+', ' '));
+        return [decoded(name), decoded(value)];
+      });
+
+function headersOf({ raw }: RuledRequest): Pair[] {
+  const headers: Pair[] = [];
+  for (let at = 0; at + 1 < raw.length; at += 2) headers.push([raw[at]!.toLowerCase(), raw[at + 1]!]);
+  return headers;
+}
+
+function cookiesOf({ raw }: RuledRequest): Pair[] {
+  const cookies: Pair[] = [];
+  for (let at = 0; at + 1 < raw.length; at += 2) {
+    if (raw[at]!.length !== 6 || raw[at]!.toLowerCase() !== 'cookie') continue;
+    for (const cookie of raw[at + 1]!.split(';')) if (cookie.trim() !== '') cookies.push(pairOf(cookie));
+  }
+  return cookies;
+}
+
+/** Compiles entries of the form `name` or `name=value`. */
+function pairTest(
+  entries: readonly string[],
+  pairsOf: (request: RuledRequest) => readonly Pair[],
+  compileName: (name: string) => Pattern,
+  compileValue = compileName,
+): Test['holds'] {
+  const list = listed(entries, (entry) => {
+    const [name, value] = pairOf(entry);
+    return { name: compileName(name), value: compileValue(entry.includes('=') ? value : '*') };
+  });
+  return (request) =>
+    holds(
+      list,
+      pairsOf(request),
+      ({ name, value }, pair) => matches(name, pair[0]) && matches(value, pair[1]),
+    );
+}
+
+const TESTS: Record<RequestCondition, (entries: readonly string[]) => Test['holds']> = {
+  method(entries) {
+    const list = listed(entries, patternOf);
+    return ({ method }) => covers(list, method);
+  },
+  query: (entries) => pairTest(entries, parametersOf, urlPatternOf),
+  cookie: (entries) => pairTest(entries, cookiesOf, patternOf),
+  header: (entries) => pairTest(entries, headersOf, (name) => patternOf(name.toLowerCase()), patternOf),
+  from(entries) {
+    const list = listed(entries, parseNetwork);
+    // This test runs for every hit, and parsing an address takes longer than the rest of it.
+    const known = new BoundedMap<string, boolean>(ADDRESSES_MAX);
+    return ({ address }) => {
+      let result = known.get(address);
+      if (result === undefined) {
+        result = holds(list, [addressBytes(address)], (network, bytes) => isInNetwork(bytes, network));
+        known.set(address, result);
+      }
+      return result;
+    };
+  },
+};
+
+/** Compiles the request conditions of a rule. */
+export const testsOf = (conditions: Conditions): Test[] =>
+  REQUEST_CONDITIONS.flatMap((kind) => {
+    const entries = conditions[kind];
+    return entries ? [{ kind, entries, holds: TESTS[kind](entries) }] : [];
+  });
+
+/** Describes why a test holds for a request, as in `cookie wordpress_logged_in_*`. It shows nothing of the request. */
+export function reasonOf({ kind, entries }: Test, request: RuledRequest): string {
+  const decisive = entries.find((entry) => entry[0] !== '!' && TESTS[kind]([entry])(request));
+  return `${kind} ${decisive ?? entries.join(', ')}`;
+}

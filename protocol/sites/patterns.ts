@@ -1,0 +1,87 @@
+/**
+ * A pattern as the literal parts between its stars. A star matches any text, and takes as little as possible. Each part
+ * is searched once, so no input can make a match slow.
+ */
+export type Pattern = readonly string[];
+
+/** The entries of a list in a rule, apart from its exceptions. */
+export interface Listed<T> {
+  readonly wanted: readonly T[];
+  readonly excepted: readonly T[];
+}
+
+/** Compiles a list in which a leading `!` makes an exception. */
+export const listed = <T>(entries: readonly string[], compile: (entry: string) => T): Listed<T> => ({
+  wanted: entries.filter((entry) => entry[0] !== '!').map((entry) => compile(entry)),
+  excepted: entries.filter((entry) => entry[0] === '!').map((entry) => compile(entry.slice(1))),
+});
+
+/**
+ * Whether a list holds for the items of a request, such as its cookies: one item matches an entry and no exception. A
+ * list of only exceptions holds if no item matches any of them.
+ */
+export function holds<T, I>(
+  list: Listed<T>,
+  items: readonly I[],
+  fits: (entry: T, item: I) => boolean,
+): boolean {
+  const isExcepted = (item: I) => list.excepted.some((entry) => fits(entry, item));
+  if (list.wanted.length === 0) return list.excepted.length > 0 && !items.some(isExcepted);
+  return items.some((item) => list.wanted.some((entry) => fits(entry, item)) && !isExcepted(item));
+}
+
+export const patternOf = (text: string): Pattern => text.split('*');
+
+/** Compiles a pattern for a part of a URL, which is compared after `decoded`. `%2A` is a literal star. */
+export const urlPatternOf = (text: string): Pattern =>
+  patternOf(text).map((part) => decoded(Buffer.from(part).toString('latin1')));
+
+/** Decodes percent-encoding to one character per byte. Origins do so too, so no spelling gets around a rule. */
+export const decoded = (text: string): string =>
+  text.includes('%')
+    ? text.replace(/%([\da-f]{2})/gi, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)))
+    : text;
+
+/** Whether the whole text matches. Appends the start and the end of each star's text to `spans`. */
+export function matches(pattern: Pattern, text: string, spans?: number[]): boolean {
+  const first = pattern[0]!;
+  if (pattern.length === 1) return text === first;
+  const last = pattern[pattern.length - 1]!;
+  const end = text.length - last.length;
+  if (end < first.length || !text.startsWith(first) || !text.endsWith(last)) return false;
+  let at = first.length;
+  for (let index = 1; index < pattern.length - 1; index++) {
+    const part = pattern[index]!;
+    const found = text.indexOf(part, at);
+    if (found < 0 || found + part.length > end) return false;
+    spans?.push(at, found);
+    at = found + part.length;
+  }
+  spans?.push(at, end);
+  return true;
+}
+
+/** Whether a list of patterns holds for one text. */
+export const covers = (list: Listed<Pattern>, text: string): boolean => holds(list, [text], matches);
+
+/** Returns a path as patterns see it: decoded, and with repeated slashes merged. */
+export const comparablePath = (path: string): string => decoded(path).replace(/\/{2,}/g, '/');
+
+/** Returns the texts of a path that the stars of the first matching pattern take, with their percent-encoding. */
+export function capturesOf(patterns: readonly Pattern[], path: string): string[] {
+  const comparable = comparablePath(path);
+  const spans: number[] = [];
+  const pattern = patterns.find((candidate) => matches(candidate, comparable));
+  if (pattern) matches(pattern, comparable, spans);
+  // One unit for each character of the comparable path.
+  const units = [...path.matchAll(/(\/|%2f)(?:\/|%2f)*|%[\da-f]{2}|./gi)].map(
+    ([unit, slash]) => slash ?? unit,
+  );
+  return Array.from({ length: spans.length / 2 }, (_, star) =>
+    units.slice(spans[2 * star], spans[2 * star + 1]).join(''),
+  );
+}
+
+/** Replaces `$1` to `$9`. */
+export const withCaptures = (template: string, captures: readonly string[]): string =>
+  template.replace(/\$([1-9])/g, (_, digit: string) => captures[Number(digit) - 1] ?? '');

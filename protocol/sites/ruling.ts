@@ -1,0 +1,229 @@
+import { hash } from 'node:crypto';
+import { BoundedMap } from '../bounded-map.ts';
+import type { Site } from '../charter/charter.ts';
+import { type Rule, SITE_RULE, settingsOf } from '../charter/rule.ts';
+import {
+  SETTING_NAMES,
+  SETTINGS,
+  type Setting,
+  type SettingName,
+  type Settings,
+} from '../charter/rule-settings.ts';
+import { type Test, testsOf } from './conditions.ts';
+import {
+  capturesOf,
+  comparablePath,
+  covers,
+  type Listed,
+  listed,
+  type Pattern,
+  patternOf,
+  urlPatternOf,
+  withCaptures,
+} from './patterns.ts';
+
+/** Maximum number of combinations of rules for which a site remembers the result. */
+const RULINGS_MAX = 256;
+/** Length of a recipe that is not empty, hex digits. */
+export const RECIPE_LENGTH = 16;
+
+/** The parts of a site that decide its rules. Results are memoized for the object, so it must not change. */
+export type RuledSite = Pick<Site, 'rules' | 'preset' | 'clientAddress'>;
+
+export interface CompiledRule {
+  readonly name: string;
+  readonly written: Rule;
+  readonly settings: Settings;
+  readonly host: Listed<Pattern> | undefined;
+  readonly path: Listed<Pattern> | undefined;
+  /** The request conditions. */
+  readonly tests: readonly Test[];
+}
+
+/** Where a setting, or some entries of a table, come from. */
+export interface Source {
+  readonly setting: SettingName;
+  /** The entries of a table that this rule decides. */
+  readonly entries?: readonly string[];
+  readonly rule: CompiledRule;
+}
+
+/** What the rules of a site decide for a host and path. */
+export interface Ruling {
+  /** The settings that do not depend on the request. `actionOf` decides `bypass` and `respond`. */
+  readonly settings: Settings;
+  readonly sources: readonly Source[];
+  /** The rules that may decide `respond` and `bypass` for a request, in order. Mostly empty. */
+  readonly responders: readonly CompiledRule[];
+  readonly bypassers: readonly CompiledRule[];
+  /**
+   * The rule that makes responses reusable without the origin's consent. The origin has then not promised that a
+   * response suits everyone, so cookies and credentials must not shape a shared one.
+   */
+  readonly overruledBy: string | undefined;
+  /** The path for the origin, without a query, if `rewrite` applies. */
+  readonly rewritten: string | undefined;
+  /** Hash of the settings that shape the origin's response; empty if there are none. */
+  readonly recipe: string;
+}
+
+/** The ruling of a URL that no rule matches. */
+export const NO_RULING: Ruling = {
+  settings: {},
+  sources: [],
+  responders: [],
+  bypassers: [],
+  overruledBy: undefined,
+  rewritten: undefined,
+  recipe: '',
+};
+
+interface Compiled {
+  readonly rules: readonly CompiledRule[];
+  /** Rulings by the positions of the matching rules. */
+  readonly rulings: BoundedMap<string, Ruling>;
+}
+
+const compiledSites = new WeakMap<RuledSite, Compiled>();
+
+/** Returns the rules of a site in the order in which they apply: its own, its settings, and those of its preset. */
+export function rulesOf({ rules = [], preset, clientAddress }: RuledSite): Rule[] {
+  // These settings are older than rules, and have their own place in the charter.
+  const older = clientAddress === undefined ? {} : { clientAddress };
+  const onSite = { name: SITE_RULE, ...older, ...rules.find(({ name }) => name === SITE_RULE) };
+  return [
+    ...rules.filter(({ name }) => name !== SITE_RULE),
+    ...(Object.keys(onSite).length > 1 ? [onSite] : []),
+    ...(preset?.rules ?? []),
+  ];
+}
+
+function compiled(site: RuledSite): Compiled {
+  let known = compiledSites.get(site);
+  if (!known) {
+    const rules = rulesOf(site).map((written) => ({
+      name: written.name,
+      written,
+      settings: settingsOf(written),
+      host: written.host && listed(written.host, patternOf),
+      path: written.path && listed(written.path, (path) => urlPatternOf(path.replace(/\/{2,}/g, '/'))),
+      tests: testsOf(written),
+    }));
+    known = { rules, rulings: new BoundedMap(RULINGS_MAX) };
+    compiledSites.set(site, known);
+  }
+  return known;
+}
+
+/**
+ * Applies the rules of a site to a URL. URLs that match the same rules share one result, unless they are rewritten.
+ *
+ * @param host canonical; the port does not count
+ * @param target canonical; the query does not count
+ */
+export function rulingOf(site: RuledSite, host: string, target: string): Ruling {
+  if (!site.rules && !site.preset && site.clientAddress === undefined) return NO_RULING;
+  const { rules, rulings } = compiled(site);
+  const path = withoutQuery(target);
+  const comparable = comparablePath(path);
+  let positions = '';
+  const matching = rules.filter((rule, position) => {
+    if (rule.host && !covers(rule.host, host.replace(/:\d+$/, ''))) return false;
+    if (rule.path && !covers(rule.path, comparable)) return false;
+    positions += String.fromCharCode(position);
+    return true;
+  });
+  let ruling = rulings.get(positions);
+  if (!ruling) {
+    ruling = combine(matching);
+    rulings.set(positions, ruling);
+  }
+  return ruling.settings.rewrite === undefined ? ruling : withRewrite(ruling, path);
+}
+
+/** Like `rulingOf`, for the key of a resource or of one of its slices. */
+export function rulingOfKey(site: RuledSite, key: string): Ruling {
+  const slash = key.indexOf('/');
+  return rulingOf(site, key.slice(0, slash), key.slice(slash));
+}
+
+/** Removes the query, and the number of a slice. */
+export const withoutQuery = (target: string): string => target.replace(/[?#].*/s, '');
+
+/** Returns the rule that decides a setting, or the first one that contributes to a table. */
+export const deciderOf = (
+  { sources }: Pick<Ruling, 'sources'>,
+  name: SettingName,
+): CompiledRule | undefined => sources.find(({ setting }) => setting === name)?.rule;
+
+function combine(matching: readonly CompiledRule[]): Ruling {
+  if (matching.length === 0) return NO_RULING;
+  const values: Record<string, unknown> = {};
+  const sources: Source[] = [];
+  for (const setting of SETTING_NAMES) {
+    const { isTable, isPerRequest, belongsTo } = SETTINGS[setting];
+    if (isPerRequest) continue;
+    const owner = belongsTo === undefined ? undefined : matching.find((rule) => belongsTo in rule.settings);
+    for (const rule of owner && owner.name !== SITE_RULE ? [owner] : matching) {
+      const value = rule.settings[setting];
+      if (value === undefined) continue;
+      if (!isTable) {
+        values[setting] = value;
+        sources.push({ setting, rule });
+        break;
+      }
+      const table = (values[setting] ?? {}) as object;
+      const entries = Object.keys(value).filter((entry) => !Object.hasOwn(table, entry));
+      if (entries.length === 0) continue;
+      values[setting] = { ...(value as object), ...table };
+      sources.push({ setting, entries, rule });
+    }
+  }
+  const settings: Settings = values;
+  const ignoresOrigin = settings.ignore?.some((what) => what !== 'reload');
+  const overruledBy = (
+    deciderOf({ sources }, 'lifetime') ?? (ignoresOrigin ? deciderOf({ sources }, 'ignore') : undefined)
+  )?.name;
+  return {
+    settings,
+    sources,
+    responders: candidates(matching, 'respond'),
+    bypassers: candidates(matching, 'bypass'),
+    overruledBy,
+    rewritten: undefined,
+    recipe: recipeOf(settings, overruledBy !== undefined),
+  };
+}
+
+/** Returns the rules with a setting up to the first one that always holds, without those that could change nothing. */
+function candidates(matching: readonly CompiledRule[], setting: 'respond' | 'bypass'): CompiledRule[] {
+  const rules = matching.filter(({ settings }) => settings[setting] !== undefined);
+  const certain = rules.findIndex(({ tests }) => tests.length === 0);
+  const reachable = certain < 0 ? rules : rules.slice(0, certain + 1);
+  return reachable.slice(0, reachable.findLastIndex(({ settings }) => settings[setting] !== false) + 1);
+}
+
+/** Stored replicas and signatures contain the result, so it must stay the same for the settings of a release. */
+function recipeOf(settings: Settings, isOverruled: boolean): string {
+  const parts = SETTING_NAMES.toSorted().flatMap((name) => {
+    const part =
+      settings[name] === undefined ? undefined : (SETTINGS[name] as Setting).recipe?.(settings[name]);
+    return part === undefined ? [] : [[name, part]];
+  });
+  return parts.length === 0 && !isOverruled ? '' : digest([isOverruled, parts]);
+}
+
+const digest = (parts: unknown): string => hash('sha256', JSON.stringify(parts)).slice(0, RECIPE_LENGTH);
+
+/** Returns a template with the texts that the stars of a rule's `path` match. */
+export const filledIn = (template: string, rule: CompiledRule, path: string): string =>
+  withCaptures(template, capturesOf(rule.path?.wanted ?? [], path));
+
+function withRewrite(ruling: Ruling, path: string): Ruling {
+  const rule = deciderOf(ruling, 'rewrite')!;
+  const rewritten = filledIn(ruling.settings.rewrite!, rule, path).replace(/^\/*/, '/');
+  // A star can take part of a segment: `/img*` turns `/img../secret` into `/files/../secret`.
+  if (/\/\.\.?(?:[/;]|$)/.test(comparablePath(rewritten)))
+    return { ...ruling, responders: [{ ...rule, settings: { respond: 400 } }] };
+  return { ...ruling, rewritten, recipe: digest([ruling.recipe, rewritten]) };
+}
