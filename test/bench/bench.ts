@@ -12,8 +12,18 @@ export interface BenchResult {
   readonly rows?: unknown;
 }
 
+export interface BenchOptions {
+  readonly json: boolean;
+  readonly cases: readonly string[];
+  /** Values of the benchmark's own `FLAGS`. */
+  readonly flags: Readonly<Record<string, string | undefined>>;
+}
+
 interface BenchModule {
-  run(options: { json: boolean; cases: readonly string[] }): Promise<BenchResult>;
+  readonly USAGE?: string;
+  /** Descriptions of options that take a value, by name. */
+  readonly FLAGS?: Readonly<Record<string, string>>;
+  run(options: BenchOptions): Promise<BenchResult>;
 }
 
 /** Benchmarks by name, loaded on demand. */
@@ -36,6 +46,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   prefetch: () => import('./prefetch.ts'),
   restart: () => import('./restart.ts'),
   provenance: () => import('./provenance.ts'),
+  race: () => import('./race/race.ts'),
   refresh: () => import('./refresh.ts'),
   slices: () => import('./slices/slices.ts'),
   upload: () => import('./upload.ts'),
@@ -43,19 +54,31 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   store: () => import('./store.ts'),
 };
 
-const { values, positionals } = parseArgs({
-  allowPositionals: true,
-  options: { json: { type: 'boolean', default: false } },
-});
-const load = BENCHES[positionals[0] ?? ''];
+const benchName = process.argv.slice(2).find((word) => !word.startsWith('-')) ?? '';
+const load = BENCHES[benchName];
 if (!load) {
   process.stderr.write(
     `usage: npm run bench -- NAME [--json]\nNAME is one of ${Object.keys(BENCHES).join(', ')}\n`,
   );
   process.exit(2);
 }
-const result = await (await load()).run({ json: values.json, cases: positionals.slice(1) });
-if (values.json) process.stdout.write(`${JSON.stringify(result)}\n`);
+const { run, USAGE = `npm run bench -- ${benchName} [--json]`, FLAGS = {} } = await load();
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    ...Object.fromEntries(Object.keys(FLAGS).map((flag) => [flag, { type: 'string' } as const])),
+    json: { type: 'boolean', default: false },
+    help: { type: 'boolean', default: false },
+  },
+});
+const { json, help, ...flags } = values;
+if (help) {
+  const lines = Object.entries(FLAGS).map(([flag, meaning]) => `  --${flag.padEnd(9)} ${meaning}`);
+  process.stdout.write(`usage: ${[USAGE, ...lines].join('\n')}\n`);
+  process.exit(0);
+}
+const result = await run({ json, cases: positionals.slice(1), flags });
+if (json) process.stdout.write(`${JSON.stringify(result)}\n`);
 else {
   const { name, unit, ours, peer, ratio, runs } = result;
   process.stdout.write(

@@ -1,0 +1,69 @@
+import { spawn } from 'node:child_process';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Client } from 'undici';
+import { until } from '../../../e2e/daemon.ts';
+import { addressOf, type ContenderName, portOf, type Service } from '../network/ports.ts';
+import { ALL_POPS, ORIGIN } from '../worlds.ts';
+import type { Server, Stage } from './contender.ts';
+
+const TICK_MS = 500;
+
+/**
+ * The cache manager enforces `max_size` only when it wakes up: every 10 s, or when an entry of any cache is due. The
+ * only entry of the cache `tick` is always about to be due, which makes that once a second.
+ */
+const configOf = (listen: string, upstream: string, tick: string, budget: number) => `
+daemon off;
+user root;
+worker_processes 1;
+pid pid;
+error_log log warn;
+events { worker_connections 4096; }
+http {
+  access_log off;
+  sendfile on;
+  keepalive_requests 1000000;
+  ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path temp;`).join(' ')}
+  proxy_cache_path cache keys_zone=cache:16m max_size=${budget} inactive=7d use_temp_path=off;
+  proxy_cache_path tick keys_zone=tick:64k inactive=1s;
+  upstream next { server ${upstream}; keepalive 32; keepalive_requests 1000000; }
+  server { listen ${tick}; return 200; }
+  server {
+    listen ${listen};
+    location = /tick { proxy_pass http://${tick}; proxy_cache tick; proxy_cache_valid 1d; }
+    location / {
+      proxy_pass http://next;
+      proxy_http_version 1.1;
+      proxy_set_header Connection "";
+      proxy_cache cache;
+      proxy_cache_lock on;
+      proxy_cache_revalidate on;
+      add_header X-Cache $upstream_cache_status;
+    }
+  }
+}`;
+
+/** Starts nginx at every PoP. For `nginx-shield`, they fetch through a sixth one beside the origin. */
+export function startNginx(contender: ContenderName, { plan, network, directory }: Stage): Promise<Server[]> {
+  const start = async (site: number, service: Service, upstream: Service): Promise<Server> => {
+    const name = plan.world.pops[site] ?? 'shield';
+    const home = join(directory, name);
+    const listen = `${addressOf(site)}:${portOf(contender, service)}`;
+    const next = `${addressOf(ORIGIN)}:${portOf(contender, upstream)}`;
+    const config = configOf(listen, next, `127.0.0.1:${portOf(contender, 'tick')}`, plan.budget);
+    mkdirSync(home);
+    writeFileSync(join(home, 'nginx.conf'), config);
+    const { pid } = network.at(site, () =>
+      spawn('nginx', ['-p', home, '-c', 'nginx.conf'], { stdio: ['ignore', 'ignore', 'inherit'] }),
+    );
+    const client = new Client(`http://${listen}`);
+    const tick = async () => (await client.request({ method: 'GET', path: '/tick' })).body.dump();
+    await until(`nginx listens on ${listen}`, () => tick().then(() => true));
+    setInterval(tick, TICK_MS);
+    return { name, pid, details: async () => ({ log: readFileSync(join(home, 'log'), 'utf8') }) };
+  };
+  const hasShield = contender === 'nginx-shield';
+  const pops = ALL_POPS.map((pop) => start(pop, 'http', hasShield ? 'shield' : 'origin'));
+  return Promise.all(hasShield ? [...pops, start(ORIGIN, 'shield', 'origin')] : pops);
+}

@@ -1,0 +1,104 @@
+import { spawn } from 'node:child_process';
+import { join, resolve } from 'node:path';
+import { createCharter, createFounders, createOperator, createPop } from '../../../../node/cluster/issue.ts';
+import { awaitReady, type Daemon, http, until } from '../../../e2e/daemon.ts';
+import { clientNetwork, HOST } from '../loads/load.ts';
+import { addressOf, gatewayOf, portOf, type Service } from '../network/ports.ts';
+import type { Plan } from '../plan.ts';
+import { ORIGIN, POPS, roundTripOf } from '../worlds.ts';
+import type { Server, Stage } from './contender.ts';
+
+export const PRESAGE = resolve(import.meta.dirname, '../../../../node/presage.ts');
+/** Round trip within a region, for the charter, ms. */
+const LOCAL_MS = 5;
+
+const endpointOf = (site: number, service: Service) => `${addressOf(site)}:${portOf('presage', service)}`;
+const p2pOf = (pop: number) => `/ip4/${addressOf(pop)}/tcp/${portOf('presage', 'p2p')}`;
+
+/** A compressed log needs shorter epochs. They cannot shrink as much as the log without occupying the processors. */
+export const epochSeconds = ({ load }: Plan): number => Math.max(5, Math.round(30 / (load.speed ?? 1)));
+
+function charterOf(plan: Plan): string {
+  const { pops } = plan.world;
+  const distancesOf = (from: number) =>
+    pops.map((name, to) => `${name} = ${roundTripOf(plan.world, from, to) || LOCAL_MS}`).join(', ');
+  return [
+    'version = 1',
+    `regions = ${JSON.stringify(pops)}`,
+    `epoch = "${epochSeconds(plan)}s"`,
+    `networks = [${pops.map((name, pop) => `{ cidr = "${clientNetwork(pop)}", region = "${name}" }`)}]`,
+    ...pops.map((name, pop) => `distances.${name} = { ${distancesOf(pop)} }`),
+    '[[sites]]',
+    'id = "www"',
+    `hosts = ["${HOST}"]`,
+    `origin = "http://${endpointOf(ORIGIN, 'origin')}"`,
+    plan.site,
+  ].join('\n');
+}
+
+/** Starts a cluster with default settings, and waits until all PoPs are connected. */
+export async function startPresage({ plan, network, directory }: Stage): Promise<Server[]> {
+  const operator = await createOperator({ directory, name: 'race' });
+  const charter = await createCharter(operator, charterOf(plan));
+  const identities = await Promise.all(
+    plan.world.pops.map(async (name, pop) => {
+      const fields = {
+        name,
+        region: name,
+        addressesV4: [addressOf(pop)],
+        http: portOf('presage', 'http'),
+        dns: 0,
+      };
+      return { name, ...(await createPop(operator, fields, { now: Date.now() })) };
+    }),
+  );
+  const founders = await createFounders(
+    operator,
+    identities.map(({ certificatePath }) => certificatePath),
+  );
+  const { speed = 1 } = plan.load;
+  const offsetMs = Math.round((1 - speed) * Date.now());
+  const starts = identities.map(({ name, keyPath, certificatePath }, pop) => {
+    const flags = {
+      'data-dir': join(directory, name),
+      http: endpointOf(pop, 'http'),
+      'http-trusted': gatewayOf(pop),
+      // Five PoPs share the cores, and each nginx has one worker too.
+      'http-threads': 1,
+      dns: 'off',
+      metrics: endpointOf(pop, 'metrics'),
+      listen: p2pOf(pop),
+      transfer: endpointOf(pop, 'transfer'),
+      bootstrap: p2pOf(0),
+      'cluster-key': keyPath,
+      'cluster-certificate': certificatePath,
+      'cluster-charter': charter.path,
+      'cluster-founders': founders.path,
+      'storage-budget': `${plan.budget}B`,
+      'storage-max-object': `${Math.min(plan.budget, 2 ** 30)}B`,
+      'clock-speed': speed,
+      'clock-offset': `${offsetMs}ms`,
+    };
+    const words = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`);
+    const child = network.at(pop, () =>
+      spawn(process.execPath, [PRESAGE, 'start', ...words], { stdio: ['ignore', 'pipe', 'pipe'] }),
+    );
+    return awaitReady(child, flags['data-dir']);
+  });
+  const daemons = await Promise.all(starts);
+  for (const daemon of daemons) await until('every PoP is connected to every other', () => isMeshed(daemon));
+  return daemons.map((daemon, pop) => ({
+    name: identities[pop]!.name,
+    pid: daemon.process.pid,
+    details: async () => ({
+      log: daemon.log(),
+      metrics: (await http({ url: `http://${endpointOf(pop, 'metrics')}/metrics` })).text,
+      'accuracy.json': JSON.stringify(await daemon.rpc('accuracy'), undefined, 2),
+    }),
+  }));
+}
+
+async function isMeshed(daemon: Daemon): Promise<boolean> {
+  const { peers } = await daemon.rpc<{ peers: { connected: number } }>('status');
+  return peers.connected === POPS - 1;
+}

@@ -1,0 +1,49 @@
+import { longTail, movingCrowd, shortLifetimes } from './loads/generated.ts';
+import type { Load, Recipe } from './loads/load.ts';
+import { playLog } from './loads/log.ts';
+import { pagesWithParts } from './loads/pages.ts';
+import { largeFiles, probes } from './loads/singles.ts';
+import type { WORLDS } from './worlds.ts';
+
+/** A row of the table: a load with its world, storage and duration. */
+export interface Course extends Omit<Recipe, 'seed'> {
+  readonly title: string;
+  readonly world: keyof typeof WORLDS;
+  /** Storage of each PoP, as a share of the bytes of all files. */
+  readonly storage: number;
+  /** Whether the load is an access log. The title then follows its name. */
+  readonly isLog?: boolean;
+  generate(recipe: Recipe, log: string): Load | Promise<Load>;
+}
+
+/** Twice the bytes leave room for headers and partly used blocks. */
+const ROOM_FOR_ALL = 2;
+
+const USUAL = { world: 'global', storage: 0.1, seconds: 75, warmUp: 25, rate: 30 } as const;
+const LOG = {
+  ...USUAL,
+  isLog: true,
+  rate: 40,
+  generate: (recipe: Recipe, log: string) => playLog(log, recipe),
+};
+const SINGLES = { ...USUAL, storage: ROOM_FOR_ALL, warmUp: 8 };
+
+export const COURSES: Readonly<Record<string, Course>> = {
+  log: { ...LOG, title: 'storage for 10 %' },
+  'log-all': { ...LOG, title: 'room for all', storage: ROOM_FOR_ALL },
+  regional: { ...LOG, title: 'PoPs in one region', world: 'regional' },
+  // Caches hardly warm up on this load.
+  tail: { ...USUAL, title: 'long tail', generate: longTail, seconds: 55, warmUp: 15, rate: 20 },
+  crowd: { ...USUAL, title: 'moving crowd', generate: movingCrowd },
+  pages: { ...USUAL, title: 'pages with parts', generate: pagesWithParts, storage: 0.25 },
+  // The warm-up includes the first epoch, after which each PoP knows the demand of the others.
+  short: {
+    ...USUAL,
+    title: 'lifetimes of 10 s',
+    generate: shortLifetimes,
+    storage: ROOM_FOR_ALL,
+    warmUp: 35,
+  },
+  large: { ...SINGLES, title: '16 MB in all regions at once', generate: largeFiles, seconds: 20 },
+  probe: { ...SINGLES, title: 'single misses', generate: probes, seconds: 31 },
+};

@@ -1,0 +1,61 @@
+import { ALL_POPS, POPS } from '../worlds.ts';
+import type { File, Load, Recipe, Request } from './load.ts';
+
+/** Sizes of the probes, with the time between two of them, ms. Transfers of one size hardly overlap. */
+const PROBES = [
+  { name: '8 KB', size: 8_000, gapMs: 300 },
+  { name: '100 KB', size: 100_000, gapMs: 400 },
+  { name: '1 MB', size: 1_000_000, gapMs: 500 },
+  { name: '12 MB', size: 12_000_000, gapMs: 1_100 },
+];
+const LARGE_BYTES = 16_000_000;
+const LARGE_EVERY_MS = 5_000;
+const LARGE_CLIENTS = 2 * POPS;
+
+/** Gives every PoP some misses of each kind, so that the counted requests do not wait for the compiler. */
+function warmUpOf({ warmUp }: Recipe): { files: Map<string, File>; requests: Request[] } {
+  const sizes = [8_000, 2_500_000, 100_000, 8_000, 100_000, 8_000];
+  const stepMs = (1000 * Math.max(0, warmUp - 2)) / (sizes.length + 2);
+  const files = new Map<string, File>();
+  const requests: Request[] = [];
+  for (const [step, size] of sizes.entries()) {
+    for (const pop of ALL_POPS) {
+      const first = { at: stepMs * (step + pop / POPS), pop, client: step, path: `/warm/${step}/${pop}` };
+      files.set(first.path, { size });
+      requests.push(first, { ...first, at: first.at + 2 * stepMs, pop: (pop + 1) % POPS });
+    }
+  }
+  return { files, requests };
+}
+
+/** Single misses of each size at each PoP: for a file that no PoP has, and for one that another PoP has fetched. */
+export function probes(recipe: Recipe): Load {
+  const { files, requests } = warmUpOf(recipe);
+  let at = 1000 * recipe.warmUp;
+  for (const [index, { name, size, gapMs }] of PROBES.entries()) {
+    for (const isNew of [true, false]) {
+      for (const pop of ALL_POPS) {
+        // The holder has had the time of three probes, or more, to fetch the file.
+        const shift = isNew ? 0 : 1 + ((recipe.seed + index) % 2);
+        const path = `/probe/${size}/${(pop + shift) % POPS}`;
+        files.set(path, { size });
+        const label = `${name}, ${isNew ? 'stored nowhere' : 'stored by a peer'}`;
+        requests.push({ at, pop, client: 100 + requests.length, path, label });
+        at += gapMs;
+      }
+    }
+  }
+  return { files, requests };
+}
+
+/** Every 5 s, two clients of each PoP request a new file of 16 MB within 100 ms. */
+export function largeFiles(recipe: Recipe): Load {
+  const { files, requests } = warmUpOf(recipe);
+  for (let at = 1000 * recipe.warmUp; at < 1000 * recipe.seconds; at += LARGE_EVERY_MS) {
+    const path = `/large/${recipe.seed}/${at}`;
+    const first = files.set(path, { size: LARGE_BYTES }).size + recipe.seed;
+    for (let client = 0; client < LARGE_CLIENTS; client += 1)
+      requests.push({ at: at + 10 * client, pop: (first + client) % POPS, client, path });
+  }
+  return { files, requests };
+}

@@ -1,0 +1,110 @@
+// A thread that writes each IP packet back to the TUN device after half a round trip. Not every kernel has netem.
+import { readSync, writeSync } from 'node:fs';
+import { setPriority } from 'node:os';
+import { workerData } from 'node:worker_threads';
+import koffi from 'koffi';
+import { BYTES_PER_MS, ORIGIN, roundTripOf, type World } from '../worlds.ts';
+import { FIRST_PORT, PORTS } from './ports.ts';
+
+/** Shared counters. The first three have an entry for each port from `FIRST_PORT` on. */
+export interface Counters {
+  /** Bytes of whole IP packets. */
+  readonly bytes: Float64Array;
+  readonly connections: Float64Array;
+  /** How often a server sent data after its client had. */
+  readonly exchanges: Float64Array;
+  /** Packets by the whole ms by which they were late. The last entry includes all later ones. */
+  readonly lateness: Float64Array;
+}
+
+export interface DelayLineTask {
+  /** File descriptor of the TUN device. */
+  readonly tun: number;
+  readonly world: World;
+  readonly counters: Counters;
+}
+
+/** One direction between two sites. */
+interface Link {
+  readonly delayMs: number;
+  readonly queue: { readonly due: number; readonly packet: Buffer }[];
+  /** Time at which all queued packets will have been sent, ms. */
+  freeAt: number;
+}
+
+const SITES = ORIGIN + 1;
+/** A virtio header precedes each packet, which may hold many TCP segments. */
+const VIRTIO_BYTES = 10;
+const IP_BYTES = 20;
+const SYN = 0x02;
+const POLLIN = 1;
+const IDLE_MS = 500;
+
+const { tun, world, counters } = workerData as DelayLineTask;
+const ppoll = koffi.load(null).func('int ppoll(void *, unsigned long, void *, void *)');
+const polled = Int32Array.of(tun, POLLIN);
+const timeout = new BigInt64Array(2);
+const buffer = Buffer.alloc(VIRTIO_BYTES + 65_536);
+const ip = buffer.subarray(VIRTIO_BYTES);
+const tcp = ip.subarray(IP_BYTES);
+const links = Array.from(
+  { length: SITES * SITES },
+  (_, index): Link => ({
+    delayMs: roundTripOf(world, Math.floor(index / SITES), index % SITES) / 2,
+    queue: [],
+    freeAt: 0,
+  }),
+);
+/** Connections on which the client sent the last data. */
+const asking = new Set<number>();
+
+function add(counter: Float64Array, index: number, amount = 1): void {
+  counter[index] = (counter[index] ?? 0) + amount;
+}
+
+function count(from: number, to: number, length: number): void {
+  const source = tcp.readUInt16BE(0);
+  const target = tcp.readUInt16BE(2);
+  const service = Math.min(source, target) - FIRST_PORT;
+  if (service < 0 || service >= PORTS) return;
+  add(counters.bytes, service, length);
+  if (tcp[13] === SYN) add(counters.connections, service);
+  const hasData = length > IP_BYTES + 4 * (tcp.readUInt8(12) >> 4);
+  if (!hasData) return;
+  if (source > target) asking.add((source * SITES + from) * SITES + to);
+  else if (asking.delete((target * SITES + to) * SITES + from)) add(counters.exchanges, service);
+}
+
+function receive(): void {
+  const length = readSync(tun, buffer);
+  const from = ip.readUInt8(14);
+  const to = ip.readUInt8(18);
+  const link = links[from * SITES + to];
+  const isTcp = ip[0] === 0x45 && ip[9] === 6;
+  if (!isTcp || !link || to >= SITES) return;
+  count(from, to, length - VIRTIO_BYTES);
+  link.freeAt = Math.max(link.freeAt, performance.now()) + length / BYTES_PER_MS;
+  link.queue.push({ due: link.freeAt + link.delayMs, packet: Buffer.from(buffer.subarray(0, length)) });
+}
+
+/** Sends the packets that are due, and returns the time until the next one is, ms. */
+function send(): number {
+  const now = performance.now();
+  let next = now + IDLE_MS;
+  for (const { queue } of links) {
+    for (let first = queue[0]; first && first.due <= now; first = queue[0]) {
+      queue.shift();
+      writeSync(tun, first.packet);
+      add(counters.lateness, Math.min(counters.lateness.length - 1, Math.floor(now - first.due)));
+    }
+    next = Math.min(next, queue[0]?.due ?? next);
+  }
+  return Math.max(0, next - performance.now());
+}
+
+// A busy contender must not lengthen the distances.
+setPriority(-20);
+for (;;) {
+  timeout[1] = BigInt(Math.round(1e6 * send()));
+  if (ppoll(polled, 1, timeout, null) > 0) receive();
+}

@@ -1,0 +1,135 @@
+// The first process of the namespaces that `runPlan` creates. It is the router, the origin and all clients.
+import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { cpus } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { cpuSeconds, say } from '../processes.ts';
+import { Clients } from './client.ts';
+import type { Server } from './contenders/contender.ts';
+import { startNginx } from './contenders/nginx.ts';
+import { startPresage } from './contenders/presage.ts';
+import { bodyOf, type Load, type Request } from './loads/load.ts';
+import { Network } from './network/network.ts';
+import { addressOf, type ContenderName, portOf } from './network/ports.ts';
+import { type Fetch, startOrigin } from './origin.ts';
+import type { Conditions, Lane, Outcome, Plan, Sample } from './plan.ts';
+import { ALL_POPS } from './worlds.ts';
+
+/** Stores are in memory, so that the contenders do not wait for each other's writes to one disk. */
+const SCRATCH = '/dev/shm';
+
+interface Contender {
+  readonly name: ContenderName;
+  readonly servers: readonly Server[];
+  readonly clients: readonly Clients[];
+  readonly fetches: readonly Fetch[];
+  readonly samples: Sample[];
+}
+
+async function startContender(name: ContenderName, plan: Plan, network: Network): Promise<Contender> {
+  const stage = { plan, network, directory: join(SCRATCH, name) };
+  mkdirSync(stage.directory);
+  return {
+    name,
+    fetches: await startOrigin(network, portOf(name, 'origin'), plan.load),
+    servers: await (name === 'presage' ? startPresage(stage) : startNginx(name, stage)),
+    clients: ALL_POPS.map((pop) => new Clients(addressOf(pop), portOf(name, 'http'))),
+    samples: [],
+  };
+}
+
+/** Sends each request to all contenders, which take turns at being first. */
+async function play(
+  { requests, files }: Load,
+  contenders: readonly Contender[],
+  began: number,
+): Promise<void> {
+  const visit = async (contender: Contender, request: Request & { referrer?: string }): Promise<void> => {
+    const { parts = [], ...asked } = request;
+    const { pop, client, path } = request;
+    const download = await contender.clients[pop]!.download(request, files.get(path)!);
+    contender.samples.push({ ...asked, ...download });
+    const followers = parts.map(async ({ afterMs, ...part }) => {
+      await sleep(afterMs);
+      await visit(contender, { ...part, at: performance.now() - began, pop, client, referrer: path });
+    });
+    await Promise.all(followers);
+  };
+  const visits: Promise<void>[] = [];
+  for (const [number, request] of requests.toSorted((a, b) => a.at - b.at).entries()) {
+    const earlyMs = began + request.at - performance.now();
+    if (earlyMs > 0) await sleep(earlyMs);
+    for (const turn of contenders.keys())
+      visits.push(visit(contenders[(number + turn) % contenders.length]!, request));
+  }
+  await Promise.all(visits);
+}
+
+async function cpuSecondsOf({ servers }: Contender): Promise<number> {
+  const times = await Promise.all(servers.map(({ pid }) => cpuSeconds(pid)));
+  return times.reduce((sum, seconds) => sum + seconds, 0);
+}
+
+/** Returns a function that tells how busy the processors have been since this call. */
+function watchProcessors(): () => Pick<Conditions, 'busy' | 'own'> {
+  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0) / cpus().length;
+  const before = { idleMs: idleMs(), usage: process.cpuUsage(), at: performance.now() };
+  return () => {
+    const elapsedMs = performance.now() - before.at;
+    const { user, system } = process.cpuUsage(before.usage);
+    return { busy: 1 - (idleMs() - before.idleMs) / elapsedMs, own: (user + system) / 1000 / elapsedMs };
+  };
+}
+
+async function keepDetails(out: string, { name, servers }: Contender): Promise<void> {
+  for (const server of servers) {
+    for (const [extension, text] of Object.entries(await server.details()))
+      writeFileSync(join(out, `${name}.${server.name}.${extension}`), text);
+  }
+}
+
+async function race(plan: Plan): Promise<Outcome> {
+  execFileSync('mount', ['-t', 'tmpfs', 'race', SCRATCH]);
+  const network = new Network(plan.world);
+  await network.ready;
+  const contenders = await Promise.all(plan.contenders.map((name) => startContender(name, plan, network)));
+  // The first body takes long to make.
+  bodyOf('', { size: 0 }, 0);
+
+  const began = performance.now();
+  say(`  started in ${(began / 1000).toFixed(1)} s`);
+  const playing = play(plan.load, contenders, began);
+  // The counters start just before the first counted request.
+  await sleep(Math.max(0, plan.warmUpMs - 10));
+  network.resetCounters();
+  const processors = watchProcessors();
+  const cpuBefore = await Promise.all(contenders.map(cpuSecondsOf));
+  await playing;
+  const conditions = { ...processors(), lateMs: network.lateMs() };
+
+  const lanes = contenders.map(async (contender, index): Promise<[ContenderName, Lane]> => {
+    const { name, samples, fetches } = contender;
+    const lane = {
+      samples: samples.sort((a, b) => a.at - b.at),
+      fetches: fetches.map((fetch) => ({ ...fetch, at: fetch.at - began })),
+      traffic: {
+        origin: network.traffic(name, 'origin'),
+        shield: network.traffic(name, 'shield'),
+        p2p: network.traffic(name, 'p2p'),
+        transfer: network.traffic(name, 'transfer'),
+      },
+      cpuSeconds: (await cpuSecondsOf(contender)) - cpuBefore[index]!,
+    };
+    if (plan.out !== undefined) await keepDetails(plan.out, contender);
+    return [name, lane];
+  });
+  return { lanes: Object.fromEntries(await Promise.all(lanes)), conditions };
+}
+
+// Anywhere else, this program would change the routes and mounts of the machine.
+if (process.pid !== 1 || !process.send) throw new Error('start a race with: npm run bench -- race');
+process.on('disconnect', () => process.exit(1));
+const [plan] = await once(process, 'message');
+process.send(await race(plan), () => process.exit(0));

@@ -1,0 +1,44 @@
+import { places, roundTripMs } from '../../../node/demo/load/places.ts';
+
+export const POPS = 5;
+/** Sites 0 to 4 are the PoPs, and the next one is the origin. The shield of nginx shares its site. */
+export const ORIGIN = POPS;
+export const ALL_POPS: readonly number[] = Array.from({ length: POPS }, (_, pop) => pop);
+/** Time that the origin takes for each response, ms. */
+export const THINK_MS = 30;
+/** Rate of each direction between two sites: 200 Mbit/s. */
+export const BYTES_PER_MS = 25_000;
+
+/** The PoPs with their round trips to each other and to the origin, ms. */
+export interface World {
+  readonly pops: readonly string[];
+  readonly between: readonly (readonly number[])[];
+  readonly origin: readonly number[];
+}
+
+export const WORLDS = {
+  /** The regions of the demo, with the origin near us-east. */
+  global: {
+    pops: places(POPS).map(({ region }) => region),
+    between: ALL_POPS.map((from) => ALL_POPS.map((to) => (from === to ? 0 : roundTripMs(from, to)))),
+    origin: [20, 65, 131, 160, 192],
+  },
+  /** PoPs near each other, with the origin on another continent. */
+  regional: {
+    pops: ['london', 'frankfurt', 'madrid', 'stockholm', 'warsaw'],
+    between: [
+      [0, 15, 30, 30, 32],
+      [15, 0, 32, 25, 20],
+      [30, 32, 0, 55, 50],
+      [30, 25, 55, 0, 25],
+      [32, 20, 50, 25, 0],
+    ],
+    origin: [135, 150, 160, 165, 170],
+  },
+} satisfies Record<string, World>;
+
+/** Returns the round trip between two sites, ms. */
+export function roundTripOf({ between, origin }: World, from: number, to: number): number {
+  if (from === ORIGIN || to === ORIGIN) return origin[Math.min(from, to)] ?? 0;
+  return between[from]?.[to] ?? 0;
+}
