@@ -20,6 +20,7 @@ export interface Figures {
   readonly singles: Readonly<Record<string, readonly number[]>>;
   readonly originRequests: number;
   readonly originConnections: number;
+  /** Whole IP packets, so a download that is given up counts as far as it came. */
   readonly originBytes: number;
   /** Whole IP packets between PoPs, or between PoPs and the shield. */
   readonly peerBytes: number;
@@ -68,7 +69,8 @@ export function figuresOf({ samples: all, fetches, traffic, cpuSeconds }: Lane, 
     singles: Object.fromEntries(singles),
     originRequests: counted.length,
     originConnections: traffic.origin.connections,
-    originBytes: counted.reduce((sum, { bytes }) => sum + bytes, 0),
+    // The packets of the shield do not pass the delay line. It reads every body to its end.
+    originBytes: traffic.origin.bytes || counted.reduce((sum, { bytes }) => sum + bytes, 0),
     peerBytes: traffic.shield.bytes + traffic.p2p.bytes + traffic.transfer.bytes,
     cpuSeconds,
   };
