@@ -249,14 +249,14 @@ export const ERRORS = {
   RPC_METHOD: ['The method does not exist.', 'Check the spelling. `rpc.discover` lists all methods.'],
   PURGE_TOKEN: [
     'The token of a remote purge is missing, wrong, revoked or expired.',
-    'Create one with `presage token create`, and send it as a bearer token or in `Fastly-Key`.',
+    'Create one with `presage token create`, and send it as a bearer token or in `Fastly-Key`. If the plugin cannot, add its address to `purge.networks`.',
   ],
   PURGE_SCOPE: [
     'A purge is for another site than its token or `--site`.',
     'Check the host name or the service id, or use a token of that site.',
   ],
   PURGE_RATE: [
-    'A token has sent too many purges.',
+    'A token or address has sent too many purges.',
     'Try again later. One surrogate key or prefix can replace many URLs.',
   ],
   RPC_TOO_LARGE: ['A call is larger than its limit.', 'Split the call into several smaller ones.'],

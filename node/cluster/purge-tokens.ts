@@ -114,4 +114,6 @@ export class PurgeTokens {
   }
 }
 
+export const isPurgeToken = (secret: string): boolean => secret.startsWith(PREFIX);
+
 const hashOf = (secret: string): string => createHash('sha256').update(secret).digest('hex');

@@ -325,6 +325,11 @@ export const KEYS = {
     KINDS.endpoint,
     'HTTPS address for purges with a token from `presage token create`. Without a certificate, only a loopback address with HTTP.',
   ),
+  'purge.networks': key(
+    KINDS.networks,
+    [],
+    'Addresses or networks that may purge all sites without a token, as plugins for Varnish do.',
+  ),
   'purge.tls.certificate': optional(
     KINDS.path,
     'Certificate file (PEM) of purge.listen. Without it, those of http.tls are used.',

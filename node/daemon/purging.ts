@@ -4,6 +4,7 @@ import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/invalidatio
 import type { World } from '../../protocol/ports/world.ts';
 import type { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config } from '../config/config.ts';
+import { PurgeNetworks } from '../remote/networks.ts';
 import { type PurgeNeeds, purge } from '../rpc/methods/purge.ts';
 import { type PurgesNeeds, purges } from '../rpc/methods/purges.ts';
 import { readTls } from '../tls/certificates.ts';
@@ -46,7 +47,7 @@ export async function openPurgeApi(
   daemon: PurgeNeeds & PurgesNeeds & World & { readonly config: Config; readonly tokens: PurgeTokens },
   onClose: OnClose,
 ): Promise<string | undefined> {
-  const { config, tokens, clock, log, metrics } = daemon;
+  const { config, tokens, sites, clock, log, metrics } = daemon;
   const { listen, tls: own } = config.purge;
   if (!listen) return undefined;
   const { PurgeApi } = await import('../remote/api.ts');
@@ -59,6 +60,8 @@ export async function openPurgeApi(
   const { signal } = new AbortController();
   const { handle } = new PurgeApi({
     tokens,
+    networks: new PurgeNetworks(config.purge.networks, config.http.trusted),
+    sites,
     clock,
     log,
     metrics,

@@ -1,27 +1,35 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
+import type { Site } from '../../protocol/charter/charter.ts';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import type { SiteId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import { highest } from '../../protocol/ports/limits.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import { declareLimit, type Metrics } from '../../protocol/ports/metrics.ts';
+import type { Sites } from '../../protocol/sites/sites.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
-import type { PurgeToken, PurgeTokens } from '../cluster/purge-tokens.ts';
+import { isPurgeToken, type PurgeTokens } from '../cluster/purge-tokens.ts';
+import type { HttpRequest, HttpResponse } from '../http/messages/messages.ts';
 import { readBody } from '../rpc/body.ts';
 import type { Call, Result } from '../rpc/methods/methods.ts';
 import { readFastlyPurge } from './fastly.ts';
-import { headersOf, type PurgeOrder, type RemoteRequest, secretOf } from './request.ts';
+import { PURGE_METHODS } from './methods.ts';
+import type { PurgeNetworks } from './networks.ts';
+import { headersOf, type RemoteRequest, secretOf } from './request.ts';
 import { readVarnishPurge } from './varnish.ts';
 
-/** Maximum number of surrogate keys in a request, as at Fastly. */
-const KEYS_MAX = 256;
+/** Maximum number of surrogate keys in a request. Magento sends as many as fit into 7,680 bytes. */
+const KEYS_MAX = 4_096;
 const BODY_BYTES_MAX = 512 * 1024;
 /** Number of purges of one request that are issued concurrently. */
 const BATCH = 32;
 /** Longest wait for acknowledgments, real ms. WordPress abandons a request after five seconds. */
 const WAIT_MS = 3_000;
-const RATE = { perSecond: 50, burst: 2_048 };
+/** The burst holds the keys of a shop that has changed all its products. Plugins do not repeat a refused purge. */
+const RATE = { perSecond: 50, burst: 16_384 };
 const BUCKETS_MAX = 1_024;
+const LOG_RATE = { perSecond: 0.1, burst: 10 };
 
 const STATUS: Partial<Record<ErrorCode, number>> = {
   RPC_PARAMS: 400,
@@ -39,11 +47,13 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
 };
 const EXTRA_HEADERS: Readonly<Record<number, readonly string[]>> = {
   401: ['www-authenticate', 'Bearer realm="presage", Basic realm="presage"'],
-  429: ['retry-after', String(Math.ceil(KEYS_MAX / RATE.perSecond))],
+  429: ['retry-after', '6'],
 };
 
 export interface PurgeApiDeps {
-  readonly tokens: PurgeTokens;
+  readonly tokens: Pick<PurgeTokens, 'authenticate'>;
+  readonly networks: PurgeNetworks;
+  readonly sites: Sites<Pick<Site, 'id' | 'hosts'>>;
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -56,11 +66,20 @@ interface Reply {
   readonly body: object;
 }
 
-/** Handles the requests to `purge.listen`. Each needs a token, and affects only the site of that token. */
+interface Sender {
+  /** `token NAME` or `address ADDRESS`. */
+  readonly name: string;
+  /** The only site that it may purge; undefined for a sender in `purge.networks`. */
+  readonly site?: SiteId;
+}
+
+/** Handles purges over HTTP. Each needs a token, which is limited to its site, or a sender in `purge.networks`. */
 export class PurgeApi {
   readonly #deps: PurgeApiDeps;
   readonly #buckets = new BoundedMap<string, TokenBucket>(BUCKETS_MAX);
   readonly #limit: ReturnType<typeof declareLimit>;
+  /** Strangers have a budget of their own, so that they cannot hide the mistakes of a plugin. */
+  readonly #logBudgets: Record<'strangers' | 'senders', TokenBucket>;
 
   constructor(deps: PurgeApiDeps) {
     this.#deps = deps;
@@ -68,55 +87,89 @@ export class PurgeApi {
       max: RATE.burst,
       used: () => highest(this.#buckets.values(), (bucket) => bucket.used(deps.clock.monotonic())),
     });
+    const now = deps.clock.monotonic();
+    this.#logBudgets = { strangers: new TokenBucket(LOG_RATE, now), senders: new TokenBucket(LOG_RATE, now) };
   }
 
+  /** Handles a request to `purge.listen`. */
   readonly handle = (message: IncomingMessage, response: ServerResponse): void => {
-    this.#reply(message)
-      .catch((error: unknown) => this.#refusal(coded(error)))
-      .then((reply) => send(response, reply))
-      .catch(() => response.destroy());
+    const request = requestOf(message, message.socket.localPort);
+    this.#respond(request, response, () =>
+      PURGE_METHODS.has(request.method) ? this.#varnish(request) : this.#fastly(request, message),
+    );
   };
 
-  async #reply(message: IncomingMessage): Promise<Reply> {
-    const { method = '', url: target = '' } = message;
-    const headers = headersOf(message);
-    const token = this.#deps.tokens.authenticate(secretOf(headers), this.#deps.clock.now());
-    const request = {
-      method,
-      target,
-      headers,
-      port: message.socket.localPort,
-      body: await readBody(message, BODY_BYTES_MAX),
-    };
-    const order = readVarnishPurge(request) ?? readFastlyPurge(request, token.site);
-    return order ? this.#purge(order, token) : { status: 200, body: await this.#query(request, token) };
+  #respond(request: RemoteRequest, response: HttpResponse, reply: () => Promise<Reply>): void {
+    // Node's parser can read methods such as BAN only at the start of a connection.
+    if (PURGE_METHODS.has(request.method)) response.shouldKeepAlive = false;
+    reply()
+      .catch((error: unknown) => this.#refusal(coded(error), request))
+      .then((reply) => send(response, reply))
+      .catch(() => response.destroy());
   }
 
-  async #purge({ selectors, soft, bulk }: PurgeOrder, token: PurgeToken): Promise<Reply> {
+  async #varnish(request: RemoteRequest): Promise<Reply> {
+    const { sites } = this.#deps;
+    const sender = this.#senderOf(request);
+    // Some plugins put the address of the cache into Host. Varnish then applies their purges to all sites.
+    const only = sender.site ?? sites.ofHost(request.headers.get('host') ?? '', true)?.id;
+    const meant = sites.all.filter(({ id }) => only === undefined || id === only);
+    const { selectors, soft } = readVarnishPurge(
+      request,
+      meant.flatMap(({ hosts }) => hosts),
+    );
+    const calls = selectors.flatMap((selector): Call<'purge'>[] => {
+      if ('all' in selector && only === undefined)
+        return meant.map(({ id }) => ({ all: true, soft, site: id }));
+      const site = 'url' in selector || 'prefix' in selector ? sender.site : only;
+      return [{ ...selector, soft, site }];
+    });
+    return replyTo(request, await this.#purge(calls, sender));
+  }
+
+  async #fastly(request: RemoteRequest, message: IncomingMessage): Promise<Reply> {
+    // No listed network suffices here, because any web page can make a browser send GET and POST.
+    const sender = this.#ownerOf(secretOf(request.headers));
+    const { site } = sender;
+    const order = readFastlyPurge(request, await readBody(message, BODY_BYTES_MAX), site);
+    if (!order) return { status: 200, body: await this.#query(request, sender) };
+    const calls = order.selectors.map((selector) => ({ ...selector, soft: order.soft, site }));
+    return replyTo(request, await this.#purge(calls, sender), order.bulk);
+  }
+
+  /** Throws `PURGE_TOKEN`. */
+  #senderOf(request: RemoteRequest): Sender {
+    // A password that is not ours may be meant for the site, as on a staging server.
+    const secret = secretOf(request.headers);
+    return isPurgeToken(secret)
+      ? this.#ownerOf(secret)
+      : { name: `address ${this.#deps.networks.admit(request)}` };
+  }
+
+  #ownerOf(secret: string): Required<Sender> {
+    const { name, site } = this.#deps.tokens.authenticate(secret, this.#deps.clock.now());
+    return { name: `token ${name}`, site };
+  }
+
+  async #purge(calls: readonly Call<'purge'>[], sender: Sender): Promise<Result<'purge'>[]> {
     const { clock } = this.#deps;
-    if (selectors.length === 0 || selectors.length > KEYS_MAX)
+    if (calls.length === 0 || calls.length > KEYS_MAX)
       throw new PresageError('RPC_PARAMS', `expected 1 to ${KEYS_MAX} surrogate keys`);
-    this.#charge(token, selectors.length);
+    this.#charge(sender, calls.length);
     const deadline = clock.monotonic() + WAIT_MS;
     const results: Result<'purge'>[] = [];
-    for (let at = 0; at < selectors.length; at += BATCH) {
+    for (let at = 0; at < calls.length; at += BATCH) {
       const timeoutMs = Math.max(1, Math.floor(deadline - clock.monotonic()));
-      const options = { site: token.site, soft, wait: true, timeoutMs };
-      const batch = selectors
+      const batch = calls
         .slice(at, at + BATCH)
-        .map((selector) => this.#deps.purge({ ...selector, ...options }, `token ${token.name}`));
+        .map((call) => this.#deps.purge({ ...call, wait: true, timeoutMs }, sender.name));
       results.push(...(await Promise.all(batch)));
     }
-    const missing = [...new Set(results.flatMap((result) => result.missing.map(({ name }) => name)))];
-    const ids = Object.fromEntries(results.map(({ target, seq }) => [target, String(seq)]));
-    return {
-      status: missing.length === 0 ? 200 : 202,
-      body: bulk ? ids : { status: 'ok', id: String(results.at(-1)?.seq), purged: Object.keys(ids), missing },
-    };
+    return results;
   }
 
-  async #query({ method, target }: RemoteRequest, token: PurgeToken): Promise<object> {
-    const { site } = token;
+  async #query({ method, target }: RemoteRequest, sender: Required<Sender>): Promise<object> {
+    const { site } = sender;
     const [path = '', query] = target.split('?', 2);
     // Plugins for Fastly test their settings with this request.
     if (method === 'GET' && path === `/service/${site}`) return { id: site, name: site };
@@ -126,7 +179,7 @@ export class PurgeApi {
         `expected PURGE /PATH, POST /service/${site}/purge or GET /purges`,
       );
     // A list involves every PoP, so it costs the purges of a second.
-    this.#charge(token, RATE.perSecond);
+    this.#charge(sender, RATE.perSecond);
     const numbers = Object.fromEntries(
       [...new URLSearchParams(query)].map(([name, value]) => [name, Number(value)]),
     );
@@ -139,7 +192,7 @@ export class PurgeApi {
   }
 
   /** Throws `PURGE_RATE`. */
-  #charge({ name }: PurgeToken, purges: number): void {
+  #charge({ name }: Sender, purges: number): void {
     const now = this.#deps.clock.monotonic();
     const bucket = this.#buckets.get(name) ?? new TokenBucket(RATE, now);
     this.#buckets.set(name, bucket);
@@ -148,20 +201,44 @@ export class PurgeApi {
     throw new PresageError('PURGE_RATE');
   }
 
-  #refusal(error: PresageError): Reply {
-    const { code, message, remedy } = error;
-    const status = STATUS[code] ?? 503;
-    this.#deps.metrics.count('errors_total', { code });
+  #refusal(error: PresageError, { method, target, headers, address, port }: RemoteRequest): Reply {
+    const { clock, log, metrics } = this.#deps;
+    const { code, remedy } = error;
+    metrics.count('errors_total', { code });
     // Most plugins ignore the response, so only the log tells the operator that content was not purged.
-    if (code !== 'PURGE_TOKEN') this.#deps.log.warn('a remote purge was refused', { error });
+    if (this.#logBudgets[code === 'PURGE_TOKEN' ? 'strangers' : 'senders'].take(clock.monotonic())) {
+      const [host, path] = [headers.get('host')?.slice(0, 255), target.split('?', 1)[0]?.slice(0, 255)];
+      log.warn('a remote purge was refused', { address, method, host, path, error });
+    }
+    const isVisitor = code === 'PURGE_TOKEN' && port === undefined && !isPurgeToken(secretOf(headers));
+    const message = code === 'INTERNAL' ? 'internal error' : error.message;
     return {
-      status,
-      body: { status: 'error', code, message: code === 'INTERNAL' ? 'internal error' : message, remedy },
+      status: isVisitor ? 405 : (STATUS[code] ?? 503),
+      // Fastly's plugins show `msg`.
+      body: { status: 'error', code, message, msg: message, remedy },
     };
   }
 }
 
-function send(response: ServerResponse, { status, body }: Reply): void {
+const requestOf = (message: HttpRequest, port?: number): RemoteRequest => ({
+  method: message.method ?? '',
+  target: message.url ?? '',
+  headers: headersOf(message.rawHeaders),
+  address: message.socket.remoteAddress ?? '',
+  port,
+});
+
+function replyTo({ headers }: RemoteRequest, results: readonly Result<'purge'>[], isBulk = false): Reply {
+  const missing = [...new Set(results.flatMap((result) => result.missing.map(({ name }) => name)))];
+  const ids = Object.fromEntries(results.map(({ target, seq }) => [target, String(seq)]));
+  return {
+    // Fastly's plugins take any other status than 200 for a failure.
+    status: missing.length === 0 || headers.has('fastly-key') ? 200 : 202,
+    body: isBulk ? ids : { status: 'ok', id: String(results.at(-1)?.seq), purged: Object.keys(ids), missing },
+  };
+}
+
+function send(response: HttpResponse, { status, body }: Reply): void {
   const text = `${JSON.stringify(body)}\n`;
   // The body of a refused request may be unread.
   if (status >= 400) response.shouldKeepAlive = false;

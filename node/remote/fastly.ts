@@ -13,9 +13,9 @@ const bulkBody = v.pipe(
 
 /**
  * Reads a call of Fastly's purge API, in which the id of the site is the service id. Returns undefined for other
- * requests. Throws `RPC_PARAMS` or `PURGE_SCOPE`.
+ * requests. `text` is the body. Throws `RPC_PARAMS` or `PURGE_SCOPE`.
  */
-export function readFastlyPurge(request: RemoteRequest, site: SiteId): PurgeOrder | undefined {
+export function readFastlyPurge(request: RemoteRequest, text: string, site: SiteId): PurgeOrder | undefined {
   const { method, target } = request;
   if (method !== 'POST') return undefined;
   const soft = isSoft(request);
@@ -29,7 +29,7 @@ export function readFastlyPurge(request: RemoteRequest, site: SiteId): PurgeOrde
   if (service !== site) throw new PresageError('PURGE_SCOPE', `this token is for the service id ${site}`);
   if (all) return { soft, selectors: [{ all: true }] };
   if (tag) return { soft, selectors: [{ tag: decoded(tag) }] };
-  const body = v.safeParse(bulkBody, request.body || '{}');
+  const body = v.safeParse(bulkBody, text || '{}');
   if (!body.success) throw new PresageError('RPC_PARAMS', 'expected the body {"surrogate_keys": ["KEY", …]}');
   const tags = [...textOf(request, 'surrogate-key').split(/[ \t]/), ...body.output.surrogate_keys];
   return { soft, bulk: true, selectors: tagSelectors(tags) };

@@ -1,10 +1,11 @@
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
-import { createServer as createSecureServer } from 'node:https';
-import type { AddressInfo, Socket } from 'node:net';
+import { type AddressInfo, createServer as createTcpServer, type Socket } from 'node:net';
+import { createServer as createTlsServer } from 'node:tls';
 import { declareLimit, type Metrics } from '../../protocol/ports/metrics.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
 import { Certificates, contextOptions, type EdgeTls } from '../tls/certificates.ts';
+import { feed, restoreMethod } from './methods.ts';
 
 const CONNECTIONS_MAX = 512;
 /** Timeout for the handshake, for a request, and between requests, real ms. */
@@ -14,10 +15,11 @@ const CLOSE_MS = 4_000;
 const LIMITS = {
   headersTimeout: TIMEOUT_MS,
   requestTimeout: TIMEOUT_MS,
-  handshakeTimeout: TIMEOUT_MS,
   connectionsCheckingInterval: 2_000,
   maxHeaderSize: 64 * 1024,
 };
+/** The settings of Node's own HTTP servers. */
+const SOCKETS = { allowHalfOpen: true, noDelay: true };
 
 export interface PurgeListener {
   readonly url: string;
@@ -33,23 +35,33 @@ export async function listenForPurges(
   { handle, metrics }: { readonly handle: RequestListener; readonly metrics: Metrics },
 ): Promise<PurgeListener> {
   let certificates = tls && new Certificates(tls);
+  const http = createServer(LIMITS, (message, response) => {
+    restoreMethod(message);
+    handle(message, response);
+  }).setTimeout(TIMEOUT_MS);
+  const serve = (socket: Socket) => {
+    const close = () => socket.destroy();
+    socket.setTimeout(TIMEOUT_MS, close).on('error', close).once('end', close);
+    socket.once('data', (bytes: Buffer) => feed(http, socket.off('end', close), bytes));
+  };
   const secure =
     tls &&
-    createSecureServer(
+    createTlsServer(
       {
-        ...LIMITS,
+        ...SOCKETS,
         ...contextOptions(tls),
+        handshakeTimeout: TIMEOUT_MS,
+        ALPNProtocols: ['http/1.1'],
         SNICallback: (name, chosen) => chosen(null, certificates?.of(name)),
       },
-      handle,
-    );
-  const server = secure ?? createServer(LIMITS, handle);
+      serve,
+    ).on('tlsClientError', (_error, socket) => socket.destroy());
+  const server = secure ?? createTcpServer(SOCKETS, serve);
   const sockets = new Set<Socket>();
   const limit = declareLimit(metrics, 'purge.connections', {
     max: CONNECTIONS_MAX,
     used: () => sockets.size,
   });
-  server.setTimeout(TIMEOUT_MS);
   server.on('connection', (socket: Socket) => {
     sockets.add(socket.once('close', () => sockets.delete(socket)));
     const [oldest] = sockets;
@@ -59,6 +71,8 @@ export async function listenForPurges(
     limit.reject();
   });
   await once(server.listen(port, host), 'listening');
+  // This event makes Node start to check the timeouts.
+  http.emit('listening');
   return {
     url: `${secure ? 'https' : 'http'}://${printEndpoint({ host, port: (server.address() as AddressInfo).port })}`,
     renew(next) {
@@ -69,6 +83,7 @@ export async function listenForPurges(
       const late = setTimeout(() => {
         for (const socket of sockets) socket.destroy();
       }, CLOSE_MS);
+      http.close();
       await once(server.close(), 'close');
       clearTimeout(late);
     },

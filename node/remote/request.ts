@@ -1,15 +1,14 @@
-import type { IncomingMessage } from 'node:http';
-
-/** A request to `purge.listen`. */
+/** A request to `purge.listen`, or a purge at a listener of the sites. */
 export interface RemoteRequest {
   readonly method: string;
   /** Path and query, or an absolute URL. */
   readonly target: string;
   /** By name in lower case. Repeated lines are joined. */
   readonly headers: ReadonlyMap<string, string>;
-  /** Port of `purge.listen`. */
+  /** The other end of the connection. */
+  readonly address: string;
+  /** Port of `purge.listen`; undefined at a listener of the sites. */
   readonly port: number | undefined;
-  readonly body: string;
 }
 
 /** Parameters of the method `purge` that select content. */
@@ -24,13 +23,16 @@ export interface PurgeOrder {
   readonly bulk?: boolean;
 }
 
-export const headersOf = ({ headersDistinct }: IncomingMessage): RemoteRequest['headers'] =>
-  new Map(
-    Object.entries(headersDistinct).map(([name, lines = []]) => [
-      name,
-      lines.join(name === 'cache-tag' ? ',' : ' '),
-    ]),
-  );
+export function headersOf(rawHeaders: readonly string[]): RemoteRequest['headers'] {
+  const headers = new Map<string, string>();
+  for (let at = 0; at < rawHeaders.length; at += 2) {
+    const name = rawHeaders[at]?.toLowerCase().replace(':authority', 'host') ?? '';
+    const separator = name === 'cache-tag' || name === 'x-forwarded-for' ? ',' : ' ';
+    const before = headers.has(name) && name !== 'host' ? headers.get(name) + separator : '';
+    headers.set(name, before + rawHeaders[at + 1]);
+  }
+  return headers;
+}
 
 /** Returns the token from `Fastly-Key`, from a bearer token, or from the password of basic authentication. */
 export function secretOf(headers: RemoteRequest['headers']): string {

@@ -184,8 +184,8 @@ export const LIMITS = {
   ),
   'purge.rate': limit(
     'count',
-    '2,048',
-    'Purges by one token in a burst, and then 50 per second. Further requests get 429.',
+    '16,384',
+    'Purges by one token or address in a burst, and then 50 per second. Further requests get 429.',
   ),
   'purge.connections': limit('count', '512', 'Connections to `purge.listen`. A new one replaces the oldest.'),
 } as const satisfies Readonly<Record<string, LimitSpec>>;

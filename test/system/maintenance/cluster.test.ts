@@ -87,12 +87,17 @@ afterAll(async () => {
 
 describe('Remote purges', () => {
   const keys = Array.from({ length: 256 }, (_, n) => `dir-${n}`);
+  const magentoBatch = Array.from({ length: 333 }, (_, n) => `((^|,)dir-${n}(,|$))`).join('|');
   it.each([
     ['/a/1', 'PURGE /a/1', {}, ''],
     ['/b/1', 'PURGE /b/.*', { 'x-purge-method': 'regex' }, ''],
     ['/c/1', 'PURGE /', { xkey: 'dir-c' }, ''],
     ['/d/1', `POST /purge/${HOST}/d/1`, { 'fastly-soft-purge': '1' }, ''],
     ['/255/1', 'POST /service/main/purge', {}, JSON.stringify({ surrogate_keys: keys })],
+    ['/f/1', 'BAN /tags', { 'cache-tags': 'dir-f' }, ''],
+    ['/g/1', 'PURGEKEYS /', { 'xkey-purge': 'dir-g' }, ''],
+    ['/332/1', 'PURGE /', { 'x-magento-tags-pattern': magentoBatch }, ''],
+    ['/h/1', 'PURGE /', { 'clear-cache': 'true' }, ''],
     ['/e/1', 'POST /service/main/purge_all', {}, ''],
   ])(
     'removes %s from another PoP by %s, in the site of the token only',
@@ -151,6 +156,20 @@ describe('Remote purges', () => {
     await presage(pop(0), 'token revoke old');
     expect(await Promise.all(['', `${token}x`, brief, old].map(statusWith))).toEqual([401, 401, 401, 401]);
   });
+
+  it('logs purges without a token, but no flood of them', async () => {
+    for (let n = 0; n < 40; n++)
+      expect(await remote('BAN /flood', { authorization: '' })).toMatchObject({
+        status: 401,
+        body: { msg: 'no token, and 127.0.0.1 is not in purge.networks' },
+      });
+    await expect.poll(() => pop(0).log()).toContain('/flood');
+    expect(
+      pop(0)
+        .log()
+        .match(/\/flood/g)?.length,
+    ).toBeLessThan(20);
+  });
 });
 
 describe('Maintenance', () => {
@@ -168,6 +187,7 @@ describe('Maintenance', () => {
     const purge = () => presage(pop(0), `purge http://${HOST}/a/1 --wait`);
     expect(await purge()).toEqual({ code: 1, output: expect.stringMatching(/pop1 +missing/) });
     expect(await remote('PURGE /a/1')).toMatchObject({ status: 202, body: { missing: ['pop1'] } });
+    expect((await remote('PURGE /a/1', { 'fastly-key': token })).status).toBe(200);
     expect((await presage(pop(0), 'drain pop1 --no-wait --reason disk')).code).toBe(0);
     expect(await purge()).toEqual({ code: 0, output: expect.stringMatching(/pop1 +drained/) });
     expect(await lastPurge(0)).toMatchObject({ missing: [], drained: [{ name: 'pop1' }] });
