@@ -180,6 +180,7 @@ function signCommand(program: Command, io: CommandIo): void {
     )
     .option('--dir <DIR>', 'Directory with cluster.pem and charter.pem', 'operator')
     .option('--charter <FILE>', 'Signed charter [DIR/charter.pem]')
+    .option('--config <FILE>', 'Configuration file of a standalone PoP, instead of a charter')
     .option('--json', 'Print the result as JSON')
     .addHelpText('after', SIGN_HELP)
     .action(async (url: string, options: import('./sign.ts').SignOptions) => {

@@ -12,13 +12,18 @@ import { Sites } from '../../protocol/sites/sites.ts';
 import { mintToken } from '../../protocol/sites/token.ts';
 import { derivedSigningKey } from '../cluster/charter-toml.ts';
 import { fromPem, readPrivateKey, readText } from '../cluster/files.ts';
+import { STANDALONE_KEY } from '../cluster/identity.ts';
 import { CHARTER_FILE, CLUSTER_FILE, openOperator } from '../cluster/issue.ts';
+import { standaloneCharter } from '../cluster/standalone.ts';
+import { loadConfig } from '../config/config.ts';
 import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 
 export interface SignOptions {
   readonly dir: string;
   readonly charter?: string;
+  /** Configuration file of a standalone PoP, whose sites replace the charter. */
+  readonly config?: string;
   readonly site?: string;
   readonly key?: string;
   readonly privateKey?: string;
@@ -48,12 +53,17 @@ export interface Signed {
  * @param now Unix ms
  */
 export async function sign(url: string, options: SignOptions, io: CommandIo, now: number): Promise<void> {
-  const signed = await signedBy(await sitesOf(options, io.cwd), url, options, io.cwd, now);
+  const signed = await signedBy(await sitesOf(options, io), url, options, io.cwd, now);
   const plain = options.showKey ? signed.secret : (signed.token ?? signed.url);
   io.stdout.write(`${options.json ? JSON.stringify(signed) : plain}\n`);
 }
 
-async function sitesOf({ dir, charter }: SignOptions, cwd: string): Promise<Sites> {
+async function sitesOf({ dir, charter, config: file }: SignOptions, { env, cwd }: CommandIo): Promise<Sites> {
+  if (file !== undefined) {
+    const config = loadConfig({ file, env, cwd });
+    const key = await readPrivateKey(join(config.dataDir, STANDALONE_KEY), 'the key of the standalone PoP');
+    return new Sites(standaloneCharter(config, key));
+  }
   const directory = resolve(cwd, dir);
   const clusterPath = join(directory, CLUSTER_FILE);
   const charterPath = charter === undefined ? join(directory, CHARTER_FILE) : resolve(cwd, charter);

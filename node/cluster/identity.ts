@@ -49,7 +49,8 @@ export async function readName({ name, cluster: { certificate: path } }: Config)
   return path === undefined ? name : (await readCertificate(path, 'cluster.certificate')).name;
 }
 
-const STANDALONE_KEY = 'pop.key';
+/** File in the data directory. */
+export const STANDALONE_KEY = 'pop.key';
 /** Certificate expiry of a standalone PoP: the end of the year 9999, Unix ms. */
 const NEVER_MS = 253_402_300_799_000;
 

@@ -20,6 +20,7 @@ const DEFAULT_SITE = 'default';
 /** The configuration keys from which the sites of a standalone PoP follow, besides `Config.tables`. */
 export const SITE_KEYS: readonly ConfigPath[] = [
   'origin',
+  'preset',
   'http.prefetch',
   'http.httpsRedirect',
   'http.clientAddress',
@@ -55,7 +56,7 @@ export const previewCharter = (config: Config): Charter =>
   standaloneCharter(config, generateKeyPairSync('ed25519').privateKey);
 
 /** Returns the `[[sites]]` with the defaults of this PoP. The reader of charters refuses whatever is malformed. */
-function siteTables({ origin, http, tables }: Config, key: KeyObject): unknown {
+function siteTables({ origin, preset, http, tables }: Config, key: KeyObject): unknown {
   const { sites = [] } = tables.values;
   if (!Array.isArray(sites)) return sites;
   const defaults = {
@@ -65,7 +66,8 @@ function siteTables({ origin, http, tables }: Config, key: KeyObject): unknown {
     ...(http.clientAddress === 'off' && { clientAddress: false }),
     ...(http.shareCookies === 'on' && { shareCookies: true }),
   };
-  const catchAll = origin === undefined ? [] : [{ id: DEFAULT_SITE, hosts: ['*'], origin }];
+  const catchAll =
+    origin === undefined ? [] : [{ id: DEFAULT_SITE, hosts: ['*'], origin, ...(preset && { preset }) }];
   return [...sites, ...catchAll].map((site) => ({
     ...defaults,
     ...(site.id === DEFAULT_SITE && { secret: defaultSecret(key) }),

@@ -286,6 +286,8 @@ function contradictions(config: Config): readonly Problem[] {
   if (config.origin !== undefined && cluster.charter !== undefined) {
     report('origin', config.origin, 'remove it: the charter sets the origin of each site');
   }
+  if (config.preset !== undefined && config.origin === undefined)
+    report('preset', config.preset, 'set origin too, or move it into a table [[sites]]');
   for (const key of cluster.charter === undefined ? [] : Object.keys(config.tables.values)) {
     // The value may contain secrets.
     found.push({

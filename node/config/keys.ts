@@ -53,6 +53,10 @@ export const KEYS = {
     KINDS.url,
     'Origin for all host names, such as https://origin.example.net. Only without a charter.',
   ),
+  preset: optional(
+    KINDS.name,
+    'Rules for the software behind origin, such as wordpress, static, apt, npm or hls. `presage rules --preset NAME` prints them.',
+  ),
   'http.listen': key(
     KINDS.listeners,
     '127.0.0.1:8080',

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
@@ -43,6 +44,12 @@ it('serves the sites of presage.toml, reloads them on SIGHUP, and keeps them if 
     await expect.poll(problems).toEqual([expect.stringContaining(reason)]);
     expect(await statuses()).toEqual([200, 421, 200]);
   }
+
+  reload(`dataDir = "data"\n${site('a', first.url)}private = true`);
+  await expect.poll(async () => (await get('a')).status).toBe(401);
+  const sign = ['node/presage.ts', 'sign', 'http://a.test/text', '--expires', '1h', '--config', file];
+  const { pathname, search } = new URL(String(execFileSync(process.execPath, sign)));
+  expect((await get('a', pathname + search)).status).toBe(200);
 
   reload(`origin = "${first.url}"`);
   await expect.poll(statuses).toEqual([200, 200, 200]);

@@ -49,6 +49,12 @@ describe('standaloneCharter', () => {
     expect(new Set([...secrets, ...others]).size).toBe(6);
   });
 
+  it('gives `preset` only to the site of `origin`', () => {
+    const sites = sitesOf(site('a'), { origin: 'http://o.test', preset: 'wordpress' });
+    expect(sites.map(({ preset }) => preset?.name)).toEqual([undefined, 'wordpress']);
+    expect(sites[1]?.normalise.dropParameters).toContain('utm_*');
+  });
+
   it('takes the keys of `http` as defaults of the sites', () => {
     const sites = sitesOf(`http.prefetch = "off"\n${site('a')}${site('b', 'prefetch = true')}`);
     expect(sites.map(({ prefetch }) => prefetch)).toEqual([false, true]);
@@ -56,6 +62,13 @@ describe('standaloneCharter', () => {
 
   it.each([
     ['an unknown key', site('a', 'orgin = "x"'), /presage\.toml: .*orgin/],
+    [
+      'a wrong rule',
+      site('a', 'rules = [{ name = "x", lifetime = "soon" }]'),
+      /site a, rule x: lifetime = "soon"/,
+    ],
+    ['an unknown preset', 'origin = "http://o.test"\npreset = "wordpres"', /preset = "wordpres".*wordpress/],
+    ['a preset without an origin', `preset = "apt"\n${site('a')}`, /preset = "apt".*set origin/],
     ['a host of two sites', site('a') + site('b').replace('b.test', 'a.test'), /a\.test belongs to two/],
     ['an id twice', site('a') + site('a').replace('a.test', 'b.test'), /site a is listed twice/],
     ['a table instead of a list', '[sites]\nid = "a"', /presage\.toml: sites/],
