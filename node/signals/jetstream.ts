@@ -68,6 +68,8 @@ const EVERY_MS = 10_000;
 /** Initial reconnection delay. It doubles with each failure, up to `RETRY_MS_MAX`. */
 const RETRY_MS = 1_000;
 const RETRY_MS_MAX = 60_000;
+/** A connection must last this long to reset the delay. An overloaded server accepts connections and closes them. */
+const STABLE_MS = 30_000;
 /** A connection counts as dead after this time without a message. Normally, many posts arrive per second. */
 const SILENCE_MS = 60_000;
 /** Maximum size of a message. The server is asked to omit larger ones. */
@@ -95,6 +97,8 @@ const post = v.object({
   }),
 });
 const external = v.object({ external: v.object({ uri }) });
+/** A post that quotes another one has its card in `media`. */
+const withMedia = v.object({ media: external });
 const facets = v.pipe(
   v.array(
     v.object({
@@ -108,7 +112,8 @@ const link = v.object({ $type: v.literal('app.bsky.richtext.facet#link'), uri })
 /** Returns the distinct links in a post's preview card and text. */
 export function linksOf(record: { readonly embed?: unknown; readonly facets?: unknown }): string[] {
   const found = new Set<string>();
-  const card = v.safeParse(external, record.embed);
+  const quote = v.safeParse(withMedia, record.embed);
+  const card = v.safeParse(external, quote.success ? quote.output.media : record.embed);
   if (card.success) found.add(card.output.external.uri);
   const parts = v.safeParse(facets, record.facets);
   for (const { features } of parts.success ? parts.output : []) {
@@ -155,6 +160,9 @@ export class JetstreamConnector implements Connector {
   #socket: WebSocket | undefined;
   #cursor: number | undefined;
   #receivedAt = 0;
+  #connectedAt = 0;
+  /** Number of connections that have ended since the last stable one. */
+  #losses = 0;
   /** Number of links received but not yet counted in the status. */
   #newLinks = 0;
   #cancelTick: () => void;
@@ -179,7 +187,8 @@ export class JetstreamConnector implements Connector {
 
   #connect(): void {
     const { clock, log } = this.#deps;
-    this.#receivedAt = clock.monotonic();
+    this.#connectedAt = clock.monotonic();
+    this.#receivedAt = this.#connectedAt;
     const socket = new WebSocket(addressOf(this.#options.url, this.#cursor, clock.now() * 1000));
     this.#socket = socket;
     socket.addEventListener('open', () => {
@@ -208,9 +217,10 @@ export class JetstreamConnector implements Connector {
     this.#disconnect();
     this.#state.failed('SIGNAL_SOURCE');
     metrics.count('errors_total', { code: 'SIGNAL_SOURCE' });
-    const { source, failuresInRow } = this.#state;
-    if (failuresInRow === 1) log.warn('signal source disconnected', { source, reason });
-    const wait = Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** Math.min(10, failuresInRow - 1));
+    if (this.#receivedAt - this.#connectedAt >= STABLE_MS) this.#losses = 0;
+    if (this.#losses === 0) log.warn('signal source disconnected', { source: this.#state.source, reason });
+    const wait = Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** this.#losses);
+    this.#losses += 1;
     this.#cancelRetry = clock.after(jittered(wait, random), () => this.#connect());
   }
 

@@ -17,9 +17,16 @@ const TIMEOUT_MS = 15_000;
 const BODY_BYTES_MAX = 1 << 20;
 /** Maximum page size of the API. */
 const LINKS_MAX = 20;
+const PAGES_MAX = 5;
 const URL_MAX = 2048;
 /** Days whose accounts are counted: today, which may have just begun, and the day before. */
 const DAYS = 2;
+
+/** What the last response for one page of the trends was like. */
+interface Page {
+  readonly etag: string | undefined;
+  readonly isFull: boolean;
+}
 
 const trend = v.object({
   url: v.pipe(v.string(), v.maxLength(URL_MAX)),
@@ -37,16 +44,21 @@ export function pollMastodon(
   const { clock, random, log, metrics } = deps;
   const state = new ConnectorState(`mastodon:${new URL(server).host}`);
   const closing = new AbortController();
-  let etag: string | undefined;
+  const pages: Page[] = [];
   let cancel = (): void => undefined;
 
   const poll = async (): Promise<void> => {
     let wait = everyMs;
+    let mentions = 0;
     try {
-      const response = await fetchTrends(server, etag, closing.signal);
-      etag = response.etag;
-      state.succeeded(response.links.length);
-      deps.take(state.source, response.links);
+      for (let index = 0; index < PAGES_MAX; index++) {
+        const { page, links } = await fetchTrends(server, index, pages[index], closing.signal);
+        pages[index] = page;
+        deps.take(state.source, links);
+        mentions += links.length;
+        if (!page.isFull) break;
+      }
+      state.succeeded(mentions);
     } catch (error) {
       if (closing.signal.aborted) return;
       state.failed(codeOf(error, 'SIGNAL_SOURCE'));
@@ -71,17 +83,19 @@ export function pollMastodon(
   };
 }
 
-async function fetchTrends(server: string, etag: string | undefined, closing: AbortSignal) {
+async function fetchTrends(server: string, index: number, known: Page | undefined, closing: AbortSignal) {
+  const etag = known?.etag;
+  const offset = index === 0 ? '' : `&offset=${index * LINKS_MAX}`;
   const signal = AbortSignal.any([closing, AbortSignal.timeout(TIMEOUT_MS)]);
-  const response = await fetch(`${server}/api/v1/trends/links?limit=${LINKS_MAX}`, {
+  const response = await fetch(`${server}/api/v1/trends/links?limit=${LINKS_MAX}${offset}`, {
     headers: { accept: 'application/json', ...(etag === undefined ? {} : { 'if-none-match': etag }) },
     // Following redirects would let the server direct requests at internal addresses.
     redirect: 'error',
     signal,
   });
-  if (response.status === 304) {
+  if (response.status === 304 && known) {
     await response.body?.cancel();
-    return { etag, links: [] };
+    return { page: known, links: [] };
   }
   if (response.status !== 200) {
     await response.body?.cancel();
@@ -100,7 +114,8 @@ async function fetchTrends(server: string, etag: string | undefined, closing: Ab
     const accounts = history.slice(0, DAYS).reduce((sum, day) => sum + Number(day.accounts), 0);
     links.push({ url, strength: Math.max(1, accounts) });
   }
-  return { etag: response.headers.get('etag') ?? undefined, links };
+  const isFull = parsed.output.length >= LINKS_MAX;
+  return { page: { etag: response.headers.get('etag') ?? undefined, isFull }, links };
 }
 
 async function bodyOf(response: Response): Promise<string> {

@@ -132,6 +132,22 @@ describe('pollMastodon', () => {
     expect(opened.rows()).toMatchObject([{ source, state: 'connected', taken: 1, refused: 1 }]);
   });
 
+  it('reads further pages while they are full', async () => {
+    const all = Array.from({ length: 45 }, (_, n) => trend(`https://www.example.net/${n}`, [1]));
+    const server = await httpServer((request, response) => {
+      const offset = Number(new URL(request.url ?? '', 'http://local').searchParams.get('offset'));
+      response.end(JSON.stringify(all.slice(offset, offset + 20)));
+    });
+    const urls: string[] = [];
+    const connector = pollMastodon(
+      { server },
+      connecting((_, list) => urls.push(...(list as typeof all).map(({ url }) => url))),
+    );
+    closing.push(() => connector.close());
+    await until(() => expect(connector.status().state).toBe('connected'));
+    expect(urls).toEqual(all.map(({ url }) => url));
+  });
+
   it('sends the ETag of the last response', async () => {
     const tags: (string | undefined)[] = [];
     const server = await httpServer((request, response) => {
@@ -233,6 +249,23 @@ describe('JetstreamConnector', () => {
     await until(() => expect(mentions.at(-1)).toEqual({ url: 'https://www.example.net/film', strength: 3 }));
     expect(connector.status()).toMatchObject({ source: 'jetstream', state: 'connected', failures: 1 });
     expect(errors).toContain('INPUT_MALFORMED');
+  });
+
+  it('waits longer each time for a server that accepts and closes', async () => {
+    const server = await webSocketServer((client) => setTimeout(client.cut, 10));
+    closing.push(() => server.close());
+    const waits: number[] = [];
+    const after = (ms: number, run: () => void) => {
+      if (ms === 1e6) return () => undefined;
+      waits.push(ms);
+      return systemClock.after(0, run);
+    };
+    const random = { float: () => 0.5, uint32: () => 0 };
+    const deps = { ...connecting(() => undefined), clock: { ...systemClock, after }, random };
+    const connector = new JetstreamConnector({ url: server.url, everyMs: 1e6 }, deps);
+    closing.push(() => connector.close());
+    await until(() => expect(waits.length).toBeGreaterThan(7));
+    expect(waits.slice(0, 8)).toEqual([1, 2, 4, 8, 16, 32, 60, 60].map((seconds) => 1000 * seconds));
   });
 
   it('connects when configured and reports a failing server', async () => {

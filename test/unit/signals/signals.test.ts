@@ -157,6 +157,11 @@ describe('Links in posts', () => {
         ],
       }),
     ).toEqual(['https://a.example/', 'https://b.example/']);
+    const quote = {
+      record: { record: { uri: 'at://post' } },
+      media: { external: { uri: 'https://c.example/' } },
+    };
+    expect(linksOf({ embed: quote })).toEqual(['https://c.example/']);
     for (const record of [{}, { embed: null, facets: 3 }, { embed: { external: 7 }, facets: [{}] }])
       expect(linksOf(record)).toEqual([]);
   });
