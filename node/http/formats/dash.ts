@@ -18,15 +18,26 @@ interface Run {
   readonly count: number;
 }
 
+/** Times in the presentation, s. `end` is 0 if it is unknown. */
+interface Period {
+  readonly start: number;
+  end: number;
+}
+
 /** An element of `LEVELS`, with the values inherited from its ancestors. */
 interface Level {
   attributes: Attributes;
   base: string;
-  /** Duration of the period, s; 0 if unknown. */
-  seconds: number;
+  /** Whether the element has had a `BaseURL`. Further ones are alternatives for the case that it fails. */
+  hasBase: boolean;
+  /** Shared by the levels of a period, because the next period can still change it. */
+  period: Period;
+  /** The adaptation set's `video`, `audio` or `text`, if it states one. */
+  kind: string | undefined;
   /** Attributes of the segment templates, the innermost first. */
   templates: readonly Attributes[];
-  timeline?: Run[];
+  /** Attributes of the elements `S`. */
+  timeline?: Attributes[];
   list?: string[];
   initialization?: string | undefined;
   children: number;
@@ -51,10 +62,14 @@ export function* scanDash(text: string, outline: Outline): Generator<void, void>
 function* representations(text: string, outline: Outline): Generator<void, Level[]> {
   const found: Level[] = [];
   const outer: Level[] = [];
+  const playedKinds = new Set<string>();
+  let period: Period | undefined;
   let level: Level = {
     attributes: {},
     base: outline.base,
-    seconds: 0,
+    hasBase: false,
+    period: { start: 0, end: 0 },
+    kind: undefined,
     templates: [],
     children: 0,
     isDefault: true,
@@ -68,11 +83,13 @@ function* representations(text: string, outline: Outline): Generator<void, Level
       if (LEVELS.has(name)) {
         outer.push(level);
         level = enter(level, name, attributes);
+        if (name === 'Period') level.period = period = periodAfter(period, level);
       } else addSegmentInfo(level, name, attributes);
-    } else if (event.name === 'BaseURL')
+    } else if (event.name === 'BaseURL' && !level.hasBase) {
       level.base = absolute(event.text.trim(), level.base)?.href ?? level.base;
-    else if (LEVELS.has(event.name)) {
-      if (event.name === 'Representation') found.push(level);
+      level.hasBase = true;
+    } else if (LEVELS.has(event.name)) {
+      if (event.name === 'Representation') found.push({ ...level, isDefault: isPlayed(level, playedKinds) });
       level = outer.pop() ?? level;
     }
   }
@@ -81,38 +98,72 @@ function* representations(text: string, outline: Outline): Generator<void, Level
 
 function enter(parent: Level, name: string, attributes: Attributes): Level {
   parent.children += 1;
-  const seconds = secondsOf(attributes.mediaPresentationDuration ?? attributes.duration) || parent.seconds;
-  // Players start with the first period, and play one representation of each adaptation set.
+  const period =
+    name === 'MPD' ? { start: 0, end: secondsOf(attributes.mediaPresentationDuration) } : parent.period;
+  const kind = parent.kind ?? attributes.contentType ?? attributes.mimeType?.split('/')[0];
+  // Players start with the first period, and play one representation of an adaptation set.
   const isDefault = parent.isDefault && (name === 'AdaptationSet' || parent.children === 1);
-  return { ...parent, attributes, seconds, isDefault, children: 0 };
+  return { ...parent, attributes, period, kind, isDefault, hasBase: false, children: 0 };
+}
+
+/** Returns the period that `level` opens, and ends the previous one at its start. */
+function periodAfter(previous: Period | undefined, { attributes, period: whole }: Level): Period {
+  const start = attributes.start === undefined ? (previous?.end ?? 0) : secondsOf(attributes.start);
+  if (previous && start > previous.start) previous.end = start;
+  return {
+    start,
+    end: attributes.duration === undefined ? whole.end : start + secondsOf(attributes.duration),
+  };
+}
+
+/** Players start with one video track and one language, and without subtitles. Adds the track's kind to `played`. */
+function isPlayed({ isDefault, kind }: Level, played: Set<string>): boolean {
+  if (!isDefault || kind === undefined) return isDefault;
+  if (played.has(kind) || (kind !== 'video' && kind !== 'audio')) return false;
+  played.add(kind);
+  return true;
 }
 
 function addSegmentInfo(level: Level, name: string, attributes: Attributes): void {
   if (name === 'SegmentTemplate') level.templates = [attributes, ...level.templates].slice(0, LEVELS.size);
   else if (name === 'SegmentTimeline') level.timeline = [];
-  else if (name === 'S') level.timeline?.push(runAfter(level.timeline.at(-1), attributes));
+  else if (name === 'S') level.timeline?.push(attributes);
   else if (name === 'SegmentList') level.list = [];
   else if (name === 'SegmentURL' && attributes.media && !attributes.mediaRange)
     level.list?.push(attributes.media);
   else if (name === 'Initialization' && !attributes.range) level.initialization = attributes.sourceURL;
 }
 
-const runAfter = (last: Run | undefined, { t, d, r }: Attributes): Run => ({
-  index: last ? last.index + last.count : 0,
-  time: Number(t ?? (last ? last.time + last.count * last.duration : 0)),
-  duration: Number(d),
-  count: 1 + Math.max(0, Number(r) || 0),
-});
+function runsOf(level: Level, timeline: readonly Attributes[]): Run[] {
+  const periodEnd = Number(inherited(level, 'presentationTimeOffset') ?? 0) + lengthOf(level);
+  const runs: Run[] = [];
+  for (const [at, { t, d, r }] of timeline.entries()) {
+    const last = runs.at(-1);
+    const time = Number(t ?? (last ? last.time + last.count * last.duration : 0));
+    const duration = Number(d);
+    // A negative `r` repeats until the next element, or until the end of the period.
+    const until = Number(timeline[at + 1]?.t ?? periodEnd);
+    const count = Number(r) < 0 ? segmentsIn(until - time, duration) : 1 + (Number(r) || 0);
+    runs.push({ index: last ? last.index + last.count : 0, time, duration, count });
+  }
+  return runs;
+}
 
 /** Returns the first `limit` segments of a template, or the last ones if the stream is live. */
 function* templated(level: Level, isLive: boolean, limit: number): Generator<void, string[]> {
   // Without a timeline, a live manifest does not state which segments are complete.
-  const runs = level.timeline ?? (isLive ? [] : [wholePeriod(level)]);
-  const first = isLive ? runs.reduce((sum, { count }) => sum + count, 0) - limit : 0;
+  const runs = level.timeline ? runsOf(level, level.timeline) : isLive ? [] : [wholePeriod(level)];
   const startNumber = Number(inherited(level, 'startNumber') ?? 1);
+  const numbered = Number(inherited(level, 'endNumber') ?? Number.POSITIVE_INFINITY) - startNumber + 1;
+  const total = Math.min(
+    numbered,
+    runs.reduce((sum, { count }) => sum + count, 0),
+  );
+  const first = isLive ? total - limit : 0;
   const segments: string[] = [];
   for (const { index, time, duration, count } of runs) {
     for (let at = Math.max(0, first - index); at < count && segments.length < limit; at += 1) {
+      if (index + at >= total) return segments;
       const segment = expand(level, 'media', {
         Number: startNumber + index + at,
         Time: time + at * duration,
@@ -127,9 +178,16 @@ function* templated(level: Level, isLive: boolean, limit: number): Generator<voi
 
 function wholePeriod(level: Level): Run {
   const duration = Number(inherited(level, 'duration'));
-  const length = level.seconds * Number(inherited(level, 'timescale') ?? 1);
-  return { index: 0, time: 0, duration, count: duration > 0 ? Math.ceil(length / duration) : 0 };
+  return { index: 0, time: 0, duration, count: segmentsIn(lengthOf(level), duration) };
 }
+
+/** Returns the duration of the period in units of the timescale; not positive if it is unknown. */
+const lengthOf = (level: Level): number =>
+  (level.period.end - level.period.start) * Number(inherited(level, 'timescale') ?? 1);
+
+/** The tolerance keeps a rounding error of the seconds from adding a segment that does not exist. */
+const segmentsIn = (length: number, duration: number): number =>
+  length > 0 && duration > 0 ? Math.ceil(length / duration - 1e-6) : 0;
 
 /** Fills in a URL template. Returns undefined if it is missing or too long, or if a value is missing or inexact. */
 function expand(level: Level, name: string, numbers: Record<string, number> = {}): string | undefined {

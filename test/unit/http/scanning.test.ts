@@ -47,6 +47,64 @@ describe('Scanners', () => {
     ]);
   });
 
+  it('find Link targets that contain a comma', () => {
+    const outline = new Outline(BASE);
+    scanLinks(['<w_1,h_2.png>; title="a, <b>"; rel=preload, <next>; rel=next, <c.js>;rel=preload'], outline);
+    expect(partsOf(outline)).toEqual(['w_1,h_2.png', 'c.js']);
+  });
+
+  it.each([
+    ['<img src=a srcset="w_1,h_2 1x,b 2x, c, d 3x, e 4x"><script src=j></script>', 'a j w_1,h_2 b c d'],
+    ['<picture><source srcset=a.avif><source srcset=a.webp><img src=a></picture><img src=b>', 'a b a.avif'],
+    ['<picture><source srcset=a><img srcset=b loading=lazy></picture><img srcset="c 9w">', 'c'],
+    ['<link rel=preload imagesrcset="a 1x, b 2x">', 'a b'],
+  ])('find the sizes of images in %s', async (html, parts) => {
+    expect(partsOf(await scan('html', html))).toEqual(parts.split(' '));
+  });
+
+  const track = (content: string, attributes = '') =>
+    `<AdaptationSet ${attributes}>${content}<Representation id="r"/></AdaptationSet>`;
+  const numbered = (attributes = '') =>
+    track(`<SegmentTemplate media="$Number$" duration="2" ${attributes}/>`);
+  const timed = (runs: string) =>
+    track(`<SegmentTemplate media="$Time$"><SegmentTimeline>${runs}</SegmentTimeline></SegmentTemplate>`);
+  const tracksOf = async (content: string) =>
+    (await scan('dash', `<MPD mediaPresentationDuration="PT10S">${content}</MPD>`)).tracks;
+
+  it.each([
+    ['endNumber', `<Period>${numbered('endNumber="3"')}</Period>`, ['1 2 3']],
+    [
+      'the next start',
+      `<Period>${numbered()}</Period><Period start="PT4S">${numbered()}</Period>`,
+      ['1 2', '1 2 3'],
+    ],
+    ['the previous duration', `<Period duration="PT8S"/><Period>${numbered()}</Period>`, ['1']],
+    [
+      'open repeats',
+      `<Period>${timed('<S t="0" d="2" r="-1"/><S t="4" d="3" r="-1"/>')}</Period>`,
+      ['0 2 4 7'],
+    ],
+  ])('end DASH tracks by %s', async (_what, periods, segments) => {
+    expect((await tracksOf(periods)).map((one) => one.segments.join(' '))).toEqual(segments);
+  });
+
+  it('use the first of alternative base URLs', async () => {
+    const bases = (name: string) => `<BaseURL>${name}1/</BaseURL><BaseURL>${name}2/</BaseURL>`;
+    const [first] = await tracksOf(`${bases('a')}<Period>${bases('b')}${numbered()}</Period>`);
+    expect(first?.base).toBe(`${BASE}a1/b1/`);
+  });
+
+  it('expect players to start with one language and no subtitles', async () => {
+    const kinds = [
+      'mimeType="video/mp4"',
+      'contentType="audio"',
+      'mimeType="audio/mp4"',
+      'mimeType="text/vtt"',
+    ];
+    const tracks = await tracksOf(`<Period>${kinds.map((kind) => track('', kind)).join('')}</Period>`);
+    expect(tracks.map(({ isDefault }) => isDefault)).toEqual([true, true, false, false]);
+  });
+
   it('expand only the end of a live timeline', async () => {
     const { tracks } = await scan('dash', DASH_LIVE);
     expect(tracks[0]?.segments.slice(-2)).toEqual(['1000000000-9999999995', '1000000001-10000000005']);
