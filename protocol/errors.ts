@@ -278,7 +278,11 @@ export const ERRORS = {
   ],
   INPUT_MALFORMED: [
     'A line of input could not be read.',
-    'Correct the line in the message, or choose its format with `--format`.',
+    'Correct the line in the message. docs/inputs.md lists the formats and the names of their fields.',
+  ],
+  INPUT_UNREADABLE: [
+    'A file that a command needs is missing or cannot be read.',
+    'Check the path in the message, and the permissions of the file.',
   ],
   SIGNAL_SIGNATURE: [
     'A call of the webhook has no valid signature or a wrong time.',

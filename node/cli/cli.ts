@@ -3,6 +3,7 @@ import { coded } from '../../protocol/errors.ts';
 import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
 import { RETIRED_KEYS } from '../config/retired.ts';
+import { LOG_FORMATS } from '../ingest/formats/names.ts';
 import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
@@ -215,11 +216,7 @@ function ingestCommand(program: Command, io: CommandIo, exit: (code: number) => 
     )
     .argument('<FILE...>', 'Access logs, plain or gzip; - for standard input')
     .option('--host <NAME>', 'Host name of lines without one')
-    .addOption(
-      new Option('--format <FORMAT>', 'Log format')
-        .choices(['auto', 'combined', 'json', 'w3c', 'squid', 'tsv'])
-        .default('auto'),
-    )
+    .addOption(new Option('--format <FORMAT>', 'Log format').choices(LOG_FORMATS).default('auto'))
     .action(async (files: string[], options: import('./ingest.ts').IngestOptions) => {
       const { ingest } = await import('./ingest.ts');
       exit(await ingest(files, options, io));
@@ -288,11 +285,7 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
       'Replay access logs with several caching policies, and compare latency, hits and transferred data.',
     )
     .requiredOption('--log <FILE...>', 'Access logs, oldest first')
-    .addOption(
-      new Option('--format <FORMAT>', 'Log format')
-        .choices(['auto', 'combined', 'json', 'w3c', 'squid', 'tsv'])
-        .default('auto'),
-    )
+    .addOption(new Option('--format <FORMAT>', 'Log format').choices(LOG_FORMATS).default('auto'))
     .option('--pops <N|FILE>', 'Number of PoPs, or a file that describes them', '5')
     .option('--storage <LIST>', 'Storage of each PoP: sizes, shares of all unique data, or all (2%,10%,all)')
     .option('--bandwidth <RATE>', 'Bandwidth of each PoP for copies in advance')

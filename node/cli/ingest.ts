@@ -78,7 +78,7 @@ export async function ingest(
   }
   if (failed !== undefined) throw failed;
   if (total.read === 0 && total.malformed > 0) {
-    throw new PresageError('INPUT_MALFORMED', 'all lines are malformed: set the format with --format');
+    throw new PresageError('INPUT_MALFORMED', `${files.join(', ')}: no line could be read`);
   }
   return 0;
 }

@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
+import { PresageError } from '../../protocol/errors.ts';
 import { escapeBytes } from '../../protocol/sites/key.ts';
 
 /** Maximum length of a line, bytes. Longer lines are discarded and count as malformed. */
@@ -8,9 +9,16 @@ export const LINE_LENGTH_MAX = 64 * 1024;
 
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
-/** The first two bytes of gzip data, and of UTF-16 text as Windows PowerShell writes it. */
-const GZIP = 0x1f8b;
-const UTF16: Readonly<Record<number, string>> = { 65534: 'utf-16le', 65279: 'utf-16be' };
+/** The first bytes of UTF-16 text as Windows PowerShell writes it. */
+const UTF16: Readonly<Record<string, string>> = { fffe: 'utf-16le', feff: 'utf-16be' };
+const GZIP = '1f8b';
+/** The first bytes of other archives, and the command that unpacks each. */
+const UNPACKERS = Object.entries({
+  '28b52ffd': 'unzstd',
+  fd377a58: 'unxz',
+  '425a6839': 'bunzip2',
+  '504b0304': 'unzip',
+});
 
 /** A line without its terminator, or `undefined` if it was too long. */
 export type Line = string | undefined;
@@ -23,7 +31,7 @@ export async function* linesOf(
   let rest: Buffer[] = [];
   let restLength = 0;
   let overlong = false;
-  for await (const piece of asUtf8(pieces)) {
+  for await (const piece of withNewlines(asUtf8(pieces))) {
     const buffer = Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
     const batch: Line[] = [];
     let from = 0;
@@ -74,21 +82,29 @@ export function textOf(line: Buffer, end = line.length): string {
 }
 
 /** Converts a stream that starts with a byte order mark of UTF-16. Yields any other stream unchanged. */
-async function* asUtf8(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const { signature, whole } = await peek(pieces);
-  const encoding = UTF16[signature];
+export async function* asUtf8(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const { head, whole } = await peek(pieces, ({ length }) => length >= 2);
+  const encoding = UTF16[head.toString('hex', 0, 2)];
   if (!encoding) return yield* whole;
   const decoder = new TextDecoder(encoding);
   for await (const piece of whole) yield Buffer.from(decoder.decode(piece, { stream: true }));
   yield Buffer.from(decoder.decode());
 }
 
-/** Returns the first two bytes of a stream as a number, and the whole stream. */
-async function peek(pieces: AsyncIterable<Uint8Array>) {
+/** Converts a stream whose first line ends in CR alone, as some spreadsheets save it. Yields any other unchanged. */
+async function* withNewlines(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const firstEnd = (head: Buffer) => /\n|\r[^\r\n]/.exec(head.toString('latin1', 0, LINE_LENGTH_MAX))?.[0];
+  const { head, whole } = await peek(pieces, (head) => head.length >= LINE_LENGTH_MAX || !!firstEnd(head));
+  if (!firstEnd(head)?.startsWith('\r')) return yield* whole;
+  for await (const piece of whole) yield piece.map((byte) => (byte === RETURN ? NEWLINE : byte));
+}
+
+/** Reads the start of a stream until `isEnough` or its end. Returns these bytes, and the whole stream. */
+export async function peek(pieces: AsyncIterable<Uint8Array>, isEnough: (head: Buffer) => boolean) {
   const iterator = pieces[Symbol.asyncIterator]();
   let head = Buffer.alloc(0);
   let ended = false;
-  while (head.length < 2 && !ended) {
+  while (!isEnough(head) && !ended) {
     const next = await iterator.next();
     if (next.done) ended = true;
     else head = Buffer.concat([head, next.value]);
@@ -102,13 +118,16 @@ async function peek(pieces: AsyncIterable<Uint8Array>) {
       await iterator.return?.();
     }
   })();
-  return { signature: head.length < 2 ? 0 : head.readUInt16BE(0), whole };
+  return { head, whole };
 }
 
-/** Decompresses a stream that starts with the gzip signature (RFC 1952). Yields any other stream unchanged. */
+/** Decompresses gzip (RFC 1952). Throws `INPUT_MALFORMED` for other archives, and yields any other stream unchanged. */
 export async function* decompressed(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const { signature, whole } = await peek(pieces);
-  if (signature !== GZIP) return yield* whole;
+  const { head, whole } = await peek(pieces, ({ length }) => length >= 4);
+  const signature = head.toString('hex', 0, 4);
+  const [, unpacker] = UNPACKERS.find(([start]) => start === signature) ?? [];
+  if (unpacker) throw new PresageError('INPUT_MALFORMED', `only gzip is unpacked: run ${unpacker} first`);
+  if (!signature.startsWith(GZIP)) return yield* whole;
   const gunzip = createGunzip();
   const fed = pipeline(whole, gunzip);
   try {

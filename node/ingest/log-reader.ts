@@ -1,8 +1,11 @@
 import { createReadStream } from 'node:fs';
 import { PresageError } from '../../protocol/errors.ts';
+import { unreadable } from '../platform/unreadable.ts';
 import type { LogEntry } from './formats/entry.ts';
-import { type LogFormat, logParser } from './formats/parser.ts';
-import { decompressed, LINE_LENGTH_MAX, linesOf } from './lines.ts';
+import type { LogFormat } from './formats/names.ts';
+import { logParser } from './formats/parser.ts';
+import { asJsonLines } from './json-documents.ts';
+import { asUtf8, decompressed, LINE_LENGTH_MAX, linesOf } from './lines.ts';
 
 export type { LogFormat };
 
@@ -30,7 +33,7 @@ export async function* readLog(
   const parse = logParser(format, host);
   let number = 0;
   try {
-    for await (const lines of linesOf(decompressed(pieces))) {
+    for await (const lines of linesOf(asJsonLines(asUtf8(decompressed(pieces))))) {
       const batch: LogEntry[] = [];
       for (const line of lines) {
         number += 1;
@@ -52,7 +55,7 @@ export async function* readLog(
   }
 }
 
-/** Runs `readLog` on a file. Throws `STORE_IO` if the file cannot be read. */
+/** Runs `readLog` on a file. Throws `INPUT_UNREADABLE` if the file cannot be read. */
 export async function* readLogFile(file: string, options: ReadLogOptions = {}): AsyncGenerator<LogEntry[]> {
   const stream = createReadStream(file, { highWaterMark: PIECE_BYTES });
   try {
@@ -60,13 +63,7 @@ export async function* readLogFile(file: string, options: ReadLogOptions = {}): 
   } catch (error) {
     if (error instanceof PresageError)
       throw new PresageError(error.code, `${file}: ${error.message}`, error.data, error);
-    const { code, message } = error as NodeJS.ErrnoException;
-    throw new PresageError(
-      'STORE_IO',
-      `${file}: ${code === 'ENOENT' ? 'no such file' : message}`,
-      { file },
-      error,
-    );
+    throw unreadable(file, error);
   } finally {
     stream.destroy();
   }

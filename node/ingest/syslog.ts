@@ -63,7 +63,7 @@ async function kernelDrops({ host, port }: Endpoint): Promise<number> {
 }
 
 /**
- * Receives access logs (combined, JSON or Squid) over UDP from caches in front of Presage. Senders are not authenticated and
+ * Receives access logs in a format without a header over UDP from caches in front of Presage. Senders are not authenticated and
  * can fake demand, so listen only on loopback or a private network. Throws `CONFIG_INVALID` if it cannot listen.
  */
 export async function listenSyslog(options: SyslogOptions, parts: SyslogParts): Promise<SyslogListener> {

@@ -1,20 +1,54 @@
-import maxmind, { type CountryResponse } from 'maxmind';
+import maxmind, { type CountryResponse, type Reader } from 'maxmind';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { CountryLookup } from '../../protocol/charter/geography.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { addressText } from './address.ts';
+import { unreadable } from './unreadable.ts';
 
 /** Maximum number of cached prefixes, which take about 8 MB. */
 const REMEMBERED = 65_536;
 
+/** The places in which the vendors put the country. */
+interface Place {
+  readonly country?: string | { readonly iso_code?: string };
+  readonly country_code?: string;
+  readonly registered_country?: { readonly iso_code?: string };
+}
+
+function countryOf(record: object | null): string | undefined {
+  const { country, country_code, registered_country }: Place = record ?? {};
+  const codes = [
+    country_code,
+    typeof country === 'string' ? country : country?.iso_code,
+    registered_country?.iso_code,
+  ];
+  return codes.find((code) => /^[A-Z]{2}$/.test(code ?? ''));
+}
+
+/** Whether a sample of the database has records, but no country. A database of networks or proxies is like that. */
+function locatesNobody(reader: Reader<CountryResponse>): boolean {
+  try {
+    const records = Array.from({ length: 223 }, (_, at) => reader.get(`${at + 1}.8.8.8`)).filter(Boolean);
+    return records.length > 0 && !records.some(countryOf);
+  } catch {
+    return false;
+  }
+}
+
 /**
- * Opens a country database in MaxMind's format, such as GeoLite2 or DB-IP. Caches results by /24 and /48 if the record
- * covers the whole prefix. Throws `CONFIG_INVALID` if the file cannot be read.
+ * Opens a country database in MaxMind's format, such as that of GeoLite2, DB-IP or IPinfo. Caches results by /24 and /48
+ * if the record covers the whole prefix. Throws `CONFIG_INVALID` if the file cannot be read or has no countries.
  */
 export async function openGeoip(path: string): Promise<CountryLookup> {
   const reader = await maxmind.open<CountryResponse>(path).catch((error: unknown) => {
-    throw new PresageError('CONFIG_INVALID', `geo.database: cannot read ${path}`, { path }, error);
+    const isSystemError = (error as NodeJS.ErrnoException).syscall !== undefined;
+    const problem = isSystemError ? unreadable(path, error).message : `${path} is not an unpacked .mmdb file`;
+    throw new PresageError('CONFIG_INVALID', `geo.database: ${problem}`, { path }, error);
   });
+  if (locatesNobody(reader)) {
+    const problem = `${path} (${reader.metadata.databaseType}) has no countries: use a country or city database`;
+    throw new PresageError('CONFIG_INVALID', `geo.database: ${problem}`, { path });
+  }
   const v4Only = reader.metadata.ipVersion === 4;
   const remembered = new BoundedMap<number, ReturnType<CountryLookup>>(REMEMBERED);
   return (address) => {
@@ -27,7 +61,7 @@ export async function openGeoip(path: string): Promise<CountryLookup> {
     let found = NOWHERE;
     try {
       const [record, prefixLength] = reader.getWithPrefixLength(addressText(address));
-      found = { country: record?.country?.iso_code ?? record?.registered_country?.iso_code, prefixLength };
+      found = { country: countryOf(record), prefixLength };
     } catch {
       // The record is damaged. Without a country, the address belongs to the default region.
       found = { prefixLength: address.length * 8 };

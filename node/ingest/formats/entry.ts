@@ -32,6 +32,13 @@ const UNPRINTABLE = /[\u0000-\u0020\u007f]/;
 const UNPRINTABLES = new RegExp(UNPRINTABLE, 'g');
 const HOST = /^[a-z0-9._-]{1,253}$|^\[[0-9a-f:.]{2,45}\]$/;
 
+/** A host name that ends in a country code or a common top-level domain. User names such as `jane.doe` do not. */
+const SITE_NAME =
+  /^(?:[a-z\d-]{1,63}\.){1,8}(?:[a-z]{2}|com|net|org|edu|gov|info|biz|app|dev|shop|site|online|xyz|cloud|example|test|local)(?::\d+)?$/i;
+
+/** Whether a field of unknown meaning is the name of a site. */
+export const isSiteName = (text: string): boolean => SITE_NAME.test(text);
+
 /** The fields of a line before they are checked. */
 export interface RawLogEntry {
   readonly at: number;
@@ -50,7 +57,8 @@ export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | st
   const { at, status, bytes } = raw;
   const client = clientOf(raw.client);
   if (!(at >= AT_MIN && at <= AT_MAX)) return 'no valid time';
-  if (client === '' || client.length > CLIENT_LENGTH_MAX) return 'no valid client';
+  if (client === '' || client.length > CLIENT_LENGTH_MAX || UNPRINTABLE.test(client))
+    return 'no valid client';
   const method = raw.method.toUpperCase();
   if (!METHOD.test(method)) return 'no valid method';
   let url = escapeText(raw.target);
@@ -89,7 +97,8 @@ export function clientOf(text: string): string {
 /** Parses a status or size: 0 if it was not logged, and `NaN` if it is not a decimal number. */
 export function countOf(text = ''): number {
   if (text === '' || text === '-') return 0;
-  return /^\d+$/.test(text) ? Number(text) : Number.NaN;
+  // Data frames write `200.0` in a column with gaps. `1.000` could be a thousand.
+  return /^\d+(?:\.0)?$/.test(text) ? Number(text) : Number.NaN;
 }
 
 /** Splits `METHOD target HTTP/x`. The target may have blanks, and the version may be missing. */

@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import { clientOf, countOf, type LogEntry, splitRequestLine, toLogEntry } from './entry.ts';
+import { clientOf, countOf, isSiteName, type LogEntry, splitRequestLine, toLogEntry } from './entry.ts';
 import { parseTime } from './time.ts';
 
 export type Row = Readonly<Record<string, unknown>>;
@@ -15,12 +15,13 @@ const names = (list: string) =>
  */
 const NAMES = {
   at: names(`at msec time_iso8601 time_local start_time started_at StartUTC EdgeStartTimestamp ts time timestamp
-    @timestamp`),
+    @timestamp datetime date_time beginrequest-utc time-local date`),
   // The sender of the request comes before the peer of the connection, which may be a load balancer.
   client:
     names(`client client_ip request.client_ip client.ip clientip ClientIP ClientHost http_x_forwarded_for
     x_forwarded_for x-forwarded-for cs(x-forwarded-for) http_x_real_ip c-ip remote_addr remote_ip request.remote_ip
-    request.remote_addr downstream_remote_address ClientAddr httpRequest.remoteIp source.ip source.address remote ip`),
+    request.remote_addr downstream_remote_address ClientAddr httpRequest.remoteIp source.ip source.address remote ip
+    ip_address`),
   method: names(`request_method method request.method http.request.method RequestMethod ClientRequestMethod
     httpRequest.requestMethod cs-method http_method verb`),
   /** Path and query as the client sent them. */
@@ -29,9 +30,11 @@ const NAMES = {
   requestLine: names('request request_line http_request'),
   /** A path that may have been rewritten, or may be without its query. */
   path: names('uri url.path request.path request_path ClientRequestPath cs-uri-stem path'),
-  query: names('args query_string url.query request.query cs-uri-query querystring query'),
+  query: names('args query_string url.query request.query cs-uri-query querystring request_query query'),
   host: names(`http_host request.host request.headers.host authority url.domain RequestHost ClientRequestHost
-    x-host-header cs(host) cs(Host) cs-host vhost host server_name`),
+    x-host-header cs(host) cs(Host) cs-host request_host vhost host server_name`),
+  /** These count only if their value looks like the name of a site. */
+  site: names('domain site virtual_host'),
   status: names(`status status_code response_code response_status response.status http.response.status_code
     DownstreamStatus EdgeResponseStatus httpRequest.status sc-status response code`),
   bytes:
@@ -41,7 +44,19 @@ const NAMES = {
     request.headers.referer request_Referer ClientRequestReferer httpRequest.referer cs(referer) cs(Referer)`),
 };
 
-/** Converts the fields of a JSON or W3C log line. If they are malformed, returns the reason as a string. */
+export type Field = keyof typeof NAMES;
+
+const folded = (name: string): string => name.toLowerCase().replace(/[^a-z\d]/g, '');
+const KNOWN = new Map(
+  Object.entries(NAMES).flatMap(([field, list]) =>
+    list.map(({ name }) => [folded(name), { name, field: field as Field }] as const),
+  ),
+);
+
+/** Returns the known name that a column title such as `Client IP` stands for, and its field. */
+export const knownName = (title: string) => KNOWN.get(folded(title));
+
+/** Converts the fields of a JSON line or of a row. If they are malformed, returns the reason as a string. */
 export function entryOfRow(row: Row, defaultHost: string): LogEntry | string {
   const requestLine = pick(row, 'requestLine');
   const request = requestLine?.startsWith('/')
@@ -52,14 +67,17 @@ export function entryOfRow(row: Row, defaultHost: string): LogEntry | string {
     pick(row, 'target') ??
     (typeof row.request === 'string' ? request?.target : (request?.target ?? pathAndQuery(row)));
   if (target === undefined) return 'no URL';
-  const time = pick(row, 'at') ?? '';
+  const time = timeOf(row);
+  const at = parseTime(time);
+  if (time !== '' && Number.isNaN(at))
+    return `no valid time: ${time.slice(0, 48)}; expected ISO 8601, such as 2015-05-17T10:05:03Z, or Unix time`;
   return toLogEntry(
     {
-      at: parseTime(time[2] === ':' && typeof row.date === 'string' ? `${row.date}T${time}` : time),
+      at,
       client: pick(row, 'client', (text) => isIP(clientOf(text)) !== 0) ?? pick(row, 'client') ?? '',
       method: pick(row, 'method') ?? request?.method ?? 'GET',
       target,
-      host: pick(row, 'host'),
+      host: pick(row, 'host') ?? pick(row, 'site', isSiteName),
       status: countOf(pick(row, 'status')),
       bytes: countOf(pick(row, 'bytes')),
       referer: pick(row, 'referer'),
@@ -68,16 +86,32 @@ export function entryOfRow(row: Row, defaultHost: string): LogEntry | string {
   );
 }
 
+function timeOf(row: Row): string {
+  const time = pick(row, 'at') ?? '';
+  const date = row.date ?? row['date-local'];
+  return time[2] === ':' && typeof date === 'string' ? `${date} ${time}` : time;
+}
+
+/** Returns a query under a name that `NAMES` lacks. Without it, different resources would count as one. */
+function otherQuery(row: Row): string | undefined {
+  for (const name in row) {
+    const value = row[name];
+    if (typeof value === 'string' && /query|args$|params$|\bqs$/i.test(name) && /^\?|^[^\s=]+=/.test(value))
+      return value;
+  }
+  return undefined;
+}
+
 function pathAndQuery(row: Row): string | undefined {
   const path = pick(row, 'path');
-  const query = pick(row, 'query')?.replace(/^\?/, '');
+  const query = (pick(row, 'query') ?? otherQuery(row))?.replace(/^\?/, '');
   const target = path && query && !path.includes('?') ? `${path}?${query}` : path;
   // CloudFront escapes the percent signs of a URL once more.
   return 'x-edge-location' in row ? target?.replaceAll('%25', '%') : target;
 }
 
 /** Returns the value under the most preferred name that has one. */
-function pick(row: Row, field: keyof typeof NAMES, accepts?: (text: string) => boolean): string | undefined {
+function pick(row: Row, field: Field, accepts?: (text: string) => boolean): string | undefined {
   for (const { name, path } of NAMES[field]) {
     const value = row[name] ?? path.reduce(member, row);
     if (value === undefined || typeof value === 'object' || value === '' || value === '-') continue;

@@ -6,7 +6,7 @@ import { LogDemand } from '../../../node/ingest/demand.ts';
 import { parseCombined } from '../../../node/ingest/formats/combined.ts';
 import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
 import { parseJsonLine } from '../../../node/ingest/formats/json-lines.ts';
-import { parseTsv, parseTsvHeader } from '../../../node/ingest/formats/tsv.ts';
+import { logParser } from '../../../node/ingest/formats/parser.ts';
 import { linesOf } from '../../../node/ingest/lines.ts';
 import { payloadOf } from '../../../node/ingest/syslog.ts';
 import { createDispatcher } from '../../../node/rpc/dispatch.ts';
@@ -104,8 +104,9 @@ export const inputTargets: readonly Target[] = [
     maxBytes: 64 * 1024,
     seeds: [bytesOf('h.example\t-\t807256800\tGET\t/a\t200\t5\t\t'), bytesOf(TSV)],
     run: (input) => {
-      const line = textOf(input);
-      return observed(parseTsv(line, parseTsvHeader(line) ?? parseTsvHeader(TSV)!, 'd'));
+      const parse = logParser('tsv', 'd');
+      parse(TSV);
+      return observed(parse(textOf(input)) ?? 'header');
     },
   },
   {

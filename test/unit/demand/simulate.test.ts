@@ -98,7 +98,9 @@ test('simulate throws coded errors for invalid options', async () => {
   await expect(run({ pops: join(directory, 'none.json') })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ storage: 'much' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ regionBy: 'geoip' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
-  await expect(run({ log: [join(directory, 'none.log')] })).rejects.toMatchObject({ code: 'STORE_IO' });
+  await expect(run({ log: [join(directory, 'none.log')] })).rejects.toMatchObject({
+    code: 'INPUT_UNREADABLE',
+  });
 });
 
 test('simulate reads and validates a PoP layout file', async () => {

@@ -146,6 +146,21 @@ describe('Country database', () => {
     expect(geography.locateText('2a01:e0a::1').region).toBe('eu');
   });
 
+  it.each([{ country: 'FR' }, { country: 'France', country_code: 'FR' }])(
+    'reads the record %j of IPinfo',
+    async (country) => {
+      const path = join(dir, 'ipinfo.mmdb');
+      writeFileSync(path, mmdb([{ network: '81.0.0.0/8', country }]));
+      expect((await openGeoip(path))(bytes('81.2.69.142')).country).toBe('FR');
+    },
+  );
+
+  it('refuses a database without countries', async () => {
+    const path = join(dir, 'asn.mmdb');
+    writeFileSync(path, mmdb([{ network: '81.0.0.0/8', country: { asn: 'AS64496' } }]));
+    await expect(openGeoip(path)).rejects.toThrow(/asn.mmdb .* has no countries/);
+  });
+
   it('throws CONFIG_INVALID if the file is missing or corrupt', async () => {
     const path = join(dir, 'broken.mmdb');
     writeFileSync(path, 'not a database');

@@ -2,7 +2,8 @@ import { parseNetwork } from '../../../protocol/charter/geography.ts';
 
 interface Entry {
   readonly network: string;
-  readonly country: string;
+  /** A country for a record like MaxMind's, or the fields of a flat record. */
+  readonly country: string | Readonly<Record<string, string>>;
 }
 
 /** Builds a country database in MaxMind DB format 2.0, with 24-bit records and IPv4 under ::/96. */
@@ -26,7 +27,10 @@ export function mmdb(entries: readonly Entry[]): Buffer {
       if (nodes[node]![bit]! === -1) nodes[node]![bit] = nodes.push([-1, -1]) - 1;
       node = nodes[node]![bit]!;
     });
-    const record = map([['country', map([['iso_code', text(country)]])]]);
+    const record =
+      typeof country === 'string'
+        ? map([['country', map([['iso_code', text(country)]])]])
+        : map(Object.entries(country).map(([name, value]) => [name, text(value)]));
     data.push(record);
     dataBytes += record.length;
   }

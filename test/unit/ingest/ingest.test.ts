@@ -1,4 +1,4 @@
-import { gzipSync } from 'node:zlib';
+import { gzipSync, zstdCompressSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import { parseCombined } from '../../../node/ingest/formats/combined.ts';
 import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
@@ -9,6 +9,15 @@ import { payloadOf } from '../../../node/ingest/syslog.ts';
 const AT = Date.UTC(2015, 4, 17, 10, 5, 3);
 const LINE =
   '83.149.9.216 - - [17/May/2015:10:05:03 +0000] "GET /a.png?x=1 HTTP/1.1" 200 203023 "http://b.example/" "Mozilla/5.0 (X)"';
+
+const ROW = {
+  note: { text: '"}\\' },
+  at: AT,
+  client: '192.0.2.9',
+  url: 'http://h/a?b',
+  status: 200,
+  bytes: 12,
+};
 
 async function* pieces(bytes: Uint8Array, size: number): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += size) yield bytes.subarray(at, at + size);
@@ -260,6 +269,39 @@ describe('readLog', () => {
       'W3C with changing columns',
       '#Fields: date\n#Fields: c-ip cs(User-Agent) cs-uri sc-status sc-bytes time date\n192.0.2.9 "a b" http://h/a?b 200 12 10:05:03 2015-05-17',
     ],
+    [
+      'IIS Advanced Logging',
+      '#Fields:  date time cs-uri-stem cs-uri-query sc-status sc-bytes cs(Host) EndRequest-UTC c-ip BeginRequest-UTC\n' +
+        '2015-05-17 10:05:03.000 /a b 200 12 "h" 2015-05-17 10:05:03.000 192.0.2.9 2015-05-17 10:05:02.900',
+    ],
+    [
+      'an Application Load Balancer',
+      'h2 2015-05-17T10:05:03.000000Z app/lb/50dc 192.0.2.9:2817 10.0.0.1:80 0.000 0.001 -1 200 - 34 12 "GET https://h:443/a?b HTTP/2.0" "curl/8" - -',
+    ],
+    [
+      'a Classic Load Balancer',
+      '2015-05-17T10:05:03.000000Z lb 192.0.2.9:2817 10.0.0.1:80 0.1 0.1 0.1 200 200 0 12 "GET http://h:80/a?b HTTP/1.1" "curl/8" - -',
+    ],
+    [
+      'S3',
+      '79a5 bucket [17/May/2015:10:05:03 +0000] 192.0.2.9 - 3E57 REST.GET.OBJECT a "GET /a?b HTTP/1.1" 200 - 12 99 7 6 "-" "curl/8 (x)" - s9l= SigV4 AES AuthHeader h TLSv1.2 - -',
+    ],
+    [
+      'HAProxy in a file of syslog',
+      'May 17 10:05:03 lb haproxy[14]: 192.0.2.9:33317 [17/May/2015:10:05:03.000] www~ app/s1 1/0/3/6/10 200 12 - - ---- 1/1/1/1/0 0/0 "GET https://h/a?b HTTP/2.0"',
+    ],
+    [
+      'JSON with the time under date',
+      `{"date":${AT / 1000},"remote":"192.0.2.9","path":"/a","request_query":"b","host":"h","code":200,"size":12}`,
+    ],
+    ['CSV', 'time,client_ip,host,url,status,bytes\n2015-05-17 10:05:03,192.0.2.9,h,/a?b,200,12.0'],
+    [
+      'a spreadsheet',
+      'sep=;\r"Date";"Time";"Client IP";"Note";"URL";"Status";"Bytes"\r;;;;;;\r2015-05-17;10:05:03;192.0.2.9;"a;""b"" c";"http://h/a?b";200;12\r',
+    ],
+    ['a JSON array', JSON.stringify([ROW])],
+    ['an indented JSON array', JSON.stringify([ROW], null, 2)],
+    ['indented JSON', JSON.stringify(ROW, null, 2)],
   ])('reads the format of %s', async (_whose, text) => {
     const entry = {
       at: AT,
@@ -271,6 +313,56 @@ describe('readLog', () => {
       bytes: 12,
     };
     expect(await read(text)).toEqual({ found: [entry], malformed: [] });
+  });
+
+  it.each([
+    'web-1  | ',
+    '\u001b[36mweb_1  |\u001b[0m ',
+    'web-1  | 2015-05-17T10:05:03.123456789Z ',
+    '[pod/web-7d/nginx] ',
+    '2015-05-17T10:05:03.1Z stdout F ',
+    'May  7 10:05:03 edge1 nginx[12]: ',
+    '2015-05-17T10:05:03.123456+00:00 edge1 nginx: ',
+  ])('reads lines behind the prefix %j', async (prefix) => {
+    for (const line of [LINE, JSON.stringify(ROW)])
+      expect(await read(prefix + line)).toEqual(await read(line));
+  });
+
+  it.each([
+    ['- - [', 'shop.museum - [', 'shop.museum'],
+    ['- - [', 'www.example.org - - [', 'www.example.org'],
+    ['- - [', '- example.de [', 'example.de'],
+    ['- - [', '- - www.example.org:443 [', 'www.example.org'],
+    ['] "', '] www.example.org "', 'www.example.org'],
+    ['] "', '] "www.example.org" "', 'www.example.org'],
+    ['- - [', '- jane.doe [', 'default'],
+  ])('finds the site of a combined line with %j as %j', async (from, to, host) => {
+    const { found } = await read(LINE.replace(from, to), { host: 'default' });
+    expect(found).toMatchObject([{ client: '83.149.9.216', host, url: '/a.png?x=1' }]);
+  });
+
+  it('finds a query and a site under unknown names', async () => {
+    const row = { at: AT, ip: '::1', path: '/a', query_time: '0.1', req_query: 'b=1', domain: 'example.org' };
+    expect((await read(JSON.stringify(row))).found).toMatchObject([{ url: '/a?b=1', host: 'example.org' }]);
+  });
+
+  it('reads a JSON array that is longer than a line may be', async () => {
+    expect((await read(JSON.stringify(new Array(2_000).fill(ROW)), {}, 5_000)).found).toHaveLength(2_000);
+  });
+
+  it.each([
+    ['{"url":"/","status":"","bytes":"",}', /not JSON/],
+    [`\u001b[32m${LINE}`, /no valid client/],
+    ['time,url\n1431857103,/a', /no column called client/],
+    ['time,client,url,bytes\n1431857103,c,/a,b,12', /5 cells, but the header has 4/],
+    ['time,client,url\n5/6/2015 10:05,c,/a', /5\/6\/2015 10:05; expected ISO 8601/],
+  ])('names what is wrong with %j', async (text, reason) => {
+    const { found, malformed } = await read(text);
+    expect([found, malformed[0]?.[1]]).toEqual([[], expect.stringMatching(reason)]);
+  });
+
+  it('names an archive that it cannot unpack', async () => {
+    await expect(read(zstdCompressSync(LINE))).rejects.toThrow(/run unzstd/);
   });
 
   it('does not let a truncated first line decide the format', async () => {
@@ -291,7 +383,7 @@ describe('readLog', () => {
     const { found, malformed } = await read(`${LINE}\nrubbish\n\n${'y'.repeat(70_000)}\n${LINE}\n`, {}, 5000);
     expect(found).toHaveLength(2);
     expect(malformed).toEqual([
-      [2, 'not a combined log line'],
+      [2, 'not in a known log format'],
       [4, 'longer than 65536 bytes'],
     ]);
   });
@@ -315,7 +407,7 @@ describe('readLog', () => {
     await expect(read(packed.subarray(0, packed.length - 20), {}, 1000)).rejects.toMatchObject({
       code: 'INPUT_MALFORMED',
     });
-    await expect(readLogFile('/nonexistent').next()).rejects.toMatchObject({ code: 'STORE_IO' });
+    await expect(readLogFile('/nonexistent').next()).rejects.toMatchObject({ code: 'INPUT_UNREADABLE' });
   });
 });
 

@@ -1,0 +1,65 @@
+import type { LogEntry } from './entry.ts';
+import { entryOfRow, type Field, knownName } from './named-fields.ts';
+
+const SEPARATORS = ['\t', ',', ';', '|'];
+/** The columns that a table needs: an example of a name, and the fields that can provide it. */
+const NEEDED: readonly (readonly [example: string, fields: readonly Field[]])[] = [
+  ['time', ['at']],
+  ['client', ['client']],
+  ['url', ['target', 'requestLine', 'path']],
+];
+
+/** The layout of a table, such as a CSV file, from its header line. */
+export interface Table {
+  readonly separator: string;
+  /** The name of each column as `entryOfRow` knows it; undefined for the others. */
+  readonly columns: readonly (string | undefined)[];
+}
+
+/** Returns undefined if the line is not a header, and a reason if the header lacks a column. */
+export function parseTableHeader(line: string): Table | string | undefined {
+  if (line.includes('{')) return undefined;
+  for (const separator of SEPARATORS) {
+    let known = cellsOf(line.replace(/^#/, ''), separator).map(knownName);
+    if (known.filter(Boolean).length < 2) continue;
+    // In the logs of the Internet Traffic Archive, `host` is the client.
+    if (!known.some((one) => one?.field === 'client'))
+      known = known.map((one) => (one?.name === 'host' ? knownName('client') : one));
+    const missing = NEEDED.find(([, fields]) => !known.some((one) => one && fields.includes(one.field)));
+    if (missing) return `the header has no column called ${missing[0]}`;
+    return { separator, columns: known.map((one) => one?.name) };
+  }
+  return undefined;
+}
+
+/** Parses one row. If it is malformed, returns the reason as a string. */
+export function parseTableRow(line: string, table: Table, defaultHost: string): LogEntry | string {
+  const { separator, columns } = table;
+  const cells = cellsOf(line, separator);
+  // A separator in an unquoted cell shifts the later ones. Editors drop the tabs at the end of a line.
+  const isShifted = cells.slice(columns.length).some(Boolean);
+  if (isShifted || (cells.length < columns.length && separator !== '\t'))
+    return `${cells.length} cells, but the header has ${columns.length}`;
+  const row: Record<string, string | undefined> = {};
+  for (const [at, name] of columns.entries()) if (name) row[name] ??= cells[at];
+  // Some early HTTP clients omitted the leading slash.
+  if (row.url && !/^(?:\/|https?:|-$)/i.test(row.url)) row.url = `/${row.url}`;
+  return entryOfRow(row, defaultHost);
+}
+
+const QUOTED = / *"([^"]*(?:""[^"]*)*)" */y;
+
+/** Splits a row (RFC 4180). A quote that does not enclose a whole cell is text. */
+function cellsOf(line: string, separator: string): string[] {
+  const cells: string[] = [];
+  for (let at = 0; at <= line.length; ) {
+    QUOTED.lastIndex = at;
+    const quoted = QUOTED.exec(line)?.[1];
+    const isQuoted = quoted !== undefined && (line[QUOTED.lastIndex] ?? separator) === separator;
+    const next = isQuoted ? QUOTED.lastIndex : line.indexOf(separator, at);
+    const end = next < 0 ? line.length : next;
+    cells.push((isQuoted ? quoted.replaceAll('""', '"') : line.slice(at, end)).trim());
+    at = end + 1;
+  }
+  return cells;
+}
