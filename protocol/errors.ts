@@ -143,8 +143,8 @@ export const ERRORS = {
     'No action needed; the content is fetched again.',
   ],
   CONTENT_PROVENANCE: [
-    'A peer offered a response without a valid signature of a member, or with an unknown purge or version.',
-    'No action needed shortly after a purge or a revocation; the response comes from elsewhere. If this persists, find the peer with `log.level = "debug"`.',
+    'A peer offered a response without a valid signature of a member, with an unknown purge or version, or under other rules.',
+    'No action needed shortly after a purge, a revocation or a new charter; the response comes from elsewhere. If this persists, find the peer with `log.level = "debug"`.',
   ],
   CONTENT_FORBIDDEN: [
     'The site does not allow this PoP to store its content.',

@@ -85,6 +85,8 @@ export interface Replica {
   readonly version: Stamp;
   /** Undefined if this PoP has the body and all fields from the origin. */
   readonly provenance?: Provenance | undefined;
+  /** `Ruling.recipe` of the request that fetched it; undefined if that was empty. */
+  readonly recipe?: string | undefined;
   readonly source: ReplicaSource;
   /** Reserved: the group of companions that are replicated together. */
   readonly group: number;
@@ -122,13 +124,15 @@ export interface FetchedResponse {
   readonly source: ReplicaSource;
 }
 
-/** Records which purges had been applied when a request was sent to the origin. */
+/** Records which purges and rules applied when a request was sent to the origin. */
 export interface FetchTicket {
   readonly key: ResourceKey;
   readonly key16: Key16;
   readonly site: SiteId;
   /** Position in this PoP's log of applied purges. */
   readonly ordinal: number;
+  /** See `Replica.recipe`. */
+  readonly recipe?: string | undefined;
 }
 
 /**
@@ -136,7 +140,7 @@ export interface FetchTicket {
  * - `valid`: while it is fresh.
  * - `stale`: only after revalidation, because of a soft purge, a newer version, the site's `cutOff` rule, or because
  *   the replica is not trusted.
- * - `gone`: never again.
+ * - `gone`: not at all, because of a hard purge, or because it was fetched under other rules.
  */
 export type Validity = 'valid' | 'stale' | 'gone';
 
@@ -157,11 +161,11 @@ export interface ReplicaIndex {
   validity(replica: Replica): Validity;
   /** Whether enough credible PoPs vouch for a replica. If not, it is stale, and a 304 cannot confirm it. */
   isTrusted(replica: Replica): boolean;
-  /** Returns the ticket for an origin request. Call this before sending the request. */
-  begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket;
+  /** Returns the ticket for an origin request. Call this before sending the request, with the recipe that shapes it. */
+  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe?: string): FetchTicket;
   /**
-   * Whether a matching purge was applied after the ticket was issued. If so, new requests must not share the response.
-   * Without `tags`, every purge by surrogate key on the site matches.
+   * Whether a matching purge was applied after the ticket was issued, or its recipe has changed. If so, new requests
+   * must not share the response. Without `tags`, every purge by surrogate key on the site matches.
    */
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean;
   /** Stores a response, and resolves once it is written. Returns undefined if it was purged since or does not fit. */

@@ -10,6 +10,7 @@ import { isSameResponse, statedDigest } from '../../protocol/provenance/comparis
 import type { SignatureVerifier } from '../../protocol/provenance/signature.ts';
 import type { NamedPop, Provenance, Replica } from '../../protocol/replica.ts';
 import type { OfferedReplica } from '../../protocol/replication/messages.ts';
+import { rulingOfKey } from '../../protocol/sites/ruling.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 
 export interface OfferValidatorDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
@@ -97,9 +98,11 @@ export class OfferValidator {
     const receivedAt = Math.max(0, Math.min(offered.receivedAt, signature.receivedAt + toleranceMs, now));
     const requestedAt = Math.max(0, Math.min(offered.requestedAt, receivedAt));
     const provenance = { sources, witnesses: [], acceptedAt: Math.floor(clock.now()), signature };
-    const replica = { ...offered, key16, requestedAt, receivedAt, provenance };
+    // An offer does not state its recipe. The signature is valid only if the signer had the same as this PoP.
+    const recipe = rulingOfKey(site, offered.key).recipe || undefined;
+    const replica = { ...offered, key16, requestedAt, receivedAt, provenance, recipe };
     if (!signatures.isValid(replica, signature))
-      throw new PresageError('CONTENT_PROVENANCE', 'the signature is invalid');
+      throw new PresageError('CONTENT_PROVENANCE', 'the signature is invalid, or was made under other rules');
     return replica;
   }
 

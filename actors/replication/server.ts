@@ -21,6 +21,7 @@ import {
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
+import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import { fileKeyOf, type Slice, sliceOf } from '../../protocol/slices.ts';
 import type { OfferedContent } from './content-transfer.ts';
@@ -181,7 +182,7 @@ async function fetchForPeer(
   if (key16Of(key, site.secret) !== request.key16)
     throw new PresageError('WIRE_ORIGIN', 'key does not match its key16');
   const file = fileKeyOf(key);
-  if (deps.sites.ofKey(key) !== site || !isCanonicalKey(file, site.normalise))
+  if (deps.sites.ofKey(key) !== site || !isCanonicalKey(file, keyingOf(site)))
     throw new PresageError('WIRE_ORIGIN', `no client of site ${id} can request this key`);
   allowedSite(deps, deps.self, id);
   const fileKey16 = key16Of(file, site.secret);

@@ -245,8 +245,8 @@ export class ReplicaStore implements ReplicaIndex {
     return this.catalogue.isTrusted(replica);
   }
 
-  begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket {
-    return this.catalogue.begin(key, key16, site);
+  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe?: string): FetchTicket {
+    return this.catalogue.begin(key, key16, site, recipe);
   }
 
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean {

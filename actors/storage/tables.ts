@@ -7,6 +7,7 @@ import type { Database, Table, TableSpec, TableWrite } from '../../protocol/port
 import { type Entry, MAX_RECORD_BYTES } from '../../protocol/ports/entries.ts';
 import { packSignature, SOURCES_MAX, signatureSchema } from '../../protocol/provenance/signature.ts';
 import type { Provenance, Replica } from '../../protocol/replica.ts';
+import { RECIPE_LENGTH } from '../../protocol/sites/ruling.ts';
 import { decode, encode } from '../../protocol/wire/codec.ts';
 import { replicaFields, replicaStatus, replicaTags } from '../../protocol/wire/http-metadata.ts';
 import { blobHash, bytes, key16, popId, rows, text, uint } from '../../protocol/wire/schemas.ts';
@@ -58,6 +59,8 @@ const REPLICA = v.strictTuple([
   uint(),
   uint(),
   v.nullable(PROVENANCE),
+  // Only records with a recipe have this field. A release without rules drops them, and could not serve them rightly.
+  v.optional(text(RECIPE_LENGTH, RECIPE_LENGTH)),
 ]);
 const VERSION = v.strictTuple([v.literal(1), blobHash, uint(), short, stamp]);
 
@@ -99,12 +102,13 @@ export const REPLICA_RECORD = {
       r.group,
       r.rules,
       r.provenance ? packProvenance(r.provenance) : null,
+      ...(r.recipe ? [r.recipe] : []),
     ]),
   /** Throws `WIRE_*` if the record is damaged. */
   decode: (data: Uint8Array): Replica => {
     const [, key, id, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] =
       decode(data, spec('replica record', REPLICA));
-    const [covered, tags, version, source, group, rules, provenance] = rest;
+    const [covered, tags, version, source, group, rules, provenance, recipe] = rest;
     return {
       key: key as ResourceKey,
       key16: id,
@@ -123,6 +127,7 @@ export const REPLICA_RECORD = {
       version: unpackStamp(version),
       source: SOURCES[source],
       provenance: provenance ?? undefined,
+      recipe,
     };
   },
 };

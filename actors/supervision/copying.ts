@@ -4,6 +4,7 @@ import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
+import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
 import { fileKeyOf } from '../../protocol/slices.ts';
 import type { CopierDeps } from '../placement/copier.ts';
@@ -78,7 +79,7 @@ export function learnName(
 ): Name | undefined {
   const site = resources.sites.ofKey(key);
   if (!site || !siteAllows(site, self.name) || key16Of(key, site.secret) !== key16) return undefined;
-  if (!isCanonicalKey(fileKeyOf(key), site.normalise)) return undefined;
+  if (!isCanonicalKey(fileKeyOf(key), keyingOf(site))) return undefined;
   const name = { key, site: site.id };
   resources.names.learn(key16, name);
   return name;

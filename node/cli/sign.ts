@@ -7,6 +7,7 @@ import { decodeCluster, genesisOf } from '../../protocol/membership/genesis.ts';
 import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import type { SigningKey } from '../../protocol/sites/access-key.ts';
 import { canonicalHost, canonicalTarget } from '../../protocol/sites/key.ts';
+import { keyingOf } from '../../protocol/sites/keying.ts';
 import { type Scope, signatureQuery } from '../../protocol/sites/signed-url.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { mintToken } from '../../protocol/sites/token.ts';
@@ -89,7 +90,7 @@ async function signedBy(
   if (!site) return wrong('--site', `the charter has no site ${options.site ?? url.hostname}`);
   const key = await signingKey(site, options, cwd);
   const expires = Math.floor(timeOf(options.expires, now) / 1000);
-  const { path } = canonicalTarget(host, url.pathname + url.search, site.normalise);
+  const { path } = canonicalTarget(host, url.pathname + url.search, keyingOf(site));
   const scope: Scope = options.prefix === undefined ? { path } : { prefix: prefixOf(options.prefix, path) };
   const base = { site: site.id, key: key.id, expires: new Date(expires * 1000).toISOString() };
   if (options.showKey) return { ...base, secret: secretOf(key) };

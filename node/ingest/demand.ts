@@ -6,6 +6,7 @@ import type { Observation } from '../../protocol/demand/window.ts';
 import { codeOf, type ErrorCode } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type RegionId } from '../../protocol/ids.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../protocol/sites/key.ts';
+import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import { fileKeyOf } from '../../protocol/slices.ts';
@@ -83,7 +84,7 @@ export class LogDemand {
       const host = canonicalHost(seen.host || defaultHost || 'localhost', 80);
       const site = sites.ofHost(hostName(host));
       if (!site) return 'HTTP_UNKNOWN_SITE';
-      const target = canonicalTarget(host, seen.url, site.normalise);
+      const target = canonicalTarget(host, seen.url, keyingOf(site));
       const key16 = key16Of(target.key, site.secret);
       names.learn(key16, { key: target.key, site: site.id });
       const successes = (this.#successes.get(key16) ?? 0) + 1;

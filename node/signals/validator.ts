@@ -12,6 +12,7 @@ import {
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../protocol/sites/key.ts';
+import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
@@ -94,7 +95,7 @@ export class SignalValidator {
     const { sites, names } = this.#deps;
     const site = sites.ofHost(hostName(host));
     if (site === undefined) throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host}`);
-    const { key, signed } = canonicalTarget(host, `${url.pathname}${url.search}`, site.normalise);
+    const { key, signed } = canonicalTarget(host, `${url.pathname}${url.search}`, keyingOf(site));
     if (signed) throw new PresageError('HTTP_FORBIDDEN', 'the URL is signed');
     const key16 = key16Of(key, site.secret);
     // A catch-all site would match every URL on the web, so accept only resources that this PoP already knows.

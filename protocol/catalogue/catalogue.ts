@@ -126,8 +126,9 @@ export class Catalogue {
     if (held?.dropped) return 'gone';
     const purged = held ? this.#purged(held) : this.#purges.covers(replica.fence, replica);
     if (purged === 'gone') return 'gone';
+    // A rule that the operator has taken back may have stored a personal page, which must not be served even on error.
+    if (!this.isTrusted(replica)) return this.#options.trust.hasCurrentRecipe(replica) ? 'stale' : 'gone';
     if (purged === 'stale' || (held ? held.outdated : this.#outdated(replica))) return 'stale';
-    if (!this.isTrusted(replica)) return 'stale';
     if (!this.#options.reconciled() && this.#options.cutOff(replica.site) === 'revalidate') return 'stale';
     return 'valid';
   }
@@ -160,23 +161,26 @@ export class Catalogue {
     return isOutdated(replica, this.versions.get(id));
   }
 
-  begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket {
-    return { key, key16, site, ordinal: this.#purges.ordinal };
+  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe?: string): FetchTicket {
+    return { key, key16, site, ordinal: this.#purges.ordinal, recipe: recipe || undefined };
   }
 
   /** See `ReplicaIndex.purgedSince`. */
-  purgedSince({ key, key16, site, ordinal }: FetchTicket, tags: readonly string[] | undefined): boolean {
+  purgedSince(ticket: FetchTicket, tags: readonly string[] | undefined): boolean {
+    const { key, key16, site, ordinal } = ticket;
+    if (!this.#options.trust.hasCurrentRecipe(ticket)) return true;
     if (ordinal >= this.#purges.ordinal) return false;
     const handle = this.#purges.handle({ key, key16, site, tags: tags ?? [] });
     return this.#purges.purgedSince(ordinal, handle, tags !== undefined);
   }
 
   /**
-   * Stores a response of the origin. Returns undefined if it was requested before a matching purge, and a change
-   * without `replica` if it exceeds the storage budget.
+   * Stores a response of the origin. Returns undefined if it was requested before a matching purge or under
+   * other rules, and a change without `replica` if it exceeds the storage budget.
    */
   store(ticket: FetchTicket, response: FetchedResponse, now: Moment): CatalogueChange | undefined {
-    const { key, key16, site } = ticket;
+    const { key, key16, site, recipe } = ticket;
+    if (!this.#options.trust.hasCurrentRecipe(ticket)) return undefined;
     const handle = this.#purges.handle({ key, key16, site, tags: response.tags });
     const fence = this.#purges.fenceAt(ticket.ordinal, handle);
     if (this.#purges.check(fence, handle) !== 'valid') return undefined;
@@ -202,6 +206,7 @@ export class Catalogue {
       fence,
       tags,
       version,
+      recipe,
       source,
       group: 0,
       rules: 0,
@@ -216,6 +221,7 @@ export class Catalogue {
    * change without `replica` if it exceeds the storage budget.
    */
   adopt(replica: Replica, now: Moment): CatalogueChange | undefined {
+    if (!this.#options.trust.hasCurrentRecipe(replica)) return undefined;
     const handle = this.#purges.handle(replica);
     if (this.#purges.check(replica.fence, handle) !== 'valid') return undefined;
     if (this.#options.clock.tooFarAhead(replica.version, now.real)) return undefined;
@@ -260,7 +266,7 @@ export class Catalogue {
     if (!existing || existing.content !== replica.content || this.validity(existing) === 'gone')
       return undefined;
     if (!existing.body && this.references.get(id)?.content !== existing.content) return undefined;
-    if (!this.#isRenewable(existing, replica)) return undefined;
+    if (existing.recipe !== ticket.recipe || !this.#isRenewable(existing, replica)) return undefined;
     // A 304 proves neither the body nor the old fields, so the replica still depends on its sources.
     const provenance = existing.provenance && { ...existing.provenance, signature: undefined };
     const handle = provenance

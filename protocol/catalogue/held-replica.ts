@@ -25,6 +25,7 @@ export class HeldReplica implements Replica {
   readonly tags: readonly string[];
   readonly version: Stamp;
   readonly provenance: Provenance | undefined;
+  readonly recipe: string | undefined;
   readonly source: ReplicaSource;
   readonly group: number;
   readonly rules: number;
@@ -64,6 +65,7 @@ export class HeldReplica implements Replica {
     this.tags = replica.tags;
     this.version = replica.version;
     this.provenance = replica.provenance;
+    this.recipe = replica.recipe;
     this.source = replica.source;
     this.group = replica.group;
     this.rules = replica.rules;
@@ -83,7 +85,7 @@ export class HeldReplica implements Replica {
 export function plainReplica(replica: Replica): Replica {
   const { key, key16, site, variant, status, headers, content, size, body, requestedAt, receivedAt } =
     replica;
-  const { fence, tags, version, provenance, source, group, rules } = replica;
+  const { fence, tags, version, provenance, recipe, source, group, rules } = replica;
   return {
     key,
     key16,
@@ -100,6 +102,7 @@ export function plainReplica(replica: Replica): Replica {
     tags,
     version,
     provenance,
+    recipe,
     source,
     group,
     rules,

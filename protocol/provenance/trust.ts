@@ -2,6 +2,7 @@ import { type Site, siteAllows } from '../charter/charter.ts';
 import type { PopId, SiteId } from '../ids.ts';
 import type { Revocation } from '../membership/revocation.ts';
 import type { NamedPop, Replica } from '../replica.ts';
+import { rulingOfKey } from '../sites/ruling.ts';
 
 /** Decides whether the PoPs that vouch for a replica suffice, under the current charter and revocations. */
 export class Trust {
@@ -30,8 +31,16 @@ export class Trust {
     return this.#revokedSince.has(pop);
   }
 
+  /** Whether the current rules would fetch a resource as its replica or ticket states. */
+  hasCurrentRecipe({ site: id, key, recipe = '' }: Pick<Replica, 'site' | 'key' | 'recipe'>): boolean {
+    const site = this.#siteOf(id);
+    return !site || rulingOfKey(site, key).recipe === recipe;
+  }
+
   /** Whether a replica may be used without comparing it with the origin. */
-  accepts({ site: id, provenance }: Pick<Replica, 'site' | 'provenance'>): boolean {
+  accepts(replica: Pick<Replica, 'site' | 'key' | 'recipe' | 'provenance'>): boolean {
+    const { site: id, provenance } = replica;
+    if (!this.hasCurrentRecipe(replica)) return false;
     if (!provenance) return true;
     const site = this.#siteOf(id);
     if (!site || site.verify === 'origin') return false;

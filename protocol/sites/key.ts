@@ -1,12 +1,19 @@
 import type { Normalization } from '../charter/charter.ts';
 import { PresageError } from '../errors.ts';
 import type { ResourceKey } from '../ids.ts';
+import { decoded } from './patterns.ts';
 import { OWN_PARAMETERS, SIGNATURE } from './signed-url.ts';
 
 /** Maximum length of a request target, characters. */
 export const TARGET_MAX = 8192;
 /** Maximum length of the key of a stored response, characters. Several tables in memory contain keys. */
 export const STORED_KEY_MAX = 2048;
+
+/** How the URLs of a site become keys. `keyingOf` returns it. */
+export interface Keying extends Normalization {
+  /** Returns the test of `key.query` for the decoded names of parameters, if a rule sets it for a canonical path. */
+  readonly queryRule?: (host: string, path: string) => ((name: string) => boolean) | undefined;
+}
 
 /** The rule that keeps every query as it is. */
 export const VERBATIM: Normalization = { dropParameters: [], sortParameters: false, ignoreQuery: false };
@@ -81,7 +88,7 @@ export interface Target {
  * @param text origin form (`/path?query`), as in the request line or as typed
  * @throws PresageError `HTTP_MALFORMED`, `HTTP_TOO_LARGE`
  */
-export function canonicalTarget(host: string, text: string, rule: Normalization): Target {
+export function canonicalTarget(host: string, text: string, rule: Keying): Target {
   const target = escapeText(text);
   if (target.length > TARGET_MAX) throw new PresageError('HTTP_TOO_LARGE', 'The request target is too long');
   if (!target.startsWith('/')) return refuse('The request target must start with /');
@@ -92,7 +99,8 @@ export function canonicalTarget(host: string, text: string, rule: Normalization)
   // Origins resolve dot segments in different ways, and one of them could leave the path of the site's origin.
   const spelled = DOT_SEGMENT.test(requested) ? resolved : requested;
   const parameters = mark < 0 ? [] : foreignParameters(target.slice(mark + 1));
-  const kept = keptParameters(parameters, rule);
+  const isKept = mark < 0 ? undefined : rule.queryRule?.(host, resolved);
+  const kept = keptParameters(isKept ? parameters.filter((text) => isNamed(text, isKept)) : parameters, rule);
   const path = withQuery(resolved, kept.map(normalisePercent));
   // Equal texts share their memory.
   const shared = (other: string): string => (other === path ? path : other);
@@ -121,7 +129,7 @@ export const isUsualSpelling = (spelled: string, path: string): boolean =>
   }) === path;
 
 /** Whether the request of a client can have this key. A key from a peer must pass before it reaches an origin. */
-export function isCanonicalKey(key: string, rule: Normalization): boolean {
+export function isCanonicalKey(key: string, rule: Keying): boolean {
   const slash = key.indexOf('/');
   try {
     // Any port can remain in a key, because the default depends on the listener.
@@ -147,16 +155,17 @@ const percentEncoded = (char: string): string =>
 /**
  * Returns the start of the keys of all targets that start with `text`. Its end stays open: `/a/.` matches `/a/.git`,
  * and `/caf%c` matches `/caf%C3%A9`. If the site sorts parameters, any of them may come first in a key, so the result
- * covers all queries of the path. Throws as `canonicalTarget` does, also if no key can match.
+ * covers all queries of the path. So it does under `key.query`. Throws as `canonicalTarget` does, also if no key can match.
  */
-export function canonicalPrefix(host: string, text: string, rule: Normalization): string {
+export function canonicalPrefix(host: string, text: string, rule: Keying): string {
   const [openEscape = ''] = /%[2-9a-f]?$/i.exec(text) ?? [];
   const closed = text.slice(0, text.length - openEscape.length);
   // The exclamation mark stands for the rest of the target. It is gone if the last parameter is dropped.
-  const { key, hasQuery } = canonicalTarget(host, `${closed}!`, rule);
+  const { key, path, hasQuery } = canonicalTarget(host, `${closed}!`, rule);
   if (text.includes('?') && !hasQuery)
     refuse('The site ignores this query, so no key has it: purge the URL or its path');
-  if (hasQuery && rule.sortParameters) return key.slice(0, key.indexOf('?') + 1);
+  const isReordered = rule.sortParameters || rule.queryRule?.(host, path) !== undefined;
+  if (hasQuery && isReordered) return key.slice(0, key.indexOf('?') + 1);
   return key.endsWith('!') ? key.slice(0, -1) + openEscape.toUpperCase() : key;
 }
 
@@ -202,6 +211,9 @@ function keptParameters(parameters: readonly string[], rule: Normalization): rea
   named.sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
   return named.map(([, text]) => text);
 }
+
+const isNamed = (parameter: string, isKept: (name: string) => boolean): boolean =>
+  parameter !== '' && isKept(decoded(parameter.replace(/=.*/s, '')));
 
 const nameOf = (parameter: string): string => parameter.replace(/=.*/s, '').toLowerCase();
 

@@ -5,6 +5,7 @@ import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import { fetcherTag, type PurgeScope } from '../../../protocol/invalidation/scopes.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { canonicalPrefix, hostName } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { surrogateKeysIn } from '../../http/semantics/surrogate-keys.ts';
 import { printable } from '../../platform/terminal.ts';
@@ -192,6 +193,6 @@ async function scopeOf(
   const { host, target: path } = splitUrl(prefix ?? '');
   const site = daemon.sites.ofHost(hostName(host));
   if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host}`);
-  const name = canonicalPrefix(host, path, site.normalise);
+  const name = canonicalPrefix(host, path, keyingOf(site));
   return { sites: [site.id], scopes: [{ kind: 'prefix', prefix: name }], name };
 }

@@ -11,6 +11,7 @@ import {
 } from '../../../protocol/ids.ts';
 import type { Stamp } from '../../../protocol/replica.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
 import type { Names } from '../../../protocol/sites/resources.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import { shortKey } from '../../../protocol/slices.ts';
@@ -54,7 +55,7 @@ export function resourceOf({ names, sites }: Pick<Naming, 'names' | 'sites'>, te
   const { host, target } = splitUrl(text);
   const site = sites.ofHost(hostName(host));
   if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host}`);
-  const { key } = canonicalTarget(host, target, site.normalise);
+  const { key } = canonicalTarget(host, target, keyingOf(site));
   return { key16: key16Of(key, site.secret), key, site: site.id };
 }
 

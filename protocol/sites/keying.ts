@@ -1,0 +1,31 @@
+import type { Site } from '../charter/charter.ts';
+import type { Keying } from './key.ts';
+import { covers, listed, urlPatternOf } from './patterns.ts';
+import { type RuledSite, rulesOf, rulingOf } from './ruling.ts';
+
+type KeyedSite = RuledSite & Pick<Site, 'normalise'>;
+
+const keyings = new WeakMap<KeyedSite, Keying>();
+
+/** Returns how the URLs of a site become keys: by `normalise`, and by `key.query` of its rules. */
+export function keyingOf(site: KeyedSite): Keying {
+  if (!site.rules && !site.preset) return site.normalise;
+  let keying = keyings.get(site);
+  if (!keying) {
+    const queryRule: Keying['queryRule'] = (host, path) => {
+      const names = rulingOf(site, host, path).settings.key?.query;
+      const list = names && listed(names, urlPatternOf);
+      return list && ((name) => covers(list, name));
+    };
+    keying = queryRulesOf(site).length > 0 ? { ...site.normalise, queryRule } : site.normalise;
+    keyings.set(site, keying);
+  }
+  return keying;
+}
+
+/** Returns the parts of a site's rules that decide `key.query`, as plain data. */
+export const queryRulesOf = (site: RuledSite): unknown[] =>
+  rulesOf(site).flatMap(({ host, path, key }) => {
+    const { query } = (key ?? {}) as { query?: readonly string[] };
+    return query ? [[host, path, query.toSorted()]] : [];
+  });
