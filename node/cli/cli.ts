@@ -7,7 +7,7 @@ import { LOG_FORMATS } from '../ingest/formats/names.ts';
 import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
-import { ask, type DaemonOptions, dataDirOf, integer, withDaemon } from './daemon-options.ts';
+import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
 
 /** Exit codes: 0 for success, 1 for failure, 2 for a usage error. */
 export const EXIT = { done: 0, failed: 1, usage: 2 } as const;
@@ -26,6 +26,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   demoCommand(program, io, exit);
   await membershipCommands(program, io, args);
   signCommand(program, io);
+  await rulesCommand(program, io, args);
   configCommand(program, io);
   doctorCommand(program, io, exit);
   predictCommand(program, io, exit);
@@ -91,7 +92,7 @@ function withConfiguration(command: Command): Command {
       `${doc}${shown} (${path}, ${variableOf(path)})`,
     );
     if (kind.list) {
-      option.argParser((value: string, before: readonly string[] | undefined) => [...(before ?? []), value]);
+      option.argParser(repeated);
       option.description += ' May be repeated.';
     }
     command.addOption(option);
@@ -159,6 +160,12 @@ async function membershipCommands(program: Command, io: CommandIo, args: readonl
   const requested = args[0] === 'help' ? args[1] : args[0];
   if (requested === 'keys') (await import('./keys.ts')).keysCommand(keys, io);
   if (requested === 'join') (await import('./join.ts')).joinCommand(join, io);
+}
+
+/** Adds `rules`, but loads its definition only if it or its help is requested. */
+async function rulesCommand(program: Command, io: CommandIo, args: readonly string[]): Promise<void> {
+  const rules = program.command('rules').summary('Check rules, and show what they do with a request');
+  if (args[args[0] === 'help' ? 1 : 0] === 'rules') (await import('./rules.ts')).rulesCommand(rules, io);
 }
 
 function signCommand(program: Command, io: CommandIo): void {

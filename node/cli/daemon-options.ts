@@ -85,3 +85,6 @@ export function time(text: string): number {
     throw new InvalidArgumentError('expected a time such as +2h or 2026-12-01T20:00:00Z');
   return value;
 }
+
+/** Collects the values of an option that may be repeated. */
+export const repeated = (value: string, before: readonly string[] = []): string[] => [...before, value];

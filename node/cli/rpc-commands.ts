@@ -11,6 +11,7 @@ import {
   durationIn,
   integer,
   number,
+  repeated,
   time,
   withDaemon,
 } from './daemon-options.ts';
@@ -96,6 +97,7 @@ function optionOf(parameter: string, flags: string, schema: JsonSchema = {}): Op
   else if (syntax) option.argParser(syntax.parse);
   else if (type === 'integer') option.argParser(integer(minimum ?? 0, maximum));
   else if (type === 'number') option.argParser(number);
+  else if (type === 'array') option.argParser(repeated);
   return typeof preset === 'number'
     ? option.default(preset, flags.endsWith('<DURATION>') ? printDuration(preset) : undefined)
     : option;

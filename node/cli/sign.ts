@@ -65,9 +65,15 @@ async function sitesOf({ dir, charter, config: file }: SignOptions, { env, cwd }
     const key = await readPrivateKey(join(config.dataDir, STANDALONE_KEY), 'the key of the standalone PoP');
     return new Sites(standaloneCharter(config, key));
   }
-  const directory = resolve(cwd, dir);
+  return signedSites(resolve(cwd, dir), charter === undefined ? undefined : resolve(cwd, charter));
+}
+
+/** Returns the sites of a signed charter, which it verifies with the cluster file in `directory`. */
+export async function signedSites(
+  directory: string,
+  charterPath = join(directory, CHARTER_FILE),
+): Promise<Sites> {
   const clusterPath = join(directory, CLUSTER_FILE);
-  const charterPath = charter === undefined ? join(directory, CHARTER_FILE) : resolve(cwd, charter);
   const cluster = decodeCluster(
     fromPem('CLUSTER', await readText(clusterPath, 'the cluster (--dir)'), clusterPath),
   );

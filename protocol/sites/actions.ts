@@ -4,17 +4,27 @@ import { type CompiledRule, filledIn, type Ruling, withoutQuery } from './ruling
 /** What a rule does with a request instead of using the cache. */
 export type Action =
   | { readonly kind: 'respond'; readonly rule: CompiledRule; readonly status: number }
-  | { readonly kind: 'bypass'; readonly rule: CompiledRule };
+  /** `isForCredentials`: the rule overrules the origin, which it must not do for a request with Authorization. */
+  | { readonly kind: 'bypass'; readonly rule: CompiledRule; readonly isForCredentials?: boolean };
 
 /** Returns the action for a request, or undefined if the cache handles it. `respond` goes before `bypass`. */
-export function actionOf({ responders, bypassers }: Ruling, request: RuledRequest): Action | undefined {
+export function actionOf(ruling: Ruling, request: RuledRequest): Action | undefined {
+  const { responders, bypassers, overruledBy } = ruling;
   const holds = ({ tests }: CompiledRule) => tests.every((test) => test.holds(request));
   const responder = responders.find(holds);
   const status = responder?.settings.respond;
   if (responder && status) return { kind: 'respond', rule: responder, status };
   const bypasser = bypassers.find(holds);
-  return bypasser?.settings.bypass ? { kind: 'bypass', rule: bypasser } : undefined;
+  if (bypasser?.settings.bypass) return { kind: 'bypass', rule: bypasser };
+  if (overruledBy && sendsCredentials(ruling, request))
+    return { kind: 'bypass', rule: overruledBy, isForCredentials: true };
+  return undefined;
 }
+
+/** Whether the client's Authorization shapes the origin's response. */
+const sendsCredentials = ({ settings }: Ruling, { raw }: RuledRequest): boolean =>
+  settings.requestHeaders?.authorization === undefined &&
+  raw.some((text, at) => at % 2 === 0 && text.length === 13 && text.toLowerCase() === 'authorization');
 
 /** Whether any request for the URL can get an action. */
 export const mayAct = ({ responders, bypassers }: Ruling): boolean =>

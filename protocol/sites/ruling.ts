@@ -60,7 +60,7 @@ export interface Ruling {
    * The rule that makes responses reusable without the origin's consent. The origin has then not promised that a
    * response suits everyone, so cookies and credentials must not shape a shared one.
    */
-  readonly overruledBy: string | undefined;
+  readonly overruledBy: CompiledRule | undefined;
   /** The path for the origin, without a query, if `rewrite` applies. */
   readonly rewritten: string | undefined;
   /** Hash of the settings that shape the origin's response; empty if there are none. */
@@ -181,9 +181,8 @@ function combine(matching: readonly CompiledRule[]): Ruling {
   }
   const settings: Settings = values;
   const ignoresOrigin = settings.ignore?.some((what) => what !== 'reload');
-  const overruledBy = (
-    deciderOf({ sources }, 'lifetime') ?? (ignoresOrigin ? deciderOf({ sources }, 'ignore') : undefined)
-  )?.name;
+  const overruledBy =
+    deciderOf({ sources }, 'lifetime') ?? (ignoresOrigin ? deciderOf({ sources }, 'ignore') : undefined);
   return {
     settings,
     sources,

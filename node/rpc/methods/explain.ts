@@ -4,16 +4,24 @@ import type { CopierStatus } from '../../../actors/placement/copier.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
 import type { DecidedResource } from '../../../protocol/decision/participant.ts';
-import type { PopId } from '../../../protocol/ids.ts';
+import { isKey16, type PopId } from '../../../protocol/ids.ts';
 import type { CopyKind } from '../../../protocol/placement/copies.ts';
 import type { WorthExplanation } from '../../../protocol/placement/replica-worth.ts';
 import type { CopyRefusal } from '../../../protocol/placement/worth.ts';
+import { rulesOf } from '../../../protocol/sites/ruling.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Edge } from '../../http/edge.ts';
 import { fields, instant as formatInstant, printable } from '../../platform/terminal.ts';
 import { boolean, choice, instant, list, named, nullable, resource, text } from '../results/fields.ts';
-import { keysOf, type Naming, popName, resourceOf, stampText } from '../results/names.ts';
+import { keysOf, type Naming, popName, resourceOf, splitUrl, stampText } from '../results/names.ts';
 import { EXCLUSIONS, reasonOf } from '../results/reasons.ts';
+import {
+  type DescribedRequest,
+  explainRules,
+  REQUEST_OPTIONS,
+  REQUEST_PARAMS,
+  type RulesFinding,
+} from '../results/rules.ts';
 import { ASK_MS, method } from './method.ts';
 
 /** Forecasts and weights are integers, thousandths. */
@@ -21,7 +29,7 @@ const MILLI = 1_000;
 
 const step = v.object({
   step: choice(
-    ['demand', 'proposals', 'decision', 'plan', 'transfer', 'purge', 'serving', 'accuracy'],
+    ['rules', 'demand', 'proposals', 'decision', 'plan', 'transfer', 'purge', 'serving', 'accuracy'],
     'Stage of the epoch',
   ),
   verdict: text('Outcome of the stage, in a sentence'),
@@ -42,16 +50,16 @@ interface Needs extends Naming {
 
 export const explain = method({
   summary: 'Explain why a resource is or is not stored here',
-  params: v.strictObject({ resource }),
+  params: v.strictObject({ resource, ...REQUEST_PARAMS }),
   result: v.object({
     ...named,
     here: boolean('Whether this PoP stores the resource'),
     answer: text('Reason, in a sentence'),
     steps: list(step, 'Stages in the order of an epoch'),
   }),
-  command: { usage: '<RESOURCE>' },
+  command: { usage: '<RESOURCE>', options: REQUEST_OPTIONS },
 
-  async run({ resource: wanted }, daemon: Needs) {
+  async run({ resource: wanted, ...request }, daemon: Needs) {
     const { store, names, actors, identity } = daemon;
     const { key16, key, site } = resourceOf(daemon, wanted);
     if (key !== undefined && site !== undefined) names.learn(key16, { key, site });
@@ -62,6 +70,7 @@ export const explain = method({
     const nameOf = (pop: PopId) => popName(daemon, pop);
     const [held] = await store.replicas.load(key16);
     const standing = held ? store.replicas.validity(held) : 'gone';
+    const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);
     return {
       ...keysOf(daemon, key16),
       here: standing !== 'gone',
@@ -69,10 +78,12 @@ export const explain = method({
         ...explanation,
         source: standing === 'gone' ? undefined : held?.source,
         result,
+        action: rules?.action,
         uncacheable: daemon.edge.whyUncacheable(key16),
         hasQuery: keysOf(daemon, key16).key.includes('?'),
       }),
       steps: [
+        ...(rules ? [rulesStep(rules)] : []),
         demandStep(explanation.demand, nameOf),
         ...forecastSteps(explanation.forecasts),
         ...decisionSteps(explanation, nameOf),
@@ -101,6 +112,26 @@ function formatStep({ step: stage, verdict, code, at, facts }: Step): string {
   const head = `${stage}${when}: ${verdict}${code === null ? '' : ` [${code}]`}`;
   return [head, ...figures].map(printable).join('\n');
 }
+
+/** Returns undefined if the URL is unknown, or if its site has no rules. */
+function rulesFor(
+  { sites }: Naming,
+  url: string | undefined,
+  request: DescribedRequest,
+): RulesFinding | undefined {
+  if (url === undefined) return undefined;
+  const { host, target } = splitUrl(url);
+  const site = sites.ofHost(host);
+  return site && rulesOf(site).length > 0 ? explainRules(site, host, target, request) : undefined;
+}
+
+const rulesStep = ({ verdict, facts }: RulesFinding): Step => ({
+  step: 'rules',
+  verdict,
+  code: null,
+  at: null,
+  facts,
+});
 
 function demandStep(demand: ForecastExplanation['demand'], nameOf: (pop: PopId) => string): Step {
   if (!demand) {

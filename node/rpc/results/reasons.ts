@@ -3,6 +3,7 @@ import type { CopyResult } from '../../../actors/placement/copy-queue.ts';
 import { QUERY_PREFIXES_MIN } from '../../../protocol/demand/window.ts';
 import type { Exclusion } from '../../../protocol/placement/targets.ts';
 import type { ReplicaSource } from '../../../protocol/replica.ts';
+import type { Action } from '../../../protocol/sites/actions.ts';
 import type { Uncacheable } from '../../http/fills/fill.ts';
 
 /** Reasons why a PoP does not receive clients for a region. */
@@ -23,7 +24,8 @@ const SOURCES: Readonly<Record<ReplicaSource, string>> = {
 const UNCACHEABLE: Readonly<Record<Uncacheable, string>> = {
   'no-store': 'Cache-Control says no-store',
   private: "the origin's Cache-Control says private",
-  freshness: 'the response has no freshness. Let the origin send Cache-Control with max-age or s-maxage',
+  freshness:
+    'the response has no freshness. Give the site a preset or a rule with `lifetime`, or let the origin send Cache-Control with max-age',
   'set-cookie': 'the response sets a cookie',
   authorization: "the request has Authorization, and the origin's Cache-Control does not say public",
   vary: 'Vary is *, or names request headers that are too long',
@@ -42,11 +44,17 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
   readonly uncacheable: Uncacheable | undefined;
   readonly result: CopyResult | undefined;
   readonly hasQuery: boolean;
+  /** What a rule does with the request instead of using the cache. */
+  readonly action?: Action | undefined;
 }
 
 /** Says in a sentence why a resource is or is not stored at this PoP. */
 export function reasonOf(findings: Findings): string {
-  const { source, hasQuery, demand } = findings;
+  const { source, hasQuery, demand, action } = findings;
+  if (action) {
+    const what = action.kind === 'bypass' ? 'passes it to the origin' : `answers it with ${action.status}`;
+    return `This request does not use the cache: the rule ${action.rule.name} ${what}.`;
+  }
   if (!source) return `It is not here: ${absenceOf(findings)}.`;
   const unshared = hasQuery && !demand ? ` It is not mirrored: ${TOO_FEW_NETWORKS}.` : '';
   return `It is here because ${SOURCES[source]}.${unshared}`;

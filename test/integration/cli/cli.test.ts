@@ -94,6 +94,11 @@ const COMMANDS: readonly (readonly [
   ],
   ['tag', ['tag', 'h/a'], { resource: 'h/a' }],
   ['explain', ['explain', 'http://h/a'], { resource: 'http://h/a' }],
+  [
+    'explain',
+    ['explain', 'h/a', '--method', 'PUT', '--header', 'A: 1', '--header', 'B: 2', '--from', '::1'],
+    { resource: 'h/a', method: 'PUT', headers: ['A: 1', 'B: 2'], from: '::1' },
+  ],
   ['overview', ['overview'], {}],
   ['accuracy', ['accuracy'], {}],
   ['link', ['link', 'http://h/a'], { url: 'http://h/a' }],

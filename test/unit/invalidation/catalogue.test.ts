@@ -1,10 +1,12 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
+import { REPLICA_RECORD } from '../../../actors/storage/tables.ts';
 import { Catalogue } from '../../../protocol/catalogue/catalogue.ts';
 import { CatalogueExchange } from '../../../protocol/catalogue/exchange.ts';
 import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
 import { CATALOGUE_TOPIC, MAX_REPLY_ROWS, SHARDS } from '../../../protocol/catalogue/messages.ts';
 import { validatorOf } from '../../../protocol/catalogue/versions.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import { HybridClock } from '../../../protocol/hybrid-clock.ts';
 import type { BlobHash, RegionId } from '../../../protocol/ids.ts';
 import type { Purgeable } from '../../../protocol/invalidation/scopes.ts';
@@ -12,6 +14,7 @@ import { tagOf } from '../../../protocol/ports/entries.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 import { Trust } from '../../../protocol/provenance/trust.ts';
 import type { FetchedResponse, Replica, ReplicaSource } from '../../../protocol/replica.ts';
+import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { keyIn, popOf, prefix, purgeAt, purgesOf, resource, type TestPurges, tag, url } from './pops.ts';
 
 const page = resource('a.example/page', ['news']);
@@ -25,6 +28,7 @@ interface Fetched {
   readonly size?: number;
   readonly variant?: string;
   readonly now?: number;
+  readonly recipe?: string;
 }
 
 /** A catalogue with its purges, and a shortcut for storing responses. */
@@ -32,6 +36,8 @@ class Fixture {
   readonly purges: TestPurges;
   readonly catalogue: Catalogue;
   reconciled = true;
+  site: Site | undefined;
+  readonly trust = new Trust(() => this.site);
   /** Resources of which the store has an entry. */
   readonly stored = new Set<string>();
 
@@ -40,7 +46,7 @@ class Fixture {
     this.catalogue = new Catalogue({
       self: popOf(n),
       purges: this.purges,
-      trust: new Trust(() => undefined),
+      trust: this.trust,
       clock: new HybridClock(popOf(n)),
       budgetBytes,
       memoryBytes: 1_000_000,
@@ -65,7 +71,7 @@ class Fixture {
     const { key, key16, site, tags } = what;
     const response = { variant, status: 200, headers, content: hashOf(body), size, tags, source };
     return this.catalogue.store(
-      this.catalogue.begin(key, key16, site),
+      this.catalogue.begin(key, key16, site, options.recipe),
       { ...response, requestedAt: now, receivedAt: now },
       at(now),
     )?.replica;
@@ -77,6 +83,46 @@ it('Catalogue does not keep the buffer from which a small body was cut', () => {
   const replica = { ...new Fixture().fetch(page, 'hello world')!, body };
   const held = new Fixture().catalogue.adopt(replica, at(1_000))?.replica?.body;
   expect([held, held?.buffer.byteLength]).toEqual([body, 11]);
+});
+
+describe('Recipes of replicas', () => {
+  /** Activates a rule, and returns the recipe of the page. */
+  function activate(fixture: Fixture, rule: object): string {
+    fixture.site = { rules: [{ name: 'rule', ...rule }] } as unknown as Site;
+    fixture.trust.update([]);
+    return rulingOfKey(fixture.site, page.key).recipe;
+  }
+  const DANGEROUS = { lifetime: '1m', ignore: ['no-store'] };
+
+  it('take back the responses of a rule, but survive another lifetime', () => {
+    const fixture = new Fixture();
+    const held = fixture.fetch(page, 'one', { recipe: activate(fixture, DANGEROUS) })!;
+    activate(fixture, { ...DANGEROUS, lifetime: '1h' });
+    expect(fixture.catalogue.validity(held)).toBe('valid');
+    const recipe = activate(fixture, { lifetime: '1h' });
+    expect(fixture.catalogue.validity(held)).toBe('gone');
+    const ticket = fixture.catalogue.begin(page.key, page.key16, page.site, recipe);
+    expect(fixture.catalogue.refresh(ticket, held, [], 2_000, 2_000, at(2_000))).toBeUndefined();
+    expect(fixture.catalogue.adopt(held, at(2_000))).toBeUndefined();
+  });
+
+  it('keep a response that was requested under earlier rules from the store and from other requests', () => {
+    const fixture = new Fixture();
+    const recipe = activate(fixture, DANGEROUS);
+    const ticket = fixture.catalogue.begin(page.key, page.key16, page.site, recipe);
+    expect(fixture.catalogue.purgedSince(ticket, [])).toBe(false);
+    activate(fixture, { compress: true });
+    expect(fixture.catalogue.purgedSince(ticket, [])).toBe(true);
+    expect(fixture.fetch(page, 'one', { recipe })).toBeUndefined();
+  });
+
+  it('are part of the record', () => {
+    const fixture = new Fixture();
+    const recipe = activate(fixture, DANGEROUS);
+    expect(REPLICA_RECORD.decode(REPLICA_RECORD.encode(fixture.fetch(page, 'one', { recipe })!)).recipe).toBe(
+      recipe,
+    );
+  });
 });
 
 describe('Catalogue versions', () => {

@@ -8,6 +8,8 @@ import { genesisOf } from '../../../protocol/membership/genesis.ts';
 import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
 import { actionOf, alwaysActs, locationOf, mayAct } from '../../../protocol/sites/actions.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
+import { canonicalPrefix, canonicalTarget, isCanonicalKey } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { NO_RULING, type RuledSite, rulingOf } from '../../../protocol/sites/ruling.ts';
 
 const HEAD = 'id = "blog"\nhosts = ["*"]\norigin = "http://o"\n';
@@ -105,6 +107,14 @@ describe('Settings', () => {
     expect(actionOf(ruling(shop()), { ...GET, raw: ['cookie', 'user=1'] })?.rule.name).toBe('shop/session');
   });
 
+  it('pass on a request with credentials if they overrule the origin', () => {
+    const request = { ...GET, raw: ['Authorization', 'Bearer a'] };
+    const kind = (toml: string) => actionOf(ruling(site(toml)), request)?.kind;
+    expect(['lifetime = "1m"', 'ignore = ["no-store"]'].map(kind)).toEqual(['bypass', 'bypass']);
+    expect(kind('ignore = ["reload"]')).toBeUndefined();
+    expect(kind('lifetime = "1m"\nrequestHeaders.Authorization = false')).toBeUndefined();
+  });
+
   it('tell which URLs never use the cache', () => {
     expect(alwaysActs(ruling(shop()), '/?s=x')).toBe(true);
     expect(alwaysActs(ruling(shop()), '/?page=2')).toBe(false);
@@ -142,6 +152,24 @@ describe('Stars', () => {
       GET,
     );
     expect(locationOf(action!.rule, path, query)).toBe(expected);
+  });
+});
+
+describe('key.query', () => {
+  const keying = keyingOf(withRules('path = ["/all"], key.query = ["!ref"]', 'key.query = ["page", "f_*"]'));
+
+  it.each([
+    ['/a?x=1&page=2&f_size=3', 'h/a?page=2&f_size=3'],
+    ['/a?%70age=2&Page=3', 'h/a?page=2'],
+    ['/a?x=1', 'h/a'],
+    ['/all?ref=1&x=1', 'h/all?x=1'],
+  ])('turns %s into the key %s', (target, key) => {
+    expect(canonicalTarget('h', target, keying).key).toBe(key);
+    expect(isCanonicalKey(key, keying)).toBe(true);
+  });
+
+  it('lets a prefix in the query cover all queries of its path', () => {
+    expect(canonicalPrefix('h', '/a?x=1&page=2', keying)).toBe('h/a?');
   });
 });
 
