@@ -6,7 +6,15 @@ import type { World } from '../../protocol/ports/world.ts';
 import type { ReplicaIndex } from '../../protocol/replica.ts';
 import type { Lender, Loan } from '../http/cache/lender.ts';
 import type { StoredResponse } from '../http/cache/stored-response.ts';
-import { type HttpRequest, type HttpResponse, headerOf } from '../http/messages/messages.ts';
+import {
+  type ClientSocket,
+  type HttpRequest,
+  type HttpResponse,
+  headerOf,
+  NO_RESPONSE,
+  type OwnResponse,
+  type RequestHead,
+} from '../http/messages/messages.ts';
 import { type Fields, forEachLine } from '../http/semantics/fields.ts';
 import { Deliveries } from './deliveries.ts';
 import type { Adapter, FrontSettings, Lease } from './kinds/adapter.ts';
@@ -28,7 +36,7 @@ export interface TestResource {
   /** Without a lease, this PoP drops the connection as if it had crashed. */
   readonly lease: Lease | undefined;
   /** The last request that reached this PoP. */
-  request?: HttpRequest;
+  request?: Omit<RequestHead, 'socket'>;
   /** Number of its lines in the front's log. */
   logged: number;
 }
@@ -82,42 +90,35 @@ export class Front implements Lender {
   lend(message: HttpRequest, response: HttpResponse, sharedAs: Key16 | undefined): Loan {
     this.#deliveries.confirm(message.socket);
     const written = Promise.withResolvers<number>();
-    const loan: Loan = { stored: undefined, end: () => written.resolve(this.#deps.clock.monotonic()) };
-    const { writeHead } = response;
-    response.writeHead = (status, head) => {
-      const { stored } = loan;
-      const isShared =
-        stored && stored.replica.key16 === sharedAs && !stored.setsCookie && !stored.isParticular;
-      const wanted = isShared ? this.#longestLease(stored, status) : undefined;
-      const lease = wanted && this.#grant(wanted, message, response, written.promise);
-      return writeHead.call(response, status, this.adapter.mark(unreserved(head), lease).flat());
+    return {
+      mark: (status, head, stored) => {
+        const isShared =
+          stored && stored.replica.key16 === sharedAs && !stored.setsCookie && !stored.isParticular;
+        const wanted = isShared ? this.#longestLease(stored, status) : undefined;
+        const lease = wanted && this.#grant(wanted, message, response, written.promise);
+        return this.adapter.mark(unreserved(head), lease).flat();
+      },
+      end: () => written.resolve(this.#deps.clock.monotonic()),
     };
-    return loan;
   }
 
-  answerTest(message: HttpRequest, response: HttpResponse): boolean {
-    if (!message.url?.startsWith(TEST_PATH)) return false;
-    this.#deliveries.confirm(message.socket);
-    const test = this.tests.get(message.url);
+  answerTest(head: Omit<RequestHead, 'socket'>, socket: ClientSocket): OwnResponse | undefined {
+    if (!head.url?.startsWith(TEST_PATH)) return undefined;
+    this.#deliveries.confirm(socket);
+    const test = this.tests.get(head.url);
     if (test?.lease) {
-      test.request = message;
-      this.leases.track(test.lease, this.adapter.nameOf?.(message));
-    } else if (test) {
-      response.destroy();
-      return true;
-    }
+      test.request = head;
+      this.leases.track(test.lease, this.adapter.nameOf?.(head));
+    } else if (test) return NO_RESPONSE;
     // The age and the long lifetime expose a front that does not follow the lease.
     const fields: Fields = [
       ['presage-test', `${this.settings.name} ${randomUUID()}`],
       ['cache-control', 'max-age=3600'],
       ['age', '30'],
-      ['content-length', '3'],
     ];
-    response.writeHead(200, this.adapter.mark(fields, test?.lease).flat()).end('ok\n');
-    return true;
+    return { status: 200, fields: this.adapter.mark(fields, test?.lease), text: 'ok\n' };
   }
 
-  /** Runs when the head is written, so that each purge either prevents the lease or recalls it. */
   #longestLease(stored: StoredResponse, status: number): Lease | undefined {
     const { index, purges, demand } = this.#deps;
     const { replica } = stored;

@@ -1,67 +1,37 @@
 import { PIECE_BYTES } from '../../protocol/ports/blobs.ts';
-import { Admission } from './admission/admission.ts';
-import type { Client, Clients } from './admission/client.ts';
-import type { CountedRequest, EdgeRequest, ResolvedRequest } from './admission/request.ts';
+import type { Admitted } from './admission/exchange.ts';
+import type { EdgeRequest, ResolvedRequest } from './admission/request.ts';
 import type { HitContext } from './cache/context.ts';
 import type { Lookup } from './cache/lookup.ts';
-import type { Served } from './cache/observation.ts';
+import type { OnServed } from './cache/observation.ts';
+import { hitOn } from './cache/source.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { PreparedResponses } from './delivery/prepared-responses.ts';
-import type { FindHit } from './messages/known-requests.ts';
-import { type HttpRequest, hasBody } from './messages/messages.ts';
 import type { PreparedResponse } from './messages/prepared-response.ts';
 import { evaluate, type Precondition } from './semantics/validators.ts';
-
-/** Reports a response. The request arrived `at` demand ms and `startedAt` monotonic ms. */
-export type OnServed = (
-  client: Client,
-  requested: CountedRequest,
-  at: number,
-  startedAt: number,
-  served: Served,
-) => void;
 
 /** Finds fresh responses in memory without creating a promise. */
 export class MemoryHits {
   readonly #context: HitContext;
   readonly #lookup: Lookup;
-  readonly #clients: Clients;
-  readonly #admission: Admission;
   readonly #prepared: PreparedResponses;
   readonly #onServed: OnServed;
 
-  constructor(context: HitContext, lookup: Lookup, clients: Clients, onServed: OnServed) {
+  constructor(context: HitContext, lookup: Lookup, onServed: OnServed) {
     this.#context = context;
     this.#lookup = lookup;
-    this.#clients = clients;
-    this.#admission = new Admission(context, lookup);
-    this.#prepared = new PreparedResponses(context.pop);
+    this.#prepared = new PreparedResponses(context);
     this.#onServed = onServed;
-  }
-
-  /** The entry point of the fast path. */
-  readonly find: FindHit = (head, socket) => {
-    const sender = this.#clients.ofConnection(socket);
-    if (sender.isFront && this.#context.deps.lender) return undefined;
-    const requested = this.#admission.admitOnce(head, sender, 'encrypted' in socket);
-    return requested && this.take(this.#clients.behind(sender, head.rawHeaders), requested);
-  };
-
-  /** Like `find`, for a request from Node's servers. */
-  findFor(message: HttpRequest): PreparedResponse | undefined {
-    const sender = this.#clients.senderOf(message);
-    if (message.upgrade || hasBody(message) || (sender.isFront && this.#context.deps.lender))
-      return undefined;
-    const requested = this.#admission.tryAdmit(message, sender);
-    return requested && this.take(this.#clients.behind(sender, message.rawHeaders), requested);
   }
 
   /**
    * Returns the stored response that matches the request, and reports it as served. If its head is invalid, drops the
    * replica, and the request continues as a miss.
    */
-  take(client: Client, requested: ResolvedRequest): PreparedResponse | undefined {
+  hit(requested: Admitted): PreparedResponse | undefined {
     const { deps } = this.#context;
+    // A front needs a lease of its own.
+    if (requested.bypass || (requested.request.isFromFront && deps.lender)) return undefined;
     const now = deps.demand.now();
     const startedAt = deps.clock.monotonic();
     const stored = this.#select(requested, now);
@@ -74,7 +44,7 @@ export class MemoryHits {
     if (!short && (!body || body.length > PIECE_BYTES)) return undefined;
     let response: PreparedResponse;
     try {
-      response = this.#prepared.of(stored, now, body);
+      response = this.#prepared.of(requested.resolved, stored, now, body);
     } catch (error) {
       void this.#context.lost(replica, error);
       return undefined;
@@ -82,13 +52,11 @@ export class MemoryHits {
     stored.usedAt = now;
     deps.index.touch(replica);
     const bytes = body?.length ?? 0;
-    this.#onServed(client, requested, now, startedAt, {
+    this.#onServed(requested.client, requested, now, startedAt, {
       status: response.status,
       bytes,
-      hit: 'hit',
       size: replica.size,
-      used: stored,
-      isReusable: stored.isReusable,
+      source: hitOn(stored),
     });
     return response;
   }

@@ -106,7 +106,8 @@ export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<R
       const token = await openToken(options.dataDir);
       const server = serve(async (request, response) => {
         const hasToken = authorised(request, token);
-        if (!hasToken && answerProbe(request, response, () => parts.health().reason)) return;
+        const probe = !hasToken && answerProbe(request, () => parts.health().reason);
+        if (probe) return reply(response, probe.status, probe.text ?? '', 'application/json');
         refuseForeign(request, portOf(server));
         const asset = request.method === 'GET' && (await findAsset(pathOf(request)));
         if (asset) return reply(response, 200, asset.text, asset.type, ASSET_HEADERS);

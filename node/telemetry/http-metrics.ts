@@ -1,4 +1,5 @@
-import { CACHE_RESULTS, type FinishedRequest } from '../http/cache/observation.ts';
+import type { FinishedRequest } from '../http/cache/observation.ts';
+import { CACHE_RESULTS } from '../http/cache/source.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { RequestCounts } from '../platform/request-counts.ts';
 

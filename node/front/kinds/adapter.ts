@@ -56,7 +56,7 @@ export interface Adapter {
   /** Whether the front would cache a response correctly. Default: true. */
   canCache?(status: number, fields: Fields): boolean;
   /** Returns the name under which the front stores the response, if it cannot search by token. */
-  nameOf?(request: RequestHead): string;
+  nameOf?(request: Pick<RequestHead, 'url' | 'rawHeaders'>): string;
   recaller?(settings: FrontSettings): Recaller;
   configure(layout: Layout): ConfigFile[];
 }

@@ -1,78 +1,132 @@
-import { PresageError } from '../../../protocol/errors.ts';
-import type { HitContext } from '../cache/context.ts';
-import type { Lookup } from '../cache/lookup.ts';
+import { siteAllows } from '../../../protocol/charter/charter.ts';
+import { coded, PresageError } from '../../../protocol/errors.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { FastRequest } from '../messages/known-requests.ts';
-import type { RequestHead } from '../messages/messages.ts';
+import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
 import { harmlessHeaders } from '../semantics/request-fields.ts';
 import { admitPrivate } from './access.ts';
-import type { Client } from './client.ts';
+import type { Client, Clients } from './client.ts';
+import type { Admitted, Bypass } from './exchange.ts';
 import { requireHttps } from './https-redirect.ts';
-import { HEALTH_PATH } from './probes.ts';
-import { EdgeRequest, type ResolvedRequest } from './request.ts';
+import { answerProbe, HEALTH_PATH } from './probes.ts';
+import { EdgeRequest, type Resolved, type ResolvedRequest } from './request.ts';
+import type { Resolver } from './resolver.ts';
 
 /** Methods that clients must not use, because they echo requests, open tunnels or purge. */
 const REFUSED_METHODS = new Set(['TRACE', 'TRACK', 'CONNECT', 'PURGE']);
+const OK: OwnResponse = { status: 200, fields: [] };
 
-/** An admitted request, memoized for connections of the same kind. */
-interface Admitted extends ResolvedRequest {
+/** A request from any kind of connection. Only those of the fast paths can be memoized. */
+export type Arrived = Omit<HttpRequest, 'socket' | 'complete' | 'readableEnded'> &
+  Partial<Pick<FastRequest, 'text' | 'memo'>>;
+
+export interface Refusal {
+  readonly kind: 'refused';
+  readonly client: Client;
+  readonly error: PresageError;
+}
+
+/** The result of admission. A request about the PoP itself, such as a probe, is answered at once. */
+export type Verdict = Admitted | Refusal | { readonly kind: 'answered'; readonly response: OwnResponse };
+
+/** The part of `Admitted` that holds for all equal requests on connections of the same kind. */
+interface Checked extends ResolvedRequest {
+  readonly bypass: Bypass | undefined;
   readonly isEncrypted: boolean;
+}
+
+export interface AdmissionOptions {
+  /** Name of this PoP. */
+  readonly name: string;
+  /** This PoP's entry in Via. */
+  readonly via: string;
+  readonly harmlessHeaders: readonly string[];
+}
+
+export interface AdmissionDeps {
+  readonly clock: Clock;
+  readonly clients: Clients;
+  readonly resolver: Resolver;
+  /** Tells probes why this PoP should get no new clients. */
+  whyNotReady(): string | undefined;
+  /** Answers a front's request for a test resource. */
+  answerFront?(head: Arrived, socket: ClientSocket): OwnResponse | undefined;
 }
 
 /** Decides which requests the edge serves. */
 export class Admission {
-  readonly #context: HitContext;
-  readonly #lookup: Lookup;
+  readonly #name: string;
+  readonly #deps: AdmissionDeps;
   readonly #harmless: RegExp;
   readonly #ownVia: RegExp;
 
-  constructor(context: HitContext, lookup: Lookup) {
-    this.#context = context;
-    this.#lookup = lookup;
-    this.#harmless = harmlessHeaders(context.options.harmlessHeaders);
-    const name = context.via.slice(4).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
+  constructor(options: AdmissionOptions, deps: AdmissionDeps) {
+    this.#name = options.name;
+    this.#deps = deps;
+    this.#harmless = harmlessHeaders(options.harmlessHeaders);
+    const name = options.via.slice(4).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
     this.#ownVia = new RegExp(`(?:^|,)\\s*[\\w./]+ ${name}\\s*(?:,|$)`);
   }
 
-  /** Parses a request, finds its site and key, and checks access. Throws `HTTP_*` if the request is rejected. */
-  admit(message: RequestHead, sender: Client): ResolvedRequest {
+  /** Parses a request, finds its client, site and key, and checks access. Never throws. */
+  admit(head: Arrived, socket: ClientSocket): Verdict {
+    const { clients } = this.#deps;
+    const sender = clients.ofConnection(socket);
+    const client = clients.behind(sender, head.rawHeaders);
+    const known = this.#memoized(head, socket, sender);
+    const response = known ? undefined : this.#answer(head, socket, sender);
+    if (response) return { kind: 'answered', response };
+    try {
+      const { request, resolved, bypass } = known ?? this.#check(head, socket, sender);
+      return { kind: 'admitted', client, request, resolved, bypass };
+    } catch (error) {
+      return { kind: 'refused', client, error: coded(error) };
+    }
+  }
+
+  #memoized(head: Arrived, socket: ClientSocket, sender: Client): Checked | undefined {
+    const known = head.memo as Checked | undefined;
+    const isAlike =
+      known?.isEncrypted === (socket.encrypted === true) && known.request.isFromFront === sender.isFront;
+    return isAlike && this.#deps.resolver.isCurrent(known.resolved) ? known : undefined;
+  }
+
+  #answer(head: Arrived, socket: ClientSocket, sender: Client): OwnResponse | undefined {
+    if (head.url?.startsWith(HEALTH_PATH)) return answerProbe(head, this.#deps.whyNotReady);
+    // This asks about the server, not about a resource (RFC 9110 §9.3.7). Load balancers use it as a check.
+    if (head.url === '*' && head.method === 'OPTIONS') return OK;
+    return sender.isFront ? this.#deps.answerFront?.(head, socket) : undefined;
+  }
+
+  /** Throws `HTTP_*` if the request is refused. */
+  #check(head: Arrived, socket: ClientSocket, sender: Client): Checked {
+    const { method, url, rawHeaders, httpVersion, httpVersionMajor } = head;
+    const message = { method, url, rawHeaders, httpVersion, httpVersionMajor, socket };
     const request = new EdgeRequest(message, sender.isFront, this.#harmless);
     if (REFUSED_METHODS.has(request.method))
       throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
-    const resolved = this.#lookup.resolve(request.host, request.target, request.secure);
+    const resolved = this.#deps.resolver.resolve(request.host, request.target, request.secure);
     if (request.via !== undefined && this.#ownVia.test(request.via))
       throw new PresageError('HTTP_MALFORMED', 'forwarding loop: Via already names this PoP', {
         status: 508,
       });
     request.resolved = resolved;
-    const requested = { request, resolved };
-    requireHttps(requested);
-    if (resolved.site.private)
-      admitPrivate(requested, this.#context.options.name, this.#context.deps.clock.now());
-    return requested;
-  }
-
-  /** Like `admit`, but returns `undefined` for probes and rejected requests. */
-  tryAdmit(message: RequestHead, sender: Client): ResolvedRequest | undefined {
-    try {
-      return message.url?.startsWith(HEALTH_PATH) ? undefined : this.admit(message, sender);
-    } catch {
-      return undefined;
-    }
-  }
-
-  /** Like `tryAdmit`, but memoized. */
-  admitOnce(head: FastRequest, sender: Client, isEncrypted: boolean): ResolvedRequest | undefined {
-    const known = head.memo as Admitted | undefined;
-    const isAlike = known?.isEncrypted === isEncrypted && known.request.isFromFront === sender.isFront;
-    if (isAlike && this.#lookup.isCurrent(known.resolved)) return known;
-    const { method, url, rawHeaders, httpVersionMajor } = head;
-    const socket = { encrypted: isEncrypted };
-    const requested = this.tryAdmit({ method, url, rawHeaders, httpVersionMajor, socket }, sender);
-    if (!requested) return undefined;
-    const { request, resolved } = requested;
-    const admitted: Admitted = { request, resolved, isEncrypted };
+    const bypass = this.#whyBypassed(head, resolved);
+    const checked = { request, resolved, bypass, isEncrypted: socket.encrypted === true };
+    requireHttps(checked);
+    if (resolved.site.private) admitPrivate(checked, this.#name, this.#deps.clock.now());
     // Credentials must be checked every time.
-    if (!resolved.site.private && !request.hasAuthorization && !resolved.signed) head.memo = admitted;
-    return admitted;
+    const hasCredentials = resolved.site.private || request.hasAuthorization || resolved.signed;
+    if (head.text !== undefined && !hasCredentials) head.memo = checked;
+    return checked;
+  }
+
+  #whyBypassed(head: Arrived, { site }: Resolved): Bypass | undefined {
+    if (head.upgrade) return 'upgrade';
+    if (head.method !== 'GET' && head.method !== 'HEAD') return 'method';
+    // DNS sends no clients to a PoP that may not store the site, but those that arrive are still served.
+    if (!siteAllows(site, this.#name)) return 'not-allowed';
+    // A body is not part of the key, but could change the response.
+    return hasBody(head) ? 'body' : undefined;
   }
 }

@@ -60,11 +60,12 @@ export class Clients {
     return this.#trusted?.check(address, address.includes(':') ? 'ipv6' : 'ipv4') ?? false;
   }
 
-  /** Returns the other end of the request's connection, which may be a front. */
-  senderOf(message: HttpRequest): Client {
-    return this.ofConnection(message.socket);
+  /** Returns the client that has caused a request. */
+  of({ socket, rawHeaders }: HttpRequest): Client {
+    return this.behind(this.ofConnection(socket), rawHeaders);
   }
 
+  /** Returns the other end of a connection, which may be a front. */
   ofConnection(connection: ClientSocket): Client {
     const known = this.#connected.get(connection);
     if (known) return known;

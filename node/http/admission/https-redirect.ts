@@ -1,7 +1,6 @@
 import { PresageError } from '../../../protocol/errors.ts';
 import { canonicalHost, hostName } from '../../../protocol/sites/key.ts';
-import type { Sent } from '../delivery/delivery.ts';
-import type { HttpResponse } from '../messages/messages.ts';
+import type { OwnResponse } from '../messages/messages.ts';
 import type { ResolvedRequest } from './request.ts';
 
 /** The HTTP-01 challenge (RFC 8555 §8.3), which must work before the site has a certificate. */
@@ -18,13 +17,18 @@ export function requireHttps({ request, resolved }: ResolvedRequest): void {
   throw new PresageError('HTTP_INSECURE', undefined, { method, name, needsPort, target });
 }
 
-/** Responds to the error of `requireHttps`. `tlsPort` is the port of a TLS listener. */
-export function redirectToHttps(response: HttpResponse, { data }: PresageError, tlsPort = 443): Sent {
+/** Returns the response to the error of `requireHttps`. `tlsPort` is the port of a TLS listener. */
+export function redirectToHttps({ data }: PresageError, tlsPort = 443): OwnResponse {
   const { method, name, needsPort, target } = data;
   // After 301, clients would repeat other methods as GET.
   const status = method === 'GET' || method === 'HEAD' ? 301 : 308;
   const location = `https://${name}${needsPort && tlsPort !== 443 ? `:${tlsPort}` : ''}${target}`;
   // A shared cache that ignores the scheme would create a loop.
-  response.writeHead(status, ['location', location, 'cache-control', 'private', 'content-length', '0']).end();
-  return { status, bytes: 0 };
+  return {
+    status,
+    fields: [
+      ['location', location],
+      ['cache-control', 'private'],
+    ],
+  };
 }

@@ -1,4 +1,4 @@
-import type { HttpResponse, RequestHead } from '../messages/messages.ts';
+import type { OwnResponse, RequestHead } from '../messages/messages.ts';
 
 /** Path of the probes on the HTTP port, where all other paths belong to the sites. */
 export const HEALTH_PATH = '/.well-known/presage/health';
@@ -16,27 +16,20 @@ const PROBES = new Map<string, Probe>([
 /** HAProxy probes with OPTIONS by default. */
 const METHODS = new Set(['GET', 'HEAD', 'OPTIONS']);
 
-/**
- * Responds if the request is a probe, and returns whether it was. `whyNotReady` must reveal no details, because probes
- * need no token.
- */
+/** Returns the response if the request is a probe. `whyNotReady` must reveal no details, because probes need no token. */
 export function answerProbe(
   { method = '', url = '' }: Pick<RequestHead, 'method' | 'url'>,
-  response: HttpResponse,
   whyNotReady: () => string | undefined,
-): boolean {
+): OwnResponse | undefined {
   const probe = PROBES.get(url.split('?', 1)[0] ?? '');
-  if (!probe || !METHODS.has(method)) return false;
+  if (!probe || !METHODS.has(method)) return undefined;
   const reason = probe === 'ready' ? whyNotReady() : undefined;
-  const body = `${JSON.stringify({ [probe]: reason === undefined, reason })}\n`;
-  const head = [
-    'content-type',
-    'application/json',
-    'cache-control',
-    'no-store',
-    'content-length',
-    String(Buffer.byteLength(body)),
-  ];
-  response.writeHead(reason === undefined ? 200 : 503, head).end(body);
-  return true;
+  return {
+    status: reason === undefined ? 200 : 503,
+    fields: [
+      ['content-type', 'application/json'],
+      ['cache-control', 'no-store'],
+    ],
+    text: `${JSON.stringify({ [probe]: reason === undefined, reason })}\n`,
+  };
 }

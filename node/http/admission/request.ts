@@ -3,16 +3,13 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
-import type { Loan } from '../cache/lender.ts';
-import type { HttpRequest, HttpResponse, RequestHead } from '../messages/messages.ts';
+import type { RequestHead } from '../messages/messages.ts';
 import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields } from '../semantics/fields.ts';
 import { harmlessHeaders, isDropped, isSuspicious, withoutOptions } from '../semantics/request-fields.ts';
 import type { Conditions, Precondition } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { canonicalEncodings, SCHEME_FIELD } from '../semantics/vary.ts';
-import type { Client } from './client.ts';
-import type { Permit } from './quotas.ts';
 
 /** Maximum number of header lines per request. */
 const LINES_MAX = 128;
@@ -37,18 +34,6 @@ export interface CountedRequest {
     'head' | 'method' | 'host' | 'target' | 'secure' | 'hasAuthorization' | 'negotiation' | 'isIdentified'
   >;
   readonly resolved: Resolved;
-}
-
-/** A resolved request with the objects that read its body and write its response. */
-export interface Exchange extends ResolvedRequest {
-  readonly client: Client;
-  readonly message: HttpRequest;
-  readonly response: HttpResponse;
-  readonly permit: Permit;
-  /** Set if a cache in front has sent the request. */
-  readonly loan?: Loan | undefined;
-  /** Counts the demand for a slice of the response. */
-  readonly usedSlice: (slice: Resolved, size: number, isReusable: boolean) => void;
 }
 
 /** The site and resource that a request is for. */

@@ -6,11 +6,12 @@ import type { PartKind } from '../../../protocol/placement/copies.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import type { Client } from '../admission/client.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
+import type { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { Lookup } from '../cache/lookup.ts';
-import type { Content, Served } from '../cache/observation.ts';
-import { fieldsSelecting } from '../fills/background.ts';
+import type { Served } from '../cache/observation.ts';
+import type { Content } from '../cache/reply.ts';
 import type { Cacheability } from '../fills/cacheability.ts';
+import { fieldsSelecting } from '../fills/requests.ts';
 import { formatOf, isMedia } from '../formats/formats.ts';
 import { parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
@@ -51,7 +52,7 @@ interface Trail {
  */
 export class Prefetcher {
   readonly #context: EdgeContext;
-  readonly #lookup: Lookup;
+  readonly #resolver: Resolver;
   readonly #refresher: Refresher;
   readonly #cacheability: Cacheability;
   readonly #reader: Reader;
@@ -62,10 +63,10 @@ export class Prefetcher {
   /** Callbacks for the segments on which a live playlist waits. */
   readonly #awaited = new Map<Key16, () => void>();
 
-  constructor(context: EdgeContext, lookup: Lookup, refresher: Refresher, cacheability: Cacheability) {
+  constructor(context: EdgeContext, resolver: Resolver, refresher: Refresher, cacheability: Cacheability) {
     this.#cacheability = cacheability;
     this.#context = context;
-    this.#lookup = lookup;
+    this.#resolver = resolver;
     this.#refresher = refresher;
     this.#reader = new Reader(context.deps);
     this.#live = new LivePlaylists(context.deps.clock, (resolved) =>
@@ -75,21 +76,22 @@ export class Prefetcher {
 
   /** Handles a response that a client received. Most hits return after one comparison. */
   served(client: Client, { request, resolved }: CountedRequest, at: number, served: Served): void {
-    const { used, status } = served;
+    const { status } = served;
+    const { stored: used, isReusable = false } = served.source;
     if (used && at < used.prefetchAt) return;
     const { site, key, path } = resolved;
     if (!site.prefetch || request.method !== 'GET' || request.hasAuthorization) return;
     // The parts of a personal response may be personal too. A prefetch would store those of a guest in their place.
-    if (!served.isReusable && request.isIdentified) return;
+    if (!isReusable && request.isIdentified) return;
     if (used) used.prefetchAt = at + REPEAT_MS;
     const content = served.content ?? (used && this.#contentOf(used.replica));
     if (!content || (used?.replica.status ?? status) >= 300) return;
     const { headers } = content;
     const format = formatOf(path, headers);
     if (!format && (this.#playback.isListed(key) || isMedia(path, headers)))
-      this.#play(client, resolved, headers, request.negotiation, served.isReusable);
+      this.#play(client, resolved, headers, request.negotiation, isReusable);
     if (!format && firstOf(headers, 'link') === undefined) return;
-    const isLocal = !served.isReusable || resolved.signed;
+    const isLocal = !isReusable || resolved.signed;
     this.#scan(resolved, content, { depth: 0, isLocal, fields: request.negotiation })
       .then((references) => {
         if (references?.updateMs === undefined || isLocal) return;
@@ -146,7 +148,7 @@ export class Prefetcher {
    */
   async #checkLive(resolved: Resolved): Promise<number | undefined> {
     const { index, demand } = this.#context.deps;
-    if (!this.#lookup.isCurrent(resolved)) return undefined;
+    if (!this.#resolver.isCurrent(resolved)) return undefined;
     const [held] = [...(await index.load(resolved.key16))].sort((a, b) => b.receivedAt - a.receivedAt);
     if (!held) return undefined;
     const halfLifeMs = this.#context.stored(held).lifetimeMs / demand.speed / 2;

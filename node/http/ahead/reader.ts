@@ -4,7 +4,7 @@ import type { World } from '../../../protocol/ports/world.ts';
 import { canonicalTarget } from '../../../protocol/sites/key.ts';
 import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { Content } from '../cache/observation.ts';
+import type { Content } from '../cache/reply.ts';
 import { type Format, formatOf, SCANNERS } from '../formats/formats.ts';
 import { scanLinks } from '../formats/links.ts';
 import { absolute, Outline } from '../formats/outline.ts';

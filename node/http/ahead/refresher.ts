@@ -5,9 +5,10 @@ import type { Replica } from '../../../protocol/replica.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import { backgroundRequest, fieldsSelecting } from '../fills/background.ts';
 import type { FillRequest } from '../fills/fill.ts';
 import type { Fills } from '../fills/fills.ts';
+import { forRefresh } from '../fills/purposes.ts';
+import { fieldsSelecting, madeUpRequest } from '../fills/requests.ts';
 
 /** How long before expiry a refresh starts: a share of the time for which the response is fresh, within real ms. */
 const LEAD_SHARE = 0.1;
@@ -63,12 +64,7 @@ export class Refresher {
     name: VariantName,
     how: Pick<FillRequest, 'beforeStore'> = {},
   ): Promise<Replica | undefined> {
-    return this.#fill(site, name, {
-      ...how,
-      stored: await this.#load(name),
-      source: 'client',
-      askPeers: false,
-    });
+    return this.#fill(site, name, await this.#load(name), how);
   }
 
   close(): void {
@@ -138,8 +134,7 @@ export class Refresher {
     // Further hits must not repeat a refresh that fails.
     stored.watchedUntil = Number.POSITIVE_INFINITY;
     const { source, content } = stored.replica;
-    const renewed = await this.#fill(site, name, {
-      stored,
+    const renewed = await this.#fill(site, name, stored, {
       source: stored.usedAt > 0 ? 'client' : source,
       askPeers: true,
       // A response of this age is not yet due for its own refresh.
@@ -160,17 +155,15 @@ export class Refresher {
   async #fill(
     site: Site,
     name: VariantName,
-    how: Pick<FillRequest, 'stored' | 'source' | 'askPeers' | 'younger' | 'peersTimeoutMs' | 'beforeStore'>,
+    stored: StoredResponse | undefined,
+    how: Partial<FillRequest>,
   ): Promise<Replica | undefined> {
     const { via, deps } = this.#context;
     const fields = fieldsSelecting(name.variant);
     if (!fields || this.#fills.cacheability.wasNotReusable(name.key16)) return undefined;
-    const renewed = await this.#fills.complete({
-      ...backgroundRequest(via, site, name, fields),
-      ...how,
-      requiredStatus: how.stored?.status ?? 200,
-      ...(how.stored?.file && { extent: 'head' }),
-    });
+    const renewed = await this.#fills.complete(
+      forRefresh(madeUpRequest(via, site, name, fields), stored, how),
+    );
     if (renewed) this.watch(this.#context.stored(renewed, site), deps.demand.now());
     return renewed;
   }

@@ -1,4 +1,3 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
@@ -13,6 +12,7 @@ import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
 import type { QuotaOptions } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
+import type { ResolverDeps } from '../admission/resolver.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
 import type { OriginClient } from '../origins/origin.ts';
 import type { Heuristic } from '../semantics/freshness.ts';
@@ -31,7 +31,6 @@ import { ruleOf, type SiteSettings, StoredResponse } from './stored-response.ts'
 const VARIANTS_MAX = 32;
 /** Time within which an upload must make progress, real ms. */
 const PROGRESS_MS = 300_000;
-const PUBLIC_SITE: SiteSettings = { private: false };
 
 /** Options, dependencies and state that all parts of the edge share. */
 export class EdgeContext {
@@ -74,10 +73,8 @@ export class EdgeContext {
   /** Returns the parsed form of a replica, memoized. `site` defaults to the last value. */
   stored(replica: Replica, site?: SiteSettings): StoredResponse {
     const known = this.#stored.get(replica);
-    const isCurrent =
-      known?.site.private === site?.private && known?.site.shareCookies === site?.shareCookies;
-    if (known && (!site || isCurrent)) return known;
-    const made = new StoredResponse(replica, this.options.heuristic, this.via, site ?? PUBLIC_SITE);
+    if (known && (!site || known.site.shareCookies === site.shareCookies)) return known;
+    const made = new StoredResponse(replica, this.options.heuristic, site ?? {});
     this.#stored.set(replica, made);
     if (made.variance) this.equivalentUrls.note(replica.key, replica.key16, made.variance);
     return made;
@@ -154,13 +151,9 @@ export const EDGE_DEFAULTS = {
 /** Options for `Edge`. Those with a default are optional. */
 export type EdgeSettings = Omit<EdgeOptions, keyof typeof EDGE_DEFAULTS> & Partial<EdgeOptions>;
 
-export interface EdgeDependencies extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
+export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
-  /** Returns the site of a host name (lower case, no port). The object stays the same until the charter changes. */
-  readonly site: (host: string) => Site | undefined;
-  /** Returns the site's host name if `host` is the DNS name of a resource (`<label>.r.<zone>`). */
-  readonly hostOf?: (host: string) => string | undefined;
   readonly fill: PeerFill;
   /** If absent, no replica from a peer is audited. */
   readonly audits?: Audits;

@@ -1,22 +1,9 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { key16Of } from '../../../protocol/ids.ts';
 import type { Validity } from '../../../protocol/replica.ts';
-import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/sites/key.ts';
-import { SIGNATURE } from '../../../protocol/sites/signed-url.ts';
 import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import { INVALID } from '../semantics/directives.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { HitContext } from './context.ts';
 import type { Aged, StoredResponse } from './stored-response.ts';
-
-/** Maximum number of memoized request targets. */
-const ALIASES_MAX = 16_384;
-/** Long targets have a smaller table, so that clients cannot fill the memory with them. */
-const LONG_ALIASES_MAX = 2_048;
-const SHORT_LENGTH_MAX = 160;
-/** Maximum length of a memoized host and target, characters. */
-const ALIAS_LENGTH_MAX = 512;
 
 /** A stored response that matches a request. */
 export interface Selected {
@@ -24,44 +11,12 @@ export interface Selected {
   readonly validity: Validity;
 }
 
-/** Finds the site, cache key and stored response for a request. */
+/** Finds the stored response for a request. */
 export class Lookup {
   readonly #context: HitContext;
-  readonly #aliases = new BoundedMap<string, Resolved>(ALIASES_MAX);
-  readonly #longAliases = new BoundedMap<string, Resolved>(LONG_ALIASES_MAX);
 
   constructor(context: HitContext) {
     this.#context = context;
-  }
-
-  /** Throws `HTTP_MALFORMED`, `HTTP_TOO_LARGE` or `HTTP_UNKNOWN_SITE`. */
-  resolve(authority: string, target: string, secure = false): Resolved {
-    const alias = `${secure ? 's' : 'p'}${authority}\n${target}`;
-    const aliases = alias.length > SHORT_LENGTH_MAX ? this.#longAliases : this.#aliases;
-    const known = aliases.get(alias);
-    if (known && this.isCurrent(known)) return known;
-    // The arguments may be substrings that keep a whole request head in memory. The alias is a copy.
-    const targetAt = alias.length - target.length;
-    const requested = canonicalHost(alias.slice(1, targetAt - 1), secure ? 443 : 80);
-    const host = this.#context.deps.hostOf?.(requested) ?? requested;
-    const name = hostName(host);
-    const site = this.#context.deps.site(name);
-    if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site is configured for ${host}`);
-    const { key, path, spelled, verbatim, hasQuery, signed } = canonicalTarget(
-      host,
-      alias.slice(targetAt),
-      site.normalise,
-    );
-    const key16 = key16Of(key, site.secret);
-    const resolved = { site, host, name, key, key16, path, spelled, verbatim, hasQuery, signed };
-    // Signed URLs differ for each client, so they would evict the targets that recur.
-    if (alias.length <= ALIAS_LENGTH_MAX && !target.includes(SIGNATURE)) aliases.set(alias, resolved);
-    return resolved;
-  }
-
-  /** Whether a result of `resolve` is still valid. A new charter version replaces the site objects. */
-  isCurrent({ name, site }: Resolved): boolean {
-    return this.#context.deps.site(name) === site;
   }
 
   /**

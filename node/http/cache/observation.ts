@@ -1,25 +1,10 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
-import type { BlobHash, Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import type { Client } from '../admission/client.ts';
-import type { Sent } from '../delivery/delivery.ts';
-import type { Body } from '../formats/text.ts';
+import type { CountedRequest } from '../admission/request.ts';
 import type { RequestHead } from '../messages/messages.ts';
-import type { Fields } from '../semantics/fields.ts';
-import type { StoredResponse } from './stored-response.ts';
-
-/**
- * How a request was served.
- * - `hit`: fresh from the store
- * - `stale`: stale from the store, during revalidation or because the origin failed
- * - `revalidated`: from the store, after a 304 from the origin
- * - `peer`: from another PoP
- * - `miss`: from the origin
- * - `pass`: proxied from the origin, without storing a replica
- * - `none`: the PoP refused the request, or failed
- */
-export const CACHE_RESULTS = ['hit', 'miss', 'stale', 'revalidated', 'peer', 'pass', 'none'] as const;
-type CacheResult = (typeof CACHE_RESULTS)[number];
-export type HitKind = Exclude<CacheResult, 'none'>;
+import type { Content } from './reply.ts';
+import type { CacheResult, HitKind, Source } from './source.ts';
 
 /** A request that was served or refused, for metrics and the access log. */
 export interface FinishedRequest extends Pick<ServedRequest, 'status' | 'bytes' | 'mirrored' | 'count'> {
@@ -77,35 +62,20 @@ export interface ServedRequest {
 /** The part of a report that counts as demand. */
 export type Demand = Omit<ServedRequest, 'status' | 'hit' | 'mirrored' | 'waitMs'>;
 
-/** A response that can be scanned for parts. */
-export interface Content {
-  readonly headers: Fields;
-  /** Hash of the body, if it is stored. */
-  readonly hash?: BlobHash;
-  read(): Body;
-}
-
 /** The result of serving a request. */
-export interface Served extends Sent, Pick<ServedRequest, 'count'> {
-  readonly hit: HitKind;
-  readonly size: number;
-  readonly used: StoredResponse | undefined;
-  /** See `StoredResponse.isReusable`. */
-  readonly isReusable: boolean;
-  /** Whether the request shared the fetch of another one. */
-  readonly isCollapsed?: boolean;
+export interface Served extends Pick<ServedRequest, 'status' | 'bytes' | 'size' | 'count'> {
+  readonly source: Source;
   /** The response, if it came from the origin. */
-  readonly content?: Content;
+  readonly content?: Content | undefined;
   /** See `ServedRequest.waitMs`. Absent if head and body were written together. */
   readonly waitMs?: number | undefined;
 }
 
-/** Describes a response that did not come from the store. */
-export const notFromStore = ({ status, bytes }: Sent, hit: HitKind, isReusable = false): Served => ({
-  status,
-  bytes,
-  hit,
-  size: bytes,
-  used: undefined,
-  isReusable,
-});
+/** Reports a response. The request arrived `at` demand ms and `startedAt` monotonic ms. */
+export type OnServed = (
+  client: Client,
+  requested: CountedRequest,
+  at: number,
+  startedAt: number,
+  served: Served,
+) => void;

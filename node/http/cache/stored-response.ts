@@ -6,27 +6,13 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
 import { ageValue, type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
-import { markPrivate } from '../semantics/policy.ts';
 import { type SearchVariance, searchVariance } from '../semantics/search-variance.ts';
-import { type Rule, termsOf } from '../semantics/terms.ts';
+import { type Rule, type Terms, termsOf } from '../semantics/terms.ts';
 import { suits, variantFor } from '../semantics/variants.ts';
 import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from '../semantics/vary.ts';
 
-/** Fields that the edge writes itself when it serves a stored response. */
-const OWN = new Set(['content-length', 'age', 'connection', 'via', 'cache-status', 'transfer-encoding']);
-/** Stored fields that a 304 repeats (RFC 9110 §15.4.5). */
-const WITH_304 = new Set([
-  'cache-control',
-  'content-location',
-  'date',
-  'etag',
-  'expires',
-  'vary',
-  'last-modified',
-]);
-
 /** The settings of a site that shape its stored responses. */
-export type SiteSettings = Pick<Site, 'private' | 'shareCookies'>;
+export type SiteSettings = Pick<Site, 'shareCookies'>;
 
 /** Returns the rule for a resource. A URL with a credential gets no heuristic lifetime, which could outlast it. */
 export const ruleOf = (site: SiteSettings, key: string, heuristic: Heuristic | undefined): Rule => ({
@@ -34,7 +20,7 @@ export const ruleOf = (site: SiteSettings, key: string, heuristic: Heuristic | u
   sharesCookies: site.shareCookies === true,
 });
 
-/** The parsed caching metadata and response heads of a replica, computed once. Times are demand ms. */
+/** The parsed caching metadata of a replica, computed once. Times are demand ms. */
 export class StoredResponse {
   readonly replica: Replica;
   readonly site: SiteSettings;
@@ -54,20 +40,18 @@ export class StoredResponse {
   readonly setsCookie: boolean;
   /** The rule from No-Vary-Search. */
   readonly variance: SearchVariance | undefined;
-  readonly via: string;
-  readonly upstreamStatus: string | undefined;
+  /** The fields for clients. */
+  readonly fields: Fields;
+  /** See `isReusable`. */
+  readonly isReusable: boolean;
   /** Time of the last use on this PoP; 0 before the first. */
   usedAt = 0;
   /** Time until which uses do not schedule a refresh. */
   watchedUntil = 0;
   /** Time before which hits cause no prefetches. */
   prefetchAt = 0;
-  readonly #fields: string[] = [];
-  readonly #short: string[] = [];
-  #stamped: string[] | undefined;
-  #stampedAge = -1;
 
-  constructor(replica: Replica, heuristic: Heuristic | undefined, via: string, site: SiteSettings) {
+  constructor(replica: Replica, heuristic: Heuristic | undefined, site: SiteSettings) {
     this.replica = replica;
     this.site = site;
     this.file = fileOfHead(replica);
@@ -84,14 +68,9 @@ export class StoredResponse {
     this.language = negotiated && languages.length === 1 ? languages[0]?.toLowerCase() : undefined;
     this.setsCookie = firstOf(headers, 'set-cookie') !== undefined && !terms.omit.includes('set-cookie');
     this.variance = searchVariance(headers);
-    this.upstreamStatus = firstOf(headers, 'cache-status');
-    const upstreamVia = firstOf(headers, 'via');
-    this.via = upstreamVia === undefined ? via : `${upstreamVia}, ${via}`;
-    for (const [name, value] of site.private ? markPrivate(headers) : headers) {
-      if (OWN.has(name) || terms.omit.includes(name)) continue;
-      this.#fields.push(name, value);
-      if (WITH_304.has(name)) this.#short.push(name, value);
-    }
+    const isOmitted = ([name]: Fields[number]) => terms.omit.includes(name);
+    this.fields = headers.some(isOmitted) ? headers.filter((field) => !isOmitted(field)) : headers;
+    this.isReusable = isReusable(terms, replica.variant, this.fields);
   }
 
   /**
@@ -111,11 +90,6 @@ export class StoredResponse {
       preferredLanguage(lines('accept-language')) === this.language &&
       isHttpsVariant(variant) === isHttpsVariant(this.replica.variant)
     );
-  }
-
-  /** Whether the response saves other clients a request to the origin, on any PoP. */
-  get isReusable(): boolean {
-    return this.lifetimeMs > 0 && !this.isParticular && !this.setsCookie;
   }
 
   get bodyId(): string {
@@ -150,36 +124,11 @@ export class StoredResponse {
     const seconds = ifError ?? (forbidden ? undefined : defaultSeconds);
     return seconds !== undefined && this.stalenessMs(now) <= seconds * 1000;
   }
-
-  /** Returns the fields for a fresh hit with the complete body. Requests share the array, so do not modify it. */
-  freshHead(now: number, pop: string): string[] {
-    const age = Math.floor(this.ageMs(now) / 1000);
-    if (this.#stamped && age === this.#stampedAge) return this.#stamped;
-    const ttl = Math.floor(this.lifetimeMs / 1000) - age;
-    const head = this.head(age, `${pop}; hit; ttl=${ttl}`);
-    if (this.replica.status !== 204) head.push('content-length', String(this.replica.size));
-    this.#stamped = head;
-    this.#stampedAge = age;
-    return head;
-  }
-
-  /** Returns the fields of a 304 for a fresh hit. */
-  freshShortHead(now: number, pop: string): string[] {
-    const age = Math.floor(this.ageMs(now) / 1000);
-    return this.shortHead(age, `${pop}; hit; ttl=${Math.floor(this.lifetimeMs / 1000) - age}`);
-  }
-
-  /** Returns the stored fields plus Age, Via and Cache-Status, without Content-Length. */
-  head(ageSeconds: number, cacheStatus: string): string[] {
-    const status = this.upstreamStatus === undefined ? cacheStatus : `${this.upstreamStatus}, ${cacheStatus}`;
-    return [...this.#fields, 'age', String(ageSeconds), 'via', this.via, 'cache-status', status];
-  }
-
-  /** Returns the fields of a 304. */
-  shortHead(ageSeconds: number, cacheStatus: string): string[] {
-    return [...this.#short, 'age', String(ageSeconds), 'via', this.via, 'cache-status', cacheStatus];
-  }
 }
+
+/** Whether a storable response saves other clients a request to the origin, on any PoP. */
+export const isReusable = ({ lifetimeMs }: Terms, variant: string, shared: Fields): boolean =>
+  lifetimeMs > 0 && !isParticular(variant) && firstOf(shared, 'set-cookie') === undefined;
 
 /** Names a complete body. The content of a head cannot, because it also depends on the variant. */
 export const bodyIdOf = (file: SlicedFile | undefined, content: string): string =>
@@ -187,6 +136,10 @@ export const bodyIdOf = (file: SlicedFile | undefined, content: string): string 
 
 /** The age of a response and the limits on its reuse. */
 export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;
+
+/** Returns the value of Age, seconds. */
+export const ageOf = ({ bornAt }: Aged, now: number): number =>
+  Math.max(0, Math.floor((now - bornAt) / 1000));
 
 /** An origin response with the ticket and times of its request. */
 export interface Fetched {

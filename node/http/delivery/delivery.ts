@@ -1,192 +1,171 @@
-import { randomBytes } from 'node:crypto';
+import { codeOf, type PresageError } from '../../../protocol/errors.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { EdgeRequest } from '../admission/request.ts';
-import { bodiless, type HttpResponse } from '../messages/messages.ts';
-import { type Fields, forEachLine, groupByName } from '../semantics/fields.ts';
-import { type ByteRange, contentRange, parseRanges, partHead, partsEnd } from '../semantics/ranges.ts';
-import { evaluate, ifRangeMatches } from '../semantics/validators.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import type { Loan } from '../cache/lender.ts';
+import type { Reply, Sent } from '../cache/reply.ts';
+import { headText } from '../messages/head-text.ts';
+import {
+  bodiless,
+  type ClientSocket,
+  type HttpRequest,
+  type HttpResponse,
+  NO_RESPONSE,
+} from '../messages/messages.ts';
+import type { PreparedResponse } from '../messages/prepared-response.ts';
+import { splice, upgradeFields } from '../messages/upgrade.ts';
+import { type Fields, groupByName } from '../semantics/fields.ts';
+import { hasEvents } from '../semantics/media-types.ts';
+import { refusalReply } from './errors.ts';
+import { headOf, type PopNames, type Recipient } from './head.ts';
+import { narrowed } from './narrowing.ts';
 
-/** Source of a response body. `whole` is set if the complete body is in memory. */
-export interface BodySource {
-  /** Size of the complete body, bytes, if known. */
-  readonly size: number | undefined;
-  readonly whole: Uint8Array | undefined;
-  read(start?: number, end?: number): AsyncIterable<Uint8Array>;
-  /** Returns the trailers. Call it after reading the complete body. */
-  trailers?(): Fields;
-}
-
-/** The status and the number of body bytes that were sent. */
-export interface Sent {
-  readonly status: number;
-  readonly bytes: number;
-}
-
-/** A response before conditions and ranges are applied. Heads are `[name, value, …]`, without Content-Length. */
-export interface Draft {
-  readonly status: number;
-  readonly stored: Fields;
-  readonly head: string[];
-  /** Fields for a 304. */
-  readonly shortHead: string[];
-  readonly body: BodySource;
-  /** Maximum time for the client to read one piece of the body, real ms. */
-  readonly timeoutMs: number;
-}
-
-/** Multipart boundary. It is random for each process, so that a body cannot be prepared to contain it. */
-const BOUNDARY = `presage-${randomBytes(12).toString('hex')}`;
 /** Maximum size of a body that is sent in one write, bytes. Sending larger ones in pieces detects stalled clients. */
 const WHOLE_MAX = PIECE_BYTES;
+/** Reported for a request whose client has left, as in nginx. It is never sent. */
+const CLIENT_LEFT = 499;
+const NO_BYTES = new Uint8Array();
 
-/**
- * Applies the request's conditions, range and method to a draft and sends it. Resolves after the last write.
- *
- * If the source fails before its first byte, throws without sending anything. A later failure aborts the response, so
- * that the client can detect the truncation.
- */
-export async function send(
-  request: EdgeRequest,
-  response: HttpResponse,
-  draft: Draft,
-  now: number,
-): Promise<Sent> {
-  const verdict = request.conditional
-    ? evaluate(request.conditions, draft.status, draft.stored, now)
-    : 'proceed';
-  if (verdict === 'not-modified') {
-    response.writeHead(304, draft.shortHead).end();
-    return { status: 304, bytes: 0 };
+export interface DeliveryDeps extends PopNames {
+  readonly clock: Clock;
+  readonly metrics: Metrics;
+  /** Maximum time for a client to read one piece of a body, real ms. */
+  readonly clientTimeoutMs: number;
+}
+
+/** The connection of a request. */
+export interface Channel {
+  readonly message: HttpRequest;
+  readonly response: HttpResponse;
+}
+
+/** A reply that failed before anything was sent, so that the request can still get another one. */
+export interface Unsent {
+  readonly failure: unknown;
+}
+
+/** Writes replies to the connections of clients. */
+export class Delivery {
+  /** The port of a TLS listener, for redirects. */
+  tlsPort: number | undefined;
+  readonly #deps: DeliveryDeps;
+
+  constructor(deps: DeliveryDeps) {
+    this.#deps = deps;
   }
-  if (verdict === 'failed') {
-    response.writeHead(412, [...draft.shortHead, 'content-length', '0']).end();
-    return { status: 412, bytes: 0 };
-  }
-  const { size } = draft.body;
-  const ranges =
-    size !== undefined && draft.status === 200 ? rangesOf(request, draft.stored, size, now) : undefined;
-  if (ranges && size !== undefined) {
-    const [first] = ranges;
-    if (!first) {
-      response.writeHead(416, [
-        ...draft.shortHead,
-        'content-range',
-        `bytes */${size}`,
-        'content-length',
-        '0',
-      ]);
-      response.end();
-      return { status: 416, bytes: 0 };
+
+  /**
+   * Sends a reply, and resolves after the last write. A failure after the head aborts the response, so that the client
+   * can detect the truncation.
+   */
+  async send(chosen: Reply, { message, response }: Channel, to: Recipient = {}): Promise<Sent | Unsent> {
+    const { clock, metrics, clientTimeoutMs } = this.#deps;
+    const reply = to.request ? narrowed(chosen, to.request, clock.now()) : chosen;
+    const { status, body, source, tunnel } = reply;
+    const sent = { status, bytes: 0, isComplete: false, headAt: undefined as number | undefined };
+    const head = () => {
+      sent.headAt = clock.monotonic();
+      return headOf(this.#deps, reply, to);
+    };
+    if (status === NO_RESPONSE.status || (source.error && (response.headersSent || response.destroyed))) {
+      response.destroy();
+      return source.error === 'CANCELLED' ? { ...sent, status: CLIENT_LEFT } : sent;
     }
-    if (ranges.length === 1) return sendRange(response, draft, first, size);
-    return sendParts(response, draft, ranges, size);
-  }
-  const head =
-    size === undefined || bodiless(draft.status)
-      ? draft.head
-      : [...draft.head, 'content-length', String(size)];
-  if (request.method === 'HEAD' || bodiless(draft.status)) {
-    response.writeHead(draft.status, head).end();
-    return { status: draft.status, bytes: 0 };
-  }
-  return sendBody(response, draft, draft.status, head, 0, size);
-}
-
-/** Returns the parts of a body with status 200 that `send` reads. */
-export function rangesToSend(request: EdgeRequest, headers: Fields, size: number, now: number): ByteRange[] {
-  if (request.method === 'HEAD' || evaluate(request.conditions, 200, headers, now) !== 'proceed') return [];
-  return rangesOf(request, headers, size, now) ?? [{ start: 0, end: size }];
-}
-
-/** Returns the requested ranges, or `undefined` if Range does not apply. */
-function rangesOf({ range, method, conditions }: EdgeRequest, headers: Fields, size: number, now: number) {
-  const applies = range !== undefined && method === 'GET' && ifRangeMatches(conditions.ifRange, headers, now);
-  return applies ? parseRanges(range, size) : undefined;
-}
-
-function sendRange(response: HttpResponse, draft: Draft, range: ByteRange, size: number): Promise<Sent> {
-  const head = [...draft.head, 'content-range', contentRange(range, size)];
-  head.push('content-length', String(range.end - range.start));
-  return sendBody(response, draft, 206, head, range.start, range.end);
-}
-
-async function sendParts(
-  response: HttpResponse,
-  draft: Draft,
-  ranges: readonly ByteRange[],
-  size: number,
-): Promise<Sent> {
-  const head: string[] = [];
-  let contentType: string | undefined;
-  forEachLine(draft.head, (name, value) => {
-    if (name === 'content-type') contentType = value;
-    else head.push(name, value);
-  });
-  const parts = ranges.map((range) => ({ ...range, head: partHead(BOUNDARY, range, size, contentType) }));
-  const end = partsEnd(BOUNDARY);
-  const length = parts.reduce((sum, part) => sum + part.head.length + part.end - part.start, end.length);
-  head.push('content-type', `multipart/byteranges; boundary=${BOUNDARY}`, 'content-length', String(length));
-  async function* read(): AsyncGenerator<Uint8Array> {
-    for (const part of parts) {
-      // The head of a part waits for its first byte, so that nothing is sent if the source fails.
-      const waiting = [Buffer.from(part.head, 'latin1')];
-      for await (const piece of draft.body.read(part.start, part.end)) yield* [...waiting.splice(0), piece];
+    let pieces: AsyncIterator<Uint8Array> | undefined;
+    try {
+      const omitsBody = !body.isPassed && (message.method === 'HEAD' || bodiless(status));
+      if (tunnel) switchProtocols(message.socket, head(), tunnel, clientTimeoutMs);
+      else if (omitsBody) response.writeHead(status, head()).end();
+      else if (body.whole && body.whole.length <= WHOLE_MAX) {
+        response.writeHead(status, head()).end(body.whole);
+        sent.bytes = body.whole.length;
+      } else {
+        pieces = body.read()[Symbol.asyncIterator]();
+        // Until the first piece is there, another reply could take over. None can for one that is passed on.
+        const first = body.isPassed ? undefined : await pieces.next();
+        response.writeHead(status, head());
+        // The client must not have to wait for the first event to get the head.
+        if (body.isPassed && hasEvents(reply.fields)) response.write(NO_BYTES);
+        let next = first ?? (await pieces.next());
+        while (!next.done && !response.destroyed) {
+          sent.bytes += next.value.length;
+          if (!response.write(next.value)) await drained(response, clientTimeoutMs);
+          // Reading on could fetch another slice.
+          if (!response.destroyed) next = await pieces.next();
+        }
+        if (!next.done || sent.bytes !== (body.size ?? sent.bytes)) response.destroy();
+        if (response.destroyed) return sent;
+        addTrailers(response, body.trailers?.() ?? []);
+        response.end();
+      }
+      sent.isComplete = true;
+    } catch (failure) {
+      if (!response.headersSent) return { failure };
+      if (!response.destroyed) metrics.count('edge_cut_total', { code: codeOf(failure) });
+      response.destroy();
+    } finally {
+      if (pieces) await pieces.return?.();
     }
-    yield Buffer.from(end, 'latin1');
+    return sent;
   }
-  const body = { size: length, whole: undefined, read };
-  return sendBody(response, { ...draft, body }, 206, head, 0, length);
-}
 
-/** Adds trailers to a response. They are sent only over HTTP/2 or with chunked encoding (RFC 9110 §6.5.1). */
-export function addTrailers(response: HttpResponse, fields: Fields): void {
-  if (fields.length > 0) response.addTrailers(groupByName(fields));
-}
-
-async function sendBody(
-  response: HttpResponse,
-  { body, timeoutMs }: Draft,
-  status: number,
-  head: string[],
-  start: number,
-  end: number | undefined,
-): Promise<Sent> {
-  if (body.whole && end !== undefined && end - start <= WHOLE_MAX) {
-    const part = end - start === body.whole.length ? body.whole : body.whole.subarray(start, end);
-    response.writeHead(status, head).end(part);
-    return { status, bytes: part.length };
-  }
-  const pieces = body.read(start, end)[Symbol.asyncIterator]();
-  let bytes = 0;
-  try {
-    let next = await pieces.next();
-    response.writeHead(status, head);
-    while (!next.done) {
-      if (response.destroyed) break;
-      bytes += next.value.length;
-      if (!response.write(next.value)) await drained(response, timeoutMs);
-      // Reading on could fetch another slice.
-      if (!response.destroyed) next = await pieces.next();
-    }
-    if (!next.done || (end !== undefined && bytes !== end - start)) response.destroy();
-    else {
-      if (body.trailers && status !== 206) addTrailers(response, body.trailers());
-      response.end();
-    }
-  } catch (error) {
-    if (!response.headersSent) throw error;
+  /** Sends the error with which the PoP refuses a request. Returns `undefined` if it could only abort the response. */
+  async refuse(error: PresageError, channel: Channel, loan?: Loan): Promise<Sent | undefined> {
+    const { message, response } = channel;
+    // An unread body would be parsed as the next request.
+    if (!message.complete && !message.readableEnded && message.httpVersionMajor === 1)
+      response.shouldKeepAlive = false;
+    const sent = await this.send(refusalReply(error, this.#deps.pop, this.tlsPort), channel, { loan });
+    if (!('failure' in sent)) return sent;
     response.destroy();
-  } finally {
-    await pieces.return?.();
+    return undefined;
   }
-  return { status, bytes };
+}
+
+/** Sends a hit on a connection that cannot use its serialized form. */
+export function sendPrepared({ status, fields, body }: PreparedResponse, response: HttpResponse): void {
+  response.writeHead(status, [...fields]).end(body);
+}
+
+/** Forwards the interim responses 102 and 103, and drops all others. HTTP/1.0 has none (RFC 9110 §15.2). */
+export function sendInterim(response: HttpResponse, status: number, headers: Fields): void {
+  if (response.headersSent || response.destroyed || response.req?.httpVersion === '1.0') return;
+  try {
+    if (status === 102) response.writeProcessing();
+    else if (status === 103) {
+      const hints = groupByName(headers);
+      if (hints.link !== undefined) response.writeEarlyHints(hints);
+    }
+  } catch {
+    // Hints are optional, so those that Node rejects must not fail the request.
+  }
+}
+
+/** Gives the client's connection to a tunnel, which outlives the request. */
+function switchProtocols(
+  client: ClientSocket,
+  head: readonly string[],
+  tunnel: NonNullable<Reply['tunnel']>,
+  idleMs: number,
+): void {
+  if (client.destroyed) tunnel.close();
+  else client.once('close', tunnel.close);
+  client.write(`${headText(101, [...upgradeFields(tunnel.protocol), ...head], '')}\r\n`, 'latin1');
+  splice(client, tunnel.socket, idleMs);
+  client.on('data', ({ length }) => tunnel.count('in', length));
+  tunnel.socket.on('data', ({ length }) => tunnel.count('out', length));
+}
+
+/** Trailers are sent only over HTTP/2 or with chunked encoding (RFC 9110 §6.5.1). */
+function addTrailers(response: HttpResponse, fields: Fields): void {
+  if (fields.length > 0) response.addTrailers(groupByName(fields));
 }
 
 /**
  * Waits until the write buffer drains or the client disconnects. Aborts the response after `timeoutMs`, even if the
  * client is still reading slowly.
  */
-export async function drained(response: HttpResponse, timeoutMs: number): Promise<void> {
+async function drained(response: HttpResponse, timeoutMs: number): Promise<void> {
   if (response.destroyed || !response.writableNeedDrain) return;
   await new Promise<void>((resolve) => {
     // A queued response waits for an earlier one, which has this timeout too.

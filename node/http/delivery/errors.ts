@@ -1,5 +1,8 @@
 import { ERRORS, type ErrorCode, type PresageError } from '../../../protocol/errors.ts';
-import { type HttpResponse, problemDetails } from '../messages/messages.ts';
+import { redirectToHttps } from '../admission/https-redirect.ts';
+import { ownReply, type Reply } from '../cache/reply.ts';
+import type { Forwarded } from '../cache/source.ts';
+import { type OwnResponse, problemDetails } from '../messages/messages.ts';
 
 const STATUS: Partial<Record<ErrorCode, number>> = {
   HTTP_MALFORMED: 400,
@@ -16,40 +19,41 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   ACTOR_STOPPED: 503,
   CANCELLED: 503,
 };
-/** Reported for a request whose client has left, as in nginx. It is never sent. */
-const CLIENT_LEFT = 499;
+
+/** Returns the reply to a request that the PoP has refused or could not serve. */
+export function refusalReply(error: PresageError, pop: string, tlsPort: number | undefined): Reply {
+  const { status } = error.data;
+  const response =
+    error.code === 'HTTP_INSECURE'
+      ? redirectToHttps(error, tlsPort)
+      : problemOf(error, pop, typeof status === 'number' ? status : undefined);
+  return ownReply(response, { kind: 'none', error: error.code });
+}
+
+/** Returns the reply to a miss whose fetch has failed. */
+export const failureReply = (error: PresageError, pop: string, why: Forwarded, detail?: string): Reply =>
+  ownReply(problemOf(error, pop), { kind: 'miss', why, detail, error: error.code });
 
 /**
- * Sends an uncacheable error response with problem details (RFC 9457). Adds the header line in `data.field`, if any,
- * and Proxy-Status (RFC 9209) for origin errors. Aborts the response if its head was already sent.
+ * Returns an uncacheable error response with problem details (RFC 9457). Adds the header line in `data.field`, if any,
+ * and Proxy-Status (RFC 9209) for origin errors.
  */
-export function sendError(
-  response: HttpResponse,
-  error: PresageError,
-  pop: string,
-  cacheStatus?: string,
-  status = STATUS[error.code] ?? 500,
-): { status: number; bytes: number } {
-  if (response.headersSent || response.destroyed) {
-    response.destroy();
-    return { status: error.code === 'CANCELLED' ? CLIENT_LEFT : status, bytes: 0 };
-  }
+function problemOf(error: PresageError, pop: string, status = STATUS[error.code] ?? 500): OwnResponse {
   const [meaning] = ERRORS[error.code];
   // Clients see details of `HTTP_*` errors only. Other messages could reveal internal details.
   const detail = error.code.startsWith('HTTP_') ? error.message : meaning;
-  const text = problemDetails(status, error.code, detail);
-  const head = ['content-type', 'application/problem+json', 'cache-control', 'no-store'];
-  if (status === 429 || status === 503) head.push('retry-after', '1');
-  const { field } = error.data;
-  if (typeof field === 'string') head.push(...field.split(': ', 2));
-  if (cacheStatus !== undefined) head.push('cache-status', cacheStatus);
-  const { proxyStatus } = error.data;
+  const fields: [string, string][] = [
+    ['content-type', 'application/problem+json'],
+    ['cache-control', 'no-store'],
+  ];
+  if (status === 429 || status === 503) fields.push(['retry-after', '1']);
+  const { field, proxyStatus } = error.data;
+  const [name, value] = typeof field === 'string' ? field.split(': ', 2) : [];
+  if (name && value) fields.push([name, value]);
   if (error.code.startsWith('ORIGIN_'))
-    head.push(
+    fields.push([
       'proxy-status',
       `${pop}; error=${typeof proxyStatus === 'string' ? proxyStatus : 'proxy_internal_error'}`,
-    );
-  head.push('content-length', String(Buffer.byteLength(text)));
-  response.writeHead(status, head).end(text);
-  return { status, bytes: text.length };
+    ]);
+  return { status, fields, text: problemDetails(status, error.code, detail) };
 }

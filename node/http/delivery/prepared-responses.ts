@@ -1,5 +1,13 @@
+import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Resolved } from '../admission/request.ts';
+import { bodyInMemory, NO_BODY } from '../cache/reply.ts';
+import { hitOn } from '../cache/source.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
+import { ageOf } from '../cache/stored-response.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
+import { firstOf } from '../semantics/fields.ts';
+import { headOf, type PopNames } from './head.ts';
+import { withoutBody } from './narrowing.ts';
 
 /** Maximum total size of prepared responses, bytes, in addition to the memory cache of the store. */
 const BYTES_MAX = 16 * 1024 * 1024;
@@ -7,6 +15,8 @@ const BYTES_MAX = 16 * 1024 * 1024;
 interface Entry {
   /** Value of Age in the head, seconds. */
   readonly age: number;
+  /** A new charter may change the head. */
+  readonly site: Site;
   /** Set on the second request with the same age, so that cold resources do not evict others. */
   readonly response: PreparedResponse | undefined;
 }
@@ -16,28 +26,40 @@ interface Entry {
  * second, until its Age changes.
  */
 export class PreparedResponses {
-  readonly #pop: string;
+  readonly #names: PopNames;
   #whole = new WeakMap<StoredResponse, Entry>();
   #short = new WeakMap<StoredResponse, Entry>();
   /** Size of the responses that were added to these maps, bytes. */
   #bytes = 0;
 
-  constructor(pop: string) {
-    this.#pop = pop;
+  constructor(names: PopNames) {
+    this.#names = names;
   }
 
   /** Returns the response, or a 304 without `body`. Throws if a stored header is invalid. */
-  of(stored: StoredResponse, now: number, body: Uint8Array | undefined): PreparedResponse {
+  of(
+    resolved: Resolved,
+    stored: StoredResponse,
+    now: number,
+    body: Uint8Array | undefined,
+  ): PreparedResponse {
     const cache = body ? this.#whole : this.#short;
-    const age = Math.floor(stored.ageMs(now) / 1000);
+    const age = ageOf(stored, now);
     const known = cache.get(stored);
-    if (known?.age === age && known.response) return known.response;
-    const head = body ? stored.freshHead(now, this.#pop) : stored.freshShortHead(now, this.#pop);
-    const isDated = stored.headers.some(([name]) => name === 'date');
-    const fields = isDated ? head : [...head, 'date', new Date().toUTCString()];
-    const response = new PreparedResponse(body ? stored.replica.status : 304, fields, body);
+    if (known?.age === age && known.response && known.site === resolved.site) return known.response;
+    const whole = {
+      status: stored.replica.status,
+      fields: stored.fields,
+      body: body ? bodyInMemory(body) : NO_BODY,
+      source: hitOn(stored),
+      age,
+    };
+    const reply = body ? whole : withoutBody(whole, 304);
+    const head = headOf(this.#names, reply, { resolved });
+    if (firstOf(stored.fields, 'date') === undefined) head.push('date', new Date().toUTCString());
+    const response = new PreparedResponse(reply.status, head, body);
     const isRepeated = known?.age === age;
-    cache.set(stored, { age, response: isRepeated ? response : undefined });
+    cache.set(stored, { age, site: resolved.site, response: isRepeated ? response : undefined });
     if (isRepeated) this.#count(response.size);
     return response;
   }

@@ -1,5 +1,6 @@
 import type { Limit } from '../../../protocol/ports/metrics.ts';
-import type { Exchange } from '../admission/request.ts';
+import type { Permit } from '../admission/quotas.ts';
+import type { HttpResponse } from '../messages/messages.ts';
 
 /** Stalled responses that are never aborted, because so few cannot be the cause of a lack of memory. */
 const TOLERATED = 16;
@@ -11,7 +12,7 @@ const ABORTED_SHARE = 1 / 4;
  * new requests does not free their buffers.
  */
 export function abortStalled(
-  inProgress: Iterable<Pick<Exchange, 'response' | 'permit'>>,
+  inProgress: Iterable<{ readonly response: HttpResponse; readonly permit: Permit }>,
   limit: Limit,
 ): void {
   const stalled = [...inProgress].filter(({ response }) => response.writableNeedDrain && !response.destroyed);

@@ -6,12 +6,12 @@ import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Fetched, storedFields } from '../cache/stored-response.ts';
-import { OWN_NETWORK } from '../origins/origin.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { variantFor } from '../semantics/variants.ts';
-import { backgroundRequest, fieldsSelecting } from './background.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
+import { forAudit } from './purposes.ts';
+import { fieldsSelecting, madeUpRequest, withoutPurpose } from './requests.ts';
 
 /** Maximum number of concurrent audits. Further ones are skipped. */
 const ACTIVE_MAX = 64;
@@ -46,26 +46,9 @@ export class Auditor {
     const selecting = this.#requestFor(request, replica);
     if (!selecting) return;
     if (this.#active >= ACTIVE_MAX) return void this.#limit.reject();
-    const { resolved, path, lines, headers, hasAuthorization, directives } = selecting;
     this.#active += 1;
     // The origin client counts failures.
-    await this.#complete({
-      resolved,
-      path,
-      lines,
-      headers,
-      hasAuthorization,
-      directives,
-      stored,
-      source: replica.source,
-      requester: { network: OWN_NETWORK },
-      isAudit: true,
-      askPeers: false,
-      uncollapsed: true,
-      staleIfError: true,
-      requiredStatus: stored.status,
-      extent: stored.file ? 'head' : 'whole',
-    }).catch(() => undefined);
+    await this.#complete(forAudit(selecting, stored)).catch(() => undefined);
     this.#active -= 1;
   }
 
@@ -104,13 +87,13 @@ export class Auditor {
    * Returns a request for the variant of a replica. A client's request, which a peer has answered, is used only if nothing
    * else can select the variant.
    */
-  #requestFor(request: FillRequest, replica: Replica): ReturnType<typeof backgroundRequest> | undefined {
+  #requestFor(request: FillRequest, replica: Replica): FillRequest | undefined {
     const isSelected = this.#selects(request, replica);
     // Only the request for a slice has the range and the variant of its file.
-    if (isSelected && (request.isMadeUp || sliceOf(replica.key))) return request;
+    if (isSelected && (request.isMadeUp || sliceOf(replica.key))) return withoutPurpose(request);
     const fields = fieldsSelecting(replica.variant);
-    if (fields) return backgroundRequest(this.#context.via, request.resolved.site, replica, fields);
-    return isSelected ? request : undefined;
+    if (fields) return madeUpRequest(this.#context.via, request.resolved.site, replica, fields);
+    return isSelected ? withoutPurpose(request) : undefined;
   }
 
   #selects({ lines }: FillRequest, replica: Replica): boolean {

@@ -2,8 +2,9 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { commonVariant, type Replica } from '../../../protocol/replica.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { FACTS } from '../semantics/variants.ts';
-import { backgroundRequest, fieldsSelecting } from './background.ts';
 import type { FillRequest } from './fill.ts';
+import { forCommonVariant } from './purposes.ts';
+import { fieldsSelecting, madeUpRequest } from './requests.ts';
 
 const TRIED_MAX = 16_384;
 
@@ -31,7 +32,8 @@ export class CommonVariants {
     const { deps, via, options } = this.#context;
     if (!options.makesOwnRequests) return;
     const { site, key16 } = resolved;
-    const { status, lifetimeMs, bodyId, file } = this.#context.stored(replica, site);
+    const stored = this.#context.stored(replica, site);
+    const { status, lifetimeMs, bodyId } = stored;
     const variant = commonVariant(replica.variant);
     const fields = fieldsSelecting(variant);
     if (!fields || status >= 300 || lifetimeMs === 0 || resolved.signed || lines(FACTS.unknown).length === 0)
@@ -45,18 +47,9 @@ export class CommonVariants {
     if (equal.length < 2 || isKnown || this.#tried.has(id)) return;
     this.#tried.set(id, true);
     deps.metrics.count('edge_refetched_total');
+    const request = forCommonVariant(madeUpRequest(via, site, resolved, fields), stored, requester.network);
     // The origin client counts failures.
-    const common = await this.#complete({
-      ...backgroundRequest(via, site, resolved, fields),
-      requester: { network: requester.network },
-      stored: undefined,
-      source: 'client',
-      askPeers: false,
-      uncollapsed: true,
-      requiredStatus: status,
-      requiredBody: bodyId,
-      extent: file ? 'head' : 'whole',
-    }).catch(() => undefined);
+    const common = await this.#complete(request).catch(() => undefined);
     if (common) this.#tried.delete(id);
   }
 }

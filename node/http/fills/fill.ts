@@ -5,7 +5,7 @@ import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { Younger } from '../cache/context.ts';
-import type { Content } from '../cache/observation.ts';
+import type { Content } from '../cache/reply.ts';
 import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginRequest } from '../origins/origin.ts';
 import type { Directives } from '../semantics/directives.ts';
@@ -69,7 +69,7 @@ export class Fill {
 /** Resolves when `bytes` more may be received. */
 export type Pace = (bytes: number) => Promise<void>;
 
-/** Parameters of a fill. */
+/** Parameters of a fill. `purposes.ts` has the combinations that occur. */
 export interface FillRequest {
   readonly resolved: Resolved;
   /** Path and query for the origin. */
@@ -82,8 +82,6 @@ export interface FillRequest {
   readonly extent?: 'head' | 'whole';
   /** With the extent `head`: the client's own range and conditions, while the response may turn out to be its only one. */
   readonly ownRange?: Fields;
-  /** Maximum size of a body that is worth fetching. */
-  readonly maxBytes?: number;
   /** See `Pull.isBulk`. */
   readonly isBulk?: boolean;
   readonly hasAuthorization: boolean;
@@ -146,7 +144,7 @@ export interface Streaming extends Aged {
   readonly headers: Fields;
   readonly names: readonly string[];
   readonly variant: string;
-  /** See `StoredResponse.isReusable`. */
+  /** See `isReusable`. */
   readonly isReusable: boolean;
   readonly body: StreamingBody;
   readonly length: number | undefined;

@@ -5,11 +5,11 @@ import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
+import type { Exchange } from '../admission/exchange.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { type Fetched, storedFields } from '../cache/stored-response.ts';
+import { type Fetched, isReusable, storedFields } from '../cache/stored-response.ts';
 import { bodiless } from '../messages/messages.ts';
-import { firstOf } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { unknownPartOf, variantFor } from '../semantics/variants.ts';
@@ -19,6 +19,8 @@ import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { Fill, type FillRequest, type Outcome, type Uncacheable } from './fill.ts';
 import { FillWriter } from './fill-writer.ts';
+import { forPosted } from './purposes.ts';
+import { clientRequest } from './requests.ts';
 import { headFields, Slicer } from './slicer.ts';
 import { FAILURES, Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
@@ -119,8 +121,9 @@ export class Fills {
     );
   }
 
-  /** Stores a response that was fetched outside a fill, unless the resource is invalidated in the meantime. */
-  storeFetched(request: FillRequest, fetched: Fetched): void {
+  /** Stores the response to a POST, unless the resource is invalidated in the meantime. */
+  storePosted(exchange: Exchange, fetched: Fetched): void {
+    const request = forPosted(clientRequest(this.#context, exchange));
     this.#begin(request, fetched.ticket, async (fill) => {
       const outcome = this.#evaluate(fill, request, fetched);
       if (outcome.kind !== 'streaming') fetched.response.body.destroy();
@@ -145,7 +148,7 @@ export class Fills {
   }
 
   /** Waits until all complete responses are written to disk, so that they survive a restart. */
-  async stored(): Promise<void> {
+  async written(): Promise<void> {
     await Promise.allSettled([...this.#all].filter(({ ending }) => ending).map(({ done }) => done));
   }
 
@@ -223,8 +226,6 @@ export class Fills {
     if (request.isMadeUp && (status === 401 || status === 403)) cacheability.refused(resolved);
     if (status !== (request.requiredStatus ?? status))
       return uncacheable(status === 206 ? 'partial' : 'status');
-    if (request.maxBytes && (response.length ?? Number.POSITIVE_INFINITY) > request.maxBytes)
-      return uncacheable('partial');
     const terms = this.#context.termsOf(resolved, { ...response, status }, response.receivedAt);
     const framed = response.framed || bodiless(status);
     const why =
@@ -268,7 +269,7 @@ export class Fills {
       names,
       variant,
       lifetimeMs,
-      isReusable: lifetimeMs > 0 && !isParticular(variant) && firstOf(headers, 'set-cookie') === undefined,
+      isReusable: isReusable(terms, variant, headers),
     });
   }
 }

@@ -16,6 +16,7 @@ import type { ByteRange } from '../semantics/ranges.ts';
 import type { Download } from './download.ts';
 import type { FillRequest, Outcome } from './fill.ts';
 import type { Fills } from './fills.ts';
+import { forSlice } from './purposes.ts';
 import { ReadAhead } from './read-ahead.ts';
 import { StreamingBody } from './streaming-body.ts';
 
@@ -214,22 +215,16 @@ export class SliceReader {
     // The last attempt depends on neither the disk nor other PoPs or clients.
     const isLast = attempt === ATTEMPTS_MAX;
     if (held && isUsable(held) && !isLast) return { resolved, content: held, stored: Promise.resolve(held) };
-    const { requester, headers, askPeers, uncollapsed, isBulk } = this.#request;
+    const { requester, askPeers, uncollapsed, isBulk } = this.#request;
     requester.signal?.throwIfAborted();
-    const { fill, leader } = this.#fills.join({
-      ...this.#request,
-      resolved,
-      lines: () => [],
-      staleIfError: false,
-      extent: 'whole',
-      headers: [
-        ...headers.filter(([name]) => name !== 'accept-encoding'),
-        ['accept-encoding', this.#file.coding],
-      ],
-      stored: held && this.#context.stored(held),
-      askPeers: askPeers && !held && !isLast && !isArriving && resolved.site.verify !== 'origin',
-      uncollapsed: uncollapsed || isLast,
-    });
+    const { fill, leader } = this.#fills.join(
+      forSlice(this.#request, this.#file.coding, {
+        resolved,
+        stored: held && this.#context.stored(held),
+        askPeers: askPeers && !held && !isLast && !isArriving && resolved.site.verify !== 'origin',
+        uncollapsed: uncollapsed || isLast,
+      }),
+    );
     // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
     if (this.#client && !isBulk) fill.waiters.retain();
     const outcome = await fill.outcome;

@@ -30,10 +30,10 @@ import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../semantics/
 import { termsOf, whyNotStored } from '../semantics/terms.ts';
 import { ifRangeMatches } from '../semantics/validators.ts';
 import { variantFor } from '../semantics/variants.ts';
-import { fieldsSelecting } from './background.ts';
 import { Download } from './download.ts';
 import type { Fill, FillRequest } from './fill.ts';
 import { fetchRest, isVersion, rangeField, refusalOf, type Send, sized } from './origin-ranges.ts';
+import { fieldsSelecting } from './requests.ts';
 
 /** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
 const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;

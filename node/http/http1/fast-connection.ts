@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { type FastRequest, KNOWN_BYTES_MAX, type KnownRequests } from '../messages/known-requests.ts';
 import type { HttpResponse } from '../messages/messages.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
+import { PreparedResponse } from '../messages/prepared-response.ts';
 import type { ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { readIntoSharedBuffer } from '../messages/shared-buffer.ts';
 import type { Timeouts } from '../messages/timeouts.ts';
@@ -163,10 +164,11 @@ export class FastConnection implements ResponseHost, ServedConnection {
   #handle(
     { method, url, rawHeaders }: Pick<FastRequest, 'method' | 'url' | 'rawHeaders'>,
     response: HttpResponse,
+    received?: object,
   ): void {
     const { socket } = this;
     this.#deps.slowPath.handle(
-      { method, url, rawHeaders, httpVersionMajor: 1, complete: true, readableEnded: true, socket },
+      { method, url, rawHeaders, httpVersionMajor: 1, complete: true, readableEnded: true, socket, received },
       response,
     );
   }
@@ -182,14 +184,14 @@ export class FastConnection implements ResponseHost, ServedConnection {
       this.#begun = true;
       socket.setTimeout(timeouts.idle.max);
     }
-    const hit = requests.hit(request, socket);
-    if (hit) {
-      for (const piece of hit.http1(persistence)) socket.write(piece);
+    const received = requests.receive(request, socket);
+    if (received instanceof PreparedResponse) {
+      for (const piece of received.http1(persistence)) socket.write(piece);
       this.finished(persistence !== CLOSE);
     } else {
       const response = new FastResponse(this, request.method === 'HEAD');
       this.#current = { target: request.url, response };
-      this.#handle(request, response);
+      this.#handle(request, response, received);
     }
   }
 

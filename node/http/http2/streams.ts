@@ -258,9 +258,9 @@ export class Streams {
   }
 
   #lookUp(stream: Stream, request: FastRequest): void {
-    const hit = this.#deps.requests.hit(request, this.#host.socket);
-    if (hit) this.#respond(stream, hit);
-    else this.#pass(stream, request);
+    const received = this.#deps.requests.receive(request, this.#host.socket);
+    if (received instanceof PreparedResponse) this.#respond(stream, received);
+    else this.#pass(stream, request, received);
   }
 
   #serveDeferred(): void {
@@ -287,7 +287,7 @@ export class Streams {
   }
 
   /** Passes a request on after the input of this turn, or later. If it is reset before, it costs almost nothing. */
-  #pass(stream: Stream, request: FastRequest): void {
+  #pass(stream: Stream, request: FastRequest, received?: object): void {
     const { clock, slowPath, networkOf, resets } = this.#deps;
     const { socket, sender } = this.#host;
     const reset = () => this.#reset(stream.id, ERROR.internal);
@@ -297,7 +297,7 @@ export class Streams {
       if (response.destroyed || socket.destroyed) return;
       if (stream.body && headerOf(request, 'expect')?.toLowerCase() === '100-continue')
         response.writeContinue();
-      slowPath.handle(messageOf(request, socket, stream.body), response);
+      slowPath.handle(messageOf(request, socket, stream.body, received), response);
     };
     this.#network ??= networkOf(socket.remoteAddress ?? '');
     const delayMs = this.#network === undefined ? 0 : resets.delayMs(this.#network);
@@ -360,7 +360,8 @@ function textOf(fields: readonly string[]): string | undefined {
 const messageOf = (
   { method, url, rawHeaders }: FastRequest,
   socket: Socket,
-  body?: RequestBody,
+  body: RequestBody | undefined,
+  received: object | undefined,
 ): HttpRequest => ({
   method,
   url,
@@ -370,5 +371,6 @@ const messageOf = (
   complete: !body,
   readableEnded: !body,
   stream: { endAfterHeaders: !body },
+  received,
   ...(body && { pipe: body.pipe.bind(body) }),
 });

@@ -7,12 +7,12 @@ import { Pipeline, pipelinePlaces } from '../http1/pipelining.ts';
 import { Http2Connection } from '../http2/connection.ts';
 import { declareHttp2Limits, NetworkResets } from '../http2/floods.ts';
 import type { Http2Deps } from '../http2/streams.ts';
-import { type FindHit, KnownRequests } from '../messages/known-requests.ts';
+import { KnownRequests, type Receive } from '../messages/known-requests.ts';
 import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { declareTimeouts } from '../messages/timeouts.ts';
 
 export interface FastPathDeps {
-  readonly hit: FindHit;
+  readonly receive: Receive;
   readonly slowPath: SlowPath;
   readonly clock: Clock;
   readonly metrics: Metrics;
@@ -26,7 +26,10 @@ export class FastPath {
   readonly #http2: Http2Deps;
 
   /** @param clientTimeoutMs idle timeout of connections, real ms */
-  constructor(clientTimeoutMs: number, { hit, slowPath, clock, metrics, isFront, refused }: FastPathDeps) {
+  constructor(
+    clientTimeoutMs: number,
+    { receive, slowPath, clock, metrics, isFront, refused }: FastPathDeps,
+  ) {
     const timeouts = declareTimeouts(metrics, clientTimeoutMs);
     const limits = declareHttp2Limits(metrics);
     const networkOf = (address: string) =>
@@ -36,7 +39,7 @@ export class FastPath {
       pipelineOf: (socket) => new Pipeline(socket, places, networkOf(socket.remoteAddress ?? '') ?? ''),
       slowPath,
       timeouts,
-      requests: new KnownRequests(hit),
+      requests: new KnownRequests(receive),
       keepAlive: `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(clientTimeoutMs / 1000)}\r\n`,
       serveHttp2: (socket, bytes) => new Http2Connection(socket, this.#http2, bytes),
     };
@@ -46,7 +49,7 @@ export class FastPath {
       limits,
       clock,
       refused,
-      requests: new KnownRequests(hit),
+      requests: new KnownRequests(receive),
       resets: new NetworkResets(clock, limits.resets),
       networkOf,
     };

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { PreparedResponse } from './prepared-response.ts';
+import { PreparedResponse } from './prepared-response.ts';
 
 /** Maximum size of a memoized request, bytes. Longer requests are parsed each time. */
 export const KNOWN_BYTES_MAX = 1024;
@@ -16,32 +16,40 @@ export interface FastRequest {
   readonly httpVersionMajor: number;
   /** The complete head as one string, unless it is too long to memoize. */
   readonly text: string | undefined;
-  /** Belongs to `FindHit`. If a hit sets it, this object also represents later requests with the same text. */
+  /** Belongs to `Receive`. If a hit sets it, this object also represents later requests with the same text. */
   memo: unknown;
 }
 
-/** Returns the response if a bodiless request is a hit in memory, and counts it as served. Must not throw. */
-export type FindHit = (request: FastRequest, socket: Socket) => PreparedResponse | undefined;
+/**
+ * Returns the response if a bodiless request is a hit in memory, and counts it as served. Any other result goes to the
+ * slow path with the request, which then need not be parsed again. Must not throw.
+ */
+export type Receive = (request: FastRequest, socket: Socket) => PreparedResponse | object | undefined;
 
 /** Memoizes the requests that were hits, because many clients send exactly the same ones. */
 export class KnownRequests {
   readonly #byText = new BoundedMap<string, FastRequest>(REQUESTS_MAX);
-  readonly #findHit: FindHit;
+  readonly #receive: Receive;
 
-  constructor(findHit: FindHit) {
-    this.#findHit = findHit;
+  constructor(receive: Receive) {
+    this.#receive = receive;
   }
 
   get(text: string): FastRequest | undefined {
     return this.#byText.get(text);
   }
 
-  /** See `FindHit`. */
-  hit(request: FastRequest, socket: Socket): PreparedResponse | undefined {
+  /** See `Receive`. */
+  receive(request: FastRequest, socket: Socket): ReturnType<Receive> {
     const isNew = request.memo === undefined;
-    const response = this.#findHit(request, socket);
-    if (response && isNew && request.memo !== undefined && request.text !== undefined)
+    const received = this.#receive(request, socket);
+    if (
+      isNew &&
+      received instanceof PreparedResponse &&
+      request.memo !== undefined &&
+      request.text !== undefined
+    )
       this.#byText.set(request.text, request);
-    return response;
+    return received;
   }
 }

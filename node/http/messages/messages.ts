@@ -1,6 +1,7 @@
 import { STATUS_CODES } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { ErrorCode } from '../../../protocol/errors.ts';
+import type { Fields } from '../semantics/fields.ts';
 
 /** Maximum size of a request's header section, bytes. Longer ones get 431. */
 export const HEADER_BYTES_MAX = 16 * 1024;
@@ -36,7 +37,19 @@ export interface HttpRequest extends RequestHead {
   readonly upgrade?: boolean;
   /** Set only for HTTP/2. */
   readonly stream?: { readonly endAfterHeaders: boolean } | undefined;
+  /** The result of `Receive`, if the connection has already called it. */
+  readonly received?: object | undefined;
 }
+
+/** A short response that the PoP makes itself. */
+export interface OwnResponse {
+  readonly status: number;
+  readonly fields: Fields;
+  readonly text?: string;
+}
+
+/** Stands for aborting the response before its head. */
+export const NO_RESPONSE: OwnResponse = { status: 0, fields: [] };
 
 /** The members of Node's `ServerResponse` that the edge uses. */
 export interface HttpResponse {
@@ -74,22 +87,13 @@ export const hostOf = (head: Pick<RequestHead, 'rawHeaders'>): string =>
   headerOf(head, 'host') ?? headerOf(head, ':authority') ?? '';
 
 /** Whether a request has a body, with any method. */
-export function hasBody(message: HttpRequest): boolean {
+export function hasBody(message: Pick<HttpRequest, 'pipe' | 'rawHeaders' | 'stream'>): boolean {
   if (!message.pipe) return false;
   const length = headerOf(message, 'content-length');
   if (length !== undefined) return Number(length) !== 0;
   return message.stream
     ? !message.stream.endAfterHeaders
     : headerOf(message, 'transfer-encoding') !== undefined;
-}
-
-/** Calls `listener` when the head of a response is written. Node has no event for this. */
-export function onHead(response: HttpResponse, listener: () => void): void {
-  const { writeHead } = response;
-  response.writeHead = (status, fields) => {
-    listener();
-    return writeHead.call(response, status, fields);
-  };
 }
 
 /** Whether responses with this status never have a body. */

@@ -1,9 +1,11 @@
-import type { EdgeRequest, Exchange } from '../admission/request.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { EdgeRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { notFromStore, type Served } from '../cache/observation.ts';
-import { firstOf } from '../semantics/fields.ts';
+import type { Reply } from '../cache/reply.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
 import { isGrpc } from '../semantics/media-types.ts';
-import { originRequest, pass } from './pass.ts';
+import { originRequest } from './origin-request.ts';
+import { passedReply, type Tap } from './pass.ts';
 import { bodyOf } from './request-body.ts';
 
 /** The defined values of grpc-status. */
@@ -13,24 +15,25 @@ export const isGrpcCall = (request: EdgeRequest): boolean =>
   request.method === 'POST' && isGrpc(request.lines('content-type')[0]);
 
 /** Proxies a gRPC call, in both directions at the same time. Throws `HTTP_*` or `ORIGIN_*`. */
-export async function forwardGrpc(context: EdgeContext, exchange: Exchange): Promise<Served> {
-  const { deps, pop } = context;
+export async function forwardGrpc(context: EdgeContext, exchange: Exchange): Promise<Reply> {
+  const { origin, metrics } = context.deps;
   const { permit } = exchange;
   await permit.beforeFetch();
   const stream = context.streams.open('grpc', permit.signal);
-  const call = originRequest(context, exchange, true);
-  let status = '';
-  try {
-    const upstream = await deps.origin.fetch({
-      ...call,
-      isGrpc: true,
-      body: bodyOf(exchange, (bytes) => stream.count('in', bytes)),
+  const countCall = (fields: Fields) => {
+    const status = firstOf(fields, 'grpc-status') ?? '';
+    metrics.count('grpc_calls_total', { status: STATUS.test(status) ? status : 'none' });
+  };
+  const body = bodyOf(exchange, (bytes) => stream.count('in', bytes));
+  const response = await origin
+    .fetch({ ...originRequest(context, exchange, true), isGrpc: true, body })
+    .catch((error: unknown) => {
+      countCall([]);
+      throw error;
     });
-    const count = ({ length }: Buffer) => stream.count('out', length);
-    const sent = await pass(context, exchange, upstream, `${pop}; fwd=method`, count);
-    status = firstOf([...upstream.headers, ...(sent.whole ? upstream.trailers() : [])], 'grpc-status') ?? '';
-    return notFromStore(sent, 'pass');
-  } finally {
-    deps.metrics.count('grpc_calls_total', { status: STATUS.test(status) ? status : 'none' });
-  }
+  const tap: Tap = {
+    add: ({ length }) => stream.count('out', length),
+    ended: ({ isComplete }) => countCall([...response.headers, ...(isComplete ? response.trailers() : [])]),
+  };
+  return passedReply(context, exchange, response, { why: 'method' }, tap);
 }

@@ -1,17 +1,19 @@
 import { PassThrough } from 'node:stream';
 import { siteAllows } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { Exchange, Resolved } from '../admission/request.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { Lookup } from '../cache/lookup.ts';
-import { notFromStore, type Served } from '../cache/observation.ts';
+import type { Reply } from '../cache/reply.ts';
 import type { Fetched } from '../cache/stored-response.ts';
-import type { Fills } from '../fills/fills.ts';
 import type { OriginResponse } from '../origins/origin.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
+import { firstOf } from '../semantics/fields.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { forwardGrpc, isGrpcCall } from './grpc.ts';
-import { forward, originRequest } from './pass.ts';
+import { originRequest } from './origin-request.ts';
+import { askOrigin, passedReply, type Tap } from './pass.ts';
 import { openTunnel } from './tunnels.ts';
 
 /** Safe methods (RFC 9110 §9.2.1). */
@@ -19,129 +21,95 @@ const SAFE = new Set(['GET', 'HEAD', 'OPTIONS', 'PROPFIND', 'REPORT', 'SEARCH'])
 /** Maximum write backlog of a POST response, bytes. Beyond it, the response is not stored. */
 const WAITING_MAX = 4 * 1024 * 1024;
 
-/**
- * Proxies an upgrade, a request with a method other than GET or HEAD, or one with the Cache-Status `bypass`. A successful unsafe request invalidates its
- * target, and the URLs on the same host in Location and Content-Location (RFC 9111 §4.4).
- */
-export async function forwardUnsafe(
-  context: EdgeContext,
-  lookup: Lookup,
-  fills: Fills,
-  exchange: Exchange,
-  bypass?: string,
-): Promise<Served> {
-  const { deps, pop } = context;
-  const { request, resolved } = exchange;
-  const invalidateAfter = async ({ status, headers }: OriginResponse) => {
-    if (!SAFE.has(request.method) && status < 400)
-      await invalidate(context, lookup, fills, resolved, headers);
-  };
-  if (exchange.message.upgrade) return openTunnel(context, exchange, invalidateAfter);
-  if (isGrpcCall(request)) return forwardGrpc(context, exchange);
-  const ticket = deps.index.begin(resolved.key, resolved.key16, resolved.site.id);
-  const requestedAt = deps.demand.now();
-  let copy: PassThrough | undefined;
-  const sent = await forward(
-    context,
-    exchange,
-    originRequest(context, exchange, true),
-    `${pop}; ${bypass ?? 'fwd=method'}`,
-    async (response) => {
-      await invalidateAfter(response);
-      if (request.method !== 'POST' || !siteAllows(resolved.site, context.options.name)) return;
-      const target = relatedKey(lookup, resolved, firstOf(response.headers, 'content-location') || undefined);
-      if (target === resolved.key16)
-        copy = storePostResponse(context, fills, exchange, {
-          ticket,
-          requestedAt,
-          receivedAt: deps.demand.now(),
-          response,
-        });
-    },
-    (chunk) => {
-      if (!copy || copy.destroyed) return;
-      if (copy.writableLength + chunk.length > WAITING_MAX)
-        copy.destroy(new PresageError('CONTENT_TOO_LARGE'));
-      else copy.write(chunk);
-    },
-  ).catch((error) => {
-    copy?.destroy(new PresageError('CANCELLED'));
-    throw error;
-  });
-  if (sent.whole) copy?.end();
-  else copy?.destroy(new PresageError('CANCELLED'));
-  return notFromStore(sent, 'pass');
+/** The fills, as far as a proxied request affects them. */
+export interface AffectedFills {
+  /** Keeps the fills of a changed resource from storing their responses. */
+  invalidate(key16: Key16): void;
+  /** Stores the response to a POST for later GET requests. */
+  storePosted(exchange: Exchange, fetched: Fetched): void;
 }
 
-/**
- * Stores a POST response with explicit freshness for later GET requests (RFC 9110 §9.3.3). The caller must check that
- * Content-Location equals the request target. Returns the stream to copy the body into, or `undefined` if the response
- * may not be stored.
- */
-function storePostResponse(
-  context: EdgeContext,
-  fills: Fills,
-  { request, resolved, permit }: Exchange,
-  fetched: Fetched,
-): PassThrough | undefined {
-  const { status, receivedAt } = fetched.response;
-  const { hasAuthorization, directives, lines, path } = request;
-  const terms = context.termsOf(resolved, fetched.response, receivedAt);
-  if (status !== 200 || !terms.isExplicit || terms.lifetimeMs === 0 || whyNotStored(request, terms))
-    return undefined;
-  const body = new PassThrough();
-  body.on('error', () => undefined);
-  fills.storeFetched(
-    {
-      resolved,
-      path,
-      lines,
-      headers: [],
-      hasAuthorization,
-      directives,
-      stored: undefined,
-      staleIfError: false,
-      source: 'client',
-      askPeers: false,
-      uncollapsed: true,
-      extent: 'whole',
-      requester: { network: permit.network },
-    },
-    { ...fetched, response: { ...fetched.response, body } },
-  );
-  return body;
-}
+/** Serves the requests that pass by the cache. */
+export class OriginProxy {
+  readonly #context: EdgeContext;
+  readonly #resolver: Resolver;
+  readonly #fills: AffectedFills;
 
-/** Drops all variants of the resource, of equivalent URLs, and of same-host Location and Content-Location URLs. */
-async function invalidate(
-  context: EdgeContext,
-  lookup: Lookup,
-  fills: Fills,
-  resolved: Resolved,
-  headers: Fields,
-): Promise<void> {
-  const { index, lender } = context.deps;
-  const keys = new Set([resolved.key16]);
-  for (const name of ['location', 'content-location']) {
-    const related = relatedKey(lookup, resolved, firstOf(headers, name));
-    if (related) keys.add(related);
+  constructor(context: EdgeContext, resolver: Resolver, fills: AffectedFills) {
+    this.#context = context;
+    this.#resolver = resolver;
+    this.#fills = fills;
   }
-  for (const other of context.equivalentUrls.of(resolved.key, resolved.key16)) keys.add(other.key16);
-  for (const key16 of keys) {
-    fills.invalidate(key16);
-    const replicas = [...(await index.load(key16))];
-    for (const { variant } of replicas) await index.drop(key16, variant);
-    if (replicas.length > 0) await lender?.invalidate(key16);
-  }
-}
 
-function relatedKey(lookup: Lookup, resolved: Resolved, reference: string | undefined) {
-  if (reference === undefined) return undefined;
-  try {
-    const url = new URL(reference, `http://${resolved.host}${resolved.path}`);
-    const related = lookup.resolve(url.host, url.pathname + url.search);
-    return related.host === resolved.host ? related.key16 : undefined;
-  } catch {
-    return undefined;
+  /** Throws `HTTP_*` or `ORIGIN_*`. */
+  async forward(exchange: Exchange): Promise<Reply> {
+    const context = this.#context;
+    const { request, bypass } = exchange;
+    if (bypass === 'upgrade')
+      return openTunnel(context, exchange, (response) => this.#invalidate(exchange, response));
+    if (isGrpcCall(request)) return forwardGrpc(context, exchange);
+    const fetched = await askOrigin(context, exchange, originRequest(context, exchange, true));
+    await this.#invalidate(exchange, fetched.response);
+    const source = bypass === 'method' ? { why: bypass } : { why: 'bypass' as const, detail: bypass };
+    const tap = this.#isForGet(exchange, fetched.response) ? this.#store(exchange, fetched) : undefined;
+    return passedReply(context, exchange, fetched.response, source, tap);
+  }
+
+  /**
+   * After a successful unsafe request, drops all variants of its resource, of equivalent URLs, and of the URLs on the same
+   * host in Location and Content-Location (RFC 9111 §4.4).
+   */
+  async #invalidate({ request, resolved }: Exchange, { status, headers }: OriginResponse): Promise<void> {
+    if (SAFE.has(request.method) || status >= 400) return;
+    const { deps, equivalentUrls } = this.#context;
+    const keys = new Set([resolved.key16]);
+    for (const name of ['location', 'content-location']) {
+      const related = this.#keyOf(firstOf(headers, name), resolved);
+      if (related) keys.add(related);
+    }
+    for (const other of equivalentUrls.of(resolved.key, resolved.key16)) keys.add(other.key16);
+    for (const key16 of keys) {
+      this.#fills.invalidate(key16);
+      const replicas = [...(await deps.index.load(key16))];
+      for (const { variant } of replicas) await deps.index.drop(key16, variant);
+      if (replicas.length > 0) await deps.lender?.invalidate(key16);
+    }
+  }
+
+  /** Whether later GET requests may reuse the response to a POST (RFC 9110 §9.3.3). */
+  #isForGet({ request, resolved }: Exchange, response: OriginResponse): boolean {
+    if (request.method !== 'POST' || response.status !== 200) return false;
+    const target = this.#keyOf(firstOf(response.headers, 'content-location') || undefined, resolved);
+    if (target !== resolved.key16 || !siteAllows(resolved.site, this.#context.options.name)) return false;
+    const terms = this.#context.termsOf(resolved, response, response.receivedAt);
+    return terms.isExplicit && terms.lifetimeMs > 0 && !whyNotStored(request, terms);
+  }
+
+  /** Copies a response to the store while its client reads it. */
+  #store(exchange: Exchange, fetched: Fetched): Tap {
+    const body = new PassThrough().on('error', () => undefined);
+    const cancel = () => body.writableEnded || body.destroy(new PresageError('CANCELLED'));
+    exchange.permit.signal.addEventListener('abort', cancel);
+    this.#fills.storePosted(exchange, { ...fetched, response: { ...fetched.response, body } });
+    return {
+      add(piece) {
+        if (body.writableLength + piece.length > WAITING_MAX)
+          body.destroy(new PresageError('CONTENT_TOO_LARGE'));
+        else if (!body.destroyed) body.write(piece);
+      },
+      ended: ({ isComplete }) => (isComplete ? body.end() : cancel()),
+    };
+  }
+
+  /** Returns the resource that a reference names, if it is on the same host as `base`. */
+  #keyOf(reference: string | undefined, base: Resolved): Key16 | undefined {
+    if (reference === undefined) return undefined;
+    try {
+      const url = new URL(reference, `http://${base.host}${base.path}`);
+      const related = this.#resolver.resolve(url.host, url.pathname + url.search);
+      return related.host === base.host ? related.key16 : undefined;
+    } catch {
+      return undefined;
+    }
   }
 }

@@ -1,60 +1,40 @@
-import type { Exchange } from '../admission/request.ts';
+import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
-import { notFromStore, type Served } from '../cache/observation.ts';
-import type { Recording } from '../cache/partial-responses.ts';
+import type { Reply } from '../cache/reply.ts';
+import type { Source } from '../cache/source.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
-import type { OriginResponse } from '../origins/origin.ts';
 import { firstOf } from '../semantics/fields.ts';
-import { parseContentRange } from '../semantics/ranges.ts';
 import { variantFor } from '../semantics/variants.ts';
-import { forward, originRequest, pass } from './pass.ts';
+import { originRequest } from './origin-request.ts';
+import { askOrigin, passedReply, type Tap } from './pass.ts';
 
 /** Proxies a GET or HEAD with its conditions and range. A 206 may be kept, and a response to HEAD updates `held`. */
-export async function forwardRange(
+export async function forwardRead(
   context: EdgeContext,
   exchange: Exchange,
-  status: string,
+  source: Omit<Source, 'kind'>,
   held?: StoredResponse,
-): Promise<Served> {
-  const { deps } = context;
-  const { request, resolved } = exchange;
-  const ticket = deps.index.begin(resolved.key, resolved.key16, resolved.site.id);
-  const requestedAt = deps.demand.now();
-  let recording: Recording | undefined;
-  const received = async (response: OriginResponse) => {
-    const fetched = { ticket, requestedAt, receivedAt: deps.demand.now(), response };
-    if (request.method === 'GET') recording = context.partials.record(exchange, fetched);
-    else if (held) await freshenByHead(context, exchange, held, fetched);
-  };
-  const sent = await forward(
-    context,
-    exchange,
-    originRequest(context, exchange, false),
-    status,
-    received,
-    (piece) => recording?.add(piece),
-  );
-  if (sent.whole) recording?.finish();
-  const { headers } = sent.upstream;
-  // With the size of the range, a large resource would look cheap to copy.
-  const size = parseContentRange(firstOf(headers, 'content-range'))?.size ?? sent.bytes;
-  return { ...notFromStore(sent, 'pass'), size };
+): Promise<Reply> {
+  const fetched = await askOrigin(context, exchange, originRequest(context, exchange, false));
+  if (exchange.request.method === 'GET') return passRange(context, exchange, fetched, source);
+  if (held) await freshenByHead(context, exchange, held, fetched);
+  return passedReply(context, exchange, fetched.response, source);
 }
 
-/** Proxies the response that a fill has received for the client's own range. A 206 may be kept. */
-export async function passRange(
+/** Passes on the response to the client's own range. A 206 may be kept. */
+export function passRange(
   context: EdgeContext,
   exchange: Exchange,
   fetched: Fetched,
-  status: string,
-): Promise<Served> {
-  const { response } = fetched;
+  source: Omit<Source, 'kind'>,
+): Reply {
   const recording = context.partials.record(exchange, fetched);
-  const sent = await pass(context, exchange, response, status, (piece) => recording?.add(piece));
-  if (sent.whole) recording?.finish();
-  const size = parseContentRange(firstOf(response.headers, 'content-range'))?.size ?? sent.bytes;
-  return { ...notFromStore(sent, 'pass'), size };
+  const tap: Tap | undefined = recording && {
+    add: recording.add,
+    ended: ({ isComplete }) => isComplete && recording.finish(),
+  };
+  return passedReply(context, exchange, fetched.response, source, tap);
 }
 
 /**

@@ -1,17 +1,17 @@
 import { type Readable, Transform, Writable } from 'node:stream';
 import { PresageError } from '../../../protocol/errors.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
-import type { Exchange } from '../admission/request.ts';
+import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 
 /** Bytes that an upload must send within each period of the limit `request.progress`. */
 const PROGRESS_BYTES = 64 * 1024;
 
 /**
- * Returns the body of a request, with backpressure. Unlike the message, it can be destroyed without closing the client's
+ * Returns the body of a request, with backpressure. It can be destroyed without closing the client's
  * connection. `received` is called before each piece is passed on.
  */
-export function bodyOf({ message, permit }: Exchange, received: (bytes: number) => void): Readable {
+export function bodyOf({ pipeBody, permit }: Exchange, received: (bytes: number) => void): Readable {
   const body = new Transform({
     transform(piece: Buffer, _encoding, done) {
       received(piece.length);
@@ -20,10 +20,10 @@ export function bodyOf({ message, permit }: Exchange, received: (bytes: number) 
     signal: permit.signal,
   });
   body.on('error', () => undefined);
-  message.pipe?.(body);
+  pipeBody(body);
   body.once('close', () => {
     // Many clients read an early response only after they have sent the whole body.
-    if (!body.writableEnded) message.pipe?.(new Writable({ write: (_piece, _encoding, done) => done() }));
+    if (!body.writableEnded) pipeBody(new Writable({ write: (_piece, _encoding, done) => done() }));
   });
   return body;
 }

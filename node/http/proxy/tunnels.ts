@@ -1,45 +1,45 @@
-import type { Exchange } from '../admission/request.ts';
+import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { notFromStore, type Served } from '../cache/observation.ts';
-import { headText } from '../messages/head-text.ts';
-import { splice, tunnelProtocols, upgradeFields } from '../messages/upgrade.ts';
+import type { ProxiedStream } from '../cache/proxied-streams.ts';
+import { NO_BODY, type Reply } from '../cache/reply.ts';
+import { tunnelProtocols } from '../messages/upgrade.ts';
 import type { OriginResponse } from '../origins/origin.ts';
-import { originRequest, pass, proxiedHead } from './pass.ts';
+import { originRequest } from './origin-request.ts';
+import { passedReply } from './pass.ts';
 
 /**
- * Proxies a request to switch protocols (RFC 9110 §7.8). The tunnel continues after this returns. `declined` runs before
- * the client receives an ordinary response instead. Throws `HTTP_*` or `ORIGIN_*`.
+ * Proxies a request to switch protocols (RFC 9110 §7.8). `declined` runs if the origin sends an ordinary response
+ * instead. Throws `HTTP_*` or `ORIGIN_*`.
  */
 export async function openTunnel(
   context: EdgeContext,
   exchange: Exchange,
-  declined: (upstream: OriginResponse) => Promise<void>,
-): Promise<Served> {
-  const { deps, options, pop } = context;
-  const { message, resolved, permit } = exchange;
-  const client = message.socket;
-  const stream = context.streams.open('tunnels');
-  client.once('close', stream.close);
+  declined: (response: OriginResponse) => Promise<void>,
+): Promise<Reply> {
+  const { origin, metrics } = context.deps;
+  const { request, resolved, permit } = exchange;
+  const stream = context.streams.open('tunnels', permit.signal);
   await permit.beforeFetch();
-  const upgrade = tunnelProtocols(message);
-  const upstream = await deps.origin.fetch({ ...originRequest(context, exchange, true), upgrade });
-  const { tunnel, headers, status } = upstream;
-  const cacheStatus = `${pop}; fwd=bypass; detail=upgrade`;
+  const upgrade = tunnelProtocols(request.head);
+  const response = await origin.fetch({ ...originRequest(context, exchange, true), upgrade });
+  const { tunnel, headers, status } = response;
+  const source = { kind: 'pass', why: 'bypass', detail: 'upgrade' } as const;
   if (!tunnel) {
-    await declined(upstream);
-    return notFromStore(await pass(context, exchange, upstream, cacheStatus), 'pass');
+    await declined(response);
+    return passedReply(context, exchange, response, source);
   }
-  upstream.body.destroy();
-  const fields = [
-    ...upgradeFields(tunnel.protocol),
-    ...proxiedHead(context, resolved.site, headers, cacheStatus),
-  ];
-  client.write(`${headText(status, fields, '')}\r\n`, 'latin1');
-  splice(client, tunnel.socket, options.clientTimeoutMs);
-  client.on('data', ({ length }) => stream.count('in', length));
-  tunnel.socket.on('data', ({ length }) => {
-    stream.count('out', length);
-    deps.metrics.count('origin_bytes_total', { site: resolved.site.id }, length);
-  });
-  return notFromStore({ status, bytes: 0 }, 'pass');
+  response.body.destroy();
+  // A tunnel outlives its request.
+  permit.signal.removeEventListener('abort', stream.close);
+  const count: ProxiedStream['count'] = (direction, bytes) => {
+    stream.count(direction, bytes);
+    if (direction === 'out') metrics.count('origin_bytes_total', { site: resolved.site.id }, bytes);
+  };
+  return {
+    status,
+    fields: headers,
+    body: NO_BODY,
+    source,
+    tunnel: { ...tunnel, count, close: stream.close },
+  };
 }

@@ -1,9 +1,8 @@
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { FinishedRequest } from '../cache/observation.ts';
+import type { FinishedRequest, OnServed } from '../cache/observation.ts';
 import type { EdgeCore } from '../edge.ts';
-import type { OnServed } from '../memory-hits.ts';
 import type { Fields } from '../semantics/fields.ts';
 
 /** Maximum number of rows that wait for the main thread, and the maximum length of their texts. */
@@ -54,8 +53,9 @@ export class HitLog {
 
   readonly add: OnServed = ({ address, prefixHash }, { request, resolved }, at, startedAt, served) => {
     const { host, target, secure, hasAuthorization } = request;
-    const { status, bytes, size, isReusable } = served;
-    const variant = served.used?.replica.variant;
+    const { status, bytes, size } = served;
+    const { stored, isReusable = false } = served.source;
+    const variant = stored?.replica.variant;
     const byNetwork = this.#last.get(resolved);
     const last = byNetwork?.get(prefixHash);
     const isEqual = last?.status === status && last.bytes === bytes && last.variant === variant;
@@ -98,7 +98,7 @@ export class HitLog {
 }
 
 /** Counts the hits of a row in the main thread, as if it had served them. */
-export function replayHits(row: HitRow, { context, lookup, clients, observe }: EdgeCore): void {
+export function replayHits(row: HitRow, { context, resolver, clients, observe }: EdgeCore): void {
   const { index, clock, metrics } = context.deps;
   const {
     host,
@@ -115,7 +115,7 @@ export function replayHits(row: HitRow, { context, lookup, clients, observe }: E
   } = row;
   let resolved: Resolved;
   try {
-    resolved = lookup.resolve(host, target, secure);
+    resolved = resolver.resolve(host, target, secure);
   } catch (error) {
     // The site has left the charter since.
     metrics.count('errors_total', { code: codeOf(error) });
@@ -137,7 +137,7 @@ export function replayHits(row: HitRow, { context, lookup, clients, observe }: E
     negotiation: row.negotiation,
     isIdentified: row.isIdentified,
   };
-  const served = { hit: 'hit', status, bytes, size, isReusable, used, count } as const;
+  const served = { status, bytes, size, count, source: { kind: 'hit', stored: used, isReusable } } as const;
   observe(
     clients.ofAddress(row.address),
     { request, resolved },

@@ -2,7 +2,7 @@ import { ServerResponse } from 'node:http';
 import { LRUCache } from 'lru-cache';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
-import { sendError } from '../delivery/errors.ts';
+import type { Delivery } from '../delivery/delivery.ts';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
 import type { Copy } from './copies.ts';
@@ -13,8 +13,6 @@ const BACKLOG_MAX = 8_192;
 const PIPELINED_MAX = 2_048;
 
 export interface RelayOptions {
-  /** See `EdgeContext.pop`. */
-  readonly pop: string;
   /** The limit `thread.unsent`. */
   readonly unsentBytes: number;
 }
@@ -35,7 +33,7 @@ interface Relayed {
 export class Relay {
   /** Number of relayed requests. The owner may reset it. */
   requests = 0;
-  readonly #pop: string;
+  readonly #delivery: Delivery;
   readonly #link: Link;
   readonly #metrics: Metrics;
   readonly #limits: Record<'backlog' | 'unsent', Limit>;
@@ -45,8 +43,14 @@ export class Relay {
   readonly #unsent: LRUCache<number, HttpResponse>;
   #lastChannel = 0;
 
-  constructor(end: LinkEnd, options: RelayOptions, metrics: Metrics, onCopy: (copy: Copy) => void) {
-    this.#pop = options.pop;
+  constructor(
+    end: LinkEnd,
+    options: RelayOptions,
+    metrics: Metrics,
+    delivery: Delivery,
+    onCopy: (copy: Copy) => void,
+  ) {
+    this.#delivery = delivery;
     this.#metrics = metrics;
     this.#limits = declareRelayLimits(metrics, options);
     this.#link = new Link(end, (frame) => {
@@ -67,14 +71,14 @@ export class Relay {
   forward(message: HttpRequest, response: HttpResponse): void {
     if (response.destroyed || message.socket.destroyed) return;
     if (response instanceof ServerResponse && !response.socket) this.#awaitTurn(message, response);
-    else if (exceeds(this.#limits.backlog, this.#link.backlog)) this.#refuse(response);
+    else if (exceeds(this.#limits.backlog, this.#link.backlog)) this.#refuse(message, response);
     else this.#send({ message, response, connection: this.#connectionOf(message) });
   }
 
   /** Delays a pipelined request. Otherwise, a client that never reads could get any number of bodies buffered. */
   #awaitTurn(message: HttpRequest, response: ServerResponse): void {
     if (this.#pipelined.size >= PIPELINED_MAX) {
-      this.#refuse(response);
+      this.#refuse(message, response);
       return;
     }
     this.#pipelined.add(response);
@@ -82,10 +86,10 @@ export class Relay {
     response.once('socket', () => process.nextTick(() => this.forward(message, response)));
   }
 
-  #refuse(response: HttpResponse): void {
+  #refuse(message: HttpRequest, response: HttpResponse): void {
     const error = new PresageError('HTTP_OVERLOADED', 'too many requests are waiting');
     this.#metrics.count('edge_refused_total', { code: error.code });
-    sendError(response, error, this.#pop);
+    void this.#delivery.refuse(error, { message, response });
   }
 
   /** Returns the stream that represents the connection in the main thread. It has bytes only in a tunnel. */

@@ -8,14 +8,19 @@ import type { Replica } from '../../../protocol/replica.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { collectGarbage } from '../../platform/memory.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
+import { Admission } from '../admission/admission.ts';
 import { Clients } from '../admission/client.ts';
+import { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
 import { EquivalentUrls } from '../cache/equivalent-urls.ts';
 import { Lookup } from '../cache/lookup.ts';
 import { StoredResponse } from '../cache/stored-response.ts';
+import { Delivery, sendPrepared } from '../delivery/delivery.ts';
 import { type ListenerPlan, Listeners } from '../listeners/listeners.ts';
 import { MemoryHits } from '../memory-hits.ts';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
+import { PreparedResponse } from '../messages/prepared-response.ts';
+import { type Parts, receive } from '../request-path.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { type ConnectionTable, countsOf } from './connection-counts.ts';
 import { Copies } from './copies.ts';
@@ -29,7 +34,7 @@ const COLLECTING_SHARE = 0.02;
 const NO_REGION = '' as RegionId;
 
 /** The settings that all threads have in common. */
-export interface WorkerSettings extends Pick<HitContext, 'options' | 'via'>, RelayOptions {
+export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'pop'>, RelayOptions {
   readonly demand: { readonly offsetMs: number; readonly speed: number };
   /** Whether trusted addresses are caches. Only the main thread can lease responses to them. */
   readonly hasLender: boolean;
@@ -64,7 +69,7 @@ export class HttpWorker {
     limit: declareLimit(this.#records.metrics, 'memory.total', { max: 0 }),
   };
   readonly #log: HitLog;
-  readonly #hits: MemoryHits;
+  readonly #parts: Pick<Parts, 'admission' | 'memory'>;
   readonly #relay: Relay;
   readonly #listeners: Listeners;
   #loop = performance.eventLoopUtilization();
@@ -76,8 +81,18 @@ export class HttpWorker {
     const context = hitContext(data, copies);
     const clients = new Clients(() => NO_REGION, data.options.trusted);
     this.#log = new HitLog(data.keepsHeads, clock);
-    this.#hits = new MemoryHits(context, new Lookup(context), clients, this.#log.add);
-    this.#relay = new Relay(data.link, data, metrics, (copy) => copies.add(copy));
+    const { options, via, pop } = data;
+    const resolver = new Resolver(context.deps);
+    this.#parts = {
+      // Probes are relayed, like everything else that is not a hit.
+      admission: new Admission(
+        { ...options, via },
+        { clock, clients, resolver, whyNotReady: () => undefined },
+      ),
+      memory: new MemoryHits(context, new Lookup(context), this.#log.add),
+    };
+    const delivery = new Delivery({ via, pop, clock, metrics, clientTimeoutMs: options.clientTimeoutMs });
+    this.#relay = new Relay(data.link, data, metrics, delivery, (copy) => copies.add(copy));
     this.#listeners = new Listeners(data.options, {
       clock,
       metrics,
@@ -85,7 +100,7 @@ export class HttpWorker {
       shared: countsOf(data.connections, data.number),
       isFront: (address) => clients.isFront(address),
       // With a full log, clients wait for the main thread, so that no hit goes uncounted.
-      hit: (request, socket) => (this.#log.isFull ? undefined : this.#hits.find(request, socket)),
+      receive: (head, socket) => (this.#log.isFull ? undefined : receive(this.#parts, head, socket)),
       handle: (message, response) => this.#handle(message, response),
       refused(code) {
         if (code === 'HTTP_TOO_LARGE') metrics.count('limit_rejected_total', { limit: 'request.head' });
@@ -130,8 +145,8 @@ export class HttpWorker {
 
   #handle(message: HttpRequest, response: HttpResponse): void {
     // A request without `pipe` comes from the fast path, which has already looked for a hit.
-    const hit = message.pipe && !this.#log.isFull && this.#hits.findFor(message);
-    if (hit) response.writeHead(hit.status, [...hit.fields]).end(hit.body);
+    const received = message.pipe && !this.#log.isFull && receive(this.#parts, message, message.socket);
+    if (received instanceof PreparedResponse) sendPrepared(received, response);
     else this.#relay.forward(message, response);
   }
 
@@ -152,10 +167,10 @@ function hitContext({ options, via, pop, demand, hasLender }: WorkerSettings, co
     via,
     pop,
     equivalentUrls: new EquivalentUrls(),
-    stored(replica, site = { private: false }) {
+    stored(replica, site = {}) {
       const known = parsed.get(replica);
       if (known) return known;
-      const stored = new StoredResponse(replica, options.heuristic, via, site);
+      const stored = new StoredResponse(replica, options.heuristic, site);
       parsed.set(replica, stored);
       return stored;
     },

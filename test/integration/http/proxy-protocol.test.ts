@@ -27,7 +27,7 @@ async function exchange(header: Buffer, { isSecure = false, isTrusted = true }):
       clock: systemClock,
       metrics: new CountingMetrics(),
       isFront: () => isTrusted,
-      hit: () => undefined,
+      receive: () => undefined,
       refused: () => undefined,
       handle: ({ socket }, response) => response.end(socket.remoteAddress),
     },

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import type { Client } from '../../../node/http/admission/client.ts';
 import { Quotas } from '../../../node/http/admission/quotas.ts';
-import type { Exchange } from '../../../node/http/admission/request.ts';
 import { abortStalled } from '../../../node/http/delivery/stalled-responses.ts';
+import type { OpenExchange } from '../../../node/http/exchanges.ts';
 import { Backlog } from '../../../node/http/fills/backlog.ts';
 import { type Memory, MemoryMonitor } from '../../../node/platform/memory.ts';
 import { declareLimit } from '../../../protocol/ports/metrics.ts';
@@ -60,7 +60,7 @@ describe('When memory runs short', () => {
       permit: { network },
       response: { writableNeedDrain: network !== 'reading', destroy: (): void => void aborted.push(network) },
     }));
-    abortStalled(exchanges as Exchange[], limit);
+    abortStalled(exchanges as OpenExchange[], limit);
     expect(aborted).toEqual(['many', 'many']);
   });
 

@@ -32,7 +32,7 @@ export class Site {
       refused,
       slowPath: this.slowPath,
       isFront: () => false,
-      hit: (request) => {
+      receive: (request) => {
         request.memo = true;
         return request.url.startsWith('/hit')
           ? new PreparedResponse(200, [], bodyOf(request.url))

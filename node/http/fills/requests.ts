@@ -1,7 +1,10 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { hostName, isSigned } from '../../../protocol/sites/key.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { EdgeContext } from '../cache/context.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
+import { forwarded } from '../proxy/origin-request.ts';
 import { Directives } from '../semantics/directives.ts';
 import { type Fields, linesOf } from '../semantics/fields.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
@@ -20,6 +23,9 @@ const PURPOSE = ['sec-purpose', 'prefetch'] as const;
 /** One field of a variant key that may be sent without a client, because it identifies none. */
 const NEGOTIATED = /(accept|accept-encoding|accept-language|origin|x-forwarded-proto)\n(?:-|=([ -~]*))\n/gy;
 
+/** Unless its purpose says otherwise, a fill asks only the origin, and has nothing to revalidate. */
+const PLAIN = { stored: undefined, staleIfError: false, source: 'client', askPeers: false } as const;
+
 /** Returns request fields that select a variant, or `undefined` if it depends on a field such as Cookie. */
 export function fieldsSelecting(variant: string): Fields | undefined {
   if (variant.replace(NEGOTIATED, '') !== '') return undefined;
@@ -32,14 +38,31 @@ export function fieldsSelecting(variant: string): Fields | undefined {
   return [...fields];
 }
 
-/** Returns the parameters that all fills without a client have in common. `isAwaited`: a client of a peer may wait. */
-export function backgroundRequest(
+/** Returns the fill of a client's own request, before it gets its purpose. */
+export function clientRequest(context: EdgeContext, exchange: Exchange): FillRequest {
+  const { request, resolved, permit } = exchange;
+  const { hasAuthorization, directives, lines, path } = request;
+  return {
+    ...PLAIN,
+    resolved,
+    path,
+    lines,
+    headers: forwarded(context, exchange, true),
+    requester: permit,
+    hasAuthorization,
+    directives,
+    uncollapsed: hasAuthorization || directives.has('no-store'),
+  };
+}
+
+/** Returns a fill that no client has sent, before it gets its purpose. `isAwaited`: a client of a peer may wait. */
+export function madeUpRequest(
   via: string,
   site: Site,
   { key, key16 }: Pick<Replica, 'key' | 'key16'>,
   selecting: Fields,
   isAwaited = false,
-): Omit<FillRequest, 'stored' | 'source' | 'askPeers'> {
+): FillRequest {
   const slash = key.indexOf('/');
   const host = key.slice(0, slash);
   const path = key.slice(slash);
@@ -47,6 +70,7 @@ export function backgroundRequest(
   const lines: RequestLines = (name) =>
     name === FACTS.crossOrigin ? crossOriginOf(lines, host) : linesOf(fields, name);
   return {
+    ...PLAIN,
     resolved: {
       site,
       host,
@@ -66,7 +90,12 @@ export function backgroundRequest(
     requester: { network: OWN_NETWORK },
     hasAuthorization: false,
     directives: Directives.NONE,
-    staleIfError: false,
     uncollapsed: false,
   };
+}
+
+/** Returns the same request to the origin, for another purpose. */
+export function withoutPurpose(request: FillRequest): FillRequest {
+  const { resolved, path, lines, headers, requester, hasAuthorization, directives, uncollapsed } = request;
+  return { ...PLAIN, resolved, path, lines, headers, requester, hasAuthorization, directives, uncollapsed };
 }

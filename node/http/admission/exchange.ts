@@ -1,0 +1,25 @@
+import type { Writable } from 'node:stream';
+import type { Fields } from '../semantics/fields.ts';
+import type { Client } from './client.ts';
+import type { Permit } from './quotas.ts';
+import type { ResolvedRequest } from './request.ts';
+
+/** The reason why a request passes by the cache. */
+export type Bypass = 'method' | 'upgrade' | 'body' | 'not-allowed';
+
+/** A request that the edge serves: who asks, and for which resource. */
+export interface Admitted extends ResolvedRequest {
+  readonly kind: 'admitted';
+  readonly client: Client;
+  readonly bypass: Bypass | undefined;
+}
+
+/** An admitted request whose turn has come. It gives no access to the client's connection. */
+export interface Exchange extends Admitted {
+  readonly permit: Permit;
+  readonly hasBody: boolean;
+  /** Sends the request's body to `destination`, with backpressure. */
+  pipeBody(destination: Writable): void;
+  /** Passes on an interim response of the origin, unless the final one has begun. */
+  interim(status: number, fields: Fields): void;
+}

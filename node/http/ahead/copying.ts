@@ -1,0 +1,94 @@
+import type { CopyOptions } from '../../../actors/supervision/parts.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import { key16Of } from '../../../protocol/ids.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import { type Slice, type SlicedFile, sliceOf } from '../../../protocol/slices.ts';
+import type { Requester } from '../admission/quotas.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Lookup } from '../cache/lookup.ts';
+import type { FillRequest } from '../fills/fill.ts';
+import type { Fills } from '../fills/fills.ts';
+import { forCopy, forPeer } from '../fills/purposes.ts';
+import { commonFields, fieldsSelecting, madeUpRequest } from '../fills/requests.ts';
+import { SliceReader } from '../fills/slice-reader.ts';
+import type { Prefetcher } from './prefetcher.ts';
+import type { Refresher } from './refresher.ts';
+import type { UsualScheme } from './usual-scheme.ts';
+
+export interface CopyingDeps {
+  readonly lookup: Lookup;
+  readonly fills: Fills;
+  readonly prefetcher: Prefetcher;
+  readonly refresher: Refresher;
+  readonly scheme: UsualScheme;
+}
+
+/** Fetches into the store what no client of this PoP has requested. */
+export class Copying {
+  readonly #context: EdgeContext;
+  readonly #deps: CopyingDeps;
+
+  constructor(context: EdgeContext, deps: CopyingDeps) {
+    this.#context = context;
+    this.#deps = deps;
+  }
+
+  /**
+   * Fetches a resource from other PoPs or the origin, collapsed with client requests for it. Returns `undefined` unless
+   * the response can be reused. Throws if the origin fails.
+   */
+  async copy(
+    site: Site,
+    name: Pick<Resolved, 'key' | 'key16'>,
+    options: CopyOptions,
+  ): Promise<Replica | undefined> {
+    const { source, pace, bytes = 0, fields = [], isAnnounced } = options;
+    const { lookup, fills, prefetcher, refresher, scheme } = this.#deps;
+    const { deps, via } = this.#context;
+    if (!isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
+    const forSlices = (asked: FillRequest) => ({ ...asked, source, pace, askPeers: true, isBulk: true });
+    const slice = sliceOf(name.key);
+    if (slice) return this.#readerOf(site, slice.file, forSlices)?.store(slice.index);
+    if (!isAnnounced && fills.cacheability.isFutile(name)) return undefined;
+    const replicas = await deps.index.load(name.key16);
+    const selecting = new Map([...commonFields(site.httpsRedirect || scheme.isHttps), ...fields]);
+    const asked = madeUpRequest(via, site, name, [...selecting]);
+    // After a soft purge, revalidation avoids downloading the body again.
+    const held = lookup.select(asked.resolved, asked.lines, replicas)?.stored;
+    const replica = await fills.complete(forCopy(asked, held, options));
+    const stored = replica && this.#context.stored(replica, site);
+    // Clients would wait for the origin all the same.
+    if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;
+    const { file } = stored;
+    if (file && bytes > stored.replica.size)
+      await this.#readerOf(site, file, forSlices)?.copy(Math.min(bytes, file.size));
+    prefetcher.fetched(asked.resolved, stored.replica);
+    refresher.watch(stored, deps.demand.now());
+    return replica;
+  }
+
+  /** Stores a slice for a peer. Throws if the origin fails. */
+  async sliceOnBehalf(
+    site: Site,
+    slice: Slice,
+    peer: Requester,
+    isCopy: boolean,
+  ): Promise<Replica | undefined> {
+    return this.#readerOf(site, slice.file, (asked) => forPeer(asked, peer), !isCopy)?.store(slice.index);
+  }
+
+  /** Returns a reader without a client, or `undefined` if only a client can select the variant. */
+  #readerOf(
+    site: Site,
+    file: SlicedFile,
+    purpose: (asked: FillRequest) => FillRequest,
+    isAwaited = false,
+  ): SliceReader | undefined {
+    const fields = fieldsSelecting(file.variant);
+    if (!fields) return undefined;
+    const name = { key: file.key, key16: key16Of(file.key, site.secret) };
+    const asked = madeUpRequest(this.#context.via, site, name, fields, isAwaited);
+    return new SliceReader(this.#context, this.#deps.fills, file, purpose(asked));
+  }
+}

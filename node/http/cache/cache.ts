@@ -1,0 +1,104 @@
+import { exceeds } from '../../../protocol/ports/metrics.ts';
+import type { ResolvedRequest } from '../admission/request.ts';
+import { rangesToSend } from '../semantics/requested-ranges.ts';
+import type { EdgeContext } from './context.ts';
+import { type Lookup, reuseOf, type Selected } from './lookup.ts';
+import type { Reply } from './reply.ts';
+import type { Forwarded, Source } from './source.ts';
+import { ageOf, type StoredResponse } from './stored-response.ts';
+
+/** The result of a lookup. */
+export interface Found {
+  /** Set if the store can answer the request. */
+  readonly reply?: Reply | undefined;
+  /** The response to revalidate: in the background if there is a reply. */
+  readonly stale?: Selected | undefined;
+  /** The reason to give if the request has to be forwarded. */
+  readonly why: Forwarded;
+}
+
+/** Answers requests from the store. */
+export class Cache {
+  readonly #context: EdgeContext;
+  readonly #lookup: Lookup;
+
+  constructor(context: EdgeContext, lookup: Lookup) {
+    this.#context = context;
+    this.#lookup = lookup;
+  }
+
+  async lookUp(requested: ResolvedRequest): Promise<Found> {
+    const { deps, limits } = this.#context;
+    const { request, resolved } = requested;
+    // `parseRanges` enforces this limit.
+    if (request.range) exceeds(limits.ranges, request.range.split(',').length);
+    const replicas = await deps.index.load(resolved.key16);
+    const now = deps.demand.now();
+    const why = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
+    let selected = this.#lookup.select(resolved, request.lines, replicas);
+    if (!selected?.stored.fresh(now)) {
+      const other = this.#lookup.selectEquivalent(resolved, request.lines, now);
+      if (other && reuseOf(other, request, now) === 'fresh') selected = other;
+    }
+    if (!selected) return { why, reply: this.partialReply(requested, { kind: 'hit' }) };
+    const { stored } = selected;
+    const reuse = reuseOf(selected, request, now);
+    if (reuse === 'revalidate') return { why: stored.fresh(now) ? 'request' : 'stale', stale: selected };
+    return {
+      why,
+      reply: this.storedReply(
+        stored,
+        stored.fresh(now) ? { kind: 'hit' } : { kind: 'stale', detail: 'stale' },
+        now,
+      ),
+      stale: reuse === 'while-revalidating' ? selected : undefined,
+    };
+  }
+
+  /** Returns the reply with a stored response, and counts that as used. A replica that cannot be sent is dropped. */
+  storedReply(stored: StoredResponse, source: Source, now: number): Reply {
+    const { blobs, index } = this.#context.deps;
+    const { replica } = stored;
+    stored.usedAt = now;
+    index.touch(replica);
+    return {
+      status: replica.status,
+      fields: stored.fields,
+      body: {
+        size: replica.size,
+        whole: replica.body ?? blobs.peek(replica.content),
+        read: (start, end) => this.#context.read(replica, start, end),
+      },
+      source: { ...source, stored, isReusable: stored.isReusable },
+      age: ageOf(stored, now),
+      file: stored.file,
+      fallback: async (error) => {
+        if (error !== undefined) await this.#context.lost(replica, error);
+        return undefined;
+      },
+    };
+  }
+
+  /** Returns the reply with a partial response, if one is fresh and contains all ranges of the request. */
+  partialReply({ request, resolved }: ResolvedRequest, source: Source): Reply | undefined {
+    if (request.range === undefined) return undefined;
+    const { deps, partials } = this.#context;
+    const now = deps.demand.now();
+    const stored = partials.select(resolved, request.lines);
+    if (!stored || reuseOf({ stored, validity: 'valid' }, request, now) !== 'fresh') return undefined;
+    const { headers, range, body } = stored;
+    const wanted = rangesToSend(request, headers, range.size, deps.clock.now());
+    if (wanted.length === 0 || wanted.some(({ start, end }) => start < range.start || end > range.end))
+      return undefined;
+    async function* read(start = 0, end = range.size): AsyncGenerator<Uint8Array> {
+      yield body.subarray(start - range.start, end - range.start);
+    }
+    return {
+      status: 200,
+      fields: headers,
+      body: { size: range.size, read },
+      source,
+      age: ageOf(stored, now),
+    };
+  }
+}

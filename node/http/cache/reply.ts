@@ -1,0 +1,87 @@
+import type { BlobHash } from '../../../protocol/ids.ts';
+import type { SlicedFile } from '../../../protocol/slices.ts';
+import type { Body } from '../formats/text.ts';
+import type { OwnResponse } from '../messages/messages.ts';
+import type { Tunnel } from '../origins/call.ts';
+import type { Fields } from '../semantics/fields.ts';
+import type { ProxiedStream } from './proxied-streams.ts';
+import type { Source } from './source.ts';
+
+/** A response that has been chosen for a client, before its conditions and range are applied. */
+export interface Reply {
+  readonly status: number;
+  readonly fields: Fields;
+  readonly body: BodySource;
+  readonly source: Source;
+  /** Replaces the Age in `fields`, seconds. */
+  readonly age?: number | undefined;
+  /** Fields for this client alone, such as the Set-Cookie of its revalidation. */
+  readonly personal?: Fields | undefined;
+  /** Set if the resource is a sliced file. Until `Slices` has completed the reply, the body is only its head. */
+  readonly file?: SlicedFile | undefined;
+  /** The connection that takes over after the head. */
+  readonly tunnel?: Tunnel & ProxiedStream;
+  /** Called if nothing could be sent, with the failure of the body, if any. Returns what to send instead. */
+  fallback?(error?: unknown): Promise<Reply | undefined>;
+  /** Called after the last write. */
+  ended?(sent: Sent): void;
+  /** Returns the response for the prefetcher, unless it is stored. */
+  content?(sent: Sent): Content | undefined;
+}
+
+/** A body in memory, on disk, in slices, or still arriving. */
+export interface BodySource {
+  /** Size of the complete body, bytes, if known. */
+  readonly size: number | undefined;
+  /** Set if the complete body is in memory. */
+  readonly whole?: Uint8Array | undefined;
+  /** Whether the origin has already applied the client's conditions and range, and has stated the length. */
+  readonly isPassed?: boolean;
+  read(start?: number, end?: number): AsyncIterable<Uint8Array>;
+  /** Returns the trailers. Call it after reading the complete body. */
+  trailers?(): Fields;
+}
+
+/** The part of a reply that was written. */
+export interface Sent {
+  readonly status: number;
+  readonly bytes: number;
+  /** Whether the response was neither cut nor abandoned. */
+  readonly isComplete: boolean;
+  /** Time at which the head was written, monotonic ms. */
+  readonly headAt: number | undefined;
+}
+
+/** A response that can be scanned for parts. */
+export interface Content {
+  readonly headers: Fields;
+  /** Hash of the body, if it is stored. */
+  readonly hash?: BlobHash;
+  read(): Body;
+}
+
+export const bodyInMemory = (whole: Uint8Array): BodySource => ({
+  size: whole.length,
+  whole,
+  async *read(start, end) {
+    yield whole.subarray(start, end);
+  },
+});
+
+export const NO_BODY = bodyInMemory(new Uint8Array());
+
+export const ownReply = (
+  { status, fields, text = '' }: OwnResponse,
+  source: Source = { kind: 'none' },
+): Reply => ({
+  status,
+  fields,
+  body: bodyInMemory(Buffer.from(text)),
+  source,
+});
+
+/** Lets a request continue with `next` if a reply fails, and has no replacement of its own. */
+export const orElse = (reply: Reply, next: () => Promise<Reply>): Reply => ({
+  ...reply,
+  fallback: async (error) => (await reply.fallback?.(error)) ?? next(),
+});

@@ -1,0 +1,41 @@
+import type { EdgeRequest, Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Loan } from '../cache/lender.ts';
+import type { Reply } from '../cache/reply.ts';
+import { cacheStatusOf } from '../cache/source.ts';
+import { bodiless } from '../messages/messages.ts';
+import { markPrivate } from '../semantics/policy.ts';
+
+/** The names under which this PoP appears in Via and Cache-Status. */
+export type PopNames = Pick<EdgeContext, 'via' | 'pop'>;
+
+/** The client of a reply, as far as it is known. A refused request has no resource. */
+export interface Recipient {
+  readonly request?: EdgeRequest;
+  readonly resolved?: Resolved;
+  /** Set if a cache in front has sent the request. */
+  readonly loan?: Loan | undefined;
+}
+
+/** Fields that describe the origin's message, and hold only if that is passed on as it came. */
+const FRAMING = new Set(['content-length', 'connection', 'transfer-encoding']);
+
+/** Returns the fields that a client gets, as `[name, value, …]`. Every head of the edge comes from here. */
+export function headOf(names: PopNames, reply: Reply, { resolved, loan }: Recipient): string[] {
+  const { status, body, source, age, personal = [] } = reply;
+  const isOwn = source.kind === 'none' || source.error !== undefined;
+  const head: string[] = [];
+  let via = '';
+  let cacheStatus = '';
+  for (const [name, value] of resolved?.site.private && !isOwn ? markPrivate(reply.fields) : reply.fields) {
+    if (name === 'via') via += `${value}, `;
+    else if (name === 'cache-status') cacheStatus += `${value}, `;
+    else if (name === 'age' ? age === undefined : body.isPassed || !FRAMING.has(name)) head.push(name, value);
+  }
+  if (age !== undefined) head.push('age', String(age));
+  if (!isOwn) head.push('via', via + names.via);
+  if (source.kind !== 'none') head.push('cache-status', cacheStatus + cacheStatusOf(names.pop, source, age));
+  for (const [name, value] of personal) head.push(name, value);
+  if (body.size !== undefined && !bodiless(status)) head.push('content-length', String(body.size));
+  return loan?.mark(status, head, reply.file || personal.length > 0 ? undefined : source.stored) ?? head;
+}

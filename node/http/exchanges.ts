@@ -1,0 +1,116 @@
+import { coded } from '../../protocol/errors.ts';
+import type { Key16 } from '../../protocol/ids.ts';
+import type { Refusal } from './admission/admission.ts';
+import type { Clients } from './admission/client.ts';
+import type { Admitted, Exchange } from './admission/exchange.ts';
+import { Quotas } from './admission/quotas.ts';
+import type { EdgeContext } from './cache/context.ts';
+import type { Loan } from './cache/lender.ts';
+import { type Channel, sendInterim } from './delivery/delivery.ts';
+import { abortStalled } from './delivery/stalled-responses.ts';
+import { hasBody } from './messages/messages.ts';
+
+/** An exchange, with the members that only delivery and reports may use. */
+export interface OpenExchange extends Exchange, Channel {
+  /** Set if a cache in front has sent the request. */
+  readonly loan: Loan | undefined;
+  /** Arrival of the request, in demand ms and monotonic ms. */
+  readonly at: number;
+  readonly startedAt: number;
+}
+
+/** Returns the requested resource, unless a front must not reuse the response for other requests. */
+const sharedKey = ({ request, resolved }: Admitted): Key16 | undefined =>
+  request.method !== 'GET' || request.hasAuthorization || resolved.signed || resolved.site.private
+    ? undefined
+    : resolved.key16;
+
+/** The requests that were not served from memory, from their turn until their response has ended. */
+export class Exchanges {
+  readonly inProgress = new Set<OpenExchange>();
+  readonly #context: EdgeContext;
+  readonly #clients: Clients;
+  readonly #quotas: Quotas;
+
+  constructor(context: EdgeContext, clients: Clients) {
+    const { options, deps } = context;
+    this.#context = context;
+    this.#clients = clients;
+    this.#quotas = new Quotas(options.quotas, deps);
+    const { memory } = deps;
+    memory?.onExhausted(() => abortStalled(this.inProgress, memory.limit));
+  }
+
+  /** Whether a pipelined request must wait for the earlier ones, because it would take their share of a quota. */
+  mustWait({ message, response }: Channel): boolean {
+    const { originConnections } = this.#context.options;
+    return (
+      response.isQueued === true && !this.#quotas.hasRoomAhead(this.#clients.of(message), originConnections)
+    );
+  }
+
+  /** Runs `serve` within the quotas of the client's network. Calls `refuse` if they or `serve` fail. Never rejects. */
+  async run(
+    admitted: Admitted,
+    channel: Channel,
+    serve: (exchange: OpenExchange) => Promise<void>,
+    refuse: (refusal: Refusal, loan: Loan | undefined, startedAt: number) => void,
+  ): Promise<void> {
+    const { clock, lender } = this.#context.deps;
+    const { client, request } = admitted;
+    const startedAt = clock.monotonic();
+    const loan = request.isFromFront
+      ? lender?.lend(channel.message, channel.response, sharedKey(admitted))
+      : undefined;
+    let exchange: OpenExchange | undefined;
+    try {
+      exchange = this.#open(admitted, channel, loan, startedAt);
+      const { permit } = exchange;
+      if (permit.turn) await permit.turn;
+      if (!permit.turn || !permit.signal.aborted) await serve(exchange);
+    } catch (failure) {
+      const error = coded(failure);
+      this.#quotas.refuse(error.code, () => refuse({ kind: 'refused', client, error }, loan, startedAt));
+    } finally {
+      if (exchange) this.#close(exchange);
+      loan?.end();
+    }
+  }
+
+  /** Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */
+  #open(
+    admitted: Admitted,
+    { message, response }: Channel,
+    loan: Loan | undefined,
+    startedAt: number,
+  ): OpenExchange {
+    const { kind, client, request, resolved, bypass } = admitted;
+    const { limits, deps } = this.#context;
+    limits.head.record(request.raw.reduce((sum, { length }) => sum + length, request.target.length));
+    const exchange: OpenExchange = {
+      kind,
+      client,
+      request,
+      resolved,
+      bypass,
+      permit: this.#quotas.admit(client),
+      hasBody: hasBody(message),
+      pipeBody: (destination) => void message.pipe?.(destination),
+      interim: (status, fields) => sendInterim(response, status, fields),
+      message,
+      response,
+      loan,
+      at: deps.demand.now(),
+      startedAt,
+    };
+    response.on('close', exchange.permit.abandon);
+    this.inProgress.add(exchange);
+    return exchange;
+  }
+
+  #close(exchange: OpenExchange): void {
+    this.inProgress.delete(exchange);
+    exchange.response.off('close', exchange.permit.abandon);
+    exchange.permit.release();
+  }
+}

@@ -1,0 +1,284 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { coded } from '../../../protocol/errors.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { commonVariant } from '../../../protocol/replica.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { EdgeRequest } from '../admission/request.ts';
+import type { Cache } from '../cache/cache.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import { reuseOf, type Selected } from '../cache/lookup.ts';
+import type { Reply, Sent } from '../cache/reply.ts';
+import type { Forwarded, Source } from '../cache/source.ts';
+import { ageOf } from '../cache/stored-response.ts';
+import { failureReply } from '../delivery/errors.ts';
+import { formatOf } from '../formats/formats.ts';
+import { TEXT_BYTES_MAX } from '../formats/text.ts';
+import type { OriginResponse } from '../origins/origin.ts';
+import { passedReply } from '../proxy/pass.ts';
+import { forwardRead, passRange } from '../proxy/reads.ts';
+import { parseRanges, rangeIn } from '../semantics/ranges.ts';
+import { variantFor } from '../semantics/variants.ts';
+import { variantOf } from '../semantics/vary.ts';
+import type { Fill, FillRequest, Outcome, Streaming } from './fill.ts';
+import type { Fills } from './fills.ts';
+import { WINDOW_BYTES } from './streaming-body.ts';
+
+/** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
+const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
+/** Maximum number of resources that are remembered because they could not be sliced. */
+const UNSLICED_MAX = 16_384;
+/** Maximum number of uncacheable responses that are held in memory for scanning. */
+const RECORDINGS_MAX = 32;
+
+/** The source of a reply whose fill has ended with a replica. */
+const OBTAINED = {
+  peer: { kind: 'peer', detail: 'peer', isStored: true },
+  revalidated: { kind: 'revalidated', originStatus: 304 },
+  verified: { kind: 'revalidated', detail: 'digest' },
+} as const satisfies Record<string, Source>;
+
+/** A request that needs a fetch or a revalidation, and what its attempts have shown. */
+export interface Miss {
+  readonly exchange: Exchange;
+  readonly why: Forwarded;
+  /** Whether the request has already waited for the miss rate of its network. */
+  readonly isDelayed: boolean;
+  attempts: number;
+  /** The stored response to revalidate. */
+  stale: Selected | undefined;
+  /** Whether other PoPs may have a matching response. */
+  askPeers: boolean;
+  /** Whether the request needs its own fetch, because the shared response is too old for it. */
+  uncollapsed: boolean;
+}
+
+/** A fill and its state at the time when a request started or joined it. */
+interface Joined {
+  readonly fill: Fill;
+  readonly leader: boolean;
+  readonly wanted: FillRequest;
+  /** Whether the complete response had already arrived. */
+  readonly whole: boolean;
+  /** Whether the response head had already arrived. */
+  readonly late: boolean;
+}
+
+type Of<Kind extends Outcome['kind']> = Extract<Outcome, { kind: Kind }>;
+
+/** Turns the outcome of a fill into the reply for one of its requests. */
+export class Outcomes {
+  /** The way of the next range of a file that was not sliced: fetch all of it, or pass the range on at once. */
+  readonly unsliced = new BoundedMap<Key16, 'fetch' | 'pass'>(UNSLICED_MAX);
+  readonly #context: EdgeContext;
+  readonly #cache: Cache;
+  readonly #fills: Fills;
+  #recordings = 0;
+
+  constructor(context: EdgeContext, cache: Cache, fills: Fills) {
+    this.#context = context;
+    this.#cache = cache;
+    this.#fills = fills;
+  }
+
+  /** Returns `undefined` if the request cannot use the outcome. `miss` then tells what its next attempt needs. */
+  async replyOf(
+    miss: Miss,
+    wanted: FillRequest,
+    { fill, leader }: Pick<Joined, 'fill' | 'leader'>,
+  ): Promise<Reply | undefined> {
+    const joined = { fill, leader, wanted, whole: fill.ending, late: fill.headReceived };
+    const outcome = await fill.outcome;
+    switch (outcome.kind) {
+      case 'stored':
+        return this.#ofStored(miss, joined, outcome);
+      case 'streaming':
+        return this.#ofStreaming(miss, joined, outcome);
+      case 'uncacheable':
+        return leader ? this.#ofUncacheable(miss, joined, outcome) : undefined;
+      case 'failed':
+        return this.#ofFailure(miss, joined, outcome);
+    }
+  }
+
+  #ofStored(miss: Miss, joined: Joined, { replica, how, personal }: Of<'stored'>): Reply | undefined {
+    const { deps } = this.#context;
+    const { request, resolved } = miss.exchange;
+    const stored = this.#context.stored(replica, resolved.site);
+    const validity = deps.index.validity(replica);
+    const now = deps.demand.now();
+    // If the peer's replica is stale or another variant, the next attempt must go to the origin.
+    miss.askPeers = false;
+    miss.stale = stored.selectedBy(request.lines) && validity !== 'gone' ? { stored, validity } : undefined;
+    // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
+    const isConfirmed = validity === 'valid' || (how !== 'peer' && deps.index.isTrusted(replica));
+    if (!miss.stale || !isConfirmed || (how === 'peer' && !stored.fresh(now))) return undefined;
+    if (how === 'peer' && miss.why === 'request' && reuseOf(miss.stale, request, now) !== 'fresh') {
+      // The client demands a revalidation, but has joined a refresh that did not reach the origin.
+      miss.uncollapsed = true;
+      return undefined;
+    }
+    const source = { ...OBTAINED[how], why: miss.why, isCollapsed: !joined.leader };
+    return {
+      ...this.#cache.storedReply(stored, source, now),
+      personal: joined.leader ? personal : undefined,
+      ended: (sent) => retainAfterRange(miss, joined, sent),
+    };
+  }
+
+  #ofStreaming(miss: Miss, joined: Joined, streaming: Streaming): Reply | Promise<Reply> | undefined {
+    const { exchange, why } = miss;
+    const { fill, leader, wanted, whole } = joined;
+    const { deps, pop } = this.#context;
+    if (!leader && !this.#mayShare(miss, joined, streaming)) return undefined;
+    // An origin that has ignored the range would do so again.
+    if (!(leader && wanted.ownRange) && farAhead(exchange.request, streaming)) {
+      const ahead = forwardRead(this.#context, exchange, { why, detail: 'range-ahead' });
+      return ahead.then((reply) => ({
+        ...reply,
+        ended: (sent) => {
+          reply.ended?.(sent);
+          retainAfterRange(miss, joined, sent);
+        },
+      }));
+    }
+    const { status, headers, body, length, file, isReusable } = streaming;
+    return {
+      status,
+      fields: leader ? streaming.received : headers,
+      body: { size: length, read: (start, end) => body.read(start, end), trailers: () => body.trailers },
+      source: whole
+        ? { kind: 'hit', detail: 'storing', isReusable }
+        : { kind: 'miss', why, originStatus: status, isStored: true, isCollapsed: !leader, isReusable },
+      age: leader ? undefined : ageOf(streaming, deps.demand.now()),
+      file,
+      fallback: async (error) => {
+        const failure = error === undefined ? undefined : coded(error);
+        if (failure && !failure.code.startsWith('CONTENT_')) return failureReply(failure, pop, why);
+        // The bytes that this request needs were discarded before it could read them.
+        this.#fills.withdraw(fill);
+        return undefined;
+      },
+      ended: (sent) => retainAfterRange(miss, joined, sent),
+      content: ({ bytes }) => {
+        // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
+        const isScanned =
+          bytes === (length ?? body.length) && (leader || !formatOf(exchange.resolved.path, headers));
+        return isScanned ? { headers, read: () => body.read() } : undefined;
+      },
+    };
+  }
+
+  /** Whether a collapsed request may use the response that is arriving for another one. */
+  #mayShare(miss: Miss, { fill, late }: Joined, streaming: Streaming): boolean {
+    const { request } = miss.exchange;
+    const now = this.#context.deps.demand.now();
+    const head = { status: streaming.file ? 200 : streaming.status, headers: streaming.headers };
+    if (variantFor(request.lines, head) !== streaming.variant) {
+      // Unless Vary tells the requests apart, the next attempt would join the same fill.
+      miss.uncollapsed ||= variantOf(streaming.names, request.lines) === commonVariant(streaming.variant);
+      return false;
+    }
+    if (!streaming.body.joinable || now - streaming.bornAt >= streaming.lifetimeMs) {
+      this.#fills.withdraw(fill);
+      return false;
+    }
+    if (!late || reuseOf({ stored: streaming, validity: 'valid' }, request, now) === 'fresh') return true;
+    miss.uncollapsed = true;
+    return false;
+  }
+
+  async #ofUncacheable(
+    miss: Miss,
+    { wanted }: Joined,
+    outcome: Of<'uncacheable'>,
+  ): Promise<Reply | undefined> {
+    const { exchange } = miss;
+    const { response } = outcome;
+    const { key16 } = exchange.resolved;
+    const source = { why: miss.why, originStatus: response.status, detail: outcome.why };
+    if (wanted.ownRange) {
+      const size = rangeIn(response)?.size;
+      const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
+      if (fits && this.#fills.slicer.isStorable(wanted, response)) this.unsliced.set(key16, 'fetch');
+      else if (size !== undefined && !wanted.uncollapsed) this.unsliced.set(key16, 'pass');
+      return passRange(this.#context, exchange, outcome, source);
+    }
+    this.unsliced.delete(key16);
+    if (miss.stale?.stored.file && (response.status === 206 || response.status === 416)) {
+      // If the body fails, the range is requested again.
+      await this.#context.partials.keep(exchange, outcome).catch(() => undefined);
+      return this.#withoutSlices(miss);
+    }
+    if (exchange.request.range !== undefined && wasteful(response)) {
+      // The client wants only a range, and the large body cannot be stored. Retry with the range.
+      response.body.destroy();
+      return undefined;
+    }
+    return this.#passAndRecord(exchange, response, source);
+  }
+
+  /** Continues after the origin has sent no usable head. The whole file is fetched only if the client wants all of it. */
+  async #withoutSlices(miss: Miss): Promise<Reply | undefined> {
+    const { exchange, why } = miss;
+    const outdated = miss.stale?.stored.replica;
+    miss.stale = undefined;
+    // If the write fails, the replica is still removed from memory.
+    if (outdated)
+      await this.#context.deps.index.drop(outdated.key16, outdated.variant).catch(() => undefined);
+    if ((exchange.request.range ?? 'bytes=0-') === 'bytes=0-') return undefined;
+    const source = { kind: 'miss', why, detail: 'partial' } as const;
+    return this.#cache.partialReply(exchange, source) ?? forwardRead(this.#context, exchange, source);
+  }
+
+  /** Passes a response on and keeps the start of its body, because an uncacheable page may have cacheable parts. */
+  #passAndRecord(exchange: Exchange, response: OriginResponse, source: Omit<Source, 'kind'>): Reply {
+    const { headers } = response;
+    const { site, path } = exchange.resolved;
+    const { signal } = exchange.permit;
+    if (!site.prefetch || !formatOf(path, headers) || this.#recordings >= RECORDINGS_MAX || signal.aborted)
+      return passedReply(this.#context, exchange, response, source);
+    const pieces: Buffer[] = [];
+    let length = 0;
+    this.#recordings += 1;
+    signal.addEventListener('abort', () => {
+      this.#recordings -= 1;
+    });
+    const add = (piece: Buffer) => {
+      if (length < TEXT_BYTES_MAX) pieces.push(piece);
+      length += piece.length;
+    };
+    return {
+      ...passedReply(this.#context, exchange, response, source, { add }),
+      content: ({ isComplete }) => (isComplete ? { headers, read: () => pieces } : undefined),
+    };
+  }
+
+  #ofFailure({ stale, why }: Miss, { wanted }: Joined, { error }: Of<'failed'>): Reply | undefined {
+    // The request has joined a copy that gave up without asking the origin.
+    if (error.code === 'CONTENT_UNCACHEABLE') return undefined;
+    const { deps, pop } = this.#context;
+    // A purge may have arrived during the failed request.
+    if (!wanted.staleIfError || !stale || deps.index.validity(stale.stored.replica) !== 'valid')
+      return failureReply(error, pop, why);
+    const { status } = error.data;
+    const originStatus = typeof status === 'number' ? status : undefined;
+    const source = { kind: 'stale', why: 'stale', originStatus, detail: error.code } as const;
+    return this.#cache.storedReply(stale.stored, source, deps.demand.now());
+  }
+}
+
+/** Lets a fill continue after its client has got a range, because further ones will probably follow. */
+function retainAfterRange({ exchange }: Miss, { fill, wanted }: Joined, { status }: Sent): void {
+  if (status === 206 && !wanted.ownRange && !exchange.permit.signal.aborted) fill.waiters.retain();
+}
+
+/** Whether the requested range is more than `AHEAD_MAX_BYTES` ahead of the received bytes. */
+function farAhead(request: EdgeRequest, streaming: Streaming): boolean {
+  if (request.range === undefined || streaming.length === undefined || streaming.status !== 200) return false;
+  const [first] = parseRanges(request.range, streaming.length) ?? [];
+  return first !== undefined && first.start - streaming.body.length > AHEAD_MAX_BYTES;
+}
+
+/** Whether a complete response may be too large to send in place of a requested range. */
+const wasteful = (response: OriginResponse): boolean =>
+  response.status === 200 && (response.length === undefined || response.length > WINDOW_BYTES);

@@ -1,0 +1,157 @@
+import { coded, PresageError } from '../../../protocol/errors.ts';
+import { isParticular } from '../../../protocol/replica.ts';
+import { HEAD_BYTES, SLICE_BYTES, type SlicedFile } from '../../../protocol/slices.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { BodySource, Reply } from '../cache/reply.ts';
+import { failureReply } from '../delivery/errors.ts';
+import { forwardRead } from '../proxy/reads.ts';
+import type { ByteRange } from '../semantics/ranges.ts';
+import { rangesToSend } from '../semantics/requested-ranges.ts';
+import { withoutUnkeyed } from './fill.ts';
+import type { Fills } from './fills.ts';
+import { Fingerprint, Remainder } from './remainder.ts';
+import { clientRequest } from './requests.ts';
+import { SliceReader } from './slice-reader.ts';
+
+/** Part of a range that must be stored for `hit` in Cache-Status, bytes. Checking all would delay a long video. */
+const CHECKED_BYTES = 64 * SLICE_BYTES;
+
+/** Serves large files from their head and their slices. Versions never mix. */
+export class Slices {
+  readonly #context: EdgeContext;
+  readonly #fills: Fills;
+
+  constructor(context: EdgeContext, fills: Fills) {
+    this.#context = context;
+    this.#fills = fills;
+  }
+
+  /** Turns the reply with the head of a file into that with the file. Returns any other reply as it is. */
+  async complete(exchange: Exchange, head: Reply): Promise<Reply> {
+    const reply = head.file ? await this.#replyOf(exchange, head, head.file) : head;
+    if (reply) return reply;
+    const other = await head.fallback?.();
+    if (!other) throw new PresageError('ORIGIN_CHANGED');
+    return this.complete(exchange, other);
+  }
+
+  /** Returns `undefined` if the file has changed, or if `only-if-cached` forbids a fetch. */
+  async #replyOf(exchange: Exchange, head: Reply, file: SlicedFile): Promise<Reply | undefined> {
+    const context = this.#context;
+    const { slicer } = this.#fills;
+    const { request, resolved, permit } = exchange;
+    const { source } = head;
+    if (slicer.isRetired(file) && !slicer.downloadOf(permit, file)) return undefined;
+    const reader = this.#readerFor(exchange, head, file);
+    const isFromStore = source.kind === 'hit' || source.kind === 'stale';
+    const mayFetch = !request.directives.has('only-if-cached');
+    const ranges = isFromStore ? rangesToSend(request, head.fields, file.size, context.deps.clock.now()) : [];
+    let missing: number | undefined;
+    for (const { start, end } of ranges)
+      missing ??= await reader.firstMissing({
+        start,
+        end: mayFetch ? Math.min(end, start + CHECKED_BYTES) : end,
+      });
+    const isPartial = missing !== undefined;
+    if (isPartial && !mayFetch) return undefined;
+    const passOn = () => forwardRead(context, exchange, { why: 'partial' });
+    // A token for the origin may expire before a slow client needs the last slice.
+    if (isPartial && resolved.signed && ranges.some(({ start, end }) => end - start > 2 * SLICE_BYTES))
+      return passOn();
+
+    let hasBegun = false;
+    /** If a slice fails after the first byte, the rest comes in one piece. */
+    async function* read(start = 0, end = file.size): AsyncGenerator<Uint8Array> {
+      const mayFail = !isFromStore || isPartial || file.size > CHECKED_BYTES;
+      const sent = end - start === file.size && mayFail ? new Fingerprint() : undefined;
+      let at = start;
+      try {
+        // Stored slices may be outdated. A download will need the missing ones, which reveal it while there is a choice.
+        if (missing && !request.range) await reader.open(missing);
+        for await (const piece of joined(head.body, reader, { start, end }, isPartial)) {
+          at += piece.length;
+          sent?.add(piece);
+          hasBegun = true;
+          yield piece;
+        }
+      } catch (error) {
+        const failure = coded(error);
+        const own = slicer.downloadOf(permit, file);
+        // Before the first byte, the client can still get the origin's response to its own request.
+        const hasChoice = !hasBegun && !own?.isOpen && failure.data.retryAfterMs === undefined;
+        if (hasChoice || !mayFetch || permit.signal.aborted) throw error;
+        for await (const piece of new Remainder(context, exchange, file, { start: at, end }, sent).read(
+          own,
+          failure,
+        )) {
+          hasBegun = true;
+          yield piece;
+        }
+      }
+    }
+    const { stored, isReusable = false } = source;
+    return {
+      ...head,
+      status: 200,
+      fields: head.fields.filter(([name]) => name !== 'content-range'),
+      body: { size: file.size, read },
+      source: {
+        ...(isPartial ? { why: 'partial', stored, isReusable } : source),
+        // Only the slices that were read tell how far the request had to go.
+        get kind() {
+          return source.kind === 'miss' ? 'miss' : (reader.fetched ?? source.kind);
+        },
+      },
+      fallback: async (error) => {
+        if (slicer.isRetired(file)) return head.fallback?.();
+        const failure = coded(error);
+        // The origin has refused or redirected this client, which should get that response.
+        return failure.data.refusal === undefined ? failureReply(failure, context.pop, 'partial') : passOn();
+      },
+      content: () => ({ headers: head.fields, read: () => [] }),
+    };
+  }
+
+  #readerFor(exchange: Exchange, head: Reply, file: SlicedFile): SliceReader {
+    const { demand, observeSlice } = this.#context.deps;
+    const { request, client, permit } = exchange;
+    const asked = clientRequest(this.#context, exchange);
+    const wanted = isParticular(file.variant)
+      ? asked
+      : { ...withoutUnkeyed(asked, head.fields), askPeers: !asked.uncollapsed };
+    const used = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
+      observeSlice?.({
+        key,
+        key16,
+        site,
+        size,
+        region: client.region,
+        clientPrefixHash: client.prefixHash,
+        // The request for the file counts all bytes.
+        bytes: 0,
+        at: demand.now(),
+        query: hasQuery,
+        shareable: head.source.isReusable === true && !request.hasAuthorization && !signed,
+      });
+    const reading = { ...wanted, isBulk: !request.range };
+    return new SliceReader(this.#context, this.#fills, file, reading, {
+      beforeFetch: permit.beforeFetch,
+      used,
+    });
+  }
+}
+
+/** Yields a range of the file. With `mayBeOutdated`, the head waits for the first slice, which may reveal a change. */
+async function* joined(head: BodySource, reader: SliceReader, range: ByteRange, mayBeOutdated: boolean) {
+  const slices = reader.read(range);
+  try {
+    const first = mayBeOutdated ? await slices.next() : undefined;
+    if (range.start < HEAD_BYTES) yield* head.read(range.start, Math.min(range.end, HEAD_BYTES));
+    if (first && !first.done) yield first.value;
+    yield* slices;
+  } finally {
+    await slices.return(undefined);
+  }
+}

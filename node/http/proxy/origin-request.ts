@@ -1,0 +1,64 @@
+import { addressText, senderAddress } from '../../platform/address.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { ResolvedRequest } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { OriginRequest } from '../origins/origin.ts';
+import { endToEnd, type Fields } from '../semantics/fields.ts';
+import { isDropped, NARROWING } from '../semantics/request-fields.ts';
+import { canonicalEncodings } from '../semantics/vary.ts';
+
+/**
+ * Returns the headers for an origin request. `whole` requests a complete, storable response: it omits conditions and
+ * ranges, and normalizes Accept-Encoding unless a signature may cover it.
+ */
+export function forwarded(
+  { via }: EdgeContext,
+  { request, resolved }: ResolvedRequest,
+  whole: boolean,
+): Fields {
+  const { isVerbatim } = request;
+  const fields: [string, string][] = [];
+  let cookies: string | undefined;
+  for (const field of endToEnd(request.raw)) {
+    const name = field[0];
+    if (name === 'cookie') {
+      // HTTP/2 may split Cookie into several lines (RFC 9113 §8.2.3).
+      cookies = cookies === undefined ? field[1] : `${cookies}; ${field[1]}`;
+      continue;
+    }
+    if (isDropped(name, isVerbatim) || (whole && NARROWING.has(name))) continue;
+    if (name !== 'accept-encoding' || !whole || isVerbatim) fields.push(field);
+  }
+  if (cookies !== undefined) fields.push(['cookie', cookies]);
+  const accepted = whole && !isVerbatim ? request.lines('accept-encoding') : [];
+  if (accepted.length > 0) fields.push(['accept-encoding', canonicalEncodings(accepted) || 'identity']);
+  fields.push(['via', request.via === undefined ? via : `${request.via}, ${via}`]);
+  fields.push(['x-forwarded-host', resolved.host], ['x-forwarded-proto', request.secure ? 'https' : 'http']);
+  return fields;
+}
+
+/**
+ * Returns the origin request for a client's request that is proxied, without its body. Only a request whose response
+ * `isNeverShared` names the client, because the origin could tailor the response to the address.
+ */
+export function originRequest(
+  context: EdgeContext,
+  exchange: Exchange,
+  isNeverShared: boolean,
+): OriginRequest {
+  const { request, resolved, client, permit } = exchange;
+  const { site, host } = resolved;
+  const fields = forwarded(context, exchange, false);
+  const namesClient = isNeverShared && site.clientAddress !== false && client.address !== '';
+  return {
+    site,
+    host,
+    path: isNeverShared && !site.private ? resolved.verbatim : request.path,
+    method: request.method,
+    headers: namesClient
+      ? [...fields, ['x-forwarded-for', addressText(senderAddress(client.address))]]
+      : fields,
+    network: permit.network,
+    signal: permit.signal,
+  };
+}

@@ -1,0 +1,133 @@
+import type { ErrorCode } from '../../protocol/errors.ts';
+import type { Replica } from '../../protocol/replica.ts';
+import { hostName } from '../../protocol/sites/key.ts';
+import { STORED_HEAD_BYTES } from '../../protocol/slices.ts';
+import type { Refusal } from './admission/admission.ts';
+import type { Prefetcher } from './ahead/prefetcher.ts';
+import type { Refresher } from './ahead/refresher.ts';
+import type { UsualScheme } from './ahead/usual-scheme.ts';
+import type { EdgeContext } from './cache/context.ts';
+import type { OnServed, RequestRecorder } from './cache/observation.ts';
+import type { Reply, Sent } from './cache/reply.ts';
+import type { OpenExchange } from './exchanges.ts';
+import { type HttpRequest, hostOf } from './messages/messages.ts';
+import { firstOf } from './semantics/fields.ts';
+import { parseContentRange } from './semantics/ranges.ts';
+
+/** The parts that work ahead of requests, and learn from them. */
+export interface Listening {
+  readonly prefetcher: Prefetcher;
+  readonly refresher: Refresher;
+  readonly scheme: UsualScheme;
+}
+
+/** Passes the source of each reply on: to the demand, the access log, the metrics, and the work ahead. */
+export class Reports {
+  recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
+  readonly #context: EdgeContext;
+  readonly #ahead: Listening;
+  readonly #used = new WeakSet<Replica>();
+
+  constructor(context: EdgeContext, ahead: Listening) {
+    this.#context = context;
+    this.#ahead = ahead;
+  }
+
+  /** Reports a reply that has been delivered. */
+  delivered(exchange: OpenExchange, reply: Reply, sent: Sent): void {
+    const { client, at, startedAt } = exchange;
+    const { status, bytes, headAt } = sent;
+    this.served(client, exchange, at, startedAt, {
+      status,
+      bytes,
+      size: sizeOf(reply) ?? bytes,
+      source: reply.source,
+      content: reply.content?.(sent),
+      waitMs: headAt === undefined ? undefined : headAt - startedAt,
+    });
+  }
+
+  readonly served: OnServed = (client, requested, at, startedAt, served) => {
+    const { deps, options } = this.#context;
+    const { prefetcher, refresher, scheme } = this.#ahead;
+    const { request, resolved } = requested;
+    const { status, bytes, source, count } = served;
+    const { kind, stored } = source;
+    if (kind === 'none') return;
+    const durationMs = deps.clock.monotonic() - startedAt;
+    scheme.count(request.secure, count);
+    if (options.makesOwnRequests) prefetcher.served(client, requested, at, served);
+    const mirrored = stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfCopy(stored.replica);
+    const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
+    if (shareable && stored) refresher.watch(stored, at);
+    deps.observe({
+      key16: resolved.key16,
+      key: resolved.key,
+      site: resolved.site,
+      region: client.region,
+      clientPrefixHash: client.prefixHash,
+      bytes,
+      size: served.size,
+      status,
+      hit: kind,
+      mirrored,
+      askedOrigin:
+        kind === 'revalidated' || kind === 'pass' || (kind === 'miss' && source.isCollapsed === false),
+      at,
+      waitMs: served.waitMs ?? durationMs,
+      shareable,
+      query: resolved.hasQuery,
+      count,
+    });
+    const site = resolved.site.id;
+    this.recorder.finished({
+      head: request.head,
+      client,
+      site,
+      status,
+      bytes,
+      cache: kind,
+      durationMs,
+      mirrored,
+      count,
+    });
+  };
+
+  /** Reports a refused request. `sent` is absent if not even the error could be sent. */
+  refused({ client, error }: Refusal, head: HttpRequest, sent: Sent | undefined, startedAt?: number): void {
+    const { deps } = this.#context;
+    this.countRefusal(error.code);
+    if (error.code === 'INTERNAL') deps.log.error('request failed', { reason: error.stack ?? error.message });
+    if (!sent) return;
+    this.recorder.finished({
+      head,
+      client,
+      site: deps.site(hostName(hostOf(head).toLowerCase()))?.id,
+      status: sent.status,
+      bytes: sent.bytes,
+      cache: 'none',
+      durationMs: startedAt === undefined ? 0 : deps.clock.monotonic() - startedAt,
+      mirrored: false,
+    });
+  }
+
+  readonly countRefusal = (code: ErrorCode): void => {
+    if (code === 'HTTP_TOO_LARGE') this.#context.limits.head.reject();
+    if (code !== 'CANCELLED') this.#context.deps.metrics.count('edge_refused_total', { code });
+  };
+
+  #isFirstUseOfCopy(replica: Replica): boolean {
+    if (replica.source === 'client' || this.#used.has(replica)) return false;
+    this.#used.add(replica);
+    // A replica becomes a new object each time that it is read from disk.
+    return this.#context.deps.isUnusedCopy?.(replica.key16) ?? true;
+  }
+}
+
+/** Returns the size of the resource, as far as its demand is concerned. */
+function sizeOf({ file, body, fields }: Reply): number | undefined {
+  // Slices have their own demand, so that for the resource concerns only the head.
+  if (file) return STORED_HEAD_BYTES;
+  // With the size of a range, a large resource would look cheap to copy.
+  return body.size ?? parseContentRange(firstOf(fields, 'content-range'))?.size;
+}

@@ -1,0 +1,93 @@
+import type { Admission, Arrived, Refusal, Verdict } from './admission/admission.ts';
+import type { Admitted, Exchange } from './admission/exchange.ts';
+import type { Cache } from './cache/cache.ts';
+import type { Loan } from './cache/lender.ts';
+import { orElse, ownReply, type Reply, type Sent } from './cache/reply.ts';
+import { type Channel, type Delivery, sendPrepared, type Unsent } from './delivery/delivery.ts';
+import type { Exchanges, OpenExchange } from './exchanges.ts';
+import type { Misses } from './fills/misses.ts';
+import type { Slices } from './fills/slices.ts';
+import type { MemoryHits } from './memory-hits.ts';
+import type { ClientSocket } from './messages/messages.ts';
+import { PreparedResponse } from './messages/prepared-response.ts';
+import type { OriginProxy } from './proxy/proxy.ts';
+import type { Reports } from './reports.ts';
+
+// The story of a request, from top to bottom. First decide, then send: only `delivery` writes to the client.
+
+export interface Parts {
+  readonly admission: Admission;
+  readonly memory: MemoryHits;
+  readonly exchanges: Exchanges;
+  readonly proxy: OriginProxy;
+  readonly cache: Cache;
+  readonly misses: Misses;
+  readonly slices: Slices;
+  readonly delivery: Delivery;
+  readonly reports: Reports;
+}
+
+/** Phases 1 and 2 create no promise, and run in every thread. Connections write a prepared response themselves. */
+export function receive(
+  { admission, memory }: Pick<Parts, 'admission' | 'memory'>,
+  head: Arrived,
+  socket: ClientSocket,
+  onHit?: (admitted: Admitted) => void,
+): PreparedResponse | Verdict {
+  // 1. Admit: who asks, and for which resource?
+  const verdict = admission.admit(head, socket);
+  if (verdict.kind !== 'admitted') return verdict;
+  // 2. Answer from memory.
+  const hit = memory.hit(verdict);
+  if (hit) onHit?.(verdict);
+  return hit ?? verdict;
+}
+
+/** Serves a request from any kind of connection, in the main thread. */
+export function handle(parts: Parts, channel: Channel, onHit?: (admitted: Admitted) => void): void {
+  const { exchanges, delivery, reports } = parts;
+  const { message, response } = channel;
+  if (exchanges.mustWait(channel)) {
+    response.once('drain', () => handle(parts, channel, onHit));
+    return;
+  }
+  const received =
+    (message.received as Verdict | undefined) ?? receive(parts, message, message.socket, onHit);
+  const refuse = async (refusal: Refusal, loan?: Loan, startedAt?: number) =>
+    reports.refused(refusal, message, await delivery.refuse(refusal.error, channel, loan), startedAt);
+  if (received instanceof PreparedResponse) sendPrepared(received, response);
+  else if (received.kind === 'answered') void delivery.send(ownReply(received.response), channel);
+  else if (received.kind === 'refused') void refuse(received);
+  else {
+    // 3. Wait for the client's turn.
+    const run = () => exchanges.run(received, channel, (exchange) => serve(parts, exchange), refuse);
+    void reports.recorder.around(message, run);
+  }
+}
+
+async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
+  const { slices, delivery, reports } = parts;
+  let reply: Reply | undefined = await choose(parts, exchange);
+  for (;;) {
+    if (reply.file) reply = await slices.complete(exchange, reply);
+    // 6. Deliver. If the body fails before its first byte, the client can still get another reply.
+    const sent: Sent | Unsent = await delivery.send(reply, exchange, exchange);
+    if (!('failure' in sent)) {
+      reply.ended?.(sent);
+      // 7. Report.
+      return reports.delivered(exchange, reply, sent);
+    }
+    reply = await reply.fallback?.(sent.failure);
+    if (!reply) throw sent.failure;
+  }
+}
+
+async function choose({ proxy, cache, misses }: Parts, exchange: Exchange): Promise<Reply> {
+  if (exchange.bypass) return proxy.forward(exchange);
+  // 4. Look up.
+  const found = await cache.lookUp(exchange);
+  // 5. Fetch: now, in the background, or if the stored body turns out to be lost.
+  if (!found.reply) return misses.fetch(exchange, found);
+  if (found.stale) void misses.revalidate(exchange, found.stale);
+  return orElse(found.reply, () => misses.fetch(exchange, { why: found.why }));
+}
