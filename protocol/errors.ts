@@ -185,7 +185,15 @@ export const ERRORS = {
   ],
   ORIGIN_TLS: [
     'The certificate of the origin is not trusted, or its TLS handshake failed.',
-    'Give the origin a valid certificate for the host in its URL. For your own authority, set `NODE_EXTRA_CA_CERTS` to its PEM file.',
+    'Give the origin a valid certificate for the host in its URL. For another name or your own authority, set `originTls`.',
+  ],
+  ORIGIN_SECRET: [
+    'This PoP has no credentials that the origin accepts.',
+    'Write the secret of `originAuth` to its file in `secrets.directory`, and send SIGHUP. `presage status` names the file.',
+  ],
+  ORIGIN_REDIRECT: [
+    'The origin refers to a private address, or redirects more than five times.',
+    'To allow a private address, put the full name of its host in `follow`. Otherwise request the URL from the origin with `curl -vL`.',
   ],
   ORIGIN_BUSY: [
     'Too many requests wait for a connection to the origin.',

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import type { EdgeDependencies, EdgeOptions, PeerFill } from '../node/http/cache/context.ts';
 import type { ServedRequest } from '../node/http/cache/observation.ts';
 import { Edge } from '../node/http/edge.ts';
-import { createOrigin, type OriginOptions } from '../node/http/origins/origin.ts';
+import { createOrigin, type OriginDeps } from '../node/http/origins/client.ts';
+import type { OriginOptions } from '../node/http/origins/connections.ts';
 import { openBlobs } from '../node/storage/blobs/store.ts';
 import type { Site } from '../protocol/charter/charter.ts';
 import type { RegionId, SiteId } from '../protocol/ids.ts';
@@ -62,6 +63,7 @@ export interface EdgeSetting {
   readonly options?: Partial<EdgeOptions>;
   readonly deps?: Partial<EdgeDependencies>;
   readonly originOptions?: Partial<OriginOptions>;
+  readonly originDeps?: Partial<OriginDeps>;
   readonly blobs?: { readonly budgetBytes?: number; readonly memoryBytes?: number };
   readonly fill?: (under: { readonly index: MemoryIndex; readonly blobs: Blobs }) => PeerFill;
 }
@@ -96,7 +98,12 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
     cutOff: 'serve-stale',
     ...setting.site,
   };
-  const origin = createOrigin(setting.originOptions ?? {}, { clock: realClock, log: silentLog, metrics });
+  const origin = createOrigin(setting.originOptions ?? {}, {
+    clock: realClock,
+    log: silentLog,
+    metrics,
+    ...setting.originDeps,
+  });
   const edge = new Edge(
     { name: 'pop-1', maxObjectBytes, staleIfErrorSeconds: 3600, ...setting.options },
     {

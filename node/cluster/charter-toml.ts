@@ -79,7 +79,7 @@ const fromHex = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, '
 /**
  * Parses a charter. Throws `CHARTER_INVALID` with the invalid key and its value. Omitted secrets of sites and access keys
  * are derived from the operator's key and their ids, so they are the same in every version. `previous` is the charter
- * that this one replaces.
+ * that this one replaces. Files are relative to `directory`.
  */
 export function charterFromToml(
   text: string,
@@ -87,6 +87,7 @@ export function charterFromToml(
   genesis: Genesis,
   operator: KeyObject,
   previous?: Charter,
+  directory?: string,
 ): Charter {
   let raw: unknown;
   try {
@@ -94,7 +95,7 @@ export function charterFromToml(
   } catch (error) {
     throw new PresageError('CHARTER_INVALID', coded(error).message, {}, error);
   }
-  return charterFromTable(raw, cluster, genesis, operator, previous);
+  return charterFromTable(raw, cluster, genesis, operator, previous, directory);
 }
 
 /** Like `charterFromToml`, for TOML that is already parsed. */
@@ -104,6 +105,7 @@ export function charterFromTable(
   genesis: Genesis,
   operator: KeyObject,
   previous?: Charter,
+  directory?: string,
 ): Charter {
   const { epoch, horizon, regions, defaultRegion, countries, networks, hours, sites, ...unchanged } =
     readTable(schema, raw);
@@ -122,18 +124,20 @@ export function charterFromTable(
       peakBudget,
       offPeakBudget,
     })),
-    sites: sites.map(readSite).map(
-      ({ id, secret, accessKeys, ...rest }): Site => ({
-        ...rest,
-        id,
-        ...(rest.private && {
-          accessKeys: (accessKeys ?? [FIRST_ACCESS_KEY]).map((key) =>
-            accessKey(operator, genesis, { id, allow: rest.allow }, key, previous),
-          ),
+    sites: sites
+      .map((table, at) => readSite(table, at, directory))
+      .map(
+        ({ id, secret, accessKeys, ...rest }): Site => ({
+          ...rest,
+          id,
+          ...(rest.private && {
+            accessKeys: (accessKeys ?? [FIRST_ACCESS_KEY]).map((key) =>
+              accessKey(operator, genesis, { id, allow: rest.allow }, key, previous),
+            ),
+          }),
+          secret: secret ? fromHex(secret) : siteSecret(operator, genesis, id),
         }),
-        secret: secret ? fromHex(secret) : siteSecret(operator, genesis, id),
-      }),
-    ),
+      ),
   };
 }
 

@@ -39,6 +39,7 @@ import {
   writePrivate,
   writePrivateKey,
 } from './files.ts';
+import { secretWarnings } from './origin-toml.ts';
 
 /** Names of the files in an operator's directory. */
 export const OPERATOR_KEY = 'operator.key';
@@ -237,12 +238,19 @@ export interface CharterFile {
 export async function createCharter(
   operator: OperatorFiles,
   toml: string,
-  options: { readonly path?: string; readonly force?: boolean } = {},
+  options: { readonly path?: string; readonly directory?: string; readonly force?: boolean } = {},
 ): Promise<CharterFile> {
   const usual = join(operator.directory, CHARTER_FILE);
   const path = options.path ?? usual;
   const previous = await newestCharter(operator, [path, usual]);
-  const charter = charterFromToml(toml, operator.cluster.name, operator.genesis, operator.key, previous);
+  const charter = charterFromToml(
+    toml,
+    operator.cluster.name,
+    operator.genesis,
+    operator.key,
+    previous,
+    options.directory,
+  );
   const document = encodeCharter(charter, operator.genesis, operator.key);
   if (!options.force && (await exists(path))) {
     const there = await loadCharter(path, operator);
@@ -254,7 +262,7 @@ export async function createCharter(
     }
   }
   await writePrivate(path, toPem('CHARTER', document));
-  const warnings = accessWarnings(charter, previous);
+  const warnings = [...accessWarnings(charter, previous), ...secretWarnings(charter)];
   return { path, version: charter.version, features: featuresOf(charter), warnings };
 }
 

@@ -1,6 +1,7 @@
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
 import { type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
+import { OWN_HOST, origins } from '../../protocol/charter/origin-settings.ts';
 import {
   type Preset,
   RULES_LENGTH_MAX,
@@ -17,6 +18,7 @@ import {
   textLike,
 } from '../../protocol/charter/rule-settings.ts';
 import type { SiteId } from '../../protocol/ids.ts';
+import { checkRoutes, withAuthorities } from './origin-toml.ts';
 import { presetNames, presetText } from './presets.ts';
 import { invalid, readTable } from './toml-issues.ts';
 
@@ -56,7 +58,6 @@ const rule = ruleNamed(v.optional(ruleName));
 
 /** Keys of a site that a preset may have too, and that rules cannot. */
 const DEFAULTS = {
-  originHost: v.exactOptional(name('a host name')),
   normalise: v.optional(
     v.strictObject({
       dropParameters: v.optional(listOf(textLike(/^.{1,128}$/, 'a name of 1 to 128 characters')), []),
@@ -77,7 +78,15 @@ const FIELDS = {
   hosts: listOf(
     textLike(/^(\*|[a-z0-9._-]{1,253})$/, 'a host name in lower case without scheme and port, or "*"'),
   ),
-  origin: textLike(/^https?:\/\/[^\s/?#]+/, 'a URL that starts with http:// or https://'),
+  origin: v.lazy((raw) =>
+    Array.isArray(raw)
+      ? v.pipe(
+          origins,
+          v.transform(([first = '']) => first),
+        )
+      : textLike(/^https?:\/\/[^\s/?#]+/, 'a URL that starts with http:// or https://, or a list of them'),
+  ),
+  originHost: v.exactOptional(name('a host name')),
   ...DEFAULTS,
   originPrice: v.exactOptional(duration),
   secret: v.exactOptional(hex32),
@@ -101,23 +110,31 @@ const NO_PRESET: { preset?: Preset; defaults: Table } = { defaults: {} };
 
 /**
  * Reads a `[[sites]]` table, with the preset that it names. Throws `CHARTER_INVALID` with the site, the rule, the key
- * and its value. `position` counts from 0, and names a site without an id.
+ * and its value. `position` counts from 0, and names a site without an id. Files are relative to `directory`.
  */
-export function readSite(table: Table, position = 0): WrittenSite {
+export function readSite(table: Table, position = 0, directory = '.'): WrittenSite {
   const where = `site ${v.is(FIELDS.id, table.id) ? table.id : position + 1}`;
   readTable(siteTable, table, where);
   const chosen = table.preset === undefined ? undefined : readTable(presetChoice(), table, where).preset;
   const { preset, defaults } = chosen === undefined ? NO_PRESET : readPreset(chosen, presetText(chosen));
   const normalise = { ...(defaults.normalise as Table), ...(table.normalise as Table) };
-  const fields = readTable(v.object(FIELDS), { ...defaults, ...table, normalise }, where);
+  const { originHost, ...fields } = readTable(v.object(FIELDS), { ...defaults, ...table, normalise }, where);
   const onSite = SETTING_NAMES.filter((setting) => !(setting in FIELDS));
-  const rules = rulesIn(table, onSite, where);
-  return {
+  // Every release reads one origin and a fixed `originHost`. Anything else needs the order of the rules.
+  const isList = Array.isArray(table.origin) && table.origin.length > 1;
+  const isHostRuled = isList || preset !== undefined || originHost === OWN_HOST;
+  if (isList) onSite.push('origin');
+  if (isHostRuled) onSite.push('originHost');
+  const rules = rulesIn(table, onSite, where).map((own) => withAuthorities(own, directory, where));
+  const site = {
     ...fields,
     id: fields.id as SiteId,
+    ...(originHost !== undefined && !isHostRuled && { originHost }),
     ...(rules.length > 0 && { rules }),
     ...(preset && { preset }),
   };
+  checkRoutes(site, where);
+  return site;
 }
 
 /** Reads the file of a preset. `defaults` are its keys that rules cannot have. Throws `CHARTER_INVALID`. */

@@ -1,4 +1,5 @@
 import { createHash, generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { dirname } from 'node:path';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import { encodeCharter } from '../../protocol/charter/document.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
@@ -40,7 +41,7 @@ export function standaloneCharter(config: Config, key: KeyObject): Charter {
   const genesis = standaloneGenesis(key);
   try {
     const table = { ...values, version: 1, regions: [config.region], sites: siteTables(config, key) };
-    const charter = charterFromTable(table, CLUSTER, genesis, key);
+    const charter = charterFromTable(table, CLUSTER, genesis, key, undefined, file && dirname(file));
     // Only encoding checks names, sizes and conflicts between sites.
     encodeCharter(charter, genesis, key);
     return { ...charter, version: 0, epochMs: config.epoch.length };

@@ -339,6 +339,10 @@ export const KEYS = {
     'Certificate file (PEM) of purge.listen. Without it, those of http.tls are used.',
   ),
   'purge.tls.key': optional(KINDS.path, 'Private key of purge.tls.certificate (PEM).'),
+  'secrets.directory': optional(
+    KINDS.path,
+    'Directory with one file for each secret of `originAuth`. Default: $CREDENTIALS_DIRECTORY.',
+  ),
   'geo.database': optional(
     KINDS.path,
     'GeoIP country database (mmdb). Without it, only the networks of the charter determine the region of a client.',

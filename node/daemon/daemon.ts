@@ -15,7 +15,7 @@ import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import { type Config, type Endpoint, type Explained, isDefault } from '../config/config.ts';
-import { createOrigin } from '../http/origins/origin.ts';
+import type { OriginClient } from '../http/origins/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
 import { Monitor } from '../monitor/monitor.ts';
 import type { Parts as MonitorParts } from '../monitor/parts.ts';
@@ -44,13 +44,14 @@ import { sampleGauges } from './gauges.ts';
 import { openHttp } from './http.ts';
 import { startHttpThreads } from './http-threads.ts';
 import { explainListenError, isPortTaken } from './listen-error.ts';
+import { openOrigins } from './origins.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { findProblems, type Phase, whyNotReady } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 import { followSites } from './sites.ts';
 import { openSyslog } from './syslog.ts';
-import { openTelemetry, type Telemetry } from './telemetry.ts';
+import { openTelemetry } from './telemetry.ts';
 
 /** The addresses on which the daemon listens, with the ports that were actually bound. */
 interface Listeners {
@@ -117,7 +118,8 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   for (const warning of identity.membership?.warnings ?? []) log.warn(warning);
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
   const telemetry = await openTelemetry(config, identity, world, onClose);
-  const platform = await openPlatform(explained, identity, database, trainer, telemetry, world);
+  const origins = openOrigins(config, world, telemetry.tracer, onClose);
+  const platform = await openPlatform(explained, identity, database, trainer, origins.client, world);
   onClose('memory monitor', () => platform.memory.close());
   const pop = await startPop(config, identity, { ...world, tracer: telemetry.tracer }, platform, {
     onClose,
@@ -153,7 +155,11 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const health = () => ({
     ready: unready() === undefined,
     reason: unready(),
-    lacks: [...findProblems(parts, clock.now()), ...siteProblems()],
+    lacks: [
+      ...findProblems(parts, clock.now()),
+      ...siteProblems(),
+      ...origins.problems(pop.sites.all, identity.name),
+    ],
     startedAt,
     addresses,
   });
@@ -164,7 +170,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   onClose('rpc', () => rpc.close());
   addresses.rpc.push(rpc.socket, ...(rpc.url === undefined ? [] : [rpc.url]));
   pop.edge.recorder = telemetry.recorder;
-  sampleGauges(metrics, parts, telemetry);
+  sampleGauges(metrics, parts, origins.health);
   await openSyslog(config, parts, world, onClose);
   const purge = await openPurgeApi({ ...parts, ...world }, onClose);
   pop.edge.whyNotReady = unready;
@@ -202,26 +208,13 @@ async function openPlatform(
   identity: Identity,
   database: Database,
   trainer: NetworkTrainer,
-  { origins }: Telemetry,
+  origin: OriginClient,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
 ): Promise<Platform & { readonly memory: MemoryMonitor }> {
   const { config } = explained;
   return {
     database,
-    origin: origins.watch(
-      createOrigin(
-        {
-          responseTimeoutMs: config.http.originTimeout,
-          passTimeoutMs: config.http.passTimeout,
-          connectTimeoutMs: config.http.originConnectTimeout,
-          bodyTimeoutMs: config.http.idleTimeout,
-          keepAliveMs: config.http.originKeepAlive,
-          maxAgeMs: config.http.originMaxAge,
-          connections: config.http.originConnections,
-        },
-        { clock, log, metrics },
-      ),
-    ),
+    origin,
     countries: await countries(config),
     memory: new MemoryMonitor(config.memory.total, { clock, metrics }),
     openBlobs: openBlobFiles(config, identity, { log, metrics, random }),

@@ -4,13 +4,14 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import type { CopierStatus } from '../../actors/placement/copier.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
+import { routesOf } from '../../protocol/sites/origins.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
+import type { OriginHealth } from '../http/origins/health.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
 import type { EdgeTls } from '../tls/certificates.ts';
 import type { Pop } from './pop.ts';
-import type { Telemetry } from './telemetry.ts';
 
 /** Longest wait of a scrape for an actor, real ms. */
 const ASK_MS = 1_000;
@@ -23,7 +24,7 @@ interface Parts extends Pick<Pop, 'actors' | 'store' | 'operator' | 'network'> {
 }
 
 /** Defines the gauges that are read from the parts of a PoP at each scrape. */
-export function sampleGauges(metrics: MetricsRegistry, parts: Parts, { origins }: Telemetry): void {
+export function sampleGauges(metrics: MetricsRegistry, parts: Parts, origins: OriginHealth): void {
   const { config, identity, actors, store, operator, network } = parts;
   metrics.gauge('build_info', 1, { version: VERSION, node: process.versions.node });
   metrics.gauge('pop_info', 1, { name: identity.name, region: identity.region });
@@ -47,9 +48,9 @@ export function sampleGauges(metrics: MetricsRegistry, parts: Parts, { origins }
     return status.active;
   });
   metrics.sample('origin_down_since_timestamp_seconds', () =>
-    operator.charters.current().sites.map(({ id, origin }) => ({
-      labels: { site: id },
-      value: (origins.downSince(origin) ?? 0) / 1000,
+    operator.charters.current().sites.map((site) => ({
+      labels: { site: site.id },
+      value: (origins.downSince(routesOf(site)[0].origin) ?? 0) / 1000,
     })),
   );
   metrics.sample('forecast_error_ratio', async () => {

@@ -5,13 +5,11 @@ import type { Config } from '../config/config.ts';
 import type { RequestRecorder } from '../http/cache/observation.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { httpMetrics } from '../telemetry/http-metrics.ts';
-import { OriginWatch } from '../telemetry/origin-watch.ts';
 import type { OnClose } from './pop.ts';
 
 /** The receivers of a PoP's activity. Parts that are switched off are not even loaded. */
 export interface Telemetry {
   readonly tracer: Tracer;
-  readonly origins: OriginWatch;
   readonly recorder: RequestRecorder;
 }
 
@@ -31,7 +29,6 @@ export async function openTelemetry(
   const tracer = traces ?? NO_TRACER;
   return {
     tracer,
-    origins: new OriginWatch({ ...world, tracer }),
     recorder: {
       around: (head, serve) => (traces ? traces.around(head, serve) : serve()),
       finished(request) {

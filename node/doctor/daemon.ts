@@ -4,7 +4,7 @@ import { CANNOT_FOLLOW } from '../network/incompatibility.ts';
 import { VERSION } from '../platform/version.ts';
 import { rpcClient } from '../rpc/client.ts';
 import type { Result } from '../rpc/methods/methods.ts';
-import { type Finding, failure, ok, reasonOf, skipped, warning } from './finding.ts';
+import { type Finding, failure, findingOf, ok, reasonOf, skipped, warning } from './finding.ts';
 
 export interface DaemonReport extends Result<'peers'> {
   readonly status: Result<'status'>;
@@ -34,13 +34,7 @@ export function checkDaemon(
     ];
   }
   const { name, version, ready, lacks } = daemon.status;
-  const findings = lacks
-    .filter((lack) => !lack.includes(CANNOT_FOLLOW))
-    .map((lack) => {
-      const [, problem = lack, remedy = 'If this persists, read the log of the daemon.'] =
-        /^(.*): (.*)$/.exec(lack) ?? [];
-      return warning(problem, remedy);
-    });
+  const findings = lacks.filter((lack) => !lack.includes(CANNOT_FOLLOW)).map(findingOf);
   if (version !== VERSION)
     findings.push(warning(`version ${version} runs, but ${VERSION} is installed`, 'Restart the daemon.'));
   return [

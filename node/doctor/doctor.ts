@@ -11,7 +11,7 @@ import { checkDelegation } from './delegation.ts';
 import { checkCertificate, checkCharter, checkTls } from './documents.ts';
 import { checkDisk, checkPrivileges } from './files.ts';
 import { type Finding, failure, mapConcurrently, PROBE_MS, skipped, warning } from './finding.ts';
-import { probeOrigins } from './origins.ts';
+import { checkSecrets, probeOrigins } from './origins.ts';
 import { checkPeers } from './peers.ts';
 import { checkPorts } from './ports.ts';
 
@@ -58,7 +58,10 @@ export async function diagnose(
     charter: () => (membership && charter ? checkCharter(charter, membership.own, config, daemon) : []),
     peers: () => (certificate ? checkPeers(config, daemon) : []),
     disk: () => checkDisk(config, daemon?.status.storage.diskBytes),
-    origin: async () => (await origins).map(({ finding }) => finding),
+    origin: async () => [
+      ...(await origins).map(({ finding }) => finding),
+      ...(daemon ? [] : checkSecrets(charter?.sites ?? [], config)),
+    ],
     dns: () => checkZones(config, charter, { ...options, addresses }),
   };
   const results = Object.entries(checks).map(async ([check, run]) => {

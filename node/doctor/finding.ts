@@ -24,3 +24,10 @@ export function reasonOf(error: unknown): string {
 /** Runs up to 32 probes at a time, because a charter can have many sites. Keeps their order. */
 export const mapConcurrently = <T, R>(items: readonly T[], probe: (item: T) => Promise<R>): Promise<R[]> =>
   Readable.from(items).map(probe, { concurrency: 32 }).toArray();
+
+/** Converts a problem as `status` reports it, with its remedy after the last colon. */
+export function findingOf(lack: string): Finding {
+  const [, problem = lack, remedy = 'If this persists, read the log of the daemon.'] =
+    /^(.*): (.*)$/.exec(lack) ?? [];
+  return warning(problem, remedy);
+}

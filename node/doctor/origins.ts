@@ -3,7 +3,20 @@ import { request as http, type IncomingMessage } from 'node:http';
 import { request as https } from 'node:https';
 import { isIP } from 'node:net';
 import type { Site } from '../../protocol/charter/charter.ts';
-import { type Finding, failure, mapConcurrently, ok, PROBE_MS, reasonOf, warning } from './finding.ts';
+import { OWN_HOST } from '../../protocol/charter/origin-settings.ts';
+import { type Route, routesOf } from '../../protocol/sites/origins.ts';
+import type { Config } from '../config/config.ts';
+import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
+import {
+  type Finding,
+  failure,
+  findingOf,
+  mapConcurrently,
+  ok,
+  PROBE_MS,
+  reasonOf,
+  warning,
+} from './finding.ts';
 
 export interface OriginProbe {
   readonly finding: Finding;
@@ -11,15 +24,30 @@ export interface OriginProbe {
   readonly skewMs?: number;
 }
 
-type Target = Pick<Site, 'origin' | 'hosts' | 'originHost'>;
+interface Target extends Pick<Route, 'originTls'> {
+  readonly origin: string;
+  readonly host: string;
+}
 
-/** Requests the root of each origin once, with the host name of one of its sites. */
-export const probeOrigins = (sites: readonly Target[]): Promise<OriginProbe[]> =>
-  mapConcurrently([...new Map(sites.map((site) => [site.origin, site])).values()], probe);
+/** Requests the root of each origin once, with the host name of one of its sites, and without credentials. */
+export const probeOrigins = (sites: readonly Site[]): Promise<OriginProbe[]> =>
+  mapConcurrently([...new Map(sites.flatMap(targetsOf).map((one) => [one.origin, one])).values()], probe);
 
-async function probe({ origin, hosts, originHost }: Target): Promise<OriginProbe> {
+const targetsOf = (site: Site): Target[] =>
+  routesOf(site).flatMap((route) =>
+    route.origin.map((origin) => {
+      const named = route.originHost ?? site.hosts.find((name) => !name.includes('*')) ?? OWN_HOST;
+      return { ...route, origin, host: named === OWN_HOST ? new URL(origin).host : named };
+    }),
+  );
+
+/** Checks the files of the secrets. A daemon that runs reports them itself, and may have another directory. */
+export const checkSecrets = (sites: readonly Site[], config: Config): Finding[] =>
+  new Secrets(secretsDirectory(config)).problemsOf(sites.flatMap(routesOf)).map(findingOf);
+
+async function probe({ origin, host, originTls }: Target): Promise<OriginProbe> {
   const url = new URL(origin);
-  const host = originHost ?? hosts.find((name) => !name.includes('*')) ?? url.host;
+  const name = originTls?.name ?? url.hostname;
   const command = `\`curl -v -H 'Host: ${host}' ${origin}\``;
   const sentAt = Date.now();
   try {
@@ -27,7 +55,8 @@ async function probe({ origin, hosts, originHost }: Target): Promise<OriginProbe
       headers: { host },
       agent: false,
       // As in the daemon, the certificate must be valid for the URL, not for the Host header.
-      servername: isIP(url.hostname.replace(/[[\]]/g, '')) ? '' : url.hostname,
+      servername: isIP(name.replace(/[[\]]/g, '')) ? '' : name,
+      ca: originTls?.ca,
       signal: AbortSignal.timeout(PROBE_MS),
     });
     const [response] = (await once(request.end(), 'response')) as [IncomingMessage];

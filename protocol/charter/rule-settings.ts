@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { parseDuration } from '../durations.ts';
 import { HOP_BY_HOP } from '../wire/http-metadata.ts';
+import { followedHost, originAuth, originHost, origins, originTls } from './origin-settings.ts';
 
 /** A setting of rules. Its name is the key in the TOML file. */
 export interface Setting<T = unknown> {
@@ -19,6 +20,7 @@ export interface Setting<T = unknown> {
 /** Maximum number of entries in a list or table of a rule, and length of a text. */
 const ENTRIES_MAX = 256;
 const TEXT_MAX = 2048;
+const DAY_MS = 86_400_000;
 /** Statuses that a lifetime without a table covers. */
 const USUAL_STATUSES = [200, 203, 204, 301, 308];
 export const REDIRECTS: readonly number[] = [301, 302, 303, 307, 308];
@@ -157,6 +159,15 @@ export const SETTINGS = {
   rewrite: setting(rewrite),
   compress: setting(v.boolean()),
   clientAddress: setting(v.boolean()),
+  origin: setting<readonly string[]>(origins, { recipe: sorted }),
+  originHost: setting(originHost, { belongsTo: 'origin', recipe: (host) => host }),
+  originTls: setting(originTls, { belongsTo: 'origin', isTable: true }),
+  originTimeout: setting(
+    v.pipe(duration, v.minValue(1, 'expected more than 0'), v.maxValue(DAY_MS, 'expected at most "1d"')),
+    { belongsTo: 'origin' },
+  ),
+  originAuth: setting(originAuth, { belongsTo: 'origin', isTable: true, recipe: ({ kind }) => kind }),
+  follow: setting(listOf(followedHost), { recipe: sorted }),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -133,10 +133,11 @@ export const METRICS = {
   origin_responses_total: counter('Responses of origins, by class of the status code.', 'class'),
   origin_bytes_total: counter('Body bytes read from origins for clients, peers and copies.', 'site'),
   origin_down_since_timestamp_seconds: gauge(
-    'Unix time since which the origin of a site is unreachable; otherwise 0.',
+    'Unix time since which all origins of a site are unreachable; otherwise 0.',
     'site',
   ),
   origin_response_seconds: histogram('Time until an origin sent the header of its response or failed.'),
+  origin_failovers_total: counter('Requests that were sent to the next origin after a failure.', 'site'),
   origin_failures_total: counter('Origin requests without a response, by error code.', 'code'),
 
   storage_used_bytes: gauge('Disk space that counts toward storage.budget.'),

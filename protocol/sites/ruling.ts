@@ -190,7 +190,7 @@ function combine(matching: readonly CompiledRule[]): Ruling {
     bypassers: candidates(matching, 'bypass'),
     overruledBy,
     rewritten: undefined,
-    recipe: recipeOf(settings, overruledBy !== undefined),
+    recipe: recipeOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),
   };
 }
 
@@ -200,6 +200,14 @@ function candidates(matching: readonly CompiledRule[], setting: 'respond' | 'byp
   const certain = rules.findIndex(({ tests }) => tests.length === 0);
   const reachable = certain < 0 ? rules : rules.slice(0, certain + 1);
   return reachable.slice(0, reachable.findLastIndex(({ settings }) => settings[setting] !== false) + 1);
+}
+
+/** A site that moves to other servers keeps its stored responses. */
+function withoutSiteOrigin(settings: Settings, sources: readonly Source[]): Settings {
+  const isMoved = ({ setting, rule }: Source) =>
+    (setting === 'origin' || setting === 'originHost') && rule.name === SITE_RULE;
+  const moved: string[] = sources.filter(isMoved).map(({ setting }) => setting);
+  return Object.fromEntries(Object.entries(settings).filter(([name]) => !moved.includes(name)));
 }
 
 /** Stored replicas and signatures contain the result, so it must stay the same for the settings of a release. */

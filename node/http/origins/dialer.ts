@@ -1,8 +1,11 @@
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { connect, isIP, type Socket } from 'node:net';
-import { connect as connectTls } from 'node:tls';
+import { connect as connectTls, createSecureContext, getCACertificates, type SecureContext } from 'node:tls';
 import { PresageError } from '../../../protocol/errors.ts';
+import { isPublicAddress } from './addresses.ts';
+import type { Server } from './attempt.ts';
+import { dialError } from './failures.ts';
 
 /** Head start of an address over the next one, real ms (RFC 8305 §5). */
 const STAGGER_MS = 250;
@@ -12,19 +15,22 @@ const PROBE_MS = 30_000;
 /** Opens the connections to one origin, for requests, upgrades and gRPC alike. */
 export class OriginDialer {
   readonly url: URL;
+  readonly #server: Server;
   readonly #host: string;
   readonly #timeoutMs: number;
   /** The last TLS session of each protocol, which shortens the next handshake. */
   readonly #sessions = new Map<string, Buffer>();
+  #authorities: SecureContext | undefined;
 
   /** @param timeoutMs maximum time for DNS, TCP and TLS together, real ms */
-  constructor(url: URL, timeoutMs: number) {
-    this.url = url;
-    this.#host = url.hostname.replace(/^\[|\]$/g, '');
+  constructor(server: Server, timeoutMs: number) {
+    this.url = new URL(server.url);
+    this.#server = server;
+    this.#host = this.url.hostname.replace(/^\[|\]$/g, '');
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Throws `ORIGIN_TIMEOUT`, `ORIGIN_TLS`, or the error of a system call. */
+  /** Throws `ORIGIN_TIMEOUT`, `ORIGIN_TLS`, `ORIGIN_UNREACHABLE` or `ORIGIN_REDIRECT`. */
   async dial(protocol: 'http/1.1' | 'h2'): Promise<Socket> {
     const deadline = new AbortController();
     const late = setTimeout(() => {
@@ -32,15 +38,32 @@ export class OriginDialer {
     }, this.#timeoutMs);
     const isSecure = this.url.protocol === 'https:';
     try {
-      const socket = await race(this.#host, Number(this.url.port || (isSecure ? 443 : 80)), deadline.signal);
+      const socket = await race(
+        this.#addresses(),
+        Number(this.url.port || (isSecure ? 443 : 80)),
+        deadline.signal,
+      );
       return isSecure ? await this.#secure(socket, protocol, deadline.signal) : socket;
+    } catch (error) {
+      throw dialError(error);
     } finally {
       clearTimeout(late);
     }
   }
 
+  /** The connection uses the very addresses that were checked, so a second DNS response cannot lead elsewhere. */
+  async #addresses(): Promise<string[]> {
+    const addresses = await addressesOf(this.#host);
+    const allowed = this.#server.named === 'unlisted' ? addresses.filter(isPublicAddress) : addresses;
+    if (allowed.length > 0) return allowed;
+    const message = `the origin refers to ${this.url.hostname}, which has no public address: name it in \`follow\` to allow that`;
+    throw new PresageError('ORIGIN_REDIRECT', message, { proxyStatus: 'destination_ip_prohibited' });
+  }
+
   async #secure(plain: Socket, protocol: string, signal: AbortSignal): Promise<Socket> {
-    const host = this.#host;
+    const { tls: { name: host = this.#host, ca } = {}, named } = this.#server;
+    // The authorities of an origin replace those of the system. The hosts that it names may use either.
+    if (ca) this.#authorities ??= createSecureContext({ ca: named ? [ca, ...getCACertificates()] : ca });
     const session = this.#sessions.get(protocol);
     const socket = connectTls({
       socket: plain,
@@ -49,6 +72,7 @@ export class OriginDialer {
       ...(!isIP(host) && { servername: host.replace(/\.$/, '') }),
       ALPNProtocols: [protocol],
       ...(session && { session }),
+      ...(this.#authorities && { secureContext: this.#authorities }),
     });
     socket.on('session', (next) => this.#sessions.set(protocol, next)).on('error', ignore);
     try {
@@ -67,7 +91,7 @@ export class OriginDialer {
 }
 
 /** Returns the first connection to any address of a host. Node would give up on an address when it tries the next. */
-function race(host: string, port: number, signal: AbortSignal): Promise<Socket> {
+function race(lookedUp: Promise<string[]>, port: number, signal: AbortSignal): Promise<Socket> {
   const { promise, resolve, reject } = Promise.withResolvers<Socket>();
   const pending = new Set<Socket>();
   let untried: string[] = [];
@@ -102,7 +126,7 @@ function race(host: string, port: number, signal: AbortSignal): Promise<Socket> 
     stop();
     reject(signal.reason);
   });
-  addressesOf(host)
+  lookedUp
     .then((addresses) => {
       untried = addresses;
       tryNext();

@@ -3,6 +3,8 @@ import { type Fields, linesOf } from './fields.ts';
 
 /** Headers in which plugins for Varnish send surrogate keys, separated by spaces or commas. */
 const PLUGIN_HEADERS = ['xkey', 'cache-tags', 'purge-cache-tags', 'x-cache-tags', 'x-magento-tags'];
+/** All headers with surrogate keys. */
+export const SURROGATE_KEY_FIELDS: readonly string[] = ['surrogate-key', 'cache-tag', ...PLUGIN_HEADERS];
 
 /** Returns all keys by which a response can be purged, from Surrogate-Key, Cache-Tag and `PLUGIN_HEADERS`. */
 export function surrogateKeysOf(headers: Fields): string[] {

@@ -2,7 +2,7 @@ import { request } from 'undici';
 import { describe, expect, it } from 'vitest';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { Edge } from '../../../node/http/edge.ts';
-import { createOrigin } from '../../../node/http/origins/origin.ts';
+import { createOrigin } from '../../../node/http/origins/client.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { RegionId } from '../../../protocol/ids.ts';
 import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';

@@ -9,7 +9,7 @@ import { Puller } from '../../../actors/replication/puller.ts';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { Edge } from '../../../node/http/edge.ts';
 import { peerFill } from '../../../node/http/fills/peers.ts';
-import { createOrigin } from '../../../node/http/origins/origin.ts';
+import { createOrigin } from '../../../node/http/origins/client.ts';
 import { variantOf } from '../../../node/http/semantics/vary.ts';
 import { CATALOGUE_PROTOCOL, type CatalogueRow, SHARDS } from '../../../protocol/catalogue/messages.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';

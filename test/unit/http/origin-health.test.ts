@@ -1,16 +1,15 @@
 import { describe, expect, it } from 'vitest';
-import type { OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
+import { OriginHealth } from '../../../node/http/origins/health.ts';
+import type { OriginResponse } from '../../../node/http/origins/origin.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
-import { OriginWatch } from '../../../node/telemetry/origin-watch.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
-import { NO_TRACER as tracer } from '../../../protocol/ports/tracer.ts';
 import { silentLog } from '../../step-clock.ts';
 
 function setUp() {
   const lines: string[] = [];
   const note = (message: string) => void lines.push(message);
   const clock = { ...systemClock, monotonic: () => 0 };
-  const origins = new OriginWatch({ clock, tracer, log: { ...silentLog, info: note, error: note } });
+  const origins = new OriginHealth({ clock, log: { ...silentLog, info: note, error: note } });
   /** Sends a request that fails with `code`, or succeeds without one. */
   const send = (code?: ErrorCode, after?: Promise<unknown>, isGrpc = false) => {
     const fetch = async () => {
@@ -18,15 +17,12 @@ function setUp() {
       if (code) throw new PresageError(code);
       return { status: 200 } as OriginResponse;
     };
-    const client = origins.watch({ fetch, close: async () => undefined });
-    return client
-      .fetch({ site: { origin: 'http://a.example' }, isGrpc } as OriginRequest)
-      .catch(() => undefined);
+    return origins.watch('http://a.example', { isGrpc }, fetch).catch(() => undefined);
   };
   return { lines, send };
 }
 
-describe('OriginWatch', () => {
+describe('OriginHealth', () => {
   it('logs one outage for many failures', async () => {
     const { lines, send } = setUp();
     for (const code of ['ORIGIN_TIMEOUT', 'ORIGIN_UNREACHABLE', undefined, undefined] as const)

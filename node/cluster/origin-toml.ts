@@ -1,0 +1,67 @@
+import { X509Certificate } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { resolve } from 'node:path';
+import type { Charter, Site } from '../../protocol/charter/charter.ts';
+import { type Rule, SITE_RULE } from '../../protocol/charter/rule.ts';
+import { type Route, routesOf } from '../../protocol/sites/origins.ts';
+import { type RuledSite, rulesOf } from '../../protocol/sites/ruling.ts';
+import { invalid } from './toml-issues.ts';
+
+const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+
+const placeOf = (where: string, rule: string): string =>
+  rule === SITE_RULE ? where : `${where}, rule ${rule}`;
+
+/** Replaces the file in `originTls.ca` with its certificates. Throws `CHARTER_INVALID`. */
+export function withAuthorities(rule: Rule, directory: string, where: string): Rule {
+  const tls = rule.originTls as Route['originTls'];
+  if (tls?.ca === undefined) return rule;
+  try {
+    // Only the certificates are copied, because the file may also contain a private key.
+    const found = readFileSync(resolve(directory, tls.ca), 'utf8').match(CERTIFICATE) ?? [];
+    if (found.length === 0) throw new Error('it contains none');
+    return {
+      ...rule,
+      originTls: { ...tls, ca: found.map((pem) => new X509Certificate(pem).toString()).join('') },
+    };
+  } catch (error) {
+    const problem = `expected a file with certificates in PEM (${(error as Error).message})`;
+    throw invalid(placeOf(where, rule.name), `originTls.ca = ${JSON.stringify(tls.ca)}: ${problem}`);
+  }
+}
+
+/** Checks the origin settings that a site, its rules and its preset yield together. Throws `CHARTER_INVALID`. */
+export function checkRoutes(site: RuledSite & Pick<Site, 'origin'>, where: string): void {
+  for (const route of routesOf(site)) {
+    const problem = problemOf(route);
+    if (problem) throw invalid(placeOf(where, route.rule), problem);
+  }
+}
+
+function problemOf({ origin, originTls, originAuth }: Route): string | undefined {
+  if (originTls && !origin.some((url) => url.startsWith('https:')))
+    return 'originTls has no effect, because no `origin` starts with https://';
+  if (!originAuth) return undefined;
+  const { kind, name, region, secret } = originAuth;
+  if (kind === undefined) return 'originAuth.kind is missing: expected "s3", "registry" or "header"';
+  if (kind !== 'header' && name !== undefined)
+    return `originAuth.name is for the kind "header", not "${kind}"`;
+  if (kind !== 's3' && region !== undefined) return `originAuth.region is for the kind "s3", not "${kind}"`;
+  if (kind === 'header' && name === undefined)
+    return 'originAuth.name is missing: expected the name of the header';
+  if (kind === 'header' && secret === undefined)
+    return 'originAuth.secret is missing: expected the name of a file in `secrets.directory`';
+  return undefined;
+}
+
+/** Returns a warning for each site that lets any client read with a secret of the PoPs. */
+export const secretWarnings = ({ sites }: Charter): string[] =>
+  sites.flatMap((site) => {
+    const auth = routesOf(site).find(({ originAuth }) => originAuth?.secret && originAuth.kind !== 'header');
+    const isGuarded = site.private || rulesOf(site).some((rule) => rule.from);
+    if (!auth || isGuarded) return [];
+    return [
+      `site ${site.id}: every client can read whatever the secret "${auth.originAuth?.secret}" can. If that is not ` +
+        'intended, set `private = true`, or add a rule with `from`.',
+    ];
+  });

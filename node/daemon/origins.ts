@@ -1,0 +1,55 @@
+import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
+import type { Tracer } from '../../protocol/ports/tracer.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import { routesOf } from '../../protocol/sites/origins.ts';
+import type { Config } from '../config/config.ts';
+import { createOrigin } from '../http/origins/client.ts';
+import { OriginHealth } from '../http/origins/health.ts';
+import type { OriginClient } from '../http/origins/origin.ts';
+import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
+import type { OnClose } from './pop.ts';
+
+/** How long a skipped origin stays a problem without a further failure, real ms. A spare one gets no requests. */
+const REPORTED_MS = 5 * 60_000;
+
+/** The way to the origins, and what this PoP knows about them. */
+export interface Origins {
+  readonly client: OriginClient;
+  readonly health: OriginHealth;
+  /** Returns the problems of the PoP with this name, each with its remedy. */
+  problems(sites: readonly Site[], name: string): string[];
+}
+
+/** Opens the way to the origins. SIGHUP reloads their secrets. */
+export function openOrigins(config: Config, world: World, tracer: Tracer, onClose: OnClose): Origins {
+  const { http } = config;
+  const health = new OriginHealth(world);
+  const secrets = new Secrets(secretsDirectory(config));
+  const reload = () => secrets.reload();
+  process.on('SIGHUP', reload);
+  onClose('secrets', () => void process.off('SIGHUP', reload));
+  const options = {
+    responseTimeoutMs: http.originTimeout,
+    passTimeoutMs: http.passTimeout,
+    connectTimeoutMs: http.originConnectTimeout,
+    bodyTimeoutMs: http.idleTimeout,
+    keepAliveMs: http.originKeepAlive,
+    maxAgeMs: http.originMaxAge,
+    connections: http.originConnections,
+  };
+  const skipped = (origin: string): string[] => {
+    const { isSkipped, failure } = health.of(origin);
+    return isSkipped && failure && world.clock.now() - failure.at < REPORTED_MS
+      ? [`origin ${origin} is skipped (${failure.reason}): check it with \`presage doctor\``]
+      : [];
+  };
+  return {
+    client: createOrigin(options, { ...world, health, secrets, tracer }),
+    health,
+    problems(sites, name) {
+      const routes = sites.filter((site) => siteAllows(site, name)).flatMap(routesOf);
+      const lists = routes.flatMap(({ origin }) => (origin.length > 1 ? origin : []));
+      return [...secrets.problemsOf(routes), ...[...new Set(lists)].flatMap(skipped)];
+    },
+  };
+}

@@ -1,0 +1,67 @@
+import { type OriginTls, OWN_HOST } from '../../../protocol/charter/origin-settings.ts';
+import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import { rulingOf } from '../../../protocol/sites/ruling.ts';
+import type { OriginRequest, OriginResponse } from './origin.ts';
+
+/** A server to which this PoP connects. */
+export interface Server {
+  /** Scheme, host and port. */
+  readonly url: string;
+  readonly tls?: OriginTls | undefined;
+  /**
+   * Set for a server that an origin has named, in a redirect or a challenge. It may have a private address only if the
+   * operator has `listed` its name.
+   */
+  readonly named?: 'listed' | 'unlisted';
+}
+
+/** A request with the settings of its URL. */
+export interface Routed extends OriginRequest {
+  readonly settings: Settings;
+  /** URLs in order of preference. */
+  readonly origins: readonly string[];
+}
+
+/** A request as one server gets it. `host` is the value of Host, and `path` begins with `basePath`. */
+export interface Attempt extends Routed {
+  readonly server: Server;
+  /** The path in the URL of the origin, without a final slash. */
+  readonly basePath: string;
+  /** The host that the client has requested. */
+  readonly clientHost: string;
+}
+
+/** One duty on the way to the origin. Each wraps the next. */
+export type Send<R extends Routed = Attempt> = (request: R) => Promise<OriginResponse>;
+
+export function routed(request: OriginRequest): Routed {
+  const { site, host, path, settings = rulingOf(site, host, path).settings } = request;
+  return { ...request, settings, origins: settings.origin ?? [site.origin] };
+}
+
+/** Addresses a request to one of its origins. */
+export function attemptAt(origin: string, request: Routed): Attempt {
+  const url = new URL(origin);
+  const basePath = url.pathname.replace(/\/$/, '');
+  const { settings, site } = request;
+  const { originHost = (settings.origin ? undefined : site.originHost) ?? request.host, originTls } =
+    settings;
+  return {
+    ...request,
+    server: { url: url.origin, tls: originTls },
+    basePath,
+    path: basePath + request.path,
+    host: originHost === OWN_HOST ? url.host : originHost,
+    clientHost: request.host,
+  };
+}
+
+/** Whether a request may be sent again after it has reached a server. */
+export const isRepeatable = ({ method, body }: OriginRequest): boolean =>
+  (method === 'GET' || method === 'HEAD') && !body;
+
+/** Replaces all lines of a request header. */
+export const withField = (attempt: Attempt, name: string, value: string): Attempt => ({
+  ...attempt,
+  headers: [...attempt.headers.filter(([other]) => other !== name), [name, value]],
+});

@@ -1,0 +1,37 @@
+import { NO_TRACER, type Tracer } from '../../../protocol/ports/tracer.ts';
+import type { World } from '../../../protocol/ports/world.ts';
+import { routed } from './attempt.ts';
+import { type OriginOptions, ServerConnections } from './connections.ts';
+import { withCredentials } from './credentials.ts';
+import { Failover } from './failover.ts';
+import { OriginHealth } from './health.ts';
+import { withClientLocations } from './locations.ts';
+import type { OriginClient } from './origin.ts';
+import { Redirects } from './redirects.ts';
+import { resuming } from './resuming.ts';
+import { Secrets } from './secrets.ts';
+import { traced } from './traced.ts';
+
+export interface OriginDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
+  readonly health?: OriginHealth;
+  readonly secrets?: Secrets;
+  readonly tracer?: Tracer;
+}
+
+/** Builds the way to the origins. A request passes through its steps from the last to the first. */
+export function createOrigin(options: Partial<OriginOptions>, deps: OriginDeps): OriginClient {
+  const {
+    clock,
+    health = new OriginHealth(deps),
+    secrets = new Secrets(undefined),
+    tracer = NO_TRACER,
+  } = deps;
+  const connections = new ServerConnections(options, deps);
+  const signed = withCredentials(secrets, clock, traced(tracer, connections.fetch));
+  const followed = withClientLocations(new Redirects(clock, signed).fetch);
+  const fetch = resuming(new Failover(health, deps, followed).fetch);
+  return {
+    fetch: (request) => fetch(routed(request)),
+    close: () => connections.close(),
+  };
+}

@@ -1,0 +1,253 @@
+import type { Readable } from 'node:stream';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import { highest } from '../../../protocol/ports/limits.ts';
+import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
+import type { World } from '../../../protocol/ports/world.ts';
+import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
+import { endToEnd, forEachLine, trailingFields } from '../semantics/fields.ts';
+import { hasEvents } from '../semantics/media-types.ts';
+import type { Attempt, Send, Server } from './attempt.ts';
+import { OriginDialer } from './dialer.ts';
+import { originError } from './failures.ts';
+import { GrpcSessions } from './grpc-sessions.ts';
+import { type OriginRequest, type OriginResponse, OWN_NETWORK } from './origin.ts';
+import { type Lifetimes, OriginPools } from './pools.ts';
+import { requestUpgrade } from './upgrade.ts';
+
+/** Maximum number of servers with a connection pool. The oldest pool is closed first. */
+const POOLS_MAX = 256;
+
+type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
+
+export interface OriginOptions extends Lifetimes {
+  /** Maximum number of concurrent requests per origin, without tunnels, event streams and gRPC calls. */
+  readonly connections: number;
+  /** Maximum number of queued requests per origin. Further requests throw `ORIGIN_BUSY`. */
+  readonly queue: number;
+  /** Maximum time for DNS, TCP and TLS together, real ms. */
+  readonly connectTimeoutMs: number;
+  /** Maximum wait for a free connection, and again for the response head of a dispensable request, real ms. */
+  readonly responseTimeoutMs: number;
+  /** Maximum wait for the response head of any other request, real ms. */
+  readonly passTimeoutMs: number;
+  /** Maximum pause within a body, real ms. */
+  readonly bodyTimeoutMs: number;
+}
+
+const ORIGIN_DEFAULTS: OriginOptions = {
+  connections: 256,
+  queue: 4096,
+  connectTimeoutMs: 5_000,
+  responseTimeoutMs: 15_000,
+  passTimeoutMs: 60_000,
+  bodyTimeoutMs: 60_000,
+  keepAliveMs: 60_000,
+  maxAgeMs: 60_000,
+};
+
+interface OriginPool {
+  readonly dialer: OriginDialer;
+  readonly pool: OriginPools;
+  readonly grpc: GrpcSessions;
+  readonly queue: FairQueue;
+}
+
+/** Sends requests over persistent connections. The only retry is that of `OriginPools`. */
+export class ServerConnections {
+  readonly #options: OriginOptions;
+  readonly #deps: Deps;
+  readonly #pools = new BoundedMap<string, OriginPool>(POOLS_MAX);
+  readonly #limits: Readonly<Record<'connections' | 'queue' | 'wait', Limit>>;
+
+  constructor(given: Partial<OriginOptions>, deps: Deps) {
+    const options = { ...ORIGIN_DEFAULTS, ...given };
+    this.#options = options;
+    this.#deps = deps;
+    const busiest = (use: 'active' | 'waiting') => () =>
+      highest(this.#pools.values(), ({ queue }) => queue[use]);
+    this.#limits = {
+      connections: declareLimit(deps.metrics, 'origin.connections', {
+        max: options.connections,
+        used: busiest('active'),
+      }),
+      queue: declareLimit(deps.metrics, 'origin.queue', { max: options.queue, used: busiest('waiting') }),
+      wait: declareLimit(deps.metrics, 'origin.wait', { max: options.responseTimeoutMs }),
+    };
+  }
+
+  readonly fetch: Send = async (request) => {
+    const pool = this.#poolOf(request.server);
+    if (request.isGrpc) return this.#attempt(pool, request);
+    const { release } = await this.#claim(pool.queue, request);
+    try {
+      const response = await this.#send(pool, request);
+      const isEndless = hasEvents(response.headers);
+      abortIfSilent(response.body, this.#options.bodyTimeoutMs);
+      // Event streams have their own limit. Otherwise, a few hundred subscribers would block all misses.
+      if (isEndless || response.body.destroyed) release();
+      else response.body.once('close', release);
+      return response;
+    } catch (error) {
+      release();
+      throw error;
+    }
+  };
+
+  /** Waits for a connection. Throws `ORIGIN_BUSY` or `CANCELLED`. */
+  async #claim(queue: FairQueue, { network = OWN_NETWORK, signal, queued }: OriginRequest): Promise<Claim> {
+    if (signal?.aborted) throw new PresageError('CANCELLED');
+    const hasSlot = queue.hasSlotFor(network);
+    const { promise: granted, resolve, reject } = Promise.withResolvers<void>();
+    const claim = queue.claim(network, resolve);
+    if (!claim) throw busy(this.#limits.queue);
+    if (hasSlot) return claim;
+    const { connections, wait } = this.#limits;
+    connections.reject();
+    const queuedAt = this.#deps.clock.monotonic();
+    const cancelDeadline = this.#deps.clock.after(wait.max, () => reject(busy(wait)));
+    const leave = () => reject(new PresageError('CANCELLED'));
+    signal?.addEventListener('abort', leave);
+    try {
+      queued?.(claim);
+      await granted;
+      return claim;
+    } catch (error) {
+      claim.release();
+      throw error;
+    } finally {
+      wait.record(this.#deps.clock.monotonic() - queuedAt);
+      cancelDeadline();
+      signal?.removeEventListener('abort', leave);
+    }
+  }
+
+  async #send(pool: OriginPool, request: Attempt): Promise<OriginResponse> {
+    const started = this.#deps.clock.monotonic();
+    try {
+      return await this.#attempt(pool, request);
+    } finally {
+      const seconds = (this.#deps.clock.monotonic() - started) / 1000;
+      this.#deps.metrics.observe('origin_response_seconds', seconds);
+    }
+  }
+
+  async close(): Promise<void> {
+    const pools = [...this.#pools.values()];
+    this.#pools.clear();
+    for (const { grpc } of pools) grpc.destroy();
+    await Promise.all(pools.map(({ pool }) => pool.end('destroy')));
+  }
+
+  async #attempt(pool: OriginPool, request: Attempt): Promise<OriginResponse> {
+    const { clock, metrics } = this.#deps;
+    const { responseTimeoutMs, passTimeoutMs } = this.#options;
+    const requestedAt = clock.now();
+    const flat: string[] = ['host', request.host];
+    for (const [name, value] of request.headers) flat.push(name, value);
+    const call = {
+      method: request.method,
+      path: request.path,
+      headers: flat,
+      body: request.body ?? null,
+      signal: request.signal ?? null,
+      responseHeaders: 'raw' as const,
+      headersTimeout:
+        request.settings.originTimeout ?? (request.isDispensable ? responseTimeoutMs : passTimeoutMs),
+      // The dialer chooses the name for TLS. Without a constant here, undici would reconnect for each other Host.
+      servername: pool.dialer.url.hostname,
+      ...(request.interim && { onInfo: forwardInterim(request.interim) }),
+    };
+    try {
+      const response = request.upgrade
+        ? await requestUpgrade(pool.dialer, call, request.upgrade, call.headersTimeout)
+        : await (request.isGrpc ? pool.grpc : pool.pool).request(call);
+      // undici's types ignore `responseHeaders: 'raw'`.
+      const raw = response.headers as unknown as string[];
+      const { length, chunked } = framing(raw);
+      response.body.on('error', ignore);
+      // Without `pause`, the listener would start the flow before the caller reads.
+      response.body.pause().on('data', ({ length: bytes }: Buffer) => {
+        metrics.count('origin_bytes_total', { site: request.site.id }, bytes);
+      });
+      metrics.count('origin_responses_total', {
+        class: `${Math.floor(response.statusCode / 100)}xx`,
+      });
+      return {
+        status: response.statusCode,
+        headers: endToEnd(raw),
+        body: response.body,
+        ...('tunnel' in response && { tunnel: response.tunnel }),
+        trailers: () => trailingFields(response.trailers),
+        length,
+        framed: chunked || length !== undefined,
+        requestedAt,
+        receivedAt: clock.now(),
+      };
+    } catch (error) {
+      const failure = originError(error, request.signal?.aborted === true);
+      if (failure.code !== 'CANCELLED') {
+        metrics.count('origin_failures_total', { code: failure.code });
+        this.#deps.log.debug('origin request failed', {
+          origin: request.server.url,
+          reason: failure.message,
+        });
+      }
+      throw failure;
+    }
+  }
+
+  #poolOf(server: Server): OriginPool {
+    // A connection must not serve a request that would have checked its address or certificate differently.
+    const { url, tls, named } = server;
+    const key = tls || named ? [url, named, tls?.name, tls?.ca].join(' ') : url;
+    const known = this.#pools.get(key);
+    if (known) return known;
+    const dialer = new OriginDialer(server, this.#options.connectTimeoutMs);
+    const created: OriginPool = {
+      dialer,
+      pool: new OriginPools(dialer, this.#options, this.#deps.clock),
+      grpc: new GrpcSessions(dialer, this.#options),
+      queue: new FairQueue(this.#options.connections, this.#options.queue),
+    };
+    for (const [, { pool }] of this.#pools.set(key, created)) void pool.end('close').catch(ignore);
+    return created;
+  }
+}
+
+/** Destroys a body if its reader waits for `timeoutMs`. */
+function abortIfSilent(body: Readable, timeoutMs: number): void {
+  if (body.destroyed) return;
+  const timer = setTimeout(() => {
+    if (body.readableLength > 0) timer.refresh();
+    else
+      body.destroy(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_read_timeout' }));
+  }, timeoutMs).unref();
+  body.on('data', () => timer.refresh()).once('close', () => clearTimeout(timer));
+}
+
+/** Counts a rejection, and returns its error. */
+function busy(limit: Limit): PresageError {
+  limit.reject();
+  return new PresageError('ORIGIN_BUSY', undefined, { proxyStatus: 'connection_limit_reached' });
+}
+
+const ignore = (): void => undefined;
+
+/** Skips 100, which concerns only the origin connection, and 101, which would switch protocols. */
+const forwardInterim =
+  (interim: NonNullable<OriginRequest['interim']>) =>
+  (info: { statusCode: number; headers: unknown }): void => {
+    // undici's types ignore `responseHeaders: 'raw'`.
+    if (info.statusCode > 101) interim(info.statusCode, endToEnd(info.headers as string[]));
+  };
+
+function framing(raw: readonly string[]): { length: number | undefined; chunked: boolean } {
+  let length: number | undefined;
+  let chunked = false;
+  forEachLine(raw, (name, value) => {
+    if (name.length === 14 && name.toLowerCase() === 'content-length') length = Number(value);
+    else if (name.length === 17 && name.toLowerCase() === 'transfer-encoding') chunked = true;
+  });
+  return { length: Number.isSafeInteger(length) ? length : undefined, chunked };
+}

@@ -1,0 +1,51 @@
+import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
+
+/** Maps undici and system error codes to a Presage code and a Proxy-Status error type (RFC 9209 §2.3). */
+const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: string]>> = {
+  UND_ERR_HEADERS_TIMEOUT: ['ORIGIN_TIMEOUT', 'http_response_timeout'],
+  ERR_HTTP2_ERROR: ['ORIGIN_PROTOCOL', 'http_protocol_error'],
+  UND_ERR_HEADERS_OVERFLOW: ['ORIGIN_PROTOCOL', 'http_response_header_section_size'],
+  UND_ERR_RES_CONTENT_LENGTH_MISMATCH: ['ORIGIN_PROTOCOL', 'http_response_incomplete'],
+  UND_ERR_SOCKET: ['ORIGIN_UNREACHABLE', 'connection_terminated'],
+  ECONNRESET: ['ORIGIN_UNREACHABLE', 'connection_terminated'],
+  EPIPE: ['ORIGIN_UNREACHABLE', 'connection_terminated'],
+  ECONNREFUSED: ['ORIGIN_UNREACHABLE', 'connection_refused'],
+  ETIMEDOUT: ['ORIGIN_TIMEOUT', 'connection_timeout'],
+  ENOTFOUND: ['ORIGIN_UNREACHABLE', 'dns_error'],
+  EAI_AGAIN: ['ORIGIN_UNREACHABLE', 'dns_error'],
+  EHOSTUNREACH: ['ORIGIN_UNREACHABLE', 'destination_ip_unroutable'],
+  ENETUNREACH: ['ORIGIN_UNREACHABLE', 'destination_ip_unroutable'],
+};
+
+/** Statuses with which a server says that it cannot serve any request at present. */
+export const UNAVAILABLE: ReadonlySet<number> = new Set([502, 503, 504]);
+
+const unsent = new WeakSet<PresageError>();
+
+/** Converts the failure of an origin request. `data.proxyStatus` is the error type of RFC 9209. */
+export function originError(error: unknown, aborted: boolean): PresageError {
+  if (error instanceof PresageError) return error;
+  if (aborted) return new PresageError('CANCELLED', undefined, {}, error);
+  const raw = error as NodeJS.ErrnoException;
+  const cause = raw.code === undefined ? undefined : CAUSES[raw.code];
+  if (cause)
+    return new PresageError(cause[0], `${cause[1]}: ${raw.message}`, { proxyStatus: cause[1] }, error);
+  const parser = raw.name === 'HTTPParserError' || raw.code?.startsWith('HPE_') === true;
+  const proxyStatus = parser ? 'http_protocol_error' : 'destination_unavailable';
+  return new PresageError(
+    parser ? 'ORIGIN_PROTOCOL' : 'ORIGIN_UNREACHABLE',
+    `${proxyStatus}: ${raw.message ?? String(error)}`,
+    { proxyStatus },
+    error,
+  );
+}
+
+/** Converts the failure to open a connection. */
+export function dialError(error: unknown): PresageError {
+  const failure = originError(error, false);
+  unsent.add(failure);
+  return failure;
+}
+
+/** Whether no byte of the failed request has left this PoP. */
+export const wasUnsent = (error: PresageError): boolean => error.code === 'ORIGIN_BUSY' || unsent.has(error);

@@ -1,0 +1,171 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { coded, type PresageError } from '../../../protocol/errors.ts';
+import type { World } from '../../../protocol/ports/world.ts';
+import { FAILURES_MAX, SKIP_MS } from '../../../protocol/replication/breakers.ts';
+import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import { UNAVAILABLE } from './failures.ts';
+import type { OriginRequest, OriginResponse } from './origin.ts';
+
+const ORIGINS_MAX = 4_096;
+/** Limit on new outages of one origin, so that an origin that fails every other request cannot flood the log. */
+const OUTAGES = { perSecond: 1 / 60, burst: 5 };
+/** Silence after which a cancelled request counts as a timeout, real ms. Clients may leave before any timeout. */
+const SILENT_MS = 10_000;
+/** Weight of a new measurement, as in TCP (RFC 6298). */
+const GAIN = 1 / 8;
+const UNREACHABLE = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_TIMEOUT', 'ORIGIN_TLS']);
+
+/** What this PoP has seen of one origin. */
+export interface Health {
+  /** Whether requests prefer the other origins of their list. */
+  readonly isSkipped: boolean;
+  /** Whether the last failure was a timeout, so that another request would probably wait as well. */
+  readonly hangs: boolean;
+  /** The last failure since the last good response. `at` is Unix ms. */
+  readonly failure: { readonly reason: string; readonly at: number } | undefined;
+  /** Start of the current outage, Unix ms. An origin that responds with errors has none. */
+  readonly downSince: number | undefined;
+  /** Smoothed time until the head of a good response, real ms. */
+  readonly responseMs: number | undefined;
+}
+
+interface State {
+  responses: number;
+  goodResponses: number;
+  /** Consecutive failures. */
+  failures: number;
+  failure: Health['failure'];
+  hangs: boolean;
+  /** When the next request may try a skipped origin, monotonic ms. */
+  retryAt: number;
+  responseMs: number | undefined;
+  /** `since` is Unix ms. */
+  outage: { readonly since: number; failures: number } | undefined;
+  readonly budget: TokenBucket;
+  readonly onHang: Set<() => void>;
+}
+
+/** Judges origins by the requests of this PoP, and logs the start and the end of each outage. */
+export class OriginHealth {
+  readonly #deps: Pick<World, 'clock' | 'log'>;
+  readonly #origins = new BoundedMap<string, State>(ORIGINS_MAX);
+
+  constructor(deps: Pick<World, 'clock' | 'log'>) {
+    this.#deps = deps;
+  }
+
+  /** `origin` is a URL as the charter has it. */
+  of(origin: string): Health {
+    const { failures, hangs, failure, outage, responseMs } = this.#stateOf(origin);
+    return { isSkipped: failures >= FAILURES_MAX, hangs, failure, downSince: outage?.since, responseMs };
+  }
+
+  /** Returns since when all origins of a list are unreachable, Unix ms. */
+  downSince(origins: readonly string[]): number | undefined {
+    const starts = origins.flatMap((origin) => this.of(origin).downSince ?? []);
+    return starts.length === origins.length ? Math.max(...starts) : undefined;
+  }
+
+  /** Whether the caller may try a skipped origin. One request in `SKIP_MS` may. */
+  claimTrial(origin: string): boolean {
+    const state = this.#stateOf(origin);
+    const now = this.#deps.clock.monotonic();
+    if (now < state.retryAt) return false;
+    state.retryAt = now + SKIP_MS;
+    return true;
+  }
+
+  /** Calls `listener` when a timeout leaves an origin skipped. Returns a function that unsubscribes. */
+  onHang(origin: string, listener: () => void): () => void {
+    const { onHang } = this.#stateOf(origin);
+    onHang.add(listener);
+    return () => void onHang.delete(listener);
+  }
+
+  /** Records how a request ends. */
+  async watch(
+    origin: string,
+    { isGrpc }: Pick<OriginRequest, 'isGrpc'>,
+    send: () => Promise<OriginResponse>,
+  ): Promise<OriginResponse> {
+    const { clock } = this.#deps;
+    const state = this.#stateOf(origin);
+    const { responses, goodResponses } = state;
+    const startedAt = clock.monotonic();
+    // If other requests got a good response in the meantime, the fault lies with this one.
+    const failed = (reason: string, hangs: boolean) => {
+      if (state.goodResponses === goodResponses) this.#failed(state, reason, hangs);
+    };
+    try {
+      const response = await send();
+      this.#responded(origin, state);
+      if (UNAVAILABLE.has(response.status)) failed(`status ${response.status}`, response.status === 504);
+      else this.#succeeded(state, isGrpc ? undefined : clock.monotonic() - startedAt);
+      return response;
+    } catch (error) {
+      const failure = coded(error);
+      // Any client can send a gRPC call to a healthy origin that does not speak HTTP/2.
+      if (isGrpc && failure.data.proxyStatus !== 'connection_refused') throw error;
+      if (UNREACHABLE.has(failure.code)) {
+        failed(failure.code, failure.code === 'ORIGIN_TIMEOUT');
+        if (state.responses === responses) this.#unreachable(origin, state, failure);
+      } else if (failure.code === 'CANCELLED' && clock.monotonic() - startedAt >= SILENT_MS)
+        failed('ORIGIN_TIMEOUT', true);
+      throw error;
+    }
+  }
+
+  #succeeded(state: State, tookMs: number | undefined): void {
+    state.goodResponses += 1;
+    state.failures = 0;
+    state.failure = undefined;
+    state.hangs = false;
+    if (tookMs !== undefined) state.responseMs = GAIN * tookMs + (1 - GAIN) * (state.responseMs ?? tookMs);
+  }
+
+  #failed(state: State, reason: string, hangs: boolean): void {
+    const { clock } = this.#deps;
+    state.failures += 1;
+    state.failure = { reason, at: clock.now() };
+    state.hangs = hangs;
+    if (state.failures === FAILURES_MAX) state.retryAt = clock.monotonic() + SKIP_MS;
+    if (hangs && state.failures >= FAILURES_MAX) for (const listener of state.onHang) listener();
+  }
+
+  #responded(origin: string, state: State): void {
+    const { clock, log } = this.#deps;
+    state.responses += 1;
+    if (!state.outage) return;
+    const { since, failures } = state.outage;
+    state.outage = undefined;
+    log.info('origin recovered', { origin, downMs: clock.now() - since, failures });
+  }
+
+  #unreachable(origin: string, state: State, error: PresageError): void {
+    const { clock, log } = this.#deps;
+    if (state.outage) state.outage.failures += 1;
+    else if (state.budget.take(clock.monotonic())) {
+      state.outage = { since: clock.now(), failures: 1 };
+      log.error('origin unreachable', { origin, error });
+    }
+  }
+
+  #stateOf(origin: string): State {
+    const known = this.#origins.get(origin);
+    if (known) return known;
+    const state: State = {
+      responses: 0,
+      goodResponses: 0,
+      failures: 0,
+      failure: undefined,
+      hangs: false,
+      retryAt: 0,
+      responseMs: undefined,
+      outage: undefined,
+      budget: new TokenBucket(OUTAGES, 0),
+      onHang: new Set(),
+    };
+    this.#origins.set(origin, state);
+    return state;
+  }
+}

@@ -1,0 +1,180 @@
+import { hash } from 'node:crypto';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { escapeBytes, hostName } from '../../../protocol/sites/key.ts';
+import { actsInOwnName, followsTo } from '../../../protocol/sites/origins.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
+import { markPrivate, OTHER_CACHE_CONTROL, policyOf } from '../semantics/policy.ts';
+import { NARROWING } from '../semantics/request-fields.ts';
+import { SURROGATE_KEY_FIELDS } from '../semantics/surrogate-keys.ts';
+import { type Attempt, isRepeatable, type Send } from './attempt.ts';
+import { discard } from './bodies.ts';
+import type { OriginResponse } from './origin.ts';
+
+const REDIRECTS = new Set([301, 302, 303, 307, 308]);
+const HOPS_MAX = 5;
+/** How long the slices of a file are requested from the target of its redirect, real ms. */
+const REMEMBERED_MS = 60_000;
+const REMEMBERED_MAX = 1_024;
+/** The only request headers that another host gets, besides `NARROWING`. Any other may be a credential. */
+const ANONYMOUS = new Set(['accept', 'accept-encoding', 'user-agent', 'sec-purpose', 'via']);
+/** Response headers with which another host would speak for the whole site. */
+const OF_HOST = new Set([
+  'alt-svc',
+  'clear-site-data',
+  'set-cookie',
+  'strict-transport-security',
+  'www-authenticate',
+]);
+
+/** The end of a chain of redirects. */
+interface Target {
+  readonly url: URL;
+  /** The headers of the origin's own redirect. */
+  readonly redirect: Fields;
+}
+
+/** Follows the redirects of an origin to the hosts in `follow`. */
+export class Redirects {
+  readonly #clock: Clock;
+  readonly #send: Send;
+  /** `until` is monotonic ms. */
+  readonly #targets = new BoundedMap<string, Target & { readonly until: number }>(REMEMBERED_MAX);
+
+  constructor(clock: Clock, send: Send) {
+    this.#clock = clock;
+    this.#send = send;
+  }
+
+  /** Throws `ORIGIN_REDIRECT` for a chain that is too long, or that leads to a forbidden address. */
+  readonly fetch: Send = (attempt) =>
+    attempt.settings.follow?.length && isRepeatable(attempt) && !attempt.upgrade
+      ? this.#fetch(attempt)
+      : this.#send(attempt);
+
+  async #fetch(attempt: Attempt): Promise<OriginResponse> {
+    // Only a slice names its version. Any other request could get purged content from an old target.
+    const known = attempt.isSlice ? this.#targets.get(keyOf(attempt)) : undefined;
+    if (known && this.#clock.monotonic() < known.until && mayFollow(attempt, known.url)) {
+      const response = await this.#hop(attempt, known.url).catch(() => undefined);
+      if (response?.status === 206) return combined(attempt, known, response);
+      if (response) discard(response);
+    }
+    let response = await this.#send(attempt);
+    const redirect = response.headers;
+    let url = new URL(attempt.server.url + attempt.path);
+    for (let hops = 0; ; hops++) {
+      const next = targetOf(response, url);
+      if (!next || !mayFollow(attempt, next, url)) {
+        if (hops === 0) return response;
+        const until = this.#clock.monotonic() + REMEMBERED_MS;
+        if (response.status < 300) this.#targets.set(keyOf(attempt), { url, redirect, until });
+        return combined(attempt, { url, redirect }, next ? redirectingTo(next, response) : response);
+      }
+      discard(response);
+      if (hops === HOPS_MAX) throw new PresageError('ORIGIN_REDIRECT', `more than ${HOPS_MAX} redirects`);
+      response = await this.#hop(attempt, next, isOrigin(attempt, url));
+      url = next;
+    }
+  }
+
+  /** Only the origin itself can lead back to the origin with credentials. Another host could name any of its paths. */
+  #hop(attempt: Attempt, url: URL, isFromOrigin = false): Promise<OriginResponse> {
+    const path = url.pathname + url.search;
+    if (isFromOrigin && isOrigin(attempt, url)) return this.#send({ ...attempt, path });
+    return this.#send({ ...elsewhere(attempt, url), headers: anonymous(attempt) });
+  }
+}
+
+/** Addresses a request to a URL that the origin has named, without credentials and without headers. */
+export function elsewhere(attempt: Attempt, url: URL): Attempt {
+  const { site, method, clientHost, network, signal, queued, isDispensable, server, settings } = attempt;
+  const isListed = followsTo(settings.follow, url) === 'listed';
+  const ca = isListed ? server.tls?.ca : undefined;
+  return {
+    site,
+    method,
+    server: { url: url.origin, named: isListed ? 'listed' : 'unlisted', tls: ca ? { ca } : undefined },
+    host: url.host,
+    basePath: '',
+    path: url.pathname + url.search,
+    clientHost,
+    headers: [],
+    origins: [],
+    settings: settings.originTimeout ? { originTimeout: settings.originTimeout } : {},
+    ...(network && { network }),
+    ...(signal && { signal }),
+    ...(queued && { queued }),
+    ...(isDispensable && { isDispensable }),
+  };
+}
+
+/** Returns the URL to which a response redirects. */
+export function targetOf({ status, headers }: OriginResponse, base: URL | string): URL | undefined {
+  const location = REDIRECTS.has(status) ? firstOf(headers, 'location') : undefined;
+  return (location !== undefined && URL.parse(escapeBytes(location), base.toString())) || undefined;
+}
+
+function mayFollow(attempt: Attempt, next: URL, from = next): boolean {
+  const isSafe = next.protocol === 'https:' || (next.protocol === 'http:' && from.protocol === 'http:');
+  // A redirect to the site's own name is meant for the client, and would lead back to this PoP.
+  const isForClient = next.hostname === hostName(attempt.clientHost) && !isOrigin(attempt, next);
+  const isListed = followsTo(attempt.settings.follow, next) !== undefined;
+  return isSafe && isListed && !isForClient && !next.username && !next.password;
+}
+
+const isOrigin = ({ server, basePath }: Attempt, url: URL): boolean =>
+  url.origin === server.url && url.pathname.startsWith(`${basePath}/`);
+
+const anonymous = ({ headers, settings }: Attempt): Fields =>
+  headers.filter(
+    ([name]) => NARROWING.has(name) || (ANONYMOUS.has(name) && settings.requestHeaders?.[name] === undefined),
+  );
+
+/** A target serves only requests with the same credentials, which may be in any header. */
+function keyOf({ site, server, host, path, headers }: Attempt): string {
+  const own = headers.filter(([name]) => !NARROWING.has(name) && !ANONYMOUS.has(name));
+  return hash('sha256', JSON.stringify([site.id, server.url, host, path, own]));
+}
+
+/** The client would resolve a relative reference against its own URL. */
+const redirectingTo = (url: URL, response: OriginResponse): OriginResponse => ({
+  ...response,
+  headers: response.headers.map(([name, value]) => [name, name === 'location' ? url.href : value]),
+});
+
+/**
+ * Returns the response of the target as one for the client's URL. The redirect decides who may share it and for how
+ * long, if it says so: a public file does not show that every client would have been sent there.
+ */
+function combined(attempt: Attempt, { url, redirect }: Target, response: OriginResponse): OriginResponse {
+  const isPolicy = (name: string) => name === 'expires' || OTHER_CACHE_CONTROL.test(name);
+  const policy = redirect.filter(([name]) => isPolicy(name));
+  const own = response.headers.filter(
+    ([name]) =>
+      !(OF_HOST.has(name) && !isOrigin(attempt, url)) &&
+      !(policy.length > 0 && (isPolicy(name) || name === 'age')),
+  );
+  const carried = redirect.filter(
+    ([name]) => name === 'vary' || name === 'set-cookie' || SURROGATE_KEY_FIELDS.includes(name),
+  );
+  const headers = [...own, ...policy, ...carried];
+  const { directives } = policyOf(response.headers);
+  const isPersonal =
+    directives.has('no-store') ||
+    directives.unqualified('private') ||
+    (policy.length === 0 && isIdentified(attempt));
+  return { ...response, headers: isPersonal && !isRefused(headers) ? markPrivate(headers) : headers };
+}
+
+function isRefused(headers: Fields): boolean {
+  const { directives } = policyOf(headers);
+  return directives.has('no-store') || directives.unqualified('private');
+}
+
+/** Whether the origin may have chosen the target for this client alone. */
+function isIdentified({ headers, settings }: Attempt): boolean {
+  const has = (name: string) => firstOf(headers, name) !== undefined;
+  return (has('cookie') && !settings.key?.cookies) || (has('authorization') && !actsInOwnName(settings));
+}

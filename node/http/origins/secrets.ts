@@ -1,0 +1,98 @@
+import { readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import type { OriginAuth } from '../../../protocol/charter/origin-settings.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import type { Route } from '../../../protocol/sites/origins.ts';
+import type { Config } from '../../config/config.ts';
+
+const SECRET_BYTES_MAX = 16 * 1024;
+/** The content of a file for each kind of `originAuth`, and how messages describe it. */
+const FORMS = {
+  s3: [/^[!-9;-~]+:[!-9;-~]+(?::[!-~]+)?$/, 'ACCESS_KEY:SECRET_KEY'],
+  registry: [/^[^:\r\n]+:[^\r\n]+$/, 'USER:PASSWORD'],
+  header: [/^[!-~][ -~]*$/, 'the value of the header'],
+} as const;
+
+/** The name of a secret, and the form that its value must have. */
+type SecretName = Required<Pick<OriginAuth, 'kind' | 'secret'>>;
+
+/** systemd names the directory with the credentials of a service in this variable. */
+export const secretsDirectory = ({ secrets }: Config): string | undefined =>
+  secrets.directory ?? (process.env.CREDENTIALS_DIRECTORY || undefined);
+
+/** The credentials for origins, each in a file of one directory. No message contains a value. */
+export class Secrets {
+  readonly #directory: string | undefined;
+  /** Files that could not be read have no entry, so that they take effect as soon as they appear. */
+  readonly #values = new Map<string, string>();
+  /** Why an origin has last refused a secret. */
+  readonly #refusals = new Map<string, string>();
+
+  constructor(directory: string | undefined) {
+    this.#directory = directory;
+  }
+
+  /** Reads each file again before its next use. */
+  reload(): void {
+    this.#values.clear();
+    this.#refusals.clear();
+  }
+
+  /** Throws `ORIGIN_SECRET`. */
+  valueOf({ kind, secret }: SecretName): string {
+    const value = this.#values.get(secret) ?? this.#read(secret);
+    const [form, description] = FORMS[kind];
+    if (!form.test(value)) throw unusable(secret, `is malformed: write one line with ${description}`);
+    this.#values.set(secret, value);
+    return value;
+  }
+
+  /** Records that an origin has refused a secret, and returns the error. `reason` must not quote the response. */
+  refused(secret: string, reason: string): PresageError {
+    const message = `the origin refuses the secret "${secret}" (${reason}): correct its file, and send SIGHUP`;
+    this.#refusals.set(secret, message);
+    return new PresageError('ORIGIN_SECRET', message, { proxyStatus: 'proxy_configuration_error' });
+  }
+
+  accepted(secret: string): void {
+    this.#refusals.delete(secret);
+  }
+
+  /** Returns what is wrong with the secrets of these routes. Each text ends with a colon and the remedy. */
+  problemsOf(routes: readonly Route[]): string[] {
+    const problems = routes.flatMap(({ originAuth: { kind, secret } = {} }) =>
+      kind && secret ? (this.#problemOf({ kind, secret }) ?? []) : [],
+    );
+    return [...new Set(problems)];
+  }
+
+  #problemOf(name: SecretName): string | undefined {
+    try {
+      this.valueOf(name);
+      return this.#refusals.get(name.secret);
+    } catch (error) {
+      return (error as PresageError).message;
+    }
+  }
+
+  #read(secret: string): string {
+    if (this.#directory === undefined)
+      throw unusable(secret, 'is missing: set secrets.directory to the directory with its file');
+    const file = join(this.#directory, secret);
+    try {
+      const stats = statSync(file);
+      // Reading a pipe would block the whole daemon.
+      return stats.isFile() && stats.size <= SECRET_BYTES_MAX ? readFileSync(file, 'utf8').trim() : '';
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException;
+      throw code === 'ENOENT'
+        ? unusable(secret, `is missing: write it to ${file}`)
+        : unusable(secret, `cannot be read (${code}): let the daemon's user read ${file}`);
+    }
+  }
+}
+
+const unusable = (secret: string, why: string): PresageError =>
+  new PresageError('ORIGIN_SECRET', `the secret "${secret}" ${why}`, {
+    proxyStatus: 'proxy_configuration_error',
+  });

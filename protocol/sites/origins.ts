@@ -1,0 +1,60 @@
+import type { Site } from '../charter/charter.ts';
+import { SITE_RULE, settingsOf } from '../charter/rule.ts';
+import type { Settings } from '../charter/rule-settings.ts';
+import { holds, listed, matches, type Pattern, patternOf } from './patterns.ts';
+import { type RuledSite, rulesOf } from './ruling.ts';
+
+/** A list of origins, and how a PoP reaches them. */
+export interface Route extends Pick<Settings, 'originHost' | 'originTls' | 'originAuth'> {
+  /** Name of the rule with these settings. */
+  readonly rule: string;
+  readonly origin: readonly string[];
+}
+
+/** Returns the route of a site, followed by those of the rules that change it. */
+export function routesOf(site: RuledSite & Pick<Site, 'origin' | 'originHost'>): [Route, ...Route[]] {
+  const rules = rulesOf(site).map((rule) => ({ rule: rule.name, ...settingsOf(rule) }));
+  const isGeneral = ({ rule }: { rule: string }) => rule === SITE_RULE || rule === site.preset?.name;
+  const first: Route = { rule: SITE_RULE, origin: [site.origin] };
+  const { originHost } = site;
+  const general = rules
+    .filter(isGeneral)
+    .reduceRight(overlaid, { ...first, ...(originHost && { originHost }) });
+  const others = rules
+    .filter(
+      (rule) => !isGeneral(rule) && (rule.origin || rule.originHost || rule.originTls || rule.originAuth),
+    )
+    .map((rule) => overlaid(rule.origin ? first : general, rule));
+  return [{ ...general, rule: SITE_RULE }, ...others];
+}
+
+function overlaid(base: Route, over: Settings & { rule: string }): Route {
+  const { rule, origin = base.origin, originHost = base.originHost, originTls, originAuth } = over;
+  return {
+    rule,
+    origin,
+    ...(originHost && { originHost }),
+    ...((base.originTls || originTls) && { originTls: { ...base.originTls, ...originTls } }),
+    ...((base.originAuth || originAuth) && { originAuth: { ...base.originAuth, ...originAuth } }),
+  };
+}
+
+/** Whether the PoP reads from the origin in its own name, so that the client's Authorization means nothing. */
+export const actsInOwnName = ({ originAuth }: Settings): boolean =>
+  originAuth !== undefined && (originAuth.kind !== 'header' || originAuth.name === 'authorization');
+
+/**
+ * Tells how `follow` covers the host of a URL: `listed` by its full name, `matched` by a pattern, or not at all. An entry
+ * without a port covers all ports.
+ */
+export function followsTo(
+  follow: readonly string[] | undefined,
+  { hostname, port, protocol }: URL,
+): 'listed' | 'matched' | undefined {
+  const name = hostname.replace(/\.$/, '');
+  const names = [name, `${name}:${port || (protocol === 'https:' ? 443 : 80)}`];
+  const fits = (pattern: Pattern, forms: readonly string[]) => forms.some((form) => matches(pattern, form));
+  if (!follow || !holds(listed(follow, patternOf), [names], fits)) return undefined;
+  // A URL may have a star in its host, which must not pass for the entry that it spells.
+  return follow.some((entry) => !entry.includes('*') && names.includes(entry)) ? 'listed' : 'matched';
+}

@@ -1,0 +1,122 @@
+import { describe, expect, it } from 'vitest';
+import { edgeFor, replying, server } from './rig.ts';
+
+/** An origin that redirects to a storage server. */
+async function redirecting(toml: string, redirect: Record<string, string> = {}, host = '127.0.0.1') {
+  const fields = { 'cache-control': 'public, max-age=60', 'set-cookie': 'storage=1' };
+  const storage = await server(replying(200, fields, 'content'));
+  const location = `${storage.url.replace('127.0.0.1', host)}/blob?signature=1`;
+  const origin = await server(replying(307, { location, ...redirect }));
+  return {
+    storage,
+    origin,
+    location,
+    edge: await edgeFor(`origin = "${origin.url}"\n${toml}`, { key: 'sesame' }),
+  };
+}
+
+describe('follow', () => {
+  const LISTED = 'follow = ["127.0.0.1"]';
+
+  it("stores the target under the client's URL, without the cookie of the other host", async () => {
+    const { storage, origin, edge } = await redirecting(LISTED);
+    const responses = [await edge.get('/file'), await edge.get('/file')];
+    expect(responses.map(({ text, headers }) => [text, headers['set-cookie']])).toEqual([
+      ['content', undefined],
+      ['content', undefined],
+    ]);
+    expect(origin.seen).toHaveLength(1);
+    expect(storage.seen).toMatchObject([{ url: '/blob?signature=1', headers: { host: storage.host } }]);
+  });
+
+  it('gives another host no credentials, cookies or fixed headers', async () => {
+    const { storage, edge } = await redirecting(
+      `${LISTED}
+      originAuth = { kind = "header", name = "x-key", secret = "key" }
+      requestHeaders = { user-agent = "fixed", x-tenant = "7" }`,
+    );
+    await edge.get('/file', { authorization: 'Bearer a', cookie: 'a=1', 'x-api-key': 'a', accept: '*/*' });
+    const names = Object.keys(storage.seen[0]?.headers ?? {});
+    expect(names.toSorted()).toEqual(['accept', 'connection', 'host', 'via']);
+  });
+
+  it.each<[string, Record<string, string>, Record<string, string>]>([
+    ['Authorization', { authorization: 'Bearer a' }, {}],
+    ['a cookie', { cookie: 'session=a' }, {}],
+    ['a private redirect', {}, { 'cache-control': 'private' }],
+    ['a redirect that is stale at once', {}, { 'cache-control': 'max-age=0' }],
+  ])('does not share a public target that was reached with %s', async (_, headers, redirect) => {
+    const { origin, edge } = await redirecting(LISTED, redirect);
+    expect((await edge.get('/file', headers)).text).toBe('content');
+    origin.handler = replying(403);
+    expect((await edge.get('/file')).status).toBe(403);
+  });
+
+  it.each([
+    ['no list', '', 'GET'],
+    ['another host', 'follow = ["*.example.net"]', 'GET'],
+    ['another port', 'follow = ["127.0.0.1:1"]', 'GET'],
+    ['an exception', 'follow = ["*", "!127.*"]', 'GET'],
+    ['POST', LISTED, 'POST'],
+  ])('leaves the redirect to the client for %s', async (_, toml, method) => {
+    const { storage, location, edge } = await redirecting(toml);
+    expect(await edge.get('/file', {}, method)).toMatchObject({ status: 307, headers: { location } });
+    expect(storage.seen).toEqual([]);
+  });
+
+  it.each(['127.0.0.1', 'localhost', '2130706433', '[::ffff:127.0.0.1]'])(
+    'does not let a star lead to the private address of %s',
+    async (host) => {
+      const { storage, edge } = await redirecting('follow = ["*"]', {}, host);
+      const { status, headers } = await edge.get('/file');
+      expect([status, headers['proxy-status']]).toEqual([502, '"pop-1"; error=destination_ip_prohibited']);
+      expect(storage.seen).toEqual([]);
+    },
+  );
+
+  it('does not let another host lead back to a private origin', async () => {
+    const { storage, origin } = await redirecting('');
+    const edge = await edgeFor(`origin = "${origin.url}"\nfollow = ["${storage.host}", "*"]`);
+    storage.handler = replying(302, { location: `${origin.url}/admin` });
+    expect((await edge.get('/file')).status).toBe(502);
+    expect(origin.seen.map(({ url }) => url)).toEqual(['/file']);
+  });
+
+  it('follows five redirects of the origin to itself with its credentials, but not six', async () => {
+    const origin = await server(({ url = '' }, response) => {
+      const left = Number(url.slice(1));
+      response.writeHead(left > 0 ? 302 : 200, { location: `${left - 1}` }).end();
+    });
+    const auth = 'originAuth = { kind = "header", name = "x-key", secret = "key" }';
+    const edge = await edgeFor(`origin = "${origin.url}"\nfollow = ["*"]\n${auth}`, { key: 'sesame' });
+    expect((await edge.get('/5')).status).toBe(200);
+    expect(origin.seen.map(({ headers }) => headers['x-key'])).toEqual(Array(6).fill('sesame'));
+    expect((await edge.get('/6')).text).toContain('ORIGIN_REDIRECT');
+  });
+});
+
+describe('Location', () => {
+  it('never shows the address of the origin', async () => {
+    const origin = await server(({ headers }, response) => {
+      response.writeHead(302, { 'cache-control': 'no-store', location: String(headers['x-to']) }).end();
+    });
+    const { port } = new URL(origin.url);
+    const edge = await edgeFor(`origin = "${origin.url}/app"\noriginHost = "app.internal"`);
+    const plain = await edgeFor(`origin = "${origin.url}"`);
+    for (const [site, sent, expected = sent] of [
+      [edge, `${origin.url}/app/a?b=%7e#c`, 'http://www.test/a?b=%7e#c'],
+      [edge, 'http://app.internal/app/a', 'http://www.test/a'],
+      [edge, `//APP.internal:${port}/app`, 'http://www.test/'],
+      [edge, 'https://app.internal/app/a', 'https://www.test/a'],
+      [edge, '/app/a', '/a'],
+      [edge, '/app//other.example'],
+      [edge, '/application'],
+      [edge, 'a/b'],
+      [edge, 'http://other.example/app/a'],
+      [edge, 'http://127.0.0.1:1/app/a'],
+      [plain, `http://www.test:${port}/folder/`, 'http://www.test/folder/'],
+      [plain, 'https://www.test/a'],
+    ] as const)
+      expect((await site.get('/page', { 'x-to': sent })).headers.location).toBe(expected);
+  });
+});
