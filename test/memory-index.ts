@@ -45,6 +45,23 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     return this.#purges.slice(since).some(({ key16 }) => key16 === replica.key16) ? 'gone' : 'valid';
   }
 
+  /** Makes all replicas older, as if time had passed. */
+  age(ms: number): void {
+    for (const [key16, replicas] of this.replicas) {
+      const older = (replica: Replica): Replica => {
+        const aged = {
+          ...replica,
+          requestedAt: replica.requestedAt - ms,
+          receivedAt: replica.receivedAt - ms,
+        };
+        this.#standings.set(aged, this.validity(replica));
+        return aged;
+      };
+      this.replicas.set(key16, replicas.map(older));
+      this.#invalidated(key16);
+    }
+  }
+
   isTrusted(): boolean {
     return true;
   }

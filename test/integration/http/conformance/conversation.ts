@@ -1,20 +1,15 @@
 import type { IncomingHttpHeaders } from 'node:http';
-import { request } from 'undici';
 import { expect } from 'vitest';
 import type { EdgeOptions } from '../../../../node/http/cache/context.ts';
 import { key16Of, type ResourceKey } from '../../../../protocol/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../../edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from '../origin.ts';
-
-export type Fields = Readonly<Record<string, string | string[]>>;
+import type { Answer, Fields, Road, Traveller } from './roads.ts';
 
 /** A scripted origin response. `'cut'` closes the connection without a response. */
 export type Given = { readonly status?: number; readonly fields?: Fields; readonly body?: string } | 'cut';
 
-export interface Received {
-  readonly status: number;
-  readonly fields: IncomingHttpHeaders;
-  readonly text: string;
+export interface Received extends Answer {
   /** Headers of the resulting origin request, if there was one. */
   readonly forwarded: IncomingHttpHeaders | undefined;
 }
@@ -26,15 +21,22 @@ export class Conversation {
   readonly under: EdgeUnderTest;
   readonly #origin: OriginUnderTest;
   readonly #given: Map<string, Given[]>;
+  readonly #client: Traveller;
   #paths = 0;
 
-  private constructor(under: EdgeUnderTest, origin: OriginUnderTest, given: Map<string, Given[]>) {
+  private constructor(
+    under: EdgeUnderTest,
+    origin: OriginUnderTest,
+    given: Map<string, Given[]>,
+    road: Road,
+  ) {
+    this.#client = road.open(under);
     this.under = under;
     this.#origin = origin;
     this.#given = given;
   }
 
-  static async start(options: Partial<EdgeOptions> = {}): Promise<Conversation> {
+  static async start(road: Road, options: Partial<EdgeOptions> = {}): Promise<Conversation> {
     const given = new Map<string, Given[]>();
     const origin = await startOrigin((message, response) => {
       const answers = given.get(message.url ?? '') ?? [];
@@ -45,7 +47,12 @@ export class Conversation {
       response.writeHead(status, fields as Record<string, string>);
       response.end(status === 204 || status === 304 || message.method === 'HEAD' ? undefined : body);
     });
-    return new Conversation(await startEdge({ origin: origin.url, options }), origin, given);
+    return new Conversation(
+      await startEdge({ origin: origin.url, options, ...road.setting }),
+      origin,
+      given,
+      road,
+    );
   }
 
   /** Returns an unused path. */
@@ -62,10 +69,9 @@ export class Conversation {
   async ask(path: string, headers: Fields = {}, method: Method = 'GET'): Promise<Received> {
     const before = this.#origin.seen.length;
     const body = method === 'GET' || method === 'HEAD' || method === 'DELETE' ? null : 'sent';
-    const answer = await request(this.under.url + path, { method, headers: headers as never, body });
-    const text = await answer.body.text();
+    const answer = await this.#client.ask({ method, path, headers, body });
     const forwarded = this.#origin.seen.slice(before).find(({ url }) => url === path)?.headers;
-    return { status: answer.statusCode, fields: answer.headers, text, forwarded };
+    return { ...answer, forwarded };
   }
 
   held(path: string) {
@@ -73,7 +79,7 @@ export class Conversation {
     return this.under.index.get(key16Of(key, this.under.site.secret));
   }
 
-  /** Sends one request, waits until a storable response is stored, and advances the demand clock by `seconds`. */
+  /** Sends one request, waits until a storable response is stored, and lets it age by `seconds`. */
   async first(path: string, given: Given, seconds = 0, headers: Fields = {}): Promise<Received> {
     this.give(path, given);
     const received = await this.ask(path, headers);
@@ -84,10 +90,12 @@ export class Conversation {
   }
 
   later(seconds: number): void {
-    this.under.demand.push(seconds * 1000);
+    if (this.#client.later) this.#client.later(seconds * 1000);
+    else this.under.demand.push(seconds * 1000);
   }
 
   async close(): Promise<void> {
+    await this.#client.close();
     await this.under.close();
     await this.#origin.close();
   }
