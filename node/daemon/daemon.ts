@@ -47,7 +47,7 @@ import { explainListenError, isPortTaken } from './listen-error.ts';
 import { openOrigins } from './origins.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
-import { findProblems, type Phase, whyNotReady } from './readiness.ts';
+import { findProblems, type Phase, storingProblems, whyNotReady } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 import { followSites } from './sites.ts';
 import { openSyslog } from './syslog.ts';
@@ -159,6 +159,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
       ...findProblems(parts, clock.now()),
       ...siteProblems(),
       ...origins.problems(pop.sites.all, identity.name),
+      ...storingProblems(pop, clock.monotonic()),
     ],
     startedAt,
     addresses,

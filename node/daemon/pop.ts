@@ -1,4 +1,5 @@
 import { isIP } from 'node:net';
+import { isDeepStrictEqual } from 'node:util';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
 import { Fetchers } from '../../actors/replication/fetchers.ts';
 import { OfferValidator } from '../../actors/replication/offer-validator.ts';
@@ -10,6 +11,7 @@ import { type Actors, startActors } from '../../actors/supervision/actors.ts';
 import type { Copying, Planning, PopNetwork, PopParts, PopStorage } from '../../actors/supervision/parts.ts';
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
+import { WaitLedger } from '../../protocol/advice/ledger.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
@@ -105,6 +107,7 @@ export interface Pop {
   readonly capacity: Capacity;
   readonly observations: ObservationBuffer;
   readonly traffic: Traffic;
+  readonly waits: WaitLedger;
   readonly edge: Edge;
   readonly fronts: ClusterFronts;
   readonly puller: Puller;
@@ -167,7 +170,19 @@ export async function startPop(
   );
   const observations = new ObservationBuffer(metrics);
   const traffic = new Traffic(store.replicas.catalogue.worth, world.events);
-  const base = { operator, sites, geography, names, store, capacity, observations, traffic, ...connections };
+  const waits = new WaitLedger();
+  const base = {
+    operator,
+    sites,
+    geography,
+    names,
+    store,
+    capacity,
+    observations,
+    traffic,
+    waits,
+    ...connections,
+  };
   const puller = createPuller(config, identity, base, world);
   const fetchers = new Fetchers({
     self: identity.self,
@@ -326,6 +341,7 @@ function createEdge(
     | 'peers'
     | 'nameOf'
     | 'traffic'
+    | 'waits'
     | 'observations'
     | 'drains'
     | 'fronts'
@@ -370,9 +386,12 @@ function createEdge(
       isAvoided: (peer) => pop.drains.isAvoided(peer),
     }),
     observe: (served) => {
-      pop.traffic.count(served, clock.monotonic());
+      const now = clock.monotonic();
+      pop.traffic.count(served, now);
+      pop.waits.count(served.site.id, served.count ?? 1, now);
       pop.observations.merge(demandOfEdge(served, names));
     },
+    waits: pop.waits,
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
     isExpectedWithin: (key16, periodMs) =>
       index.catalogue.worth.isExpectedWithin(key16, periodMs, demand.now()),
@@ -486,10 +505,10 @@ function servePeers(
 
 /** Applies new charters, founders and revocations, and proposes the documents that the operator has signed. */
 function followOperator(
-  pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store'>,
+  pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits'>,
   { events, log }: World,
 ): void {
-  const { operator, actors, sites, geography, store } = pop;
+  const { operator, actors, sites, geography, store, waits } = pop;
   const { charters, founders } = operator;
   operator.proposeTo((operation) => void actors.agreement.tell({ type: 'operation', ...operation }));
   const enter = () => void actors.agreement.tell({ type: 'enter' });
@@ -500,7 +519,9 @@ function followOperator(
   let rekeyed = Promise.resolve();
   const apply = () => {
     const charter = charters.current();
+    const previous = sites.all;
     sites.replace(charter);
+    for (const site of previous) if (!isDeepStrictEqual(site, sites.ofId(site.id))) waits.forget(site.id);
     geography.replace(charter);
     updateTrust();
     void store.obey();

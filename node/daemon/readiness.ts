@@ -1,3 +1,5 @@
+import { whyLittleIsStored } from '../../protocol/advice/advice.ts';
+import { REASONS } from '../../protocol/advice/reasons.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
@@ -101,6 +103,19 @@ function* releaseProblems(pop: Checked): Iterable<string> {
     yield `${waits}, which ${lacking.map(name).join(', ')} cannot read: upgrade every such PoP, ${otherwise}`;
   if (unknown.length > 0)
     yield `${waits}, and the release of ${unknown.map(name).join(', ')} is unknown: start or revoke every such PoP, ${otherwise}`;
+}
+
+/** Names the sites for which this PoP stores little. The texts have no figures, so that PoPs share a row of the dashboard. */
+export function* storingProblems(
+  { sites, waits }: Pick<Pop, 'sites' | 'waits'>,
+  monotonic: number,
+): Iterable<string> {
+  for (const { id } of sites.all) {
+    const record = waits.read(id, monotonic);
+    const reason = record && whyLittleIsStored(record);
+    if (reason)
+      yield `most requests for the site ${id} wait for the origin, because ${REASONS[reason].why}: run \`presage advise\``;
+  }
 }
 
 function* frontProblems({ fronts: { own } }: Checked): Iterable<string> {

@@ -34,7 +34,8 @@ export function followSites(
       const { code, message } = coded(error);
       metrics.count('errors_total', { code });
       log.error('sites could not be reloaded; keeping the previous ones', { error });
-      const [reason] = message.split('\n');
+      // A colon separates a problem from its remedy.
+      const reason = message.replace(/\n.*/s, '').replaceAll(': ', ', ');
       problems = [`the configuration was refused (${reason}): correct it, and send SIGHUP again`];
     }
   };

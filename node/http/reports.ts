@@ -13,6 +13,7 @@ import type { OpenExchange } from './exchanges.ts';
 import { type HttpRequest, hostOf } from './messages/messages.ts';
 import { firstOf } from './semantics/fields.ts';
 import { parseContentRange } from './semantics/ranges.ts';
+import { withWaitRecorded } from './waits.ts';
 
 /** The parts that work ahead of requests, and learn from them. */
 export interface Listening {
@@ -31,6 +32,11 @@ export class Reports {
   constructor(context: EdgeContext, ahead: Listening) {
     this.#context = context;
     this.#ahead = ahead;
+  }
+
+  /** Returns the reply to deliver. Advice compares the bodies of some, which are gone after the delivery. */
+  watched(exchange: OpenExchange, reply: Reply): Reply {
+    return withWaitRecorded(this.#context, exchange, reply);
   }
 
   /** Reports a reply that has been delivered. */

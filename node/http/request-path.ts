@@ -70,6 +70,7 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   let reply: Reply | undefined = await choose(parts, exchange);
   for (;;) {
     if (reply.file) reply = await slices.complete(exchange, reply);
+    reply = reports.watched(exchange, reply);
     // 6. Deliver. If the body fails before its first byte, the client can still get another reply.
     const sent: Sent | Unsent = await delivery.send(reply, exchange, exchange);
     if (!('failure' in sent)) {

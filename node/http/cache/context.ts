@@ -1,3 +1,4 @@
+import type { WaitLedger } from '../../../protocol/advice/ledger.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
@@ -169,6 +170,8 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly observe: (observation: ServedRequest) => void;
   /** Receives the demand for each slice that a client begins to receive. */
   readonly observeSlice?: (demand: Demand) => void;
+  /** Records the requests that wait for the origin. */
+  readonly waits?: Pick<WaitLedger, 'open'>;
   /** Whether a request is expected within `periodMs` of demand time. If absent, nothing is refreshed before expiry. */
   readonly isExpectedWithin?: (key16: Key16, periodMs: number) => boolean;
   /** Whether a resource was copied, and no request for it has been counted yet. */

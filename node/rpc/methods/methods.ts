@@ -1,5 +1,6 @@
 import type * as v from 'valibot';
 import { accuracy } from './accuracy.ts';
+import { advise } from './advise.ts';
 import { announce } from './announce.ts';
 import { config } from './config.ts';
 import { dnsSet } from './dns-set.ts';
@@ -41,6 +42,7 @@ export const METHODS = {
   replicas,
   tag,
   explain,
+  advise,
   purge,
   purges,
   link,

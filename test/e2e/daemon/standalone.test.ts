@@ -90,6 +90,7 @@ describe('A standalone daemon', () => {
       purges: {},
       drain: { wait: false },
       undrain: {},
+      advise: {},
     };
     for (const name of Object.keys(params).filter(isMethodName)) {
       const result = v.safeParse(METHODS[name].result, await daemon.rpc(name, params[name]));

@@ -442,6 +442,31 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     unusedShare: null,
     forecasts: { aheadMs: 30_000, errors: [] },
   },
+  advise: {
+    sites: [
+      {
+        site: 'www',
+        periodMs: 90_000,
+        requests: 40,
+        waited: 30,
+        problem: 'no-lifetime',
+        groups: [
+          {
+            reason: 'no-lifetime',
+            path: HOSTILE,
+            requests: 30,
+            waitShare: 1,
+            byteShare: 1,
+            equal: 3,
+            changed: 0,
+          },
+        ],
+        proposals: [
+          { preset: null, toml: HOSTILE, notes: [HOSTILE], requests: 30, waitShare: 1, byteShare: 1 },
+        ],
+      },
+    ],
+  },
   history: { start: T, stepMs: 5_000, steps: [null] },
   spread: { resources: [] },
   ingest: { accepted: 1, refused: 0, reasons: [] },

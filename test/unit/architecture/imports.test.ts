@@ -13,6 +13,7 @@ const FOLDERS = [
   'protocol/charter',
   'protocol/joining',
   'protocol/sites',
+  'protocol/advice',
   'protocol/demand',
   'protocol/placement',
   'protocol/agreement',

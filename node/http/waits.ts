@@ -1,0 +1,100 @@
+import { createHash } from 'node:crypto';
+import { type Fingerprint, UNCHANGED } from '../../protocol/advice/evidence.ts';
+import type { Reason } from '../../protocol/advice/reasons.ts';
+import { rulingOfKey } from '../../protocol/sites/ruling.ts';
+import type { EdgeContext } from './cache/context.ts';
+import type { BodySource, Reply } from './cache/reply.ts';
+import { ruleOf } from './cache/stored-response.ts';
+import type { OpenExchange } from './exchanges.ts';
+import { firstOf } from './semantics/fields.ts';
+import { policyOf } from './semantics/policy.ts';
+import { termsOf } from './semantics/terms.ts';
+
+/** Maximum size of a body that is hashed for a comparison, bytes. */
+const HASHED_MAX = 8 * 1024 * 1024;
+
+/** Returns a reply that enters itself in the ledger of `presage advise`, if its client has waited for the origin. */
+export function withWaitRecorded(context: EdgeContext, exchange: OpenExchange, reply: Reply): Reply {
+  const { waits, clock } = context.deps;
+  const { status, fields, source, body } = reply;
+  if (!waits || source.why === undefined || source.kind === 'peer' || source.kind === 'none') return reply;
+  const { request, resolved, startedAt } = exchange;
+  const { compare, finish } = waits.open(
+    {
+      site: resolved.site.id,
+      key: resolved.key,
+      reason: reasonOf(context, exchange, reply),
+      status,
+      hasCookie: request.lines('cookie').length > 0,
+      isCollapsed: source.isCollapsed === true,
+      userAgent: request.lines('user-agent')[0] ?? '',
+      field: (name) => firstOf(fields, name),
+    },
+    clock.monotonic(),
+  );
+  const isConfirmed = source.kind === 'revalidated';
+  if (isConfirmed) compare?.(UNCHANGED);
+  return {
+    ...reply,
+    body: compare && !isConfirmed ? fingerprinted(body, compare) : body,
+    ended(sent) {
+      reply.ended?.(sent);
+      const isFetched = source.stored === undefined && !source.isCollapsed;
+      finish((sent.headAt ?? clock.monotonic()) - startedAt, isFetched ? sent.bytes : 0);
+    },
+  };
+}
+
+function reasonOf({ options, deps }: EdgeContext, exchange: OpenExchange, reply: Reply): Reason {
+  const { request, resolved } = exchange;
+  const { fields, source } = reply;
+  const { why, detail } = source;
+  if (reply.status >= 400 || source.kind === 'stale') return 'error';
+  if (why === 'method' || request.method === 'HEAD' || exchange.hasBody) return 'method';
+  if (request.hasAuthorization && !source.isReusable) return 'authorization';
+  if (why === 'bypass') return 'bypass';
+  if (why === 'request') return 'reload';
+  const usual = why === 'stale' ? 'expired' : 'first';
+  const hasCookie = request.lines('cookie').length > 0;
+  if (source.isReusable && !hasCookie) return usual;
+
+  // A range or a 304 has the terms of the whole response.
+  const status = reply.status === 206 || reply.status === 304 ? 200 : reply.status;
+  const rule = ruleOf(resolved.site, resolved.key, options.heuristic);
+  const { refusal, lifetimeMs, isExplicit, names } = termsOf(
+    { status, headers: fields },
+    rule,
+    deps.demand.now(),
+  );
+  const { settings, overruledBy } = rulingOfKey(resolved.site, resolved.key);
+  if (refusal === 'event-stream') return 'method';
+  if (refusal === 'no-store' || refusal === 'private') return 'no-store';
+  if (refusal === 'set-cookie') return 'set-cookie';
+  if (refusal !== undefined && refusal !== 'freshness') return 'unstorable';
+  // The operator wants such a response to be revalidated.
+  if (lifetimeMs === 0 && settings.lifetime?.[status] === 0) return usual;
+  if (lifetimeMs === 0)
+    return isExplicit || policyOf(fields).directives.has('no-cache') ? 'no-cache' : 'no-lifetime';
+  const dependsOnCookies = overruledBy !== undefined || names.includes('cookie');
+  if (hasCookie && dependsOnCookies && settings.key?.cookies === undefined) return 'cookie';
+  return detail === 'size' || detail === 'framing' ? 'unstorable' : usual;
+}
+
+/** Returns a body that reports its hash once a reader has got all of it. */
+function fingerprinted(body: BodySource, report: (content: Fingerprint) => void): BodySource {
+  if (body.size !== undefined && body.size > HASHED_MAX) return body;
+  return {
+    ...body,
+    async *read(start = 0, end) {
+      const hash = createHash('sha256');
+      let bytes = 0;
+      for await (const piece of body.read(start, end)) {
+        bytes += piece.length;
+        if (bytes <= HASHED_MAX) hash.update(piece);
+        yield piece;
+      }
+      const isWhole = body.size === undefined ? start === 0 && end === undefined : bytes === body.size;
+      if (isWhole && bytes <= HASHED_MAX) report(hash.digest('hex'));
+    },
+  };
+}
