@@ -1,0 +1,68 @@
+import { describe, expect, it } from 'vitest';
+import { presetNames } from '../../../node/cluster/presets.ts';
+import { readSite } from '../../../node/cluster/site-toml.ts';
+import { printDuration } from '../../../node/config/units.ts';
+import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
+import { rulingOf } from '../../../protocol/sites/ruling.ts';
+
+const siteWith = (preset: string) => readSite({ id: 'www', hosts: ['h'], origin: 'http://o', preset });
+
+/** Returns `bypass`, or the lifetime of a 200. */
+function treatmentOf(preset: string, target: string, cookie?: string): string {
+  const ruling = rulingOf(siteWith(preset), 'h', target);
+  const request = {
+    method: 'GET',
+    query: queryOf(target),
+    address: '',
+    raw: cookie ? ['Cookie', cookie] : [],
+  };
+  return actionOf(ruling, request)?.kind ?? printDuration(ruling.settings.lifetime![200]!);
+}
+
+describe('Presets', () => {
+  it.each([
+    ['wordpress', '/hello/', '10m'],
+    ['wordpress', '/?p=1', '10m'],
+    ['wordpress', '/?s=word', 'bypass'],
+    ['wordpress', '/hello/?unapproved=2&moderation-hash=a', 'bypass'],
+    ['wordpress', '/wp-login.php?action=confirmaction', 'bypass'],
+    ['wordpress', '/blog/wp-admin/', 'bypass'],
+    ['wordpress', '/index.php/wp-json/wp/v2/posts', 'bypass'],
+    ['wordpress', '/wp-content/plugins/a/download.php', 'bypass'],
+    ['wordpress', '/blog/wp-content/uploads/a.png', '1d'],
+    ['static', '/', '1m'],
+    ['static', '/about', '1m'],
+    ['static', '/v1.2/', '1m'],
+    ['static', '/feed.xml', '1m'],
+    ['static', '/assets/app.js?v=2', '1h'],
+    ['apt', '/debian/dists/stable/InRelease', '0ms'],
+    ['apt', '/debian/dists/stable/main/binary-amd64/by-hash/SHA256/ab', '30d'],
+    ['apt', '/pool/main/a/app_1_amd64.deb', '30d'],
+    ['npm', '/@scope%2fapp', '5m'],
+    ['npm', '/app?write=true', 'bypass'],
+    ['npm', '/-/v1/search?text=a.tgz', 'bypass'],
+    ['npm', '/@scope/app/-/app-1.0.0.tgz', '30d'],
+    ['hls', '/live/index.m3u8', '1s'],
+    ['hls', '/live/index0.ts', '5s'],
+    ['hls', '/film/index0.m4s', '1h'],
+    ['hls', '/film/1.key', 'bypass'],
+  ])('%s treats %s with %s', (preset, target, treatment) => {
+    expect(treatmentOf(preset, target)).toBe(treatment);
+  });
+
+  it.each([
+    ['wordpress_logged_in_ab', 'bypass'],
+    ['wp-postpass_ab', 'bypass'],
+    ['comment_author_email_ab', 'bypass'],
+    ['woocommerce_items_in_cart', 'bypass'],
+    ['wp_woocommerce_session_ab', 'bypass'],
+    ['wordpress_test_cookie', '10m'],
+  ])('wordpress treats a page for the cookie %s with %s, and shares files', (name, treatment) => {
+    expect(treatmentOf('wordpress', '/hello/', `_ga=1; ${name}=1`)).toBe(treatment);
+    expect(treatmentOf('wordpress', '/wp-includes/a.js', `${name}=1`)).toBe('1d');
+  });
+
+  it.each(presetNames())('%s is valid', (name) => {
+    expect(siteWith(name).preset?.rules.length).toBeGreaterThan(0);
+  });
+});
