@@ -293,10 +293,20 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
     )
     .requiredOption('--log <FILE...>', 'Access logs, oldest first')
     .addOption(new Option('--format <FORMAT>', 'Log format').choices(LOG_FORMATS).default('auto'))
-    .option('--pops <N|FILE>', 'Number of PoPs, or a file that describes them', '5')
+    .option('--pops <N|FILE>', 'Number of PoPs around the globe, or a JSON file with their distances', '5')
     .option('--storage <LIST>', 'Storage of each PoP: sizes, shares of all unique data, or all (2%,10%,all)')
     .option('--bandwidth <RATE>', 'Bandwidth of each PoP for copies in advance')
     .option('--origin-price <DURATION>', 'Client latency that you would accept to save the origin one MiB')
+    .addOption(
+      new Option('--shield <MODE>', "The site's shield setting (default: auto)").choices([
+        'auto',
+        'home',
+        'off',
+      ]),
+    )
+    .option('--lifetime <DURATION>', 'How long responses are fresh (default: they never expire)')
+    .option('--epoch <DURATION>', 'How often the PoPs share their demand (default: 30s)')
+    .option('--warm-up <DURATION>', 'Start of the log that fills the caches, but is not counted')
     .addOption(
       new Option('--region-by <RULE>', 'Rule that assigns clients to regions')
         .choices(['geoip', 'tld', 'hash'])

@@ -1,13 +1,17 @@
 import { writeFile } from 'node:fs/promises';
+import type { Site } from '../../protocol/charter/charter.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { canonicalTarget, VERBATIM } from '../../protocol/sites/key.ts';
 import { parseDuration, parseRate, parseSize } from '../config/units.ts';
+import type { LogEntry } from '../ingest/formats/entry.ts';
 import { type LogFormat, readLogFile } from '../ingest/log-reader.ts';
 import { addressBytes } from '../platform/address.ts';
 import { openGeoip } from '../platform/geoip.ts';
-import { bytes, type CommandIo, printable } from '../platform/terminal.ts';
+import { bytes, type CommandIo, printable, span } from '../platform/terminal.ts';
 import { comparePolicies } from '../simulation/comparison.ts';
-import { readLayout } from '../simulation/layout.ts';
+import { describeLayout, type Layout, readLayout } from '../simulation/layout.ts';
+import { isPartName } from '../simulation/parts.ts';
+import type { ReplayOptions } from '../simulation/replay.ts';
 import { htmlReport, textReport, verdict } from '../simulation/report.ts';
 import { retiredFields } from '../simulation/retired.ts';
 import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../simulation/trace.ts';
@@ -23,6 +27,11 @@ export interface SimulateOptions {
   readonly bandwidth?: string;
   /** Duration such as `1s`; see `Site.originPrice`. */
   readonly originPrice?: string;
+  readonly shield?: Site['shield'];
+  /** Durations: how long responses are fresh, the charter's epoch, and the start of the log that is not counted. */
+  readonly lifetime?: string;
+  readonly epoch?: string;
+  readonly warmUp?: string;
   readonly regionBy: 'geoip' | 'tld' | 'hash';
   readonly json?: boolean;
   /** File for the report as a web page. */
@@ -32,8 +41,6 @@ export interface SimulateOptions {
 /** Defaults of `--storage` and `--bandwidth`. */
 const STORAGE = '10GiB';
 const BANDWIDTH = '50MiB/s';
-/** Bytes per second of one transfer. */
-const FETCH_RATE = 10 << 20;
 /** Maximum number of requests. Each takes some 25 bytes of memory. */
 const REQUESTS_MAX = 100_000_000;
 /** Maximum number of malformed lines that are printed. */
@@ -46,27 +53,28 @@ const SHOWN_MAX = 10;
  */
 export async function simulate(options: SimulateOptions, io: CommandIo): Promise<number> {
   const layout = await readLayout(options.pops);
-  const bandwidth = setting('--bandwidth', options.bandwidth ?? BANDWIDTH, parseRate);
-  const originPrice = setting('--origin-price', options.originPrice ?? '0ms', parseDuration);
+  const settings = settingsOf(options);
   const labelOf = await labels(options.regionBy, io);
   const progress = progressLine(io);
   const { trace, malformed } = await readLogs(options, io, progress, (builder) =>
-    builder.finish(layout.names.length, labelOf),
+    builder.finish(layout.names.length, labelOf, layout.popOfCountry),
   );
+  const spanS = (trace.at.at(-1) ?? 0) - (trace.at[0] ?? 0);
+  if ((settings.warmUpS ?? 0) > spanS) {
+    const message = `--warm-up: ${options.warmUp}: the log covers only ${span(1000 * spanS)}`;
+    throw new PresageError('CONFIG_INVALID', message, { option: '--warm-up' });
+  }
   const unique = trace.sizes.reduce((sum, size) => sum + size, 0);
   const storages = (options.storage ?? STORAGE)
     .split(',')
     .map((text) => setting('--storage', text.trim(), (size) => storageOf(size, unique)));
-  const policies = await comparePolicies(
-    trace,
-    storages,
-    { ...layout, bandwidth, originPrice, fetchRate: FETCH_RATE },
-    (done) => progress(`${Math.floor(100 * done)} % replayed`),
+  const policies = await comparePolicies(trace, storages, { ...layout, ...settings }, (done) =>
+    progress(`${Math.floor(100 * done)} % replayed`),
   );
   progress('');
   const subject =
     `${trace.requests} requests for ${trace.sizes.length} resources of ${bytes(unique)} in total, ` +
-    `${layout.names.length} PoPs`;
+    `${layout.names.length} PoPs. ${describeLayout(layout)}`;
   if (options.html !== undefined) await writeHtml(options.html, htmlReport(subject, policies));
   if (options.json === true) {
     const { requests, pops, sizes } = trace;
@@ -80,6 +88,30 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   const lines = [...verdict(policies), '', subject, ...skipped, '', textReport(policies), ''];
   io.stdout.write(lines.join('\n'));
   return 0;
+}
+
+function settingsOf(options: SimulateOptions): Omit<ReplayOptions, keyof Layout | 'storage'> {
+  const { bandwidth = BANDWIDTH, originPrice = '0ms', shield, lifetime, epoch, warmUp = '0ms' } = options;
+  const seconds = (option: string, text: string) =>
+    setting(option, text, () => {
+      const ms = parseDuration(text);
+      if (ms < 1000) throw new Error(`${text}: expected at least 1s`);
+      return ms / 1000;
+    });
+  return {
+    bandwidth: setting('--bandwidth', bandwidth, parseRate),
+    originPrice: setting('--origin-price', originPrice, parseDuration),
+    warmUpS: setting('--warm-up', warmUp, parseDuration) / 1000,
+    ...(shield !== undefined && { shield }),
+    ...(lifetime !== undefined && { lifetimeS: seconds('--lifetime', lifetime) }),
+    ...(epoch !== undefined && { epochS: seconds('--epoch', epoch) }),
+  };
+}
+
+/** Returns the key of the file that embeds a part. It ignores the host in Referer, because many logs name none. */
+function referrerOf({ url, host, referer = '' }: LogEntry): string | undefined {
+  const [, path] = (isPartName(url) && /^https?:\/\/[^/]+(\/[^#]*)/.exec(referer)) || [];
+  return path === undefined ? undefined : host + path;
 }
 
 async function readLogs(
@@ -103,10 +135,12 @@ async function readLogs(
       malformed: (line: number, reason: string) => skip(`${file}:${line}`, reason),
     };
     for await (const batch of readLogFile(file, reading)) {
-      for (const { at, client, method, host, url, status, bytes: sent } of batch) {
+      for (const entry of batch) {
+        const { at, client, method, host, url, status, bytes: sent } = entry;
         if (method !== 'GET' || status !== 200 || sent === 0) continue;
         try {
-          builder.add({ at, client, key: canonicalTarget(host, url, VERBATIM).key, bytes: sent });
+          const { key } = canonicalTarget(host, url, VERBATIM);
+          builder.add({ at, client, key, bytes: sent, referrer: referrerOf(entry) });
         } catch (error) {
           if (!(error instanceof PresageError)) throw error;
           skip(`${file}: ${url}`, error.message);

@@ -21,6 +21,7 @@ const POLICIES: readonly string[] = [
   'presage',
   'threshold-push',
   'oracle',
+  'shielded-lru',
 ];
 
 /**
@@ -35,6 +36,7 @@ const JOBS: readonly (readonly string[])[] = [
   ['s3-fifo'],
   ['popularity-push'],
   ['cooperative'],
+  ['shielded-lru'],
   ['reactive-lru'],
 ];
 

@@ -1,4 +1,5 @@
 import { leastWorth } from '../../protocol/placement/least-worth.ts';
+import { fetchMs, sourceOfMiss } from '../../protocol/placement/miss-cost.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 import {
   type EvictionOrder,
@@ -13,23 +14,24 @@ import type { Trace } from './trace.ts';
 const createLru = (_pop: number, { trace }: Replay): EvictionOrder =>
   new LeastRecentlyUsed(trace.sizes.length);
 
-/** Caches that only react to requests. All but the first fetch a miss from the nearest PoP that stores the response. */
+/** Caches that only react to requests. Those that use peers choose the source of a miss as Presage does. */
 export const REACTIVE_POLICIES: readonly Policy[] = [
-  { name: 'reactive-lru', usesPeers: false, createOrder: createLru },
-  { name: 'cooperative', usesPeers: true, createOrder: createLru },
+  { name: 'reactive-lru', upstream: 'origin', createOrder: createLru },
+  { name: 'shielded-lru', upstream: 'shield', createOrder: createLru },
+  { name: 'cooperative', upstream: 'peers', createOrder: createLru },
   {
     name: 'gdsf',
-    usesPeers: true,
+    upstream: 'peers',
     createOrder: (pop, { trace }) => new GreedyDualSizeFrequency(trace.sizes, seededRandom(pop)),
   },
   {
     name: 's3-fifo',
-    usesPeers: true,
+    upstream: 'peers',
     createOrder: (_pop, { trace, options }) => new S3Fifo(trace.sizes, options.storage),
   },
   {
     name: 'w-tinylfu',
-    usesPeers: true,
+    upstream: 'peers',
     createOrder: (_pop, { trace, options }) => new WindowTinyLfu(trace.sizes, options.storage),
   },
 ];
@@ -45,7 +47,7 @@ const POPULAR_SHARE = 0.1;
  */
 export class PopularityPush implements Policy {
   readonly name = 'popularity-push';
-  readonly usesPeers = true;
+  readonly upstream = 'peers';
   readonly createOrder = createLru;
   readonly #requests = new Map<number, number>();
   #dayEnd = 0;
@@ -80,7 +82,7 @@ export interface Threshold {
 
 export class ThresholdPush implements Policy {
   readonly name = 'threshold-push';
-  readonly usesPeers = true;
+  readonly upstream = 'peers';
   readonly createOrder = createLru;
   readonly #threshold: Threshold;
   readonly #requests: Uint32Array;
@@ -161,7 +163,7 @@ const NEVER = 0xffff_ffff;
  */
 export class Oracle implements Policy {
   readonly name = 'oracle';
-  readonly usesPeers = true;
+  readonly upstream = 'peers';
   readonly #trace: Trace;
   /** For each request, the index of the next one for the same resource at the same PoP. */
   readonly #following: Uint32Array;
@@ -181,11 +183,15 @@ export class Oracle implements Policy {
   }
 
   createOrder(pop: number, replay: Replay): EvictionOrder {
-    const { trace, options } = replay;
+    const { trace } = replay;
     const random = seededRandom(pop);
     const valueOfStored = (resource: number) => {
       const size = trace.sizes[resource] ?? 1;
-      const savedMs = (replay.peerMs(pop, resource) ?? options.originMs) + (1000 * size) / options.fetchRate;
+      const { sources } = replay;
+      const savedMs = fetchMs(
+        sourceOfMiss(sources.nearestPeer(pop, resource), sources.origin(pop), size),
+        size,
+      );
       return savedMs / size / ((this.#next[resource * trace.pops + pop] ?? NEVER) - this.#index);
     };
     return {

@@ -1,36 +1,37 @@
 import { ClusterDemand } from '../../protocol/placement/cluster-demand.ts';
 import { leastWorth } from '../../protocol/placement/least-worth.ts';
-import { peerSource, type Source } from '../../protocol/placement/miss-cost.ts';
 import { weightsOf } from '../../protocol/placement/rate-weights.ts';
 import { Worth } from '../../protocol/placement/worth.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 import type { EvictionOrder } from './eviction-order.ts';
+import { partsOf } from './parts.ts';
+import { Refreshes } from './refreshes.ts';
 import type { Policy, Replay } from './replay.ts';
 
-/** Time between two exchanges of summaries, s. */
+/** Default time between two exchanges of summaries, s. */
 const EPOCH_S = 30;
+/** Time in which a browser finds the parts of a page that has arrived, ms. */
+const PARSE_MS = 20;
+/** Number of the only site. Parts are trusted by site, and 0 would mean none. */
+const SITE = 1;
 
 /** The policy of the daemon. All PoPs receive the same summaries, so the replayed ones share one `ClusterDemand`. */
 export class PresagePolicy implements Policy {
   readonly name = 'presage';
-  readonly usesPeers = true;
+  readonly upstream = 'peers';
   readonly pops: Worth[] = [];
   #cluster: ClusterDemand | undefined;
   /** Requests of this epoch at each PoP, by resource. */
   readonly #requests: Map<number, number>[] = [];
+  /** One for each PoP, if responses expire. */
+  readonly #refreshes: Refreshes[] = [];
+  #parts: ReadonlyMap<number, ReadonlySet<number>> | undefined;
   #epochEnd = 0;
 
   createOrder(pop: number, replay: Replay): EvictionOrder {
     const { trace, options } = replay;
     const capacity = trace.sizes.length;
     const random = seededRandom(pop + 1);
-    const origin: Source = {
-      kind: 'origin',
-      firstByteMs: options.originMs,
-      roundTripMs: 0,
-      byteMs: 1000 / options.fetchRate,
-      price: options.originPrice ?? 0,
-    };
     this.#cluster ??= new ClusterDemand(capacity);
     this.#cluster.pops = trace.pops;
     const worth = new Worth({
@@ -40,11 +41,8 @@ export class PresagePolicy implements Policy {
       surroundings: {
         isStored: (resource) => replay.has(pop, resource),
         sizeOf: (resource) => trace.sizes[resource] ?? 0,
-        nearestPeer: (resource) => {
-          const roundTripMs = replay.peerMs(pop, resource);
-          return roundTripMs === undefined ? undefined : peerSource(roundTripMs, origin.byteMs);
-        },
-        originOf: () => origin,
+        nearestPeer: (resource) => replay.sources.nearestPeer(pop, resource),
+        originOf: () => replay.sources.origin(pop),
         storage: options.storage,
         randomStored: () => {
           const stored = replay.stored(pop);
@@ -54,6 +52,7 @@ export class PresagePolicy implements Policy {
     });
     this.pops.push(worth);
     this.#requests.push(new Map());
+    if (options.lifetimeS) this.#refreshes.push(new Refreshes(pop, options.lifetimeS, capacity));
     const storedAt = new Float64Array(capacity);
     return {
       stored: (resource) => {
@@ -66,11 +65,17 @@ export class PresagePolicy implements Policy {
   }
 
   advance(now: number, replay: Replay): void {
+    for (const refreshes of this.#refreshes) refreshes.advance(replay);
     if (now < this.#epochEnd) return;
-    this.#epochEnd = now + EPOCH_S;
+    const { epochS = EPOCH_S } = replay.options;
+    this.#epochEnd = epochS * (1 + Math.floor(now / epochS));
     const changed = new Set<number>();
     this.#requests.forEach((requests, pop) => {
-      for (const resource of requests.keys()) changed.add(resource);
+      const others = this.#refreshes.filter((_, other) => other !== pop);
+      for (const [resource, count] of requests) {
+        changed.add(resource);
+        for (const refreshes of others) refreshes.add(resource, now, count);
+      }
       this.#cluster?.add(pop, [...requests], now);
       requests.clear();
     });
@@ -87,9 +92,12 @@ export class PresagePolicy implements Policy {
   }
 
   /** Counts the request first, so that the new response is not the one with the least worth. */
-  requested(index: number, { trace, now }: Replay): void {
+  requested(index: number, replay: Replay): void {
+    const { trace, now } = replay;
     const resource = trace.resource[index] ?? 0;
     const pop = trace.pop[index] ?? 0;
+    this.#prefetch(pop, trace.referrer?.[index] ?? -1, resource, replay);
+    this.#refreshes[pop]?.add(resource, now, 1);
     const requests = this.#requests[pop];
     requests?.set(resource, (requests.get(resource) ?? 0) + 1);
     this.pops[pop]?.count(resource, now);
@@ -101,6 +109,23 @@ export class PresagePolicy implements Policy {
     const pop = trace.pop[index] ?? 0;
     for (const order of this.pops[pop]?.visit(resource, trace.client[index] ?? 0, now) ?? []) {
       replay.copy(pop, order.resource);
+      this.pops[pop]?.copied(order, now);
+    }
+  }
+
+  /**
+   * Copies the parts of a page when the first of them is requested. The daemon starts as it sends the page, and is thus
+   * ahead of the browser by a round trip and the time of parsing.
+   */
+  #prefetch(pop: number, page: number, requested: number, replay: Replay): void {
+    const { trace, options, now } = replay;
+    this.#parts ??= partsOf(trace);
+    const parts = this.#parts.get(page);
+    if (!parts?.has(requested)) return;
+    for (const part of parts) {
+      const order = this.pops[pop]?.part(part, 'parts', SITE);
+      if (!order) continue;
+      replay.copy(pop, part, now - (options.clientMs + PARSE_MS) / 1000);
       this.pops[pop]?.copied(order, now);
     }
   }

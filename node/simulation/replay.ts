@@ -1,29 +1,23 @@
+import { fetchMs } from '../../protocol/placement/miss-cost.ts';
+import { Cache } from './cache.ts';
 import type { EvictionOrder } from './eviction-order.ts';
+import { type Need, Sources, type SourcesOptions, type Upstream } from './sources.ts';
 import type { Trace } from './trace.ts';
 
-/** Capacities and latencies of the replayed PoPs. */
-export interface ReplayOptions {
-  /** Storage of each PoP, bytes. */
-  readonly storage: number;
+/** Capacities, distances and settings of the replayed PoPs. */
+export interface ReplayOptions extends SourcesOptions {
   /** Bytes per second that a PoP may spend on copies. */
   readonly bandwidth: number;
-  /** Round trips between PoPs, ms. */
-  readonly distances: readonly (readonly number[])[];
-  /** Round trip from clients to their PoP, ms. */
-  readonly clientMs: number;
-  /** Time to the first byte of the origin, ms. */
-  readonly originMs: number;
-  /** See `Site.originPrice`. */
-  readonly originPrice?: number;
-  /** Bytes per second of one transfer from another PoP or from the origin. */
-  readonly fetchRate: number;
+  /** Time between two exchanges of summaries, s. Default: that of the charter. */
+  readonly epochS?: number;
+  /** Time at the start of the trace that is replayed, but not counted, s. */
+  readonly warmUpS?: number;
 }
 
 /** A caching policy. It learns of requests when they arrive, never before. */
 export interface Policy {
   readonly name: string;
-  /** Whether a miss is fetched from the nearest PoP that stores the response. Otherwise, it goes to the origin. */
-  readonly usesPeers: boolean;
+  readonly upstream: Upstream;
   /** Called once for each PoP, before the first request. */
   createOrder(pop: number, replay: Replay): EvictionOrder;
   /** Called before each request. */
@@ -36,6 +30,7 @@ export interface Policy {
 
 export interface PolicyOutcome {
   readonly policy: string;
+  /** Share of the requests that did not wait. One that waits for the fetch of another is no hit. */
   readonly hitRatio: number;
   readonly byteHitRatio: number;
   /** First requests for a resource at a PoP that were misses, and those for which a copy was stored. */
@@ -54,136 +49,114 @@ export interface PolicyOutcome {
   };
 }
 
+/** Counts since the end of the warm-up. */
+export class Totals {
+  requests = 0;
+  bytes = 0;
+  hits = 0;
+  hitBytes = 0;
+  coldMisses = 0;
+  coldMissesAvoided = 0;
+  /** Requests that waited while the origin was sending their resource to any PoP. */
+  waitedForOrigin = 0;
+  originRequests = 0;
+  originBytes = 0;
+  peerBytes = 0;
+  copiedBytes = 0;
+  usedBytes = 0;
+}
+
 /** A copy on its way to a PoP. */
 interface Transfer {
-  readonly pop: number;
+  readonly cache: Cache;
   readonly resource: number;
   readonly arrivesAt: number;
 }
 
-/** The cache of one PoP. */
-class PopStorage {
-  /** Stored resources in no particular order. */
-  readonly stored: number[] = [];
-  readonly order: EvictionOrder;
-  readonly copies = new Set<number>();
-  /** Time at which all ordered copies will have been sent, s. */
-  busyUntil = 0;
-  readonly #places: Int32Array;
-  readonly #sizes: Float64Array;
-  readonly #budget: number;
-  #bytes = 0;
-
-  constructor(sizes: Float64Array, budget: number, order: EvictionOrder) {
-    this.order = order;
-    this.#places = new Int32Array(sizes.length).fill(-1);
-    this.#sizes = sizes;
-    this.#budget = budget;
-  }
-
-  has(resource: number): boolean {
-    return this.#places[resource] !== -1;
-  }
-
-  store(resource: number): void {
-    const size = this.#sizes[resource] ?? 0;
-    if (size > this.#budget || this.has(resource)) return;
-    this.#places[resource] = this.stored.length;
-    this.stored.push(resource);
-    this.#bytes += size;
-    this.order.stored(resource, size);
-    while (this.#bytes > this.#budget) {
-      const victim = this.order.victim(this.stored);
-      if (victim === undefined) return;
-      this.#evict(victim);
-    }
-  }
-
-  #evict(resource: number): void {
-    const place = this.#places[resource] ?? 0;
-    const last = this.stored.pop() ?? resource;
-    if (last !== resource) {
-      this.stored[place] = last;
-      this.#places[last] = place;
-    }
-    this.#places[resource] = -1;
-    this.#bytes -= this.#sizes[resource] ?? 0;
-    this.order.evicted(resource);
-  }
-}
-
-/** Replays a trace under one policy. Each PoP has a cache of its own, and copies take time to arrive. */
+/** Replays a trace under one policy. Each PoP has a cache of its own, and every fetch takes time. */
 export class Replay {
   readonly trace: Trace;
   readonly options: ReplayOptions;
+  readonly sources: Sources;
   /** Time of the current request, s. */
   now = 0;
+  totals = new Totals();
   readonly #policy: Policy;
-  readonly #pops: readonly PopStorage[];
-  /** The peers of each PoP, nearest first. */
-  readonly #neighbors: readonly (readonly { readonly pop: number; readonly ms: number }[])[];
+  readonly #caches: readonly Cache[];
   /** Copies in flight, by descending arrival time. */
   readonly #transfers: Transfer[] = [];
-  readonly #inTransit: readonly Map<number, Transfer>[];
+  /** For each PoP, the time at which all ordered copies will have been sent, s. */
+  readonly #busyUntil: Float64Array;
+  /** For each PoP, the copies that no client has requested yet. */
+  readonly #unused: readonly Set<number>[];
   /** For each resource and PoP: 1 if the PoP has received a request for the resource. */
   readonly #requested: Uint8Array;
+  /** For each resource, the end of its last fetch from the origin, s. */
+  readonly #originBusyUntil: Float64Array;
   readonly #latencies: Float32Array;
-  readonly #sums = { hits: 0, hitBytes: 0, cold: 0, avoided: 0, origin: 0, peer: 0, copied: 0, used: 0 };
 
   constructor(trace: Trace, options: ReplayOptions, policy: Policy) {
-    const pops = Array.from({ length: trace.pops }, (_, pop) => pop);
+    const { pops, sizes } = trace;
     this.trace = trace;
     this.options = options;
     this.#policy = policy;
-    this.#neighbors = pops.map((pop) =>
-      pops
-        .filter((other) => other !== pop)
-        .map((other) => ({ pop: other, ms: options.distances[pop]?.[other] ?? options.originMs }))
-        .sort((a, b) => a.ms - b.ms),
-    );
-    this.#inTransit = pops.map(() => new Map());
-    this.#requested = new Uint8Array(trace.sizes.length * trace.pops);
+    this.#busyUntil = new Float64Array(pops);
+    this.#unused = Array.from({ length: pops }, () => new Set());
+    this.#requested = new Uint8Array(sizes.length * pops);
+    this.#originBusyUntil = new Float64Array(sizes.length);
     this.#latencies = new Float32Array(trace.requests);
-    this.#pops = pops.map(
-      (pop) => new PopStorage(trace.sizes, options.storage, policy.createOrder(pop, this)),
+    this.#caches = Array.from(
+      { length: pops },
+      (_, pop) => new Cache(sizes, options.storage, policy.createOrder(pop, this)),
     );
+    this.sources = new Sources(options, policy.upstream, sizes, this.#caches);
   }
 
-  /** Whether a PoP stores the resource or is receiving a copy of it. */
+  /** Whether a PoP stores the resource or is receiving it. */
   has(pop: number, resource: number): boolean {
-    return this.#pops[pop]?.has(resource) === true || this.#inTransit[pop]?.has(resource) === true;
+    const cache = this.#caches[pop]!;
+    return cache.has(resource) || cache.ordered.has(resource);
   }
 
   stored(pop: number): readonly number[] {
-    return this.#pops[pop]?.stored ?? [];
+    return this.#caches[pop]!.stored;
   }
 
-  /** Round trip to the nearest other PoP that stores the resource, ms; undefined if there is none. */
-  peerMs(pop: number, resource: number): number | undefined {
-    return this.#neighbors[pop]?.find((neighbor) => this.#pops[neighbor.pop]?.has(resource))?.ms;
-  }
-
-  /** Starts to copy a resource to a PoP, after the copies that this PoP ordered before. */
-  copy(pop: number, resource: number): void {
-    const storage = this.#pops[pop];
-    if (!storage || this.has(pop, resource)) return;
+  /**
+   * Starts to copy a resource to a PoP, after the copies that this PoP ordered before. With `neededSince`, the copy has
+   * begun at that time, and takes the way of a miss, because a client is about to request it.
+   */
+  copy(pop: number, resource: number, neededSince?: number): void {
+    if (this.has(pop, resource)) return;
+    const cache = this.#caches[pop]!;
     const size = this.trace.sizes[resource] ?? 0;
-    storage.busyUntil = Math.max(storage.busyUntil, this.now) + size / this.options.bandwidth;
-    const fetchS = this.#fetch(resource, this.peerMs(pop, resource)) / 1000;
-    const arrivesAt = Math.max(storage.busyUntil, this.now + fetchS);
-    const transfer = { pop, resource, arrivesAt };
-    this.#inTransit[pop]?.set(resource, transfer);
+    const at = neededSince ?? this.now;
+    const sentAt = Math.max(this.#busyUntil[pop] ?? 0, at) + size / this.options.bandwidth;
+    this.#busyUntil[pop] = sentAt;
+    this.#fetch({ pop, resource, size, at, isPatient: neededSince === undefined });
+    const arrivesAt = Math.max(sentAt, cache.readyAt(resource));
+    cache.expect(resource, arrivesAt, cache.expiresAt(resource));
+    cache.ordered.add(resource);
     const place = this.#transfers.findLastIndex((other) => other.arrivesAt >= arrivesAt);
-    this.#transfers.splice(place + 1, 0, transfer);
-    this.#sums.copied += size;
-    storage.copies.add(resource);
+    this.#transfers.splice(place + 1, 0, { cache, resource, arrivesAt });
+    this.totals.copiedBytes += size;
+    this.#unused[pop]?.add(resource);
+  }
+
+  /** Renews a stored response at the time `at`, without a waiting client, if it would expire before `until`. */
+  refresh(pop: number, resource: number, at: number, until: number): void {
+    const cache = this.#caches[pop]!;
+    if (!cache.has(resource) || cache.expiresAt(resource) > until) return;
+    cache.expect(resource, cache.readyAt(resource), at + (this.options.lifetimeS ?? 0));
   }
 
   run(progress: (share: number) => void = () => undefined): PolicyOutcome {
     const { requests, at } = this.trace;
     const step = Math.ceil(requests / 100);
+    const firstCounted = at.findIndex((time) => time >= (at[0] ?? 0) + (this.options.warmUpS ?? 0));
     for (let index = 0; index < requests; index += 1) {
       if (index % step === 0) progress(index / requests);
+      if (index === firstCounted) this.#startCounting();
       this.now = at[index] ?? 0;
       this.#receiveCopies();
       this.#policy.advance?.(this.now, this);
@@ -194,71 +167,93 @@ export class Replay {
     return this.#outcome();
   }
 
+  #startCounting(): void {
+    this.totals = new Totals();
+    for (const copies of this.#unused) copies.clear();
+  }
+
   #receiveCopies(): void {
     for (;;) {
       const next = this.#transfers.at(-1);
       if (!next || next.arrivesAt > this.now) return;
       this.#transfers.pop();
-      this.#inTransit[next.pop]?.delete(next.resource);
-      this.#pops[next.pop]?.store(next.resource);
+      next.cache.ordered.delete(next.resource);
+      next.cache.store(next.resource);
     }
   }
 
   #serve(index: number): void {
-    const resource = this.trace.resource[index] ?? 0;
-    const pop = this.trace.pop[index] ?? 0;
-    const size = this.trace.sizes[resource] ?? 0;
-    const storage = this.#pops[pop];
-    if (!storage) return;
-    const isHit = storage.has(resource);
-    const pair = resource * this.trace.pops + pop;
+    const { trace, totals } = this;
+    const resource = trace.resource[index] ?? 0;
+    const pop = trace.pop[index] ?? 0;
+    const size = trace.sizes[resource] ?? 0;
+    const isCopied = this.#unused[pop]?.delete(resource);
+    const waitMs = this.#obtain(pop, resource, size);
+    const isHit = waitMs === undefined;
+    const pair = resource * trace.pops + pop;
     if (this.#requested[pair] === 0) {
       this.#requested[pair] = 1;
-      if (isHit) this.#sums.avoided += 1;
-      else this.#sums.cold += 1;
+      if (isHit) totals.coldMissesAvoided += 1;
+      else totals.coldMisses += 1;
     }
-    if (storage.copies.delete(resource)) this.#sums.used += size;
-    let waitMs = 0;
+    if (isCopied) totals.usedBytes += size;
     if (isHit) {
-      this.#sums.hits += 1;
-      this.#sums.hitBytes += size;
-      storage.order.used(resource);
-    } else {
-      const transfer = this.#inTransit[pop]?.get(resource);
-      if (transfer) waitMs = (transfer.arrivesAt - this.now) * 1000;
-      else {
-        waitMs = this.#fetch(resource, this.#policy.usesPeers ? this.peerMs(pop, resource) : undefined);
-        storage.store(resource);
-      }
-    }
-    this.#latencies[index] = this.options.clientMs + waitMs;
+      totals.hits += 1;
+      totals.hitBytes += size;
+    } else if (this.now < (this.#originBusyUntil[resource] ?? 0)) totals.waitedForOrigin += 1;
+    this.#latencies[totals.requests] = this.options.clientMs + (waitMs ?? 0);
+    totals.requests += 1;
+    totals.bytes += size;
   }
 
-  /** Counts a transfer and returns its duration, ms. It comes from the origin if there is no `peerMs`. */
-  #fetch(resource: number, peerMs: number | undefined): number {
-    const size = this.trace.sizes[resource] ?? 0;
-    if (peerMs === undefined) this.#sums.origin += size;
-    else this.#sums.peer += size;
-    return (peerMs ?? this.options.originMs) + (1000 * size) / this.options.fetchRate;
+  /** Returns how long a client waits for the resource, ms, or undefined for a hit. */
+  #obtain(pop: number, resource: number, size: number): number | undefined {
+    const { now } = this;
+    const cache = this.#caches[pop]!;
+    const isStored = cache.has(resource);
+    if (isStored) cache.order.used(resource);
+    const leftMs = 1000 * (cache.readyAt(resource) - now);
+    // A client does not queue behind copies.
+    if (cache.ordered.has(resource))
+      return leftMs > 0 ? Math.min(leftMs, fetchMs(this.sources.origin(pop), size)) : undefined;
+    if (leftMs > 0) return leftMs;
+    if (isStored && now < cache.expiresAt(resource)) return undefined;
+    // A log does not tell when a file has changed, so every revalidation succeeds.
+    const ms = this.#fetch({ pop, resource, size: isStored ? 0 : size, at: now, isPatient: false });
+    cache.store(resource);
+    return ms;
+  }
+
+  /** Counts a transfer and returns its duration, ms. */
+  #fetch(need: Need): number {
+    const { pop, resource, size, at } = need;
+    const { ms, asksOrigin, isFromCache, expiresAt } = this.sources.fetch(need);
+    this.#caches[pop]!.expect(resource, at + ms / 1000, expiresAt);
+    if (isFromCache) this.totals.peerBytes += size;
+    if (asksOrigin) {
+      this.totals.originRequests += 1;
+      this.totals.originBytes += size;
+      this.#originBusyUntil[resource] = at + ms / 1000;
+    }
+    return ms;
   }
 
   #outcome(): PolicyOutcome {
-    const { requests, bytes } = this.trace;
-    const { hits, hitBytes, cold, avoided, origin, peer, copied, used } = this.#sums;
-    const sorted = this.#latencies.sort();
+    const { totals } = this;
+    const sorted = this.#latencies.subarray(0, totals.requests).sort();
     const quantile = (q: number) => Math.round(sorted[Math.floor(q * (sorted.length - 1))] ?? 0);
-    const mean = sorted.reduce((sum, ms) => sum + ms, 0) / Math.max(1, requests);
+    const mean = sorted.reduce((sum, ms) => sum + ms, 0) / Math.max(1, totals.requests);
     const ratio = (part: number, whole: number) => Math.round((10_000 * part) / Math.max(1, whole)) / 10_000;
     return {
       policy: this.#policy.name,
-      hitRatio: ratio(hits, requests),
-      byteHitRatio: ratio(hitBytes, bytes),
-      coldMisses: cold,
-      coldMissesAvoided: avoided,
-      originBytes: origin,
-      peerBytes: peer,
-      prefetchedBytes: copied,
-      wastedBytes: copied - used,
+      hitRatio: ratio(totals.hits, totals.requests),
+      byteHitRatio: ratio(totals.hitBytes, totals.bytes),
+      coldMisses: totals.coldMisses,
+      coldMissesAvoided: totals.coldMissesAvoided,
+      originBytes: totals.originBytes,
+      peerBytes: totals.peerBytes,
+      prefetchedBytes: totals.copiedBytes,
+      wastedBytes: totals.copiedBytes - totals.usedBytes,
       latencyMs: {
         mean: Math.round(mean * 10) / 10,
         p50: quantile(0.5),

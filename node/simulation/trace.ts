@@ -9,6 +9,8 @@ export interface LoggedRequest {
   /** `host/path?query`. */
   readonly key: string;
   readonly bytes: number;
+  /** Key of the page or style sheet that embeds the resource, if the log tells. */
+  readonly referrer?: string | undefined;
 }
 
 /** Requests in order of time, in columns that threads share. Resources and client networks are numbered. */
@@ -18,6 +20,8 @@ export interface Trace {
   readonly at: Float64Array;
   readonly client: Uint32Array;
   readonly resource: Uint32Array;
+  /** The resource that embeds the requested one, or -1. Missing if no request has one. */
+  readonly referrer?: Int32Array;
   /** PoP that receives the request. */
   readonly pop: Uint16Array;
   readonly pops: number;
@@ -52,8 +56,12 @@ class Numbering {
     return this.#numbers.keys();
   }
 
+  find(text: string): number | undefined {
+    return this.#numbers.get(text);
+  }
+
   numberOf(text: string): number {
-    const known = this.#numbers.get(text);
+    const known = this.find(text);
     if (known !== undefined) return known;
     const next = this.#numbers.size;
     this.#numbers.set(text, next);
@@ -68,6 +76,8 @@ export class TraceBuilder {
   #at = new Float64Array(1024);
   #client = new Uint32Array(1024);
   #resource = new Uint32Array(1024);
+  #referrer = new Int32Array(1024);
+  #hasReferrers = false;
   #sizes = new Float64Array(1024);
   #length = 0;
 
@@ -75,33 +85,38 @@ export class TraceBuilder {
     return this.#length;
   }
 
-  add({ at, client, key, bytes }: LoggedRequest): void {
+  add({ at, client, key, bytes, referrer }: LoggedRequest): void {
     const index = this.#length;
     if (index === this.#at.length) {
       this.#at = grown(this.#at, new Float64Array(2 * index));
       this.#client = grown(this.#client, new Uint32Array(2 * index));
       this.#resource = grown(this.#resource, new Uint32Array(2 * index));
+      this.#referrer = grown(this.#referrer, new Int32Array(2 * index));
     }
     const resource = this.#resources.numberOf(key);
     if (resource === this.#sizes.length) this.#sizes = grown(this.#sizes, new Float64Array(2 * resource));
     this.#at[index] = at / 1000;
     this.#client[index] = this.#clients.numberOf(client);
     this.#resource[index] = resource;
+    const page = referrer === undefined ? undefined : this.#resources.find(referrer);
+    this.#referrer[index] = page ?? -1;
+    this.#hasReferrers ||= page !== undefined;
     this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, bytes);
     this.#length = index + 1;
   }
 
   /**
-   * Sends each client to one of `pops` PoPs. Clients with equal labels stay together; the labels with the most requests
-   * come first, each to the PoP with the least. Clients without a label are spread by a hash of their network.
+   * Sends each client to one of `pops` PoPs. Clients with equal labels stay together. Of the labels that `placed` lacks,
+   * those with the most requests come first, each to the PoP with the least. Clients without a label are spread by a
+   * hash of their network.
    */
-  finish(pops: number, labelOf: LabelOf): Trace {
+  finish(pops: number, labelOf: LabelOf, placed: ReadonlyMap<string, number> = new Map()): Trace {
     const order = this.#orderOfTime();
     const at = new Float64Array(new SharedArrayBuffer(8 * order.length));
     const client = new Uint32Array(new SharedArrayBuffer(4 * order.length));
     const resource = new Uint32Array(new SharedArrayBuffer(4 * order.length));
     const pop = new Uint16Array(new SharedArrayBuffer(2 * order.length));
-    const popOfClient = this.#placeClients(pops, labelOf);
+    const popOfClient = this.#placeClients(pops, labelOf, placed);
     const networks = Uint32Array.from(this.#clients.texts, (name) => hash32(networkOf(name)));
     let bytes = 0;
     order.forEach((from, to) => {
@@ -114,7 +129,13 @@ export class TraceBuilder {
     });
     const sizes = new Float64Array(new SharedArrayBuffer(8 * this.#resources.size));
     sizes.set(this.#sizes.subarray(0, sizes.length));
-    return { requests: order.length, at, client, resource, pop, pops, sizes, bytes };
+    const trace = { requests: order.length, at, client, resource, pop, pops, sizes, bytes };
+    if (!this.#hasReferrers) return trace;
+    const referrer = new Int32Array(new SharedArrayBuffer(4 * order.length));
+    order.forEach((from, to) => {
+      referrer[to] = this.#referrer[from] ?? -1;
+    });
+    return { ...trace, referrer };
   }
 
   /** Indices of the requests in order of time. Logs are written when a response ends, so they are nearly sorted. */
@@ -125,7 +146,7 @@ export class TraceBuilder {
     return isSorted ? order : order.sort((a, b) => (at[a] ?? 0) - (at[b] ?? 0) || a - b);
   }
 
-  #placeClients(pops: number, labelOf: LabelOf): Uint16Array {
+  #placeClients(pops: number, labelOf: LabelOf, placed: ReadonlyMap<string, number>): Uint16Array {
     const requests = new Uint32Array(this.#clients.size);
     for (let i = 0; i < this.#length; i += 1) {
       const client = this.#client[i] ?? 0;
@@ -138,11 +159,13 @@ export class TraceBuilder {
     });
     const load = new Array<number>(pops).fill((totals.get(undefined) ?? 0) / pops);
     const popOfLabel = new Map<string, number>();
-    for (const [label, total] of [...totals].sort((a, b) => b[1] - a[1])) {
+    const placeOf = (label: string | undefined) => placed.get(label?.toLowerCase() ?? '');
+    const rankOf = (label: string | undefined) => Number(placeOf(label) === undefined);
+    for (const [label, total] of [...totals].sort((a, b) => rankOf(a[0]) - rankOf(b[0]) || b[1] - a[1])) {
       if (label === undefined) continue;
-      const least = load.indexOf(Math.min(...load));
-      popOfLabel.set(label, least);
-      load[least] = (load[least] ?? 0) + total;
+      const pop = placeOf(label) ?? load.indexOf(Math.min(...load));
+      popOfLabel.set(label, pop);
+      load[pop] = (load[pop] ?? 0) + total;
     }
     const popOf = (label: string | undefined) => (label === undefined ? undefined : popOfLabel.get(label));
     return Uint16Array.from(
@@ -152,7 +175,7 @@ export class TraceBuilder {
   }
 }
 
-function grown<T extends Float64Array | Uint32Array>(from: T, to: T): T {
+function grown<T extends Float64Array | Uint32Array | Int32Array>(from: T, to: T): T {
   to.set(from);
   return to;
 }

@@ -1,5 +1,5 @@
 import { Agent, request } from 'node:http';
-import { ringLayout } from '../../node/simulation/layout.ts';
+import { localLayout } from '../../node/simulation/layout.ts';
 import { PresagePolicy } from '../../node/simulation/presage.ts';
 import { Replay } from '../../node/simulation/replay.ts';
 import { type Random, seededRandom } from '../../protocol/ports/random.ts';
@@ -10,6 +10,8 @@ import { startOrigin } from '../e2e/origin.ts';
 const HOST = 'files.example';
 const POPS = 5;
 const CLIENTS = 20;
+/** Time that an origin on the same machine takes to respond, ms. */
+const ORIGIN_MS = 5;
 const RESOURCES = 3_000;
 const REQUESTS_PER_POP = 600;
 /** Shortest time between two requests at a PoP, ms. */
@@ -56,7 +58,7 @@ function predict(requests: readonly SentRequest[], sizes: Float64Array) {
     pop: Uint16Array.from(sorted, ({ pop }) => pop),
     bytes: sorted.reduce((sum, { resource }) => sum + (sizes[resource] ?? 0), 0),
   };
-  const options = { ...ringLayout(POPS), storage: STORAGE, bandwidth: 50 << 20, fetchRate: 10 << 20 };
+  const options = { ...localLayout(POPS, ORIGIN_MS), storage: STORAGE, bandwidth: 50 << 20 };
   return new Replay(trace, options, new PresagePolicy()).run();
 }
 

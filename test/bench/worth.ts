@@ -65,12 +65,7 @@ export async function run(_options: { json: boolean }) {
   for await (const [log, trace] of traces()) {
     const unique = trace.sizes.reduce((sum, size) => sum + size, 0);
     for (const share of SHARES) {
-      const options = {
-        ...ringLayout(POPS),
-        storage: unique * share,
-        bandwidth: 50 << 20,
-        fetchRate: 10 << 20,
-      };
+      const options = { ...ringLayout(POPS), storage: unique * share, bandwidth: 50 << 20 };
       const play = (policy: Policy) => new Replay(trace, options, policy).run();
       const [ours, peer] = [play(new PresagePolicy()), play(cooperative)];
       rows.push({

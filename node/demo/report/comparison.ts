@@ -1,10 +1,9 @@
 import { LeastRecentlyUsed } from '../../simulation/eviction-order.ts';
-import { ringLayout } from '../../simulation/layout.ts';
+import { localLayout } from '../../simulation/layout.ts';
 import { Replay } from '../../simulation/replay.ts';
 import { type Trace, TraceBuilder } from '../../simulation/trace.ts';
 import type { ClientResult } from '../cluster/clients.ts';
 import { ORIGIN_PACE, type OriginFetch } from '../cluster/origin.ts';
-import { itemAt } from '../load/load.ts';
 
 /** Cost of the requests of a run with one kind of cache. */
 export interface Cost {
@@ -31,34 +30,24 @@ export function measuredCost(results: readonly ClientResult[], fetches: readonly
 
 /**
  * Replays the same requests, at the same PoPs and times, on caches that evict the least recently used file. The model
- * favors them: peers respond instantly, metadata takes no storage, and a file expires only when it has changed.
+ * favors them: peers have no distance, metadata takes no storage, and a file expires only when it has changed.
  */
 export function replayedCost(results: readonly ClientResult[], storage: number, usesPeers: boolean): Cost {
   const trace = traceOf(results);
   const { latencyMs, bandwidth } = ORIGIN_PACE;
-  const originS = (latencyMs[0] + latencyMs[1]) / 2 / 1000;
-  const cost = { waited: 0, waitedForOrigin: 0, originRequests: 0 };
-  /** End of the last origin fetch, s. Earlier requests are collapsed into it, and wait too. */
-  const fetchedAt = new Map<number, number>();
-  const requested = (index: number, replay: Replay) => {
-    const pop = itemAt(trace.pop, index);
-    const resource = itemAt(trace.resource, index);
-    const fetch = usesPeers ? resource : resource * trace.pops + pop;
-    const isStored = replay.has(pop, resource);
-    if (!isStored && (!usesPeers || replay.peerMs(pop, resource) === undefined)) {
-      cost.originRequests += 1;
-      fetchedAt.set(fetch, replay.now + originS);
-    }
-    const isFetching = replay.now < (fetchedAt.get(fetch) ?? 0);
-    if (isFetching) cost.waitedForOrigin += 1;
-    if (isFetching || !isStored) cost.waited += 1;
-  };
-  const { originBytes } = new Replay(
+  const layout = localLayout(trace.pops, (latencyMs[0] + latencyMs[1]) / 2);
+  const replay = new Replay(
     trace,
-    { ...ringLayout(trace.pops), storage, bandwidth, fetchRate: bandwidth },
-    { name: 'lru', usesPeers, requested, createOrder: () => new LeastRecentlyUsed(trace.sizes.length) },
-  ).run();
-  return { ...cost, originBytes };
+    { ...layout, storage, bandwidth, fetchRate: bandwidth },
+    {
+      name: 'lru',
+      upstream: usesPeers ? 'peers' : 'origin',
+      createOrder: () => new LeastRecentlyUsed(trace.sizes.length),
+    },
+  );
+  replay.run();
+  const { requests, hits, waitedForOrigin, originRequests, originBytes } = replay.totals;
+  return { waited: requests - hits, waitedForOrigin, originRequests, originBytes };
 }
 
 function traceOf(results: readonly ClientResult[]): Trace {

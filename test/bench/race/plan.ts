@@ -13,6 +13,8 @@ export interface Plan {
   readonly warmUpMs: number;
   /** Storage of each PoP and of the shield, bytes. */
   readonly budget: number;
+  /** Epoch in Presage's charter, s. */
+  readonly epochS: number;
   readonly contenders: readonly ContenderName[];
   /** Further TOML for the site in Presage's charter. */
   readonly site: string;
@@ -37,6 +39,8 @@ export interface Lane {
   readonly samples: readonly Sample[];
   readonly fetches: readonly Fetch[];
   readonly traffic: Readonly<Record<'origin' | 'shield' | 'p2p' | 'transfer', Traffic>>;
+  /** Calls between PoPs, by protocol. */
+  readonly calls: Readonly<Record<string, number>>;
   /** Processor time of all its servers. */
   readonly cpuSeconds: number;
 }
@@ -52,6 +56,8 @@ export interface Conditions {
 }
 
 export interface Outcome {
+  /** Start of the load, Unix ms. */
+  readonly beganAt: number;
   readonly lanes: Partial<Record<ContenderName, Lane>>;
   readonly conditions: Conditions;
 }

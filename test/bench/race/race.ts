@@ -9,6 +9,7 @@ import { canRace, runPlan } from './isolation.ts';
 import { uniqueBytes } from './loads/load.ts';
 import { CONTENDERS, type ContenderName } from './network/ports.ts';
 import type { Plan } from './plan.ts';
+import { predictedRatio } from './prediction.ts';
 import { progressOf, type Run, ratioOf, tablesOf } from './table.ts';
 import { WORLDS } from './worlds.ts';
 
@@ -84,12 +85,14 @@ async function runHeat(heat: Heat, out: string | undefined, signal: AbortSignal)
     load,
     warmUpMs: 1000 * course.warmUp,
     budget: Math.ceil(course.storage * uniqueBytes(load)),
+    // A compressed log needs shorter epochs. They cannot shrink as much as the log without occupying the processors.
+    epochS: Math.max(5, Math.round(30 / (load.speed ?? 1))),
     contenders: CONTENDERS,
     site,
     ...(out !== undefined && { out: resolve(out, `${name}-${seed}`) }),
   };
   if (plan.out !== undefined) mkdirSync(plan.out, { recursive: true });
-  const { lanes, conditions } = await runPlan(plan, signal);
+  const { beganAt, lanes, conditions } = await runPlan(plan, signal);
   const figures = (contender: ContenderName) => {
     const lane = lanes[contender]!;
     if (plan.out !== undefined) writeFileSync(join(plan.out, `${contender}.tsv`), requestLog(lane, plan));
@@ -103,6 +106,7 @@ async function runHeat(heat: Heat, out: string | undefined, signal: AbortSignal)
     nginx: figures('nginx'),
     shield: figures('nginx-shield'),
     presage: figures('presage'),
+    predicted: await predictedRatio(plan, lanes.nginx!.samples, beganAt),
   };
 }
 

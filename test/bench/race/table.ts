@@ -17,7 +17,7 @@ export interface Run {
   readonly shield: Figures;
   readonly presage: Figures;
   /** The ratio of the means that `presage simulate` predicts. */
-  readonly predicted?: number;
+  readonly predicted: number;
 }
 
 const isDisturbed = ({ conditions }: Run): boolean =>
@@ -55,7 +55,7 @@ function ratioRow(title: string, runs: readonly Run[]): string[] {
     of((run) => ratioOf(run, 'p99')),
     of(({ presage, nginx }) => presage.originBytes / nginx.originBytes),
     worstPop(runs),
-    runs.every(({ predicted }) => predicted !== undefined) ? of(({ predicted = 0 }) => predicted) : '',
+    of(({ predicted }) => predicted),
   ];
 }
 
@@ -146,5 +146,8 @@ export function progressOf(run: Run): string {
     );
   });
   const machine = `processors ${Math.round(100 * busy)} % busy (harness: ${Math.round(100 * own)} % of one), packets up to ${lateMs + 1} ms late`;
-  return [`  mean ${ratioOf(run, 'mean').toFixed(2)} of the better nginx; ${machine}`, ...lines].join('\n');
+  return [
+    `  mean ${ratioOf(run, 'mean').toFixed(2)} of the better nginx, simulated ${run.predicted.toFixed(2)}; ${machine}`,
+    ...lines,
+  ].join('\n');
 }

@@ -53,7 +53,7 @@ async function play(
     contender.samples.push({ ...asked, ...download });
     const followers = parts.map(async ({ afterMs, ...part }) => {
       await sleep(afterMs);
-      await visit(contender, { ...part, at: performance.now() - began, pop, client, referrer: path });
+      await visit(contender, { referrer: path, ...part, at: performance.now() - began, pop, client });
     });
     await Promise.all(followers);
   };
@@ -70,6 +70,15 @@ async function play(
 async function cpuSecondsOf({ servers }: Contender): Promise<number> {
   const times = await Promise.all(servers.map(({ pid }) => cpuSeconds(pid)));
   return times.reduce((sum, seconds) => sum + seconds, 0);
+}
+
+/** Counts the calls of all PoPs by protocol, without those that were counted `before`. */
+async function callsOf({ servers }: Contender, before: Lane['calls'] = {}): Promise<Lane['calls']> {
+  const counts = (await Promise.all(servers.map((server) => server.calls?.() ?? []))).flat();
+  const calls: Record<string, number> = {};
+  for (const [protocol, count] of counts)
+    calls[protocol] = (calls[protocol] ?? -(before[protocol] ?? 0)) + count;
+  return calls;
 }
 
 /** Returns a function that tells how busy the processors have been since this call. */
@@ -106,6 +115,7 @@ async function race(plan: Plan): Promise<Outcome> {
   network.resetCounters();
   const processors = watchProcessors();
   const cpuBefore = await Promise.all(contenders.map(cpuSecondsOf));
+  const callsBefore = await Promise.all(contenders.map((contender) => callsOf(contender)));
   await playing;
   const conditions = { ...processors(), lateMs: network.lateMs() };
 
@@ -120,12 +130,17 @@ async function race(plan: Plan): Promise<Outcome> {
         p2p: network.traffic(name, 'p2p'),
         transfer: network.traffic(name, 'transfer'),
       },
+      calls: await callsOf(contender, callsBefore[index]),
       cpuSeconds: (await cpuSecondsOf(contender)) - cpuBefore[index]!,
     };
     if (plan.out !== undefined) await keepDetails(plan.out, contender);
     return [name, lane];
   });
-  return { lanes: Object.fromEntries(await Promise.all(lanes)), conditions };
+  return {
+    beganAt: performance.timeOrigin + began,
+    lanes: Object.fromEntries(await Promise.all(lanes)),
+    conditions,
+  };
 }
 
 // Anywhere else, this program would change the routes and mounts of the machine.

@@ -59,6 +59,7 @@ test('simulate prints one JSON object with all keys and policies', async () => {
     'threshold-push',
     'presage',
     'oracle',
+    'shielded-lru',
   ]) {
     expect(names).toContain(name);
   }
@@ -96,6 +97,8 @@ test('simulate prints a table without --json', async () => {
 test('simulate throws coded errors for invalid options', async () => {
   await expect(run({ pops: '0' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ pops: join(directory, 'none.json') })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
+  await expect(run({ lifetime: '0s' })).rejects.toThrow('--lifetime: 0s: expected at least 1s');
+  await expect(run({ warmUp: '2d' })).rejects.toThrow('--warm-up: 2d: the log covers only');
   await expect(run({ storage: 'much' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ regionBy: 'geoip' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ log: [join(directory, 'none.log')] })).rejects.toMatchObject({
@@ -117,6 +120,10 @@ test('simulate reads and validates a PoP layout file', async () => {
   expect(JSON.parse(await run({ pops: layout }))).toMatchObject({ pops: 2 });
   writeFileSync(layout, JSON.stringify({ ...file, distances: [[0, 40]] }));
   await expect(run({ pops: layout })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
+  for (const [key, value] of Object.entries({ originMs: [50], countries: [['de']], thinkMs: -1 })) {
+    writeFileSync(layout, JSON.stringify({ ...file, [key]: value }));
+    await expect(run({ pops: layout })).rejects.toThrow(key);
+  }
 });
 
 test('simulate accepts storage sizes in percent and writes an HTML report', async () => {
@@ -126,6 +133,29 @@ test('simulate accepts storage sizes in percent and writes an HTML report', asyn
   expect(storages).toHaveLength(2);
   expect(storages[0]! / storages[1]!).toBeCloseTo(0.1, 3);
   expect(readFileSync(html, 'utf8')).toMatch(/<svg.*presage/s);
+});
+
+test('simulate sends countries to their PoPs, and prefetches the parts that Referer shows', async () => {
+  const [file, layout] = [join(directory, 'pages.tsv'), join(directory, 'countries.json')];
+  const rows = [
+    'host\ttime\turl\tresponse\tbytes\treferer',
+    'a.example.de\t1700000000\t/\t200\t1000\t-',
+    'a.example.de\t1700000001\t/a.png\t200\t1000\thttps://www.example.net/',
+  ];
+  writeFileSync(file, rows.join('\n'));
+  const distances = [
+    [0, 500],
+    [500, 0],
+  ];
+  const countries = [['us'], ['DE']];
+  writeFileSync(
+    layout,
+    JSON.stringify({ pops: ['a', 'b'], distances, clientMs: 30, originMs: [50, 200], countries }),
+  );
+  const text = await run({ log: [file], pops: layout, regionBy: 'tld', warmUp: '1s' });
+  const { policies } = JSON.parse(text) as { policies: Outcome[] };
+  const means = Object.fromEntries(policies.map(({ policy, latencyMs }) => [policy, latencyMs.mean]));
+  expect(means).toMatchObject({ 'reactive-lru': 230, presage: 180 });
 });
 
 test('simulate counts all spellings of a URL as one resource', async () => {

@@ -11,12 +11,12 @@ import type { Server, Stage } from './contender.ts';
 export const PRESAGE = resolve(import.meta.dirname, '../../../../node/presage.ts');
 /** Round trip within a region, for the charter, ms. */
 const LOCAL_MS = 5;
+const CALLS = /^presage_peer_calls_total\{protocol="([^"]+)",side="called".*\} (\d+)$/gm;
 
 const endpointOf = (site: number, service: Service) => `${addressOf(site)}:${portOf('presage', service)}`;
+const metricsOf = async (pop: number) =>
+  (await http({ url: `http://${endpointOf(pop, 'metrics')}/metrics` })).text;
 const p2pOf = (pop: number) => `/ip4/${addressOf(pop)}/tcp/${portOf('presage', 'p2p')}`;
-
-/** A compressed log needs shorter epochs. They cannot shrink as much as the log without occupying the processors. */
-export const epochSeconds = ({ load }: Plan): number => Math.max(5, Math.round(30 / (load.speed ?? 1)));
 
 function charterOf(plan: Plan): string {
   const { pops } = plan.world;
@@ -25,7 +25,7 @@ function charterOf(plan: Plan): string {
   return [
     'version = 1',
     `regions = ${JSON.stringify(pops)}`,
-    `epoch = "${epochSeconds(plan)}s"`,
+    `epoch = "${plan.epochS}s"`,
     `networks = [${pops.map((name, pop) => `{ cidr = "${clientNetwork(pop)}", region = "${name}" }`)}]`,
     ...pops.map((name, pop) => `distances.${name} = { ${distancesOf(pop)} }`),
     '[[sites]]',
@@ -90,9 +90,14 @@ export async function startPresage({ plan, network, directory }: Stage): Promise
   return daemons.map((daemon, pop) => ({
     name: identities[pop]!.name,
     pid: daemon.process.pid,
+    calls: async () =>
+      [...(await metricsOf(pop)).matchAll(CALLS)].map(([, protocol = '', count]) => [
+        protocol,
+        Number(count),
+      ]),
     details: async () => ({
       log: daemon.log(),
-      metrics: (await http({ url: `http://${endpointOf(pop, 'metrics')}/metrics` })).text,
+      metrics: await metricsOf(pop),
       'accuracy.json': JSON.stringify(await daemon.rpc('accuracy'), undefined, 2),
     }),
   }));

@@ -26,6 +26,8 @@ export interface Part {
   readonly path: string;
   /** Time after the last byte of that response, ms. */
   readonly afterMs: number;
+  /** The file that names the part. Default: that response. */
+  readonly referrer?: string;
   readonly parts?: readonly Part[];
 }
 

@@ -4,8 +4,10 @@ import { arrivals, below, type File, type Load, type Part, type Recipe, sizeOf, 
 
 const ARTICLES = 200;
 const SECTIONS = 8;
-/** Time from a response until the browser's next request arrives: a round trip of the last mile, and parsing, ms. */
-const REACTION_MS = 50;
+/** Round trip of the last mile, ms. It only delays the requests for parts, and is not counted. */
+export const LAST_MILE_MS = 30;
+/** Time from a response until the browser's next request arrives, including 20 ms of parsing. */
+const REACTION_MS = LAST_MILE_MS + 20;
 /** Time in which a reader scrolls to the next lazy image, ms, and the chance of reading on. */
 const SCROLL_MS = 1_500;
 const READS_ON = 0.7;
@@ -53,7 +55,8 @@ export function pagesWithParts({ seed, rate, seconds }: Recipe): Load {
     ];
     const path = `/articles/${article}.html`;
     files.set(path, textFile('text/html', markup.join('\n'), sizeOf(path, 15_000, 0.4)));
-    const styled = { ...styles, parts: [font, background, ...eager.slice(1)] };
+    const deferred = eager.slice(1).map((image) => ({ ...image, referrer: path }));
+    const styled = { ...styles, parts: [font, background, ...deferred] };
     const parts = [styled, script, ...eager.slice(0, 1), ...reached];
     return { at, pop: below(random, POPS), client, path, parts };
   });

@@ -1,0 +1,107 @@
+import { describe, expect, it } from 'vitest';
+import { ringLayout } from '../../../node/simulation/layout.ts';
+import { partsOf } from '../../../node/simulation/parts.ts';
+import { REACTIVE_POLICIES } from '../../../node/simulation/policies.ts';
+import { PresagePolicy } from '../../../node/simulation/presage.ts';
+import { Replay, type ReplayOptions } from '../../../node/simulation/replay.ts';
+import { type Trace, TraceBuilder } from '../../../node/simulation/trace.ts';
+
+const [NEAR, FAR, BESIDE_FAR] = [0, 1, 2];
+/** The origin is 20 ms from the first PoP, and 200 ms from the other two. Bytes take no time. */
+const OPTIONS: ReplayOptions = {
+  ...ringLayout(3),
+  distances: [
+    [0, 190, 190],
+    [190, 0, 20],
+    [190, 20, 0],
+  ],
+  originMs: [50, 230, 230],
+  clientMs: 0,
+  fetchRate: 1e15,
+  bandwidth: 1e15,
+  storage: 1e9,
+};
+
+type Row = readonly [ms: number, pop: number, key?: string, referrer?: string];
+
+function traceOf(rows: readonly Row[], bytes = 1_000): Trace {
+  const builder = new TraceBuilder();
+  for (const [at, pop, key = '/', referrer] of rows)
+    builder.add({ at, client: `${pop}`, key, bytes, referrer });
+  return builder.finish(3, (pop) => pop, new Map([0, 1, 2].map((pop) => [`${pop}`, pop])));
+}
+
+/** Returns how long the last request waited, ms. */
+function lastWait(
+  name: string,
+  rows: readonly Row[],
+  changes: Partial<ReplayOptions> = {},
+  bytes?: number,
+): number {
+  const policy = REACTIVE_POLICIES.find((one) => one.name === name) ?? new PresagePolicy();
+  const options = { ...OPTIONS, ...changes, warmUpS: (rows.at(-1)![0] - rows[0]![0]) / 1000 };
+  return new Replay(traceOf(rows, bytes), options, policy).run().latencyMs.mean;
+}
+
+const twice = (first: number, second: number, afterMs = 5_000): Row[] => [
+  [0, first],
+  [afterMs, second],
+];
+
+describe('A replayed miss', () => {
+  it.each([
+    ['takes the distance of its own PoP', NEAR, 1_000, 50],
+    ['takes longer at a far PoP', FAR, 1_000, 230],
+    ['takes a round trip for each doubling of the window', FAR, 100_000, 630],
+  ])('%s', (_, pop, bytes, ms) => {
+    expect(lastWait('reactive-lru', [[0, pop]], {}, bytes)).toBe(ms);
+  });
+
+  it('makes a second client wait for the rest of its time', () => {
+    expect(lastWait('reactive-lru', twice(FAR, FAR, 100))).toBe(130);
+    expect(lastWait('reactive-lru', twice(FAR, FAR))).toBe(0);
+  });
+
+  it('saves only the time of the origin itself at a shield', () => {
+    expect(lastWait('shielded-lru', twice(NEAR, FAR))).toBe(200);
+  });
+
+  it('takes a holder only if that is faster, unless the shield is home', () => {
+    expect(lastWait('cooperative', twice(FAR, BESIDE_FAR))).toBeLessThan(30);
+    expect(lastWait('cooperative', twice(FAR, NEAR))).toBe(50);
+    expect(lastWait('cooperative', twice(FAR, NEAR), { shield: 'home' })).toBeGreaterThan(190);
+  });
+
+  it('takes a far holder if origin bytes have a high price', () => {
+    expect(lastWait('cooperative', twice(FAR, NEAR), { originPrice: 1e6 })).toBeGreaterThan(190);
+  });
+
+  it('knows nothing of a peer that is still fetching, without a home PoP', () => {
+    expect(lastWait('cooperative', twice(FAR, BESIDE_FAR, 200), { shield: 'off' })).toBe(230);
+  });
+});
+
+describe('A replayed response with a lifetime', () => {
+  const steady = [0, 6_000, 12_000].map((at): Row => [at, FAR]);
+
+  it('is revalidated without its body', () => {
+    expect(lastWait('reactive-lru', steady, { lifetimeS: 10 }, 100_000)).toBe(230);
+  });
+
+  it('is refreshed by Presage while requests recur, and no longer', () => {
+    expect(lastWait('presage', steady, { lifetimeS: 10 })).toBe(0);
+    expect(lastWait('presage', [...steady, [100_000, FAR]], { lifetimeS: 10, shield: 'off' })).toBe(230);
+  });
+});
+
+describe('partsOf', () => {
+  it('finds what follows a page at once, but not what follows later or at another client', () => {
+    const trace = traceOf([
+      [0, NEAR, '/page'],
+      [200, NEAR, '/eager', '/page'],
+      [300, FAR, '/hotlinked', '/page'],
+      [5_000, NEAR, '/lazy', '/page'],
+    ]);
+    expect(partsOf(trace)).toEqual(new Map([[0, new Set([1])]]));
+  });
+});
