@@ -43,8 +43,12 @@ export function summary(facts: Report, promises: readonly HeldPromise[]): string
     ),
     '',
     fields([
-      ['Clients', against('waited', 'fewer', 'waits')],
+      ['Clients', against('waited', 'fewer', 'misses')],
       ['Origin', against('originBytes', 'less', 'traffic')],
+      [
+        'Distance',
+        'none here. Across continents, the savings are smaller: see the race in docs/measurements.md',
+      ],
       [
         'Copies',
         `${count(facts.mirroredBeforeFirstRequest)} arrived before the first request; ${unused} of the copied bytes went unused`,
