@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { cpus } from 'node:os';
+import { cpus, setPriority } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { cpuSeconds, say } from '../processes.ts';
@@ -104,6 +104,8 @@ async function race(plan: Plan): Promise<Outcome> {
   const network = new Network(plan.world);
   await network.ready;
   const contenders = await Promise.all(plan.contenders.map((name) => startContender(name, plan, network)));
+  // A busy contender must not delay the origin and the clients of all. Servers would inherit an earlier change.
+  setPriority(-15);
   // The first body takes long to make.
   bodyOf('', { size: 0 }, 0);
 
