@@ -65,9 +65,10 @@ export function rulesCommand(command: Command, io: CommandIo): void {
 }
 
 /** Reads a charter without its operator. The secrets of its sites are random. */
-function unsignedSites(table: unknown): readonly Site[] {
+function unsignedSites(table: unknown, directory?: string): readonly Site[] {
   const { privateKey } = generateKeyPairSync('ed25519');
-  return charterFromTable(table, 'preview', standaloneGenesis(privateKey), privateKey).sites;
+  return charterFromTable(table, 'preview', standaloneGenesis(privateKey), privateKey, undefined, directory)
+    .sites;
 }
 
 const presetSites = (preset: string): readonly Site[] =>
@@ -86,7 +87,7 @@ async function sitesIn(file: string): Promise<readonly Site[]> {
   } catch (error) {
     throw new PresageError('CONFIG_INVALID', `${file}: ${coded(error).message}`, { file }, error);
   }
-  if ('version' in table || 'regions' in table) return unsignedSites(table);
+  if ('version' in table || 'regions' in table) return unsignedSites(table, dirname(file));
   const config = loadConfig({ file });
   if (config.cluster.charter !== undefined)
     throw new PresageError(

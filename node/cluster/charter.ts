@@ -190,23 +190,28 @@ export class ActiveCharter {
 
   /** Reloads `cluster.charter` on SIGHUP. A newer version is proposed or, without agreement, activated. */
   async reread(): Promise<void> {
-    const { log } = this.#deps;
     const { file, trust } = this.#options;
     if (file === undefined || trust === undefined) return;
     try {
-      const signed = await loadCharter(file, trust);
-      const { version, hash } = signed.terms;
-      const active = this.terms();
-      if (version < active.version || hash === active.hash) this.#candidate = undefined;
-      else if (version === active.version || version <= this.#decided.version)
-        this.#reportConflict(signed.terms);
-      else if (this.#agreeing) {
-        this.#candidate = signed;
-        log.info('newer charter loaded; it takes effect once the cluster has decided it', { version });
-      } else this.#activate(signed);
+      this.consider(await loadCharter(file, trust));
     } catch (error) {
-      log.error('cluster.charter cannot be read; keeping the active charter', { error });
+      this.#deps.log.error('cluster.charter cannot be read; keeping the active charter', { error });
     }
+  }
+
+  /** Takes a verified charter as this PoP's own. */
+  consider(signed: SignedCharter): void {
+    const { version, hash } = signed.terms;
+    const active = this.terms();
+    if (version < active.version || hash === active.hash) this.#candidate = undefined;
+    else if (version === active.version || version <= this.#decided.version)
+      this.#reportConflict(signed.terms);
+    else if (this.#agreeing) {
+      this.#candidate = signed;
+      this.#deps.log.info('newer charter loaded; it takes effect once the cluster has decided it', {
+        version,
+      });
+    } else this.#activate(signed);
   }
 
   /** Activates the unsigned charter of a standalone PoP. Returns whether it differs from the previous one. */

@@ -59,6 +59,7 @@ import {
 } from '../storage/storage.ts';
 import { Capacity } from './capacity.ts';
 import { purgeRekeyedSites } from './key-rules.ts';
+import { haveNewRules } from './rule-changes.ts';
 import { Traffic } from './traffic.ts';
 
 /**
@@ -505,10 +506,10 @@ function servePeers(
 
 /** Applies new charters, founders and revocations, and proposes the documents that the operator has signed. */
 function followOperator(
-  pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits'>,
+  pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits' | 'edge' | 'fronts'>,
   { events, log }: World,
 ): void {
-  const { operator, actors, sites, geography, store, waits } = pop;
+  const { operator, actors, sites, geography, store, waits, edge, fronts } = pop;
   const { charters, founders } = operator;
   operator.proposeTo((operation) => void actors.agreement.tell({ type: 'operation', ...operation }));
   const enter = () => void actors.agreement.tell({ type: 'enter' });
@@ -524,6 +525,10 @@ function followOperator(
     for (const site of previous) if (!isDeepStrictEqual(site, sites.ofId(site.id))) waits.forget(site.id);
     geography.replace(charter);
     updateTrust();
+    if (haveNewRules(previous, charter.sites)) {
+      edge.rulesChanged();
+      fronts.own?.leases.recallAll();
+    }
     void store.obey();
     rekeyed = rekeyed
       .then(() => purgeRekeyedSites(charter.sites, store, actors.notices))

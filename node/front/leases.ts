@@ -91,6 +91,12 @@ export class Leases {
     if (recaller && !this.#isRecalling) void this.#recallPending(recaller);
   }
 
+  /** Starts to remove all responses. */
+  recallAll(): void {
+    this.#pending = undefined;
+    this.recall([]);
+  }
+
   /** Waits at most `waitMs` for the recalls so far, and returns whether the front has confirmed them. */
   recalled(waitMs: number): Promise<boolean> {
     const requested = this.#requested;

@@ -203,6 +203,12 @@ export class Edge {
     return this.#ahead.refresher.refreshOnBehalf(site, name);
   }
 
+  /** Forgets what was learned under earlier rules. Otherwise, a URL with a new lifetime would not be copied for an hour. */
+  rulesChanged(): void {
+    this.#fills.cacheability.forget();
+    this.core.context.partials.clear();
+  }
+
   /** Returns why the last response for a resource could not be stored, if so. */
   whyUncacheable(key16: Key16): Uncacheable | undefined {
     return this.#fills.cacheability.whyUncacheable(key16);

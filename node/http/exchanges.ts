@@ -1,5 +1,6 @@
 import { coded } from '../../protocol/errors.ts';
 import type { Key16 } from '../../protocol/ids.ts';
+import { mayAct } from '../../protocol/sites/actions.ts';
 import type { Refusal } from './admission/admission.ts';
 import type { Clients } from './admission/client.ts';
 import type { Admitted, Exchange } from './admission/exchange.ts';
@@ -20,10 +21,12 @@ export interface OpenExchange extends Exchange, Channel {
 }
 
 /** Returns the requested resource, unless a front must not reuse the response for other requests. */
-const sharedKey = ({ request, resolved }: Admitted): Key16 | undefined =>
-  request.method !== 'GET' || request.hasAuthorization || resolved.signed || resolved.site.private
-    ? undefined
-    : resolved.key16;
+function sharedKey({ request, resolved }: Admitted): Key16 | undefined {
+  const { site, signed, ruling, key16 } = resolved;
+  if (request.method !== 'GET' || request.hasAuthorization || signed || site.private) return undefined;
+  // A front cannot evaluate request conditions, and needs the true Vary.
+  return mayAct(ruling) || ruling.settings.responseHeaders?.vary !== undefined ? undefined : key16;
+}
 
 /** The requests that were not served from memory, from their turn until their response has ended. */
 export class Exchanges {
@@ -84,7 +87,7 @@ export class Exchanges {
     loan: Loan | undefined,
     startedAt: number,
   ): OpenExchange {
-    const { kind, client, request, resolved, bypass } = admitted;
+    const { kind, client, request, resolved, bypass, action } = admitted;
     const { limits, deps } = this.#context;
     limits.head.record(request.raw.reduce((sum, { length }) => sum + length, request.target.length));
     const exchange: OpenExchange = {
@@ -93,6 +96,7 @@ export class Exchanges {
       request,
       resolved,
       bypass,
+      action,
       permit: this.#quotas.admit(client),
       hasBody: hasBody(message),
       pipeBody: (destination) => void message.pipe?.(destination),

@@ -59,8 +59,24 @@ export class Reports {
     const { request, resolved } = requested;
     const { status, bytes, source, count } = served;
     const { kind, stored } = source;
-    if (kind === 'none') return;
     const durationMs = deps.clock.monotonic() - startedAt;
+    const site = resolved.site.id;
+    const rules = source.action ? [source.action.rule.name] : resolved.ruling.names;
+    if (kind === 'none') {
+      const { head } = request;
+      this.recorder.finished({
+        head,
+        client,
+        site,
+        status,
+        bytes,
+        cache: kind,
+        rules,
+        durationMs,
+        mirrored: false,
+      });
+      return;
+    }
     scheme.count(request.secure, count);
     if (options.makesOwnRequests) prefetcher.served(client, requested, at, served);
     const mirrored = stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfCopy(stored.replica);
@@ -85,7 +101,6 @@ export class Reports {
       query: resolved.hasQuery,
       count,
     });
-    const site = resolved.site.id;
     this.recorder.finished({
       head: request.head,
       client,
@@ -93,6 +108,7 @@ export class Reports {
       status,
       bytes,
       cache: kind,
+      rules,
       durationMs,
       mirrored,
       count,

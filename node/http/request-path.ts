@@ -4,6 +4,7 @@ import type { Cache } from './cache/cache.ts';
 import type { Loan } from './cache/lender.ts';
 import { orElse, ownReply, type Reply, type Sent } from './cache/reply.ts';
 import { type Channel, type Delivery, sendPrepared, type Unsent } from './delivery/delivery.ts';
+import { fixedReply } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { Misses } from './fills/misses.ts';
 import type { Slices } from './fills/slices.ts';
@@ -34,7 +35,7 @@ export function receive(
   socket: ClientSocket,
   onHit?: (admitted: Admitted) => void,
 ): PreparedResponse | Verdict {
-  // 1. Admit: who asks, and for which resource?
+  // 1. Admit: who asks, for which resource, under which rules?
   const verdict = admission.admit(head, socket);
   if (verdict.kind !== 'admitted') return verdict;
   // 2. Answer from memory.
@@ -84,6 +85,7 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
 }
 
 async function choose({ proxy, cache, misses }: Parts, exchange: Exchange): Promise<Reply> {
+  if (exchange.action?.kind === 'respond') return fixedReply(exchange.resolved, exchange.action);
   if (exchange.bypass) return proxy.forward(exchange);
   // 4. Look up.
   const found = await cache.lookUp(exchange);

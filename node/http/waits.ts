@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto';
 import { type Fingerprint, UNCHANGED } from '../../protocol/advice/evidence.ts';
 import type { Reason } from '../../protocol/advice/reasons.ts';
-import { rulingOfKey } from '../../protocol/sites/ruling.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { BodySource, Reply } from './cache/reply.ts';
 import { ruleOf } from './cache/stored-response.ts';
@@ -60,13 +59,13 @@ function reasonOf({ options, deps }: EdgeContext, exchange: OpenExchange, reply:
 
   // A range or a 304 has the terms of the whole response.
   const status = reply.status === 206 || reply.status === 304 ? 200 : reply.status;
-  const rule = ruleOf(resolved.site, resolved.key, options.heuristic);
+  const rule = ruleOf(resolved.site, resolved.ruling, resolved.key, options.heuristic);
   const { refusal, lifetimeMs, isExplicit, names } = termsOf(
     { status, headers: fields },
     rule,
     deps.demand.now(),
   );
-  const { settings, overruledBy } = rulingOfKey(resolved.site, resolved.key);
+  const { settings, overruledBy } = resolved.ruling;
   if (refusal === 'event-stream') return 'method';
   if (refusal === 'no-store' || refusal === 'private') return 'no-store';
   if (refusal === 'set-cookie') return 'set-cookie';

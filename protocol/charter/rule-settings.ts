@@ -27,8 +27,8 @@ export const REDIRECTS: readonly number[] = [301, 302, 303, 307, 308];
 
 /** Headers that frame a message or identify its bytes, or that PoPs exchange with their fronts. */
 const RESERVED = /^(?:content-(?:length|range|encoding)|presage-.*)$/;
-/** Headers with which Presage itself asks for parts and revalidates, or detects loops. */
-const RESERVED_IN_REQUESTS = /^(?:host|via|expect|range|if-.*)$/;
+/** Headers with which Presage itself asks for parts and codings, revalidates, or detects loops. */
+const RESERVED_IN_REQUESTS = /^(?:host|via|expect|range|accept-encoding|if-.*)$/;
 
 /** A value that `read` converts, or refuses with an error that says what it expects. */
 export const readBy = <T>(read: (raw: unknown) => T) =>
@@ -81,6 +81,15 @@ const headerChanges = (reserved: RegExp) =>
       'expected one line of ASCII text in quotes, or false to remove the header',
     ),
   );
+
+/** Presage writes these itself for each response, so a rule can only remove them. */
+const responseHeaders = v.pipe(
+  headerChanges(/^date$/),
+  v.check(
+    (changes) => ['age', 'via', 'cache-status'].every((name) => typeof changes[name] !== 'string'),
+    'expected false for Age, Via and Cache-Status, which a rule can only remove',
+  ),
+);
 
 const STATUS = /^(?!206|304)[2-5]\d\d$/;
 
@@ -153,7 +162,7 @@ export const SETTINGS = {
     isTable: true,
     recipe: (changes) => sorted(Object.entries(changes).map((change) => JSON.stringify(change))),
   }),
-  responseHeaders: setting(headerChanges(/^date$/), { isTable: true }),
+  responseHeaders: setting(responseHeaders, { isTable: true }),
   respond: setting(respond, { isPerRequest: true }),
   location: setting(location, { isPerRequest: true, belongsTo: 'respond' }),
   rewrite: setting(rewrite),

@@ -94,6 +94,11 @@ export const METRICS = {
     'Time from the header of a client request until the last byte of its response was written.',
     ...HTTP_LABELS,
   ),
+  rule_requests_total: counter(
+    'Requests that a rule has passed on or answered, or for which it has decided a setting.',
+    'site',
+    'rule',
+  ),
   http_mirrored_hits_total: counter(
     'First hits on copies: requests that would have missed without mirroring.',
     'site',

@@ -1,5 +1,12 @@
 import type { RuledRequest } from './conditions.ts';
-import { type CompiledRule, filledIn, type Ruling, withoutQuery } from './ruling.ts';
+import {
+  type CompiledRule,
+  filledIn,
+  type RuledSite,
+  type Ruling,
+  rulingOfKey,
+  withoutQuery,
+} from './ruling.ts';
 
 /** What a rule does with a request instead of using the cache. */
 export type Action =
@@ -29,10 +36,6 @@ const sendsCredentials = ({ settings }: Ruling, { raw }: RuledRequest): boolean 
 /** Whether any request for the URL can get an action. */
 export const mayAct = ({ responders, bypassers }: Ruling): boolean =>
   responders.length > 0 || bypassers.length > 0;
-
-/** Whether the action depends on the client's address, so that equal request heads can get different ones. */
-export const dependsOnAddress = ({ responders, bypassers }: Ruling): boolean =>
-  [...responders, ...bypassers].some(({ tests }) => tests.some(({ kind }) => kind === 'from'));
 
 /** Whether every GET of a canonical target gets an action, so that no client could use a stored response. */
 export function alwaysActs({ responders, bypassers }: Ruling, target: string): boolean {
@@ -64,3 +67,7 @@ export function locationOf(rule: CompiledRule, target: string, query: string): s
   const [, url = '', fragment = ''] = /^([^#]*)(.*)$/.exec(filled) ?? [];
   return `${url}${url.includes('?') ? '&' : '?'}${query}${fragment}`;
 }
+
+/** Whether the rules keep every GET of a resource from the cache, so that a copy or refresh would be in vain. */
+export const isNeverCached = (site: RuledSite, key: string): boolean =>
+  alwaysActs(rulingOfKey(site, key), key.replace(/#.*/s, ''));

@@ -1,6 +1,7 @@
 import type { Site } from '../charter/charter.ts';
+import { pairOf } from './conditions.ts';
 import type { Keying } from './key.ts';
-import { covers, listed, urlPatternOf } from './patterns.ts';
+import { covers, listed, patternOf, urlPatternOf } from './patterns.ts';
 import { type RuledSite, rulesOf, rulingOf } from './ruling.ts';
 
 type KeyedSite = RuledSite & Pick<Site, 'normalise'>;
@@ -29,3 +30,15 @@ export const queryRulesOf = (site: RuledSite): unknown[] =>
     const { query } = (key ?? {}) as { query?: readonly string[] };
     return query ? [[host, path, query.toSorted()]] : [];
   });
+
+/** Returns the cookies of a header that `key.cookies` names, sorted by name, so that their order makes no variant. */
+export function keptCookies(line: string, names: readonly string[]): string {
+  const list = listed(names, patternOf);
+  return line
+    .split(';')
+    .map(pairOf)
+    .filter(([name]) => name !== '' && covers(list, name))
+    .sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0))
+    .map(([name, value]) => `${name}=${value}`)
+    .join('; ');
+}

@@ -53,9 +53,13 @@ export interface Ruling {
   /** The settings that do not depend on the request. `actionOf` decides `bypass` and `respond`. */
   readonly settings: Settings;
   readonly sources: readonly Source[];
+  /** Names of the rules that decide something for every request. */
+  readonly names: readonly string[];
   /** The rules that may decide `respond` and `bypass` for a request, in order. Mostly empty. */
   readonly responders: readonly CompiledRule[];
   readonly bypassers: readonly CompiledRule[];
+  /** Whether one of them has the condition `from`. */
+  readonly usesAddress: boolean;
   /**
    * The rule that makes responses reusable without the origin's consent. The origin has then not promised that a
    * response suits everyone, so cookies and credentials must not shape a shared one.
@@ -71,8 +75,10 @@ export interface Ruling {
 export const NO_RULING: Ruling = {
   settings: {},
   sources: [],
+  names: [],
   responders: [],
   bypassers: [],
+  usesAddress: false,
   overruledBy: undefined,
   rewritten: undefined,
   recipe: '',
@@ -150,11 +156,15 @@ export function rulingOfKey(site: RuledSite, key: string): Ruling {
 /** Removes the query, and the number of a slice. */
 export const withoutQuery = (target: string): string => target.replace(/[?#].*/s, '');
 
-/** Returns the rule that decides a setting, or the first one that contributes to a table. */
+/** Returns the rule that decides a setting or its `entry`, or else the first one that contributes to its table. */
 export const deciderOf = (
   { sources }: Pick<Ruling, 'sources'>,
   name: SettingName,
-): CompiledRule | undefined => sources.find(({ setting }) => setting === name)?.rule;
+  entry?: string,
+): CompiledRule | undefined =>
+  sources.find(
+    ({ setting, entries }) => setting === name && (entry === undefined || entries?.includes(entry)),
+  )?.rule;
 
 function combine(matching: readonly CompiledRule[]): Ruling {
   if (matching.length === 0) return NO_RULING;
@@ -183,11 +193,18 @@ function combine(matching: readonly CompiledRule[]): Ruling {
   const ignoresOrigin = settings.ignore?.some((what) => what !== 'reload');
   const overruledBy =
     deciderOf({ sources }, 'lifetime') ?? (ignoresOrigin ? deciderOf({ sources }, 'ignore') : undefined);
+  const responders = candidates(matching, 'respond');
+  const bypassers = candidates(matching, 'bypass');
+  const isDecisive = (rule: CompiledRule) =>
+    sources.some((source) => source.rule === rule) ||
+    (rule.tests.length === 0 && (rule.settings.bypass === false || rule.settings.respond === false));
   return {
     settings,
     sources,
-    responders: candidates(matching, 'respond'),
-    bypassers: candidates(matching, 'bypass'),
+    names: matching.filter(isDecisive).map(({ name }) => name),
+    responders,
+    bypassers,
+    usesAddress: [...responders, ...bypassers].some(({ written }) => written.from !== undefined),
     overruledBy,
     rewritten: undefined,
     recipe: recipeOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),

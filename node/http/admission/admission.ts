@@ -1,6 +1,9 @@
 import { siteAllows } from '../../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { type Action, actionOf, queryOf } from '../../../protocol/sites/actions.ts';
+import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
+import { NO_RULING } from '../../../protocol/sites/ruling.ts';
 import type { FastRequest } from '../messages/known-requests.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
 import { harmlessHeaders } from '../semantics/request-fields.ts';
@@ -31,7 +34,10 @@ export type Verdict = Admitted | Refusal | { readonly kind: 'answered'; readonly
 
 /** The part of `Admitted` that holds for all equal requests on connections of the same kind. */
 interface Checked extends ResolvedRequest {
-  readonly bypass: Bypass | undefined;
+  bypass: Bypass | undefined;
+  action: Action | undefined;
+  /** The request as the rules saw it, if they look at its address. Other clients send the same head. */
+  addressed: RuledRequest | undefined;
   readonly isEncrypted: boolean;
 }
 
@@ -73,22 +79,25 @@ export class Admission {
     const { clients } = this.#deps;
     const sender = clients.ofConnection(socket);
     const client = clients.behind(sender, head.rawHeaders);
-    const known = this.#memoized(head, socket, sender);
+    const known = this.#memoized(head, socket, sender, client);
     const response = known ? undefined : this.#answer(head, socket, sender);
     if (response) return { kind: 'answered', response };
     try {
-      const { request, resolved, bypass } = known ?? this.#check(head, socket, sender);
-      return { kind: 'admitted', client, request, resolved, bypass };
+      const { request, resolved, bypass, action } = known ?? this.#check(head, socket, sender, client);
+      return { kind: 'admitted', client, request, resolved, bypass, action };
     } catch (error) {
       return { kind: 'refused', client, error: coded(error) };
     }
   }
 
-  #memoized(head: Arrived, socket: ClientSocket, sender: Client): Checked | undefined {
+  #memoized(head: Arrived, socket: ClientSocket, sender: Client, { address }: Client): Checked | undefined {
     const known = head.memo as Checked | undefined;
     const isAlike =
       known?.isEncrypted === (socket.encrypted === true) && known.request.isFromFront === sender.isFront;
-    return isAlike && this.#deps.resolver.isCurrent(known.resolved) ? known : undefined;
+    if (!isAlike || !this.#deps.resolver.isCurrent(known.resolved)) return undefined;
+    const { addressed, action, resolved } = known;
+    if (!addressed || addressed.address === address) return known;
+    return actionOf(resolved.ruling, { ...addressed, address })?.rule === action?.rule ? known : undefined;
   }
 
   #answer(head: Arrived, socket: ClientSocket, sender: Client): OwnResponse | undefined {
@@ -99,7 +108,7 @@ export class Admission {
   }
 
   /** Throws `HTTP_*` if the request is refused. */
-  #check(head: Arrived, socket: ClientSocket, sender: Client): Checked {
+  #check(head: Arrived, socket: ClientSocket, sender: Client, client: Client): Checked {
     const { method, url, rawHeaders, httpVersion, httpVersionMajor } = head;
     const message = { method, url, rawHeaders, httpVersion, httpVersionMajor, socket };
     const request = new EdgeRequest(message, sender.isFront, this.#harmless);
@@ -112,9 +121,18 @@ export class Admission {
       });
     request.resolved = resolved;
     const bypass = this.#whyBypassed(head, resolved);
-    const checked = { request, resolved, bypass, isEncrypted: socket.encrypted === true };
+    const isEncrypted = socket.encrypted === true;
+    const checked: Checked = {
+      request,
+      resolved,
+      bypass,
+      action: undefined,
+      addressed: undefined,
+      isEncrypted,
+    };
     requireHttps(checked);
     if (resolved.site.private) admitPrivate(checked, this.#name, this.#deps.clock.now());
+    if (resolved.ruling !== NO_RULING) applyRules(checked, client.address);
     // Credentials must be checked every time.
     const hasCredentials = resolved.site.private || request.hasAuthorization || resolved.signed;
     if (head.text !== undefined && !hasCredentials) head.memo = checked;
@@ -129,4 +147,15 @@ export class Admission {
     // A body is not part of the key, but could change the response.
     return hasBody(head) ? 'body' : undefined;
   }
+}
+
+/** Evaluates the request conditions, and then removes from the request what the origin must not get. */
+function applyRules(checked: Checked, address: string): void {
+  const { request, resolved } = checked;
+  const { ruling } = resolved;
+  const ruled = { method: request.method, query: queryOf(resolved.verbatim), address, raw: request.raw };
+  checked.action = actionOf(ruling, ruled);
+  if (checked.action) checked.bypass ??= 'rule';
+  if (ruling.usesAddress) checked.addressed = ruled;
+  request.shape(ruling.settings, checked.bypass === undefined);
 }

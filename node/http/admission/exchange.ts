@@ -1,17 +1,20 @@
 import type { Writable } from 'node:stream';
+import type { Action } from '../../../protocol/sites/actions.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { Client } from './client.ts';
 import type { Permit } from './quotas.ts';
 import type { ResolvedRequest } from './request.ts';
 
 /** The reason why a request passes by the cache. */
-export type Bypass = 'method' | 'upgrade' | 'body' | 'not-allowed';
+export type Bypass = 'method' | 'upgrade' | 'body' | 'not-allowed' | 'rule';
 
 /** A request that the edge serves: who asks, and for which resource. */
 export interface Admitted extends ResolvedRequest {
   readonly kind: 'admitted';
   readonly client: Client;
   readonly bypass: Bypass | undefined;
+  /** What a rule does with the request. It implies `bypass`. */
+  readonly action: Action | undefined;
 }
 
 /** An admitted request whose turn has come. It gives no access to the client's connection. */

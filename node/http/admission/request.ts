@@ -1,8 +1,10 @@
 import type { TLSSocket } from 'node:tls';
 import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
+import type { Ruling } from '../../../protocol/sites/ruling.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields } from '../semantics/fields.ts';
@@ -10,6 +12,7 @@ import { harmlessHeaders, isDropped, isSuspicious, withoutOptions } from '../sem
 import type { Conditions, Precondition } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { canonicalEncodings, SCHEME_FIELD } from '../semantics/vary.ts';
+import { withKeyedCookies, withoutReplaced } from './shaping.ts';
 
 /** Maximum number of header lines per request. */
 const LINES_MAX = 128;
@@ -39,6 +42,7 @@ export interface CountedRequest {
 /** The site and resource that a request is for. */
 export interface Resolved extends Target {
   readonly site: Site;
+  readonly ruling: Ruling;
   readonly host: string;
   /** The host without its port. */
   readonly name: string;
@@ -62,7 +66,7 @@ export class EdgeRequest {
   readonly via: string | undefined;
   readonly conditions: Conditions;
   readonly conditional: boolean;
-  readonly directives: Directives;
+  directives: Directives;
   hasAuthorization: boolean;
   /** Memoized result of evaluating the preconditions against stored headers. It must not keep the body in memory. */
   evaluated: { readonly headers: Fields; readonly verdict: Precondition } | undefined;
@@ -119,6 +123,15 @@ export class EdgeRequest {
     this.raw = this.raw.filter((_, at) => this.raw[at & ~1]?.toLowerCase() !== 'authorization');
   }
 
+  /** Removes what the rules keep from the origin. `key` and `ignore` apply only to a request that `usesCache`. */
+  shape({ requestHeaders, key, ignore }: Settings, usesCache: boolean): void {
+    if (requestHeaders) this.raw = withoutReplaced(this.raw, requestHeaders);
+    if (requestHeaders?.authorization !== undefined) this.hasAuthorization = false;
+    if (!usesCache) return;
+    if (key?.cookies) this.raw = withKeyedCookies(this.raw, key.cookies);
+    if (ignore?.includes('reload')) this.directives = Directives.NONE;
+  }
+
   /** Whether the origin gets the request as it came, because a signature may cover it or because it is not a read. */
   get isVerbatim(): boolean {
     return (
@@ -168,11 +181,12 @@ export class EdgeRequest {
 
   #unknownLines(): readonly string[] {
     const { path, resolved, isVerbatim } = this;
+    // An origin that a rule overrules has not promised that its response suits clients with other cookies.
+    const distrustsCookies = resolved?.ruling.overruledBy && !resolved.ruling.settings.key?.cookies;
+    const isUnknown = (field: Fields[number]) =>
+      (distrustsCookies && field[0] === 'cookie') || isSuspicious(field, this.#harmless);
     const lines = endToEnd(this.raw)
-      .filter(
-        (field) =>
-          (field[0] === 'via' || !isDropped(field[0], isVerbatim)) && isSuspicious(field, this.#harmless),
-      )
+      .filter((field) => (field[0] === 'via' || !isDropped(field[0], isVerbatim)) && isUnknown(field))
       .map(([name, value]) => `${name}: ${value}`);
     const isUsual = !resolved || path === resolved.path || isUsualSpelling(path, resolved.path);
     return isUsual ? lines : [...lines, `:path: ${path}`];

@@ -3,6 +3,8 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of } from '../../../protocol/ids.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
+import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import { SIGNATURE } from '../../../protocol/sites/signed-url.ts';
 import type { Resolved } from './request.ts';
 
@@ -21,7 +23,7 @@ export interface ResolverDeps {
   readonly hostOf?: (host: string) => string | undefined;
 }
 
-/** Finds the site and the cache key of a URL. */
+/** Finds the site, the rules and the cache key of a URL. */
 export class Resolver {
   readonly #deps: ResolverDeps;
   readonly #aliases = new BoundedMap<string, Resolved>(ALIASES_MAX);
@@ -47,10 +49,11 @@ export class Resolver {
     const { key, path, spelled, verbatim, hasQuery, signed } = canonicalTarget(
       host,
       alias.slice(targetAt),
-      site.normalise,
+      keyingOf(site),
     );
     const key16 = key16Of(key, site.secret);
-    const resolved = { site, host, name, key, key16, path, spelled, verbatim, hasQuery, signed };
+    const ruling = rulingOf(site, name, path);
+    const resolved = { site, ruling, host, name, key, key16, path, spelled, verbatim, hasQuery, signed };
     // Signed URLs differ for each client, so they would evict the targets that recur.
     if (alias.length <= ALIAS_LENGTH_MAX && !target.includes(SIGNATURE)) aliases.set(alias, resolved);
     return resolved;

@@ -2,6 +2,7 @@ import type { CopyOptions } from '../../../actors/supervision/parts.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { key16Of } from '../../../protocol/ids.ts';
 import type { Replica } from '../../../protocol/replica.ts';
+import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { type Slice, type SlicedFile, sliceOf } from '../../../protocol/slices.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -47,6 +48,7 @@ export class Copying {
     const { lookup, fills, prefetcher, refresher, scheme } = this.#deps;
     const { deps, via } = this.#context;
     if (!isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
+    if (isNeverCached(site, name.key)) return undefined;
     const forSlices = (asked: FillRequest) => ({ ...asked, source, pace, askPeers: true, isBulk: true });
     const slice = sliceOf(name.key);
     if (slice) return this.#readerOf(site, slice.file, forSlices)?.store(slice.index);

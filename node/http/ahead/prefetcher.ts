@@ -4,6 +4,7 @@ import { codeOf } from '../../../protocol/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import type { PartKind } from '../../../protocol/placement/copies.ts';
 import type { Replica } from '../../../protocol/replica.ts';
+import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import type { Client } from '../admission/client.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
@@ -203,15 +204,17 @@ export class Prefetcher {
   ): Key16[] {
     const { deps, options } = this.#context;
     if (!siteAllows(site, options.name)) return [];
-    const parts = keys.map((key) => ({
-      kind,
-      key,
-      key16: key16Of(key, site.secret),
-      site: site.id,
-      fields,
-      // A query may identify the client.
-      isLocal: isLocal || key.includes('?'),
-    }));
+    const parts = keys
+      .filter((key) => !isNeverCached(site, key))
+      .map((key) => ({
+        kind,
+        key,
+        key16: key16Of(key, site.secret),
+        site: site.id,
+        fields,
+        // A query may identify the client.
+        isLocal: isLocal || key.includes('?'),
+      }));
     const missing = parts.filter(
       (part) => deps.index.get(part.key16).length === 0 && !this.#cacheability.isFutile(part),
     );

@@ -2,6 +2,7 @@ import { LRUCache } from 'lru-cache';
 import type { ResourceKey } from '../../../protocol/ids.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { canonicalTarget } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { Content } from '../cache/reply.ts';
@@ -133,7 +134,7 @@ function keyOf(url: URL | undefined, { host, site }: Resolved): ResourceKey | un
   // A site for all hosts (`*`) must not claim those of third parties.
   if (!url || url.host === '*' || (url.host !== host && !site.hosts.includes(url.host))) return undefined;
   try {
-    const { key, signed } = canonicalTarget(url.host, url.pathname + url.search, site.normalise);
+    const { key, signed } = canonicalTarget(url.host, url.pathname + url.search, keyingOf(site));
     return signed ? undefined : key;
   } catch {
     // The edge would reject a client's request for this URL, too.

@@ -2,6 +2,7 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Replica } from '../../../protocol/replica.ts';
+import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
@@ -160,7 +161,8 @@ export class Refresher {
   ): Promise<Replica | undefined> {
     const { via, deps } = this.#context;
     const fields = fieldsSelecting(name.variant);
-    if (!fields || this.#fills.cacheability.wasNotReusable(name.key16)) return undefined;
+    if (!fields || this.#fills.cacheability.wasNotReusable(name.key16) || isNeverCached(site, name.key))
+      return undefined;
     const renewed = await this.#fills.complete(
       forRefresh(madeUpRequest(via, site, name, fields), stored, how),
     );

@@ -8,7 +8,7 @@ import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import type { Audits } from '../../../protocol/provenance/audits.ts';
 import type { ArrivingReplica, Replica, ReplicaIndex, ReplicaSource } from '../../../protocol/replica.ts';
-import { STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
+import { hostName, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
 import type { QuotaOptions } from '../admission/quotas.ts';
@@ -67,18 +67,27 @@ export class EdgeContext {
   }
 
   /** Judges an origin response for a resource. `now` is real Unix ms. */
-  termsOf({ site, key }: Pick<Resolved, 'site' | 'key'>, response: ResponseHead, now: number): Terms {
-    return termsOf(response, ruleOf(site, key, this.options.heuristic), now);
+  termsOf(
+    { site, ruling, key }: Pick<Resolved, 'site' | 'ruling' | 'key'>,
+    response: ResponseHead,
+    now: number,
+  ): Terms {
+    return termsOf(response, ruleOf(site, ruling, key, this.options.heuristic), now);
   }
 
-  /** Returns the parsed form of a replica, memoized. `site` defaults to the last value. */
-  stored(replica: Replica, site?: SiteSettings): StoredResponse {
+  /** Returns the parsed form of a replica under the rules of its site, by default the active ones. Memoized. */
+  stored(replica: Replica, site: SiteSettings | undefined = this.#siteOf(replica)): StoredResponse {
     const known = this.#stored.get(replica);
-    if (known && (!site || known.site.shareCookies === site.shareCookies)) return known;
+    if (known && (!site || known.site === site)) return known;
     const made = new StoredResponse(replica, this.options.heuristic, site ?? {});
+    made.usedAt = known?.usedAt ?? 0;
     this.#stored.set(replica, made);
     if (made.variance) this.equivalentUrls.note(replica.key, replica.key16, made.variance);
     return made;
+  }
+
+  #siteOf({ key }: Replica): SiteSettings | undefined {
+    return this.deps.site(hostName(key.slice(0, key.indexOf('/'))));
   }
 
   /** Yields the bytes of the body from `start` to `end` (exclusive). */

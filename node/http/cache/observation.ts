@@ -12,6 +12,8 @@ export interface FinishedRequest extends Pick<ServedRequest, 'status' | 'bytes' 
   readonly client: Client;
   readonly site: SiteId | undefined;
   readonly cache: CacheResult;
+  /** Names of the rules that decided something. Requests under the same rules mostly share the array. */
+  readonly rules?: readonly string[];
   /** Time until the last byte was written, real ms. */
   readonly durationMs: number;
 }

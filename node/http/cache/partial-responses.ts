@@ -8,10 +8,9 @@ import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { areStorable, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { ageValue } from '../semantics/freshness.ts';
 import { type ContentRange, OF_MESSAGE, rangeIn } from '../semantics/ranges.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { type Terms, whyNotStored } from '../semantics/terms.ts';
+import { bornAtOf, type Terms, whyNotStored } from '../semantics/terms.ts';
 import { type ResponseHead, variantFor } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import { type Aged, type Fetched, storedFields } from './stored-response.ts';
@@ -106,6 +105,10 @@ export class PartialResponses {
     recording.finish();
   }
 
+  clear(): void {
+    this.#kept.clear();
+  }
+
   drop(key16: Key16): void {
     this.#kept.delete(key16);
   }
@@ -132,7 +135,7 @@ export class PartialResponses {
       ticket,
       headers,
       variant: variantFor(request.lines, { status: 200, headers }),
-      bornAt: receivedAt - ageValue(headers) * 1000,
+      bornAt: bornAtOf(terms, headers, receivedAt),
       lifetimeMs: terms.lifetimeMs,
       limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
     };

@@ -1,4 +1,5 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
+import type { Action } from '../../../protocol/sites/actions.ts';
 import type { StoredResponse } from './stored-response.ts';
 
 /**
@@ -9,7 +10,7 @@ import type { StoredResponse } from './stored-response.ts';
  * - `peer`: from another PoP
  * - `miss`: from the origin
  * - `pass`: proxied from the origin, without storing a replica
- * - `none`: the PoP refused the request, or failed
+ * - `none`: the PoP refused the request, failed, or responded as a rule says
  */
 export const CACHE_RESULTS = ['hit', 'miss', 'stale', 'revalidated', 'peer', 'pass', 'none'] as const;
 export type CacheResult = (typeof CACHE_RESULTS)[number];
@@ -33,6 +34,10 @@ export interface Source {
   /** Whether other clients can reuse the response. */
   readonly isReusable?: boolean;
   readonly stored?: StoredResponse | undefined;
+  /** Set if a rule has kept the request from the cache. */
+  readonly action?: Action | undefined;
+  /** The rule that gives its lifetime to a response that is still arriving. */
+  readonly rule?: string | undefined;
   /** Set if the reply is an error of this PoP. */
   readonly error?: ErrorCode;
 }
@@ -45,8 +50,9 @@ export const hitOn = (stored: StoredResponse): Source => ({
 
 /** Returns this PoP's member of Cache-Status (RFC 9211). `age` is in seconds. */
 export function cacheStatusOf(pop: string, source: Source, age = 0): string {
-  const { why, originStatus, detail, isStored, isCollapsed, stored } = source;
-  let status = why ? `${pop}; fwd=${why}` : `${pop}; hit`;
+  const { kind, why, originStatus, isStored, isCollapsed, stored, action } = source;
+  const detail = source.detail ?? action?.rule.name ?? source.rule ?? stored?.rule;
+  let status = why ? `${pop}; fwd=${why}` : kind === 'none' ? pop : `${pop}; hit`;
   if (isCollapsed && !stored) status += '; collapsed';
   if (originStatus !== undefined) status += `; fwd-status=${originStatus}`;
   if (detail !== undefined) status += `; detail=${detail}`;

@@ -1,24 +1,36 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
+import { deciderOf, type RuledSite, type Ruling, rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { fileOfHead, type SlicedFile } from '../../../protocol/slices.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
-import { ageValue, type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
+import { type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
 import { type SearchVariance, searchVariance } from '../semantics/search-variance.ts';
-import { type Rule, type Terms, termsOf } from '../semantics/terms.ts';
+import { bornAtOf, type Rule, type Terms, termsOf } from '../semantics/terms.ts';
 import { suits, variantFor } from '../semantics/variants.ts';
 import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from '../semantics/vary.ts';
 
 /** The settings of a site that shape its stored responses. */
-export type SiteSettings = Pick<Site, 'shareCookies'>;
+export type SiteSettings = Pick<Site, 'shareCookies'> & RuledSite;
 
-/** Returns the rule for a resource. A URL with a credential gets no heuristic lifetime, which could outlast it. */
-export const ruleOf = (site: SiteSettings, key: string, heuristic: Heuristic | undefined): Rule => ({
-  heuristic: heuristic && !isSigned(key) ? heuristic : undefined,
-  sharesCookies: site.shareCookies === true,
-});
+/** Returns the rule for a resource. For a URL with a credential, only the origin knows how long it holds. */
+export function ruleOf(
+  site: SiteSettings,
+  { settings }: Ruling,
+  key: string,
+  heuristic: Heuristic | undefined,
+): Rule {
+  const sharesCookies = site.shareCookies === true;
+  if ((heuristic || settings.lifetime || settings.ignore) && isSigned(key))
+    return { heuristic: undefined, sharesCookies };
+  return { heuristic, sharesCookies, lifetime: settings.lifetime, ignore: settings.ignore };
+}
+
+/** Returns the name of the rule from which a response has its lifetime, if any. */
+export const lifetimeRuleOf = (ruling: Ruling, { isRuled }: Terms, status: number): string | undefined =>
+  isRuled ? deciderOf(ruling, 'lifetime', String(status))?.name : undefined;
 
 /** The parsed caching metadata of a replica, computed once. Times are demand ms. */
 export class StoredResponse {
@@ -30,6 +42,8 @@ export class StoredResponse {
   /** See `particularPart`. */
   readonly isParticular: boolean;
   readonly lifetimeMs: number;
+  /** See `lifetimeRuleOf`. */
+  readonly rule: string | undefined;
   readonly limits: StaleLimits;
   /** Time at which the age of the response was 0. */
   readonly bornAt: number;
@@ -57,11 +71,13 @@ export class StoredResponse {
     this.file = fileOfHead(replica);
     this.isParticular = isParticular(replica.variant);
     const { headers } = replica;
-    const terms = termsOf(this, ruleOf(site, replica.key, heuristic), replica.receivedAt);
+    const ruling = rulingOfKey(site, replica.key);
+    const terms = termsOf(this, ruleOf(site, ruling, replica.key, heuristic), replica.receivedAt);
     this.names = terms.names;
     this.lifetimeMs = terms.lifetimeMs;
     this.limits = terms.limits;
-    this.bornAt = replica.receivedAt - ageValue(headers) * 1000;
+    this.bornAt = bornAtOf(terms, headers, replica.receivedAt);
+    this.rule = lifetimeRuleOf(ruling, terms, this.status);
     this.contentType = firstOf(headers, 'content-type');
     const languages = membersOf(linesOf(headers, 'content-language'));
     const negotiated = this.names.length === 1 && this.names[0] === 'accept-language';

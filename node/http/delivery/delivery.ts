@@ -10,6 +10,7 @@ import {
   type ClientSocket,
   type HttpRequest,
   type HttpResponse,
+  hasBody,
   NO_RESPONSE,
 } from '../messages/messages.ts';
 import type { PreparedResponse } from '../messages/prepared-response.ts';
@@ -67,6 +68,9 @@ export class Delivery {
       sent.headAt = clock.monotonic();
       return headOf(this.#deps, reply, to);
     };
+    // An unread body would be parsed as the next request.
+    const skipsBody = source.kind === 'none' && (source.error !== undefined || hasBody(message));
+    if (skipsBody && isUnread(message)) response.shouldKeepAlive = false;
     if (status === NO_RESPONSE.status || (source.error && (response.headersSent || response.destroyed))) {
       response.destroy();
       return source.error === 'CANCELLED' ? { ...sent, status: CLIENT_LEFT } : sent;
@@ -111,16 +115,15 @@ export class Delivery {
 
   /** Sends the error with which the PoP refuses a request. Returns `undefined` if it could only abort the response. */
   async refuse(error: PresageError, channel: Channel, loan?: Loan): Promise<Sent | undefined> {
-    const { message, response } = channel;
-    // An unread body would be parsed as the next request.
-    if (!message.complete && !message.readableEnded && message.httpVersionMajor === 1)
-      response.shouldKeepAlive = false;
     const sent = await this.send(refusalReply(error, this.#deps.pop, this.tlsPort), channel, { loan });
     if (!('failure' in sent)) return sent;
-    response.destroy();
+    channel.response.destroy();
     return undefined;
   }
 }
+
+const isUnread = (message: HttpRequest): boolean =>
+  message.httpVersionMajor === 1 && !message.complete && !message.readableEnded;
 
 /** Sends a hit on a connection that cannot use its serialized form. */
 export function sendPrepared({ status, fields, body }: PreparedResponse, response: HttpResponse): void {

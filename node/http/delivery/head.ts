@@ -4,6 +4,7 @@ import type { Loan } from '../cache/lender.ts';
 import type { Reply } from '../cache/reply.ts';
 import { cacheStatusOf } from '../cache/source.ts';
 import { bodiless } from '../messages/messages.ts';
+import { withChanges } from '../semantics/fields.ts';
 import { markPrivate } from '../semantics/policy.ts';
 
 /** The names under which this PoP appears in Via and Cache-Status. */
@@ -24,18 +25,23 @@ const FRAMING = new Set(['content-length', 'connection', 'transfer-encoding']);
 export function headOf(names: PopNames, reply: Reply, { resolved, loan }: Recipient): string[] {
   const { status, body, source, age, personal = [] } = reply;
   const isOwn = source.kind === 'none' || source.error !== undefined;
+  // A header such as `Cache-Control: max-age` must not make an error of this PoP last.
+  const changes = source.error ? undefined : resolved?.ruling.settings.responseHeaders;
+  const isChanged = (name: string) => changes !== undefined && Object.hasOwn(changes, name);
+  const fields = changes ? withChanges(reply.fields, changes) : reply.fields;
   const head: string[] = [];
   let via = '';
   let cacheStatus = '';
-  for (const [name, value] of resolved?.site.private && !isOwn ? markPrivate(reply.fields) : reply.fields) {
+  for (const [name, value] of resolved?.site.private && !source.error ? markPrivate(fields) : fields) {
     if (name === 'via') via += `${value}, `;
     else if (name === 'cache-status') cacheStatus += `${value}, `;
     else if (name === 'age' ? age === undefined : body.isPassed || !FRAMING.has(name)) head.push(name, value);
   }
-  if (age !== undefined) head.push('age', String(age));
-  if (!isOwn) head.push('via', via + names.via);
-  if (source.kind !== 'none') head.push('cache-status', cacheStatus + cacheStatusOf(names.pop, source, age));
-  for (const [name, value] of personal) head.push(name, value);
+  if (age !== undefined && !isChanged('age')) head.push('age', String(age));
+  if (!isOwn && !isChanged('via')) head.push('via', via + names.via);
+  if ((source.kind !== 'none' || source.action) && !isChanged('cache-status'))
+    head.push('cache-status', cacheStatus + cacheStatusOf(names.pop, source, age));
+  for (const [name, value] of personal) if (!isChanged(name)) head.push(name, value);
   if (body.size !== undefined && !bodiless(status)) head.push('content-length', String(body.size));
   return loan?.mark(status, head, reply.file || personal.length > 0 ? undefined : source.stored) ?? head;
 }

@@ -47,6 +47,12 @@ export class Cacheability {
     return this.#reasons.get(key16);
   }
 
+  forget(): void {
+    this.#reasons.clear();
+    this.#last.clear();
+    this.#streaks.clear();
+  }
+
   reusable(asked: Asked): void {
     this.#last.delete(idOf(asked));
     this.#last.delete(asked.resolved.key16 + ANY_HEADERS);

@@ -5,7 +5,6 @@ import { isParticular, type Replica } from '../../../protocol/replica.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
-import { ageValue } from '../semantics/freshness.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { Backlog } from './backlog.ts';
 import { ContentWriter } from './content-writer.ts';
@@ -38,7 +37,10 @@ export class FillWriter {
     fill: Fill,
     request: FillRequest,
     fetched: Fetched,
-    metadata: Pick<Streaming, 'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs' | 'isReusable'>,
+    metadata: Pick<
+      Streaming,
+      'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs' | 'bornAt' | 'rule' | 'isReusable'
+    >,
   ): Streaming {
     const { status, headers, length } = fetched.response;
     const body = new StreamingBody(this.#context.deps.blobs);
@@ -48,7 +50,6 @@ export class FillWriter {
     return {
       ...metadata,
       kind: 'streaming',
-      bornAt: fetched.receivedAt - ageValue(metadata.headers) * 1000,
       // A response cannot be served stale before it is stored.
       limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
       status,

@@ -144,6 +144,8 @@ export interface Streaming extends Aged {
   readonly headers: Fields;
   readonly names: readonly string[];
   readonly variant: string;
+  /** See `lifetimeRuleOf`. */
+  readonly rule: string | undefined;
   /** See `isReusable`. */
   readonly isReusable: boolean;
   readonly body: StreamingBody;

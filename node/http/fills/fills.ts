@@ -8,10 +8,10 @@ import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/ht
 import type { Exchange } from '../admission/exchange.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { type Fetched, isReusable, storedFields } from '../cache/stored-response.ts';
+import { type Fetched, isReusable, lifetimeRuleOf, storedFields } from '../cache/stored-response.ts';
 import { bodiless } from '../messages/messages.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { whyNotStored } from '../semantics/terms.ts';
+import { bornAtOf, whyNotStored } from '../semantics/terms.ts';
 import { unknownPartOf, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import { Auditor } from './auditor.ts';
@@ -269,6 +269,8 @@ export class Fills {
       names,
       variant,
       lifetimeMs,
+      bornAt: bornAtOf(terms, headers, fetched.receivedAt),
+      rule: lifetimeRuleOf(resolved.ruling, terms, status),
       isReusable: isReusable(terms, variant, headers),
     });
   }

@@ -141,14 +141,14 @@ export class Outcomes {
         },
       }));
     }
-    const { status, headers, body, length, file, isReusable } = streaming;
+    const { status, headers, body, length, file, isReusable, rule } = streaming;
     return {
       status,
       fields: leader ? streaming.received : headers,
       body: { size: length, read: (start, end) => body.read(start, end), trailers: () => body.trailers },
       source: whole
         ? { kind: 'hit', detail: 'storing', isReusable }
-        : { kind: 'miss', why, originStatus: status, isStored: true, isCollapsed: !leader, isReusable },
+        : { kind: 'miss', why, originStatus: status, isStored: true, isCollapsed: !leader, isReusable, rule },
       age: leader ? undefined : ageOf(streaming, deps.demand.now()),
       file,
       fallback: async (error) => {

@@ -1,6 +1,7 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { hostName, isSigned } from '../../../protocol/sites/key.ts';
+import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
@@ -66,13 +67,18 @@ export function madeUpRequest(
   const slash = key.indexOf('/');
   const host = key.slice(0, slash);
   const path = key.slice(slash);
-  const fields: Fields = [...selecting, USER_AGENT, ...(isAwaited ? [] : [PURPOSE])];
+  const ruling = rulingOf(site, host, path);
+  const { requestHeaders = {} } = ruling.settings;
+  // As for clients, a header that a rule replaces selects no variant.
+  const own = selecting.filter(([name]) => name === SCHEME_FIELD || !Object.hasOwn(requestHeaders, name));
+  const fields: Fields = [...own, USER_AGENT, ...(isAwaited ? [] : [PURPOSE])];
   const lines: RequestLines = (name) =>
     name === FACTS.crossOrigin ? crossOriginOf(lines, host) : linesOf(fields, name);
   return {
     ...PLAIN,
     resolved: {
       site,
+      ruling,
       host,
       name: hostName(host),
       key,

@@ -7,11 +7,12 @@ import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext, PeerFill } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
+import { underRules } from '../proxy/origin-request.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { revalidationFields } from '../semantics/validators.ts';
-import { FACTS, unkeyedNames, withImpliedVary } from '../semantics/variants.ts';
+import { FACTS, unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
 import { fetchRest } from './origin-ranges.ts';
@@ -44,9 +45,9 @@ export class Upstream {
     this.#auditor = auditor;
   }
 
-  /** Records the purges that are applied now. */
-  ticket({ key, key16, site }: Resolved): FetchTicket {
-    return this.#context.deps.index.begin(key, key16, site.id);
+  /** Records the purges that are applied now, and the rules that shape the request. */
+  ticket({ key, key16, site, ruling }: Resolved): FetchTicket {
+    return this.#context.deps.index.begin(key, key16, site.id, ruling.recipe);
   }
 
   /** Whether the last requests to the origin of a site have timed out. */
@@ -158,16 +159,13 @@ export class Upstream {
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
-    const { site, host } = resolved;
+    const { site, ruling } = resolved;
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();
     const response = await origin
       .fetch({
-        site,
+        ...underRules(resolved, path, [...headers, ...fields]),
         method,
-        path,
-        host,
-        headers: [...headers, ...fields],
         network: requester.network,
         isDispensable: staleIfError || source !== 'client',
         signal: waiters.signal,
@@ -181,7 +179,8 @@ export class Upstream {
       });
     this.#timeouts.delete(site.id);
     if (!FAILURES.has(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-    const keyed = { ...response, headers: withImpliedVary(response.headers, headers, stored?.headers) };
+    const ruled = withRuledVary(response, ruling.settings.key);
+    const keyed = { ...response, headers: withImpliedVary(ruled, headers, stored?.headers) };
     return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
   }
 

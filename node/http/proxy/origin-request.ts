@@ -1,9 +1,9 @@
 import { addressText, senderAddress } from '../../platform/address.ts';
 import type { Exchange } from '../admission/exchange.ts';
-import type { ResolvedRequest } from '../admission/request.ts';
+import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { OriginRequest } from '../origins/origin.ts';
-import { endToEnd, type Fields } from '../semantics/fields.ts';
+import { endToEnd, type Fields, withChanges } from '../semantics/fields.ts';
 import { isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { canonicalEncodings } from '../semantics/vary.ts';
 
@@ -37,6 +37,22 @@ export function forwarded(
   return fields;
 }
 
+/** Returns where a request for a resource goes, with `rewrite` and `requestHeaders` applied. */
+export function underRules(
+  { site, host, ruling }: Resolved,
+  path: string,
+  headers: Fields,
+): Pick<OriginRequest, 'site' | 'host' | 'settings' | 'path' | 'headers'> {
+  const { settings, rewritten } = ruling;
+  return {
+    site,
+    host,
+    settings,
+    path: rewritten === undefined ? path : rewritten + path.replace(/^[^?]*/, ''),
+    headers: settings.requestHeaders ? withChanges(headers, settings.requestHeaders) : headers,
+  };
+}
+
 /**
  * Returns the origin request for a client's request that is proxied, without its body. Only a request whose response
  * `isNeverShared` names the client, because the origin could tailor the response to the address.
@@ -47,17 +63,16 @@ export function originRequest(
   isNeverShared: boolean,
 ): OriginRequest {
   const { request, resolved, client, permit } = exchange;
-  const { site, host } = resolved;
+  const { site, ruling } = resolved;
   const fields = forwarded(context, exchange, false);
-  const namesClient = isNeverShared && site.clientAddress !== false && client.address !== '';
+  const namesClient = isNeverShared && ruling.settings.clientAddress !== false && client.address !== '';
+  const path = isNeverShared && !site.private ? resolved.verbatim : request.path;
+  const address: Fields = namesClient
+    ? [['x-forwarded-for', addressText(senderAddress(client.address))]]
+    : [];
   return {
-    site,
-    host,
-    path: isNeverShared && !site.private ? resolved.verbatim : request.path,
+    ...underRules(resolved, path, [...fields, ...address]),
     method: request.method,
-    headers: namesClient
-      ? [...fields, ['x-forwarded-for', addressText(senderAddress(client.address))]]
-      : fields,
     network: permit.network,
     signal: permit.signal,
   };

@@ -8,6 +8,7 @@ import { bodiless } from '../messages/messages.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
+import { withRuledVary } from '../semantics/variants.ts';
 import { Upload } from './request-body.ts';
 
 /** Follows a response that is passed on. */
@@ -23,8 +24,8 @@ export async function askOrigin(
   request: OriginRequest,
 ): Promise<Fetched> {
   const { index, demand, origin } = context.deps;
-  const { key, key16, site } = exchange.resolved;
-  const ticket = index.begin(key, key16, site.id);
+  const { key, key16, site, ruling } = exchange.resolved;
+  const ticket = index.begin(key, key16, site.id, ruling.recipe);
   const requestedAt = demand.now();
   await exchange.permit.beforeFetch();
   const upload = exchange.hasBody ? new Upload(context, exchange) : undefined;
@@ -33,7 +34,10 @@ export async function askOrigin(
   const response = await origin
     .fetch(upload ? { ...request, headers, body: upload.body } : request)
     .catch((error) => Promise.reject(upload?.failure ?? error));
-  return { ticket, response, requestedAt, receivedAt: demand.now() };
+  const keyed = exchange.bypass
+    ? response
+    : { ...response, headers: withRuledVary(response, ruling.settings.key) };
+  return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
 }
 
 /** Returns the reply that passes an origin response on as it arrives. Throws `HTTP_OVERLOADED` for too many event streams. */

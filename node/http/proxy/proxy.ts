@@ -44,13 +44,14 @@ export class OriginProxy {
   /** Throws `HTTP_*` or `ORIGIN_*`. */
   async forward(exchange: Exchange): Promise<Reply> {
     const context = this.#context;
-    const { request, bypass } = exchange;
+    const { request, bypass, action } = exchange;
     if (bypass === 'upgrade')
       return openTunnel(context, exchange, (response) => this.#invalidate(exchange, response));
     if (isGrpcCall(request)) return forwardGrpc(context, exchange);
     const fetched = await askOrigin(context, exchange, originRequest(context, exchange, true));
     await this.#invalidate(exchange, fetched.response);
-    const source = bypass === 'method' ? { why: bypass } : { why: 'bypass' as const, detail: bypass };
+    const detail = bypass === 'method' || bypass === 'rule' ? undefined : bypass;
+    const source = { why: bypass === 'method' ? bypass : ('bypass' as const), detail, action };
     const tap = this.#isForGet(exchange, fetched.response) ? this.#store(exchange, fetched) : undefined;
     return passedReply(context, exchange, fetched.response, source, tap);
   }
@@ -77,8 +78,10 @@ export class OriginProxy {
   }
 
   /** Whether later GET requests may reuse the response to a POST (RFC 9110 §9.3.3). */
-  #isForGet({ request, resolved }: Exchange, response: OriginResponse): boolean {
+  #isForGet({ request, resolved, action }: Exchange, response: OriginResponse): boolean {
     if (request.method !== 'POST' || response.status !== 200) return false;
+    // A POST keeps all its cookies, so its response is not the one that the rules would fetch.
+    if (action || resolved.ruling.recipe !== '') return false;
     const target = this.#keyOf(firstOf(response.headers, 'content-location') || undefined, resolved);
     if (target !== resolved.key16 || !siteAllows(resolved.site, this.#context.options.name)) return false;
     const terms = this.#context.termsOf(resolved, response, response.receivedAt);

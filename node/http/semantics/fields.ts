@@ -23,6 +23,12 @@ export function linesOf(fields: Fields, name: string): string[] {
   return lines;
 }
 
+/** Replaces fields with fixed values. `false` removes a field. */
+export const withChanges = (fields: Fields, changes: Readonly<Record<string, string | false>>): Fields => [
+  ...fields.filter(([name]) => !Object.hasOwn(changes, name)),
+  ...Object.entries(changes).filter((change): change is [string, string] => change[1] !== false),
+];
+
 /** The first line of a field. */
 export function firstOf(fields: Fields, name: string): string | undefined {
   for (const field of fields) if (field[0] === name) return field[1];

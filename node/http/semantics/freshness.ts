@@ -74,19 +74,20 @@ export interface StaleLimits {
 
 /**
  * Reads the limits on serving a response stale. `must-revalidate`, `proxy-revalidate` and `no-cache` forbid it. So does
- * `s-maxage` (RFC 9111 §4.2.4), unless the response also has a directive of RFC 5861.
+ * `s-maxage` (RFC 9111 §4.2.4), unless the response also has a directive of RFC 5861. A rule that `ignoresLifetime`
+ * cancels `no-cache` and `stale-while-revalidate`.
  */
-export function staleLimits(directives: Directives): StaleLimits {
+export function staleLimits(directives: Directives, ignoresLifetime = false): StaleLimits {
   const strict =
     directives.has('must-revalidate') ||
     directives.has('proxy-revalidate') ||
-    directives.unqualified('no-cache');
+    (directives.unqualified('no-cache') && !ignoresLifetime);
   const granted = (name: string): number | undefined => {
     const seconds = strict ? undefined : directives.seconds(name);
     return typeof seconds === 'number' ? seconds : undefined;
   };
   return {
-    whileRevalidate: granted('stale-while-revalidate') ?? 0,
+    whileRevalidate: ignoresLifetime ? 0 : (granted('stale-while-revalidate') ?? 0),
     ifError: granted('stale-if-error'),
     forbidden: strict || directives.has('s-maxage'),
   };

@@ -1,11 +1,12 @@
 import { parseDictionary } from 'structured-headers';
 import { Directives } from './directives.ts';
-import { type Fields, linesOf } from './fields.ts';
+import { type Fields, linesOf, membersOf } from './fields.ts';
 
-/** Cache-control fields that target CDNs (RFC 9213), the most specific first. */
-const TARGETED = ['cdn-cache-control'] as const;
 /** Directives whose value is a number of seconds. */
 const SECONDS = new Set(['max-age', 's-maxage', 'stale-while-revalidate', 'stale-if-error']);
+/** The members of Surrogate-Control that concern caching, unless they name one device after a semicolon. */
+const SURROGATE =
+  /^(?:(no-store)(?:-remote)?|((?:max-age|stale-while-revalidate|stale-if-error)=\d+)(?:\+\d+)?)$/i;
 /** Fields that could override Cache-Control in a downstream cache. */
 export const OTHER_CACHE_CONTROL = /^(?:.+-)?cache-control$|^surrogate-control$/;
 
@@ -17,11 +18,10 @@ export interface Policy {
 }
 
 export function policyOf(headers: Fields): Policy {
-  for (const name of TARGETED) {
-    const lines = linesOf(headers, name);
-    const directives = lines.length === 0 ? undefined : targetedDirectives(lines);
-    if (directives) return { directives, targeted: true };
-  }
+  const directives =
+    targetedDirectives(linesOf(headers, 'cdn-cache-control')) ??
+    surrogateDirectives(linesOf(headers, 'surrogate-control'));
+  if (directives) return { directives, targeted: true };
   return { directives: new Directives(linesOf(headers, 'cache-control')), targeted: false };
 }
 
@@ -44,6 +44,7 @@ export function markPrivate(fields: Fields): Fields {
  * duration that is not an integer (RFC 9213 §2.1).
  */
 function targetedDirectives(lines: readonly string[]): Directives | undefined {
+  if (lines.length === 0) return undefined;
   let dictionary: ReturnType<typeof parseDictionary>;
   try {
     dictionary = parseDictionary(lines.join(', '));
@@ -61,4 +62,15 @@ function targetedDirectives(lines: readonly string[]): Directives | undefined {
       members.push(`${name}="${value.replace(/["\\]/g, '')}"`);
   }
   return new Directives(members);
+}
+
+/** Parses Surrogate-Control (W3C Edge Architecture 1.0). Returns `undefined` if it says nothing about caching. */
+function surrogateDirectives(lines: readonly string[]): Directives | undefined {
+  if (lines.length === 0) return undefined;
+  const members = membersOf(lines).flatMap((member) => {
+    const [, flag, duration] = SURROGATE.exec(member) ?? [];
+    return flag ?? duration ?? [];
+  });
+  // Without a lifetime or a prohibition, it must not cancel `Cache-Control: private`.
+  return members.some((member) => !/^stale-/i.test(member)) ? new Directives(members) : undefined;
 }

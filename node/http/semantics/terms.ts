@@ -1,6 +1,8 @@
-import type { Directives } from './directives.ts';
+import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import { Directives } from './directives.ts';
 import { type Fields, firstOf } from './fields.ts';
 import {
+  ageValue,
   explicitLifetime,
   type Heuristic,
   heuristicLifetime,
@@ -34,6 +36,8 @@ export type NotStored =
 
 /** The operator's settings for the responses of one URL. */
 export interface Rule {
+  readonly lifetime?: Settings['lifetime'];
+  readonly ignore?: Settings['ignore'];
   readonly heuristic: Heuristic | undefined;
   /** See `Site.shareCookies`. */
   readonly sharesCookies: boolean;
@@ -44,6 +48,8 @@ export interface Terms {
   readonly lifetimeMs: number;
   /** Whether the origin has stated the lifetime. */
   readonly isExplicit: boolean;
+  /** Whether the lifetime comes from a rule. It then counts from the fetch, whatever Age says. */
+  readonly isRuled: boolean;
   readonly limits: StaleLimits;
   /** The names in Vary. */
   readonly names: readonly string[];
@@ -67,28 +73,41 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
   const policy = policyOf(headers);
   const { directives } = policy;
   const names = varyNames(headers);
-  const explicit = explicitLifetime(policy, headers, now);
-  const seconds = explicit ?? heuristicLifetime(status, policy, headers, rule.heuristic, now);
+  const { ignore = [] } = rule;
+  const ignoresLifetime = ignore.includes('lifetime');
+  const ignoresCookie = ignore.includes('set-cookie');
+  const explicit = ignoresLifetime ? undefined : explicitLifetime(policy, headers, now);
+  const isNoCache = !ignoresLifetime && directives.unqualified('no-cache');
+  const ruledMs = explicit === undefined && !isNoCache ? rule.lifetime?.[status] : undefined;
+  const lifetimeMs =
+    ruledMs ?? 1000 * (explicit ?? heuristicLifetime(status, policy, headers, rule.heuristic, now));
   const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
   // `max-age` is written for browsers, and is no consent to share a page that starts a session.
   const isPublic = directives.has('public') || directives.has('s-maxage');
-  const isSession = !isPublic && has(headers, 'set-cookie') && !named.includes('set-cookie');
+  const isSession =
+    !isPublic && !ignoresCookie && has(headers, 'set-cookie') && !named.includes('set-cookie');
   const canRevalidate =
-    (has(headers, 'etag') || has(headers, 'last-modified')) && (explicit !== undefined || status === 200);
-  let refusal = prohibitionOf(response, directives);
+    (has(headers, 'etag') || has(headers, 'last-modified')) &&
+    ((explicit ?? ruledMs) !== undefined || status === 200);
+  let refusal = prohibitionOf(response, ignore.includes('no-store') ? Directives.NONE : directives);
   if (names === '*') refusal ??= 'vary';
   if (isSession) refusal ??= 'set-cookie';
-  if (seconds === 0 && !canRevalidate) refusal ??= 'freshness';
+  if (lifetimeMs === 0 && !canRevalidate) refusal ??= 'freshness';
   return {
-    lifetimeMs: directives.unqualified('no-cache') ? 0 : seconds * 1000,
+    lifetimeMs: isNoCache ? 0 : lifetimeMs,
     isExplicit: explicit !== undefined,
-    limits: staleLimits(directives),
+    isRuled: ruledMs !== undefined,
+    limits: staleLimits(directives, ignoresLifetime),
     names: names === '*' ? [] : names,
-    omit: rule.sharesCookies ? named : [...named, 'set-cookie'],
+    omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
     allowsAuthorization: isPublic || directives.has('must-revalidate'),
     refusal,
   };
 }
+
+/** Returns the time at which the age of a stored response was 0, in the unit and clock of `receivedAt`: ms. */
+export const bornAtOf = ({ isRuled }: Terms, stored: Fields, receivedAt: number): number =>
+  isRuled ? receivedAt : receivedAt - ageValue(stored) * 1000;
 
 /** Returns why the response to a request may not be stored, or `undefined` if it may. */
 export function whyNotStored(request: StoringRequest, terms: Terms): NotStored | undefined {

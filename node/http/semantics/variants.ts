@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import { particularPart } from '../../../protocol/replica.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
 import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames } from './vary.ts';
@@ -70,6 +71,16 @@ export function withImpliedVary(response: Fields, request: Fields, stored: Field
     ...(repeatsOrigin ? ['Origin'] : []),
   ];
   return implied.length === 0 ? response : [...response, ['vary', implied.join(', ')]];
+}
+
+/** Adds the headers that `key` of a rule names to Vary. */
+export function withRuledVary({ status, headers }: ResponseHead, key: Settings['key']): Fields {
+  // A 304 without Vary leaves the stored one in force, which may name more.
+  if (!key || (status === 304 && firstOf(headers, 'vary') === undefined)) return headers;
+  const stated = keyedNames({ headers });
+  const names = [...(key.headers ?? []), ...(key.cookies?.length ? ['cookie'] : [])];
+  const missing = names.filter((name) => !stated.includes(name));
+  return missing.length === 0 ? headers : [...headers, ['vary', missing.join(', ')]];
 }
 
 function unkeyedCorsOrigin(headers: Fields): string | undefined {

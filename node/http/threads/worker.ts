@@ -169,7 +169,7 @@ function hitContext({ options, via, pop, demand, hasLender }: WorkerSettings, co
     equivalentUrls: new EquivalentUrls(),
     stored(replica, site = {}) {
       const known = parsed.get(replica);
-      if (known) return known;
+      if (known?.site === site) return known;
       const stored = new StoredResponse(replica, options.heuristic, site);
       parsed.set(replica, stored);
       return stored;

@@ -57,7 +57,7 @@ export function explainRules(
   target: string,
   described: DescribedRequest,
 ): RulesFinding {
-  const { path, verbatim } = canonicalTarget(host, target, keyingOf(site));
+  const { path, verbatim, signed } = canonicalTarget(host, target, keyingOf(site));
   const ruling = rulingOf(site, host, path);
   const request: RuledRequest = {
     method: described.method?.toUpperCase() ?? 'GET',
@@ -77,13 +77,19 @@ export function explainRules(
   const facts = { ...actionFacts(action, path, request) };
   for (const source of sources) Object.assign(facts, settingFacts(source));
   if (ruling.rewritten !== undefined && facts.rewrite) facts['path at the origin'] = ruling.rewritten;
-  return { verdict: verdictOf(ruling, action, isRead), action, facts };
+  return { verdict: verdictOf(ruling, action, isRead, signed), action, facts };
 }
 
-function verdictOf({ overruledBy, settings }: Ruling, action: Action | undefined, isRead: boolean): string {
+function verdictOf(
+  { overruledBy, settings }: Ruling,
+  action: Action | undefined,
+  isRead: boolean,
+  isSigned: boolean,
+): string {
   if (action?.kind === 'respond') return `answered with ${action.status}, without the origin`;
   if (action || !isRead) return 'passed to the origin';
   if (!overruledBy) return "cached as the origin's headers allow";
+  if (isSigned) return "cached as the origin's headers allow, because the URL has a token or signature";
   const cookies = settings.key?.cookies ? '' : '; the response to a request with cookies is not shared';
   return `cached as the rules and the origin's headers allow${cookies}`;
 }
