@@ -22,13 +22,14 @@ import { Lookup } from './cache/lookup.ts';
 import type { OnServed, RequestRecorder } from './cache/observation.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { Delivery } from './delivery/delivery.ts';
+import { Encodings } from './delivery/encodings.ts';
 import { Exchanges } from './exchanges.ts';
 import type { Uncacheable } from './fills/fill.ts';
 import { Fills } from './fills/fills.ts';
 import { Misses } from './fills/misses.ts';
 import { Slices } from './fills/slices.ts';
 import { type ListenerGroup, Listeners } from './listeners/listeners.ts';
-import { MemoryHits } from './memory-hits.ts';
+import { type FindEncoded, MemoryHits } from './memory-hits.ts';
 import type { HttpRequest, HttpResponse } from './messages/messages.ts';
 import { OriginProxy } from './proxy/proxy.ts';
 import { type Listening, Reports } from './reports.ts';
@@ -43,6 +44,7 @@ export interface EdgeCore {
   readonly resolver: Resolver;
   readonly lookup: Lookup;
   readonly clients: Clients;
+  readonly encoded: FindEncoded;
   readonly handle: Edge['handle'];
   readonly observe: OnServed;
 }
@@ -80,6 +82,8 @@ export class Edge {
     this.#fills = fills;
     this.#ahead = { prefetcher, refresher, scheme: new UsualScheme() };
     this.#copying = new Copying(context, { ...this.#ahead, lookup, fills });
+    const encodings = new Encodings(deps);
+    const encoded: FindEncoded = ({ content }, coding) => encodings.get(content, coding);
     const reports = new Reports(context, this.#ahead);
     const admission = new Admission(
       { ...options, via },
@@ -93,17 +97,24 @@ export class Edge {
     );
     const parts: Parts = {
       admission,
-      memory: new MemoryHits(context, lookup, reports.served),
+      memory: new MemoryHits(context, lookup, encoded, reports.served),
       exchanges: new Exchanges(context, clients),
       proxy: new OriginProxy(context, resolver, fills),
       cache,
       misses: new Misses(context, cache, lookup, fills),
       slices: new Slices(context, fills),
-      delivery: new Delivery({ via, pop, clock, metrics, clientTimeoutMs: options.clientTimeoutMs }),
+      delivery: new Delivery({
+        via,
+        pop,
+        clock,
+        metrics,
+        encodings,
+        clientTimeoutMs: options.clientTimeoutMs,
+      }),
       reports,
     };
     this.#parts = parts;
-    this.core = { context, resolver, lookup, clients, handle: this.handle, observe: reports.served };
+    this.core = { context, resolver, lookup, clients, encoded, handle: this.handle, observe: reports.served };
     this.listeners = new Listeners(options, {
       clock,
       metrics,

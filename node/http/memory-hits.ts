@@ -1,4 +1,5 @@
 import { PIECE_BYTES } from '../../protocol/ports/blobs.ts';
+import type { Replica } from '../../protocol/replica.ts';
 import type { Admitted } from './admission/exchange.ts';
 import type { EdgeRequest, ResolvedRequest } from './admission/request.ts';
 import type { HitContext } from './cache/context.ts';
@@ -6,18 +7,25 @@ import type { Lookup } from './cache/lookup.ts';
 import type { OnServed } from './cache/observation.ts';
 import { hitOn } from './cache/source.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
+import { codingOf } from './delivery/compression.ts';
 import { PreparedResponses } from './delivery/prepared-responses.ts';
 import type { PreparedResponse } from './messages/prepared-response.ts';
+import type { Coding } from './semantics/codings.ts';
 import { evaluate, type Precondition } from './semantics/validators.ts';
+
+/** Returns a compressed form of a stored body, if this thread has it. */
+export type FindEncoded = (replica: Replica, coding: Coding) => Uint8Array | undefined;
 
 /** Finds fresh responses in memory without creating a promise. */
 export class MemoryHits {
   readonly #context: HitContext;
   readonly #lookup: Lookup;
+  readonly #encoded: FindEncoded;
   readonly #prepared: PreparedResponses;
   readonly #onServed: OnServed;
 
-  constructor(context: HitContext, lookup: Lookup, onServed: OnServed) {
+  constructor(context: HitContext, lookup: Lookup, encoded: FindEncoded, onServed: OnServed) {
+    this.#encoded = encoded;
     this.#context = context;
     this.#lookup = lookup;
     this.#prepared = new PreparedResponses(context);
@@ -40,11 +48,12 @@ export class MemoryHits {
     if (!stored || stored.file || verdict === 'failed') return undefined;
     const { replica } = stored;
     const short = verdict === 'not-modified';
-    const body = short ? undefined : (replica.body ?? deps.blobs.peek(replica.content));
+    const coding = codingOf(requested, stored);
+    const body = short ? undefined : this.#bodyOf(replica, coding);
     if (!short && (!body || body.length > PIECE_BYTES)) return undefined;
     let response: PreparedResponse;
     try {
-      response = this.#prepared.of(requested.resolved, stored, now, body);
+      response = this.#prepared.of(requested.resolved, stored, now, body, coding);
     } catch (error) {
       void this.#context.lost(replica, error);
       return undefined;
@@ -59,6 +68,11 @@ export class MemoryHits {
       source: hitOn(stored),
     });
     return response;
+  }
+
+  #bodyOf(replica: Replica, coding: Coding | 'identity' = 'identity'): Uint8Array | undefined {
+    if (coding !== 'identity') return this.#encoded(replica, coding);
+    return replica.body ?? this.#context.deps.blobs.peek(replica.content);
   }
 
   #select({ request, resolved }: ResolvedRequest, now: number): StoredResponse | undefined {

@@ -1,7 +1,6 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
-import { STORED_HEAD_BYTES } from '../../protocol/slices.ts';
 import type { Refusal } from './admission/admission.ts';
 import type { Prefetcher } from './ahead/prefetcher.ts';
 import type { Refresher } from './ahead/refresher.ts';
@@ -46,7 +45,7 @@ export class Reports {
     this.served(client, exchange, at, startedAt, {
       status,
       bytes,
-      size: sizeOf(reply) ?? bytes,
+      size: reply.size?.() ?? sizeOf(reply) ?? bytes,
       source: reply.source,
       content: reply.content?.(sent),
       waitMs: headAt === undefined ? undefined : headAt - startedAt,
@@ -146,10 +145,7 @@ export class Reports {
   }
 }
 
-/** Returns the size of the resource, as far as its demand is concerned. */
-function sizeOf({ file, body, fields }: Reply): number | undefined {
-  // Slices have their own demand, so that for the resource concerns only the head.
-  if (file) return STORED_HEAD_BYTES;
-  // With the size of a range, a large resource would look cheap to copy.
+/** With the size of a range, a large resource would look cheap to copy. */
+function sizeOf({ body, fields }: Reply): number | undefined {
   return body.size ?? parseContentRange(firstOf(fields, 'content-range'))?.size;
 }

@@ -143,6 +143,21 @@ export const LIMITS = {
     '64 MiB',
     'Memory of responses that wait for the disk. Further ones are served without being stored.',
   ),
+  'compression.memory': limit(
+    'bytes',
+    '1/32 of `memory.total`, at most 64 MiB',
+    'Compressed bodies. The one that was used least recently is discarded, and made again when needed.',
+  ),
+  'compression.backlog': limit(
+    'bytes',
+    '16 MiB',
+    'Stored bodies that wait to be compressed. Further ones are sent as they are.',
+  ),
+  'compression.streams': limit(
+    'count',
+    '32',
+    'Misses that are compressed while they arrive. Further ones are sent as they are.',
+  ),
   'memory.total': limit(
     'bytes',
     '`memory.total`',

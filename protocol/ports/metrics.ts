@@ -118,9 +118,11 @@ export const METRICS = {
     'status',
   ),
   edge_refused_total: counter('Client requests answered with an error of the PoP, by error code.', 'code'),
-  edge_cut_total: counter(
-    'Proxied responses that broke off before the end of the body, by error code.',
-    'code',
+  edge_cut_total: counter('Responses that broke off before the end of the body, by error code.', 'code'),
+  edge_compressed_total: counter(
+    'Bodies that were compressed: stored ones once for all clients, arriving ones for each client.',
+    'coding',
+    'body',
   ),
   edge_lost_content_total: counter(
     'Stored responses that could not be served because their blob could not be read, by error code.',

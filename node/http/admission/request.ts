@@ -6,12 +6,14 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
 import type { Ruling } from '../../../protocol/sites/ruling.ts';
 import type { RequestHead } from '../messages/messages.ts';
+import { headerOf } from '../messages/messages.ts';
+import { CODINGS, type Coding } from '../semantics/codings.ts';
 import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields } from '../semantics/fields.ts';
 import { harmlessHeaders, isDropped, isSuspicious, withoutOptions } from '../semantics/request-fields.ts';
 import type { Conditions, Precondition } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
-import { canonicalEncodings, SCHEME_FIELD } from '../semantics/vary.ts';
+import { canonicalEncodings, preferredCoding, SCHEME_FIELD } from '../semantics/vary.ts';
 import { withKeyedCookies, withoutReplaced } from './shaping.ts';
 
 /** Maximum number of header lines per request. */
@@ -73,6 +75,7 @@ export class EdgeRequest {
   /** The resource, once the request is admitted. */
   resolved: Resolved | undefined;
   readonly #harmless: RegExp;
+  #coding: Coding | 'identity' | undefined;
   #unknown: readonly string[] | undefined;
   #crossOrigin: readonly string[] | undefined;
 
@@ -144,6 +147,18 @@ export class EdgeRequest {
     const { resolved } = this;
     if (!resolved || resolved.site.private) return resolved?.path ?? this.target;
     return this.isVerbatim ? resolved.verbatim : resolved.spelled;
+  }
+
+  /** The form in which the client wants a compressible response. Ranges and If-Match refer to the original bytes. */
+  get coding(): Coding | 'identity' {
+    if (this.range !== undefined || this.conditions.ifMatch !== undefined) return 'identity';
+    // A rule may have changed the header, or `directives`, for the origin.
+    const sent = (name: string) => [headerOf(this.head, name) ?? ''];
+    this.#coding ??=
+      (!new Directives(sent('cache-control')).has('no-transform') &&
+        preferredCoding(sent('accept-encoding'), CODINGS)) ||
+      'identity';
+    return this.#coding;
   }
 
   /** Whether the origin may know the client, by a cookie or by an unknown header such as an API key. */

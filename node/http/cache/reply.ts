@@ -1,4 +1,5 @@
 import type { BlobHash } from '../../../protocol/ids.ts';
+import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Body } from '../formats/text.ts';
 import type { OwnResponse } from '../messages/messages.ts';
@@ -25,6 +26,8 @@ export interface Reply {
   fallback?(error?: unknown): Promise<Reply | undefined>;
   /** Called after the last write. */
   ended?(sent: Sent): void;
+  /** Returns the size that counts for the demand, unless the body or Content-Range tell it. Call it after the last write. */
+  size?(): number;
   /** Returns the response for the prefetcher, unless it is stored. */
   content?(sent: Sent): Content | undefined;
 }
@@ -63,8 +66,10 @@ export interface Content {
 export const bodyInMemory = (whole: Uint8Array): BodySource => ({
   size: whole.length,
   whole,
-  async *read(start, end) {
-    yield whole.subarray(start, end);
+  async *read(start = 0, end = whole.length) {
+    // A client that stalls is noticed only between two pieces.
+    for (let at = start; at < end; at += PIECE_BYTES)
+      yield whole.subarray(at, Math.min(end, at + PIECE_BYTES));
   },
 });
 

@@ -4,6 +4,7 @@ import { isSigned } from '../../../protocol/sites/key.ts';
 import { deciderOf, type RuledSite, type Ruling, rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { fileOfHead, type SlicedFile } from '../../../protocol/slices.ts';
 import type { OriginResponse } from '../origins/origin.ts';
+import { isCompressible } from '../semantics/codings.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
 import { type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
@@ -64,6 +65,7 @@ export class StoredResponse {
   watchedUntil = 0;
   /** Time before which hits cause no prefetches. */
   prefetchAt = 0;
+  #isCompressible: boolean | undefined;
 
   constructor(replica: Replica, heuristic: Heuristic | undefined, site: SiteSettings) {
     this.replica = replica;
@@ -106,6 +108,12 @@ export class StoredResponse {
       preferredLanguage(lines('accept-language')) === this.language &&
       isHttpsVariant(variant) === isHttpsVariant(this.replica.variant)
     );
+  }
+
+  /** See `isCompressible`. */
+  get isCompressible(): boolean {
+    this.#isCompressible ??= !this.file && isCompressible(this.fields, this.replica.size);
+    return this.#isCompressible;
   }
 
   get bodyId(): string {

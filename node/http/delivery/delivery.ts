@@ -17,6 +17,8 @@ import type { PreparedResponse } from '../messages/prepared-response.ts';
 import { splice, upgradeFields } from '../messages/upgrade.ts';
 import { type Fields, groupByName } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
+import { compressed } from './compression.ts';
+import type { Encodings } from './encodings.ts';
 import { refusalReply } from './errors.ts';
 import { headOf, type PopNames, type Recipient } from './head.ts';
 import { narrowed } from './narrowing.ts';
@@ -30,6 +32,8 @@ const NO_BYTES = new Uint8Array();
 export interface DeliveryDeps extends PopNames {
   readonly clock: Clock;
   readonly metrics: Metrics;
+  /** Absent in a thread, which sends only its own errors. */
+  readonly encodings?: Encodings;
   /** Maximum time for a client to read one piece of a body, real ms. */
   readonly clientTimeoutMs: number;
 }
@@ -61,7 +65,7 @@ export class Delivery {
    */
   async send(chosen: Reply, { message, response }: Channel, to: Recipient = {}): Promise<Sent | Unsent> {
     const { clock, metrics, clientTimeoutMs } = this.#deps;
-    const reply = to.request ? narrowed(chosen, to.request, clock.now()) : chosen;
+    const reply = this.#shaped(chosen, to);
     const { status, body, source, tunnel } = reply;
     const sent = { status, bytes: 0, isComplete: false, headAt: undefined as number | undefined };
     const head = () => {
@@ -111,6 +115,17 @@ export class Delivery {
       if (pieces) await pieces.return?.();
     }
     return sent;
+  }
+
+  /** Returns the form and the part of a reply that its client has asked for. */
+  #shaped(reply: Reply, { request, resolved }: Recipient): Reply {
+    const { clock, encodings } = this.#deps;
+    if (!request || !resolved) return reply;
+    return narrowed(
+      encodings ? compressed(reply, { request, resolved }, encodings) : reply,
+      request,
+      clock.now(),
+    );
   }
 
   /** Sends the error with which the PoP refuses a request. Returns `undefined` if it could only abort the response. */

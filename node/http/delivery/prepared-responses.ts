@@ -5,6 +5,7 @@ import { hitOn } from '../cache/source.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { ageOf } from '../cache/stored-response.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
+import { type Coding, codedFields } from '../semantics/codings.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { headOf, type PopNames } from './head.ts';
 import { withoutBody } from './narrowing.ts';
@@ -21,14 +22,23 @@ interface Entry {
   readonly response: PreparedResponse | undefined;
 }
 
+/** Returns one map for each form of a response. `only` is for those without compressed forms. */
+const formsOf = (): Readonly<Record<Coding | 'identity' | 'only', WeakMap<StoredResponse, Entry>>> => ({
+  only: new WeakMap(),
+  identity: new WeakMap(),
+  br: new WeakMap(),
+  zstd: new WeakMap(),
+  gzip: new WeakMap(),
+});
+
 /**
  * Serialized responses for the most requested resources, so that a hit takes a single write. Each is valid for one
  * second, until its Age changes.
  */
 export class PreparedResponses {
   readonly #names: PopNames;
-  #whole = new WeakMap<StoredResponse, Entry>();
-  #short = new WeakMap<StoredResponse, Entry>();
+  #whole = formsOf();
+  #short = formsOf();
   /** Size of the responses that were added to these maps, bytes. */
   #bytes = 0;
 
@@ -42,14 +52,15 @@ export class PreparedResponses {
     stored: StoredResponse,
     now: number,
     body: Uint8Array | undefined,
+    coding: Coding | 'identity' | undefined,
   ): PreparedResponse {
-    const cache = body ? this.#whole : this.#short;
+    const cache = (body ? this.#whole : this.#short)[coding ?? 'only'];
     const age = ageOf(stored, now);
     const known = cache.get(stored);
     if (known?.age === age && known.response && known.site === resolved.site) return known.response;
     const whole = {
       status: stored.replica.status,
-      fields: stored.fields,
+      fields: coding ? codedFields(stored.fields, coding) : stored.fields,
       body: body ? bodyInMemory(body) : NO_BODY,
       source: hitOn(stored),
       age,
@@ -64,12 +75,12 @@ export class PreparedResponses {
     return response;
   }
 
-  /** Clears both maps at the limit. Entries expire so soon that tracking their use would cost more. */
+  /** Clears all maps at the limit. Entries expire so soon that tracking their use would cost more. */
   #count(bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes <= BYTES_MAX) return;
-    this.#whole = new WeakMap();
-    this.#short = new WeakMap();
+    this.#whole = formsOf();
+    this.#short = formsOf();
     this.#bytes = 0;
   }
 }

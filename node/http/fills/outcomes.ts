@@ -159,10 +159,11 @@ export class Outcomes {
         return undefined;
       },
       ended: (sent) => retainAfterRange(miss, joined, sent),
-      content: ({ bytes }) => {
+      size: () => length ?? body.length,
+      content: (sent) => {
         // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
-        const isScanned =
-          bytes === (length ?? body.length) && (leader || !formatOf(exchange.resolved.path, headers));
+        const isRead = (sent.isComplete && sent.status === status) || sent.bytes === length;
+        const isScanned = isRead && (leader || !formatOf(exchange.resolved.path, headers));
         return isScanned ? { headers, read: () => body.read() } : undefined;
       },
     };

@@ -1,6 +1,6 @@
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import { isParticular } from '../../../protocol/replica.ts';
-import { HEAD_BYTES, SLICE_BYTES, type SlicedFile } from '../../../protocol/slices.ts';
+import { HEAD_BYTES, SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -110,6 +110,8 @@ export class Slices {
         // The origin has refused or redirected this client, which should get that response.
         return failure.data.refusal === undefined ? failureReply(failure, context.pop, 'partial') : passOn();
       },
+      // Slices have their own demand, so that for the resource concerns only the head.
+      size: () => STORED_HEAD_BYTES,
       content: () => ({ headers: head.fields, read: () => [] }),
     };
   }

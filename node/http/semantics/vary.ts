@@ -70,6 +70,18 @@ export function canonicalEncodings(lines: readonly string[]): string {
   ).join(', ');
 }
 
+/** Returns the one of `offered` with the highest weight in Accept-Encoding. The first wins a tie. */
+export function preferredCoding<Coding extends string>(
+  lines: readonly string[],
+  offered: readonly Coding[],
+): Coding | undefined {
+  const members = (fewMembersOf(lines) ?? []).map(weighted);
+  // A wildcard does not count, because some clients send it without being able to decode anything.
+  const weightOf = (coding: string) => members.find(({ value }) => value === coding)?.weight ?? 0;
+  const [best] = offered.toSorted((a, b) => weightOf(b) - weightOf(a));
+  return best && weightOf(best) > 0 && weightOf(best) >= weightOf('identity') ? best : undefined;
+}
+
 /** Returns the language with the highest weight, in lower case; `undefined` for a tie or a wildcard. */
 export function preferredLanguage(lines: readonly string[]): string | undefined {
   const [first, second] = (fewMembersOf(lines) ?? []).map(weighted).sort((a, b) => b.weight - a.weight);

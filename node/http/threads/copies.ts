@@ -3,6 +3,7 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import type { Replica, Validity } from '../../../protocol/replica.ts';
+import type { Coding } from '../semantics/codings.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';
 
 /** Maximum number of host names. A site with a wildcard has any number of them. */
@@ -13,8 +14,9 @@ const NONE: readonly Replica[] = [];
 
 /** A replica that a thread may serve while its snapshot is current. */
 export interface Copy {
-  /** Always has its `body`. */
+  /** Has its `body`, unless only its compressed forms are small enough. */
   readonly replica: Replica;
+  readonly encoded: Partial<Record<Coding, Uint8Array>>;
   readonly snapshot: Snapshot;
   readonly hostName: string;
   /** Absent if the thread already has this version of the site. */
@@ -29,6 +31,7 @@ export class Copies {
   readonly #changes: ChangeCounters;
   readonly #variants: LRUCache<Key16, readonly Replica[]>;
   readonly #snapshots = new WeakMap<Replica, Snapshot>();
+  readonly #encoded = new WeakMap<Replica, Copy['encoded']>();
   readonly #sitesById = new Map<SiteId, Site>();
   readonly #sitesByName = new BoundedMap<string, Site | undefined>(NAMES_MAX);
 
@@ -36,17 +39,19 @@ export class Copies {
     this.#changes = changes;
     this.#variants = new LRUCache({
       maxSize: maxBytes,
-      sizeCalculation: (replicas) => replicas.reduce((sum, replica) => sum + sizeOf(replica), 0),
+      sizeCalculation: (replicas) =>
+        replicas.reduce((sum, replica) => sum + sizeOf(replica, this.#encoded.get(replica)), 0),
     });
   }
 
-  add({ replica, snapshot, hostName, site }: Copy): void {
+  add({ replica, encoded, snapshot, hostName, site }: Copy): void {
     if (site) this.#sitesById.set(site.id, site);
     this.#sitesByName.set(hostName, this.#sitesById.get(replica.site));
     const others = this.get(replica.key16).filter(
       (other) => other.variant !== replica.variant && this.validity(other) === 'valid',
     );
     this.#snapshots.set(replica, snapshot);
+    this.#encoded.set(replica, encoded);
     this.#variants.set(replica.key16, [...others, replica]);
   }
 
@@ -58,6 +63,9 @@ export class Copies {
     return this.#variants.get(key16) ?? NONE;
   }
 
+  readonly encoded = (replica: Replica, coding: Coding): Uint8Array | undefined =>
+    this.#encoded.get(replica)?.[coding];
+
   validity(replica: Replica): Validity {
     const snapshot = this.#snapshots.get(replica);
     return snapshot && this.#changes.isCurrent(snapshot) ? 'valid' : 'gone';
@@ -68,5 +76,8 @@ export class Copies {
   }
 }
 
-const sizeOf = ({ key, variant, size, headers }: Replica): number =>
-  OVERHEAD_BYTES + size + [key, variant, ...headers.flat()].reduce((sum, { length }) => sum + length, 0);
+const sizeOf = ({ key, variant, body, headers }: Replica, encoded: Copy['encoded'] = {}): number =>
+  [key, variant, body ?? '', ...headers.flat(), ...Object.values(encoded)].reduce(
+    (sum, { length }) => sum + length,
+    OVERHEAD_BYTES,
+  );

@@ -6,7 +6,9 @@ import type { Invalidations, Replica } from '../../../protocol/replica.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { EdgeCore } from '../edge.ts';
+import { CODINGS } from '../semantics/codings.ts';
 import type { ChangeCounters } from './change-counters.ts';
+import type { Copy } from './copies.ts';
 import type { Link } from './link.ts';
 
 /** A thread gets a copy after two hits within this time, real ms. Rarer hits would only evict other copies. */
@@ -39,9 +41,17 @@ export class CopySender {
     if (selected?.validity !== 'valid') return;
     const { replica } = selected.stored;
     const { site, name: hostName } = resolved;
-    const body = replica.body ?? edge.context.deps.blobs.peek(replica.content);
-    if (!body || body.length > PIECE_BYTES || !this.#isDue(replica) || this.#isShadowed(selected.stored))
-      return;
+    if (!this.#isDue(replica) || this.#isShadowed(selected.stored)) return;
+    const small = (bytes?: Uint8Array) =>
+      bytes && bytes.length <= PIECE_BYTES ? this.#link.copy(bytes) : undefined;
+    const body = small(replica.body ?? edge.context.deps.blobs.peek(replica.content));
+    const encoded: Copy['encoded'] = {};
+    for (const coding of CODINGS) {
+      const bytes = small(edge.encoded(replica, coding));
+      if (bytes) encoded[coding] = bytes;
+    }
+    // The hit was a 304.
+    if (!body && Object.keys(encoded).length === 0) return;
     // No `await` since the check of the validity, or the snapshot could include a purge of this replica.
     const snapshot = changes.snapshot(invalidations.scopesOf(replica));
     const copy = {
@@ -50,11 +60,11 @@ export class CopySender {
         site: site.id,
         tags: [],
         provenance: undefined,
-        body: this.#link.copy(body),
+        body,
       },
       site: this.#sentSites.get(site.id) === site ? undefined : site,
     };
-    this.#link.send(['copy', 0, { ...copy, snapshot, hostName }]);
+    this.#link.send(['copy', 0, { ...copy, encoded, snapshot, hostName }]);
     this.#sentSites.set(site.id, site);
   };
 

@@ -89,7 +89,7 @@ export class HttpWorker {
         { ...options, via },
         { clock, clients, resolver, whyNotReady: () => undefined },
       ),
-      memory: new MemoryHits(context, new Lookup(context), this.#log.add),
+      memory: new MemoryHits(context, new Lookup(context), copies.encoded, this.#log.add),
     };
     const delivery = new Delivery({ via, pop, clock, metrics, clientTimeoutMs: options.clientTimeoutMs });
     this.#relay = new Relay(data.link, data, metrics, delivery, (copy) => copies.add(copy));
