@@ -7,6 +7,7 @@ import { printEndpoint } from '../config/units.ts';
 import { type CheckTarget, ServiceChecks } from '../dns/server/health-checks.ts';
 import { createDnsServer, type DnsServer, TCP_DEFAULTS } from '../dns/server/server.ts';
 import { DnsThreads, type DnsThreadsOptions } from '../dns/server/threads.ts';
+import { canSharePorts } from '../http/threads/addresses.ts';
 import { isPortTaken } from './listen-error.ts';
 import type { OnClose, Pop } from './pop.ts';
 
@@ -53,10 +54,10 @@ export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<string
 
 /** Creates the DNS server and waits for the first health checks. The server does not listen yet. */
 async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServer> {
-  const { config, identity, operator, geography, sites, zones, store } = daemon;
+  const { identity, operator, geography, sites, zones, store } = daemon;
   const { clock, random, log, metrics } = daemon.world;
-  const { threads } = config.dns;
-  const options = { zones: zones.zones, nsid: identity.name, rateLimit: declareLimits(daemon) };
+  const threads = await threadsOf(daemon);
+  const options = { zones: zones.zones, nsid: identity.name, rateLimit: declareLimits(daemon, threads) };
   const server =
     threads > 1
       ? await openThreads(daemon, { ...options, threads }, onClose)
@@ -97,12 +98,18 @@ async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServe
   return server;
 }
 
+async function threadsOf({ config: { dns }, world }: DnsDeps): Promise<number> {
+  if (dns.threads === 1 || (await canSharePorts())) return dns.threads;
+  world.log.warn('dns.threads is ignored, because this system cannot share a port among threads');
+  return 1;
+}
+
 /** Shows the limits in `status`, which worker threads cannot do. Returns the rate limit of one thread. */
-function declareLimits({ config: { dns }, world: { metrics } }: DnsDeps) {
+function declareLimits({ config: { dns }, world: { metrics } }: DnsDeps, threads: number) {
   declareLimit(metrics, 'dns.responses', { max: dns.rateLimit });
   declareLimit(metrics, 'dns.connections', { max: TCP_DEFAULTS.connections });
   // By varying the source port, an attacker reaches all threads.
-  const perThread = Math.ceil(dns.rateLimit / dns.threads);
+  const perThread = Math.ceil(dns.rateLimit / threads);
   return { answersPerSecond: perThread, errorsPerSecond: perThread };
 }
 

@@ -11,7 +11,7 @@ import type { Pop } from './cluster/pop.ts';
 import { Resolver } from './cluster/resolver.ts';
 import { ExpectedContent } from './load/content.ts';
 import { DEMO_HOST, itemAt } from './load/load.ts';
-import { places, roundTripMs } from './load/places.ts';
+import { LOOPBACK, places, roundTripMs } from './load/places.ts';
 import type { Findings, MirrorRecord, RunOptions } from './report/report.ts';
 import type { View } from './report/view.ts';
 import { purgeTrial } from './trials/purge.ts';
@@ -83,7 +83,7 @@ export class Run {
 
   async #start(): Promise<Cluster> {
     const { load, speed, pops, planning, epochMs, storageBytes } = this.#options;
-    const originPort = await this.#origin.remote.listen('127.0.0.1');
+    const originPort = await this.#origin.remote.listen(LOOPBACK);
     const time = demandTime(load.start, Date.now(), speed);
     this.#cluster = await Cluster.prepare(
       { pops, originPort, time, epochMs, storageBytes, agree: planning === 'agreed' },
@@ -103,12 +103,13 @@ export class Run {
         (a, b) => roundTripMs(region, a.options.region) - roundTripMs(region, b.options.region),
       );
       const resolver = new Resolver(
-        nearestFirst.map(({ address }) => ({ address, port: cluster.ports.dns })),
+        nearestFirst.map(({ options }) => ({ address: LOOPBACK, port: options.ports.dns })),
       );
       await resolver.open();
       this.#resolvers.push(resolver);
     }
-    this.#clients = new Clients({ port: cluster.ports.http }, { resolvers: this.#resolvers });
+    const ports = new Map(cluster.pops.map(({ address, options }) => [address, options.ports.http]));
+    this.#clients = new Clients({ ports }, { resolvers: this.#resolvers });
     return this.#clients;
   }
 

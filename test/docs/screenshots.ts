@@ -97,9 +97,10 @@ process.on('exit', () => {
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(130));
 
 const done = new AbortController();
-const servers = cluster.pops.map(({ address }) => ({ address, port: cluster.ports.dns }));
+const servers = cluster.pops.map(({ options }) => ({ address: '127.0.0.1', port: options.ports.dns }));
 const resolvers = servers.map(() => new Resolver(servers));
-const clients = new Clients({ port: cluster.ports.http }, { resolvers });
+const ports = new Map(cluster.pops.map(({ address, options }) => [address, options.ports.http]));
+const clients = new Clients({ ports }, { resolvers });
 try {
   await Promise.all([cluster.start(done.signal), ...resolvers.map((resolver) => resolver.open())]);
   const link = await itemAt(cluster.pops, 0).dashboardLink();

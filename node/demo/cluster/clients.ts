@@ -4,7 +4,7 @@ import { parseList } from 'structured-headers';
 import { codeOf } from '../../../protocol/errors.ts';
 import { versionOfEtag } from '../load/content.ts';
 import { DEMO_HOST, itemAt, type LoadRequest } from '../load/load.ts';
-import { clientAddress } from '../load/places.ts';
+import { clientAddress, LOOPBACK } from '../load/places.ts';
 import type { Resolver } from './resolver.ts';
 
 /** The result of one request, as the client saw it. */
@@ -50,12 +50,15 @@ interface Region {
 /** The demo's HTTP clients. They use the resolver of their region and keep connections alive. */
 export class Clients {
   readonly #regions: readonly Region[];
-  readonly #port: number;
+  readonly #ports: ReadonlyMap<string, number>;
   readonly #agent = new Agent({ keepAlive: true, timeout: IDLE_MS, maxFreeSockets: 4 });
 
-  /** `port` is the HTTP port of every PoP. `resolvers` has one resolver per region. */
-  constructor(options: { readonly port: number }, dependencies: { readonly resolvers: readonly Resolver[] }) {
-    this.#port = options.port;
+  /** `ports` has the HTTP port for each address that DNS returns. `resolvers` has one resolver per region. */
+  constructor(
+    options: { readonly ports: ReadonlyMap<string, number> },
+    dependencies: { readonly resolvers: readonly Resolver[] },
+  ) {
+    this.#ports = options.ports;
     this.#regions = dependencies.resolvers.map((resolver) => ({ resolver, inFlight: 0, waiting: [] }));
   }
 
@@ -98,16 +101,17 @@ export class Clients {
     return this.#fetch(pop ?? '', address, request);
   }
 
-  #fetch(pop: string, localAddress: string, request: LoadRequest, retried = false): Promise<ClientResult> {
+  #fetch(pop: string, client: string, request: LoadRequest, retried = false): Promise<ClientResult> {
     const sentAt = Date.now();
+    const port = this.#ports.get(pop);
+    if (port === undefined) return Promise.resolve(this.#failure(request, pop, sentAt, 'unknown address'));
     return new Promise((resolve) => {
       const outgoing = httpRequest(
         {
-          host: pop,
-          port: this.#port,
-          localAddress,
+          host: LOOPBACK,
+          port,
           path: request.path,
-          headers: { host: DEMO_HOST, 'user-agent': 'presage-demo' },
+          headers: { host: DEMO_HOST, 'user-agent': 'presage-demo', 'x-forwarded-for': client },
           agent: this.#agent,
           timeout: TIMEOUT_MS,
         },
@@ -117,7 +121,7 @@ export class Clients {
       outgoing.on('error', (error: NodeJS.ErrnoException) => {
         // A healthy server may close an idle connection just as the client reuses it.
         if (outgoing.reusedSocket && error.code === 'ECONNRESET' && !retried) {
-          resolve(this.#fetch(pop, localAddress, request, true));
+          resolve(this.#fetch(pop, client, request, true));
         } else resolve(this.#failure(request, pop, sentAt, error.code ?? error.message));
       });
       outgoing.end();

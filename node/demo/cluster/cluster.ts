@@ -1,11 +1,14 @@
+import { randomInt } from 'node:crypto';
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PresageError } from '../../../protocol/errors.ts';
-import { placeAt, places, popAddress } from '../load/places.ts';
+import { LOOPBACK, placeAt, places, popAddress } from '../load/places.ts';
 import type { FeedEvent } from './event-feed.ts';
-import { layOut, type Ports } from './layout.ts';
+import { layOut } from './layout.ts';
 import type { DemandTime } from './player.ts';
 import { Pop, type PopOptions } from './pop.ts';
 
@@ -27,13 +30,11 @@ const POLL_MS = 200;
 export class Cluster {
   readonly directory: string;
   readonly pops: readonly Pop[];
-  readonly ports: Ports;
   /** One message for each daemon that exited unexpectedly. */
   readonly crashes: string[] = [];
 
-  private constructor(directory: string, pops: readonly PopOptions[], ports: Ports, onEvent: EventHandler) {
+  private constructor(directory: string, pops: readonly PopOptions[], onEvent: EventHandler) {
     this.directory = directory;
-    this.ports = ports;
     this.pops = pops.map(
       (place) => new Pop(place, { crashed: (reason) => this.crashes.push(reason), onEvent }),
     );
@@ -46,19 +47,17 @@ export class Cluster {
   ): Promise<Cluster> {
     const directory = await mkdtemp(join(tmpdir(), 'presage-demo-'));
     const regions = places(options.pops);
+    const free = await freePorts(4 * options.pops);
     const pops: PopOptions[] = Array.from({ length: options.pops }, (_, index) => {
       const region = index % regions.length;
       const round = Math.floor(index / regions.length);
       const name = `${placeAt(region).region}${round === 0 ? '' : `-${round + 1}`}`;
-      return { name, region, address: popAddress(index), directory: join(directory, name) };
+      const [http = 0, dns = 0, p2p = 0, transfer = 0] = free.splice(0, 4);
+      const ports = { http, dns, p2p, transfer };
+      return { name, region, address: popAddress(index), ports, directory: join(directory, name) };
     });
-    const addresses = pops.map(({ address }) => address);
-    const http = await freePort(addresses, []);
-    const dns = await freePort(addresses, [http]);
-    const p2p = await freePort(addresses, [http, dns]);
-    const ports = { http, dns, p2p, transfer: await freePort(addresses, [http, dns, p2p]) };
-    await layOut(directory, { ...options, founders: options.agree, pops, ports });
-    return new Cluster(directory, pops, ports, dependencies.onEvent);
+    await layOut(directory, { ...options, founders: options.agree, pops });
+    return new Cluster(directory, pops, dependencies.onEvent);
   }
 
   /** Starts the daemons and waits until each is connected to all others. Throws `PEER_TIMEOUT` or `CANCELLED`. */
@@ -100,25 +99,21 @@ const rejectOn = (signal: AbortSignal): Promise<never> =>
     else signal.addEventListener('abort', cancelled, { once: true });
   });
 
-/** Finds a TCP port that is free on every address and not in `taken`. */
-async function freePort(addresses: readonly string[], taken: readonly number[]): Promise<number> {
-  for (let attempt = 0; attempt < 50; attempt += 1) {
-    // Port 0 lets the system choose one for the first address.
-    let port: number | undefined = 0;
-    for (const address of addresses) if (port !== undefined) port = await tryPort(address, port);
-    if (port !== undefined && !taken.includes(port)) return port;
+/** Returns ports below the ephemeral ones, which a connection could take before a PoP starts or while it restarts. */
+async function freePorts(count: number): Promise<number[]> {
+  const ports: number[] = [];
+  for (let port = randomInt(20_000, 30_000); port < 32_768; port += 1) {
+    if (await isFree(port)) ports.push(port);
+    if (ports.length === count) return ports;
   }
-  throw new PresageError('CONFIG_INVALID', `no port is free on all of ${addresses.join(', ')}`);
+  throw new PresageError('CONFIG_INVALID', `fewer than ${count} ports are free on ${LOOPBACK}`, {
+    remedy: 'Check that the loopback interface is up, and that this user may listen on it.',
+  });
 }
 
-function tryPort(host: string, port: number): Promise<number | undefined> {
-  return new Promise((resolve) => {
-    const server = createServer();
-    server.once('error', () => resolve(undefined));
-    server.listen(port, host, () => {
-      const address = server.address();
-      const found = typeof address === 'object' ? address?.port : undefined;
-      server.close(() => resolve(found));
-    });
-  });
+async function isFree(port: number): Promise<boolean> {
+  const sockets = [createServer().listen(port, LOOPBACK), createSocket('udp4').bind(port, LOOPBACK)];
+  const results = await Promise.allSettled(sockets.map((socket) => once(socket, 'listening')));
+  for (const socket of sockets) socket.close();
+  return results.every(({ status }) => status === 'fulfilled');
 }

@@ -9,21 +9,12 @@ import {
   type PopFiles,
 } from '../../cluster/issue.ts';
 import { DEMO_HOST } from '../load/load.ts';
-import { clientNetwork, distanceTable, placeAt, places } from '../load/places.ts';
+import { clientNetwork, distanceTable, LOOPBACK, placeAt, places } from '../load/places.ts';
 import type { DemandTime } from './player.ts';
 import type { PopOptions } from './pop.ts';
 
-/** All PoPs use the same ports on different addresses, because A records have no port. */
-export interface Ports {
-  readonly http: number;
-  readonly dns: number;
-  readonly p2p: number;
-  readonly transfer: number;
-}
-
 export interface LayoutOptions {
   readonly pops: readonly PopOptions[];
-  readonly ports: Ports;
   readonly originPort: number;
   readonly time: DemandTime;
   readonly epochMs: number;
@@ -54,8 +45,8 @@ export async function layOut(directory: string, options: LayoutOptions): Promise
       name: pop.name,
       region: placeAt(pop.region).region,
       addressesV4: [pop.address],
-      http: options.ports.http,
-      dns: options.ports.dns,
+      http: pop.ports.http,
+      dns: pop.ports.dns,
     };
     files.set(pop, await createPop(operator, fields, { directory: pop.directory, now: Date.now() }));
   }
@@ -63,7 +54,7 @@ export async function layOut(directory: string, options: LayoutOptions): Promise
   const founders = options.founders === false ? undefined : await createFounders(operator, certificates);
   const bootstrap = [...files]
     .slice(0, BOOTSTRAP_POPS)
-    .map(([pop, { pop: id }]) => `/ip4/${pop.address}/tcp/${options.ports.p2p}/p2p/${id}`);
+    .map(([pop, { pop: id }]) => `/ip4/${LOOPBACK}/tcp/${pop.ports.p2p}/p2p/${id}`);
   for (const [pop, file] of files) {
     const documents = { charter: charter.path, ...(founders && { founders: founders.path }) };
     const config = stringify(configOf(pop, file, documents, bootstrap, options));
@@ -76,18 +67,19 @@ function configOf(
   files: PopFiles,
   documents: { readonly charter: string; readonly founders?: string },
   bootstrap: readonly string[],
-  { ports, time, storageBytes }: LayoutOptions,
+  { time, storageBytes }: LayoutOptions,
 ) {
+  const { ports } = pop;
   return {
     name: pop.name,
     region: placeAt(pop.region).region,
     dataDir: join(pop.directory, 'data'),
-    http: { listen: `${pop.address}:${ports.http}`, threads: 1 },
-    dns: { listen: `${pop.address}:${ports.dns}` },
+    http: { listen: `${LOOPBACK}:${ports.http}`, threads: 1, trusted: [LOOPBACK] },
+    dns: { listen: `${LOOPBACK}:${ports.dns}` },
     rpc: { listen: '127.0.0.1:0' },
     p2p: {
-      listen: [`/ip4/${pop.address}/tcp/${ports.p2p}`],
-      transfer: `${pop.address}:${ports.transfer}`,
+      listen: [`/ip4/${LOOPBACK}/tcp/${ports.p2p}`],
+      transfer: `${LOOPBACK}:${ports.transfer}`,
       bootstrap: bootstrap.filter((address) => !address.endsWith(files.pop)),
     },
     cluster: { certificate: files.certificatePath, key: files.keyPath, ...documents },

@@ -8,8 +8,10 @@ export interface PopOptions {
   readonly name: string;
   /** Position in `PLACES`. */
   readonly region: number;
-  /** Loopback address for HTTP, DNS and peers. */
+  /** The address that DNS returns for it; see `popAddress`. */
   readonly address: string;
+  /** Its ports on `LOOPBACK`. */
+  readonly ports: Readonly<Record<'http' | 'dns' | 'p2p' | 'transfer', number>>;
   /** Directory with its configuration, its data and its log. */
   readonly directory: string;
 }

@@ -26,7 +26,7 @@ interface Pending {
  */
 export class Resolver {
   readonly #servers: readonly NameServer[];
-  readonly #backoffUntil = new Map<string, number>();
+  readonly #backoffUntil = new Map<NameServer, number>();
   readonly #cache = new Map<string, { addresses: readonly string[]; until: number }>();
   /** Latest scope prefix length by name. It determines the cache key. */
   readonly #scopes = new Map<string, number>();
@@ -82,7 +82,7 @@ export class Resolver {
 
   async #query(name: string, client: string): Promise<readonly string[]> {
     const now = Date.now();
-    const failedRecently = (server: NameServer) => (this.#backoffUntil.get(server.address) ?? 0) > now;
+    const failedRecently = (server: NameServer) => (this.#backoffUntil.get(server) ?? 0) > now;
     const order = [...this.#servers].sort((a, b) => Number(failedRecently(a)) - Number(failedRecently(b)));
     for (const server of order) {
       const reply = await this.#request(server, name, client);
@@ -90,7 +90,7 @@ export class Resolver {
         answer.type === 'A' ? [{ address: answer.data, ttl: answer.ttl ?? 0 }] : [],
       );
       if (reply === undefined || addresses.length === 0) {
-        this.#backoffUntil.set(server.address, now + BACKOFF_MS);
+        this.#backoffUntil.set(server, now + BACKOFF_MS);
         continue;
       }
       const scope = scopeOf(reply);

@@ -76,9 +76,13 @@ export const CLIENTS_PER_REGION = 1_000_000;
 /** Number of /24 networks in a region. Clients are spread over all of them, because PoPs count clients by /24. */
 const NETWORKS_PER_REGION = 4096;
 
+/** The only address that the demo uses. */
+export const LOOPBACK = '127.0.0.1';
+
 /**
- * All addresses of the demo are loopback ones, so that it needs no privilege: PoP i listens on 127.0.0.(10+i), and
- * the clients of region r connect from 127.(16r+16).0.0/12, which the charter maps to the region.
+ * Nothing listens on these addresses or connects from them, because macOS has only 127.0.0.1. DNS returns 127.0.0.(10+i)
+ * for PoP i, and clients translate that into its port. The clients of region r name an address of 127.(16r+16).0.0/12 in
+ * X-Forwarded-For, which the charter maps to the region.
  */
 export const popAddress = (index: number): string => `127.0.0.${10 + index}`;
 export const clientNetwork = (region: number): string => `127.${16 * (region + 1)}.0.0/12`;

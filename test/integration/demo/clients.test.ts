@@ -9,6 +9,7 @@ import { demandTime, play } from '../../../node/demo/cluster/player.ts';
 import { type NameServer, network, Resolver } from '../../../node/demo/cluster/resolver.ts';
 import { type DemoFile, ExpectedContent } from '../../../node/demo/load/content.ts';
 import { DEMO_HOST } from '../../../node/demo/load/load.ts';
+import { freePort } from '../../ports.ts';
 
 const files: DemoFile[] = Array.from({ length: 20 }, (_, i) => ({
   path: `/file-${i}`,
@@ -87,7 +88,15 @@ describe('Demo clients', () => {
       await resolver.open();
       closing.push(() => resolver.close());
     }
-    const clients = new Clients({ port }, { resolvers });
+    const clients = new Clients(
+      {
+        ports: new Map([
+          ['127.0.0.1', port],
+          ['127.0.0.99', await freePort()],
+        ]),
+      },
+      { resolvers },
+    );
     closing.push(() => clients.close());
     return { clients, resolvers };
   };

@@ -18,15 +18,15 @@ describe('layOut', () => {
       name,
       region,
       address: `127.0.0.${10 + region}`,
+      ports: { http: 8010 + region, dns: 8020 + region, p2p: 8030 + region, transfer: 8040 + region },
       directory: join(directory, name),
     }));
-    const ports = { http: 8001, dns: 8002, p2p: 8003, transfer: 8004 };
     const time = { offset: -123_456_789_012_345, speed: 180 };
-    await layOut(directory, { pops, ports, originPort: 9, time, epochMs: 1000, storageBytes: 2 ** 23 });
+    await layOut(directory, { pops, originPort: 9, time, epochMs: 1000, storageBytes: 2 ** 23 });
     const founders = new Set<string | undefined>();
     for (const pop of pops) {
       const config = loadConfig({ file: join(pop.directory, 'presage.toml'), env: {} });
-      expect(config.http.listen).toEqual([{ host: pop.address, port: 8001 }]);
+      expect(config.http.listen).toEqual([{ host: '127.0.0.1', port: pop.ports.http }]);
       expect(config.clock).toEqual(time);
       founders.add(config.cluster.founders);
       expect(config.dataDir).toBe(join(pop.directory, 'data'));
@@ -35,7 +35,7 @@ describe('layOut', () => {
         decodeCertificateFile(await readText(path, 'certificate'), path).certificate.length,
       ).toBeGreaterThan(64);
       expect(config.p2p.bootstrap).toHaveLength(pop.region < 2 ? 1 : 2);
-      for (const address of config.p2p.bootstrap) expect(address).not.toContain(pop.address);
+      for (const address of config.p2p.bootstrap) expect(address).not.toContain(`/tcp/${pop.ports.p2p}/`);
     }
     const [list] = founders;
     expect(founders.size).toBe(1);
