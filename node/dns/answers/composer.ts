@@ -163,6 +163,7 @@ export class Composer {
       this.#records(set, zone, key, owner);
       return;
     }
+    let soa = zone.negative;
     if (found.site !== undefined && (type === TYPE.A || type === TYPE.AAAA)) {
       const verdict = this.#route(found, found.site, zone, key, owner);
       if (verdict === 'answered') return;
@@ -172,8 +173,10 @@ export class Composer {
         response.rcode = RCODE.SERVFAIL;
         return;
       }
+      // Resolvers keep a negative response for all clients, whatever its scope (RFC 7871 §7.4).
+      if (verdict === 'elsewhere') soa = zone.uncachedNegative;
     }
-    this.#deny(zone, key, owner, this.#typesOf(found, zone, key, type));
+    this.#deny(zone, key, owner, this.#typesOf(found, zone, key, type), soa);
   }
 
   /** Returns a name's static, short-lived or DNSSEC records of one type. */
@@ -214,8 +217,8 @@ export class Composer {
   }
 
   /** Writes a negative response: the SOA record and, when signing, the NSEC proof (RFC 9824 §3). */
-  #deny(zone: Zone, key: NameKey, owner: number, types: readonly number[]): void {
-    this.#authority(zone.negative, zone, zone.key, owner + key.length - zone.key.length);
+  #deny(zone: Zone, key: NameKey, owner: number, types: readonly number[], soa = zone.negative): void {
+    this.#authority(soa, zone, zone.key, owner + key.length - zone.key.length);
     const { signer } = zone;
     if (this.#signing === 'no' || !signer) return;
     this.#authority(signer.nsec(key, types), zone, key, owner);
@@ -237,8 +240,8 @@ export class Composer {
   }
 
   /**
-   * Writes the addresses of the client's PoP. Returns `none` if only the other address family has a PoP, and `failed`
-   * if neither has.
+   * Writes the addresses of the client's PoP. Returns `elsewhere` if only other clients get this address family,
+   * `none` if no PoP has it, and `failed` if neither family has a PoP.
    */
   #route(
     found: Found,
@@ -246,7 +249,7 @@ export class Composer {
     zone: Zone,
     key: NameKey,
     owner: number,
-  ): 'answered' | 'none' | 'failed' {
+  ): 'answered' | 'elsewhere' | 'none' | 'failed' {
     const { table: current, regionOf } = this.#deps;
     const query = this.#query;
     const table = current();
@@ -274,7 +277,8 @@ export class Composer {
     }
     if (pop < 0) {
       const there = table.pick(region, site, found.key16, family === 'v4' ? 'v6' : 'v4', this.#turn) >= 0;
-      return there ? 'none' : 'failed';
+      if (!there) return 'failed';
+      return table.pops.some(({ addresses }) => addresses[family].length > 0) ? 'elsewhere' : 'none';
     }
     const slot = pop * 2 + (family === 'v4' ? 0 : 1);
     this.#addresses[slot] ??= this.#addressSet(query.type, table.pops[pop]!.addresses[family]);

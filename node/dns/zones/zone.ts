@@ -58,6 +58,8 @@ export interface Zone {
   readonly site: SiteId | undefined;
   /** The SOA record for negative responses. Its TTL is capped by its minimum field (RFC 2308 §3). */
   readonly negative: RecordSet;
+  /** The same with a TTL of 0, for negative responses that resolvers must not keep. */
+  readonly uncachedNegative: RecordSet;
   /** Undefined for an unsigned zone. */
   readonly signer: ZoneSigner | undefined;
   readonly refused: boolean;
@@ -149,7 +151,14 @@ export class Zones {
     const negative = recordSet(TYPE.SOA, Math.min(soa.ttl, minimum), soa.rdata);
     const [first, ...others] = (config.keys ?? []).map((pem) => new ZoneKey(pem, `key of ${config.name}`));
     const signer = first && new ZoneSigner(apex, [first, ...others], negative.ttl);
-    const zone: Zone = { key: apex, site: config.site, negative, signer, refused: config.refused ?? false };
+    const zone: Zone = {
+      key: apex,
+      site: config.site,
+      negative,
+      uncachedNegative: recordSet(TYPE.SOA, 0, soa.rdata),
+      signer,
+      refused: config.refused ?? false,
+    };
     this.#zones.set(apex, zone);
     for (const [key, types] of sets) {
       const node = this.#make(key, zone);

@@ -59,6 +59,14 @@ describe('Responder: routed names', () => {
     expect(empty).toMatchObject({ rcode: 'SERVFAIL', answers: [], flag_aa: false });
   });
 
+  it('lets no resolver keep an empty AAAA response if other regions get an address', () => {
+    const none = { addresses: { v4: ['192.0.2.9'], v6: [] } };
+    const regional = createWorld({ paris: none }).ask('cdn.example', 'AAAA');
+    expect(regional).toMatchObject({ rcode: 'NOERROR', answers: [], authorities: [{ type: 'SOA', ttl: 0 }] });
+    const everywhere = createWorld({ paris: none, boston: none }).ask('cdn.example', 'AAAA');
+    expect(everywhere.authorities).toMatchObject([{ type: 'SOA', ttl: 60 }]);
+  });
+
   it('routes every name when the zone is the root', () => {
     const lone = createWorld({ zones: [{ name: '.', site: shop }], siteOfName: () => shop });
     for (const name of ['anything.test', 'a.b.c.d.example.com', 'com']) {
