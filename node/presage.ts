@@ -22,6 +22,8 @@ function rankOf(version: string): number {
 }
 
 async function main(): Promise<void> {
+  // A reload must not end a daemon that is still starting, or already closing.
+  if (process.argv[2] === 'start') process.on('SIGHUP', () => undefined);
   // When running from the sources, cache the compiled code: stripping types costs 200 ms and 20 MB per start. The cache
   // is inside the package, because other users could plant code in a shared directory.
   if (import.meta.url.endsWith('.ts') && process.env.NODE_COMPILE_CACHE === undefined) {

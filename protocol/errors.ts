@@ -346,9 +346,9 @@ export class PresageError extends Error {
     this.data = data;
   }
 
-  /** Instruction for the operator. */
+  /** Instruction for the operator: `data.remedy` if the usual one does not fit this case. */
   get remedy(): string {
-    return ERRORS[this.code][1];
+    return typeof this.data.remedy === 'string' ? this.data.remedy : ERRORS[this.code][1];
   }
 }
 

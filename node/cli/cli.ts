@@ -8,6 +8,7 @@ import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
+import { operatorDirectory } from './operator-directory.ts';
 
 /** Exit codes: 0 for success, 1 for failure, 2 for a usage error. */
 export const EXIT = { done: 0, failed: 1, usage: 2 } as const;
@@ -127,9 +128,13 @@ function startCommand(program: Command, io: CommandIo): void {
       'Run this PoP until it receives SIGTERM. With --origin only, it serves all host names from that origin.',
     )
     .action(async (options: Record<string, unknown>) => {
+      let isReloadDue = false;
+      process.once('SIGHUP', () => {
+        isReloadDue = true;
+      });
       const explained = effective(options, io);
       const { start } = await import('../daemon/start.ts');
-      await start(explained.config, explained);
+      await start(explained.config, explained, () => isReloadDue);
     });
 }
 
@@ -186,7 +191,11 @@ function signCommand(program: Command, io: CommandIo): void {
       '--show-key',
       'Print the secret of the key (hex or PEM), for applications that sign URLs themselves',
     )
-    .option('--dir <DIR>', 'Directory with cluster.pem and charter.pem', 'operator')
+    .option(
+      '--dir <DIR>',
+      'Directory with cluster.pem and charter.pem',
+      operatorDirectory(io.cwd, 'operator'),
+    )
     .option('--charter <FILE>', 'Signed charter [DIR/charter.pem]')
     .option('--config <FILE>', 'Configuration file of a standalone PoP, instead of a charter')
     .option('--json', 'Print the result as JSON')

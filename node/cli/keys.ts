@@ -16,6 +16,7 @@ import {
 } from '../cluster/files.ts';
 import {
   CLUSTER_FILE,
+  checkRegion,
   createCharter,
   createFounders,
   createOperator,
@@ -42,6 +43,7 @@ import {
 import { findReaders } from './charter-readers.ts';
 import { type DaemonOptions, dataDirOf, integer } from './daemon-options.ts';
 import { inviteCommand } from './invite.ts';
+import { operatorDirectory } from './operator-directory.ts';
 
 interface Common {
   readonly dir: string;
@@ -61,14 +63,14 @@ export function keysCommand(keys: Command, io: CommandIo): void {
   );
   const print: Print = ({ json }, result, text) =>
     void io.stdout.write(json ? `${JSON.stringify(result)}\n` : `${text}\n`);
-  const add = (name: string, summary: string) =>
+  const add = (name: string, summary: string, directory = operatorDirectory(io.cwd, '.')) =>
     keys
       .command(name)
       .summary(summary)
       .description(`${summary}.`)
-      .option('--dir <DIR>', "Operator's directory", '.')
+      .option('--dir <DIR>', "Operator's directory", directory)
       .option('--json', 'Print the result as JSON');
-  clusterCommand(add('cluster', "Create a cluster and its operator's key"), print);
+  clusterCommand(add('cluster', "Create a cluster and its operator's key", '.'), print);
   inviteCommand(add('invite', 'Create a token with which one machine can request to join'), io);
   approveCommand(add('approve', 'Answer or list requests to join'), io);
   renewCommand(add('renew', "Renew a PoP's certificate"), print);
@@ -77,7 +79,7 @@ export function keysCommand(keys: Command, io: CommandIo): void {
   foundersCommand(add('founders', 'Sign the list of the first members'), print, (warning) =>
     io.stderr.write(`${warning}\n`),
   );
-  zoneCommand(add('zone', 'Create or print the DNSSEC key of a zone'), print);
+  zoneCommand(add('zone', 'Create or print the DNSSEC key of a zone', '.'), print);
   revokeCommand(add('revoke', 'Revoke the identities of PoPs permanently'), print);
   add('show', 'Show the content of a key or signed document')
     .argument('<FILE>', 'Key, certificate, charter, founders, revocations or cluster')
@@ -175,10 +177,12 @@ function popCommand(command: Command, print: Print): void {
   withCertificate(command.requiredOption('--name <NAME>', 'Name of the PoP, unique in the cluster'))
     .option('--key <FILE>', 'Existing key, instead of a new one')
     .option('--out <DIR>', "Directory for the files [the operator's directory]")
-    .option('--force', 'Overwrite existing files')
+    .option('--force', 'Overwrite existing files, and accept a region that the charter lacks')
     .action(async (options: Common & CertificateOptions & { name: string; key?: string; out?: string }) => {
+      const operator = await openOperator(options.dir);
+      if (!options.force) await checkRegion(operator, options.region);
       const made = await createPop(
-        await openOperator(options.dir),
+        operator,
         { name: options.name, ...fieldsOf(options) },
         { now: Date.now(), force: options.force ?? false, keyPath: options.key, directory: options.out },
       );
@@ -197,6 +201,7 @@ function renewCommand(command: Command, print: Print): void {
     .option('--out <DIR>', "Directory for the certificate [the operator's directory]")
     .action(async (name: string, options: Common & CertificateOptions & { out?: string }) => {
       const operator = await openOperator(options.dir);
+      await checkRegion(operator, options.region);
       const { pop } = await readCertificate(join(options.dir, `${name}.pem`));
       const draft = await draftCertificate(
         operator,

@@ -88,7 +88,14 @@ export async function createOperator(options: {
 
 /** Reads an operator's directory. Throws `CONFIG_INVALID` if the key or cluster is missing, or they do not match. */
 export async function openOperator(directory: string): Promise<OperatorFiles> {
-  const key = await readPrivateKey(join(directory, OPERATOR_KEY), "the operator's key");
+  const keyPath = join(directory, OPERATOR_KEY);
+  if (!(await exists(keyPath))) {
+    throw new PresageError('CONFIG_INVALID', `the operator's key: ${keyPath} does not exist`, {
+      remedy:
+        "Name the operator's directory with --dir. For a new cluster, run `presage keys cluster` first.",
+    });
+  }
+  const key = await readPrivateKey(keyPath, "the operator's key");
   const path = join(directory, CLUSTER_FILE);
   const cluster = decodeCluster(fromPem('CLUSTER', await readText(path, 'the cluster'), path));
   if (!Buffer.from(cluster.operatorKey).equals(rawPublicKey(key))) {
@@ -133,6 +140,16 @@ export function splitAddresses(
   if (invalid !== undefined)
     throw new PresageError('CONFIG_INVALID', `--address ${invalid}: not an IP address`);
   return addresses ? { addressesV4: addresses.filter(isIPv4), addressesV6: addresses.filter(isIPv6) } : {};
+}
+
+/** Throws `CONFIG_INVALID` if the operator's directory has a charter without this region. */
+export async function checkRegion(operator: OperatorFiles, region: string | undefined): Promise<void> {
+  const path = join(operator.directory, CHARTER_FILE);
+  const regions = (await newestCharter(operator, [path]))?.regions;
+  if (region === undefined || regions === undefined || regions.includes(region as RegionId)) return;
+  throw new PresageError('CONFIG_INVALID', `--region ${region}: ${path} has only ${regions.join(', ')}`, {
+    remedy: 'Choose one of them, or first add the region to the charter and run `presage keys charter`.',
+  });
 }
 
 /** Signs a certificate. Throws `ADMIT_REVOKED`, `ADMIT_CERTIFICATE`, or `CONFIG_INVALID` if the name is taken. */
@@ -257,7 +274,10 @@ export async function createCharter(
     if (there.terms.version >= charter.version) {
       throw new PresageError(
         'CONFIG_INVALID',
-        `${path} has version ${there.terms.version}: raise \`version\` in the TOML; --force overwrites it`,
+        `version = ${charter.version}, but ${path} has version ${there.terms.version}`,
+        {
+          remedy: `Set \`version = ${there.terms.version + 1}\` in the TOML. Use --force only if no PoP has seen the signed charter.`,
+        },
       );
     }
   }

@@ -7,6 +7,7 @@ import { collectGarbage } from '../platform/memory.ts';
 import { MetricsRegistry } from '../platform/metrics.ts';
 import { EventHub } from '../rpc/events.ts';
 import { openDaemon } from './daemon.ts';
+import { notifyReady } from './service-manager.ts';
 
 /** Time after `http.grace` at which the process exits even if the shutdown hangs, real ms. */
 const SHUTDOWN_MS = 25_000;
@@ -14,8 +15,10 @@ const SHUTDOWN_MS = 25_000;
 /**
  * Runs a PoP until SIGTERM or SIGINT. When it is ready it prints one line on standard output:
  * `ready name=… id=… http=… dns=… rpc=… p2p=…`. A second signal ends it immediately.
+ *
+ * @param isReloadDue whether SIGHUP has arrived since the configuration was read
  */
-export async function start(config: Config, explained: Explained): Promise<void> {
+export async function start(config: Config, explained: Explained, isReloadDue: () => boolean): Promise<void> {
   const log = openLog({ level: config.log.level, fields: { pop: await readName(config) } });
   for (const warning of explained.warnings) log.warn(warning);
   const metrics = new MetricsRegistry();
@@ -61,6 +64,9 @@ export async function start(config: Config, explained: Explained): Promise<void>
   );
   const tookMs = Math.round(performance.now());
   log.info('ready', { tookMs, peers: pop.peers.connected().length });
+  notifyReady(log);
+  // The parts that had not started yet have missed the signal.
+  if (isReloadDue()) process.emit('SIGHUP', 'SIGHUP');
 
   const code = await ended.promise;
   setTimeout(() => process.exit(code === 0 ? 1 : code), config.http.grace + SHUTDOWN_MS).unref();

@@ -3,7 +3,6 @@ import { once, setMaxListeners } from 'node:events';
 import { createServer, isIPv6 } from 'node:net';
 import type { Config, Endpoint } from '../config/config.ts';
 import { type ConfigPath, PATHS, specOf } from '../config/keys.ts';
-import { KINDS } from '../config/kinds.ts';
 import { isIpv6Only, tcpListeners } from '../config/listeners.ts';
 import { endpointOf } from '../config/transfer.ts';
 import { printEndpoint } from '../config/units.ts';
@@ -15,6 +14,9 @@ const PROTOCOLS: Partial<Record<ConfigPath, readonly Protocol[]>> = {
   'dns.listen': ['UDP', 'TCP'],
   'ingest.syslog': ['UDP'],
 };
+
+/** Listeners whose key does not end in `listen`. Other addresses, such as `front.address`, belong to other programs. */
+const OTHER_LISTENERS: readonly ConfigPath[] = ['p2p.transfer', 'ingest.syslog'];
 
 interface Listener extends Endpoint {
   readonly key: ConfigPath;
@@ -41,7 +43,7 @@ function listenersOf(config: Config): Listener[] {
     if (key.startsWith('p2p.') && config.cluster.certificate === undefined) return [];
     if (key === 'p2p.listen') return config.p2p.listen.map(endpointOf);
     if (key === 'http.listen') return tcpListeners(config.http);
-    if (![KINDS.endpoint, KINDS.endpoints].some((kind) => kind === specOf(key).kind)) return [];
+    if (!key.endsWith('.listen') && !OTHER_LISTENERS.includes(key)) return [];
     const value = key.split('.').reduce<unknown>((section, name) => Object(section)[name], config);
     return [value ?? []].flat() as Endpoint[];
   };

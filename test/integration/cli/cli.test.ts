@@ -203,7 +203,7 @@ describe('ingest', () => {
       malformed: 1,
       reasons: [{ code: 'HTTP_UNKNOWN_SITE', count: 4 }],
     });
-    expect(err).toBe(`${plain}:4501: not a combined log line\n`);
+    expect(err).toBe(`${plain}:4501: not in a known log format\n`);
   });
 
   it('reads standard input, but fails on missing or entirely malformed input', async () => {

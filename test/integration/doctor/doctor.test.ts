@@ -64,6 +64,11 @@ describe('presage doctor', () => {
     expect(existsSync(join(directory, '.presage'))).toBe(false);
   });
 
+  it('does not take the address of a front for a listener', async () => {
+    const { code, out } = await doctor(`--origin ${url} --front-address 127.0.0.1:${unused}`);
+    expect([code, out]).toEqual([0, expect.not.stringContaining('front.address')]);
+  });
+
   it.each([
     ['error', 'configuration', 'expected a size', '--storage-budget much'],
     ['warning', 'clock', 'ahead of the origin', `--origin ${url}/late`],

@@ -4,7 +4,9 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { keysCommand } from '../../../node/cli/keys.ts';
+import { operatorDirectory } from '../../../node/cli/operator-directory.ts';
 import { loadMembership } from '../../../node/cluster/files.ts';
+import { createOperator } from '../../../node/cluster/issue.ts';
 import { verifyRevocations } from '../../../protocol/membership/revocation.ts';
 import { commandIo } from '../../command.ts';
 
@@ -28,6 +30,29 @@ const at = (name: string) => join(dir, name);
 const paths = (name: string) => ({ certificate: at(`${name}.pem`), key: at(`${name}.key`) });
 
 describe('presage keys', () => {
+  it('refuses a region that the charter lacks, unless it is forced', async () => {
+    await keys('cluster', '--name', 'demo');
+    await writeFile(at('charter.toml'), CHARTER);
+    await keys('charter', at('charter.toml'));
+    await expect(keys('pop', '--name', 'a', '--region', 'ue')).rejects.toThrow(/--region ue: .* has only eu/);
+    expect(await keys('pop', '--name', 'a', '--region', 'ue', '--force')).toMatch(/region +ue/);
+  });
+
+  it('gives a remedy that fits a missing key or an old version', async () => {
+    await writeFile(at('charter.toml'), CHARTER);
+    const sign = () => keys('charter', at('charter.toml'));
+    await expect(sign()).rejects.toMatchObject({ remedy: expect.stringContaining('--dir') });
+    await keys('cluster', '--name', 'demo');
+    await sign();
+    await expect(sign()).rejects.toMatchObject({ remedy: expect.stringContaining('version = 4') });
+  });
+
+  it.each(['.', 'operator'])('finds the cluster in %s, as `sign` does', async (directory) => {
+    await createOperator({ directory: at(directory), name: 'demo' });
+    for (const preferred of ['.', 'operator'] as const)
+      expect(operatorDirectory(dir, preferred)).toBe(directory);
+  });
+
   it('creates all files of a PoP with access for the owner only', async () => {
     await keys('cluster', '--name', 'demo');
     await keys(

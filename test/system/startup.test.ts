@@ -1,0 +1,43 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { scratch, startDaemon } from '../e2e/daemon.ts';
+import { installed } from '../programs.ts';
+
+const FLAGS = ['--origin', 'http://127.0.0.1:9'];
+
+describe('A daemon that starts', () => {
+  it('survives SIGHUP, and reloads when it is ready', async () => {
+    const dataDir = join(scratch(onTestFinished), 'data');
+    const daemon = await startDaemon(dataDir, FLAGS, (pid) => {
+      const timer = setInterval(() => {
+        if (!existsSync(dataDir)) return;
+        clearInterval(timer);
+        process.kill(pid!, 'SIGHUP');
+      }, 1);
+    });
+    onTestFinished(async () => void (await daemon.stop('SIGKILL')));
+    await expect.poll(() => daemon.log()).toContain('listeners and TLS certificates reloaded');
+  });
+
+  it.runIf(installed('systemd-notify', 'python3'))('tells systemd that it is ready', async () => {
+    const directory = scratch(onTestFinished);
+    const socket = join(directory, 'notify');
+    const script = `import socket, sys
+s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+s.bind(sys.argv[1])
+print('bound', flush=True)
+print(s.recv(999).decode())`;
+    const manager = spawn('python3', ['-c', script, socket]);
+    onTestFinished(() => void manager.kill());
+    await once(manager.stdout, 'data');
+    const told = once(manager.stdout, 'data');
+    vi.stubEnv('NOTIFY_SOCKET', socket);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const daemon = await startDaemon(join(directory, 'data'), FLAGS);
+    onTestFinished(async () => void (await daemon.stop('SIGKILL')));
+    expect(String(await told)).toContain('READY=1');
+  });
+});
