@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
+import { available } from '../programs.ts';
 
 const HOST = 'files.example';
 
@@ -27,8 +28,8 @@ async function start(dataDir: string, { url }: TestOrigin, ...flags: string[]): 
 
 function smallDisk({ skip }: TestContext): string {
   const directory = scratch(onTestFinished);
-  if (spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=40m', 'tmpfs', directory]).status !== 0)
-    skip('cannot mount a file system: run the test as root, or with `unshare -rm`');
+  const isMounted = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=40m', 'tmpfs', directory]).status === 0;
+  skip(!available('the right to mount a file system, as root or with `unshare -rm`,', isMounted));
   onTestFinished(() => void execFileSync('umount', ['--lazy', directory]));
   return directory;
 }
