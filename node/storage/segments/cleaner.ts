@@ -18,6 +18,12 @@ const KEPT_SHARE = 0.75;
  * PoPs' responses would displace the last copies of large ones.
  */
 const LOW_QUANTILE = 0.125;
+/**
+ * Share of live bytes below which the log is compacted without evictions. It limits how often a byte is copied, and is
+ * low enough that indexes alone never reach it.
+ */
+const LIVE_SHARE_MIN = 2 / 3;
+const KEEP_ALL = Number.NEGATIVE_INFINITY;
 /** Minimum budget, in segments, even if blobs take all of the space. */
 const SEGMENTS_MIN = 3;
 
@@ -69,17 +75,23 @@ export class Cleaner {
     this.#options.policy.removed(summary, 'evicted');
   }
 
-  /** Frees a segment if enough of the stored bytes are worth less than `worth`. */
+  /** Frees a segment if enough of the stored bytes are dead, or worth less than `worth`. */
   async evictBelow(worth: number): Promise<boolean> {
     while (this.#cleaning) await this.#cleaning;
     const { oldest } = this.#log;
     const { low, median } = this.#estimateWorth();
-    if (!oldest || low >= worth) return false;
+    const floor = this.#isSparse ? KEEP_ALL : Math.min(median, worth);
+    if (!oldest || (low >= worth && floor !== KEEP_ALL)) return false;
     this.#run(async () => {
-      await this.#cleanSegment(oldest, Math.min(median, worth));
+      await this.#cleanSegment(oldest, floor);
     });
     await this.#cleaning;
     return this.#log.oldest !== oldest;
+  }
+
+  /** Whether replaced and deleted entries take so much space that nothing needs to be evicted. */
+  get #isSparse(): boolean {
+    return this.#table.bytes < LIVE_SHARE_MIN * this.#log.bytes;
   }
 
   /** Whether new entries have to wait for the cleaner. */
@@ -106,6 +118,10 @@ export class Cleaner {
   async #clean(): Promise<void> {
     while (this.#excess >= 0 || this.#log.isCrowded) {
       const { oldest } = this.#log;
+      if (oldest && this.#isSparse) {
+        await this.#cleanSegment(oldest, KEEP_ALL, this.#isFull ? KEPT_SHARE : 1);
+        continue;
+      }
       const { low, median } = this.#estimateWorth();
       if (await this.#options.policy.evictElsewhere(low)) continue;
       if (!oldest) return;

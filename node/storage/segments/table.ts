@@ -37,6 +37,7 @@ export class EntryTable {
   /** Used slots, including those of deletions. */
   #used = 0;
   #deletions = 0;
+  #units = 0;
   /** Whether deletions leave tombstones, so that `addOlder` does not restore deleted entries. */
   #keepsDeletions = true;
 
@@ -52,6 +53,11 @@ export class EntryTable {
 
   get count(): number {
     return this.#used - this.#deletions;
+  }
+
+  /** Size of all entries in the log, without replaced and deleted ones. */
+  get bytes(): number {
+    return this.#units * UNIT;
   }
 
   get isFull(): boolean {
@@ -92,7 +98,8 @@ export class EntryTable {
     if (this.#positions[slot] === 0 && this.#used === this.#slots - 1)
       throw new PresageError('STORE_FULL', 'there are too many stored responses: raise storage.objects');
     if (this.#positions[slot] === 0) this.#used += 1;
-    else if (this.#sizes[slot] === 0) this.#deletions -= 1;
+    else this.#release(slot);
+    this.#units += unitsOfSize(size);
     this.#tags[slot] = hash.tag;
     this.#marks[slot] = hash.mark;
     this.#positions[slot] = position;
@@ -178,10 +185,17 @@ export class EntryTable {
     return slot + 1 === this.#slots ? 0 : slot + 1;
   }
 
+  /** Stops counting the entry or the deletion in a used slot. */
+  #release(slot: number): void {
+    const size = at(this.#sizes, slot);
+    if (size === 0) this.#deletions -= 1;
+    this.#units -= unitsOfSize(size);
+  }
+
   /** Empties a slot and moves up later entries that would not be found behind the gap. */
   #empty(gap: number): void {
     this.#used -= 1;
-    if (this.#sizes[gap] === 0) this.#deletions -= 1;
+    this.#release(gap);
     for (let slot = this.#next(gap); this.#positions[slot] !== 0; slot = this.#next(slot)) {
       const home = this.#home(at(this.#tags, slot));
       const isReachable = gap <= slot ? home > gap && home <= slot : home > gap || home <= slot;

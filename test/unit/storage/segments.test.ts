@@ -155,6 +155,25 @@ describe('SegmentStore', () => {
     await store.close();
   });
 
+  it('frees the space of replaced entries before it evicts an entry or a blob', async () => {
+    const budgetBytes = 2 << 20;
+    const evicted: string[] = [];
+    const policy = {
+      ...usePolicy,
+      removed: () => void evicted.push('entry'),
+      evictElsewhere: async () => evicted.push('blob') < 0,
+    };
+    const store = await open({ budgetBytes, policy });
+    const keys = Array.from({ length: 40 }, () => randomBytes(16).toString('hex'));
+    for (const key of keys) await store.put(key, text('once'), randomBytes(10_000));
+    // Each refresh of a response with a short lifetime writes it again.
+    for (let n = 0; n < 600; n += 1) await store.put(keys[n % 10]!, text('again'), randomBytes(10_000));
+    expect(store.bytes).toBeLessThanOrEqual(budgetBytes);
+    expect(await store.evictBelow(0)).toBe(true);
+    expect([store.count, evicted]).toEqual([40, []]);
+    await store.close();
+  });
+
   it('never has more entries than its table has room for', async () => {
     const store = await open({ capacity: 100 });
     for (let n = 0; n < 500; n += 1) await store.put(randomBytes(16).toString('hex'), text('r'), text('b'));
