@@ -28,6 +28,7 @@ export interface FetchersDeps {
 export class Fetchers {
   readonly #deps: FetchersDeps;
   readonly #claims = new Claims();
+  readonly #pending = new Map<Key16, Promise<readonly PopId[]>>();
   /** The last reply for each file, with its monotonic time, ms. */
   readonly #replies = new BoundedMap<Key16, { readonly fetchers: readonly PopId[]; readonly at: number }>(
     REPLIES_MAX,
@@ -40,27 +41,42 @@ export class Fetchers {
     );
   }
 
-  /** Returns the PoPs that fetch a file, which may include this one. Its home is one of `peers`, or this PoP. */
+  /** Returns the home PoP of a file, which is one of `peers` or this PoP, and then its substitutes. */
+  homesOf(key16: Key16, peers: readonly PopId[]): PopId[] {
+    const { self, watchdog } = this.#deps;
+    return rendezvous(key16, [self, ...peers.filter((pop) => !watchdog.skips(pop, 'claims'))]);
+  }
+
+  /** Returns the PoPs that fetch a file, which may include this one. Never rejects. */
   async claim(claim: Claim, peers: readonly PopId[], waiter: Waiter): Promise<readonly PopId[]> {
-    const { self, clock, watchdog } = this.#deps;
-    const homes = rendezvous(claim.key16, [self, ...peers.filter((pop) => !watchdog.skips(pop, 'claims'))]);
-    for (const home of homes.slice(0, HOME_ATTEMPTS)) {
+    const claiming = this.#claim(claim, peers, waiter);
+    this.#pending.set(claim.key16, claiming);
+    const fetchers = await claiming;
+    if (this.#pending.get(claim.key16) === claiming) this.#pending.delete(claim.key16);
+    return fetchers;
+  }
+
+  /** Returns the result of a recent or running claim, so that each slice of a file does not need its own. */
+  recent(key16: Key16): readonly PopId[] | Promise<readonly PopId[]> | undefined {
+    return this.#within(key16, REUSE_MS) ?? this.#pending.get(key16);
+  }
+
+  /** Whether this PoP fetches a file for the cluster. Peers may rely on a claim for a while after it has ended. */
+  isOwn(key16: Key16): boolean {
+    // The home PoP's reply may reach another PoP first.
+    if (this.#pending.has(key16)) return true;
+    return this.#within(key16, 2 * CLAIM_MS)?.includes(this.#deps.self) ?? false;
+  }
+
+  async #claim(claim: Claim, peers: readonly PopId[], waiter: Waiter): Promise<readonly PopId[]> {
+    const { self, clock } = this.#deps;
+    for (const home of this.homesOf(claim.key16, peers).slice(0, HOME_ATTEMPTS)) {
       const fetchers = waiter.signal?.aborted ? undefined : await this.#ask(home, claim, waiter);
       if (!fetchers) continue;
       this.#replies.set(claim.key16, { fetchers, at: clock.monotonic() });
       return fetchers;
     }
     return [self];
-  }
-
-  /** Returns the result of a recent claim, so that each slice of a file does not need its own. */
-  recent(key16: Key16): readonly PopId[] | undefined {
-    return this.#within(key16, REUSE_MS);
-  }
-
-  /** Whether this PoP fetches a file for the cluster. Peers may rely on a claim for a while after it has ended. */
-  isOwn(key16: Key16): boolean {
-    return this.#within(key16, 2 * CLAIM_MS)?.includes(this.#deps.self) ?? false;
   }
 
   #within(key16: Key16, ms: number): readonly PopId[] | undefined {

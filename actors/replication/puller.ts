@@ -3,6 +3,7 @@ import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
 import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
 import type { FetchTimes } from '../../protocol/placement/fetch-times.ts';
+import { isNear } from '../../protocol/placement/miss-cost.ts';
 import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
@@ -16,8 +17,10 @@ import {
   type ReplicaIndex,
   type ReplicaSource,
 } from '../../protocol/replica.ts';
+import { InlineBodies } from '../../protocol/replication/inline-bodies.ts';
 import {
   adjustTimes,
+  INLINE_BYTES,
   isTooOld,
   type OfferedReplica,
   type ReplicaRequest,
@@ -61,6 +64,8 @@ export interface Pull extends Waiter {
   readonly uncacheable?: () => void;
   /** Whether a slice is part of a download or a copy, for which throughput matters more than latency. */
   readonly isBulk?: boolean;
+  /** Set if a client waits or will come soon: the expected size, for which one request should then be enough. */
+  readonly urgentBytes?: number;
   /** The file that a slice belongs to. */
   readonly file?: ResourceKey;
   /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
@@ -77,6 +82,8 @@ const RELAYS_MAX = 8;
 /** How much more distant than the holder a relay may be while a client waits, ms of round trip. */
 const DETOUR_MS = 100;
 const CHAINS_MAX = 256;
+/** Maximum size of the bodies that clients have received, and that are not stored yet, bytes. */
+const UNWRITTEN_BYTES_MAX = 16 << 20;
 
 /**
  * Fetches replicas from other PoPs. It requests an offer from the nearest holder, then fetches chunks from several
@@ -86,12 +93,14 @@ export class Puller {
   readonly watchdog: PeerWatchdog;
   readonly #deps: PullerDeps;
   readonly #requests: ReplicaRequests;
+  readonly #inline = new InlineBodies();
   readonly #arriving = new Map<Key16, OfferedContent>();
   readonly #bulkPulls = new Map<Key16, PromiseWithResolvers<void>>();
   /** The last holder of each copied file. It knows the order of the chain, so it is preferred to nearer ones. */
   readonly #chainHolders = new BoundedMap<ResourceKey, PopId>(CHAINS_MAX);
   /** Running transfers with their start, monotonic ms. */
   readonly #running = new Map<ContentTransfer, number>();
+  #unwrittenBytes = 0;
 
   constructor(deps: PullerDeps) {
     this.#deps = deps;
@@ -101,7 +110,7 @@ export class Puller {
       (holder, ms) => deps.fetchTimes.firstByte(holder, ms),
       deps.tracer,
     );
-    this.watchdog = new PeerWatchdog(this.#requests, deps);
+    this.watchdog = new PeerWatchdog(this.#requests, this.#inline, deps);
   }
 
   /** Returns a replica that may be served, or `undefined` if no holder had one that may be stored here. */
@@ -174,7 +183,13 @@ export class Puller {
   }
 
   async #offer(request: Pull, holder: PopId, arriving = false): Promise<OfferedReplica | undefined> {
-    const { demand, metrics } = this.#deps;
+    const { demand, metrics, clock, fetchTimes, transfers } = this.#deps;
+    const { urgentBytes } = request;
+    const source = fetchTimes.peer(holder);
+    const inlineBytes = urgentBytes && this.#inline.reserve(holder, source, urgentBytes);
+    // The handshake then overlaps with this call.
+    if (urgentBytes && (inlineBytes ?? 0) < urgentBytes && !isNear(source)) transfers.prepare(holder);
+    const startedAt = clock.monotonic();
     const message: ReplicaRequest = {
       key16: request.key16,
       variant: request.variant,
@@ -182,9 +197,16 @@ export class Puller {
       maxAgeMs: request.maxAgeMs,
       purpose: purposeOf(request),
       arriving,
+      inlineBytes,
     };
     try {
       const offered = await this.watchdog.offer(holder, message, request, request.fetching);
+      if (offered && typeof offered.body !== 'string' && !request.fetching)
+        fetchTimes.peerTransfer(
+          holder,
+          offered.body.length,
+          clock.monotonic() - startedAt - source.firstByteMs,
+        );
       return offered && this.#acceptable(request, offered) ? adjustTimes(offered, demand.now()) : undefined;
     } catch (error) {
       const { code, data } = coded(error);
@@ -192,6 +214,8 @@ export class Puller {
       // The peer's reason tells an operator more than `PEER_REFUSED`.
       else metrics.count('pull_failures_total', { code: String(data.code ?? code) });
       return undefined;
+    } finally {
+      if (inlineBytes) this.#inline.release(holder, inlineBytes);
     }
   }
 
@@ -211,14 +235,12 @@ export class Puller {
     holder: PopId,
     holders: readonly PopId[],
   ): Promise<ArrivingReplica | undefined> {
-    const { blobs, index, metrics } = this.#deps;
+    const { blobs } = this.#deps;
     const replica: Replica = { ...offered.replica, key16: request.key16, source: request.source };
     const { body } = offered;
     if (typeof body !== 'string') {
       await request.pace?.(replica.size);
-      const stored = await index.adopt({ ...replica, body: verified(replica, body) });
-      metrics.count('pulled_bytes_total', { source: request.source }, replica.size);
-      return stored && arrived(stored);
+      return this.#takeBody(request, replica, verified(replica, body));
     }
     if (!blobs.has(replica.content))
       return sliceOf(replica.key)
@@ -228,6 +250,25 @@ export class Puller {
     if (this.#isPrivate(replica)) await blobs.encrypt(replica.content);
     const stored = await this.#adopt(replica);
     return stored && arrived(stored);
+  }
+
+  /** Stores a body that came with its offer. A client need not wait for the disk, unless that falls behind. */
+  async #takeBody(request: Pull, replica: Replica, body: Uint8Array): Promise<ArrivingReplica | undefined> {
+    const { index, metrics } = this.#deps;
+    metrics.count('pulled_bytes_total', { source: request.source }, body.length);
+    this.#unwrittenBytes += body.length;
+    const storing = this.#adoptWith(replica, body).finally(() => {
+      this.#unwrittenBytes -= body.length;
+    });
+    const isEarly = request.urgentBytes !== undefined && this.#unwrittenBytes <= UNWRITTEN_BYTES_MAX;
+    // This PoP may know of a purge or a newer version that the peer did not know of.
+    if (!isEarly || index.validity(replica) !== 'valid')
+      return storing.then((stored) => stored && arrived(stored));
+    const stored = storing.catch((error: unknown) => {
+      metrics.count('pull_failures_total', { code: codeOf(error) });
+      return undefined;
+    });
+    return { replica: { ...replica, body }, stored };
   }
 
   /** Receives a slice from the end of the chain of PoPs that want it, or else from its holder. */
@@ -361,6 +402,14 @@ export class Puller {
 
   #isPrivate({ site }: Replica): boolean {
     return this.#deps.site(site)?.private ?? true;
+  }
+
+  /** Small bodies are stored with their record, and others as blobs. */
+  async #adoptWith(replica: Replica, body: Uint8Array): Promise<Replica | undefined> {
+    const { blobs, index } = this.#deps;
+    if (body.length <= INLINE_BYTES) return index.adopt({ ...replica, body });
+    await blobs.put(body, { encrypted: this.#isPrivate(replica) });
+    return this.#adopt(replica);
   }
 
   async #adopt(replica: Replica): Promise<Replica | undefined> {

@@ -4,6 +4,7 @@ import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import { NO_TRACER, type Tracer } from '../../protocol/ports/tracer.ts';
 import {
+  INLINE_BYTES,
   type OfferedReplica,
   REPLICA_OFFER,
   REPLICA_PROTOCOL,
@@ -16,10 +17,12 @@ import {
 const DEADLINE_MS = 3_000;
 /** Deadline of a call to a home PoP, which may have to wait for the origin, real ms. */
 const OBTAIN_DEADLINE_MS = 20_000;
-/** Maximum concurrent calls per PoP. More than one hides the round trip. */
+/** Maximum concurrent batches per PoP. More than one hides the round trip. */
 const CALLS_MAX = 4;
+/** Up to this many calls, a request with `inlineBytes` gets its own, so that it waits for no other one. */
+const SINGLE_CALLS_MAX = 20;
 /** Maximum concurrent fetches per home PoP. Requests for stored replicas must not queue behind a slow origin. */
-const FETCHES_MAX = REPLICA_PROTOCOL.concurrency - CALLS_MAX;
+const FETCHES_MAX = REPLICA_PROTOCOL.concurrency - SINGLE_CALLS_MAX;
 
 interface Waiting {
   readonly request: ReplicaRequest;
@@ -99,15 +102,17 @@ export class ReplicaRequests {
       signal?.addEventListener('abort', () => fail(new PresageError('CANCELLED')), { once: true });
       const holder = this.#holders.get(pop) ?? { calls: 0, waiting: [] };
       this.#holders.set(pop, holder);
-      holder.waiting.push({ request, done, fail });
-      if (holder.calls < CALLS_MAX) void this.#call(pop, holder);
+      const waiting = { request, done, fail };
+      const isSingle = request.inlineBytes !== undefined && holder.calls < SINGLE_CALLS_MAX;
+      if (!isSingle) holder.waiting.push(waiting);
+      if (isSingle || holder.calls < CALLS_MAX) void this.#call(pop, holder, isSingle ? waiting : undefined);
     });
   }
 
-  async #call(pop: PopId, holder: Holder): Promise<void> {
+  async #call(pop: PopId, holder: Holder, single: Waiting | undefined): Promise<void> {
     holder.calls += 1;
-    while (holder.waiting.length > 0) {
-      const batch = holder.waiting.splice(0, REPLICA_REQUESTS_MAX);
+    const next = () => holder.waiting.splice(0, REPLICA_REQUESTS_MAX);
+    for (let batch = single ? [single] : next(); batch.length > 0; batch = next()) {
       const startedAt = this.#clock.monotonic();
       try {
         const requests = batch.map(({ request }) => request);
@@ -115,7 +120,8 @@ export class ReplicaRequests {
           deadlineMs: DEADLINE_MS,
         });
         if (replies.length === 0) throw new PresageError('WIRE_SCHEMA', 'no reply to any request');
-        this.#replied(pop, this.#clock.monotonic() - startedAt);
+        if ((requests[0]?.inlineBytes ?? 0) <= INLINE_BYTES)
+          this.#replied(pop, this.#clock.monotonic() - startedAt);
         for (const reply of replies) batch.shift()?.done(reply);
         holder.waiting.unshift(...batch);
       } catch (error) {

@@ -98,13 +98,17 @@ async function offerReplicas(
     attributes: { 'presage.peer': caller.from },
     describe: (offered) => ({ 'presage.found': offered !== undefined }),
   };
+  // Several large bodies would not fit into one reply.
+  const inlineBytes = Math.max(INLINE_BYTES, (requests.length === 1 && requests[0]?.inlineBytes) || 0);
   const replies: ReplicaReply[] = [];
   let bytes = 0;
   for (let count = FIRST_READS; replies.length < requests.length && bytes < REPLICA_REPLY_BYTES; ) {
     const next = requests
       .slice(replies.length, replies.length + count)
       .map((request) =>
-        tracer.serve(request.traceparent, span, () => offerReplica(deps, caller, request)).catch(codeOf),
+        tracer
+          .serve(request.traceparent, span, () => offerReplica(deps, caller, request, inlineBytes))
+          .catch(codeOf),
       );
     // Signing starts when all replicas are read, so that they form one batch.
     const offers = await Promise.all(next);
@@ -130,6 +134,7 @@ async function offerReplica(
   deps: Context,
   caller: Caller,
   request: ReplicaRequest,
+  inlineBytes: number,
 ): Promise<UnsignedOffer | undefined> {
   const { from } = caller;
   if (request.damaged !== undefined) await checkChunk(deps, from, request, request.damaged);
@@ -148,7 +153,7 @@ async function offerReplica(
   allowedSite(deps, from, replica.site);
   if (!isShareable(replica.headers)) return undefined;
   const chunks = replica.body ? [replica.content] : await deps.blobs.chunkHashes(replica.content);
-  if (replica.size > INLINE_BYTES) {
+  if (replica.size > inlineBytes) {
     if (request.purpose === 'copy') await deps.receivers.turn(replica, from);
     return offerContent(deps, from, { replica, chunks });
   }

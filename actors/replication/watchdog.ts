@@ -2,10 +2,12 @@ import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
 import type { FetchTimes } from '../../protocol/placement/fetch-times.ts';
+import { transferMs } from '../../protocol/placement/miss-cost.ts';
 import { CHUNK_BYTES } from '../../protocol/ports/blobs.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { Breakers, PEER_SERVICES, type PeerService } from '../../protocol/replication/breakers.ts';
+import type { InlineBodies } from '../../protocol/replication/inline-bodies.ts';
 import type { OfferedReplica, ReplicaRequest } from '../../protocol/replication/messages.ts';
 import type { ReplicaRequests } from './replica-requests.ts';
 
@@ -42,12 +44,14 @@ type Offer = Promise<OfferedReplica | undefined>;
  */
 export class PeerWatchdog {
   readonly #requests: Pick<ReplicaRequests, 'send'>;
+  readonly #inline: InlineBodies;
   readonly #deps: WatchdogDeps;
   readonly #breakers = new Breakers();
   /** Duration of each peer's last fetch of a large body, ms. It replies only when it has the whole body. */
   readonly #largeFetchMs = new BoundedMap<PopId, number>(PEERS_MAX);
 
-  constructor(requests: Pick<ReplicaRequests, 'send'>, deps: WatchdogDeps) {
+  constructor(requests: Pick<ReplicaRequests, 'send'>, inline: InlineBodies, deps: WatchdogDeps) {
+    this.#inline = inline;
     this.#requests = requests;
     this.#deps = deps;
   }
@@ -142,12 +146,14 @@ export class PeerWatchdog {
     return offered;
   }
 
-  /** Returns the deadline for a reply from a peer's store, ms. */
+  /** Returns the deadline for a reply from a peer's store, ms. It may have to wait for large bodies before it. */
   #replyMs(peer: PopId): number {
     const { fetchTimes, peers, patienceMs } = this.#deps;
     // The first call also opens a stream.
     const usualMs = fetchTimes.of(peer).firstByteMs ?? 2 * (peers.roundTripMs(peer) ?? 0);
-    return patienceMs + Math.min(2 * usualMs, USUAL_MAX_MS);
+    // At worst, the connection is as cold as one to an origin.
+    const bodiesMs = transferMs({ ...fetchTimes.peer(peer), kind: 'origin' }, this.#inline.pending(peer));
+    return patienceMs + Math.min(2 * usualMs, USUAL_MAX_MS) + Math.min(2 * bodiesMs, WORK_MS);
   }
 
   async #within<T>(work: Promise<T>, ms: number, awaited: Waiter['awaited']): Promise<T> {

@@ -321,6 +321,11 @@ export class ReplicaStore implements ReplicaIndex {
     return [...pops].filter((pop) => connected.includes(pop));
   }
 
+  /** The size of a response that peers store, bytes. */
+  sizeAtHolders(key16: Key16): number | undefined {
+    return this.catalogue.holders(key16)[0]?.size;
+  }
+
   /** Frees `bytes` for a blob. Deletes unreferenced blobs first, then evicts the replicas of least worth. */
   async freeSpace(bytes: number): Promise<void> {
     const used = () => this.usage().diskBytes;

@@ -59,6 +59,7 @@ export function copierDeps(
           pace,
           bytes: worth.extentOf(request),
           fields: request.part?.fields,
+          isImminent: request.kind === 'parts',
           isAnnounced: request.kind === 'announcement',
         },
       );

@@ -112,6 +112,8 @@ export interface CopyOptions {
   readonly fields?: Replica['headers'] | undefined;
   /** Whether an operator has named the resource, so that it is requested whatever its last response was. */
   readonly isAnnounced?: boolean;
+  /** Whether a client is about to request the resource, so that the copy should come from the fastest source. */
+  readonly isImminent?: boolean;
 }
 
 export interface Copying {

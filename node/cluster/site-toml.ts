@@ -97,7 +97,7 @@ const FIELDS = {
   shareCookies: v.exactOptional(v.boolean()),
   private: v.optional(v.boolean(), false),
   accessKeys: v.exactOptional(listOf(accessKey, 16)),
-  shield: v.optional(v.picklist(['home', 'off']), 'home'),
+  shield: v.optional(v.picklist(['auto', 'home', 'off']), 'auto'),
   cutOff: v.optional(v.picklist(['serve-stale', 'revalidate']), 'serve-stale'),
   zone: v.exactOptional(name('the name of a DNS zone')),
 };

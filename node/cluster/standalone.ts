@@ -98,6 +98,7 @@ export function standaloneNetwork(self: PopId): {
     transfers: {
       permit: refuse,
       fetch: async () => refuse(),
+      prepare: () => undefined,
       problem: () => undefined,
       receivers: async () => 0,
     },

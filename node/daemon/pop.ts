@@ -40,7 +40,7 @@ import { Front } from '../front/front.ts';
 import { frontSettings } from '../front/settings.ts';
 import { edgeOptions } from '../http/cache/context.ts';
 import { Edge } from '../http/edge.ts';
-import { peerFill } from '../http/fills/peers.ts';
+import { PeerSources } from '../http/fills/peers.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
@@ -375,7 +375,10 @@ function createEdge(
     lender: pop.fronts.own,
     hostOf: resourceHosts(() => operator.charters.current(), names),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
-    fill: peerFill({
+    fill: new PeerSources({
+      sizeGuesses: index.catalogue.worth.sizeGuesses,
+      fetchTimes,
+      clock,
       puller,
       peers,
       replicas: index,

@@ -14,7 +14,7 @@ import {
   streamProtocol,
   typedStreams,
 } from '../../protocol/ports/streams.ts';
-import { versionsOf } from '../../protocol/ports/versions.ts';
+import { commonVersion, versionsOf } from '../../protocol/ports/versions.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { opaque } from '../../protocol/wire/codec.ts';
 import { VERSION } from '../platform/version.ts';
@@ -23,7 +23,7 @@ import { Dialer } from './dialer.ts';
 import { Directory, type DirectoryOptions, PEERS_PROTOCOL, type PeerExchange } from './directory.ts';
 import { createKeepAlive, type KeepAlive } from './keepalive.ts';
 import { DIAL_MS, type Node } from './node.ts';
-import { missingProtocols, PROTOCOLS, TOPICS, takesPurges } from './protocols.ts';
+import { AWAITED_PROTOCOLS, missingProtocols, PROTOCOLS, TOPICS, takesPurges } from './protocols.ts';
 import { RequestStreams } from './streams.ts';
 
 /** Maximum connections per peer. The oldest is closed, because it may be left over from before a restart. */
@@ -262,6 +262,10 @@ export class Mesh {
     // A connection from before the peer's restart with another release may still be open.
     this.#notify(peer, takesPurges(profile));
     if (before.length === 0) void this.#exchange(peer);
+    for (const protocol of AWAITED_PROTOCOLS) {
+      const version = commonVersion(protocol, profile.protocols);
+      if (version) this.#requests.prepare(peer, version);
+    }
   }
 
   #closed(connection: Connection): void {

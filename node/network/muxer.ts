@@ -7,12 +7,15 @@ type Yamux = ReturnType<ReturnType<typeof yamux>>;
 const RECORD_BYTES = 16 * 1024;
 /** Consumed part of the receive window that triggers a window update, bytes. */
 const UPDATE_BYTES = 32 * 1024;
+/** Receive window for replies, bytes. With the usual 256 KiB, a large one would wait for updates, a round trip each. */
+const REPLY_WINDOW_BYTES = 4 << 20;
 
 /**
- * Returns yamux 8.0 with three changes:
+ * Returns yamux 8.0 with four changes:
  * - A failed send aborts the connection. A new stream sends from a microtask, where an error would end the process.
  * - The frames of one event loop turn share a write. A TLS record per frame dominates the cost of small messages.
  * - Small data frames share one window update.
+ * - A stream that this PoP opens starts with a large receive window.
  */
 export function guardedYamux(init: Parameters<typeof yamux>[0]): () => Yamux {
   const create = yamux(init);
@@ -64,7 +67,7 @@ function batchWrites(connection: MessageStream): () => boolean {
 /** Private members of a yamux stream that control window updates. */
 interface Windowed {
   state: number;
-  readonly recvWindow: number;
+  recvWindow: number;
   readonly recvWindowCapacity: number;
   sendWindowUpdate(): void;
 }
@@ -82,6 +85,7 @@ function batchWindowUpdates(muxer: object): void {
   const make = muxer._newStream.bind(muxer);
   muxer._newStream = (id, state, direction) => {
     const stream = make(id, state, direction);
+    if (direction === 'outbound') stream.recvWindow = REPLY_WINDOW_BYTES;
     const update = stream.sendWindowUpdate.bind(stream);
     stream.sendWindowUpdate = () => {
       const mayWait = stream.state === ESTABLISHED || stream.state === SYN_SENT;

@@ -1,4 +1,5 @@
 import type { KeyObject } from 'node:crypto';
+import { Socket } from 'node:net';
 import { type GossipSub, gossipsub } from '@chainsafe/libp2p-gossipsub';
 import { privateKeyFromRaw } from '@libp2p/crypto/keys';
 import { type Identify, identify } from '@libp2p/identify';
@@ -11,6 +12,7 @@ import type { PopId } from '../../protocol/ids.ts';
 import { JOIN_PROTOCOL } from '../../protocol/joining/relay.ts';
 import { ADMIT_PROTOCOLS } from '../../protocol/membership/admission.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
+import { keepWarm } from '../platform/tcp-options.ts';
 import { gossipOptions } from './gossip.ts';
 import { openConcurrently } from './gossip-streams.ts';
 import { guardedYamux } from './muxer.ts';
@@ -83,6 +85,11 @@ export async function createNode(
       },
       denyInboundUpgradedConnection: (_peer, socket) => {
         gate.secured(socket);
+        warm(socket);
+        return false;
+      },
+      denyOutboundUpgradedConnection: (_peer, socket) => {
+        warm(socket);
         return false;
       },
       denyInboundEncryptedConnection: banned,
@@ -109,6 +116,12 @@ export async function createNode(
     throw new PresageError('PEER_UNKNOWN', 'not admitted');
   });
   return node;
+}
+
+/** libp2p has no option for this, and keeps the socket in a private member. */
+function warm(connection: MultiaddrConnection): void {
+  const socket: unknown = Reflect.get(connection, 'socket');
+  if (socket instanceof Socket) void keepWarm(socket);
 }
 
 /** Converts a key to the format of libp2p: the seed, followed by the public key. */

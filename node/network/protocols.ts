@@ -30,6 +30,8 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   PURGE_LOG_PROTOCOL,
   REPLICA_PROTOCOL,
 ];
+/** Protocols for whose calls clients wait. */
+export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [CLAIM_PROTOCOL, NAME_PROTOCOL, REPLICA_PROTOCOL];
 export const TOPICS: readonly GossipTopic[] = [
   AGREEMENT_TOPIC,
   ANNOUNCEMENT_TOPIC,

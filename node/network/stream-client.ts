@@ -84,6 +84,11 @@ export class StreamClient {
     });
   }
 
+  /** Opens the stream before the first call. */
+  prepare(): void {
+    if (this.#current === undefined && !this.#opening) void this.#open();
+  }
+
   close(error: PresageError): void {
     this.#closed = error;
     this.#reset(error);
@@ -109,7 +114,7 @@ export class StreamClient {
   #pump(): void {
     if (this.#queued.size === 0) return;
     if (this.#current === undefined) {
-      if (!this.#opening) void this.#open();
+      this.prepare();
       return;
     }
     for (const [call, entry] of this.#queued) {

@@ -100,6 +100,12 @@ export class RequestStreams implements ByteStreams, Negotiation {
     this.#handlers.set(protocol.id, handler);
   }
 
+  /** Opens the stream for a protocol, so that the first call takes one round trip instead of three. */
+  prepare(peer: PopId, protocol: StreamProtocol): void {
+    const connection = this.#deps.connectionTo(peer);
+    if (connection) this.#client(connection, peer, protocol).prepare();
+  }
+
   /** Fails all calls on a closed connection. */
   dropped(connection: Connection): void {
     const clients = this.#clients.get(connection.id);

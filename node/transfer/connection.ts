@@ -13,8 +13,10 @@ const ERROR_MAX = 1024;
 const CONNECT_MS = 3_000;
 /** Number of concurrent chunk writes at which the connection stops reading (backpressure). */
 const WRITING_MAX = 4;
-/** An unused connection is closed after this time, ms. */
-const IDLE_MS = 30_000;
+/** An unused connection is closed after this time, ms. A new one takes two round trips, and several more to get fast. */
+const IDLE_MS = 30 * 60_000;
+/** Silence after which TCP probes a connection, ms. Firewalls forget quiet ones. */
+const PROBE_MS = 30_000;
 
 export interface Timeouts {
   /** Maximum time without data while a request is pending, ms. */
@@ -119,7 +121,7 @@ export class PeerConnection {
           connection.#close(new PresageError('TRANSFER_IDENTITY'));
           return;
         }
-        socket.setNoDelay(true);
+        socket.setNoDelay(true).setKeepAlive(true, PROBE_MS);
         socket.setTimeout(IDLE_MS);
         resolve(connection);
       });

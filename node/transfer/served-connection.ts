@@ -5,8 +5,9 @@ import { HEADER_BYTES_MAX } from '../http/messages/messages.ts';
 
 /** Maximum time that a peer may take to read one write, ms. */
 const READ_MS = 30_000;
-/** Idle timeout, ms. It exceeds the client's, so that the client closes first. */
-const IDLE_MS = 45_000;
+/** Idle timeout until the peer is known, and afterwards, ms. The latter exceeds the client's, so that it closes first. */
+const UNKNOWN_IDLE_MS = 45_000;
+export const PEER_IDLE_MS = 31 * 60_000;
 const STATUS: Partial<Record<ErrorCode, string>> = {
   HTTP_MALFORMED: '400 Bad Request',
   CONTENT_MISSING: '404 Not Found',
@@ -35,7 +36,7 @@ export class ServedConnection {
     this.#answer = answer;
     this.#refused = refused;
     socket.setNoDelay(true);
-    socket.setTimeout(IDLE_MS);
+    socket.setTimeout(UNKNOWN_IDLE_MS);
     socket.on('timeout', () => socket.destroy());
     socket.on('error', () => undefined);
     socket.on('data', (bytes: Buffer) => {

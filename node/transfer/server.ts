@@ -7,11 +7,12 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Head } from '../http/http1/request-head.ts';
 import { prefixOf } from '../platform/address.ts';
 import { compress } from '../platform/compression.ts';
+import { keepWarm } from '../platform/tcp-options.ts';
 import { type BlobPlace, ChunkFile } from '../storage/blobs/chunk-file.ts';
 import type { ArrivingChunk } from './arriving-chunk.ts';
 import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
-import { ServedConnection } from './served-connection.ts';
+import { PEER_IDLE_MS, ServedConnection } from './served-connection.ts';
 import { SharedFiles } from './shared-files.ts';
 import { checkToken } from './token.ts';
 
@@ -73,8 +74,8 @@ export class TransferServer {
         handshakeTimeout: HANDSHAKE_MS,
       },
       (socket) => {
-        this.#authenticate(socket);
         new ServedConnection(socket, this.#send, (code) => this.#refused(code));
+        this.#authenticate(socket);
       },
     );
     this.#server.on('connection', (socket: Socket) => this.#connected(socket));
@@ -142,6 +143,8 @@ export class TransferServer {
     if (connections.has(socket)) return fingerprint;
     this.#unknown.delete(nameOf(socket));
     connections.add(socket);
+    socket.setTimeout(PEER_IDLE_MS);
+    void keepWarm(socket);
     socket.once('close', () => connections.delete(socket));
     const [oldest] = connections;
     if (connections.size > PEER_CONNECTIONS) {

@@ -82,6 +82,12 @@ export class TransferThread {
     this.#disconnect(pop);
   }
 
+  /** Implements `Transfers.prepare`. */
+  prepare(pop: PopId, connections: number): void {
+    const links = this.#linksTo(pop);
+    while (links.size < connections) this.#open(pop, links);
+  }
+
   /** Implements `Transfers.fetch`, using at most `connections` connections to the peer. */
   async fetch(
     pop: PopId,
@@ -159,28 +165,35 @@ export class TransferThread {
     connections: number,
     work: (connection: PeerConnection) => Promise<number>,
   ): Promise<number> {
-    const links = this.#links.get(pop) ?? new Set();
-    this.#links.set(pop, links);
-    for (const link of links) if (link.connection?.isOpen === false) links.delete(link);
+    const links = this.#linksTo(pop);
     let [link] = [...links].sort((a, b) => a.load - b.load);
-    if (!link || (link.load >= LOAD_MAX && links.size < connections)) {
-      const opening = this.#connect(pop);
-      const opened: Link = { opening, connection: undefined, load: 0 };
-      opening.then(
-        (connection) => {
-          opened.connection = connection;
-        },
-        () => links.delete(opened),
-      );
-      links.add(opened);
-      link = opened;
-    }
+    if (!link || (link.load >= LOAD_MAX && links.size < connections)) link = this.#open(pop, links);
     link.load += 1;
     try {
       return await work(await link.opening);
     } finally {
       link.load -= 1;
     }
+  }
+
+  /** Returns the connections to a peer that are open or opening. */
+  #linksTo(pop: PopId): Set<Link> {
+    const links = this.#links.get(pop) ?? new Set();
+    this.#links.set(pop, links);
+    for (const link of links) if (link.connection?.isOpen === false) links.delete(link);
+    return links;
+  }
+
+  #open(pop: PopId, links: Set<Link>): Link {
+    const link: Link = { opening: this.#connect(pop), connection: undefined, load: 0 };
+    link.opening.then(
+      (connection) => {
+        link.connection = connection;
+      },
+      () => links.delete(link),
+    );
+    links.add(link);
+    return link;
   }
 
   /** Tries the addresses of a peer in order. */

@@ -98,6 +98,10 @@ export class HttpsTransfers implements Transfers {
     return issueToken(this.#options.secret, peer.fingerprint, content);
   }
 
+  prepare(pop: PopId): void {
+    void this.#thread?.remote.prepare(pop, this.#connectionsTo(pop)).catch(() => undefined);
+  }
+
   async fetch(
     pop: PopId,
     token: string,
@@ -105,11 +109,9 @@ export class HttpsTransfers implements Transfers {
     signal?: AbortSignal,
     forwardable?: () => void,
   ): Promise<number> {
-    const roundTripMs = this.#deps.roundTripMs(pop) ?? 0;
-    const connections = Math.min(CONNECTIONS_MAX, 1 + Math.floor(roundTripMs / FILLED_MS));
     if (!this.#thread) throw new PresageError('WORKER_FAILED');
     const { remote } = this.#thread;
-    const fetching = remote.fetch(pop, connections, token, chunk);
+    const fetching = remote.fetch(pop, this.#connectionsTo(pop), token, chunk);
     // If the thread fails, so does the fetch.
     if (forwardable)
       remote.forwardable(chunk.content).then(
@@ -138,6 +140,10 @@ export class HttpsTransfers implements Transfers {
     this.#cancelReport?.();
     await this.#thread?.remote.close().catch(() => undefined);
     await this.#thread?.terminate();
+  }
+
+  #connectionsTo(pop: PopId): number {
+    return Math.min(CONNECTIONS_MAX, 1 + Math.floor((this.#deps.roundTripMs(pop) ?? 0) / FILLED_MS));
   }
 
   async #start(): Promise<void> {

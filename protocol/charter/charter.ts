@@ -66,8 +66,11 @@ export interface Site {
   readonly private: boolean;
   /** Keys for URLs and bearer tokens of a private site. The first one signs; all are accepted. */
   readonly accessKeys?: readonly AccessKey[];
-  /** Whether the key's home PoP picks one PoP to fetch a resource that none has, or each PoP fetches it itself. */
-  readonly shield: 'home' | 'off';
+  /**
+   * Whether a miss waits for the key's home PoP, which picks one PoP to fetch a resource that none has: if that costs
+   * little time, always, or never. With `home`, a miss also prefers any holder to the origin.
+   */
+  readonly shield: 'auto' | 'home' | 'off';
   /** Whether PoPs read pages and playlists, and fetch what they refer to before clients request it. */
   readonly prefetch: boolean;
   /** How a PoP uses stored content after a restart or a partition, until it has received all purges. */

@@ -129,6 +129,11 @@ const anyFormat = v.looseTuple([uint()]);
 const envelope = v.strictTuple([bytes(TERMS_BYTES, 1), bytes(CHARTER_BYTES, 1)]);
 
 const SHIELDS = ['home', 'off'] as const;
+/**
+ * `shield = "auto"` is encoded as `home`, with this entry in `allow`. No PoP can have such a name, so older releases
+ * ignore it. As a feature, the default would keep them from reading any new charter.
+ */
+const AUTO_SHIELD = 'shield = auto';
 const CUT_OFFS = ['serve-stale', 'revalidate'] as const;
 
 /** Signs a charter with the operator's private key. Throws `CHARTER_INVALID` if it is inconsistent. */
@@ -200,11 +205,11 @@ function siteRow(s: Site): unknown[] {
     s.originHost ?? null,
     s.secret,
     [dropParameters, Number(sortParameters), Number(ignoreQuery)],
-    s.allow,
+    s.shield === 'auto' ? [...s.allow, AUTO_SHIELD] : s.allow,
     s.verify ?? null,
     Number(s.private),
     Number(s.prefetch),
-    SHIELDS.indexOf(s.shield),
+    Number(s.shield === 'off'),
     CUT_OFFS.indexOf(s.cutOff),
     s.zone ?? null,
     (s.accessKeys ?? []).map((key) =>
@@ -248,12 +253,12 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     ...(httpsRedirect !== null && { httpsRedirect }),
     secret,
     normalise,
-    allow,
+    allow: allow.filter((name) => name !== AUTO_SHIELD),
     ...(verify !== null && { verify }),
     private: isPrivate === 1,
     ...(accessKeys.length > 0 && { accessKeys }),
     prefetch: prefetch === 1,
-    shield: SHIELDS[shield],
+    shield: allow.includes(AUTO_SHIELD) ? 'auto' : SHIELDS[shield],
     cutOff: CUT_OFFS[cutOff],
     ...(zone !== null && { zone }),
   };

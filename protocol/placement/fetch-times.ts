@@ -23,8 +23,6 @@ interface SourceTimes {
   readonly roundTripMs?: number;
   /** Transfer time per byte, without that of the slow start. */
   readonly byteMs?: number;
-  /** Size of an origin's bodies. */
-  readonly bytes?: number;
 }
 
 /** How fast this PoP receives content from each other PoP and from the origin of each site. */
@@ -87,7 +85,6 @@ export class FetchTimes {
 
   /** Records the time from the first byte of an origin's body to the last one, ms. */
   transfer(site: SiteId, bytes: number, ms: number): void {
-    this.#record(site, 'bytes', bytes);
     const roundTrips = transferMs({ kind: 'origin', roundTripMs: 1, byteMs: 0 }, bytes);
     if (bytes >= RATED_BYTES_MIN) this.#rate(site, this.origin(site), bytes, ms);
     else if (roundTrips > 0) this.#record(site, 'roundTripMs', ms / roundTrips);

@@ -31,6 +31,8 @@ export const peerSource = (roundTripMs: number, byteMs: number): Source => ({
   byteMs,
 });
 
+export const isNear = ({ roundTripMs }: Source): boolean => roundTripMs <= NEAR_MS;
+
 /** Returns the time from the first byte of a body to its last one, ms. The window doubles until it fills the path. */
 export function transferMs({ kind, roundTripMs, byteMs }: Omit<Source, 'firstByteMs'>, size: number): number {
   let ms = 0;
@@ -55,14 +57,14 @@ export const priceOf = ({ price = 0 }: Source, size: number): number => (price *
 export const costMs = (source: Source, size: number): number => fetchMs(source, size) + priceOf(source, size);
 
 /** Returns how much longer than for the origin a client may wait to spare it, ms. */
-const allowanceMs = (origin: Source, size: number): number =>
+export const allowanceMs = (origin: Source, size: number): number =>
   PATIENCE * fetchMs(origin, size) + priceOf(origin, size);
 
 /** Returns the source of a miss, given the nearest PoP that stores the response. */
 export function sourceOfMiss(holder: Source | undefined, origin: Source, size: number): Source {
   if (!holder) return origin;
   const delayMs = fetchMs(holder, size) - fetchMs(origin, size);
-  return holder.roundTripMs <= NEAR_MS || delayMs <= allowanceMs(origin, size) ? holder : origin;
+  return isNear(holder) || delayMs <= allowanceMs(origin, size) ? holder : origin;
 }
 
 /** Whether a miss waits for the home PoP to say who fetches the file. If not, it goes to the origin in the meantime. */

@@ -4,7 +4,7 @@ import type { Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
 import { hash32 } from '../math/rendezvous.ts';
 import { type EntrySummary, tagOf } from '../ports/entries.ts';
 import type { Replica } from '../replica.ts';
-import { SLICE_BYTES, type SlicePlace } from '../slices.ts';
+import { fileOfHead, SLICE_BYTES, type SlicePlace, sliceOf } from '../slices.ts';
 import { ClusterDemand } from './cluster-demand.ts';
 import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type PartKind } from './copies.ts';
 import { FetchTimes } from './fetch-times.ts';
@@ -12,6 +12,7 @@ import { LastRequests } from './last-requests.ts';
 import { type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
 import { ResourceNumbers } from './resource-numbers.ts';
+import { SizeGuesses } from './size-guesses.ts';
 import { COPY_SHARE_MAX, type CopyExplanation, type CopyOrder, Worth } from './worth.ts';
 import { restoreSnapshot, takeSnapshot, type WorthSnapshot, type WorthState } from './worth-snapshot.ts';
 
@@ -107,6 +108,7 @@ interface PeerHoldings {
 /** Ranks resources by worth, to decide which ones this PoP evicts and copies. Times are demand time, ms. */
 export class ReplicaWorth {
   readonly fetchTimes = new FetchTimes();
+  readonly sizeGuesses = new SizeGuesses();
   /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
   isTarget: (site: SiteId) => boolean = () => true;
   /** See `Site.prefetch`, which also covers companions. */
@@ -398,7 +400,9 @@ export class ReplicaWorth {
     return share * perByte * Math.min(1, (this.#sizes[resource] ?? 0) / SLICE_BYTES);
   }
 
-  stored({ key16, size, site, source }: Replica, now: number): void {
+  stored(replica: Replica, now: number): void {
+    const { key, key16, size, site, source, status } = replica;
+    if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(site, key, fileOfHead(replica)?.size ?? size);
     this.#storedAt[this.#use(key16, size, site)] = now;
     if (source === 'client') this.#uncounted.add(key16);
   }

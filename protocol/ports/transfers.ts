@@ -6,6 +6,8 @@ import type { ChunkRequest } from './blobs.ts';
 export interface Transfers {
   /** Returns a token with which `peer` may fetch a blob of this PoP for a minute. */
   permit(peer: PopId, content: BlobHash): string;
+  /** Starts to connect to a peer from which chunks will soon be fetched. */
+  prepare(peer: PopId): void;
   /**
    * Fetches a chunk from a peer that returned `token`, verifies it and writes it to the partial blob. Resolves with
    * the time from its first byte to its last one, ms. Throws `CONTENT_MISMATCH`, `TRANSFER_*`, `PEER_*`, `WIRE_*`,

@@ -15,7 +15,7 @@ import { TRACEPARENT_LENGTH } from '../ports/tracer.ts';
 import { packSignature, signatureSchema } from '../provenance/signature.ts';
 import type { Replica, ReplicaSignature, Stamp } from '../replica.ts';
 import { isWellFormed } from '../slices.ts';
-import { messageCodec } from '../wire/codec.ts';
+import { type Codec, messageCodec } from '../wire/codec.ts';
 import { replicaFields, replicaStatus, replicaTags } from '../wire/http-metadata.ts';
 import { within } from '../wire/limits.ts';
 import { blobHash, bytes, key16, popId, rows, text, uint } from '../wire/schemas.ts';
@@ -23,7 +23,7 @@ import { blobHash, bytes, key16, popId, rows, text, uint } from '../wire/schemas
 /** Maximum length of a canonical key in messages, characters. Resources with longer keys are not replicated. */
 export const KEY_MAX = 4_096;
 const ISSUERS_MAX = 1_024;
-/** Maximum size of a body that is sent inline with its offer. This saves a round trip for most web resources. */
+/** Size up to which a body is always sent inline with its offer. This saves a round trip for most web resources. */
 export const INLINE_BYTES = 64 * 1024;
 /** Size at which a reply takes no further offers, bytes, because the receiver handles a reply synchronously. */
 export const REPLICA_REPLY_BYTES = 256 * 1024;
@@ -33,7 +33,7 @@ export const RECEIVERS_MAX = 8;
 export const REPLICA_REQUESTS_MAX = 64;
 
 /** `[key16, variant | nil, [key, site] | nil, damaged | nil, arriving, maxAgeMs | nil, traceparent | nil, purpose | nil]` */
-const requestSchema = v.strictTuple([
+const REQUEST_FIELDS_7 = [
   key16,
   v.nullable(text(2_048)),
   v.nullable(v.strictTuple([text(KEY_MAX, 1), text(64, 1)])),
@@ -42,7 +42,10 @@ const requestSchema = v.strictTuple([
   v.nullable(uint()),
   v.nullable(text(TRACEPARENT_LENGTH)),
   v.nullable(v.pipe(text(5), v.picklist(['range', 'copy', 'relay']))),
-]);
+] as const;
+const request7Schema = v.strictTuple(REQUEST_FIELDS_7);
+/** Version 8 appends `inlineBytes | nil`. */
+const requestSchema = v.strictTuple([...REQUEST_FIELDS_7, v.nullable(uint(CHUNK_BYTES))]);
 
 export interface ReplicaRequest {
   readonly key16: Key16;
@@ -64,6 +67,8 @@ export interface ReplicaRequest {
    * - `relay`: a PoP that is pulling or fetching the replica replies when it can forward it.
    */
   readonly purpose?: 'range' | 'copy' | 'relay' | undefined;
+  /** Raises the size up to which the body is sent inline, to at most one chunk. It has no effect in a batch. */
+  readonly inlineBytes?: number | undefined;
 }
 
 /** Whether a replica is older than a request allows. */
@@ -73,37 +78,47 @@ export const isTooOld = (
   now: number,
 ): boolean => maxAgeMs !== undefined && now - receivedAt > maxAgeMs;
 
-const requestsSchema = rows(requestSchema, REPLICA_REQUESTS_MAX);
-const replicaRequests = messageCodec<typeof requestsSchema, readonly ReplicaRequest[]>(
-  'replica requests',
-  requestsSchema,
-  (requests) =>
-    requests.map(
-      ({ key16: key, variant, fetchOnBehalf, damaged, arriving = false, maxAgeMs, traceparent, purpose }) => [
-        idBytes(key),
-        variant ?? null,
-        fetchOnBehalf ? [fetchOnBehalf.key, fetchOnBehalf.site] : null,
-        damaged ?? null,
-        arriving,
-        maxAgeMs ?? null,
-        traceparent ?? null,
-        purpose ?? null,
-      ],
-    ),
-  (list) =>
-    list.map(([key, variant, fetchOnBehalf, damaged, arriving, maxAgeMs, traceparent, purpose]) => ({
-      key16: key,
-      variant: variant ?? undefined,
-      fetchOnBehalf: fetchOnBehalf
-        ? { key: fetchOnBehalf[0] as ResourceKey, site: fetchOnBehalf[1] as SiteId }
-        : undefined,
-      damaged: damaged ?? undefined,
-      arriving,
-      maxAgeMs: maxAgeMs ?? undefined,
-      traceparent: traceparent ?? undefined,
-      purpose: purpose ?? undefined,
-    })),
-);
+function packRequest(request: ReplicaRequest): unknown[] {
+  const { variant, fetchOnBehalf, damaged, arriving = false, maxAgeMs, traceparent, purpose } = request;
+  return [
+    idBytes(request.key16),
+    variant ?? null,
+    fetchOnBehalf ? [fetchOnBehalf.key, fetchOnBehalf.site] : null,
+    damaged ?? null,
+    arriving,
+    maxAgeMs ?? null,
+    traceparent ?? null,
+    purpose ?? null,
+  ];
+}
+
+function requestOf(row: v.InferOutput<typeof requestSchema | typeof request7Schema>): ReplicaRequest {
+  const [key, variant, fetchOnBehalf, damaged, arriving, maxAgeMs, traceparent, purpose, inlineBytes] = row;
+  return {
+    key16: key,
+    variant: variant ?? undefined,
+    fetchOnBehalf: fetchOnBehalf
+      ? { key: fetchOnBehalf[0] as ResourceKey, site: fetchOnBehalf[1] as SiteId }
+      : undefined,
+    damaged: damaged ?? undefined,
+    arriving,
+    maxAgeMs: maxAgeMs ?? undefined,
+    traceparent: traceparent ?? undefined,
+    purpose: purpose ?? undefined,
+    inlineBytes: inlineBytes ?? undefined,
+  };
+}
+
+const requestsCodec = (
+  schema: typeof requestSchema | typeof request7Schema,
+  pack: (request: ReplicaRequest) => unknown[],
+): Codec<readonly ReplicaRequest[]> =>
+  messageCodec(
+    'replica requests',
+    rows(schema, REPLICA_REQUESTS_MAX),
+    (requests: readonly ReplicaRequest[]) => requests.map(pack),
+    (list) => list.map(requestOf),
+  );
 
 /** Whether a response may be copied to other PoPs. One that sets a cookie may be meant for a single client. */
 export const isShareable = (fields: Replica['headers']): boolean =>
@@ -116,30 +131,31 @@ const fenceSchema = rows(v.strictTuple([popId, uint()]), ISSUERS_MAX);
  * `[sentAt, key, site, variant, status, headers, content, size, requestedAt, receivedAt, fence, tags, stamp, chunks,
  * body, receivers, signature]`, or nil if there is no such replica. `chunks` are the concatenated chunk hashes.
  */
-const offerSchema = v.nullable(
-  v.strictTuple([
-    uint(),
-    text(KEY_MAX, 1),
-    text(64, 1),
-    text(2_048),
-    replicaStatus,
-    v.pipe(
-      replicaFields,
-      v.check((fields) => isShareable(fields), 'no cookies'),
-    ),
-    blobHash,
-    uint(),
-    uint(),
-    uint(),
-    fenceSchema,
-    replicaTags,
-    stampSchema,
-    bytes(1 << 20),
-    v.union([bytes(INLINE_BYTES), text(64, 1)]),
-    rows(popId, RECEIVERS_MAX),
-    signatureSchema,
-  ]),
-);
+const offerSchema = (inlineBytes: number) =>
+  v.nullable(
+    v.strictTuple([
+      uint(),
+      text(KEY_MAX, 1),
+      text(64, 1),
+      text(2_048),
+      replicaStatus,
+      v.pipe(
+        replicaFields,
+        v.check((fields) => isShareable(fields), 'no cookies'),
+      ),
+      blobHash,
+      uint(),
+      uint(),
+      uint(),
+      fenceSchema,
+      replicaTags,
+      stampSchema,
+      bytes(1 << 20),
+      v.union([bytes(inlineBytes), text(64, 1)]),
+      rows(popId, RECEIVERS_MAX),
+      signatureSchema,
+    ]),
+  );
 
 /** A replica as a peer offers it, with the hashes of its chunks. */
 export interface OfferedReplica {
@@ -147,44 +163,48 @@ export interface OfferedReplica {
   readonly sentAt: number;
   readonly replica: Omit<Replica, 'source' | 'key16'>;
   readonly chunks: readonly BlobHash[];
-  /** The content itself, if it is at most `INLINE_BYTES`, else the token to fetch it with. */
+  /** The content itself, if it is small enough for the request, else the token to fetch it with. */
   readonly body: Uint8Array | string;
   /** PoPs that are fetching the same blob from the sender, and can serve the chunks that they already have. */
   readonly receivers: readonly PopId[];
   readonly signature: ReplicaSignature;
 }
 
-/** An offer, or `undefined` if the sender holds no such replica. */
-export const REPLICA_OFFER = messageCodec<typeof offerSchema, OfferedReplica | undefined>(
-  'replica offer',
-  offerSchema,
-  (offer) => {
-    if (!offer) return null;
-    const { sentAt, replica, chunks, body, receivers } = offer;
-    return [
-      Math.floor(sentAt),
-      replica.key,
-      replica.site,
-      replica.variant,
-      replica.status,
-      replica.headers,
-      idBytes(replica.content),
-      replica.size,
-      Math.floor(replica.requestedAt),
-      Math.floor(replica.receivedAt),
-      [...replica.fence],
-      replica.tags,
-      [replica.version.time, replica.version.counter, replica.version.pop],
-      Buffer.concat(chunks.map((chunk) => idBytes(chunk))),
-      body,
-      receivers,
-      packSignature(offer.signature),
-    ];
-  },
-  (row) => (row ? offerOf(row) : undefined),
-);
+function packOffer(offer: OfferedReplica | undefined): unknown {
+  if (!offer) return null;
+  const { sentAt, replica, chunks, body, receivers } = offer;
+  return [
+    Math.floor(sentAt),
+    replica.key,
+    replica.site,
+    replica.variant,
+    replica.status,
+    replica.headers,
+    idBytes(replica.content),
+    replica.size,
+    Math.floor(replica.requestedAt),
+    Math.floor(replica.receivedAt),
+    [...replica.fence],
+    replica.tags,
+    [replica.version.time, replica.version.counter, replica.version.pop],
+    Buffer.concat(chunks.map((chunk) => idBytes(chunk))),
+    body,
+    receivers,
+    packSignature(offer.signature),
+  ];
+}
 
-function offerOf(row: NonNullable<v.InferOutput<typeof offerSchema>>): OfferedReplica {
+const offerCodec = (inlineBytes: number): Codec<OfferedReplica | undefined> =>
+  messageCodec('replica offer', offerSchema(inlineBytes), packOffer, (row) =>
+    row ? offerOf(row) : undefined,
+  );
+
+/** An offer, or `undefined` if the sender holds no such replica. */
+export const REPLICA_OFFER = offerCodec(CHUNK_BYTES);
+/** Requests of version 7 cannot ask for more inline bytes, so their offers are a subset of today's. */
+export const REPLICA_OFFER_7 = offerCodec(INLINE_BYTES);
+
+function offerOf(row: NonNullable<v.InferOutput<ReturnType<typeof offerSchema>>>): OfferedReplica {
   const [sentAt, key, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] = row;
   const [fence, tags, stamp, names, body, receivers, signature] = rest;
   const count = Math.ceil(size / CHUNK_BYTES);
@@ -238,29 +258,38 @@ export function adjustTimes(offered: OfferedReplica, now: number): OfferedReplic
  * One reply per request, in order: an encoded `REPLICA_OFFER`, which the caller decodes lazily, or an error code. A
  * full message has fewer replies than requests, and the caller resends the rest.
  */
-const repliesSchema = within(
-  2 * REPLICA_OFFER.maxBytes,
-  rows(
-    // No copy is needed here, because decoding the offer copies the parts that are kept.
-    v.union([v.pipe(v.instance(Uint8Array), v.maxLength(REPLICA_OFFER.maxBytes)), text(64, 1)]),
-    REPLICA_REQUESTS_MAX,
-  ),
-);
+const repliesCodec = ({ maxBytes }: Codec<unknown>): Codec<readonly ReplicaReply[]> =>
+  messageCodec(
+    'replica replies',
+    within(
+      2 * REPLICA_OFFER_7.maxBytes,
+      rows(
+        // No copy is needed here, because decoding the offer copies the parts that are kept.
+        v.union([v.pipe(v.instance(Uint8Array), v.maxLength(maxBytes)), text(64, 1)]),
+        REPLICA_REQUESTS_MAX,
+      ),
+    ),
+    (replies: readonly ReplicaReply[]) => replies,
+    (replies) => replies,
+  );
 export type ReplicaReply = Uint8Array | string;
-const replicaReplies = messageCodec<typeof repliesSchema, readonly ReplicaReply[]>(
-  'replica replies',
-  repliesSchema,
-  (replies) => replies,
-  (replies) => replies,
-);
 
-/** Metadata of replicas, and how to fetch their blobs. */
+/** Metadata of replicas, and their bodies or how to fetch them. */
 export const REPLICA_PROTOCOL = streamProtocol({
   name: 'replica',
-  id: '/presage/replica/7',
-  concurrency: 32,
-  request: replicaRequests,
-  reply: replicaReplies,
+  id: '/presage/replica/8',
+  concurrency: 48,
+  request: requestsCodec(requestSchema, (request) => [...packRequest(request), request.inlineBytes ?? null]),
+  reply: repliesCodec(REPLICA_OFFER),
+  older: [
+    {
+      name: 'replica',
+      id: '/presage/replica/7',
+      concurrency: 32,
+      request: requestsCodec(request7Schema, packRequest),
+      reply: repliesCodec(REPLICA_OFFER_7),
+    },
+  ],
 });
 
 /** Maximum number of key16s per request. */

@@ -11,7 +11,7 @@ import { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import { JOIN_PROTOCOL } from '../../protocol/joining/relay.ts';
 import { ADMIT_PROTOCOL } from '../../protocol/membership/admission.ts';
 import { readNotice } from '../../protocol/notices/notice.ts';
-import { REPLICA_OFFER } from '../../protocol/replication/messages.ts';
+import { REPLICA_OFFER, REPLICA_OFFER_7 } from '../../protocol/replication/messages.ts';
 import { DrainNotices } from '../../protocol/routing/drains.ts';
 import { TextRecords } from '../../protocol/routing/text-record.ts';
 import { encode } from '../../protocol/wire/codec.ts';
@@ -104,6 +104,7 @@ function decoders(): [string, Decode][] {
     ]),
     // These travel as byte strings in other messages.
     [`${protocol('replica')} offer`, REPLICA_OFFER.decode],
+    ['/presage/replica/7 offer', REPLICA_OFFER_7.decode],
     [`${topic('notices')} notice`, (bytes) => readNotice([bytes, new Uint8Array()], new Map())],
     ...kinds.map((kind): [string, Decode] => [
       `${topic('notices')} ${kind.name}`,

@@ -198,6 +198,12 @@ export interface Younger {
   readonly maxAgeMs: number;
 }
 
+/** PoPs to ask if the origin fails, or has not responded after `afterMs`, real ms. */
+export interface Reserve {
+  readonly afterMs: number;
+  pull(signal: AbortSignal): Promise<ArrivingReplica | undefined>;
+}
+
 /** Fetches a resource from other PoPs. After `undefined` or an error, the caller falls back to the origin. */
 export interface PeerFill {
   /** Returns `uncacheable` if another PoP has just requested the resource, and could not store the response. */
@@ -214,6 +220,12 @@ export interface PeerFill {
       readonly holdersOnly?: boolean;
       /** See `Pull.isBulk`. */
       readonly isBulk?: boolean;
+      /** Whether a client is about to request this copy. */
+      readonly isImminent?: boolean;
+      /** Whether this slice is part of the open response to the client's own request. */
+      readonly isArriving?: boolean;
+      /** Called if PoPs store the resource, but the origin is expected to be faster. */
+      readonly passedOver?: (reserve: Reserve) => void;
       /** The client's network, if quotas apply to it. */
       readonly network?: string;
       /** Charges the client for bytes that another PoP has fetched for it. See `Requester.received`. */

@@ -3,9 +3,10 @@ import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
 import type { ArrivingReplica } from '../../../protocol/replica.ts';
-import { REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import type { PeerFill } from '../cache/context.ts';
 
+/** Maximum calls of one network: about half of those that a PoP sends to a fetcher at once. */
+const CALLS_MAX = 16;
 /** Part of a body that is charged before the client gets any of it, bytes. It covers slices and most other bodies. */
 const PREPAID_BYTES = 8 * 1024 * 1024;
 
@@ -23,7 +24,7 @@ export class FetcherCalls {
 
   constructor(metrics: Metrics) {
     this.#limit = declareLimit(metrics, 'client.shield', {
-      max: REPLICA_PROTOCOL.concurrency / 2,
+      max: CALLS_MAX,
       used: () => highest(this.#calls.values(), (calls) => calls),
     });
   }

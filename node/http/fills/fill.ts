@@ -84,6 +84,9 @@ export interface FillRequest {
   readonly ownRange?: Fields;
   /** See `Pull.isBulk`. */
   readonly isBulk?: boolean;
+  /** See the options of `PeerFill.fill`. */
+  readonly isImminent?: boolean;
+  readonly isArriving?: boolean;
   readonly hasAuthorization: boolean;
   readonly directives: Directives;
   /** The stored response to revalidate. */

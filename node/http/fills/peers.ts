@@ -1,21 +1,43 @@
 import type { Fetchers } from '../../../actors/replication/fetchers.ts';
-import type { Puller } from '../../../actors/replication/puller.ts';
+import type { Pull, Puller } from '../../../actors/replication/puller.ts';
 import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
-import { siteAllows } from '../../../protocol/charter/charter.ts';
-import { key16Of, type PopId } from '../../../protocol/ids.ts';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
+import { type Key16, key16Of, type PopId, type ResourceKey } from '../../../protocol/ids.ts';
+import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import {
+  allowanceMs,
+  type Source,
+  sourceOfMiss,
+  waitsForHome,
+} from '../../../protocol/placement/miss-cost.ts';
+import type { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
-import { fileKeyOf } from '../../../protocol/slices.ts';
+import type { Claim } from '../../../protocol/replication/claims.ts';
+import {
+  fileKeyOf,
+  SLICE_BYTES,
+  type SlicedFile,
+  STORED_HEAD_BYTES,
+  sliceCount,
+  sliceKey,
+  sliceOf,
+} from '../../../protocol/slices.ts';
 import type { PeerFill } from '../cache/context.ts';
 import { FetcherCalls } from './fetcher-calls.ts';
 
 export interface PeerFillDeps {
   readonly puller: Puller;
   readonly peers: Peers;
-  readonly replicas: ReplicaStore;
+  readonly replicas: Pick<ReplicaStore, 'holders' | 'sizeAtHolders'>;
   /** This PoP's name. */
   readonly name: string;
   readonly fetchers: Fetchers;
+  readonly fetchTimes: FetchTimes;
+  readonly sizeGuesses: SizeGuesses;
+  readonly clock: Clock;
   readonly metrics: Metrics;
   /** Whether purges are reconciled with the peers. */
   reconciled(): boolean;
@@ -26,57 +48,204 @@ export interface PeerFillDeps {
 
 /** Attempts to find a fetcher that delivers, before a request goes to the origin. */
 const FETCHER_ATTEMPTS = 2;
+/** Size that is assumed for a sliced file, of which peers announce only the head, bytes. */
+const SLICED_BYTES = 8 * SLICE_BYTES;
+/** Size up to which a fetcher sends a body of unknown size with its offer, bytes. */
+const UNKNOWN_BYTES = 256 * 1024;
+/** Pause after which the source of a file's slices is chosen again, real ms. */
+const ROUTE_MS = 10_000;
+const ROUTES_MAX = 4_096;
+
+type Options = Parameters<PeerFill['fill']>[1];
+type Filled = ReturnType<PeerFill['fill']>;
+/** Where the slices of a file come from. `fetcher`: no PoP has all of them yet. */
+type Route = 'origin' | 'holders' | 'fetcher';
+
+interface Miss {
+  readonly key: ResourceKey;
+  readonly site: Site;
+  readonly options: Options;
+  readonly request: Pull;
+  readonly claim: Claim;
+  readonly origin: Source;
+  /** Whether any PoP is preferred to the origin, however long it takes. */
+  readonly isPatient: boolean;
+  /** Returns the PoPs that may be asked, without those that have not replied. */
+  reachable(): PopId[];
+}
 
 /**
- * Fills a miss from a PoP that stores the resource, or else from the PoP that is fetching it for the whole cluster. If
- * there is none, this PoP becomes the fetcher. Slices have the fetcher of their file, which can cut them from one response.
+ * Fills a miss from a PoP that stores the resource, or else from the PoP that is fetching it for the whole cluster, unless
+ * the origin is faster. Slices have the fetcher of their file, which can cut them from one response.
  */
-export function peerFill(deps: PeerFillDeps): PeerFill {
-  const { puller, peers, replicas, fetchers, name, nameOf } = deps;
-  const calls = new FetcherCalls(deps.metrics);
-  return {
-    async fill({ key, key16, site }, options) {
-      const connected = peers.connected().filter((pop) => !deps.isAvoided(pop));
-      if (connected.length === 0 || !siteAllows(site, name)) return undefined;
-      // Until purges are reconciled after a restart or partition, a peer could offer a purged response.
-      if (site.cutOff === 'revalidate' && !deps.reconciled()) return undefined;
-      const allowed = connected.filter((pop) => siteAllows(site, nameOf(pop) ?? ''));
-      // The replicas of other holders expire together with the one that is being refreshed.
-      const isRefresh = options.maxAgeMs !== undefined;
-      // A replica from a peer would replace the trusted one, and need the origin anyway.
-      if (isRefresh && site.verify === 'origin') return undefined;
-      let isUncacheable = false;
-      const file = fileKeyOf(key);
-      const silent = new Set<PopId>();
-      const request = { key16, file, ...options, silent: (pop: PopId) => void silent.add(pop) };
-      const holders = isRefresh ? [] : replicas.holders(key16, allowed);
-      if (holders.length > 0) {
-        const found = await puller.pull(request, holders);
-        if (found) return found;
-      }
-      if (options.holdersOnly || site.shield === 'off') return undefined;
-      const isSlice = file !== key;
-      const claim = { key16: key16Of(file, site.secret), needed: site.verify === 'two' ? 2 : 1 };
-      const uncacheable = () => {
-        isUncacheable = true;
-      };
-      // Only requests for what could be stored before are left to another PoP.
-      const onBehalf = (isSlice || isRefresh) && { fetchOnBehalf: { key, site: site.id } };
-      let failed: readonly PopId[] = [];
-      for (let attempt = 0; attempt < FETCHER_ATTEMPTS && !options.signal.aborted; attempt += 1) {
-        const recent = isSlice && attempt === 0 ? fetchers.recent(claim.key16) : undefined;
-        const reachable = () => allowed.filter((pop) => !silent.has(pop));
-        const chosen = recent ?? (await fetchers.claim({ ...claim, failed }, reachable(), request));
-        if (chosen.includes(peers.self)) break;
-        const usable = reachable().filter((pop) => chosen.includes(pop));
-        const pull = () => puller.pull({ ...request, ...onBehalf, fetching: site.id, uncacheable }, usable);
-        const call = calls.start(onBehalf ? options : { ...options, charge: undefined }, usable, pull);
-        if (!call) break;
-        const obtained = await call;
-        if (obtained || isUncacheable) return obtained ?? 'uncacheable';
-        failed = chosen;
-      }
+export class PeerSources implements PeerFill {
+  readonly #deps: PeerFillDeps;
+  readonly #calls: FetcherCalls;
+  /** A download that changed its source would leave a response of the origin unread. Times are monotonic ms. */
+  readonly #routes = new BoundedMap<Key16, { readonly route: Route; readonly until: number }>(ROUTES_MAX);
+
+  constructor(deps: PeerFillDeps) {
+    this.#deps = deps;
+    this.#calls = new FetcherCalls(deps.metrics);
+  }
+
+  async fill({ key, key16, site }: Parameters<PeerFill['fill']>[0], options: Options): Filled {
+    const { peers, fetchTimes, name, nameOf, isAvoided, reconciled } = this.#deps;
+    const allowed = peers.connected().filter((pop) => !isAvoided(pop) && siteAllows(site, nameOf(pop) ?? ''));
+    if (allowed.length === 0 || !siteAllows(site, name)) return undefined;
+    // Until purges are reconciled after a restart or partition, a peer could offer a purged response.
+    if (site.cutOff === 'revalidate' && !reconciled()) return undefined;
+    const isRefresh = options.maxAgeMs !== undefined;
+    // A replica from a peer would replace the trusted one, and need the origin anyway.
+    if (isRefresh && site.verify === 'origin') return undefined;
+    const file = fileKeyOf(key);
+    const silent = new Set<PopId>();
+    const miss: Miss = {
+      key,
+      site,
+      options,
+      request: { key16, file, ...options, silent: (pop) => void silent.add(pop) },
+      claim: { key16: key16Of(file, site.secret), needed: site.verify === 'two' ? 2 : 1, failed: [] },
+      origin: fetchTimes.origin(site.id, site.originPrice),
+      isPatient: site.shield === 'home' || isRefresh || isAhead(options),
+      reachable: () => allowed.filter((pop) => !silent.has(pop)),
+    };
+    // The replicas of other holders expire together with the one that is being refreshed.
+    if (isRefresh) return usesFetchers(miss) ? this.#fromFetcher(miss, () => true) : undefined;
+    const slice = sliceOf(key);
+    return slice ? this.#slice(miss, slice.file) : this.#whole(miss);
+  }
+
+  async #whole(miss: Miss): Filled {
+    const { replicas } = this.#deps;
+    const holders = replicas.holders(miss.request.key16, miss.reachable());
+    if (holders.length === 0) return this.#unheld(miss);
+    const announced = replicas.sizeAtHolders(miss.request.key16) ?? 0;
+    const size = announced === STORED_HEAD_BYTES ? SLICED_BYTES : announced;
+    const faster = holders.filter((pop) => miss.isPatient || this.#beatsOrigin(pop, miss, size));
+    const slower = holders.filter((pop) => !faster.includes(pop));
+    const found = await this.#fromHolders(miss, faster, size);
+    if (found || slower.length === 0) return found ?? this.#unheld(miss);
+    return void this.#passOver(miss, slower, size);
+  }
+
+  /** Waits for the home PoP only if that costs little, or if the file may be large. */
+  async #unheld(miss: Miss): Filled {
+    if (!usesFetchers(miss)) return undefined;
+    const { fetchers, fetchTimes, sizeGuesses, peers } = this.#deps;
+    const size = sizeGuesses.of(miss.site.id, miss.key) ?? (miss.options.isImminent ? 0 : SLICED_BYTES);
+    if (miss.isPatient || size >= SLICED_BYTES) return this.#fromFetcher(miss, () => true);
+    const [home = peers.self] = fetchers.homesOf(miss.claim.key16, miss.reachable());
+    const homeMs = home === peers.self ? 0 : fetchTimes.peer(home).roundTripMs;
+    if (waitsForHome(homeMs, miss.origin, size))
+      return this.#fromFetcher(miss, (pop) => this.#beatsOrigin(pop, miss, size));
+    // If the file turns out to be large, the reply decides who reads on.
+    void this.#claimAhead(miss);
+    return undefined;
+  }
+
+  async #slice(miss: Miss, file: SlicedFile): Filled {
+    const { isArriving } = miss.options;
+    if (isArriving && (miss.isPatient || !usesFetchers(miss))) return undefined;
+    const route = miss.isPatient ? 'fetcher' : this.#routeOf(miss, file);
+    if (isArriving && route !== 'holders' && (route === 'origin' || !(await this.#isFollower(miss, file))))
       return undefined;
-    },
-  };
+    const holders = this.#deps.replicas.holders(miss.request.key16, miss.reachable());
+    if (route === 'origin') return void this.#passOver(miss, holders, SLICE_BYTES);
+    const found = await this.#fromHolders(miss, holders, SLICE_BYTES);
+    return found ?? (usesFetchers(miss) ? this.#fromFetcher(miss, () => true) : undefined);
+  }
+
+  /** A file that is still on its way into the cluster may have a crowd, so only a complete one goes by its cost. */
+  #routeOf(miss: Miss, file: SlicedFile): Route {
+    const { replicas, clock } = this.#deps;
+    const choose = (): Route => {
+      const last = key16Of(sliceKey({ file, index: sliceCount(file) - 1 }), miss.site.secret);
+      const holders = replicas.holders(last, miss.reachable());
+      if (holders.length === 0) return 'fetcher';
+      return holders.some((pop) => this.#beatsOrigin(pop, miss, file.size)) ? 'holders' : 'origin';
+    };
+    const now = clock.monotonic();
+    const chosen = this.#routes.get(miss.claim.key16);
+    const route = chosen && chosen.until > now ? chosen.route : choose();
+    this.#routes.set(miss.claim.key16, { route, until: now + ROUTE_MS });
+    return route;
+  }
+
+  /** Whether another PoP fetches a file for the cluster, so that this one should stop reading its own response. */
+  async #isFollower(miss: Miss, file: SlicedFile): Promise<boolean> {
+    const { fetchers, clock, peers } = this.#deps;
+    const late = Promise.withResolvers<undefined>();
+    const cancel = clock.after(allowanceMs(miss.origin, file.size), () => late.resolve(undefined));
+    const claimed = fetchers.recent(miss.claim.key16) ?? this.#claimAhead(miss);
+    const chosen = await Promise.race([claimed, late.promise]).finally(cancel);
+    return chosen !== undefined && !chosen.includes(peers.self);
+  }
+
+  /** Claims a file without the signal of the miss, because its slices need the reply. */
+  #claimAhead({ claim, reachable, options }: Miss): Promise<readonly PopId[]> {
+    return this.#deps.fetchers.claim(claim, reachable(), { awaited: options.awaited });
+  }
+
+  #beatsOrigin(pop: PopId, { origin }: Miss, size: number): boolean {
+    return sourceOfMiss(this.#deps.fetchTimes.peer(pop), origin, size) !== origin;
+  }
+
+  async #fromHolders(miss: Miss, holders: readonly PopId[], size: number): ReturnType<Puller['pull']> {
+    return holders.length > 0 ? this.#deps.puller.pull(pullOf(miss, size), holders) : undefined;
+  }
+
+  /** Keeps holders in reserve, in case the origin fails or is much slower than expected. */
+  #passOver(miss: Miss, holders: readonly PopId[], size: number): void {
+    const { fetchTimes, puller } = this.#deps;
+    const nearest = fetchTimes.nearest(holders);
+    if (!nearest) return;
+    miss.options.passedOver?.({
+      afterMs: 2 * miss.origin.firstByteMs + nearest.firstByteMs,
+      pull: (signal) => puller.pull({ ...pullOf(miss, size), signal }, holders),
+    });
+  }
+
+  /** Returns `undefined` if this PoP is the fetcher. */
+  async #fromFetcher(miss: Miss, isFaster: (pop: PopId) => boolean): Filled {
+    const { fetchers, peers, puller } = this.#deps;
+    const { key, site, options, claim, reachable } = miss;
+    const isSlice = miss.request.file !== key;
+    // Only requests for what could be stored before are left to another PoP.
+    const onBehalf = (isSlice || options.maxAgeMs !== undefined) && { fetchOnBehalf: { key, site: site.id } };
+    let isUncacheable = false;
+    const request: Pull = {
+      ...pullOf(miss, isSlice ? SLICE_BYTES : UNKNOWN_BYTES),
+      ...onBehalf,
+      fetching: site.id,
+      uncacheable: () => {
+        isUncacheable = true;
+      },
+    };
+    let failed: readonly PopId[] = [];
+    for (let attempt = 0; attempt < FETCHER_ATTEMPTS && !options.signal.aborted; attempt += 1) {
+      const recent = isSlice && attempt === 0 ? fetchers.recent(claim.key16) : undefined;
+      const chosen = await (recent ?? fetchers.claim({ ...claim, failed }, reachable(), request));
+      if (chosen.includes(peers.self) || !chosen.some(isFaster)) break;
+      const usable = reachable().filter((pop) => chosen.includes(pop));
+      const caller = onBehalf ? options : { ...options, charge: undefined };
+      const call = this.#calls.start(caller, usable, () => puller.pull(request, usable));
+      if (!call) break;
+      const obtained = await call;
+      if (obtained || isUncacheable) return obtained ?? 'uncacheable';
+      failed = chosen;
+    }
+    return undefined;
+  }
+}
+
+const usesFetchers = ({ options, site }: Miss): boolean => !options.holdersOnly && site.shield !== 'off';
+
+/** Whether no client is expected before a copy has arrived. */
+const isAhead = ({ pace, isImminent }: Options): boolean => pace !== undefined && !isImminent;
+
+/** The slices of a download are requested ahead, and go through the transfer port. */
+function pullOf({ key, request, options }: Miss, size: number): Pull {
+  const isStreamed = options.isBulk && request.file !== key;
+  return isAhead(options) || isStreamed ? request : { ...request, urgentBytes: size };
 }

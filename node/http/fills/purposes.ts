@@ -45,7 +45,7 @@ export function forPosted(asked: FillRequest): FillRequest {
 export function forSlice(
   asked: FillRequest,
   coding: string,
-  how: Pick<FillRequest, 'resolved' | 'stored' | 'askPeers' | 'uncollapsed'>,
+  how: Pick<FillRequest, 'resolved' | 'stored' | 'askPeers' | 'uncollapsed' | 'isArriving'>,
 ): FillRequest {
   const headers = [
     ...asked.headers.filter(([name]) => name !== 'accept-encoding'),
@@ -55,10 +55,20 @@ export function forSlice(
 }
 
 /** Clients will probably ask. A copy may be too early or lack one of their headers, so its error must not reach them. */
-export function forCopy(asked: FillRequest, held: Stored, { source, pace, bytes }: CopyOptions): FillRequest {
+export function forCopy(asked: FillRequest, held: Stored, options: CopyOptions): FillRequest {
+  const { source, pace, bytes, isImminent = false } = options;
   // Demand for a sliced file has the size of its head. Any other file of that size costs one more request.
   const extent = bytes === STORED_HEAD_BYTES && ({ extent: 'head' } as const);
-  return { ...asked, ...revalidating(held), ...extent, source, pace, askPeers: true, requiredStatus: 200 };
+  return {
+    ...asked,
+    ...revalidating(held),
+    ...extent,
+    source,
+    pace,
+    isImminent,
+    askPeers: true,
+    requiredStatus: 200,
+  };
 }
 
 /** Another PoP has left a slice to this one. */

@@ -3,6 +3,8 @@ import { SLICE_BYTES } from '../../../protocol/slices.ts';
 /** Maximum distance for a download, and for a player, which may leave at any time. */
 const DOWNLOAD_BYTES_MAX = 7 * SLICE_BYTES;
 const PLAYER_BYTES_MAX = SLICE_BYTES;
+/** Rate with which a download fills a long path from its first slice on: 200 Mbit/s. */
+const DOWNLOAD_BYTES_PER_MS = 25_000;
 /** Maximum distance for a player, relative to the bytes that it has read. Socket buffers make any client fast at first. */
 const PLAYER_SHARE = 1 / 8;
 /** Number of recent bytes from which the speed of a client is estimated. */
@@ -21,7 +23,8 @@ export class ReadAhead {
 
   /** The distance from the reader at which the fetch of a slice starts. For a player, it arrives just in time. */
   get bytes(): number {
-    if (!this.#mayLeave) return Math.min(DOWNLOAD_BYTES_MAX, SLICE_BYTES + this.#readBytes);
+    const inFlight = this.#fetchMs * DOWNLOAD_BYTES_PER_MS;
+    if (!this.#mayLeave) return Math.min(DOWNLOAD_BYTES_MAX, SLICE_BYTES + this.#readBytes + inFlight);
     const duringFetch = this.#msPerByte > 0 ? this.#fetchMs / this.#msPerByte : PLAYER_BYTES_MAX;
     return Math.min(duringFetch, PLAYER_SHARE * this.#readBytes, PLAYER_BYTES_MAX);
   }

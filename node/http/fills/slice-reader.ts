@@ -221,7 +221,8 @@ export class SliceReader {
       forSlice(this.#request, this.#file.coding, {
         resolved,
         stored: held && this.#context.stored(held),
-        askPeers: askPeers && !held && !isLast && !isArriving && resolved.site.verify !== 'origin',
+        askPeers: askPeers && !held && !isLast && resolved.site.verify !== 'origin',
+        isArriving,
         uncollapsed: uncollapsed || isLast,
       }),
     );

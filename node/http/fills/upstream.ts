@@ -4,7 +4,7 @@ import type { SiteId } from '../../../protocol/ids.ts';
 import { arrived, type FetchTicket } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { EdgeContext, PeerFill } from '../cache/context.ts';
+import type { EdgeContext, PeerFill, Reserve } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { underRules } from '../proxy/origin-request.ts';
@@ -16,6 +16,7 @@ import { FACTS, unkeyedNames, withImpliedVary, withRuledVary } from '../semantic
 import type { Auditor } from './auditor.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
 import { fetchRest } from './origin-ranges.ts';
+import { withReserve } from './reserve.ts';
 import type { Slicer } from './slicer.ts';
 
 /** Maximum number of retries after a purge during a fetch, so that continuous purges cannot stall clients. */
@@ -58,7 +59,11 @@ export class Upstream {
   /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of a request in vain that no client has sent. */
   async obtain(fill: Fill, request: FillRequest): Promise<Obtained> {
     const { index, demand, audits } = this.#context.deps;
-    const answer = request.askPeers ? await this.#askPeers(fill, request) : undefined;
+    let reserve: Reserve | undefined;
+    const keep = (holders: Reserve) => {
+      reserve = holders;
+    };
+    const answer = request.askPeers ? await this.#askPeers(fill, request, keep) : undefined;
     if (answer === 'uncacheable' && request.isMadeUp) throw new PresageError('CONTENT_UNCACHEABLE');
     const found = answer === 'uncacheable' ? undefined : answer;
     let isAudit = request.isAudit ?? false;
@@ -75,12 +80,36 @@ export class Upstream {
     }
     if (request.askPeers) fill.ticket = this.ticket(request.resolved);
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
-    if (!suspect) return this.#askOrigin(fill, request, request.stored);
+    if (!suspect) {
+      const origin = this.#askOrigin(fill, request, request.stored);
+      return reserve ? this.#orReserve(origin, request, reserve) : origin;
+    }
     const head = () => this.#send(request, [], fill, 'HEAD');
     const proven = await this.#auditor.verify(fill, request, suspect.replica, head);
     return proven
       ? { ...arrived(proven), kind: 'stored', how: 'verified' }
       : this.#askOrigin(fill, request, undefined);
+  }
+
+  /** Takes only a replica that the client can get as it is, because its request must not reach the origin again. */
+  #orReserve(origin: Promise<Obtained>, request: FillRequest, { afterMs, pull }: Reserve): Promise<Obtained> {
+    const { index, demand, clock } = this.#context.deps;
+    return withReserve<Obtained>(clock, {
+      origin,
+      afterMs,
+      isFailure: (obtained) => obtained.kind !== 'stored' && FAILURES.has(obtained.fetched.response.status),
+      discard: (obtained) => obtained.kind !== 'stored' && obtained.fetched.response.body.destroy(),
+      reserve: async (signal) => {
+        const found = await pull(signal).catch(() => undefined);
+        if (!found || !index.isTrusted(found.replica)) return undefined;
+        const stored = this.#context.stored(found.replica, request.resolved.site);
+        const suits =
+          sliceOf(request.resolved.key) || (stored.fresh(demand.now()) && stored.selectedBy(request.lines));
+        if (!suits) return undefined;
+        void found.stored.then((replica) => this.#auditor.sample(request, replica));
+        return { ...found, kind: 'stored', how: 'peer' };
+      },
+    });
   }
 
   /** Fetches a resource, or revalidates `held`. Repeats the request only after a response that could be stored. */
@@ -175,10 +204,12 @@ export class Upstream {
       .catch((error: unknown) => {
         if (codeOf(error) === 'ORIGIN_TIMEOUT')
           this.#timeouts.set(site.id, (this.#timeouts.get(site.id) ?? 0) + 1);
+        if (codeOf(error) !== 'CANCELLED') fetchTimes.failed(site.id);
         throw error;
       });
     this.#timeouts.delete(site.id);
-    if (!FAILURES.has(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
+    if (FAILURES.has(response.status)) fetchTimes.failed(site.id);
+    else fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
     const ruled = withRuledVary(response, ruling.settings.key);
     const keyed = { ...response, headers: withImpliedVary(ruled, headers, stored?.headers) };
     return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
@@ -194,8 +225,11 @@ export class Upstream {
       lines,
       uncollapsed,
       isBulk = false,
+      isImminent = false,
+      isArriving = false,
       peersTimeoutMs = PEERS_TIMEOUT_MS,
     }: FillRequest,
+    passedOver: (reserve: Reserve) => void,
   ): ReturnType<PeerFill['fill']> {
     const { fill: peers, metrics, clock } = this.#context.deps;
     const { pace, awaited } = fill;
@@ -213,6 +247,9 @@ export class Upstream {
         awaited,
         signal: controller.signal,
         isBulk,
+        isImminent,
+        isArriving,
+        passedOver,
         holdersOnly:
           uncollapsed ||
           resolved.signed ||

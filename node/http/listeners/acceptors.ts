@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type ListenOptions, type Server, type Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { isIpv6Only, type ListenerSpec } from '../../config/listeners.ts';
-import { limitUnsentBytes } from '../../platform/send-buffer.ts';
+import { limitUnsentBytes } from '../../platform/tcp-options.ts';
 import { clearSocket } from '../../platform/unix-socket.ts';
 import { setRemoteAddress } from './proxy-protocol.ts';
 

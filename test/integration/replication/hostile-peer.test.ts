@@ -8,7 +8,7 @@ import { OfferValidator } from '../../../actors/replication/offer-validator.ts';
 import { Puller } from '../../../actors/replication/puller.ts';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { Edge } from '../../../node/http/edge.ts';
-import { peerFill } from '../../../node/http/fills/peers.ts';
+import { PeerSources } from '../../../node/http/fills/peers.ts';
 import { createOrigin } from '../../../node/http/origins/client.ts';
 import { variantOf } from '../../../node/http/semantics/vary.ts';
 import { CATALOGUE_PROTOCOL, type CatalogueRow, SHARDS } from '../../../protocol/catalogue/messages.ts';
@@ -106,6 +106,7 @@ beforeAll(async () => {
       log: quiet,
       metrics,
     };
+    shared.fetchTimes.roundTripTo = () => 1;
     const puller = new Puller({
       patienceMs: 60_000,
       ...shared,
@@ -136,7 +137,10 @@ beforeAll(async () => {
         origin,
         site: () => site,
         observe: () => undefined,
-        fill: peerFill({
+        fill: new PeerSources({
+          sizeGuesses: pop.replicas.catalogue.worth.sizeGuesses,
+          fetchTimes: shared.fetchTimes,
+          clock: realClock,
           isAvoided: () => false,
           puller,
           peers,

@@ -29,7 +29,7 @@ export function drawSettings(draws: SeededDraws): Settings {
   return {
     pops: draws.pick([1, 2, 3, 3, 4, 5]),
     epochMs: draws.pick([3_000, 5_000]),
-    shield: draws.chance(0.8) ? 'home' : 'off',
+    shield: draws.pick(['auto', 'auto', 'auto', 'home', 'off'] as const),
     verify: draws.pick(['none', 'none', 'none', 'none', 'origin', 'two'] as const),
     prefetch: draws.chance(0.9),
     normalise: draws.pick([

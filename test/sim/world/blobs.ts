@@ -241,8 +241,12 @@ export class OpenBlobs implements Blobs {
       finish: async () => {
         if (held.size < chunks.length) throw new PresageError('CONTENT_MISSING', hash);
         const bytes = new Uint8Array(Buffer.concat(chunks.map((_, index) => held.get(index)!)));
-        this.#partials.delete(hash);
-        await this.#store(bytes).finally(close);
+        // Readers wait for the write, as they do with a real store.
+        held.clear();
+        await this.#store(bytes).finally(() => {
+          this.#partials.delete(hash);
+          close();
+        });
       },
       abort: async () => close(),
     };

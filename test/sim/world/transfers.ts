@@ -59,6 +59,7 @@ export function virtualTransfers(
       await blobs.write(chunk, bytes);
       return ms;
     },
+    prepare: () => undefined,
     problem: () => undefined,
     receivers: async () => 0,
   };

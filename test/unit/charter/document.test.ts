@@ -82,7 +82,7 @@ describe('Charter document', () => {
     });
     expect(charter.sites[1]).toMatchObject({
       private: false,
-      shield: 'home',
+      shield: 'auto',
       prefetch: true,
       cutOff: 'serve-stale',
       allow: ['*'],

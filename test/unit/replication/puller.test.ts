@@ -113,6 +113,7 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
     }),
     transfers: {
       permit: () => '',
+      prepare: () => undefined,
       problem: () => undefined,
       receivers: async () => 0,
       async fetch(pop, token, chunk, signal) {

@@ -1,12 +1,13 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { Fetchers } from '../../../actors/replication/fetchers.ts';
 import { Puller, type PullerDeps } from '../../../actors/replication/puller.ts';
-import { type PeerFillDeps, peerFill } from '../../../node/http/fills/peers.ts';
+import { type PeerFillDeps, PeerSources } from '../../../node/http/fills/peers.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import { rendezvous } from '../../../protocol/math/rendezvous.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
 import { typedStreams } from '../../../protocol/ports/streams.ts';
 import { CLAIM_PROTOCOL } from '../../../protocol/replication/claims.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
@@ -15,7 +16,7 @@ import { popOf, resource, SITE, secretOf } from '../invalidation/pops.ts';
 
 const [SLOW, NEXT, SELF] = [popOf(1), popOf(2), popOf(3)];
 const NEVER = Number.POSITIVE_INFINITY;
-const site = { id: SITE, secret: secretOf(SITE), allow: ['*'] } as unknown as Site;
+const site = { id: SITE, secret: secretOf(SITE), allow: ['*'], shield: 'home' } as unknown as Site;
 /** Resources whose home is the slow PoP. */
 const RESOURCES = Array.from({ length: 1_000 }, (_, n) => resource(`a.example/${n}`)).filter(
   ({ key16 }) => rendezvous(key16, [SLOW, NEXT, SELF]).join() === [SLOW, NEXT, SELF].join(),
@@ -59,20 +60,22 @@ beforeEach(() => {
     connected: () => [SLOW, NEXT],
     roundTripMs: (pop: PopId) => (pop === SLOW ? 1 : 9),
   };
-  const shared = { clock, peers, metrics: new CountingMetrics(), name: 'self' };
+  const fetchTimes = new FetchTimes();
+  fetchTimes.roundTripTo = peers.roundTripMs;
+  const shared = { clock, peers, fetchTimes, metrics: new CountingMetrics(), name: 'self' };
   // No peer has a replica, so the store is never used.
   puller = new Puller({
     ...shared,
     streams,
     log: silentLog,
-    fetchTimes: new FetchTimes(),
     patienceMs: 200,
     offers: { begin: () => undefined },
   } as unknown as PullerDeps);
-  const { fill } = peerFill({
+  const sources = new PeerSources({
+    sizeGuesses: new SizeGuesses(),
     ...shared,
     puller,
-    replicas: { holders: () => holders },
+    replicas: { holders: () => holders, sizeAtHolders: () => undefined },
     fetchers: new Fetchers({ self: SELF, streams, clock, watchdog: puller.watchdog }),
     reconciled: () => true,
     isAvoided: () => false,
@@ -84,11 +87,11 @@ beforeEach(() => {
     const options = { source: 'client', awaited: Promise.resolve(), signal } as const;
     let endedAt = NEVER;
     called = [];
-    const misses = Promise.all(unused.splice(0, count).map((one) => fill({ ...one, site }, options))).finally(
-      () => {
-        endedAt = clock.now();
-      },
-    );
+    const misses = Promise.all(
+      unused.splice(0, count).map((one) => sources.fill({ ...one, site }, options)),
+    ).finally(() => {
+      endedAt = clock.now();
+    });
     while (endedAt === NEVER) await clock.advance(500);
     await misses;
     return endedAt - startedAt;

@@ -98,6 +98,7 @@ beforeEach(async () => {
     transfers: {
       permit: (peer, content) => `${peer.slice(-8)} may fetch ${content.slice(0, 8)}`,
       fetch: async () => 0,
+      prepare: () => undefined,
       problem: () => undefined,
       receivers: async () => 0,
     },
@@ -105,8 +106,10 @@ beforeEach(async () => {
     demand: { speed: 1, now: () => 2, at: (ms: number) => ms },
     streams: typedStreams({
       call: async () => new Uint8Array(),
-      handle: ({ name }, handler) =>
-        void handlers.set(name, (from, input) => handler(from, input, new AbortController().signal)),
+      handle: ({ name, id }, handler) =>
+        void handlers.set(handlers.has(name) ? id : name, (from, input) =>
+          handler(from, input, new AbortController().signal),
+        ),
     }),
     self: SELF,
     sites: new Sites({ sites: [site, OPEN, ELSEWHERE] }),

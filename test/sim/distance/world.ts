@@ -1,0 +1,160 @@
+import { Readable } from 'node:stream';
+import { loadConfig } from '../../../node/config/config.ts';
+import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
+import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { addressIn, charterOf, credentialsOf, readRevocations, STALE_HOST } from '../cluster/operator.ts';
+import { CoalescingClock, VirtualClock } from '../world/clock.ts';
+import { VirtualNetwork } from '../world/links.ts';
+import { ClusterNetwork } from '../world/network.ts';
+import { bodyOf } from '../world/origin.ts';
+import { SharedWork } from '../world/planner.ts';
+import { SimulatedPop } from '../world/pop.ts';
+import { SeededDraws } from '../world/random.ts';
+
+/** The PoPs. The first is beside the origin, and the other two are near each other. */
+export const [NEAR, FAR, NEIGHBOR] = [0, 1, 2];
+/** Times to the first byte of the origin, and round trips between the PoPs, ms. */
+export const ORIGIN_MS = [50, 200, 200];
+export const OCEAN_MS = 180;
+export const NEIGHBOR_MS = 40;
+/** Time that the origin takes for a piece of a body, ms. */
+const PIECE_MS = 10;
+
+/** Returns the body for a path that ends in `~SIZE`. */
+const bodyAt = (path: string): Buffer => bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, 1);
+
+/** Three PoPs and an origin at fixed distances, on virtual time. */
+export class DistantCluster {
+  /** What the origin does, and has done. It sends a body only as far as it is read. */
+  readonly origin = { state: 'up' as 'up' | 'down' | 'failing' | 'slow', requests: 0, bytes: 0 };
+  /** Calls between PoPs by protocol. */
+  readonly calls = new Map<string, number>();
+  readonly #clock = new VirtualClock();
+  readonly #pops: SimulatedPop[];
+
+  private constructor(site: Partial<Site>) {
+    const clock = this.#clock;
+    const draws = new SeededDraws(1);
+    const conditions = { loss: 0, duplicates: 0, minMs: 0, maxMs: 0, stragglers: 0 };
+    const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, conditions);
+    for (const from of ORIGIN_MS.keys())
+      for (const to of ORIGIN_MS.keys())
+        links.slow(from, to, (from === NEAR || to === NEAR ? OCEAN_MS : NEIGHBOR_MS) / 2);
+    const revocations = { read: readRevocations };
+    const network = new ClusterNetwork(links, { clock, random: draws.apart().random, revocations });
+    const base = loadConfig({ env: {}, cwd: '/' });
+    const config = {
+      ...base,
+      p2p: { ...base.p2p, bootstrap: ['simulated'] },
+      http: { ...base.http, ownRequests: 'off' as const },
+      storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
+      cluster: { ...base.cluster, audit: 0 },
+      memory: { ...base.memory, history: 8 << 20 },
+    };
+    const count = (protocol: string, bytes: Uint8Array) => {
+      this.calls.set(protocol, (this.calls.get(protocol) ?? 0) + 1);
+      return bytes;
+    };
+    const work = new SharedWork();
+    const charter = charterOf(30_000, 1, { shield: 'auto', ...site });
+    this.#pops = credentialsOf(ORIGIN_MS.length, ORIGIN_MS.length, charter).map(
+      (credentials, index) =>
+        new SimulatedPop({
+          index,
+          credentials,
+          config,
+          clock,
+          network,
+          origin: { client: (own) => this.#originOf(index, own) },
+          work,
+          random: draws.apart().random,
+          disk: { minMs: 1, maxMs: 1 },
+          speed: 1,
+          logLines: 0,
+          lies: { network: { request: count, reply: (_, bytes) => bytes, gossip: (_, bytes) => [bytes] } },
+          happened: () => undefined,
+        }),
+    );
+  }
+
+  static async start(site: Partial<Site> = {}): Promise<DistantCluster> {
+    const cluster = new DistantCluster(site);
+    const started = Promise.all(cluster.#pops.map((pop) => pop.start()));
+    await cluster.#clock.runSettled(5_000);
+    await started;
+    return cluster;
+  }
+
+  /** Lets each PoP fetch a few small files of its own from a folder. */
+  async warm(folder: string): Promise<void> {
+    for (const pop of ORIGIN_MS.keys())
+      for (const file of [1, 2]) await this.get(`/${folder}/${pop}-${file}~1000`, pop);
+  }
+
+  /** Requests a file at some PoPs at once, and waits until the cluster knows who stores it. The counts start anew. */
+  async get(path: string, ...pops: number[]) {
+    const clock = this.#clock;
+    const startedAt = clock.now;
+    Object.assign(this.origin, { requests: 0, bytes: 0 });
+    this.calls.clear();
+    let hasEnded = false;
+    const requests = pops.map(async (pop) => {
+      const response = await this.#pops[pop]?.request({ host: STALE_HOST, path, address: addressIn(pop, 1) });
+      const source = response?.headers.get('cache-status')?.includes('detail=peer') ? 'peer' : 'origin';
+      return { source, isWhole: response?.body.equals(bodyAt(path)), ms: clock.now - startedAt };
+    });
+    const responses = Promise.all(requests).finally(() => {
+      hasEnded = true;
+    });
+    await clock.runSettled(60_000, () => hasEnded);
+    await clock.runSettled(1_000);
+    return responses;
+  }
+
+  stop(): void {
+    for (const pop of this.#pops) pop.crash();
+  }
+
+  #originOf(pop: number, clock: Clock): OriginClient {
+    const { origin } = this;
+    const pause = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
+    async function* piecesOf(body: Buffer) {
+      for (let at = 0; at < body.length; at += PIECE_BYTES) {
+        const piece = body.subarray(at, at + PIECE_BYTES);
+        if (at > 0) await pause(PIECE_MS);
+        origin.bytes += piece.length;
+        yield piece;
+      }
+    }
+    const fetch = async ({ path, headers }: OriginRequest): Promise<OriginResponse> => {
+      const requestedAt = clock.now();
+      origin.requests += 1;
+      await pause(origin.state === 'slow' ? 3_000 : (ORIGIN_MS[pop] ?? 0));
+      if (origin.state === 'down') throw new PresageError('ORIGIN_UNREACHABLE');
+      const whole = origin.state === 'failing' ? Buffer.alloc(0) : bodyAt(path);
+      const [range] = parseRanges(new Map(headers).get('range') ?? '', whole.length) ?? [];
+      const body = whole.subarray(range?.start, range?.end);
+      return {
+        status: origin.state === 'failing' ? 503 : range ? 206 : 200,
+        headers: [
+          ['etag', '"1"'],
+          ['accept-ranges', 'bytes'],
+          ['cache-control', origin.state === 'failing' ? 'no-store' : 'max-age=3600'],
+          ['content-length', String(body.length)],
+          ...(range ? [['content-range', contentRange(range, whole.length)] as const] : []),
+        ],
+        requestedAt,
+        receivedAt: clock.now(),
+        framed: true,
+        body: Readable.from(piecesOf(body), { objectMode: false }),
+        length: body.length,
+        trailers: () => [],
+      };
+    };
+    return { fetch, close: async () => undefined };
+  }
+}
