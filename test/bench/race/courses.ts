@@ -33,7 +33,7 @@ export const COURSES: Readonly<Record<string, Course>> = {
   'log-all': { ...LOG, title: 'room for all', storage: ROOM_FOR_ALL },
   regional: { ...LOG, title: 'PoPs in one region', world: 'regional' },
   // Caches hardly warm up on this load.
-  tail: { ...USUAL, title: 'long tail', generate: longTail, seconds: 55, warmUp: 15, rate: 20 },
+  tail: { ...USUAL, title: 'long tail', generate: longTail, seconds: 50, warmUp: 12, rate: 20 },
   crowd: { ...USUAL, title: 'moving crowd', generate: movingCrowd },
   pages: { ...USUAL, title: 'pages with parts', generate: pagesWithParts, storage: 0.25 },
   // The warm-up includes the first epoch, after which each PoP knows the demand of the others.
@@ -42,7 +42,7 @@ export const COURSES: Readonly<Record<string, Course>> = {
     title: 'lifetimes of 10 s',
     generate: shortLifetimes,
     storage: ROOM_FOR_ALL,
-    warmUp: 35,
+    seconds: 65, warmUp: 35,
   },
   large: { ...SINGLES, title: '16 MB in all regions at once', generate: largeFiles, seconds: 20 },
   probe: { ...SINGLES, title: 'single misses', generate: probes, seconds: 31 },

@@ -1,6 +1,6 @@
 import { seededRandom } from '../../../../protocol/ports/random.ts';
 import { POPS } from '../worlds.ts';
-import { arrivals, below, type File, type Load, type Part, type Recipe, sizeOf, zipfRank } from './load.ts';
+import { arrivals, below, bodyOf, type File, type Load, type Part, type Recipe, sizeOf, zipfRank } from './load.ts';
 
 const ARTICLES = 200;
 const SECTIONS = 8;
@@ -13,6 +13,7 @@ const SCROLL_MS = 1_500;
 const READS_ON = 0.7;
 const EAGER_IMAGES = 3;
 const LAZY_IMAGES = 2;
+const COMMENTS = { 'text/html': ['<!--', '-->'], 'text/css': ['/*', '*/'] };
 /** Page, style sheet, script, font, background, the eager images, and the lazy images that readers reach. */
 const REQUESTS_PER_VISIT = 5 + EAGER_IMAGES + READS_ON + READS_ON ** 2;
 
@@ -63,8 +64,10 @@ export function pagesWithParts({ seed, rate, seconds }: Recipe): Load {
   return { files, requests };
 }
 
-/** Pads a text to the size that a real file has after compression. */
-function textFile(type: string, start: string, size: number): File {
-  const text = start.padEnd(size, '\n');
+/** Pads a text to the size that a real file has after compression, with a comment that hardly shrinks in a store. */
+function textFile(type: keyof typeof COMMENTS, start: string, size: number): File {
+  const [open, close] = COMMENTS[type];
+  const padding = bodyOf(start, { size }, 0).toString('base64').slice(start.length, size);
+  const text = `${start}\n${open} ${padding} ${close}`;
   return { type, text, size: text.length };
 }
