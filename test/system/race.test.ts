@@ -1,0 +1,98 @@
+import { beforeAll, describe, expect, it, vi } from 'vitest';
+import { canRace, runPlan } from '../bench/race/isolation.ts';
+import type { File, Request } from '../bench/race/loads/load.ts';
+import type { Lane } from '../bench/race/plan.ts';
+import { ALL_POPS, POPS, type World } from '../bench/race/worlds.ts';
+
+const BESIDE_ORIGIN = 0;
+const HOLDER = 1;
+/** One PoP is beside the origin, and four are near each other, but so far away that a busy machine changes no choice. */
+const WORLD: World = {
+  pops: ['beside', 'holder', 'a', 'b', 'c'],
+  between: ALL_POPS.map((from) => ALL_POPS.map((to) => (from === to ? 0 : from * to === 0 ? 700 : 30))),
+  origin: [20, 500, 500, 500, 500],
+};
+const WARM_UP_MS = 13_000;
+const SIZES = [8_000, 100_000, 500_000];
+
+const files = new Map<string, File>();
+function request(at: number, pop: number, path: string, size: number): Request {
+  files.set(path, { size });
+  return { at, pop, path, client: files.size };
+}
+
+/** Each PoP measures its way to the origin, and its connection then stays idle for more than five seconds. */
+const WARM_UP = [
+  ...[0, 2_000, 4_000].flatMap((at) => ALL_POPS.map((pop) => request(at, pop, `/${at}-${pop}`, 20_000))),
+  ...SIZES.map((size) => request(1_000, HOLDER, `/held-${size}`, size)),
+];
+const NEW = ALL_POPS.map((pop) => request(WARM_UP_MS + 500, pop, `/new-${pop}`, 8_000));
+const HELD_NEARBY = SIZES.map((size, n) => request(WARM_UP_MS + 1_500, 2 + n, `/held-${size}`, size));
+const HELD_FAR_AWAY = [request(WARM_UP_MS + 2_500, BESIDE_ORIGIN, '/held-8000', 8_000)];
+const COUNTED = [...NEW, ...HELD_NEARBY, ...HELD_FAR_AWAY];
+
+/** Returns an epoch that does not end within five minutes, because PoPs would then copy files on their own. */
+function quietEpochS(): number {
+  const lengths = Array.from({ length: 250 }, (_, index) => 600 - index);
+  return lengths.find((seconds) => seconds - ((Date.now() / 1000) % seconds) > 300) ?? 600;
+}
+
+const namesOf = (requests: readonly Request[]) => requests.map(({ path, pop }) => `${path} by ${pop}`).sort();
+
+function fetchesOf({ fetches }: Lane): string[] {
+  const counted = fetches.filter(({ at }) => at >= WARM_UP_MS);
+  return counted.map(({ path, site }) => `${path} by ${site}`).sort();
+}
+
+describe.runIf(canRace())('Misses across real distances', () => {
+  let presage: Lane;
+  let nginx: Lane;
+
+  beforeAll(async () => {
+    // Random audits, or peers that are late on a busy machine, would add requests.
+    vi.stubEnv('PRESAGE_CLUSTER_AUDIT', '0');
+    vi.stubEnv('PRESAGE_P2P_PATIENCE', '10s');
+    const { lanes } = await runPlan({
+      world: WORLD,
+      load: { files, requests: [...WARM_UP, ...COUNTED] },
+      warmUpMs: WARM_UP_MS,
+      budget: 64 << 20,
+      epochS: quietEpochS(),
+      contenders: ['nginx', 'presage'],
+      site: 'prefetch = false',
+    });
+    presage = lanes.presage!;
+    nginx = lanes.nginx!;
+  });
+
+  it('deliver every byte', () => {
+    for (const { samples } of [presage, nginx])
+      expect(samples.filter(({ error }) => !error)).toHaveLength(WARM_UP.length + COUNTED.length);
+  });
+
+  it('take one exchange with the origin each with nginx', () => {
+    expect(fetchesOf(nginx)).toEqual(namesOf(COUNTED));
+    expect(nginx.traffic.origin.exchanges).toBe(COUNTED.length);
+  });
+
+  it("go to the origin once, from the client's own PoP, unless a holder is nearer", () => {
+    const direct = [...NEW, ...HELD_FAR_AWAY];
+    expect(fetchesOf(presage)).toEqual(namesOf(direct));
+    expect(presage.traffic.origin.exchanges).toBe(direct.length);
+  });
+
+  it('take one call to a near holder, whatever their size', () => {
+    expect(presage.calls.replica).toBe(HELD_NEARBY.length);
+    expect(presage.traffic.transfer.exchanges).toBe(0);
+  });
+
+  it('ask a home PoP at most once, and only about a file that no PoP has', () => {
+    expect(presage.calls.claim ?? 0).toBeLessThanOrEqual(NEW.length);
+  });
+
+  it('find their connections open', () => {
+    expect(presage.traffic.p2p.connections + presage.traffic.transfer.connections).toBe(0);
+    // Two requests of one PoP may overlap on a busy machine.
+    expect(presage.traffic.origin.connections).toBeLessThan(POPS / 2);
+  });
+});
