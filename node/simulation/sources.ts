@@ -14,6 +14,8 @@ import type { Layout } from './layout.ts';
 
 /** Mean time until a PoP tells its peers what it has stored, ms: half the interval of its catalogue. */
 const ANNOUNCE_MS = 100;
+/** Size above which one PoP fetches a new file for all, however far away it is, bytes. */
+const LARGE_BYTES = 8 * SLICE_BYTES;
 
 export interface SourcesOptions extends Layout {
   /** Storage of each PoP, bytes. */
@@ -64,8 +66,6 @@ export class Sources {
   /** The peers of each PoP, nearest first. */
   readonly #neighbors: readonly (readonly Neighbor[])[];
   readonly #shield: Cache | undefined;
-  /** A PoP does not know the size of a new file, and assumes this one. */
-  readonly #meanSize: number;
 
   constructor(options: SourcesOptions, upstream: Upstream, sizes: Float64Array, caches: readonly Cache[]) {
     const { originMs, thinkMs, distances, fetchRate, originPrice = 0, storage } = options;
@@ -86,7 +86,6 @@ export class Sources {
         .sort((a, b) => a.source.roundTripMs - b.source.roundTripMs),
     );
     if (upstream === 'shield') this.#shield = new Cache(sizes, storage, new LeastRecentlyUsed(sizes.length));
-    this.#meanSize = sizes.reduce((sum, size) => sum + size, 0) / sizes.length;
   }
 
   origin(pop: number): Source {
@@ -136,12 +135,15 @@ export class Sources {
       ({ cache, source }) => cache.readyAt(resource) + (ANNOUNCE_MS + source.roundTripMs / 2) / 1000 <= at,
     );
     if (holder && isWorthAsking(holder)) return this.#fromPeer(need, holder, 0);
+    if (holder || shield === 'off') return this.#fromOrigin(need, 0);
     // The home PoP of the resource knows who is fetching it, but asking takes a round trip.
     const homeMs = distances[pop]?.[mix32(resource) % distances.length] ?? 0;
-    const asksHome =
-      !holder && shield !== 'off' && (isPatient || waitsForHome(homeMs, origin, this.#meanSize));
-    if (!asksHome) return this.#fromOrigin(need, 0);
-    const fetcher = fetchers.find(isWorthAsking);
+    const isLarge = size > LARGE_BYTES;
+    // A PoP only guesses the size of a new file, and guesses low.
+    if (!isPatient && !isLarge && !waitsForHome(homeMs, origin, 0)) return this.#fromOrigin(need, 0);
+    const fetcher = isLarge
+      ? fetchers.sort((a, b) => a.cache.readyAt(resource) - b.cache.readyAt(resource))[0]
+      : fetchers.find(isWorthAsking);
     return fetcher ? this.#fromPeer(need, fetcher, homeMs) : this.#fromOrigin(need, homeMs);
   }
 

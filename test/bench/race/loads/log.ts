@@ -20,12 +20,10 @@ export async function playLog(file: string, { seed, rate, seconds }: Recipe): Pr
   const entries = usable.sort((a, b) => a.at - b.at).slice(0, wanted);
   const start = entries[0]?.at ?? 0;
   const speed = Math.max(1, Math.round(((entries.at(-1)?.at ?? 0) - start) / 1000 / seconds));
-  const paths = new Map<string, string>();
   const files = new Map<string, File>();
-  const requests = entries.map(({ at, client, host, url, bytes }) => {
-    // nginx and Presage normalize unusual URLs differently, so both get numbers instead.
-    const path = paths.get(host + url) ?? `/log/${paths.size}`;
-    paths.set(host + url, path);
+  const requests = entries.map(({ at, client, url, bytes }) => {
+    // nginx and Presage normalize unusual URLs differently, so both get plain ones.
+    const path = url.replace(/[^\w./-]|(?<=\/)\./g, '_').replace(/\/+/g, '/');
     files.set(path, { size: Math.min(SIZE_MAX, Math.max(bytes, files.get(path)?.size ?? 0)) });
     const hash = hash32(client, seed);
     return { at: (at - start) / speed, pop: hash % POPS, client: hash >>> 8, path };

@@ -1,6 +1,16 @@
 import { seededRandom } from '../../../../protocol/ports/random.ts';
 import { POPS } from '../worlds.ts';
-import { arrivals, below, bodyOf, type File, type Load, type Part, type Recipe, sizeOf, zipfRank } from './load.ts';
+import {
+  arrivals,
+  below,
+  bodyOf,
+  type File,
+  type Load,
+  type Part,
+  type Recipe,
+  sizeOf,
+  zipfRank,
+} from './load.ts';
 
 const ARTICLES = 200;
 const SECTIONS = 8;

@@ -12,7 +12,7 @@ const LARGE_BYTES = 16_000_000;
 const LARGE_EVERY_MS = 5_000;
 const LARGE_CLIENTS = 2 * POPS;
 
-/** Gives every PoP some misses of each kind, so that the counted requests do not wait for the compiler. */
+/** Gives every PoP misses of several sizes and folders, so that it knows the origin, and its code is compiled. */
 function warmUpOf({ warmUp }: Recipe): { files: Map<string, File>; requests: Request[] } {
   const sizes = [8_000, 2_500_000, 100_000, 8_000, 100_000, 8_000];
   const stepMs = (1000 * Math.max(0, warmUp - 2)) / (sizes.length + 2);
@@ -20,7 +20,7 @@ function warmUpOf({ warmUp }: Recipe): { files: Map<string, File>; requests: Req
   const requests: Request[] = [];
   for (const [step, size] of sizes.entries()) {
     for (const pop of ALL_POPS) {
-      const first = { at: stepMs * (step + pop / POPS), pop, client: step, path: `/warm/${step}/${pop}` };
+      const first = { at: stepMs * (step + pop / POPS), pop, client: step, path: `/warm-${step}/${pop}` };
       files.set(first.path, { size });
       requests.push(first, { ...first, at: first.at + 2 * stepMs, pop: (pop + 1) % POPS });
     }
