@@ -241,6 +241,31 @@ export const ERRORS = {
     'Check the expiry and path of the signed URL or token. `presage sign` creates a new one.',
   ],
   DNS_MALFORMED: ['A DNS query is malformed.', 'No action needed; the query was refused.'],
+  // Automatic certificates
+  ACME_UNREACHABLE: [
+    'The certificate authority does not respond, fails, or does not speak ACME.',
+    'Check `acme.directory`, and that the PoP can reach it. For a private authority, set NODE_EXTRA_CA_CERTS.',
+  ],
+  ACME_REFUSED: [
+    'The certificate authority refused a request.',
+    'Correct what the authority names, such as a host name or a CAA record. Then run `presage certificate renew SITE`.',
+  ],
+  ACME_RATE_LIMITED: [
+    'A rate limit of the certificate authority is reached.',
+    'Wait; Presage tries again when the authority allows it. Check whether other clients order the same names.',
+  ],
+  ACME_HTTP_CHALLENGE: [
+    'The certificate authority did not get the response to its HTTP-01 challenge.',
+    'Point the name only to PoPs, and open port 80 on all of them. Then run `presage certificate renew SITE`.',
+  ],
+  ACME_DNS_CHALLENGE: [
+    'The certificate authority did not find the record for its DNS-01 challenge.',
+    'Check the delegation and the CNAME record with `presage doctor`. Then run `presage certificate renew SITE`.',
+  ],
+  ACME_CERTIFICATE: [
+    'A TLS certificate from the certificate authority or from a peer is unusable.',
+    'Synchronize the clock with NTP. If one peer keeps sending such certificates, revoke it with `presage keys revoke`.',
+  ],
   // RPC and command line
   RPC_UNAUTHORISED: [
     'The bearer token is missing or wrong.',

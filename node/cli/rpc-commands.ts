@@ -22,6 +22,7 @@ const VIEWS: { readonly [M in MethodName]: MethodView<Call<M>, Result<M>> } = ME
 const GROUPS: Readonly<Record<string, string>> = {
   store: 'Check the stored responses',
   front: 'Configure and test a cache in front of this PoP',
+  certificate: 'List and renew automatic TLS certificates',
   token: 'Manage the tokens for remote purges',
   dns: 'Manage short-lived DNS records',
 };

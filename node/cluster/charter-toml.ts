@@ -13,6 +13,7 @@ import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { parseNetwork } from '../../protocol/networks.ts';
 import { parseRate, printDuration } from '../config/units.ts';
+import { acmeTable } from './acme-toml.ts';
 import { readSite, type WrittenAccessKey } from './site-toml.ts';
 import { readTable } from './toml-issues.ts';
 
@@ -66,6 +67,7 @@ const schema = v.strictObject({
   ),
   networks: v.optional(listOf(v.strictObject({ cidr, region }), 8192), []),
   hours: v.optional(v.record(region, regionHours), {}),
+  acme: v.exactOptional(acmeTable),
   sites: v.optional(listOf(v.looseObject({}), SITES_MAX), []),
 });
 

@@ -18,6 +18,7 @@ import {
   textLike,
 } from '../../protocol/charter/rule-settings.ts';
 import type { SiteId } from '../../protocol/ids.ts';
+import { certificateKeys } from './acme-toml.ts';
 import { checkRoutes, withAuthorities } from './origin-toml.ts';
 import { presetNames, presetText } from './presets.ts';
 import { invalid, readTable } from './toml-issues.ts';
@@ -92,6 +93,7 @@ const FIELDS = {
   secret: v.exactOptional(hex32),
   allow: v.optional(listOf(name('the name of a PoP, or "*"'), 1024), ['*']),
   verify: v.exactOptional(v.picklist(VERIFY_RULES)),
+  ...certificateKeys,
   httpsRedirect: v.exactOptional(v.boolean()),
   clientAddress: v.exactOptional(v.boolean()),
   shareCookies: v.exactOptional(v.boolean()),

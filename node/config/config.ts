@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { isIP } from 'node:net';
 import { dirname, resolve } from 'node:path';
 import { parse, TomlError } from 'smol-toml';
 import { PresageError } from '../../protocol/errors.ts';
@@ -308,8 +309,20 @@ function contradictions(config: Config): readonly Problem[] {
     );
   }
   const secure = http.listen.find((entry) => entry.secure);
-  if (secure && !hasCertificates(http))
-    report('http.listen', printListener(secure), 'set http.tls.certificate and http.tls.key for HTTPS');
+  const mayOrder = cluster.charter !== undefined || 'acme' in config.tables.values;
+  if (secure && !hasCertificates(http) && !mayOrder) {
+    report(
+      'http.listen',
+      printListener(secure),
+      'set http.tls.certificate and http.tls.key for HTTPS, or add [acme] and certificate = "auto"',
+    );
+  }
+  if (config.dns.resolver && (!isIP(config.dns.resolver.host) || config.dns.resolver.port === 0))
+    report(
+      'dns.resolver',
+      printEndpoint(config.dns.resolver),
+      'use an IP address and a port, such as 192.0.2.53:53',
+    );
   const addresses = http.listen.flatMap((entry) =>
     'path' in entry ? entry.path : entry.port === 0 ? [] : printEndpoint(entry),
   );

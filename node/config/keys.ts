@@ -226,6 +226,10 @@ export const KEYS = {
     200,
     'Maximum UDP responses per second to one network, whose address may be forged. TCP and DNS cookies are not limited.',
   ),
+  'dns.resolver': optional(
+    KINDS.endpoint,
+    "IP address and port of the resolver that finds CNAME records of ACME challenges. By default the system's.",
+  ),
   'dns.check': key(
     KINDS.check,
     'off',

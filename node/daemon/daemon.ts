@@ -37,6 +37,7 @@ import { refuseNewer } from '../upgrade/formats.ts';
 import { formerPeers } from '../upgrade/peers.ts';
 import { checkFormat, migrate } from '../upgrade/upgrade.ts';
 import { eventLoopUtilization } from './capacity.ts';
+import { openCertificates } from './certificates.ts';
 import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
 import { watchFront } from './front.ts';
@@ -135,6 +136,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   startTraining(trainer, pop, world, onClose);
   const signals = await openSignals(config, pop, world);
   onClose('signals', () => signals.close());
+  const certificates = await openCertificates(pop, config, identity, world, onClose);
 
   // Each listener and each RPC method declares which of these parts it needs.
   const parts = {
@@ -145,6 +147,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     trainer,
     signals,
     purgeLog,
+    certificates,
     memory: platform.memory,
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
@@ -160,6 +163,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
       ...siteProblems(),
       ...origins.problems(pop.sites.all, identity.name),
       ...storingProblems(pop, clock.monotonic()),
+      ...certificates.problems(),
     ],
     startedAt,
     addresses,
@@ -181,6 +185,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   // DNS comes last, because it directs clients to the HTTP listener.
   const dns = await openDns({ ...parts, world }, onClose);
   if (dns) addresses.dns = dns;
+  certificates.start();
   phase = 'running';
   announceService(pop, config.http.grace, world, onClose);
   onClose('readiness', () => {

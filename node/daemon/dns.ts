@@ -1,3 +1,4 @@
+import { isHttpChallengeName } from '../../protocol/certificates/challenges.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { declareLimit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
@@ -74,11 +75,12 @@ async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServe
     if (keys) log.info('dns: zone is signed', { zone: name, keys: keys.length });
   reportZoneProblems(daemon);
   const answerTexts = () =>
-    store.texts.watch(({ name, value, expiresAt }) =>
+    store.texts.watch(({ name, value, expiresAt }) => {
+      if (isHttpChallengeName(name)) return;
       server
         .setText(name, value, expiresAt)
-        .catch((error: unknown) => log.warn('dns: short-lived record could not be set', { error })),
-    );
+        .catch((error: unknown) => log.warn('dns: short-lived record could not be set', { error }));
+    });
   let unwatch = answerTexts();
   const renew = async () => {
     await reloadZones(daemon, server);

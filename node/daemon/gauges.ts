@@ -11,6 +11,7 @@ import type { OriginHealth } from '../http/origins/health.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
 import type { EdgeTls } from '../tls/certificates.ts';
+import type { Holdings } from '../tls/holdings.ts';
 import type { Pop } from './pop.ts';
 
 /** Longest wait of a scrape for an actor, real ms. */
@@ -80,6 +81,7 @@ export async function sampleCertificates(
   metrics: MetricsRegistry,
   { name, membership }: Identity,
   tls: EdgeTls | undefined,
+  holdings: Holdings,
 ): Promise<void> {
   const own = membership ? [{ labels: { kind: 'pop', name }, value: membership.own.expiry / 1000 }] : [];
   const parsed: X509Certificate[] = [];
@@ -94,7 +96,13 @@ export async function sampleCertificates(
     // If certificates share a name, the last value counts, which is then the earliest.
     .sort((a, b) => b.value - a.value)
     .slice(-CERTIFICATES_MAX);
-  metrics.sample('certificate_expiry_timestamp_seconds', () => [...own, ...served]);
+  const automatic = () =>
+    [...holdings.wanted.keys()]
+      .flatMap((site) => holdings.of(site).current ?? [])
+      .map(({ names: [name = ''], notAfter }) => ({ labels: { kind: 'auto', name }, value: notAfter / 1000 }))
+      .sort((a, b) => b.value - a.value)
+      .slice(-CERTIFICATES_MAX);
+  metrics.sample('certificate_expiry_timestamp_seconds', () => [...own, ...served, ...automatic()]);
 }
 
 /** Averages the errors of all models and regions, weighted by their number of forecasts. */

@@ -6,7 +6,8 @@ import { type Config, type ConfigEntry, type Explained, explainConfig } from '..
 import { httpListeners, printListener } from '../config/listeners.ts';
 import type { Edge } from '../http/edge.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
-import { readTls } from '../tls/certificates.ts';
+import { type EdgeTls, readTls, withAutomatic } from '../tls/certificates.ts';
+import type { AutomaticCertificates } from './certificates.ts';
 import { sampleCertificates } from './gauges.ts';
 import { explainListenError } from './listen-error.ts';
 import type { OnClose } from './pop.ts';
@@ -19,25 +20,36 @@ interface HttpParts {
   readonly explained: Explained;
   readonly identity: Identity;
   readonly edge: Edge;
+  readonly certificates: Pick<AutomaticCertificates, 'holdings'>;
   readonly log: Log;
   readonly metrics: MetricsRegistry;
 }
 
-/** Serves HTTP, and reloads listeners and certificates on SIGHUP. `onListening` receives the comma-separated URLs. */
+/**
+ * Serves HTTP, reloads listeners and certificate files on SIGHUP, and follows the automatic certificates. `onListening`
+ * receives the comma-separated URLs.
+ */
 export async function openHttp(
   parts: HttpParts,
   onListening: (urls: string | undefined) => void,
   onClose: OnClose,
 ): Promise<void> {
   const { edge, identity, log, metrics } = parts;
+  const { holdings } = parts.certificates;
   let active = parts.config;
+  let files: EdgeTls | undefined;
+  const listen = (config: Config, tls: EdgeTls | undefined) =>
+    edge.listeners.apply({
+      listeners: httpListeners(config.http),
+      tls: withAutomatic(tls, holdings.served()),
+    });
   const apply = async (config: Config) => {
-    const listeners = httpListeners(config.http);
-    const tls = listeners.some(({ secure }) => secure) ? await readTls(config) : undefined;
-    const bound = await edge.listeners.apply({ listeners, tls });
+    const tls = httpListeners(config.http).some(({ secure }) => secure) ? await readTls(config) : undefined;
+    const bound = await listen(config, tls);
     active = config;
+    files = tls;
     edge.servesOn(bound);
-    await sampleCertificates(metrics, identity, tls);
+    await sampleCertificates(metrics, identity, tls, holdings);
     onListening(bound.map(printListener).join(',') || undefined);
   };
   const reload = () =>
@@ -49,14 +61,28 @@ export async function openHttp(
     });
   const { grace } = active.http;
   onClose('http', () => edge.close(grace), grace + STORE_MS);
-  await apply(active);
-  let reloading = Promise.resolve();
+  let reloading = apply(active);
+  let isRenewing = false;
+  const renew = async () => {
+    isRenewing = false;
+    await listen(active, files);
+  };
+  const unwatch = holdings.watch(() => {
+    // A new PoP receives the certificates of all sites in a row.
+    if (isRenewing) return;
+    isRenewing = true;
+    reloading = reloading
+      .then(renew)
+      .catch((error) => log.error('new certificates cannot be served', { error }));
+  });
+  await reloading;
   const enqueue = () => {
     reloading = reloading.then(reload);
   };
   process.on('SIGHUP', enqueue);
   onClose('reloading of listeners', () => {
     process.off('SIGHUP', enqueue);
+    unwatch();
     return reloading;
   });
 }

@@ -5,6 +5,7 @@ import { loadCharter, loadMembership } from '../cluster/files.ts';
 import { previewCharter } from '../cluster/standalone.ts';
 import type { Config } from '../config/config.ts';
 import { ZoneList } from '../dns/zones/list.ts';
+import { checkChallenges } from './challenges.ts';
 import { checkClock } from './clock.ts';
 import { checkDaemon, queryDaemon } from './daemon.ts';
 import { checkDelegation } from './delegation.ts';
@@ -54,6 +55,7 @@ export async function diagnose(
     certificates: async () => [
       ...(membership ? checkCertificate(membership.own, config) : []),
       ...(await checkTls(config)),
+      ...(charter ? await checkChallenges(config, charter, options.resolver) : []),
     ],
     charter: () => (membership && charter ? checkCharter(charter, membership.own, config, daemon) : []),
     peers: () => (certificate ? checkPeers(config, daemon) : []),

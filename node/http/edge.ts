@@ -6,6 +6,7 @@ import type { Slice } from '../../protocol/slices.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
 import type { Endpoint } from '../config/units.ts';
 import type { EdgeTls } from '../tls/certificates.ts';
+import type { ChallengeResponse } from './admission/acme-challenge.ts';
 import { Admission } from './admission/admission.ts';
 import { Clients } from './admission/client.ts';
 import type { Admitted } from './admission/exchange.ts';
@@ -60,6 +61,7 @@ export interface EdgeCore {
 export class Edge {
   /** Tells probes why this PoP should get no new clients. */
   whyNotReady: () => string | undefined = () => undefined;
+  challengeResponse: ChallengeResponse = () => undefined;
   /** Can be replaced by threads before the first address is opened. */
   listeners: ListenerGroup;
   readonly core: EdgeCore;
@@ -92,6 +94,7 @@ export class Edge {
         clients,
         resolver,
         whyNotReady: () => this.whyNotReady(),
+        challengeResponse: (host, token) => this.challengeResponse(host, token),
         answerFront: (head, socket) => deps.lender?.answerTest(head, socket),
       },
     );

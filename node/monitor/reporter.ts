@@ -103,11 +103,14 @@ export class Reporter {
       // Some network file systems report exabytes.
       freeBytes: free ? Math.min(AMOUNT_MAX, free.value) : null,
       growth: free ? this.#disk.add(clock.monotonic(), free.value, storage.diskBytes) : 0,
-      certificates: certificates.map(({ labels, value }) => ({
-        isTls: labels.kind === 'tls',
-        name: labels.name,
-        expiry: Math.round(1000 * value),
-      })),
+      // Automatic certificates need nobody until an order fails, and `lacks` shows that.
+      certificates: certificates
+        .filter(({ labels }) => labels.kind !== 'auto')
+        .map(({ labels, value }) => ({
+          isTls: labels.kind === 'tls',
+          name: labels.name,
+          expiry: Math.round(1000 * value),
+        })),
       downSites: origins.filter(({ value }) => value > 0).map(({ labels }) => labels.site),
     };
   }

@@ -1,5 +1,6 @@
 import { AGREEMENT_PROTOCOL, AGREEMENT_TOPIC } from '../../protocol/agreement/messages.ts';
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../protocol/catalogue/messages.ts';
+import { CERTIFICATE_KEY_PROTOCOL, CERTIFICATES_PROTOCOL } from '../../protocol/certificates/messages.ts';
 import { DOCUMENT_PROTOCOL } from '../../protocol/charter/messages.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
@@ -20,6 +21,8 @@ import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/mess
 export const PROTOCOLS: readonly StreamProtocol[] = [
   AGREEMENT_PROTOCOL,
   CATALOGUE_PROTOCOL,
+  CERTIFICATES_PROTOCOL,
+  CERTIFICATE_KEY_PROTOCOL,
   CLAIM_PROTOCOL,
   CLEARANCE_PROTOCOL,
   COPIES_PROTOCOL,

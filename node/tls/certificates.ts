@@ -12,7 +12,7 @@ const CERTIFICATES_MAX = 4096;
 export interface KeyPair {
   readonly certificate: string;
   readonly key: string;
-  /** The DNS names in the certificate, if it was parsed before. */
+  /** The DNS names for which to serve it. By default, all that the certificate has. */
   readonly names?: readonly string[];
 }
 
@@ -28,8 +28,8 @@ export class Certificates {
   readonly #byName = new Map<string, () => SecureContext>();
 
   /** The pairs must be valid. If certificates share a name, the first one wins. */
-  constructor({ certificate, key, others = [] }: EdgeTls) {
-    for (const pair of [{ certificate, key }, ...others]) {
+  constructor(tls: EdgeTls) {
+    for (const pair of [tls, ...(tls.others ?? [])]) {
       // Creating thousands of contexts at once would stall all connections during a reload.
       let created: SecureContext | undefined;
       const context = () => (created ??= createSecureContext(contextOptions(pair)));
@@ -42,10 +42,25 @@ export class Certificates {
   /** Returns the certificate with exactly this name, or else a matching wildcard certificate. */
   of(servername: string): SecureContext | undefined {
     const name = servername.toLowerCase().replace(/\.$/, '');
-    const dot = name.indexOf('.');
-    const context = this.#byName.get(name) ?? (dot < 0 ? undefined : this.#byName.get(`*${name.slice(dot)}`));
-    return context?.();
+    return (this.#byName.get(name) ?? this.#byName.get(wildcardOf(name)))?.();
   }
+}
+
+/** Returns the wildcard that matches a name, or the name itself if it has only one label. */
+const wildcardOf = (name: string): string => name.replace(/^[^.]*\./, '*.');
+
+/** Adds automatic certificates to those from files. A file takes precedence for its names, also as a wildcard. */
+export function withAutomatic(
+  files: EdgeTls | undefined,
+  automatic: readonly Required<KeyPair>[],
+): EdgeTls | undefined {
+  const taken = new Set([files, ...(files?.others ?? [])].flatMap((pair) => pair?.names ?? []));
+  const added = automatic.map((pair) => ({
+    ...pair,
+    names: pair.names.filter((name) => !taken.has(name) && !taken.has(wildcardOf(name))),
+  }));
+  const first = files ?? added[0];
+  return first && { ...first, others: [...(files?.others ?? []), ...added] };
 }
 
 /**
@@ -81,7 +96,7 @@ export const contextOptions = ({ certificate, key }: KeyPair) => ({
 });
 
 /** Returns the DNS names of the leaf certificate, in lower case. Ignores the common name, as browsers do. */
-function namesOf(certificate: string): string[] {
+export function namesOf(certificate: string): string[] {
   const { subjectAltName } = new X509Certificate(certificate);
   return subjectAltName?.match(/(?<=(?:^|, )DNS:)[^,"]+/g)?.map((name) => name.toLowerCase()) ?? [];
 }

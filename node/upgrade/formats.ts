@@ -34,6 +34,7 @@ export const PARTS = {
   neuralNetwork: 2,
   popStates: 1,
   traffic: 1,
+  certificates: 1,
   replicaRecords: 2,
   segments: 1,
   segmentIndexes: 1,

@@ -31,6 +31,15 @@ export interface Charter {
   readonly defaultRegion: RegionId;
   readonly hours?: readonly RegionHours[];
   readonly sites: readonly Site[];
+  readonly acme?: Acme;
+}
+
+/** The certificate authority for automatic certificates. The operator has accepted its terms. */
+export interface Acme {
+  /** URL of its ACME directory. */
+  readonly directory: string;
+  /** E-mail address for the accounts. */
+  readonly contact?: string;
 }
 
 const UNKNOWN_DISTANCE_MS = 300;
@@ -56,6 +65,10 @@ export interface Site {
   readonly allow: readonly string[];
   /** Evidence that a replica from a peer needs besides its signature: none (default), the origin, or a second PoP. */
   readonly verify?: (typeof VERIFY_RULES)[number];
+  /** Whether the PoPs obtain and renew a TLS certificate for `hosts`. */
+  readonly certificate?: 'auto';
+  /** Further names in that certificate, which may be wildcards. */
+  readonly certificateNames?: readonly string[];
   /** Whether requests without TLS are redirected to HTTPS. */
   readonly httpsRedirect?: boolean;
   /** Whether requests whose response is never shared carry `X-Forwarded-For` to the origin. Default: true. */

@@ -6,6 +6,7 @@ import { upgradeCharter } from '../legacy/charter.ts';
 import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis.ts';
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, regionId, rows, text, uint } from '../wire/schemas.ts';
+import { checkCertificates } from './acme.ts';
 import { type Charter, type Normalization, type Site, VERIFY_RULES } from './charter.ts';
 import {
   FEATURE_NAME_MAX,
@@ -276,6 +277,7 @@ function parse(body: Uint8Array): Document {
   try {
     const document = parseAnyFormat(body);
     consistent(document.charter);
+    checkCertificates(document.charter);
     return document;
   } catch (error) {
     if (codeOf(error).startsWith('CHARTER_')) throw error;

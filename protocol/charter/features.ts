@@ -3,6 +3,7 @@ import { PresageError } from '../errors.ts';
 import type { SiteId } from '../ids.ts';
 import { decode, encode, messageSpec } from '../wire/codec.ts';
 import { rows, siteId, text } from '../wire/schemas.ts';
+import { ACME, nameList } from './acme.ts';
 import type { Charter, Site } from './charter.ts';
 import { presetSchema, RULES_LENGTH_MAX, rulesSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
@@ -111,10 +112,19 @@ const settingFeature = (setting: SettingName): CharterFeature => ({
 const siteFlag = (key: 'clientAddress' | 'shareCookies', absent: boolean): CharterFeature =>
   siteFeature(key, v.boolean(), (value) => (value === absent ? undefined : value));
 
+const acmeFeature: CharterFeature = {
+  name: 'acme',
+  encode: ({ acme }) => acme && ACME.encode(acme),
+  apply: (charter, encoded) => ({ ...charter, acme: ACME.decode(encoded) }),
+};
+
 /** Append new features. The order is that of the document, so it decides the hash. */
 const FEATURES: readonly CharterFeature[] = [
   siteFlag('clientAddress', true),
   siteFlag('shareCookies', false),
+  acmeFeature,
+  siteFeature('certificate', v.literal('auto'), (value) => value),
+  siteFeature('certificateNames', nameList, (names) => (names.length > 0 ? names : undefined)),
   rulesFeature('rules', rulesSchema),
   rulesFeature('preset', presetSchema),
   ...SETTING_NAMES.map(settingFeature),

@@ -16,6 +16,7 @@ export const TABLES = {
   neuralNetwork: 26,
   popStates: 30,
   traffic: 31,
+  certificates: 40,
   // Only the migration opens these.
   replicas: 1,
   tags: 6,

@@ -22,9 +22,13 @@ export const METRICS = {
   build_info: gauge('Always 1. The labels are the versions of Presage and Node.js.', 'version', 'node'),
   pop_info: gauge('Always 1. The labels identify this PoP.', 'name', 'region'),
   certificate_expiry_timestamp_seconds: gauge(
-    'Unix time at which a certificate in use expires, by kind (pop or tls).',
+    'Unix time at which a certificate in use expires, by kind: pop, tls (from a file) or auto.',
     'kind',
     'name',
+  ),
+  certificate_orders_total: counter(
+    'Orders of automatic certificates, by result (issued or failed).',
+    'result',
   ),
   access_log_dropped_total: counter('Lines missing from the access log because the disk was slow or failed.'),
   spans_dropped_total: counter('Spans that could not be sent to the collector of traces.'),

@@ -91,6 +91,11 @@ export class TextRecords implements NoticeKind<TextRecord> {
     return this.#notices.size;
   }
 
+  /** Returns the notices with records of this name. They may have expired moments ago. */
+  named(name: string): TextRecordNotice[] {
+    return [...this.#notices.values()].filter(({ body }) => body.name === name);
+  }
+
   /** Calls `listener` for every record now, and for each new one. Returns a function that ends this. */
   watch(listener: (record: TextRecord) => void): () => void {
     this.#listeners.add(listener);

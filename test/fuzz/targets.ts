@@ -1,5 +1,6 @@
 import type { Target } from './target.ts';
 import { agreedTargets } from './targets/agreed.ts';
+import { certificateTargets } from './targets/certificates.ts';
 import { http2Targets } from './targets/http2.ts';
 import { inputTargets } from './targets/input.ts';
 import { joiningTargets } from './targets/joining.ts';
@@ -24,4 +25,5 @@ export const TARGETS: readonly Target[] = [
   ...signalTargets,
   ...scannerTargets,
   ...servedTargets,
+  ...certificateTargets,
 ];

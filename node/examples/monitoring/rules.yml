@@ -124,7 +124,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The {{ $labels.kind }} certificate {{ $labels.name }} at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          description: "Renew a TLS certificate and send SIGHUP. Renew that of a PoP with `presage keys pop`, and restart the PoP."
+          description: "Renew a TLS certificate and send SIGHUP; for an automatic one, see `presage status`. Renew that of a PoP with `presage keys pop`, and restart the PoP."
 
       - alert: PresageLimitReached
         expr: rate(presage_limit_rejected_total[5m]) > 1

@@ -8,6 +8,7 @@ import type { FastRequest } from '../messages/known-requests.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
 import { harmlessHeaders } from '../semantics/request-fields.ts';
 import { admitPrivate } from './access.ts';
+import { answerChallenge, type ChallengeResponse } from './acme-challenge.ts';
 import type { Client, Clients } from './client.ts';
 import type { Admitted, Bypass } from './exchange.ts';
 import { requireHttps } from './https-redirect.ts';
@@ -55,6 +56,7 @@ export interface AdmissionDeps {
   readonly resolver: Resolver;
   /** Tells probes why this PoP should get no new clients. */
   whyNotReady(): string | undefined;
+  readonly challengeResponse?: ChallengeResponse;
   /** Answers a front's request for a test resource. */
   answerFront?(head: Arrived, socket: ClientSocket): OwnResponse | undefined;
 }
@@ -104,6 +106,9 @@ export class Admission {
     if (head.url?.startsWith(HEALTH_PATH)) return answerProbe(head, this.#deps.whyNotReady);
     // This asks about the server, not about a resource (RFC 9110 §9.3.7). Load balancers use it as a check.
     if (head.url === '*' && head.method === 'OPTIONS') return OK;
+    const { challengeResponse } = this.#deps;
+    const proof = challengeResponse && answerChallenge(head, challengeResponse);
+    if (proof) return proof;
     return sender.isFront ? this.#deps.answerFront?.(head, socket) : undefined;
   }
 

@@ -1,12 +1,10 @@
 import { PresageError } from '../../../protocol/errors.ts';
 import { canonicalHost, hostName } from '../../../protocol/sites/key.ts';
 import type { OwnResponse } from '../messages/messages.ts';
+import { ACME_CHALLENGE } from './acme-challenge.ts';
 import type { ResolvedRequest } from './request.ts';
 
-/** The HTTP-01 challenge (RFC 8555 §8.3), which must work before the site has a certificate. */
-const ACME_CHALLENGE = /^\/\.well-known\/acme-challenge\/[\w-]+$/;
-
-/** Throws `HTTP_INSECURE` if the request must be redirected to HTTPS. */
+/** Throws `HTTP_INSECURE` if the request must be redirected to HTTPS. Challenges must work without a certificate. */
 export function requireHttps({ request, resolved }: ResolvedRequest): void {
   if (!resolved.site.httpsRedirect || request.secure || ACME_CHALLENGE.test(request.target)) return;
   const { method, target, isFromFront } = request;

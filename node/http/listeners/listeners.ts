@@ -12,6 +12,8 @@ import { type Handshake, type HandshakeDeps, tlsHandshake } from './handshake.ts
 import { ProxyHeaders } from './proxy-protocol.ts';
 import { Retirement } from './retirement.ts';
 
+const REFUSE: Handshake = (socket) => socket.destroy();
+
 export interface ListenerOptions {
   /** Idle timeout of client connections, real ms. */
   readonly clientTimeoutMs: number;
@@ -23,7 +25,7 @@ export type ListenerDeps = ConnectionsDeps & NodeServerDeps & Omit<FastPathDeps,
 /** Addresses and certificates, as plain data that can be sent to a thread. */
 export interface ListenerPlan {
   readonly listeners: readonly ListenerSpec[];
-  /** Required if a listener is secure. */
+  /** Without certificates, secure listeners close each connection. */
   readonly tls: EdgeTls | undefined;
   /** Whether other threads may listen on the same TCP ports. */
   readonly reusePort?: boolean;
@@ -63,7 +65,7 @@ export class Listeners {
   readonly #handshakeDeps: HandshakeDeps;
   /** By accepted socket; absent during the TLS handshake. */
   readonly #served = new WeakMap<Socket, ServedConnection>();
-  #handshake: Handshake = (socket) => socket.destroy();
+  #handshake = REFUSE;
   #plan: ListenerPlan = { listeners: [], tls: undefined };
 
   constructor({ clientTimeoutMs, maxConnections }: ListenerOptions, deps: ListenerDeps) {
@@ -93,7 +95,7 @@ export class Listeners {
   async apply(plan: ListenerPlan): Promise<ListenerSpec[]> {
     const previous = this.#handshake;
     // A new listener may accept a connection before the others are bound.
-    if (plan.tls) this.#handshake = tlsHandshake(plan.tls, this.#handshakeDeps);
+    this.#handshake = plan.tls ? tlsHandshake(plan.tls, this.#handshakeDeps) : REFUSE;
     try {
       const bound = await this.#acceptors.replace(plan.listeners, plan.reusePort);
       this.#plan = plan;

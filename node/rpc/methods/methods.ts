@@ -2,6 +2,7 @@ import type * as v from 'valibot';
 import { accuracy } from './accuracy.ts';
 import { advise } from './advise.ts';
 import { announce } from './announce.ts';
+import { certificateList, certificateRenew } from './certificate.ts';
 import { config } from './config.ts';
 import { dnsSet } from './dns-set.ts';
 import { drain, undrain } from './drain.ts';
@@ -55,6 +56,8 @@ export const METHODS = {
   spread,
   'store.check': storeCheck,
   'dns.set': dnsSet,
+  'certificate.list': certificateList,
+  'certificate.renew': certificateRenew,
   'front.config': frontConfig,
   'front.check': frontCheck,
   'token.create': tokenCreate,

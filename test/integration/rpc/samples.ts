@@ -8,6 +8,18 @@ const HASH = 'ab'.repeat(32);
 /** A client-controlled key with an escape sequence, which must not reach the terminal. */
 export const HOSTILE = 'h/\u001b[2Jevil';
 
+const CERTIFICATE: Result<'certificate.renew'> = {
+  site: 'www',
+  names: ['www.example.net'],
+  id: 'ab'.repeat(32),
+  expiresAt: T,
+  renewAt: T,
+  orderedBy: 'fra1',
+  due: 'renewal',
+  turnAt: T,
+  failure: { pop: 'fra1', code: 'ACME_REFUSED', message: HOSTILE },
+};
+
 const DRAIN = { since: T, until: T + 7_200_000, reason: HOSTILE, by: 'fra1' };
 
 const status: Result<'status'> = {
@@ -405,6 +417,8 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     diskBudget: 10_000,
     tookMs: 3.5,
   },
+  'certificate.list': { certificates: [CERTIFICATE] },
+  'certificate.renew': CERTIFICATE,
   'dns.set': {
     name: '_acme-challenge.example.net',
     expiresAt: T,

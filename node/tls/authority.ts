@@ -1,0 +1,28 @@
+import type { SiteCertificate, Wanted } from '../../protocol/certificates/certificate.ts';
+import type { RenewalWindow } from '../../protocol/certificates/schedule.ts';
+import type { KeyPair } from './certificates.ts';
+
+export interface Order extends Pick<Wanted, 'acme' | 'names'> {
+  /** Chain of the certificate that this one replaces, if this PoP has ordered it from the same authority. */
+  readonly replaces: string | undefined;
+  /** Whether to use HTTP-01 even for names that could use DNS-01. Wildcards cannot. */
+  readonly prefersHttp: boolean;
+}
+
+export type Obtained = Pick<SiteCertificate, 'directory' | 'certificate' | 'key'>;
+
+export interface Advice {
+  /** Undefined if the authority has no ARI. */
+  readonly window: RenewalWindow | undefined;
+  /** Time after which to ask again, ms. */
+  readonly retryAfterMs: number | undefined;
+}
+
+/** Certificate authorities. Methods throw `ACME_*`, with `data.retryAfterMs` if the authority demands a delay. */
+export interface Authority {
+  /** Creates a key, and obtains a certificate for it. */
+  order(order: Order): Promise<KeyPair>;
+  advise(held: Obtained): Promise<Advice>;
+  /** Succeeds also if the certificate has been revoked before. */
+  revoke(held: Obtained): Promise<void>;
+}

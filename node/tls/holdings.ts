@@ -1,0 +1,158 @@
+import {
+  type SiteCertificate,
+  type Wanted,
+  wantedBy,
+  widened,
+} from '../../protocol/certificates/certificate.ts';
+import type { Failure } from '../../protocol/certificates/schedule.ts';
+import { type Charter, siteAllows } from '../../protocol/charter/charter.ts';
+import { codeOf } from '../../protocol/errors.ts';
+import type { SiteId } from '../../protocol/ids.ts';
+import type { Table } from '../../protocol/ports/database.ts';
+import type { Log } from '../../protocol/ports/log.ts';
+import type { KeyPair } from './certificates.ts';
+import { FORMER_MAX, type Holding } from './holding-table.ts';
+
+type HoldingTable = Pick<Table<Holding>, 'entries' | 'batch'>;
+
+const NOTHING: Holding = { current: undefined, former: [], failure: undefined };
+
+/** The automatic certificates that this PoP must have, and those that it has. */
+export class Holdings {
+  readonly #name: string;
+  readonly #table: HoldingTable;
+  readonly #log: Log;
+  readonly #held = new Map<SiteId, Holding>();
+  readonly #unsaved = new Set<SiteId>();
+  readonly #listeners = new Set<() => void>();
+  #wanted: ReadonlyMap<SiteId, Wanted> = new Map();
+  #saving = Promise.resolve();
+
+  private constructor(name: string, table: HoldingTable, log: Log) {
+    this.#name = name;
+    this.#table = table;
+    this.#log = log;
+  }
+
+  /** @param name name of this PoP */
+  static async open(name: string, table: HoldingTable, log: Log): Promise<Holdings> {
+    const holdings = new Holdings(name, table, log);
+    for await (const [site, holding] of table.entries()) holdings.#held.set(site as SiteId, holding);
+    return holdings;
+  }
+
+  get wanted(): ReadonlyMap<SiteId, Wanted> {
+    return this.#wanted;
+  }
+
+  of(site: SiteId): Holding {
+    return this.#held.get(site) ?? NOTHING;
+  }
+
+  /** Returns the certificates for the listeners. Each serves only names of its own site, whatever else it has. */
+  served(): Required<KeyPair>[] {
+    return [...this.#wanted.values()].flatMap(({ site, names: wanted }) => {
+      const { current } = this.of(site);
+      const names = wanted.filter((name) => current?.names.includes(name));
+      return current && names.length > 0
+        ? [{ certificate: current.certificate, key: current.key, names }]
+        : [];
+    });
+  }
+
+  /** Calls `listener` whenever `wanted` or `served` may have changed. Returns a function that removes it. */
+  watch(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /** Applies a charter or a revocation. Deletes the keys of sites that no longer allow this PoP. */
+  follow(charter: Charter, revocations: number): void {
+    const wasIdle = this.#wanted.size === 0;
+    this.#wanted = wantedBy(this.#name, charter, revocations);
+    for (const site of charter.sites) {
+      const holding = this.#held.get(site.id);
+      if (!holding) continue;
+      const wanted = this.#wanted.get(site.id);
+      if (!siteAllows(site, this.#name)) this.#change(site.id, NOTHING);
+      else if (wanted) {
+        const { current, former, failure } = holding;
+        this.#change(site.id, {
+          current: current && widened(current, wanted),
+          former: former.map((one) => widened(one, wanted)),
+          failure: failure?.subject === wanted.subject ? failure : undefined,
+        });
+      }
+    }
+    if (!wasIdle || this.#wanted.size > 0) this.#notify();
+  }
+
+  /** Deletes expired certificates that are not in use. That of a removed site stays until then, in case it returns. */
+  expire(now: number): void {
+    const isValid = (one: SiteCertificate | undefined) => one !== undefined && one.notAfter > now;
+    for (const [site, { current, former }] of this.#held) {
+      const isNeeded = this.#wanted.has(site) || isValid(current);
+      this.#change(site, isNeeded ? { former: former.filter(isValid) } : NOTHING);
+    }
+  }
+
+  /** Serves a certificate from now on. */
+  install(wanted: Wanted, certificate: SiteCertificate): void {
+    const { current, former } = this.of(wanted.site);
+    const replaced = [...(current ? [current] : []), ...former].filter(({ id }) => id !== certificate.id);
+    this.#change(wanted.site, {
+      current: widened(certificate, wanted),
+      former: replaced.slice(0, FORMER_MAX),
+      failure: undefined,
+    });
+    this.#notify();
+  }
+
+  setFailure(site: SiteId, failure: Failure | undefined): void {
+    this.#change(site, { failure });
+  }
+
+  forgetFormer(site: SiteId, { id }: SiteCertificate): void {
+    this.#change(site, { former: this.of(site).former.filter((one) => one.id !== id) });
+  }
+
+  /** Writes all changes to disk. If that fails, they stay in effect, and the next call tries again. */
+  save(): Promise<void> {
+    this.#saving = this.#saving.then(async () => {
+      const sites = [...this.#unsaved];
+      if (sites.length === 0) return;
+      this.#unsaved.clear();
+      const writes = sites.map((key) => {
+        const value = this.#held.get(key);
+        return value ? { type: 'put' as const, key, value } : { type: 'del' as const, key };
+      });
+      try {
+        await this.#table.batch(writes, { sync: true });
+      } catch (error) {
+        for (const site of sites) this.#unsaved.add(site);
+        this.#log.warn('certificates could not be stored', { code: codeOf(error) });
+      }
+    });
+    return this.#saving;
+  }
+
+  #change(site: SiteId, change: Partial<Holding>): void {
+    const before = this.of(site);
+    const after = { ...before, ...change };
+    if (isSame(before, after)) return;
+    if (isSame(after, NOTHING)) this.#held.delete(site);
+    else this.#held.set(site, after);
+    this.#unsaved.add(site);
+    void this.save();
+  }
+
+  #notify(): void {
+    for (const listener of this.#listeners) listener();
+  }
+}
+
+const isSame = (one: Holding, other: Holding): boolean =>
+  one.current === other.current &&
+  one.failure === other.failure &&
+  one.former.length === other.former.length &&
+  one.former.every((certificate, at) => certificate === other.former[at]);

@@ -1,0 +1,104 @@
+import type { ErrorCode } from '../errors.ts';
+import type { PopId, SiteId } from '../ids.ts';
+import { hash32, rendezvous } from '../math/rendezvous.ts';
+import { type Issued, isExposed, type SiteCertificate, type Wanted } from './certificate.ts';
+
+/** When a PoP orders a certificate. Times are Unix ms. No quorum is needed, because a second order does no harm. */
+
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+/** Time that each PoP has for its order before the next one tries. */
+export const TURN_MS = 10 * MINUTE_MS;
+/** Bounds of the delay after a failure. Let's Encrypt allows an account five failed validations of a name per hour. */
+const FIRST_DELAY_MS = 2 * MINUTE_MS;
+const LAST_DELAY_MS = 6 * HOUR_MS;
+/** Longest delay that the certificate authority can demand: the period of Let's Encrypt's longest limit. */
+const RETRY_AFTER_MAX_MS = 7 * 24 * HOUR_MS;
+export const DETAIL_MAX = 400;
+
+export const REASONS = ['missing', 'changed', 'exposed', 'renewal'] as const;
+export type Reason = (typeof REASONS)[number];
+
+/** The time in which the certificate authority asks for a renewal (ARI, RFC 9773). */
+export interface RenewalWindow {
+  readonly start: number;
+  readonly end: number;
+}
+
+export interface Fault {
+  readonly code: ErrorCode;
+  /** At most `DETAIL_MAX` characters. */
+  readonly detail: string;
+}
+
+/** The failed orders of this PoP for one subject, with the fault of the last one. */
+export interface Failure extends Fault {
+  readonly subject: string;
+  readonly count: number;
+  readonly retryAt: number;
+}
+
+const lifetimeOf = ({ notBefore, notAfter }: Issued): number => notAfter - notBefore;
+
+/** Returns when a renewal starts: at a point in the window on which all PoPs agree, or after two thirds of the life. */
+export function renewalTime(issued: Issued, window?: RenewalWindow): number {
+  const lifetime = lifetimeOf(issued);
+  const advised = window
+    ? window.start + (hash32(issued.id) / 2 ** 32) * (window.end - window.start)
+    : issued.notAfter - lifetime / 3;
+  // Wrong advice must neither let the certificate expire nor cause one order after another.
+  const latest = issued.notAfter - lifetime / 10;
+  const earliest = issued.orderedAt + Math.min(HOUR_MS, lifetime / 3);
+  return Math.floor(Math.max(earliest, Math.min(advised, latest)));
+}
+
+/** Returns why the site needs a new certificate now, if it does. */
+export function whyDue(
+  wanted: Wanted,
+  held: SiteCertificate | undefined,
+  window: RenewalWindow | undefined,
+  now: number,
+): Reason | undefined {
+  if (!held) return 'missing';
+  if (isExposed(held, wanted)) return 'exposed';
+  if (held.subject !== wanted.subject) return 'changed';
+  return renewalTime(held, window) <= now ? 'renewal' : undefined;
+}
+
+/** Returns the PoPs in the order in which they try. */
+export const ranking = (site: SiteId, pops: readonly PopId[]): PopId[] => rendezvous(site, pops);
+
+/** What a PoP knows when it decides whether to order. */
+export interface Situation {
+  /** When this PoP noticed that the certificate is due. PoPs that start long after that time thus take turns too. */
+  readonly since: number;
+  /** Number of reachable PoPs that rank before this one. */
+  readonly ahead: number;
+  readonly isPeerOrdering: boolean;
+  readonly held: Issued | undefined;
+  readonly failure: Failure | undefined;
+}
+
+/** Returns when this PoP orders. */
+export function turnTime({ since, ahead, isPeerOrdering, held, failure }: Situation): number {
+  // A certificate that lasts an hour must not expire while PoPs wait for each other.
+  const turnMs = held ? Math.min(TURN_MS, lifetimeOf(held) / 20) : TURN_MS;
+  // A peer that claims to order forever costs only one turn.
+  const wait = isPeerOrdering ? turnMs : 0;
+  return Math.max(since + ahead * turnMs, failure?.retryAt ?? 0) + wait;
+}
+
+/** Adds a failed order. The delay doubles each time, and is at least the `Retry-After` of the certificate authority. */
+export function afterFailure(
+  previous: Failure | undefined,
+  { subject }: Wanted,
+  { code, detail, retryAfterMs = 0 }: Fault & { readonly retryAfterMs?: number },
+  now: number,
+): Failure {
+  const count = (previous?.count ?? 0) + 1;
+  const delayMs = Math.max(
+    Math.min(FIRST_DELAY_MS * 2 ** (count - 1), LAST_DELAY_MS),
+    Math.min(retryAfterMs, RETRY_AFTER_MAX_MS),
+  );
+  return { subject, count, code, detail: detail.slice(0, DETAIL_MAX), retryAt: Math.floor(now + delayMs) };
+}
