@@ -5,12 +5,13 @@
 #   dehydrated --cron --challenge dns-01 --hook node/examples/acme/hook.sh --domain www.example.net
 #   certbot certonly --manual --preferred-challenges dns --manual-auth-hook node/examples/acme/hook.sh -d www.example.net
 #
+# For a domain outside Presage's zones, the first run fails and prints the CNAME record to add.
 # PRESAGE is the command to run (default: presage). PRESAGE_DATA_DIR selects the daemon.
 set -euo pipefail
 
 set_record() {
-  # Unquoted, because the command may consist of several words.
-  ${PRESAGE:-presage} dns set "_acme-challenge.$1" TXT "$2" --ttl 600 --wait
+  # Unquoted, because the command may consist of several words. A value may start with a hyphen.
+  ${PRESAGE:-presage} dns set --ttl 600 --wait -- "_acme-challenge.$1" TXT "$2"
 }
 
 if [[ -n ${CERTBOT_DOMAIN:-} ]]; then
