@@ -29,6 +29,7 @@ interface BenchModule {
 /** Benchmarks by name, loaded on demand. */
 const BENCHES: Record<string, () => Promise<BenchModule>> = {
   apt: () => import('./apt.ts'),
+  certificates: () => import('./certificates.ts'),
   dns: () => import('./dns.ts'),
   http: () => import('./http.ts'),
   hostile: () => import('./hostile/hostile.ts'),
