@@ -195,6 +195,10 @@ export const ERRORS = {
     'The origin refers to a private address, or redirects more than five times.',
     'To allow a private address, put the full name of its host in `follow`. Otherwise request the URL from the origin with `curl -vL`.',
   ],
+  ORIGIN_CORRUPT: [
+    'The origin sent content that lacks the hash in its URL, so it was not stored.',
+    'Download the URL from the origin, compare its hash, and repair the file there.',
+  ],
   ORIGIN_BUSY: [
     'Too many requests wait for a connection to the origin.',
     'Check the load of the origin. If it can take more, raise `http.originConnections`.',

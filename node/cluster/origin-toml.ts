@@ -58,10 +58,10 @@ function problemOf({ origin, originTls, originAuth }: Route): string | undefined
 export const secretWarnings = ({ sites }: Charter): string[] =>
   sites.flatMap((site) => {
     const auth = routesOf(site).find(({ originAuth }) => originAuth?.secret && originAuth.kind !== 'header');
-    const isGuarded = site.private || rulesOf(site).some((rule) => rule.from);
+    const isGuarded = site.private || rulesOf(site).some((rule) => rule.from || rule.authorize);
     if (!auth || isGuarded) return [];
     return [
       `site ${site.id}: every client can read whatever the secret "${auth.originAuth?.secret}" can. If that is not ` +
-        'intended, set `private = true`, or add a rule with `from`.',
+        'intended, set `private = true` or `authorize = "origin"`, or add a rule with `from`.',
     ];
   });

@@ -32,6 +32,7 @@ import { Slices } from './fills/slices.ts';
 import { type ListenerGroup, Listeners } from './listeners/listeners.ts';
 import { type FindEncoded, MemoryHits } from './memory-hits.ts';
 import type { HttpRequest, HttpResponse } from './messages/messages.ts';
+import { Authorizer } from './proxy/authorizer.ts';
 import { OriginProxy } from './proxy/proxy.ts';
 import { type Listening, Reports } from './reports.ts';
 import { handle, type Parts, receive } from './request-path.ts';
@@ -102,6 +103,7 @@ export class Edge {
       admission,
       memory: new MemoryHits(context, lookup, encoded, reports.served),
       exchanges: new Exchanges(context, clients),
+      authorizer: new Authorizer(context),
       proxy: new OriginProxy(context, resolver, fills),
       cache,
       misses: new Misses(context, cache, lookup, fills),

@@ -5,6 +5,7 @@ import type { Refusal } from './admission/admission.ts';
 import type { Clients } from './admission/client.ts';
 import type { Admitted, Exchange } from './admission/exchange.ts';
 import { Quotas } from './admission/quotas.ts';
+import { isPrivate } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { Loan } from './cache/lender.ts';
 import { type Channel, sendInterim } from './delivery/delivery.ts';
@@ -22,8 +23,8 @@ export interface OpenExchange extends Exchange, Channel {
 
 /** Returns the requested resource, unless a front must not reuse the response for other requests. */
 function sharedKey({ request, resolved }: Admitted): Key16 | undefined {
-  const { site, signed, ruling, key16 } = resolved;
-  if (request.method !== 'GET' || request.hasAuthorization || signed || site.private) return undefined;
+  const { signed, ruling, key16 } = resolved;
+  if (request.method !== 'GET' || request.hasAuthorization || signed || isPrivate(resolved)) return undefined;
   // A front cannot evaluate request conditions, and needs the true Vary.
   return mayAct(ruling) || ruling.settings.responseHeaders?.vary !== undefined ? undefined : key16;
 }

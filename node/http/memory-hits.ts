@@ -39,7 +39,8 @@ export class MemoryHits {
   hit(requested: Admitted): PreparedResponse | undefined {
     const { deps } = this.#context;
     // A front needs a lease of its own.
-    if (requested.bypass || (requested.request.isFromFront && deps.lender)) return undefined;
+    if (requested.bypass || requested.request.needsConsent || (requested.request.isFromFront && deps.lender))
+      return undefined;
     const now = deps.demand.now();
     const startedAt = deps.clock.monotonic();
     const stored = this.#select(requested, now);

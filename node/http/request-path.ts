@@ -11,6 +11,7 @@ import type { Slices } from './fills/slices.ts';
 import type { MemoryHits } from './memory-hits.ts';
 import type { ClientSocket } from './messages/messages.ts';
 import { PreparedResponse } from './messages/prepared-response.ts';
+import type { Authorizer } from './proxy/authorizer.ts';
 import type { OriginProxy } from './proxy/proxy.ts';
 import type { Reports } from './reports.ts';
 
@@ -21,6 +22,7 @@ export interface Parts {
   readonly memory: MemoryHits;
   readonly exchanges: Exchanges;
   readonly proxy: OriginProxy;
+  readonly authorizer: Authorizer;
   readonly cache: Cache;
   readonly misses: Misses;
   readonly slices: Slices;
@@ -84,9 +86,11 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   }
 }
 
-async function choose({ proxy, cache, misses }: Parts, exchange: Exchange): Promise<Reply> {
+async function choose({ proxy, authorizer, cache, misses }: Parts, exchange: Exchange): Promise<Reply> {
   if (exchange.action?.kind === 'respond') return fixedReply(exchange.resolved, exchange.action);
   if (exchange.bypass) return proxy.forward(exchange);
+  const refusal = exchange.request.needsConsent && (await authorizer.refusalOf(exchange));
+  if (refusal) return refusal;
   // 4. Look up.
   const found = await cache.lookUp(exchange);
   // 5. Fetch: now, in the background, or if the stored body turns out to be lost.

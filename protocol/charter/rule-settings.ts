@@ -177,6 +177,7 @@ export const SETTINGS = {
   ),
   originAuth: setting(originAuth, { belongsTo: 'origin', isTable: true, recipe: ({ kind }) => kind }),
   follow: setting(listOf(followedHost), { recipe: sorted }),
+  authorize: setting(v.literal('origin', 'expected "origin"'), { recipe: (by) => by }),
 };
 
 export type SettingName = keyof typeof SETTINGS;

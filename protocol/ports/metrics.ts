@@ -149,6 +149,11 @@ export const METRICS = {
   ),
   origin_response_seconds: histogram('Time until an origin sent the header of its response or failed.'),
   origin_failovers_total: counter('Requests that were sent to the next origin after a failure.', 'site'),
+  origin_authorizations_total: counter(
+    'Requests that needed the consent of the origin: `allowed`, `remembered` or `refused`.',
+    'site',
+    'result',
+  ),
   origin_failures_total: counter('Origin requests without a response, by error code.', 'code'),
 
   storage_used_bytes: gauge('Disk space that counts toward storage.budget.'),

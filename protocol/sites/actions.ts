@@ -1,4 +1,5 @@
 import type { RuledRequest } from './conditions.ts';
+import { actsInOwnName } from './origins.ts';
 import {
   type CompiledRule,
   filledIn,
@@ -31,6 +32,8 @@ export function actionOf(ruling: Ruling, request: RuledRequest): Action | undefi
 /** Whether the client's Authorization shapes the origin's response. */
 const sendsCredentials = ({ settings }: Ruling, { raw }: RuledRequest): boolean =>
   settings.requestHeaders?.authorization === undefined &&
+  !settings.authorize &&
+  !actsInOwnName(settings) &&
   raw.some((text, at) => at % 2 === 0 && text.length === 13 && text.toLowerCase() === 'authorization');
 
 /** Whether any request for the URL can get an action. */

@@ -40,8 +40,14 @@ function overlaid(base: Route, over: Settings & { rule: string }): Route {
 }
 
 /** Whether the PoP reads from the origin in its own name, so that the client's Authorization means nothing. */
-export const actsInOwnName = ({ originAuth }: Settings): boolean =>
-  originAuth !== undefined && (originAuth.kind !== 'header' || originAuth.name === 'authorization');
+export const actsInOwnName = ({ originAuth, authorize }: Settings): boolean =>
+  !authorize &&
+  originAuth !== undefined &&
+  (originAuth.kind !== 'header' || originAuth.name === 'authorization');
+
+/** Whether the origin needs the credentials of a client, so that the PoP cannot fetch on its own. */
+export const needsClient = ({ authorize, originAuth }: Settings): boolean =>
+  authorize !== undefined && originAuth?.secret === undefined;
 
 /**
  * Tells how `follow` covers the host of a URL: `listed` by its full name, `matched` by a pattern, or not at all. An entry

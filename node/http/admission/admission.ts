@@ -7,6 +7,7 @@ import { NO_RULING } from '../../../protocol/sites/ruling.ts';
 import type { FastRequest } from '../messages/known-requests.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
 import { harmlessHeaders } from '../semantics/request-fields.ts';
+import { dropsOnlySignature } from '../semantics/signatures.ts';
 import { admitPrivate } from './access.ts';
 import { answerChallenge, type ChallengeResponse } from './acme-challenge.ts';
 import type { Client, Clients } from './client.ts';
@@ -139,7 +140,8 @@ export class Admission {
     if (resolved.site.private) admitPrivate(checked, this.#name, this.#deps.clock.now());
     if (resolved.ruling !== NO_RULING) applyRules(checked, client.address);
     // Credentials must be checked every time.
-    const hasCredentials = resolved.site.private || request.hasAuthorization || resolved.signed;
+    const hasCredentials =
+      resolved.site.private || request.hasAuthorization || request.needsConsent || resolved.signed;
     if (head.text !== undefined && !hasCredentials) head.memo = checked;
     return checked;
   }
@@ -161,6 +163,8 @@ function applyRules(checked: Checked, address: string): void {
   const ruled = { method: request.method, query: queryOf(resolved.verbatim), address, raw: request.raw };
   checked.action = actionOf(ruling, ruled);
   if (checked.action) checked.bypass ??= 'rule';
+  // The origin would allow, and send, something else than the resource, such as its `?acl`.
+  if (ruling.settings.authorize && !dropsOnlySignature(resolved)) checked.bypass ??= 'authorize';
   if (ruling.usesAddress) checked.addressed = ruled;
   request.shape(ruling.settings, checked.bypass === undefined);
 }

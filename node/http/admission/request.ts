@@ -4,6 +4,7 @@ import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
+import { actsInOwnName } from '../../../protocol/sites/origins.ts';
 import type { Ruling } from '../../../protocol/sites/ruling.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import { headerOf } from '../messages/messages.ts';
@@ -11,6 +12,7 @@ import { CODINGS, type Coding } from '../semantics/codings.ts';
 import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields } from '../semantics/fields.ts';
 import { harmlessHeaders, isDropped, isSuspicious, withoutOptions } from '../semantics/request-fields.ts';
+import { SIGNING_FIELDS, signsNarrowing } from '../semantics/signatures.ts';
 import type { Conditions, Precondition } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { canonicalEncodings, preferredCoding, SCHEME_FIELD } from '../semantics/vary.ts';
@@ -51,6 +53,10 @@ export interface Resolved extends Target {
   readonly key16: Key16;
 }
 
+/** Whether only some clients may read a resource, so that no cache behind this PoP may store it. */
+export const isPrivate = ({ site, ruling }: Resolved): boolean =>
+  site.private || ruling.settings.authorize !== undefined;
+
 /** The parsed head of a request. Throws `HTTP_TOO_LARGE`, or `HTTP_MALFORMED` if the host is ambiguous. */
 export class EdgeRequest {
   /** The head as it arrived. It has no socket, because requests are memoized beyond their connection. */
@@ -70,6 +76,8 @@ export class EdgeRequest {
   readonly conditional: boolean;
   directives: Directives;
   hasAuthorization: boolean;
+  /** Whether the origin must allow the use of the cache. Credentials then go to the origin, but select no response. */
+  needsConsent = false;
   /** Memoized result of evaluating the preconditions against stored headers. It must not keep the body in memory. */
   evaluated: { readonly headers: Fields; readonly verdict: Precondition } | undefined;
   /** The resource, once the request is admitted. */
@@ -127,18 +135,29 @@ export class EdgeRequest {
   }
 
   /** Removes what the rules keep from the origin. `key` and `ignore` apply only to a request that `usesCache`. */
-  shape({ requestHeaders, key, ignore }: Settings, usesCache: boolean): void {
+  shape(settings: Settings, usesCache: boolean): void {
+    const { requestHeaders, key, ignore, authorize } = settings;
+    if (this.hasAuthorization && actsInOwnName(settings)) this.consumeAuthorization();
     if (requestHeaders) this.raw = withoutReplaced(this.raw, requestHeaders);
     if (requestHeaders?.authorization !== undefined) this.hasAuthorization = false;
     if (!usesCache) return;
     if (key?.cookies) this.raw = withKeyedCookies(this.raw, key.cookies);
     if (ignore?.includes('reload')) this.directives = Directives.NONE;
+    if (authorize) [this.needsConsent, this.hasAuthorization] = [true, false];
+  }
+
+  /** Whether the request is valid only with its range and conditions, so that it cannot fetch anything else. */
+  get signsNarrowing(): boolean {
+    return this.needsConsent && signsNarrowing(this.target, this.#value('authorization'));
   }
 
   /** Whether the origin gets the request as it came, because a signature may cover it or because it is not a read. */
   get isVerbatim(): boolean {
     return (
-      (this.method !== 'GET' && this.method !== 'HEAD') || this.hasAuthorization || !!this.resolved?.signed
+      (this.method !== 'GET' && this.method !== 'HEAD') ||
+      this.hasAuthorization ||
+      this.needsConsent ||
+      !!this.resolved?.signed
     );
   }
 
@@ -185,7 +204,7 @@ export class EdgeRequest {
         this.#unknown ??= this.#unknownLines();
         return this.#unknown;
       case FACTS.spelling:
-        return this.path === this.resolved?.path ? [] : [this.path];
+        return this.#spelling === this.resolved?.path ? [] : [this.#spelling];
       case FACTS.crossOrigin:
         this.#crossOrigin ??= crossOriginOf(this.lines, this.resolved?.host ?? this.host);
         return this.#crossOrigin;
@@ -194,12 +213,20 @@ export class EdgeRequest {
     }
   };
 
+  /** `path` without the signature, if that selects no response. */
+  get #spelling(): string {
+    const { resolved } = this;
+    return this.needsConsent && resolved && !resolved.site.private ? resolved.spelled : this.path;
+  }
+
   #unknownLines(): readonly string[] {
-    const { path, resolved, isVerbatim } = this;
+    const { resolved, isVerbatim, needsConsent } = this;
+    const path = this.#spelling;
     // An origin that a rule overrules has not promised that its response suits clients with other cookies.
     const distrustsCookies = resolved?.ruling.overruledBy && !resolved.ruling.settings.key?.cookies;
     const isUnknown = (field: Fields[number]) =>
-      (distrustsCookies && field[0] === 'cookie') || isSuspicious(field, this.#harmless);
+      (distrustsCookies && field[0] === 'cookie') ||
+      (isSuspicious(field, this.#harmless) && !(needsConsent && SIGNING_FIELDS.test(field[0])));
     const lines = endToEnd(this.raw)
       .filter((field) => (field[0] === 'via' || !isDropped(field[0], isVerbatim)) && isUnknown(field))
       .map(([name, value]) => `${name}: ${value}`);

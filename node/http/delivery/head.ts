@@ -1,4 +1,4 @@
-import type { EdgeRequest, Resolved } from '../admission/request.ts';
+import { type EdgeRequest, isPrivate, type Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Loan } from '../cache/lender.ts';
 import type { Reply } from '../cache/reply.ts';
@@ -32,7 +32,9 @@ export function headOf(names: PopNames, reply: Reply, { resolved, loan }: Recipi
   const head: string[] = [];
   let via = '';
   let cacheStatus = '';
-  for (const [name, value] of resolved?.site.private && !source.error ? markPrivate(fields) : fields) {
+  for (const [name, value] of resolved && isPrivate(resolved) && !source.error
+    ? markPrivate(fields)
+    : fields) {
     if (name === 'via') via += `${value}, `;
     else if (name === 'cache-status') cacheStatus += `${value}, `;
     else if (name === 'age' ? age === undefined : body.isPassed || !FRAMING.has(name)) head.push(name, value);

@@ -9,6 +9,7 @@ import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { Backlog } from './backlog.ts';
 import { ContentWriter } from './content-writer.ts';
 import type { Fill, FillRequest, Streaming } from './fill.ts';
+import { hashCheckOf } from './hash-check.ts';
 import { StreamingBody } from './streaming-body.ts';
 
 /** Size up to which a body is fetched at full speed, bytes. Larger ones follow their fastest client, as slices do. */
@@ -70,6 +71,7 @@ export class FillWriter {
   ): Promise<Replica | undefined> {
     const { blobs, index, clock, fetchTimes } = this.#context.deps;
     const startedAt = clock.monotonic();
+    const check = file ? undefined : hashCheckOf(resolved.key, response);
     let isPaced = fill.pace !== undefined;
     let writer: ContentWriter | undefined = new ContentWriter(blobs, { encrypted: resolved.site.private });
     const stopStoring = async (error: unknown): Promise<void> => {
@@ -86,6 +88,7 @@ export class FillWriter {
         if (stall) await stall;
         if (fill.pace) await fill.pace(chunk.length);
         await fill.waiters.received(chunk.length);
+        if (check && !check.add(chunk)) this.#distrust(fill, resolved, body);
         body.push(chunk);
         // With a known length, clients are served before the last write has returned.
         if (body.length === response.length) this.#backlog.add(body.length, fill.done);
@@ -93,6 +96,7 @@ export class FillWriter {
         if (!writer && !(await body.room()))
           throw new PresageError('CANCELLED', 'no client is reading the body');
       }
+      if (check && !check.end()) this.#distrust(fill, resolved, body);
     } catch (error) {
       await writer?.abort().catch(() => undefined);
       body.fail(coded(error, 'ORIGIN_UNREACHABLE'));
@@ -135,6 +139,18 @@ export class FillWriter {
       await stopStoring(error);
       return undefined;
     }
+  }
+
+  /**
+   * Keeps wrong content out of the store. Its clients get it as they would from the origin, unless they would have to
+   * read it from the store: then this throws `ORIGIN_CORRUPT`.
+   */
+  #distrust(fill: Fill, resolved: Resolved, body: StreamingBody): void {
+    const error = new PresageError('ORIGIN_CORRUPT');
+    if (!fill.invalidated) this.notStored(resolved, error);
+    fill.invalidated = true;
+    this.#withdraw(fill);
+    if (!body.inMemory) throw error;
   }
 
   async #limitVariants(key16: Key16): Promise<void> {

@@ -10,6 +10,7 @@ import { failureReply } from '../delivery/errors.ts';
 import { forwardRead } from '../proxy/reads.ts';
 import { endToEnd } from '../semantics/fields.ts';
 import { isEventStream } from '../semantics/media-types.ts';
+import { isManifest } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import type { FillRequest } from './fill.ts';
 import type { Fills } from './fills.ts';
@@ -167,7 +168,8 @@ export class Misses {
  */
 function canFill(request: EdgeRequest, stale: Selected | undefined): boolean {
   const { method, lines, hasAuthorization, conditional, conditions, range } = request;
-  if (method === 'HEAD' || isEventStream(lines('accept')[0])) return false;
+  if (method === 'HEAD' && !resolvesTag(request)) return false;
+  if (isEventStream(lines('accept')[0]) || request.signsNarrowing) return false;
   // The first range of a file reaches the origin with its conditions.
   if (range !== undefined && !stale) return true;
   if (hasAuthorization) return !conditional && range === undefined;
@@ -175,3 +177,7 @@ function canFill(request: EdgeRequest, stale: Selected | undefined): boolean {
     stale !== undefined || (conditions.ifMatch === undefined && conditions.ifUnmodifiedSince === undefined)
   );
 }
+
+/** Clients of a registry resolve tags with HEAD, and often need no GET afterwards. */
+const resolvesTag = ({ resolved }: EdgeRequest): boolean =>
+  resolved?.ruling.settings.originAuth?.kind === 'registry' && isManifest(resolved.path);

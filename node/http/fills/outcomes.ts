@@ -121,7 +121,7 @@ export class Outcomes {
     return {
       ...this.#cache.storedReply(stored, source, now),
       personal: joined.leader ? personal : undefined,
-      ended: (sent) => retainAfterRange(miss, joined, sent),
+      ended: (sent) => retainAfterPart(miss, joined, sent),
     };
   }
 
@@ -137,7 +137,7 @@ export class Outcomes {
         ...reply,
         ended: (sent) => {
           reply.ended?.(sent);
-          retainAfterRange(miss, joined, sent);
+          retainAfterPart(miss, joined, sent);
         },
       }));
     }
@@ -158,7 +158,7 @@ export class Outcomes {
         this.#fills.withdraw(fill);
         return undefined;
       },
-      ended: (sent) => retainAfterRange(miss, joined, sent),
+      ended: (sent) => retainAfterPart(miss, joined, sent),
       size: () => length ?? body.length,
       content: (sent) => {
         // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
@@ -268,9 +268,10 @@ export class Outcomes {
   }
 }
 
-/** Lets a fill continue after its client has got a range, because further ones will probably follow. */
-function retainAfterRange({ exchange }: Miss, { fill, wanted }: Joined, { status }: Sent): void {
-  if (status === 206 && !wanted.ownRange && !exchange.permit.signal.aborted) fill.waiters.retain();
+/** Lets a fill continue after its client has got only a range or the head, because further requests will probably follow. */
+function retainAfterPart({ exchange }: Miss, { fill, wanted }: Joined, { status }: Sent): void {
+  const isPart = status === 206 || exchange.request.method === 'HEAD';
+  if (isPart && !wanted.ownRange && !exchange.permit.signal.aborted) fill.waiters.retain();
 }
 
 /** Whether the requested range is more than `AHEAD_MAX_BYTES` ahead of the received bytes. */

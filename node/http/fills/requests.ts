@@ -53,6 +53,8 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): FillReq
     hasAuthorization,
     directives,
     uncollapsed: hasAuthorization || directives.has('no-store'),
+    // Any other status may be due to the credentials of this client.
+    ...(request.needsConsent && { requiredStatus: 200 }),
   };
 }
 

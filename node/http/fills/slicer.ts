@@ -7,6 +7,7 @@ import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import { statedDigest } from '../../../protocol/provenance/comparison.ts';
 import { commonVariant } from '../../../protocol/replica.ts';
+import { needsClient } from '../../../protocol/sites/origins.ts';
 import {
   fileOfHead,
   HEAD_BYTES,
@@ -26,6 +27,7 @@ import type { Fetched } from '../cache/stored-response.ts';
 import { formatOf } from '../formats/formats.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../semantics/ranges.ts';
 import { termsOf, whyNotStored } from '../semantics/terms.ts';
 import { ifRangeMatches } from '../semantics/validators.ts';
@@ -160,6 +162,8 @@ export class Slicer {
   #describe(request: FillRequest, response: OriginResponse, size: number): SlicedFile | undefined {
     const { options, limits } = this.#context;
     if (options.maxObjectBytes < SLICE_BYTES) return undefined;
+    // The hash proves the whole file, but not a slice.
+    if (size <= options.maxObjectBytes && namedHashOf(request.resolved.key)) return undefined;
     const variant = variantFor(request.lines, { ...response, status: 200 });
     const headers = headFields(response.headers, size);
     const file = fileOfHead({ key: request.resolved.key, variant, status: HEAD_STATUS, headers });
@@ -269,7 +273,7 @@ function sizeToSlice(request: FillRequest, response: OriginResponse): number | u
   }
   if (extent || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
   // A token for the origin may expire before a slow client needs the last slice.
-  if (resolved.signed) return undefined;
+  if (resolved.signed || needsClient(resolved.ruling.settings)) return undefined;
   // A digest proves a copy of the whole file, but not a slice.
   if (resolved.site.verify === 'origin' && statedDigest(response)) return undefined;
   return firstOf(headers, 'accept-ranges')?.toLowerCase() === 'bytes' ? length : undefined;

@@ -1,5 +1,6 @@
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import { isParticular } from '../../../protocol/replica.ts';
+import { needsClient } from '../../../protocol/sites/origins.ts';
 import { HEAD_BYTES, SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -48,18 +49,19 @@ export class Slices {
     const isFromStore = source.kind === 'hit' || source.kind === 'stale';
     const mayFetch = !request.directives.has('only-if-cached');
     const ranges = isFromStore ? rangesToSend(request, head.fields, file.size, context.deps.clock.now()) : [];
+    // A token for the origin may expire before a slow client needs the last slice.
+    const mayExpire = resolved.signed || needsClient(resolved.ruling.settings);
     let missing: number | undefined;
     for (const { start, end } of ranges)
       missing ??= await reader.firstMissing({
         start,
-        end: mayFetch ? Math.min(end, start + CHECKED_BYTES) : end,
+        end: mayFetch && !mayExpire ? Math.min(end, start + CHECKED_BYTES) : end,
       });
     const isPartial = missing !== undefined;
     if (isPartial && !mayFetch) return undefined;
     const passOn = () => forwardRead(context, exchange, { why: 'partial' });
-    // A token for the origin may expire before a slow client needs the last slice.
-    if (isPartial && resolved.signed && ranges.some(({ start, end }) => end - start > 2 * SLICE_BYTES))
-      return passOn();
+    const isLong = ranges.some(({ start, end }) => end - start > 2 * SLICE_BYTES);
+    if (isPartial && ((mayExpire && isLong) || request.signsNarrowing)) return passOn();
 
     let hasBegun = false;
     /** If a slice fails after the first byte, the rest comes in one piece. */

@@ -2,6 +2,7 @@ import { Readable } from 'node:stream';
 import { coded, codeOf, PresageError } from '../../../protocol/errors.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import { arrived, type FetchTicket } from '../../../protocol/replica.ts';
+import { needsClient } from '../../../protocol/sites/origins.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext, PeerFill, Reserve } from '../cache/context.ts';
@@ -182,19 +183,22 @@ export class Upstream {
   }
 
   async #send(
-    { resolved, path, requester, headers, interim, stored, staleIfError, source }: FillRequest,
+    { resolved, path, requester, headers, interim, stored, staleIfError, source, isMadeUp }: FillRequest,
     fields: Fields,
     { ticket, waiters }: Fill,
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
     const { site, ruling } = resolved;
+    // An audit would take the origin's refusal for proof that a replica is wrong.
+    if (isMadeUp && needsClient(ruling.settings)) throw new PresageError('CONTENT_UNCACHEABLE');
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();
     const response = await origin
       .fetch({
         ...underRules(resolved, path, [...headers, ...fields]),
         method,
+        fills: sliceOf(resolved.key) ? 'slice' : 'resource',
         network: requester.network,
         isDispensable: staleIfError || source !== 'client',
         signal: waiters.signal,

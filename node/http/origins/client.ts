@@ -1,7 +1,7 @@
 import { NO_TRACER, type Tracer } from '../../../protocol/ports/tracer.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { routed } from './attempt.ts';
-import { type OriginOptions, ServerConnections } from './connections.ts';
+import { ORIGIN_DEFAULTS, type OriginOptions, ServerConnections } from './connections.ts';
 import { withCredentials } from './credentials.ts';
 import { Failover } from './failover.ts';
 import { OriginHealth } from './health.ts';
@@ -19,7 +19,8 @@ export interface OriginDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
 }
 
 /** Builds the way to the origins. A request passes through its steps from the last to the first. */
-export function createOrigin(options: Partial<OriginOptions>, deps: OriginDeps): OriginClient {
+export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): OriginClient {
+  const options = { ...ORIGIN_DEFAULTS, ...given };
   const {
     clock,
     health = new OriginHealth(deps),
@@ -29,7 +30,7 @@ export function createOrigin(options: Partial<OriginOptions>, deps: OriginDeps):
   const connections = new ServerConnections(options, deps);
   const signed = withCredentials(secrets, clock, traced(tracer, connections.fetch));
   const followed = withClientLocations(new Redirects(clock, signed).fetch);
-  const fetch = resuming(new Failover(health, deps, followed).fetch);
+  const fetch = resuming(clock, options.responseTimeoutMs, new Failover(health, deps, followed).fetch);
   return {
     fetch: (request) => fetch(routed(request)),
     close: () => connections.close(),

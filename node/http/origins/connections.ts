@@ -5,8 +5,9 @@ import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
-import { endToEnd, forEachLine, trailingFields } from '../semantics/fields.ts';
+import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
+import { parseContentRange } from '../semantics/ranges.ts';
 import type { Attempt, Send, Server } from './attempt.ts';
 import { OriginDialer } from './dialer.ts';
 import { originError } from './failures.ts';
@@ -35,7 +36,7 @@ export interface OriginOptions extends Lifetimes {
   readonly bodyTimeoutMs: number;
 }
 
-const ORIGIN_DEFAULTS: OriginOptions = {
+export const ORIGIN_DEFAULTS: OriginOptions = {
   connections: 256,
   queue: 4096,
   connectTimeoutMs: 5_000,
@@ -60,8 +61,7 @@ export class ServerConnections {
   readonly #pools = new BoundedMap<string, OriginPool>(POOLS_MAX);
   readonly #limits: Readonly<Record<'connections' | 'queue' | 'wait', Limit>>;
 
-  constructor(given: Partial<OriginOptions>, deps: Deps) {
-    const options = { ...ORIGIN_DEFAULTS, ...given };
+  constructor(options: OriginOptions, deps: Deps) {
     this.#options = options;
     this.#deps = deps;
     const busiest = (use: 'active' | 'waiting') => () =>
@@ -173,9 +173,10 @@ export class ServerConnections {
       metrics.count('origin_responses_total', {
         class: `${Math.floor(response.statusCode / 100)}xx`,
       });
+      const headers = endToEnd(raw);
       return {
-        status: response.statusCode,
-        headers: endToEnd(raw),
+        status: response.statusCode === 200 && isPart(request, headers, length) ? 206 : response.statusCode,
+        headers,
         body: response.body,
         ...('tunnel' in response && { tunnel: response.tunnel }),
         trailers: () => trailingFields(response.trailers),
@@ -213,6 +214,13 @@ export class ServerConnections {
     for (const [, { pool }] of this.#pools.set(key, created)) void pool.end('close').catch(ignore);
     return created;
   }
+}
+
+/** Some servers, such as rclone, send a range with status 200. It would be stored as the whole file. */
+function isPart(request: Attempt, headers: Fields, length: number | undefined): boolean {
+  const range = parseContentRange(firstOf(headers, 'content-range'));
+  if (!range || firstOf(request.headers, 'range') === undefined) return false;
+  return length === undefined || length === range.end - range.start;
 }
 
 /** Destroys a body if its reader waits for `timeoutMs`. */

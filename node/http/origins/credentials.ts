@@ -12,8 +12,9 @@ const DEFAULT_REGION = 'us-east-1';
 export function withCredentials(secrets: Secrets, clock: Clock, send: Send): Send {
   const registries = new Registries(secrets, clock, send);
   return async (attempt) => {
-    const { originAuth: auth } = attempt.settings;
-    if (!auth?.kind) return send(attempt);
+    const { originAuth: auth, authorize } = attempt.settings;
+    // If the origin judges clients, no request that is passed on may get the rights of this PoP.
+    if (!auth?.kind || (authorize && !(attempt.fills && auth.secret))) return send(attempt);
     const { kind, secret, name, region = DEFAULT_REGION } = auth;
     if (kind === 'registry') return registries.fetch(readOnly(attempt), secret);
     if (kind === 's3') return fetchObject(readOnly(attempt), { region, secret }, { secrets, clock, send });

@@ -25,8 +25,8 @@ export interface OriginRequest {
   readonly isGrpc?: boolean;
   /** Whether no client depends on the response, because none waits or a stale one may be served. */
   readonly isDispensable?: boolean;
-  /** Whether the request is for a slice, whose version the caller checks. */
-  readonly isSlice?: boolean;
+  /** Set if the response is meant for the store. The caller checks the version of a slice. */
+  readonly fills?: 'resource' | 'slice';
   readonly signal?: AbortSignal;
   /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
   readonly network?: string;

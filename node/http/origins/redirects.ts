@@ -55,7 +55,7 @@ export class Redirects {
 
   async #fetch(attempt: Attempt): Promise<OriginResponse> {
     // Only a slice names its version. Any other request could get purged content from an old target.
-    const known = attempt.isSlice ? this.#targets.get(keyOf(attempt)) : undefined;
+    const known = attempt.fills === 'slice' ? this.#targets.get(keyOf(attempt)) : undefined;
     if (known && this.#clock.monotonic() < known.until && mayFollow(attempt, known.url)) {
       const response = await this.#hop(attempt, known.url).catch(() => undefined);
       if (response?.status === 206) return combined(attempt, known, response);
@@ -119,7 +119,10 @@ export function targetOf({ status, headers }: OriginResponse, base: URL | string
 function mayFollow(attempt: Attempt, next: URL, from = next): boolean {
   const isSafe = next.protocol === 'https:' || (next.protocol === 'http:' && from.protocol === 'http:');
   // A redirect to the site's own name is meant for the client, and would lead back to this PoP.
-  const isForClient = next.hostname === hostName(attempt.clientHost) && !isOrigin(attempt, next);
+  const name = hostName(attempt.clientHost);
+  const isForClient =
+    [attempt.clientHost, name, `${name}:${new URL(attempt.server.url).port}`].includes(next.host) &&
+    !isOrigin(attempt, next);
   const isListed = followsTo(attempt.settings.follow, next) !== undefined;
   return isSafe && isListed && !isForClient && !next.username && !next.password;
 }
@@ -175,6 +178,7 @@ function isRefused(headers: Fields): boolean {
 
 /** Whether the origin may have chosen the target for this client alone. */
 function isIdentified({ headers, settings }: Attempt): boolean {
+  if (settings.authorize) return false;
   const has = (name: string) => firstOf(headers, name) !== undefined;
   return (has('cookie') && !settings.key?.cookies) || (has('authorization') && !actsInOwnName(settings));
 }

@@ -1,55 +1,90 @@
-import { PassThrough } from 'node:stream';
+import { PassThrough, type Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import type { Clock } from '../../../protocol/ports/clock.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { policyOf } from '../semantics/policy.ts';
 import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
+import { ifRangeMatches } from '../semantics/validators.ts';
 import type { Routed, Send } from './attempt.ts';
 import type { OriginResponse } from './origin.ts';
 
-/** Completes a body that breaks off, if its URL has several origins and one of them has the same version. */
+/**
+ * Completes a body that breaks off or stalls, if its URL has several origins and one of them has the same version.
+ * `pauseMs` is the silence that counts as a stall, unless the URL has an `originTimeout`.
+ */
 export const resuming =
-  (send: Send<Routed>): Send<Routed> =>
+  (clock: Clock, pauseMs: number, send: Send<Routed>): Send<Routed> =>
   (request) =>
     request.origins.length > 1 && request.method === 'GET' && !request.body
-      ? send(request).then((response) => resumable(send, request, response))
+      ? send(request).then((response) => resumable(request, response, { clock, pauseMs, send }))
       : send(request);
 
-function resumable(send: Send<Routed>, request: Routed, response: OriginResponse): OriginResponse {
+interface Deps {
+  readonly clock: Clock;
+  readonly pauseMs: number;
+  readonly send: Send<Routed>;
+}
+
+function resumable(
+  request: Routed,
+  response: OriginResponse,
+  { clock, pauseMs, send }: Deps,
+): OriginResponse {
+  const { headers, receivedAt } = response;
   const range = rangeIn(response);
-  const etag = firstOf(response.headers, 'etag');
-  const { directives } = policyOf(response.headers);
+  const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified') ?? '';
+  const { directives } = policyOf(headers);
   // A personal response may be due to a link that works only once.
-  if (!range || !etag?.startsWith('"') || directives.has('no-store') || directives.has('private'))
-    return response;
-  const fields = request.headers.filter(([name]) => !NARROWING.has(name));
+  const isPersonal = directives.has('no-store') || directives.has('private');
+  if (!range?.end || isPersonal || !ifRangeMatches(validator, headers, receivedAt)) return response;
   let source = response.body;
+  let attempts = request.origins.length;
   const body = new PassThrough().on('error', ignore).once('close', () => source.destroy());
 
-  async function* pieces({ start, end }: ByteRange, validator: string): AsyncGenerator<Buffer> {
-    for (let at = start, attempts = request.origins.length; ; attempts--) {
-      try {
-        for await (const piece of source as AsyncIterable<Buffer>) {
-          at += piece.length;
-          yield piece;
-        }
-        return;
-      } catch (error) {
-        if (at === end) return;
-        if (body.destroyed || request.signal?.aborted || attempts === 0) throw error;
-        const rest = await send({
-          ...request,
-          headers: [...fields, ['range', `bytes=${at}-${end - 1}`], ['if-range', validator]],
-        });
-        source = rest.body;
-        if (!body.destroyed && continues(rest, response, at)) continue;
+  async function restFrom(start: number, end: number): Promise<Readable | undefined> {
+    if (body.destroyed || attempts-- <= 0) return undefined;
+    const fields = request.headers.filter(([name]) => !NARROWING.has(name));
+    fields.push(['range', `bytes=${start}-${end - 1}`], ['if-range', validator]);
+    const rest = await send({ ...request, headers: fields }).catch(ignore);
+    if (rest && !body.destroyed && continues(rest, response, start)) return rest.body;
+    rest?.body.destroy();
+    return undefined;
+  }
+
+  async function* pieces({ start, end }: ByteRange): AsyncGenerator<Buffer> {
+    let reader: AsyncIterator<Buffer> = source[Symbol.asyncIterator]();
+    for (let at = start; at < end; ) {
+      const next = reader.next();
+      const isLate = !(await arrives(next, request.settings.originTimeout ?? pauseMs, clock));
+      const rest = isLate ? await restFrom(at, end) : undefined;
+      if (rest) {
         source.destroy();
-        throw error;
+        [source, reader] = [rest, rest[Symbol.asyncIterator]()];
+        continue;
       }
+      // Without a replacement, a slow origin keeps its chance, and a failure reaches the caller.
+      const { done, value } = await next;
+      if (done) return;
+      at += value.length;
+      // Only a body that is read to its end leaves the connection usable.
+      if (at === end) await reader.next().catch(ignore);
+      yield value;
     }
   }
-  pipeline(pieces(range, etag), body).catch(ignore);
+  pipeline(pieces(range), body).catch(ignore);
   return { ...response, body };
+}
+
+/** Whether a promise is fulfilled within `ms`. */
+function arrives(promise: Promise<unknown>, ms: number, clock: Clock): Promise<boolean> {
+  const { promise: result, resolve } = Promise.withResolvers<boolean>();
+  const cancel = clock.after(ms, () => resolve(false));
+  promise.then(
+    () => resolve(true),
+    () => resolve(false),
+  );
+  return result.finally(cancel);
 }
 
 /** Whether `rest` has the bytes of `first` from the offset `at` on. Some origins ignore If-Range. */
@@ -57,7 +92,9 @@ function continues(rest: OriginResponse, first: OriginResponse, at: number): boo
   const [own, whole] = [rangeIn(rest), rangeIn(first)];
   const isSame = (name: string) => firstOf(rest.headers, name) === firstOf(first.headers, name);
   const isRest = own?.start === at && own.end === whole?.end && own.size === whole.size;
-  return isRest && rest.length === own.end - at && isSame('etag') && isSame('content-encoding');
+  const isVersion =
+    isSame('etag') && (firstOf(first.headers, 'etag') !== undefined || isSame('last-modified'));
+  return isRest && rest.length === own.end - at && isVersion && isSame('content-encoding');
 }
 
-const ignore = (): void => undefined;
+const ignore = (): undefined => undefined;

@@ -1,10 +1,7 @@
-import { once } from 'node:events';
-import { createServer } from 'node:https';
-import type { AddressInfo } from 'node:net';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { ONE, TWO } from '../certificates.ts';
 import type { Handler } from '../origin.ts';
-import { edgeFor, FRESH, replying, server } from './rig.ts';
+import { edgeFor, FRESH, replying, secureServer, server } from './rig.ts';
 
 const hanging: Handler = () => undefined;
 
@@ -100,6 +97,26 @@ describe('A list of origins', () => {
     expect(b.seen.map(({ headers }) => headers['if-range'])).toEqual(['"1"']);
   });
 
+  it.each([
+    ['takes the rest from another origin', '"1"'],
+    ['keeps waiting if the other origin has another version', '"2"'],
+  ])('after a pause within a body %s', async (_, etag) => {
+    const isAsked = Promise.withResolvers<void>();
+    const { edge } = await pair(
+      async (request, response) => {
+        if (request.headers.range) return void request.socket.destroy();
+        response.writeHead(200, { etag: '"1"', 'content-length': 6 }).write('abc');
+        if (etag !== '"1"') await isAsked.promise.then(() => response.end('def'));
+      },
+      (_request, response) => {
+        response.writeHead(206, { etag, 'content-range': 'bytes 3-5/6', 'content-length': 3 });
+        response.end(etag === '"1"' ? 'def' : 'xyz', isAsked.resolve);
+      },
+      'originTimeout = "300ms"',
+    );
+    expect((await edge.get('/')).text).toBe('abcdef');
+  });
+
   it('asks the origin that has sent a version for its other ranges', async () => {
     const { a, edge } = await pair(
       replying(503),
@@ -109,6 +126,18 @@ describe('A list of origins', () => {
     a.handler = replying(200, {}, 'a');
     expect((await edge.get('/file', { range: 'bytes=0-', 'if-range': '"b"' })).text).toBe('b');
     expect((await edge.get('/file')).text).toBe('a');
+  });
+});
+
+describe('An origin that sends a range with status 200', () => {
+  it('does not get the range stored as the file', async () => {
+    const origin = await server((request, response, seen) => {
+      const part = replying(200, { ...FRESH, 'content-range': 'bytes 2-3/6' }, 'cd');
+      return (seen.headers.range ? part : replying(200, FRESH, 'abcdef'))(request, response, seen);
+    });
+    const edge = await edgeFor(`origin = "${origin.url}"`);
+    expect(await edge.get('/', { range: 'bytes=2-3' })).toMatchObject({ status: 206, text: 'cd' });
+    expect((await edge.get('/')).text).toBe('abcdef');
   });
 });
 
@@ -138,15 +167,13 @@ describe('originTls', () => {
     ['{ name = "one.example", ca = "two.pem" }', 502, 'ORIGIN_TLS'],
     ['{ name = "one.example" }', 502, 'ORIGIN_TLS'],
   ])('= %s yields %i', async (tls, status, text) => {
-    const origin = createServer({ cert: ONE.certificate, key: ONE.key }, ({ socket }, response) =>
+    const url = await secureServer(({ socket }, response) =>
       response.end(String((socket as { servername?: unknown }).servername)),
     );
-    await once(origin.listen(0, '127.0.0.1'), 'listening');
-    onTestFinished(() => void origin.close());
-    const edge = await edgeFor(
-      `origin = "https://127.0.0.1:${(origin.address() as AddressInfo).port}"\noriginTls = ${tls}`,
-      { 'one.pem': `${ONE.key}\n${ONE.certificate}`, 'two.pem': TWO.certificate },
-    );
+    const edge = await edgeFor(`origin = "${url}"\noriginTls = ${tls}`, {
+      'one.pem': `${ONE.key}\n${ONE.certificate}`,
+      'two.pem': TWO.certificate,
+    });
     expect(await edge.get('/')).toMatchObject({ status, text: expect.stringContaining(text) });
     expect(JSON.stringify(edge.site)).not.toContain('PRIVATE KEY');
   });

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { edgeFor, replying, server } from './rig.ts';
+import { ONE } from '../certificates.ts';
+import { edgeFor, FRESH, replying, secureServer, server } from './rig.ts';
 
 /** An origin that redirects to a storage server. */
 async function redirecting(toml: string, redirect: Record<string, string> = {}, host = '127.0.0.1') {
@@ -80,6 +81,40 @@ describe('follow', () => {
     storage.handler = replying(302, { location: `${origin.url}/admin` });
     expect((await edge.get('/file')).status).toBe(502);
     expect(origin.seen.map(({ url }) => url)).toEqual(['/file']);
+  });
+
+  it('does not follow from HTTPS to HTTP', async () => {
+    const storage = await server(replying(200));
+    const url = await secureServer((_request, response) =>
+      response.writeHead(302, { location: storage.url }).end(),
+    );
+    const edge = await edgeFor(`origin = "${url}"\noriginTls.ca = "ca.pem"\n${LISTED}`, {
+      'ca.pem': ONE.certificate,
+    });
+    expect([(await edge.get('/file')).status, storage.seen]).toEqual([302, []]);
+  });
+
+  it('asks the origin once for the slices of a file, and again when their target fails', async () => {
+    const MIB = 1024 ** 2;
+    let valid = '/first';
+    const storage = await server(({ url, headers }, response) => {
+      if (url !== valid) return void response.writeHead(403).end();
+      const [first = 0, last = 0] = headers.range?.match(/\d+/g)?.map(Number) ?? [];
+      const range = {
+        'content-range': `bytes ${first}-${last}/${20 * MIB}`,
+        'content-length': last - first + 1,
+      };
+      response.writeHead(206, { ...FRESH, ...range, etag: '"1"' }).end(Buffer.alloc(last - first + 1));
+    });
+    const origin = await server(
+      (_request, response) => void response.writeHead(307, { location: storage.url + valid }).end(),
+    );
+    const edge = await edgeFor(`origin = "${origin.url}"\n${LISTED}`);
+    const read = async (slice: number) =>
+      (await edge.get('/film', { range: `bytes=${slice * MIB}-${(slice + 1) * MIB - 1}` })).status;
+    expect([await read(0), await read(5), await read(9), origin.seen.length]).toEqual([206, 206, 206, 1]);
+    valid = '/second';
+    expect([await read(13), await read(17), origin.seen.length]).toEqual([206, 206, 2]);
   });
 
   it('follows five redirects of the origin to itself with its credentials, but not six', async () => {

@@ -1,4 +1,8 @@
+import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import type { RequestListener } from 'node:http';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
@@ -9,6 +13,7 @@ import { Secrets } from '../../../../node/http/origins/secrets.ts';
 import { http } from '../../../e2e/daemon.ts';
 import { type EdgeSetting, realClock, startEdge } from '../../../edge-under-test.ts';
 import { silentLog } from '../../../step-clock.ts';
+import { ONE } from '../certificates.ts';
 import { type Handler, type OriginUnderTest, startOrigin } from '../origin.ts';
 
 export const FRESH = { 'cache-control': 'max-age=60' };
@@ -18,6 +23,14 @@ export async function server(handler: Handler): Promise<OriginUnderTest & { read
   const origin = await startOrigin(handler);
   onTestFinished(() => origin.close());
   return Object.assign(origin, { host: new URL(origin.url).host });
+}
+
+/** Like `server`, with the certificate `ONE`. Returns its URL. */
+export async function secureServer(listener: RequestListener): Promise<string> {
+  const origin = createServer({ cert: ONE.certificate, key: ONE.key }, listener);
+  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void origin.close());
+  return `https://127.0.0.1:${(origin.address() as AddressInfo).port}`;
 }
 
 export const replying =
@@ -42,7 +55,13 @@ export async function edgeFor(
   const health = new OriginHealth({ clock, log: silentLog });
   const secrets = new Secrets(directory);
   const originDeps = { clock, health, secrets };
-  const edge = await startEdge({ origin: site.origin, site, originDeps, deps: { clock }, ...more });
+  const edge = await startEdge({
+    origin: site.origin,
+    site,
+    originDeps,
+    ...more,
+    deps: { clock, ...more.deps },
+  });
   onTestFinished(() => edge.close());
   return {
     ...edge,

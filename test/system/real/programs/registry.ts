@@ -1,8 +1,12 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { createHash, randomBytes, sign, X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { freePort } from '../../../ports.ts';
+import { selfSigned } from '../../../self-signed.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
 export const REGISTRY_PROGRAMS = ['docker-registry', 'skopeo', 'tar'];
@@ -19,18 +23,43 @@ export interface Image {
   readonly hashes: readonly string[];
 }
 
-/** Starts an empty container registry that is open to all. Returns its port. */
-export async function startRegistry(stage: Stage): Promise<number> {
+/** Starts a container registry, by default an empty one that is open to all. Returns its port. */
+export async function startRegistry(stage: Stage, settings: object = {}): Promise<number> {
   const directory = stage.folder('registry');
   const port = await freePort();
   const config = {
     version: '0.1',
     http: { addr: `127.0.0.1:${port}` },
     storage: { filesystem: { rootdirectory: directory } },
+    ...settings,
   };
   writeFiles(directory, { 'config.yml': JSON.stringify(config) });
-  await stage.serve(port, 'docker-registry', ['serve', join(directory, 'config.yml')]);
+  const env = { AWS_EC2_METADATA_DISABLED: 'true' };
+  await stage.serve(port, 'docker-registry', ['serve', join(directory, 'config.yml')], { env });
   return port;
+}
+
+/** Starts a service that issues tokens to one `USER:PASSWORD`. Returns the `auth` of a registry that trusts it. */
+export async function startTokenService(stage: Stage, login: string): Promise<object> {
+  const { certificate, key } = selfSigned(stage.folder('tokens'));
+  const part = (value: object) => Buffer.from(JSON.stringify(value)).toString('base64url');
+  const x5c = [new X509Certificate(readFileSync(certificate)).raw.toString('base64')];
+  const server = createServer(({ url, headers }, response) => {
+    if (headers.authorization !== `Basic ${btoa(login)}`) return void response.writeHead(401).end();
+    const [type, name] = new URL(url ?? '', 'http://tokens.test').searchParams.get('scope')?.split(':') ?? [];
+    const access = [{ type, name, actions: ['pull'] }];
+    const claims = { iss: 'tokens', aud: 'registry', exp: Math.round(Date.now() / 1000) + 300, access };
+    const text = `${part({ alg: 'ES256', x5c })}.${part(claims)}`;
+    const signature = sign('sha256', Buffer.from(text), {
+      key: readFileSync(key),
+      dsaEncoding: 'ieee-p1363',
+    });
+    response.end(JSON.stringify({ token: `${text}.${signature.toString('base64url')}`, expires_in: 300 }));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  stage.defer(() => server.close());
+  const realm = `http://127.0.0.1:${(server.address() as AddressInfo).port}/token`;
+  return { token: { realm, service: 'registry', issuer: 'tokens', rootcertbundle: certificate } };
 }
 
 /** Writes an image with random layers, in the OCI layout. */
@@ -62,9 +91,10 @@ export async function buildImage(stage: Stage): Promise<Image> {
   return { directory, hashes: readdirSync(join(directory, 'blobs/sha256')).sort() };
 }
 
-/** Returns skopeo for the registry at `host`. */
-export function skopeo(stage: Stage, host: string) {
-  const copy = (...args: string[]) => stage.run('skopeo', ['--insecure-policy', 'copy', ...args]);
+/** Returns skopeo for the registry at `host`. `login` is `USER:PASSWORD`. */
+export function skopeo(stage: Stage, host: string, login?: string) {
+  const logins = login ? [`--src-creds=${login}`, `--dest-creds=${login}`] : [];
+  const copy = (...args: string[]) => stage.run('skopeo', ['--insecure-policy', 'copy', ...logins, ...args]);
   return {
     push: (image: Image, name: string) =>
       copy('--dest-tls-verify=false', `oci:${image.directory}`, `docker://${host}/${name}`),

@@ -6,7 +6,7 @@ import { type Stage, writeFiles } from '../stage.ts';
 
 export const S3_PROGRAMS = ['rclone'];
 
-const [KEY, SECRET, REGION] = ['ACCESSKEY1', 'SECRETKEY12345', 'us-east-1'];
+export const [KEY, SECRET, REGION] = ['ACCESSKEY1', 'SECRETKEY12345', 'us-east-1'];
 /** Without the first, an AWS client may ask the machine's metadata service for credentials. */
 const env = { AWS_EC2_METADATA_DISABLED: 'true', RCLONE_CONFIG: '/dev/null' };
 
@@ -16,6 +16,11 @@ export async function startS3(stage: Stage, objects: Readonly<Record<string, Buf
   writeFiles(directory, objects);
   const modified = new Date(Date.now() - 2 * 86_400_000);
   for (const name of Object.keys(objects)) utimesSync(join(directory, name), modified, modified);
+  return serveS3(stage, directory);
+}
+
+/** Like `startS3`, for a directory whose folders are the buckets. */
+export async function serveS3(stage: Stage, directory: string): Promise<number> {
   const port = await freePort();
   const flags = ['--addr', `127.0.0.1:${port}`, '--auth-key', `${KEY},${SECRET}`];
   await stage.serve(port, 'rclone', ['serve', 's3', ...flags, directory], { env });

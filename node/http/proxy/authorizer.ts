@@ -1,0 +1,114 @@
+import { hash } from 'node:crypto';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { isSigned } from '../../../protocol/sites/key.ts';
+import { followsTo } from '../../../protocol/sites/origins.ts';
+import { withoutQuery } from '../../../protocol/sites/ruling.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Reply } from '../cache/reply.ts';
+import { discard } from '../origins/bodies.ts';
+import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
+import { targetOf } from '../origins/redirects.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
+import { NARROWING } from '../semantics/request-fields.ts';
+import { expiryOf, isPresigned } from '../semantics/signatures.ts';
+import { FACTS } from '../semantics/variants.ts';
+import { originRequest, underRules } from './origin-request.ts';
+import { askOrigin, passedReply } from './pass.ts';
+
+/** How long the origin's consent is remembered, real ms. */
+const REMEMBERED_MS = 60_000;
+const REMEMBERED_MAX = 65_536;
+const SOURCE = { why: 'bypass', detail: 'authorize' } as const;
+
+/** Lets the origin decide who may read a stored response (`authorize = "origin"`). */
+export class Authorizer {
+  readonly #context: EdgeContext;
+  /** The end of each consent by a hash of the whole question, monotonic ms. */
+  readonly #consents = new BoundedMap<string, number>(REMEMBERED_MAX);
+
+  constructor(context: EdgeContext) {
+    this.#context = context;
+  }
+
+  /**
+   * Returns `undefined` if the client may use the cache, and otherwise the origin's reply to it. Throws `ORIGIN_*` if
+   * the origin cannot be asked.
+   */
+  async refusalOf(exchange: Exchange): Promise<Reply | undefined> {
+    const context = this.#context;
+    const whole = originRequest(context, exchange, false);
+    const own = questionFor(exchange, whole);
+    const refused = await this.#ask(exchange, own);
+    if (refused && own.method === whole.method && refused.status >= 400 && refused.status !== 416)
+      return passedReply(context, exchange, refused, SOURCE);
+    const plain = refused ? undefined : withoutOddities(exchange, own);
+    const other = refused ?? (plain && (await this.#ask(exchange, plain)));
+    if (!other) return undefined;
+    // This is not the response to the client's request. For example, it lacks the body of an error.
+    discard(other);
+    return passedReply(context, exchange, (await askOrigin(context, exchange, whole)).response, SOURCE);
+  }
+
+  /** Returns the origin's response, unless it consents. */
+  async #ask(exchange: Exchange, question: OriginRequest): Promise<OriginResponse | undefined> {
+    const { clock, metrics } = this.#context.deps;
+    const { request, resolved } = exchange;
+    const count = (result: string) =>
+      metrics.count('origin_authorizations_total', { site: resolved.site.id, result });
+    // Any header may be a credential.
+    const key = hash(
+      'sha256',
+      JSON.stringify([resolved.key, question.method, question.path, question.headers]),
+    );
+    const askedAt = clock.monotonic();
+    if (askedAt < (this.#consents.get(key) ?? 0)) return void count('remembered');
+    const validMs = expiryOf(resolved.verbatim, request.lines('authorization')[0]) - clock.now();
+    const { response } = await askOrigin(this.#context, exchange, question);
+    const isAllowed = isConsent(response, resolved);
+    count(isAllowed ? 'allowed' : 'refused');
+    if (!isAllowed) return response;
+    discard(response);
+    this.#consents.set(key, askedAt + Math.min(REMEMBERED_MS, validMs));
+    return undefined;
+  }
+}
+
+/**
+ * Returns a question without unknown headers and with the canonical path, if it has either. The origin may have allowed
+ * something else because of them, such as another method or a page for unknown paths, but the store ignores them.
+ */
+function withoutOddities(
+  { request, resolved }: Exchange,
+  question: OriginRequest,
+): OriginRequest | undefined {
+  const unknown = request.lines(FACTS.unknown).map((line) => line.slice(0, line.indexOf(': ')));
+  const headers = question.headers.filter(([name]) => !unknown.includes(name));
+  const query = request.path.slice(withoutQuery(request.path).length);
+  const { path } = underRules(resolved, withoutQuery(resolved.path) + query, []);
+  return path === question.path && headers.length === question.headers.length
+    ? undefined
+    : { ...question, path, headers };
+}
+
+/** Returns the smallest request for which the client's credentials are valid. */
+function questionFor({ request, resolved }: Exchange, whole: OriginRequest): OriginRequest {
+  // A redirect may lead to a login page, whose success proves nothing.
+  const asked = { ...whole, settings: { ...resolved.ruling.settings, follow: [] } };
+  if (request.signsNarrowing) return asked;
+  const headers = whole.headers.filter(([name]) => !NARROWING.has(name));
+  const signsMethod = isSigned(resolved.verbatim) || /^AWS/.test(request.lines('authorization')[0] ?? '');
+  return signsMethod && request.method === 'GET'
+    ? { ...asked, headers: [...headers, ['range', 'bytes=0-0']] }
+    : { ...asked, method: 'HEAD', headers };
+}
+
+/** A redirect is consent only if it evidently hands out the content: as a presigned URL, or under its hash. */
+function isConsent(response: OriginResponse, { host, key, ruling }: Resolved): boolean {
+  if (response.status === 200 || response.status === 206) return true;
+  const target = targetOf(response, `http://${host}`);
+  if (!target || target.host === host || !followsTo(ruling.settings.follow, target)) return false;
+  const named = namedHashOf(key);
+  return isPresigned(target.search) || (named !== undefined && target.pathname.includes(named.hex));
+}

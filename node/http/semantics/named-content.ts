@@ -1,0 +1,18 @@
+/** The hash with which a URL names its content. */
+export interface NamedHash {
+  readonly algorithm: string;
+  readonly hex: string;
+}
+
+/** Blobs and manifests of a container registry, and the `by-hash` folders of apt. */
+const NAMED =
+  /^[^?#]*\/(?:(?:blobs|manifests)\/(sha256|sha512)(?::|%3A)|by-hash\/(SHA256|SHA512)\/)([0-9a-f]{64}|[0-9a-f]{128})(?:\?[^#]*)?$/;
+
+/** Returns the hash that the content of a resource must have, if its key names one. A slice has none. */
+export function namedHashOf(key: string): NamedHash | undefined {
+  const [, ofRegistry, ofApt, hex] = NAMED.exec(key) ?? [];
+  return hex === undefined ? undefined : { algorithm: ofRegistry ?? ofApt ?? '', hex };
+}
+
+/** Whether a path is that of a manifest in a container registry. */
+export const isManifest = (path: string): boolean => /^[^?]+\/manifests\/[^/?]+(?:\?|$)/.test(path);

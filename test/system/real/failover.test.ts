@@ -1,0 +1,88 @@
+import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { http, startDaemon, until } from '../../e2e/daemon.ts';
+import { installed } from '../../programs.ts';
+import { startNginx } from './programs/nginx.ts';
+import { Stage, writeFiles } from './stage.ts';
+
+const IS_FULL = process.env.TEST_ORIGINS === 'full';
+/** How long the load continues once the origin is skipped, ms. At full size, that includes three trials. */
+const SKIPPED_MS = IS_FULL ? 35_000 : 1_000;
+const CLIENTS = IS_FULL ? 32 : 8;
+const FILES = { small: randomBytes(4_000), large: randomBytes(1_000_000) };
+
+/** A standalone PoP in front of two nginx with the same files. Each names its worker in a header. */
+async function start(stage: Stage) {
+  const root = stage.folder('files');
+  writeFiles(root, FILES);
+  const server = `root ${root}; add_header x-worker $pid;`;
+  const origins = [await startNginx(stage, server), await startNginx(stage, server)].map(
+    (port) => `http://127.0.0.1:${port}`,
+  );
+  const directory = stage.folder('pop');
+  const site = `id = "main"\nhosts = ["*"]\norigin = ${JSON.stringify(origins)}\noriginTimeout = "2s"`;
+  writeFiles(directory, { 'presage.toml': `[[sites]]\n${site}\n` });
+  const pop = await startDaemon(join(directory, 'data'), ['--config', join(directory, 'presage.toml')]);
+  stage.defer(() => pop.stop('SIGKILL'));
+  const worker = Number((await http({ url: `${origins[0]}/small` })).headers['x-worker']);
+  const master = Number(/^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${worker}/status`, 'utf8'))?.[1]);
+  return { pop, first: origins[0], master, worker };
+}
+
+describe.runIf(installed('nginx'))('Two origins under load', () => {
+  it.each(['SIGKILL', 'SIGSTOP'] as const)(
+    'serve every client while the first gets %s',
+    async (signal) => {
+      const stage = new Stage();
+      onTestFinished(() => stage.close());
+      const { pop, first, master, worker } = await start(stage);
+      const served: { startedAt: number; tookMs: number; by: number; isRight: boolean }[] = [];
+      let [sent, isOver] = [0, false];
+      const clients = Array.from({ length: CLIENTS }, async () => {
+        while (!isOver) {
+          const name = ++sent % 10 === 0 ? 'large' : 'small';
+          const startedAt = performance.now();
+          const response = await http({ url: `${pop.ready.http}/${name}?${sent}` }).catch(() => undefined);
+          const isRight = response?.status === 200 && response.body.equals(FILES[name]);
+          served.push({
+            startedAt,
+            tookMs: performance.now() - startedAt,
+            by: Number(response?.headers['x-worker']),
+            isRight,
+          });
+        }
+      });
+      stage.defer(() => {
+        isOver = true;
+      });
+      const problems = async () => (await pop.rpc<{ lacks: string[] }>('status')).lacks.join();
+
+      await until('the load runs', () => served.length > 100);
+      for (const pid of [master, worker]) process.kill(pid, signal);
+      const thaw = () => signal === 'SIGSTOP' && [master, worker].map((pid) => process.kill(pid, 'SIGCONT'));
+      stage.defer(thaw);
+      await until('the origin is skipped', async () =>
+        (await problems()).includes(`origin ${first} is skipped`),
+      );
+      const skippedAt = performance.now();
+      await sleep(SKIPPED_MS);
+      const later = served.filter(({ startedAt }) => startedAt > skippedAt);
+      if (IS_FULL && thaw()) await until('the origin is used again', () => served.at(-1)?.by === worker);
+      isOver = true;
+      await Promise.all(clients);
+
+      expect(served.filter(({ isRight }) => !isRight)).toEqual([]);
+      expect(later.length).toBeGreaterThan(0);
+      const slowest = (list: typeof served) =>
+        Math.round(list.reduce((max, { tookMs }) => Math.max(max, tookMs), 0));
+      process.stdout.write(
+        `${signal} of the first origin | ${served.length} requests, no error | slowest ${slowest(served)} ms, ` +
+          `and ${slowest(later)} ms of the ${later.length} after it was skipped\n`,
+      );
+    },
+    180_000,
+  );
+});
