@@ -131,8 +131,8 @@ export interface FetchTicket {
   readonly site: SiteId;
   /** Position in this PoP's log of applied purges. */
   readonly ordinal: number;
-  /** See `Replica.recipe`. */
-  readonly recipe?: string | undefined;
+  /** `Ruling.recipe` of the request. Only requests with the same one may share the response. */
+  readonly recipe: string;
 }
 
 /**
@@ -164,8 +164,8 @@ export interface ReplicaIndex {
   /** Returns the ticket for an origin request. Call this before sending the request, with the recipe that shapes it. */
   begin(key: ResourceKey, key16: Key16, site: SiteId, recipe?: string): FetchTicket;
   /**
-   * Whether a matching purge was applied after the ticket was issued, or its recipe has changed. If so, new requests
-   * must not share the response. Without `tags`, every purge by surrogate key on the site matches.
+   * Whether a matching purge was applied after the ticket was issued. If so, new requests must not share the response.
+   * Without `tags`, every purge by surrogate key on the site matches.
    */
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean;
   /** Stores a response, and resolves once it is written. Returns undefined if it was purged since or does not fit. */

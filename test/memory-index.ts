@@ -66,8 +66,8 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     return true;
   }
 
-  begin(key: ResourceKey, key16: Key16, site: SiteId): FetchTicket {
-    return { key, key16, site, ordinal: this.#purges.length };
+  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe = ''): FetchTicket {
+    return { key, key16, site, ordinal: this.#purges.length, recipe };
   }
 
   async store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined> {

@@ -161,14 +161,12 @@ export class Catalogue {
     return isOutdated(replica, this.versions.get(id));
   }
 
-  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe?: string): FetchTicket {
-    return { key, key16, site, ordinal: this.#purges.ordinal, recipe: recipe || undefined };
+  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe = ''): FetchTicket {
+    return { key, key16, site, ordinal: this.#purges.ordinal, recipe };
   }
 
   /** See `ReplicaIndex.purgedSince`. */
-  purgedSince(ticket: FetchTicket, tags: readonly string[] | undefined): boolean {
-    const { key, key16, site, ordinal } = ticket;
-    if (!this.#options.trust.hasCurrentRecipe(ticket)) return true;
+  purgedSince({ key, key16, site, ordinal }: FetchTicket, tags: readonly string[] | undefined): boolean {
     if (ordinal >= this.#purges.ordinal) return false;
     const handle = this.#purges.handle({ key, key16, site, tags: tags ?? [] });
     return this.#purges.purgedSince(ordinal, handle, tags !== undefined);
@@ -179,7 +177,7 @@ export class Catalogue {
    * other rules, and a change without `replica` if it exceeds the storage budget.
    */
   store(ticket: FetchTicket, response: FetchedResponse, now: Moment): CatalogueChange | undefined {
-    const { key, key16, site, recipe } = ticket;
+    const { key, key16, site } = ticket;
     if (!this.#options.trust.hasCurrentRecipe(ticket)) return undefined;
     const handle = this.#purges.handle({ key, key16, site, tags: response.tags });
     const fence = this.#purges.fenceAt(ticket.ordinal, handle);
@@ -206,7 +204,7 @@ export class Catalogue {
       fence,
       tags,
       version,
-      recipe,
+      recipe: ticket.recipe || undefined,
       source,
       group: 0,
       rules: 0,
@@ -266,7 +264,7 @@ export class Catalogue {
     if (!existing || existing.content !== replica.content || this.validity(existing) === 'gone')
       return undefined;
     if (!existing.body && this.references.get(id)?.content !== existing.content) return undefined;
-    if (existing.recipe !== ticket.recipe || !this.#isRenewable(existing, replica)) return undefined;
+    if ((existing.recipe ?? '') !== ticket.recipe || !this.#isRenewable(existing, replica)) return undefined;
     // A 304 proves neither the body nor the old fields, so the replica still depends on its sources.
     const provenance = existing.provenance && { ...existing.provenance, signature: undefined };
     const handle = provenance

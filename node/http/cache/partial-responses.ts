@@ -64,11 +64,12 @@ export class PartialResponses {
   }
 
   /** Returns the partial response that matches a request, of any age, unless it is purged. */
-  select({ key16, site }: Resolved, lines: RequestLines): PartialResponse | undefined {
+  select({ key16, site, ruling }: Resolved, lines: RequestLines): PartialResponse | undefined {
     const kept = this.#kept.get(key16);
     if (!kept || kept.variant !== variantFor(lines, { status: 200, headers: kept.headers })) return undefined;
     // Only replicas become stale while purges may be missing.
     if (site.cutOff === 'revalidate') return undefined;
+    if (kept.ticket.recipe !== ruling.recipe) return undefined;
     return this.#context.deps.index.purgedSince(kept.ticket, surrogateKeysOf(kept.headers))
       ? undefined
       : kept;

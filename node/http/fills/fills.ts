@@ -77,9 +77,10 @@ export class Fills {
     const name = this.#nameOf(request);
     const running = request.uncollapsed ? undefined : this.#running.get(name);
     if (running) {
-      // A request that arrives after a purge must not share a response that was requested before it.
+      // A request that arrives after a purge or a change of rules must not share a response that was requested before it.
       if (
         !running.waiters.signal.aborted &&
+        running.ticket.recipe === request.resolved.ruling.recipe &&
         !this.#context.deps.index.purgedSince(running.ticket, running.tags)
       ) {
         running.waiters.add(request.requester);

@@ -9,7 +9,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import { reuseOf, type Selected } from '../cache/lookup.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
 import type { Forwarded, Source } from '../cache/source.ts';
-import { ageOf } from '../cache/stored-response.ts';
+import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
 import { formatOf } from '../formats/formats.ts';
 import { TEXT_BYTES_MAX } from '../formats/text.ts';
@@ -100,29 +100,51 @@ export class Outcomes {
     }
   }
 
-  #ofStored(miss: Miss, joined: Joined, { replica, how, personal }: Of<'stored'>): Reply | undefined {
-    const { deps } = this.#context;
-    const { request, resolved } = miss.exchange;
-    const stored = this.#context.stored(replica, resolved.site);
-    const validity = deps.index.validity(replica);
-    const now = deps.demand.now();
-    // If the peer's replica is stale or another variant, the next attempt must go to the origin.
-    miss.askPeers = false;
-    miss.stale = stored.selectedBy(request.lines) && validity !== 'gone' ? { stored, validity } : undefined;
-    // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
-    const isConfirmed = validity === 'valid' || (how !== 'peer' && deps.index.isTrusted(replica));
-    if (!miss.stale || !isConfirmed || (how === 'peer' && !stored.fresh(now))) return undefined;
-    if (how === 'peer' && miss.why === 'request' && reuseOf(miss.stale, request, now) !== 'fresh') {
-      // The client demands a revalidation, but has joined a refresh that did not reach the origin.
-      miss.uncollapsed = true;
-      return undefined;
-    }
+  #ofStored(miss: Miss, joined: Joined, outcome: Of<'stored'>): Reply | undefined {
+    const { replica, how, personal } = outcome;
+    const stored = this.#context.stored(replica, miss.exchange.resolved.site);
+    const now = this.#context.deps.demand.now();
+    if (!this.#mayUse(miss, joined, how, stored, now)) return undefined;
     const source = { ...OBTAINED[how], why: miss.why, isCollapsed: !joined.leader };
     return {
       ...this.#cache.storedReply(stored, source, now),
       personal: joined.leader ? personal : undefined,
       ended: (sent) => retainAfterPart(miss, joined, sent),
     };
+  }
+
+  /** Whether a request may use the replica with which its fill has ended. */
+  #mayUse(
+    miss: Miss,
+    { fill, leader }: Joined,
+    how: Of<'stored'>['how'],
+    stored: StoredResponse,
+    now: number,
+  ): boolean {
+    const { index } = this.#context.deps;
+    const { request } = miss.exchange;
+    const { replica } = stored;
+    const validity = index.validity(replica);
+    const isSelected = stored.selectedBy(request.lines);
+    // If the peer's replica is stale or another variant, the next attempt must go to the origin.
+    miss.askPeers = false;
+    miss.stale = isSelected && validity !== 'gone' ? { stored, validity } : undefined;
+    if (!miss.stale) {
+      // Another response may have replaced the one that the origin has just confirmed for this request.
+      const isOwn = isSelected && leader && how !== 'peer';
+      return isOwn && !fill.invalidated && !index.purgedSince(fill.ticket, replica.tags);
+    }
+    // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
+    const isConfirmed = validity === 'valid' || (how !== 'peer' && index.isTrusted(replica));
+    if (!isConfirmed || (how === 'peer' && !stored.fresh(now))) return false;
+    // A response without a lifetime may be personal, so a 304 holds only for the request that has got it. A client that
+    // demands a revalidation may also have joined a refresh that did not reach the origin.
+    const needsOwn =
+      how === 'peer'
+        ? miss.why === 'request' && reuseOf(miss.stale, request, now) !== 'fresh'
+        : !leader && stored.lifetimeMs === 0;
+    miss.uncollapsed ||= needsOwn;
+    return !needsOwn;
   }
 
   #ofStreaming(miss: Miss, joined: Joined, streaming: Streaming): Reply | Promise<Reply> | undefined {

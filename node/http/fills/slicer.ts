@@ -199,7 +199,8 @@ export class Slicer {
     const open = own?.contains(wanted) ? own : this.#downloads.get(idOf(file));
     const turn = open?.turnOf(wanted);
     if (turn) await turn;
-    if (open?.reaches(wanted) && !this.#context.deps.index.purgedSince(open.fetched.ticket))
+    const isAlike = open?.fetched.ticket.recipe === fill.ticket.recipe;
+    if (isAlike && open.reaches(wanted) && !this.#context.deps.index.purgedSince(open.fetched.ticket))
       return cutSlice(open, wanted, fill);
     const fetched = await send([rangeField(wanted), ['if-range', file.validator]]);
     const { response } = fetched;

@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { Part } from '../../../protocol/placement/replica-worth.ts';
 import { isParticular } from '../../../protocol/replica.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
@@ -124,6 +124,29 @@ describe('Once', () => {
 });
 
 describe('Own', () => {
+  it('gives a page without a lifetime only to the request for which a 304 has confirmed it', async () => {
+    const held = Promise.withResolvers<void>();
+    await begin(async ({ headers }, response) => {
+      const etag = `"${headers.cookie}"`;
+      if (headers['if-none-match'] !== etag)
+        return void response.writeHead(200, { etag }).end(headers.cookie);
+      await held.promise;
+      response.writeHead(304, { etag }).end();
+    });
+    await get('/me', 'Cookie: ann');
+    await stored(1);
+    // As after a restart, the PoP no longer knows that requests for the page must not collapse.
+    under.edge.rulesChanged();
+    const ann = get('/me', 'Cookie: ann');
+    await expect.poll(() => origin.seen).toHaveLength(2);
+    const load = vi.spyOn(under.index, 'load');
+    const bob = get('/me', 'Cookie: bob');
+    await expect.poll(() => load.mock.calls).not.toEqual([]);
+    held.resolve();
+    expect(await ann).toMatch(/fwd-status=304.*\r\nann$/s);
+    expect(await bob).toMatch(/\r\nbob\r\n/);
+  });
+
   const byKey: Handler = ({ headers }, response) =>
     void response.writeHead(headers['x-api-key'] ? 200 : 401, FRESH).end(`for ${headers['x-api-key']}`);
 

@@ -153,6 +153,23 @@ describe('Personal pages under rules', () => {
     expect((await send('/new')).body).toBe('for guests');
   });
 
+  it('are not shared with a request that arrives after their rule was taken back', async () => {
+    const late = Promise.withResolvers<void>();
+    await begin(`${MINUTE}\nrequestHeaders.cookie = "user=ann"`, async (...exchange) => {
+      if (origin.seen.length === 1) await late.promise;
+      sends()(...exchange);
+    });
+    const before = send('/');
+    await expect.poll(() => origin.seen).toHaveLength(1);
+    activate(MINUTE);
+    const after = send('/');
+    await expect
+      .poll(() => origin.seen)
+      .toHaveLength(2)
+      .finally(late.resolve);
+    expect([(await before).body, (await after).body]).toEqual(['for user=ann', 'for guests']);
+  });
+
   it('differ by the cookies and headers of the key, and by no others', async () => {
     await begin(`${MINUTE}\nkey = { cookies = ["lang", "t*"], headers = ["Accept"] }`, sends());
     const first = await send('/', { cookie: 'theme=a; user=ann; lang=de' });
