@@ -88,12 +88,21 @@ export interface Mention {
   readonly at: number;
 }
 
+/** The moment at which a PoP began to follow an edition of the rules, virtual ms. All begin with the first. */
+export interface Activation {
+  readonly pop: number;
+  /** Index in `Settings.editions`. */
+  readonly edition: number;
+  readonly at: number;
+}
+
 /** The record of a run, which is all that the oracle sees. Each list is in the order of time. */
 export interface History {
   readonly settings: Settings;
   readonly exchanges: Exchange[];
   readonly arrivals: Arrival[];
   readonly mentions: Mention[];
+  readonly activations: Activation[];
 }
 
 /** Start of the random parts of URLs. It is long enough not to occur in hashes and signatures. */

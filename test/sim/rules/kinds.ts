@@ -2,6 +2,7 @@ import { gzipSync } from 'node:zlib';
 import type { SeededDraws } from '../world/random.ts';
 import { EXCHANGE_ID, type Headers, type Request, type Resource, type Response } from './history.ts';
 import { edition, file, LONG_AGO, MIB, ok, once, page, playlist, status, withHeaders } from './responses.ts';
+import { RULED_SITE } from './ruled-site.ts';
 import { NORMALIZED_HOST } from './settings.ts';
 import type { Kind, RequestOptions, Visitor } from './traffic.ts';
 
@@ -503,4 +504,6 @@ export const KINDS: Readonly<Record<string, Kind>> = {
         return visitor.send(order, draws.chance(0.5) ? { method: 'POST', body: 'one book' } : {});
       },
   },
+
+  ruled: RULED_SITE,
 };

@@ -4,6 +4,7 @@ import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { SeededDraws } from '../world/random.ts';
+import { REWRITTEN_PREFIX } from './editions.ts';
 import {
   ARRIVAL_ID,
   type Arrival,
@@ -58,7 +59,8 @@ export class RecordingOrigin {
     // A request that has left the PoP arrives even if it is cancelled.
     await pause(clock, delayMs);
     const resource =
-      this.#resources.get(host + target) ?? this.#resources.get(host + decodeURI(pathOf(target)));
+      this.#resources.get(host + target) ??
+      this.#resources.get(host + decodeURI(pathOf(target)).replace(`${REWRITTEN_PREFIX}/`, '/'));
     const at = clock.monotonic();
     const id = `a${this.#history.arrivals.length}`;
     const response = resource ? this.#respond(pop, resource, request, at) : refusal(404);

@@ -1,5 +1,5 @@
 import { loadConfig } from '../../../node/config/config.ts';
-import { credentialsOf, readRevocations } from '../cluster/operator.ts';
+import { credentialsOf, readRevocations, signedCharter } from '../cluster/operator.ts';
 import { CoalescingClock, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
 import { ClusterNetwork, type Tampering } from '../world/network.ts';
@@ -17,6 +17,8 @@ import { Traffic } from './traffic.ts';
 const START_MS = 3_000;
 /** Time in which visits begin, virtual ms. */
 const TRAFFIC_MS = 25_000;
+/** Time between two changes of the rules, virtual ms. */
+const EDITION_MS = 9_000;
 /** Time after which a visit that has not ended counts as stuck, virtual ms. */
 const VISIT_MS = 90_000;
 /** Number of epochs after the last visit, in which the cluster may still make up requests. */
@@ -45,7 +47,7 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
   const draws = new SeededDraws(seed);
   const drawn = drawSettings(draws.apart());
   const settings = { ...drawn, pops: size ?? drawn.pops };
-  const history: History = { settings, exchanges: [], arrivals: [], mentions: [] };
+  const history: History = { settings, exchanges: [], arrivals: [], mentions: [], activations: [] };
   const clock = new VirtualClock();
   const origin = new RecordingOrigin(history, draws.apart());
   const pops = buildCluster(history, clock, origin, draws.apart());
@@ -59,6 +61,7 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
     const isDrawn = own.chance(KIND_CHANCE);
     return (kinds?.includes(name) ?? isDrawn) ? traffic.play(name, kind, own, TRAFFIC_MS) : undefined;
   });
+  changeRules(history, clock, pops, draws.apart());
   let hasEnded = false;
   const ended = Promise.all(visits).finally(() => {
     hasEnded = true;
@@ -73,11 +76,39 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
   return { settings, violations: judge(history), counts };
 }
 
-function countsOf({ exchanges, arrivals }: History, pops: readonly SimulatedPop[]): Outcome['counts'] {
+/** Lets the operator hand each further edition to some PoP during the traffic, and records when it takes effect. */
+function changeRules(
+  { settings, activations }: History,
+  clock: VirtualClock,
+  pops: readonly SimulatedPop[],
+  draws: SeededDraws,
+): void {
+  const chartersOf = (pop: SimulatedPop) => pop.running!.operator.charters;
+  for (const pop of pops)
+    chartersOf(pop).watch(({ version }) =>
+      activations.push({ pop: pop.index, edition: version - 1, at: clock.now }),
+    );
+  for (let edition = 1; edition < settings.editions.length; edition++) {
+    const signed = signedCharter(charterFor(settings, edition));
+    const pop = draws.pick(pops);
+    clock.after((edition - 1) * EDITION_MS + draws.between(2_000, 5_000), () =>
+      chartersOf(pop).consider(signed),
+    );
+  }
+}
+
+function countsOf(
+  { exchanges, arrivals, activations }: History,
+  pops: readonly SimulatedPop[],
+): Outcome['counts'] {
   const sum = (metric: string) => pops.reduce((total, { metrics }) => total + metrics.sum(metric), 0);
   const counts: Record<string, number> = {
     requests: exchanges.length,
     'origin requests': arrivals.length,
+    'changes of rules': new Set(activations.map(({ edition }) => edition)).size,
+    'hits by a rule': exchanges.filter(({ received }) =>
+      /; hit; detail=rule/.test(received?.headers.get('cache-status') ?? ''),
+    ).length,
     refreshes: sum('edge_refreshes_total'),
     audits: sum('audits_total'),
     slices: arrivals.filter(({ request }) => 'if-range' in request.headers).length,

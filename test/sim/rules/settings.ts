@@ -1,11 +1,15 @@
 import type { Charter, Normalization, Site } from '../../../protocol/charter/charter.ts';
+import type { SiteId } from '../../../protocol/ids.ts';
 import { charterOf } from '../cluster/operator.ts';
 import type { SeededDraws } from '../world/random.ts';
+import { drawEditions, type Edition } from './editions.ts';
 
 /** A site without any rules. */
 export const PLAIN_HOST = 'plain.example';
 /** A site with the rule `Settings.normalise`. */
 export const NORMALIZED_HOST = 'normalized.example';
+/** A site with the rules `Settings.editions`. */
+export const RULED_HOST = 'ruled.example';
 
 /** What the operator has configured, and how far away the origin is. */
 export interface Settings {
@@ -21,6 +25,8 @@ export interface Settings {
   readonly audit: number;
   /** Maximum one-way delay to the origin, ms. */
   readonly originMs: number;
+  /** The rules in each version of the charter. */
+  readonly editions: readonly Edition[];
 }
 
 const NO_RULE: Normalization = { dropParameters: [], sortParameters: false, ignoreQuery: false };
@@ -39,15 +45,32 @@ export function drawSettings(draws: SeededDraws): Settings {
     heuristic: draws.pick([0, 0.1]),
     audit: draws.pick([0.01, 0.5, 1]),
     originMs: draws.pick([20, 60, 200]),
+    editions: drawEditions(draws),
   };
 }
 
-export function charterFor({ epochMs, shield, verify, prefetch, normalise }: Settings): Charter {
+export function charterFor(
+  { epochMs, shield, verify, prefetch, normalise, editions }: Settings,
+  edition = 0,
+): Charter {
   const charter = charterOf(epochMs, 1);
-  const rules = [
-    { hosts: [PLAIN_HOST], normalise: NO_RULE },
-    { hosts: [NORMALIZED_HOST], normalise },
+  const [first, second] = charter.sites as [Site, Site];
+  const rules = editions[edition] ?? [];
+  const sites = [
+    { ...first, hosts: [PLAIN_HOST], normalise: NO_RULE },
+    { ...second, hosts: [NORMALIZED_HOST], normalise },
+    {
+      ...first,
+      id: 'ruled' as SiteId,
+      hosts: [RULED_HOST],
+      secret: first.secret.toReversed(),
+      normalise: NO_RULE,
+      ...(rules.length > 0 && { rules }),
+    },
   ];
-  const sites = charter.sites.map((site, at) => ({ ...site, shield, verify, prefetch, ...rules[at] }));
-  return { ...charter, sites };
+  return {
+    ...charter,
+    version: edition + 1,
+    sites: sites.map((site) => ({ ...site, shield, verify, prefetch })),
+  };
 }

@@ -15,7 +15,7 @@ export const isPlain = (request: Request): boolean =>
 export const hasCredential = ({ target }: Request): boolean =>
   /[?&](token|signature|x-amz-signature)=/i.test(target);
 
-function directiveOf({ headers }: Response, name: string): number | undefined {
+export function directiveOf({ headers }: Response, name: string): number | undefined {
   const found = new RegExp(`(?:^|, )${name}(?:=(\\d+))?(?:,|$)`).exec(headers['cache-control'] ?? '');
   return found ? Number(found[1] ?? 0) : undefined;
 }

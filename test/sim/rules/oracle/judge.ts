@@ -1,8 +1,10 @@
 import type { Arrival, Exchange, Headers, History, Request } from '../history.ts';
+import { RULED_HOST } from '../settings.ts';
 import { Evidence, type Finding, type Rule } from './evidence.ts';
 import { once } from './once.ts';
 import { own } from './own.ts';
 import { reached } from './reached.ts';
+import { onceUnderRules, ownUnderRules, unchangedUnderRules } from './ruled.ts';
 import { unchanged } from './unchanged.ts';
 import { whole } from './whole.ts';
 
@@ -12,6 +14,13 @@ const RULES: Readonly<Record<string, Rule>> = {
   Unchanged: unchanged,
   Whole: whole,
   Reached: reached,
+};
+/** Own also demands that each client gets a response. */
+const RULES_UNDER_RULES: typeof RULES = {
+  Once: onceUnderRules,
+  Own: ownUnderRules,
+  Unchanged: unchangedUnderRules,
+  Whole: whole,
 };
 /** Maximum number of origin requests that are shown for a violation. */
 const SHOWN_MAX = 5;
@@ -29,8 +38,19 @@ export interface Violation {
 
 /** Applies all rules to a run. */
 export function judge(history: History): Violation[] {
-  const evidence = new Evidence(history);
-  return Object.entries(RULES).flatMap(([rule, check]) => {
+  const part = (isRuled: boolean) => {
+    const isIn = ({ request }: Exchange | Arrival) => (request.host === RULED_HOST) === isRuled;
+    return new Evidence({
+      ...history,
+      exchanges: history.exchanges.filter(isIn),
+      arrivals: history.arrivals.filter(isIn),
+    });
+  };
+  return [...violationsOf(RULES, part(false)), ...violationsOf(RULES_UNDER_RULES, part(true))];
+}
+
+function violationsOf(rules: typeof RULES, evidence: Evidence): Violation[] {
+  return Object.entries(rules).flatMap(([rule, check]) => {
     const alike = Map.groupBy(check(evidence), (finding) => `${kindOf(finding)} ${finding.what}`);
     return [...alike.values()].map((findings) => {
       const first = findings[0]!;

@@ -17,7 +17,7 @@ export const once: Rule = function* (evidence) {
   yield* leakedUrls(evidence);
 };
 
-function* repeatedRequests(evidence: Evidence): Iterable<Finding> {
+export function* repeatedRequests(evidence: Evidence): Iterable<Finding> {
   for (const exchange of evidence.history.exchanges) {
     const [first, ...repeats] = evidence
       .arrivalsOf(exchange)

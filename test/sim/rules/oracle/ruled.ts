@@ -1,0 +1,144 @@
+/** Once, Own and Unchanged for the site with rules. What they allow depends on the edition that a PoP has activated. */
+import { REWRITTEN_PREFIX } from '../editions.ts';
+import type { Arrival, Exchange, Request } from '../history.ts';
+import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
+import { narrowed } from './http.ts';
+import { repeatedRequests } from './once.ts';
+import { Ruling } from './ruling.ts';
+
+/** Time for which a request that Presage makes up may follow the rules under which it was planned, virtual ms. */
+const PLANNED_MS = 3_000;
+/** Headers that shape a response of the application. */
+const SHAPING = ['cookie', 'authorization', 'x-tenant'];
+
+/** Returns a complaint only if every edition that was active on a PoP between two times has one. */
+function underAnyEdition(
+  { history }: Evidence,
+  { pop, from, to }: { readonly pop: number; readonly from: number; readonly to: number },
+  complain: (edition: (typeof history.settings.editions)[number]) => string | undefined,
+): string | undefined {
+  const editionAt = (time: number) =>
+    history.activations.findLast((one) => one.pop === pop && one.at <= time)?.edition ?? 0;
+  const complaints = history.settings.editions.slice(editionAt(from - 1), editionAt(to) + 1).map(complain);
+  return complaints.includes(undefined) ? undefined : complaints[0];
+}
+
+const forEachExchange = (
+  complain: (exchange: Exchange, ruling: Ruling, evidence: Evidence) => string | undefined,
+): Rule =>
+  function* (evidence) {
+    for (const exchange of evidence.history.exchanges) {
+      const { pop, startedAt, request, address } = exchange;
+      const what = underAnyEdition(evidence, { pop, from: startedAt, to: startedAt }, (edition) =>
+        complain(exchange, new Ruling(edition, request, address), evidence),
+      );
+      if (what) yield { what, exchange };
+    }
+  };
+
+/** A client gets the response to its own request, or one that the active rules would fetch and keep for it. */
+export const ownUnderRules = forEachExchange((exchange, ruling, evidence) => {
+  const { received, request } = exchange;
+  if (!received) return 'a client got no response';
+  const header = Object.entries(ruling.responseHeaders).find(
+    ([name, value]) => received.headers.get(name) !== value,
+  );
+  if (header) return 'a client did not get the headers of the rules';
+  const source = evidence.sourceOf(exchange);
+  if (ruling.status !== undefined)
+    return received.status === ruling.status && !source
+      ? undefined
+      : 'a client did not get the fixed response';
+  if (!source?.response) return `a client got ${received.status} from Presage, although the origin works`;
+  const sent = received.status === 206 ? narrowed(source.response, request) : source.response;
+  if (
+    received.status !== sent.status ||
+    (request.method !== 'HEAD' && received.whole && !received.body.equals(sent.body))
+  )
+    return 'a client got another response than the origin has sent';
+  if (evidence.causeOf(source) === exchange) return undefined;
+  return ruling.isBypassed
+    ? 'a request that must bypass the cache got the response to another one'
+    : whyNotShared(exchange, source, ruling);
+});
+
+function whyNotShared(
+  { received, startedAt }: Exchange,
+  source: Arrival,
+  ruling: Ruling,
+): string | undefined {
+  const [fetched, wanted] = [source.request, ruling.forwarded];
+  const differs = (name: string) => fetched.headers[name] !== wanted.headers[name];
+  // A client may get the page for guests, unless the key has its cookies.
+  if (differs('cookie') && (fetched.headers.cookie !== undefined || ruling.key.cookies))
+    return 'a client got a response that was fetched with other cookies';
+  if ('authorization' in fetched.headers) return 'a client got a response that was fetched with credentials';
+  if (received?.headers.has('set-cookie')) return 'a client got a cookie that was not meant for it';
+  // An unknown header of the client, unlike one of the rules, need not change a success.
+  const isForged = wanted.headers['x-tenant'] === 'forged' && fetched.headers['x-tenant'] === undefined;
+  if (fetched.method === 'POST' || fetched.target !== wanted.target || (differs('x-tenant') && !isForged))
+    return 'a client got a response to another request than the rules would send';
+  if (ruling.key.headers?.some(differs)) return 'a client got the variant for other headers';
+  const lifetimeMs = ruling.lifetimeMs(source.response!);
+  if (lifetimeMs === undefined) return 'a client got an unstorable response to another request';
+  return startedAt > source.answeredAt + lifetimeMs + TRAVEL_MS
+    ? 'a client got a response that had expired'
+    : undefined;
+}
+
+const changedPart = (arrived: Request, wanted: Request): string | undefined =>
+  arrived.target === wanted.target
+    ? SHAPING.find((name) => arrived.headers[name] !== wanted.headers[name])
+    : 'target';
+
+/** The origin gets a client's request with the changes of the rules, and without others. */
+export const unchangedUnderRules = forEachExchange((exchange, ruling, evidence) => {
+  const [first] = evidence.arrivalsOf(exchange);
+  if (!first) return undefined;
+  if (ruling.status !== undefined) return 'a request with a fixed response reached the origin';
+  const address = first.request.headers['x-forwarded-for'];
+  if (address !== (ruling.isBypassed ? exchange.address : undefined))
+    return 'the origin got the wrong address';
+  // The slices of a common file are requested without the headers that Presage does not know.
+  const isSlice = 'if-range' in first.request.headers;
+  const changed = isSlice ? undefined : changedPart(first.request, ruling.forwarded);
+  return changed && `the origin did not get the ${changed} that the rules demand`;
+});
+
+/** Whether a request met a POST, or the purge for a new `key.query`. Both make a PoP repeat a storable request. */
+function metPurge({ startedAt, endedAt, resource, request }: Exchange, evidence: Evidence): boolean {
+  if (request.method === 'POST') return false;
+  const { history } = evidence;
+  const overlaps = (from: number, to: number) => from <= endedAt && startedAt <= to;
+  const posts = evidence.exchangesFor(resource).filter((other) => other.request.method === 'POST');
+  if (posts.some((post) => overlaps(post.startedAt, post.endedAt))) return true;
+  const queryRules = (edition: number) =>
+    JSON.stringify(
+      history.settings.editions[edition]!.flatMap(({ path, key }) => {
+        const { query } = (key ?? {}) as { query?: string[] };
+        return query ? [[path, query]] : [];
+      }),
+    );
+  return history.activations.some(
+    ({ edition, at }) => queryRules(edition) !== queryRules(edition - 1) && overlaps(at, at + TRAVEL_MS),
+  );
+}
+
+/** Presage makes up only requests that follow the rules, for URLs whose responses clients could use. */
+export const onceUnderRules: Rule = function* (evidence) {
+  for (const finding of repeatedRequests(evidence)) if (!metPurge(finding.exchange!, evidence)) yield finding;
+  for (const arrival of evidence.history.arrivals) {
+    if (evidence.causeOf(arrival)) continue;
+    const { request, pop, sentAt } = arrival;
+    const { cookie, authorization, 'x-tenant': tenant, ...headers } = request.headers;
+    const asked = { ...request, target: request.target.replace(REWRITTEN_PREFIX, ''), headers };
+    const what = underAnyEdition(evidence, { pop, from: sentAt - PLANNED_MS, to: sentAt }, (edition) => {
+      const ruling = new Ruling(edition, asked);
+      if (ruling.status !== undefined || ruling.isBypassed)
+        return 'Presage requested a URL that never uses the cache';
+      const changed = changedPart(request, ruling.forwarded);
+      return changed && `a made-up request does not have the ${changed} that the rules demand`;
+    });
+    if (what) yield { what, arrival };
+  }
+};

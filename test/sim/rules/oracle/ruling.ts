@@ -1,0 +1,125 @@
+/** The part of docs/rules.md that the drawn rules need. It shares no code with the product. */
+import type { Edition } from '../editions.ts';
+import { pathOf, type Request, type Response } from '../history.ts';
+import { directiveOf, isSafe } from './http.ts';
+
+type Rule = Edition[number];
+type Table = Readonly<Record<string, unknown>>;
+
+const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000 };
+
+const regexOf = (pattern: string): RegExp =>
+  new RegExp(`^${pattern.replaceAll('.', '\\.').replaceAll('*', '(.*?)')}$`);
+
+function fits(patterns: readonly string[], text: string): boolean {
+  const [exceptions, wanted] = [true, false].map((isException) =>
+    patterns.filter((one) => one.startsWith('!') === isException).map((one) => regexOf(one.replace('!', ''))),
+  ) as [RegExp[], RegExp[]];
+  const isWanted = wanted.length > 0 ? wanted.some((one) => one.test(text)) : exceptions.length > 0;
+  return isWanted && !exceptions.some((one) => one.test(text));
+}
+
+const nameOf = (pair: string): string => pair.split('=')[0]!;
+const cookiesOf = ({ headers }: Request): string[] => headers.cookie?.split('; ') ?? [];
+const parametersOf = ({ target }: Request): string[] => target.split('?')[1]?.split('&') ?? [];
+
+/** What an edition of the rules demands for one request. */
+export class Ruling {
+  readonly #request: Request;
+  readonly #rules: readonly Rule[];
+
+  /** Without an `address`, the request is one that Presage has made up. */
+  constructor(edition: Edition, request: Request, address?: string) {
+    const some = (patterns: readonly string[] | undefined, texts: readonly string[]) =>
+      !patterns || texts.some((text) => fits(patterns, text));
+    const headers = Object.entries(request.headers).map(([name, value]) => `${name}=${value}`);
+    this.#request = request;
+    this.#rules = edition.filter(
+      (rule) =>
+        some(rule.path, [pathOf(request.target)]) &&
+        some(rule.method, [request.method]) &&
+        some(rule.query, parametersOf(request).map(nameOf)) &&
+        some(rule.cookie, cookiesOf(request).map(nameOf)) &&
+        some(rule.header, headers) &&
+        some(rule.from, address ? [address.replace(/\d+\.\d+$/, '0.0/16')] : []),
+    );
+  }
+
+  #first<T>(setting: keyof Rule): T | undefined {
+    return this.#rules.find((rule) => setting in rule)?.[setting] as T | undefined;
+  }
+
+  #table<T = Table>(setting: keyof Rule, expand = (value: unknown) => value): T {
+    return Object.assign({}, ...this.#rules.map((rule) => rule[setting] && expand(rule[setting])).reverse());
+  }
+
+  #ignores(what: string): boolean {
+    return this.#first<string[]>('ignore')?.includes(what) ?? false;
+  }
+
+  get status(): number | undefined {
+    return this.#first('respond');
+  }
+
+  get key(): { readonly cookies?: string[]; readonly query?: string[]; readonly headers?: string[] } {
+    return this.#table('key');
+  }
+
+  get responseHeaders(): Table {
+    return this.#table('responseHeaders');
+  }
+
+  get #hasCredentials(): boolean {
+    return 'authorization' in this.#request.headers && !('authorization' in this.#table('requestHeaders'));
+  }
+
+  /** Whether the request must reach the origin as it came. */
+  get isBypassed(): boolean {
+    const overrules =
+      this.#first('lifetime') || ['lifetime', 'no-store', 'set-cookie'].some((what) => this.#ignores(what));
+    return (
+      !isSafe(this.#request) || this.#first('bypass') === true || (Boolean(overrules) && this.#hasCredentials)
+    );
+  }
+
+  /** The request that the origin must get. */
+  get forwarded(): Request {
+    const request = this.#request;
+    const { cookies, query } = this.isBypassed ? { cookies: undefined, query: undefined } : this.key;
+    const rewriter = this.#rules.find((rule) => 'rewrite' in rule);
+    const path = pathOf(request.target);
+    const rewritten = rewriter ? path.replace(regexOf(rewriter.path![0]!), String(rewriter.rewrite)) : path;
+    const parameters = parametersOf(request).filter(
+      (one) => !query || this.#hasCredentials || fits(query, nameOf(one)),
+    );
+    const kept = cookies
+      ? cookiesOf(request)
+          .filter((one) => fits(cookies, nameOf(one)))
+          .sort()
+      : cookiesOf(request);
+    const headers = Object.entries({
+      ...request.headers,
+      cookie: kept.join('; '),
+      ...this.#table('requestHeaders'),
+    });
+    return {
+      ...request,
+      target: parameters.length > 0 ? `${rewritten}?${parameters.join('&')}` : rewritten,
+      headers: Object.fromEntries(headers.filter(([, value]) => value)),
+    };
+  }
+
+  /** Returns how long a response may be given to other requests, ms, or undefined if it must not be stored. */
+  lifetimeMs(response: Response): number | undefined {
+    const has = (name: string) => directiveOf(response, name) !== undefined;
+    if (has('private') && !this.#ignores('no-store')) return undefined;
+    if ('set-cookie' in response.headers && !this.#ignores('set-cookie')) return undefined;
+    if (!this.#ignores('lifetime') && (has('no-cache') || has('max-age')))
+      return 1_000 * (directiveOf(response, 'max-age') ?? 0);
+    const byStatus = this.#table<Record<number, string>>('lifetime', (value) =>
+      typeof value === 'string' ? { 200: value } : value,
+    );
+    const text = byStatus[response.status] ?? '0s';
+    return Number.parseInt(text, 10) * UNITS_MS[text.at(-1)!]!;
+  }
+}
