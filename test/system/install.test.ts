@@ -12,7 +12,7 @@ import { freePort } from '../ports.ts';
 import { available } from '../programs.ts';
 
 const PYTHON = '/usr/bin/python3';
-/** Tests that build the image or run the commands of containers take a minute: `npm run test:containers`. */
+/** Tests that install from git, build the image or run the commands of containers take a minute: `npm run test:containers`. */
 const long = it.runIf(process.env.TEST_CONTAINERS);
 const SLOW = { timeout: 240_000, interval: 1000 };
 const directory = scratch(afterAll);
@@ -71,6 +71,16 @@ describe('Package', () => {
     expect(await once(daemon, 'exit')).toEqual([0, null]);
   });
 
+  long(
+    'installs a command from a git URL',
+    async () => {
+      await install(`git+file://${ROOT}`, folder('git'));
+      const { stdout } = await execute(process.execPath, [join(folder('git'), 'bin/presage'), 'config']);
+      expect(stdout).toContain('http.listen');
+    },
+    SLOW.timeout,
+  );
+
   it('names the required version in one line on Node 12', async () => {
     await expect(execute(await nodeOf('12.22.12'), [program, '--help'])).rejects.toMatchObject({
       code: 1,
@@ -98,7 +108,7 @@ describe('systemd unit', () => {
 describe('Dockerfile', () => {
   long('builds an image whose user can run Presage and write to its volume', async (context) => {
     needs(context, 'buildah', '--version');
-    context.skip(!canCreateMachines(), 'needs root and namespaces');
+    context.skip(!available('the right to create namespaces', canCreateMachines()));
     const store = ['--root', folder('images'), '--runroot', folder('run'), '--storage-driver', 'vfs'];
     const env = { ...process.env, BUILDAH_ISOLATION: 'chroot', BUILDAH_FORMAT: 'docker' };
     const buildah = async (...args: string[]) =>
@@ -140,7 +150,7 @@ describe('Dockerfile', () => {
 
 /** Creates machines that know each other's names, and runs the commands of containers on them. */
 async function containers(context: TestContext, names: readonly string[]) {
-  context.skip(!canCreateMachines(), 'needs root and namespaces');
+  context.skip(!available('the right to create namespaces', canCreateMachines()));
   const addresses = names.map((name, index) => [name, `192.0.2.${index + 1}`]);
   const machines = await Machines.create(Object.fromEntries(addresses));
   onTestFinished(() => machines.close());
