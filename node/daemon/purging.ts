@@ -4,6 +4,8 @@ import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/invalidatio
 import type { World } from '../../protocol/ports/world.ts';
 import type { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config } from '../config/config.ts';
+import { PurgeApi } from '../remote/api.ts';
+import { listenForPurges } from '../remote/listener.ts';
 import { PurgeNetworks } from '../remote/networks.ts';
 import { type PurgeNeeds, purge } from '../rpc/methods/purge.ts';
 import { type PurgesNeeds, purges } from '../rpc/methods/purges.ts';
@@ -42,23 +44,22 @@ export async function openPurgeLog(
   return purgeLog;
 }
 
-/** Accepts remote purges, if configured. Returns the URL of the listener. SIGHUP reloads tokens and certificates. */
+/**
+ * Accepts remote purges at the listeners of the sites, and at `purge.listen`, whose URL it returns. SIGHUP reloads
+ * tokens and certificates.
+ */
 export async function openPurgeApi(
-  daemon: PurgeNeeds & PurgesNeeds & World & { readonly config: Config; readonly tokens: PurgeTokens },
+  daemon: PurgeNeeds &
+    PurgesNeeds &
+    World &
+    Pick<Pop, 'edge'> & { readonly config: Config; readonly tokens: PurgeTokens },
   onClose: OnClose,
 ): Promise<string | undefined> {
   const { config, tokens, sites, clock, log, metrics } = daemon;
   const { listen, tls: own } = config.purge;
-  if (!listen) return undefined;
-  const { PurgeApi } = await import('../remote/api.ts');
-  const { listenForPurges } = await import('../remote/listener.ts');
-  const readCertificates = () =>
-    own.certificate === undefined
-      ? readTls(config)
-      : readTls({ http: { tls: { ...own, directory: undefined } } }, 'purge.tls');
   // A purge continues when its client disconnects, because many plugins do not wait for the response.
   const { signal } = new AbortController();
-  const { handle } = new PurgeApi({
+  const { handle, answer } = new PurgeApi({
     tokens,
     networks: new PurgeNetworks(config.purge.networks, config.http.trusted),
     sites,
@@ -68,19 +69,27 @@ export async function openPurgeApi(
     purge: (params, caller) => purge.call(params, daemon, { signal, caller }),
     purges: (params) => purges.call(params, daemon, { signal }),
   });
-  await tokens.load();
-  const listener = await listenForPurges(listen, await readCertificates(), { handle, metrics });
+  daemon.edge.purger = answer;
+  await tokens.load().catch((error: unknown) => {
+    if (listen) throw error;
+    log.error('purge tokens could not be read', { error });
+  });
+  const readCertificates = () =>
+    own.certificate === undefined
+      ? readTls(config)
+      : readTls({ http: { tls: { ...own, directory: undefined } } }, 'purge.tls');
+  const listener = listen && (await listenForPurges(listen, await readCertificates(), { handle, metrics }));
+  const renew = () => listener && readCertificates().then((tls) => tls && listener.renew(tls));
   const reload = () =>
-    Promise.all([tokens.load(), readCertificates().then((tls) => tls && listener.renew(tls))]).catch(
-      (error: unknown) =>
-        log.error('tokens or certificates of purge.listen could not be reloaded; keeping the previous ones', {
-          error,
-        }),
+    Promise.all([tokens.load(), renew()]).catch((error: unknown) =>
+      log.error('tokens or certificates for purges could not be reloaded; keeping the previous ones', {
+        error,
+      }),
     );
   process.on('SIGHUP', reload);
   onClose('remote purges', () => {
     process.off('SIGHUP', reload);
-    return listener.close();
+    return listener?.close();
   });
-  return listener.url;
+  return listener?.url;
 }

@@ -7,7 +7,7 @@ import type { ListenerSpec } from '../config/listeners.ts';
 import type { Endpoint } from '../config/units.ts';
 import type { EdgeTls } from '../tls/certificates.ts';
 import type { ChallengeResponse } from './admission/acme-challenge.ts';
-import { Admission } from './admission/admission.ts';
+import { Admission, type Purger } from './admission/admission.ts';
 import { Clients } from './admission/client.ts';
 import type { Admitted } from './admission/exchange.ts';
 import type { Requester } from './admission/quotas.ts';
@@ -63,6 +63,8 @@ export class Edge {
   /** Tells probes why this PoP should get no new clients. */
   whyNotReady: () => string | undefined = () => undefined;
   challengeResponse: ChallengeResponse = () => undefined;
+  /** Answers purges that arrive at the listeners of the sites. */
+  purger: Purger | undefined;
   /** Can be replaced by threads before the first address is opened. */
   listeners: ListenerGroup;
   readonly core: EdgeCore;
@@ -96,6 +98,7 @@ export class Edge {
         resolver,
         whyNotReady: () => this.whyNotReady(),
         challengeResponse: (host, token) => this.challengeResponse(host, token),
+        purger: () => this.purger,
         answerFront: (head, socket) => deps.lender?.answerTest(head, socket),
       },
     );

@@ -60,6 +60,8 @@ export function handle(parts: Parts, channel: Channel, onHit?: (admitted: Admitt
     reports.refused(refusal, message, await delivery.refuse(refusal.error, channel, loan), startedAt);
   if (received instanceof PreparedResponse) sendPrepared(received, response);
   else if (received.kind === 'answered') void delivery.send(ownReply(received.response), channel);
+  else if (received.kind === 'purge')
+    void received.answer(message).then((own) => delivery.send(ownReply(own), channel));
   else if (received.kind === 'refused') void refuse(received);
   else {
     // 3. Wait for the client's turn.

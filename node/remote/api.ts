@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
-import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import { coded, ERRORS, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { SiteId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import { highest } from '../../protocol/ports/limits.ts';
@@ -10,11 +10,12 @@ import { declareLimit, type Metrics } from '../../protocol/ports/metrics.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
 import { isPurgeToken, type PurgeTokens } from '../cluster/purge-tokens.ts';
-import type { HttpRequest, HttpResponse } from '../http/messages/messages.ts';
+import { PURGE_METHODS } from '../http/http1/purge-methods.ts';
+import type { HttpRequest, OwnResponse } from '../http/messages/messages.ts';
+import type { Fields } from '../http/semantics/fields.ts';
 import { readBody } from '../rpc/body.ts';
 import type { Call, Result } from '../rpc/methods/methods.ts';
 import { readFastlyPurge } from './fastly.ts';
-import { PURGE_METHODS } from './methods.ts';
 import type { PurgeNetworks } from './networks.ts';
 import { headersOf, type RemoteRequest, secretOf } from './request.ts';
 import { readVarnishPurge } from './varnish.ts';
@@ -45,9 +46,9 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   PURGE_LIMITED: 429,
   INTERNAL: 500,
 };
-const EXTRA_HEADERS: Readonly<Record<number, readonly string[]>> = {
-  401: ['www-authenticate', 'Bearer realm="presage", Basic realm="presage"'],
-  429: ['retry-after', '6'],
+const EXTRA_HEADERS: Readonly<Record<number, Fields>> = {
+  401: [['www-authenticate', 'Bearer realm="presage", Basic realm="presage"']],
+  429: [['retry-after', '6']],
 };
 
 export interface PurgeApiDeps {
@@ -94,18 +95,32 @@ export class PurgeApi {
   /** Handles a request to `purge.listen`. */
   readonly handle = (message: IncomingMessage, response: ServerResponse): void => {
     const request = requestOf(message, message.socket.localPort);
-    this.#respond(request, response, () =>
-      PURGE_METHODS.has(request.method) ? this.#varnish(request) : this.#fastly(request, message),
-    );
+    const isVarnish = PURGE_METHODS.has(request.method);
+    this.#responseTo(request, isVarnish ? this.#varnish(request) : this.#fastly(request, message))
+      .then(({ status, fields, text = '' }) => {
+        // The body of a refused request may be unread.
+        if (status >= 400) response.shouldKeepAlive = false;
+        response
+          .writeHead(status, [...fields.flat(), 'content-length', String(Buffer.byteLength(text))])
+          .end(text);
+      })
+      .catch(() => response.destroy());
   };
 
-  #respond(request: RemoteRequest, response: HttpResponse, reply: () => Promise<Reply>): void {
-    // Node's parser can read methods such as BAN only at the start of a connection.
-    if (PURGE_METHODS.has(request.method)) response.shouldKeepAlive = false;
-    reply()
-      .catch((error: unknown) => this.#refusal(coded(error), request))
-      .then((reply) => send(response, reply))
-      .catch(() => response.destroy());
+  /** Answers a purge at a listener of the sites. */
+  readonly answer = (message: HttpRequest): Promise<OwnResponse> => {
+    const request = requestOf(message);
+    return this.#responseTo(request, this.#varnish(request));
+  };
+
+  async #responseTo(request: RemoteRequest, reply: Promise<Reply>): Promise<OwnResponse> {
+    const { status, body } = await reply.catch((error: unknown) => this.#refusal(coded(error), request));
+    const fields: Fields = [
+      ['content-type', 'application/json'],
+      ['cache-control', 'no-store'],
+      ...(EXTRA_HEADERS[status] ?? []),
+    ];
+    return { status, fields, text: `${JSON.stringify(body)}\n` };
   }
 
   async #varnish(request: RemoteRequest): Promise<Reply> {
@@ -203,7 +218,7 @@ export class PurgeApi {
 
   #refusal(error: PresageError, { method, target, headers, address, port }: RemoteRequest): Reply {
     const { clock, log, metrics } = this.#deps;
-    const { code, remedy } = error;
+    const { code } = error;
     metrics.count('errors_total', { code });
     // Most plugins ignore the response, so only the log tells the operator that content was not purged.
     if (this.#logBudgets[code === 'PURGE_TOKEN' ? 'strangers' : 'senders'].take(clock.monotonic())) {
@@ -212,6 +227,8 @@ export class PurgeApi {
     }
     const isVisitor = code === 'PURGE_TOKEN' && port === undefined && !isPurgeToken(secretOf(headers));
     const message = code === 'INTERNAL' ? 'internal error' : error.message;
+    // The remedy of this case may list the hosts of other sites.
+    const [, remedy] = ERRORS[code];
     return {
       status: isVisitor ? 405 : (STATUS[code] ?? 503),
       // Fastly's plugins show `msg`.
@@ -236,14 +253,4 @@ function replyTo({ headers }: RemoteRequest, results: readonly Result<'purge'>[]
     status: missing.length === 0 || headers.has('fastly-key') ? 200 : 202,
     body: isBulk ? ids : { status: 'ok', id: String(results.at(-1)?.seq), purged: Object.keys(ids), missing },
   };
-}
-
-function send(response: HttpResponse, { status, body }: Reply): void {
-  const text = `${JSON.stringify(body)}\n`;
-  // The body of a refused request may be unread.
-  if (status >= 400) response.shouldKeepAlive = false;
-  const head = ['content-type', 'application/json', 'content-length', String(Buffer.byteLength(text))];
-  response
-    .writeHead(status, [...head, 'cache-control', 'no-store', ...(EXTRA_HEADERS[status] ?? [])])
-    .end(text);
 }

@@ -4,8 +4,8 @@ import { type AddressInfo, createServer as createTcpServer, type Socket } from '
 import { createServer as createTlsServer } from 'node:tls';
 import { declareLimit, type Metrics } from '../../protocol/ports/metrics.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
+import { feed, restoreMethod } from '../http/http1/purge-methods.ts';
 import { Certificates, contextOptions, type EdgeTls } from '../tls/certificates.ts';
-import { feed, restoreMethod } from './methods.ts';
 
 const CONNECTIONS_MAX = 512;
 /** Timeout for the handshake, for a request, and between requests, real ms. */
@@ -36,7 +36,7 @@ export async function listenForPurges(
 ): Promise<PurgeListener> {
   let certificates = tls && new Certificates(tls);
   const http = createServer(LIMITS, (message, response) => {
-    restoreMethod(message);
+    restoreMethod(message, response);
     handle(message, response);
   }).setTimeout(TIMEOUT_MS);
   const serve = (socket: Socket) => {

@@ -4,6 +4,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import { type Action, actionOf, queryOf } from '../../../protocol/sites/actions.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
 import { NO_RULING } from '../../../protocol/sites/ruling.ts';
+import { PURGE_METHODS } from '../http1/purge-methods.ts';
 import type { FastRequest } from '../messages/known-requests.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
 import { harmlessHeaders } from '../semantics/request-fields.ts';
@@ -18,7 +19,7 @@ import { EdgeRequest, type Resolved, type ResolvedRequest } from './request.ts';
 import type { Resolver } from './resolver.ts';
 
 /** Methods that clients must not use, because they echo requests, open tunnels or purge. */
-const REFUSED_METHODS = new Set(['TRACE', 'TRACK', 'CONNECT', 'PURGE']);
+const REFUSED_METHODS = new Set(['TRACE', 'TRACK', 'CONNECT', ...PURGE_METHODS]);
 const OK: OwnResponse = { status: 200, fields: [] };
 
 /** A request from any kind of connection. Only those of the fast paths can be memoized. */
@@ -32,7 +33,14 @@ export interface Refusal {
 }
 
 /** The result of admission. A request about the PoP itself, such as a probe, is answered at once. */
-export type Verdict = Admitted | Refusal | { readonly kind: 'answered'; readonly response: OwnResponse };
+export type Verdict =
+  | Admitted
+  | Refusal
+  | { readonly kind: 'answered'; readonly response: OwnResponse }
+  | { readonly kind: 'purge'; readonly answer: Purger };
+
+/** Checks the sender of a purge and carries it out. Never rejects. */
+export type Purger = (message: HttpRequest) => Promise<OwnResponse>;
 
 /** The part of `Admitted` that holds for all equal requests on connections of the same kind. */
 interface Checked extends ResolvedRequest {
@@ -58,6 +66,8 @@ export interface AdmissionDeps {
   /** Tells probes why this PoP should get no new clients. */
   whyNotReady(): string | undefined;
   readonly challengeResponse?: ChallengeResponse;
+  /** Without a purger, purges are refused. */
+  purger?(): Purger | undefined;
   /** Answers a front's request for a test resource. */
   answerFront?(head: Arrived, socket: ClientSocket): OwnResponse | undefined;
 }
@@ -85,6 +95,8 @@ export class Admission {
     const known = this.#memoized(head, socket, sender, client);
     const response = known ? undefined : this.#answer(head, socket, sender);
     if (response) return { kind: 'answered', response };
+    const answer = !known && PURGE_METHODS.has(head.method ?? '') && this.#deps.purger?.();
+    if (answer) return { kind: 'purge', answer };
     try {
       const { request, resolved, bypass, action } = known ?? this.#check(head, socket, sender, client);
       return { kind: 'admitted', client, request, resolved, bypass, action };

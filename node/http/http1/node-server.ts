@@ -16,6 +16,7 @@ import {
 import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { declareTimeouts, HEADERS_TIMEOUT_MS, type Timeouts } from '../messages/timeouts.ts';
 import { closeWithConnection } from './pipelining.ts';
+import { feed, restoreMethod } from './purge-methods.ts';
 import { withEscapedTarget } from './request-head.ts';
 import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
 
@@ -47,8 +48,7 @@ export class NodeServer implements SlowPath {
   takeOver(socket: Socket, bytes: Buffer, isRetired: boolean): ServedConnection {
     if (isRetired) this.#retired.add(socket);
     this.#http1 ??= this.#createServer();
-    this.#http1.emit('connection', socket);
-    socket.emit('data', withEscapedTarget(bytes));
+    feed(this.#http1, socket, withEscapedTarget(bytes));
     return {
       get idle() {
         return !responseOn(socket);
@@ -79,6 +79,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
   };
   const server = createServer(options, (message, response) => {
     if (retired.has(message.socket)) response.shouldKeepAlive = false;
+    restoreMethod(message, response);
     closeWithConnection(response);
     deps.handle(message, response);
   });

@@ -13,9 +13,9 @@ describe.runIf(installed(...MEDIAWIKI_PROGRAMS))('MediaWiki with its own setting
   beforeAll(async () => {
     wiki = await startMediaWiki(stage);
     for (const title of ['A*', 'Algorithm']) await wiki.edit(title, 'First draft');
-    const flags = ['--purge-networks', '127.0.0.1', '--purge-listen', '127.0.0.1:0'];
+    const flags = ['--purge-networks', '127.0.0.1'];
     site = await Site.start(stage, { port: wiki.port, flags });
-    const cache = new URL(site.cluster.pops[0]!.ready.purge!).host;
+    const cache = new URL(site.cluster.pops[0]!.ready.http!).host;
     wiki.configure(`$wgUseCdn = true; $wgCdnServers = ['${cache}'];`);
   });
   afterAll(() => stage.close());

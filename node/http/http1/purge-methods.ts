@@ -1,4 +1,4 @@
-import type { IncomingMessage, Server } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 
 /** The methods with which plugins purge Varnish and Symfony's cache. Node's parser knows only the first. */
@@ -10,9 +10,11 @@ export const PURGE_METHODS: ReadonlySet<string> = new Set([
   'PURGETAGS',
 ]);
 
+const renamed = new WeakMap<Socket, string>();
+
 /**
- * Lets `server` read the connection, starting with `bytes`. Its first request may have any of `PURGE_METHODS`: the
- * parser sees `PURGE`, and `restoreMethod` undoes that.
+ * Lets `server` read a connection, starting with `bytes`. Its first request may have any of `PURGE_METHODS`: the parser
+ * sees `PURGE`, and `restoreMethod` undoes that.
  */
 export function feed(server: Server, socket: Socket, bytes: Buffer): void {
   const [method = ''] = bytes.toString('latin1', 0, 16).split(' ', 1);
@@ -25,11 +27,10 @@ export function feed(server: Server, socket: Socket, bytes: Buffer): void {
   );
 }
 
-export function restoreMethod(message: IncomingMessage): void {
-  const method = renamed.get(message.socket);
-  if (method === undefined) return;
+/** Also ends the connection after a purge, because the parser could not read a `BAN` that follows. */
+export function restoreMethod(message: IncomingMessage, response: ServerResponse): void {
+  if (message.method !== 'PURGE') return;
+  message.method = renamed.get(message.socket) ?? 'PURGE';
   renamed.delete(message.socket);
-  message.method = method;
+  response.shouldKeepAlive = false;
 }
-
-const renamed = new WeakMap<Socket, string>();
