@@ -3,7 +3,7 @@ import { PresageError } from '../../protocol/errors.ts';
 import { openOperator } from '../cluster/issue.ts';
 import type { Approval } from '../joining/approval.ts';
 import { peerAddress } from '../joining/invitations.ts';
-import { type CommandIo, printable, table } from '../platform/terminal.ts';
+import { type CommandIo, jsonText, printable, table } from '../platform/terminal.ts';
 import {
   type CertificateOptions,
   changesOf,
@@ -59,7 +59,7 @@ async function list(approval: Approval, { json }: ApproveOptions, io: CommandIo)
   const text =
     rows.length === 0 ? 'No requests found.' : table(['name', 'region', 'addresses', 'peer id'], rows);
   for (const failure of failures) io.stderr.write(`${printable(failure)}\n`);
-  io.stdout.write(`${json ? JSON.stringify({ requests, failures }) : text}\n`);
+  io.stdout.write(`${json ? jsonText({ requests, failures }) : text}\n`);
 }
 
 async function approve(
@@ -79,7 +79,7 @@ async function approve(
   const approved = candidates.map((one) => ({ ...one.certificate, changes: changesOf(one) }));
   const names = approved.map(({ name }) => name).join(', ');
   const text = `${asks ? '' : shown}Approved ${names}${founded ? ', and signed the list of founders' : ''}.`;
-  io.stdout.write(`${json ? JSON.stringify({ approved, founded }) : text}\n`);
+  io.stdout.write(`${json ? jsonText({ approved, founded }) : text}\n`);
 }
 
 /** Throws `CANCELLED` unless the answer is yes. */

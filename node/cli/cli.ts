@@ -1,11 +1,11 @@
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
-import { coded } from '../../protocol/errors.ts';
+import { coded, ERRORS, type PresageError } from '../../protocol/errors.ts';
 import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
 import { RETIRED_KEYS } from '../config/retired.ts';
 import { LOG_FORMATS } from '../ingest/formats/names.ts';
 import { findCommit } from '../platform/commit.ts';
-import { type CommandIo, printable } from '../platform/terminal.ts';
+import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
@@ -38,26 +38,49 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
     const { addRpcCommands } = await import('./rpc-commands.ts');
     addRpcCommands(program, io, exit);
   }
+  let running: Command | undefined;
+  program.hook('preAction', (_program, command) => {
+    running = command;
+  });
   try {
     await program.parseAsync([...args], { from: 'user' });
     return exitCode;
   } catch (error) {
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.done : EXIT.usage;
-    printError(error, io, args.includes('--json'));
+    printError(error, io, args.includes('--json'), running);
     return EXIT.failed;
   }
 }
 
 /** Prints the code, message and remedy of an error, as text or as one JSON object. */
-export function printError(thrown: unknown, io: Pick<CommandIo, 'stderr'>, json: boolean): void {
-  const { code, message, remedy } = coded(thrown);
+export function printError(
+  thrown: unknown,
+  io: Pick<CommandIo, 'stderr'>,
+  json: boolean,
+  command?: Command,
+): void {
+  const error = coded(thrown);
+  const { code, message } = error;
+  const remedy = remedyFor(error, command);
   if (json) {
-    io.stderr.write(`${JSON.stringify({ error: { code, message, remedy } })}\n`);
+    io.stderr.write(`${jsonText({ error: { code, message, remedy } })}\n`);
     return;
   }
   const lines = message.split('\n').map(printable).join('\n');
   io.stderr.write(`error: ${lines}\n${code}: ${remedy}\n`);
   if (code === 'INTERNAL' && thrown instanceof Error) io.stderr.write(`${thrown.stack ?? ''}\n`);
+}
+
+/** The usual remedy for a wrong value refers to the keys of the daemon, which most commands do not take. */
+function remedyFor({ code, remedy }: PresageError, command: Command | undefined): string {
+  if (!command || code !== 'CONFIG_INVALID' || remedy !== ERRORS[code][1]) return remedy;
+  if (
+    command.getOptionValue('config') !== undefined ||
+    ['start', 'config', 'doctor'].includes(command.name())
+  )
+    return remedy;
+  const group = command.parent?.parent ? `${command.parent.name()} ` : '';
+  return `Correct what the message names. \`presage ${group}${command.name()} --help\` describes the options.`;
 }
 
 function createProgram(io: CommandIo, args: readonly string[]): Command {
@@ -221,7 +244,7 @@ function dashboardCommand(program: Command, io: CommandIo): void {
     .action(async (options: DaemonOptions) => {
       const { dashboardLink } = await import('../rpc/dashboard-link.ts');
       const link = await dashboardLink(dataDirOf(options, io));
-      io.stdout.write(`${options.json ? JSON.stringify({ link }) : link}\n`);
+      io.stdout.write(`${options.json ? jsonText({ link }) : link}\n`);
     });
 }
 
@@ -249,13 +272,13 @@ function configCommand(program: Command, io: CommandIo): void {
       for (const warning of explained.warnings) io.stderr.write(`warning: ${printable(warning)}\n`);
       const { json } = options;
       if (!options.running) (await import('../cluster/standalone.ts')).previewCharter(explained.config);
-      const { print = JSON.stringify } = (await import('../rpc/methods/config.ts')).config;
+      const { print = jsonText } = (await import('../rpc/methods/config.ts')).config;
       if (options.running) {
         await ask(io, { dataDir: explained.config.dataDir, ...(json && { json }) }, 'config', {}, print);
         return;
       }
       const shown = { file: explained.file ?? null, values: [...explained.entries] };
-      io.stdout.write(`${json ? JSON.stringify(shown) : print(shown)}\n`);
+      io.stdout.write(`${json ? jsonText(shown) : print(shown)}\n`);
     });
 }
 

@@ -2,6 +2,7 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { loadConfig } from '../config/config.ts';
 import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
+import { jsonText } from '../platform/terminal.ts';
 import type { Call, MethodName, Result } from '../rpc/methods/methods.ts';
 
 export const DAEMON_COMMANDS = 'Commands for the running daemon:';
@@ -37,7 +38,7 @@ export async function ask<M extends MethodName>(
 ): Promise<Result<M>> {
   const { rpcClient } = await import('../rpc/client.ts');
   const result = await rpcClient(dataDirOf(options, io)).call(method, params);
-  io.stdout.write(`${options.json ? JSON.stringify(result) : print(result)}\n`);
+  io.stdout.write(`${options.json ? jsonText(result) : print(result)}\n`);
   return result;
 }
 

@@ -2,7 +2,7 @@ import { resolve } from 'node:path';
 import { PresageError } from '../../protocol/errors.ts';
 import type { LogEntry } from '../ingest/formats/entry.ts';
 import { type LogFormat, readLog, readLogFile } from '../ingest/log-reader.ts';
-import { type CommandIo, printable } from '../platform/terminal.ts';
+import { type CommandIo, counted, jsonText, printable } from '../platform/terminal.ts';
 import { rpcClient } from '../rpc/client.ts';
 import { type DaemonOptions, dataDirOf } from './daemon-options.ts';
 
@@ -69,10 +69,10 @@ export async function ingest(
   }
   progress.end();
   const refusals = [...reasons].map(([code, count]) => ({ code, count }));
-  if (options.json) io.stdout.write(`${JSON.stringify({ ...total, reasons: refusals })}\n`);
+  if (options.json) io.stdout.write(`${jsonText({ ...total, reasons: refusals })}\n`);
   else {
     io.stdout.write(
-      `${total.accepted} accepted, ${total.refused} refused, ${total.malformed} malformed lines\n`,
+      `${total.accepted} accepted, ${total.refused} refused, ${counted(total.malformed, 'malformed line')}\n`,
     );
     for (const { code, count } of refusals) io.stdout.write(`${count} × ${printable(code)}\n`);
   }

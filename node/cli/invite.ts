@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { openOperator } from '../cluster/issue.ts';
 import { invite, peerAddress } from '../joining/invitations.ts';
-import { type CommandIo, instant } from '../platform/terminal.ts';
+import { type CommandIo, instant, jsonText } from '../platform/terminal.ts';
 import { several } from './certificate-options.ts';
 import { duration } from './daemon-options.ts';
 
@@ -21,7 +21,7 @@ export function inviteCommand(command: Command, io: CommandIo): void {
       const expiry = Date.now() + (options.expires ?? VALID_MS);
       const { token, invitation, path } = await invite(operator, { bootstrap: options.bootstrap, expiry });
       const result = { token, cluster: operator.cluster.name, bootstrap: invitation.bootstrap, expiry, path };
-      io.stdout.write(`${options.json ? JSON.stringify(result) : token}\n`);
+      io.stdout.write(`${options.json ? jsonText(result) : token}\n`);
       if (options.json) return;
       io.stderr.write(
         `Run \`presage join TOKEN\` on one machine before ${instant(expiry)}. It will contact ${result.bootstrap.join(', ')}.\n` +

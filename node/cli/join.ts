@@ -16,7 +16,7 @@ import {
   installGrant,
   obtainKey,
 } from '../joining/pop-directory.ts';
-import { type CommandIo, printable } from '../platform/terminal.ts';
+import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import {
   changesOf,
   printCertificate,
@@ -97,7 +97,7 @@ async function run(token: Token, options: JoinOptions, io: CommandIo): Promise<v
   const next = previous ? 'Renewed. Restart the PoP.' : `Joined. Next, run: presage start --config ${config}`;
   const result = { ...certificate, changes: changesOf({ certificate, previous }), config };
   io.stdout.write(
-    `${options.json ? JSON.stringify(result) : `${printCertificate({ certificate, previous })}\n\n${next}`}\n`,
+    `${options.json ? jsonText(result) : `${printCertificate({ certificate, previous })}\n\n${next}`}\n`,
   );
 }
 

@@ -32,6 +32,7 @@ import { printKey } from '../dns/records/key.ts';
 import { keyOfText } from '../dns/records/name.ts';
 import { obtainZoneKey } from '../dns/zones/keys.ts';
 import type { CommandIo } from '../platform/terminal.ts';
+import { jsonText } from '../platform/terminal.ts';
 import { approveCommand } from './approve.ts';
 import {
   type CertificateOptions,
@@ -62,7 +63,7 @@ export function keysCommand(keys: Command, io: CommandIo): void {
       'Keep the directory with operator.key off all PoPs.',
   );
   const print: Print = ({ json }, result, text) =>
-    void io.stdout.write(json ? `${JSON.stringify(result)}\n` : `${text}\n`);
+    void io.stdout.write(json ? `${jsonText(result)}\n` : `${text}\n`);
   const add = (name: string, summary: string, directory = operatorDirectory(io.cwd, '.')) =>
     keys
       .command(name)

@@ -5,6 +5,7 @@ import { codeOf, PresageError } from '../../protocol/errors.ts';
 import { parseTime } from '../ingest/formats/time.ts';
 import { linesOf } from '../ingest/lines.ts';
 import { systemClock } from '../platform/clock.ts';
+import { jsonText } from '../platform/terminal.ts';
 
 /** Maximum length of a line, bytes. It allows for `VALUES_MAX` values at full precision. */
 const LINE_BYTES_MAX = 4 << 20;
@@ -134,7 +135,7 @@ function forecastLine(text: string, { horizon, level, seasons }: PredictOptions)
     },
   );
   const rows = { mean: rounded(mean, 0), lower: rounded(lower, -1), upper: rounded(upper, 1) };
-  return `${JSON.stringify({ id, model, ...rows })}\n`;
+  return `${jsonText({ id, model, ...rows })}\n`;
 }
 
 /** Returns the lengths of a day and a week in steps, if they are whole numbers from 2 to `SEASON_MAX`. */

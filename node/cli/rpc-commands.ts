@@ -1,6 +1,7 @@
 import { type Argument, type Command, Option } from 'commander';
 import { printDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
+import { jsonText } from '../platform/terminal.ts';
 import type { MethodView } from '../rpc/methods/method.ts';
 import { type Call, isMethodName, METHODS, type MethodName, type Result } from '../rpc/methods/methods.ts';
 import { type JsonSchema, jsonSchema } from '../rpc/openrpc.ts';
@@ -56,7 +57,7 @@ function addCommand<M extends MethodName>(
   method: M,
   { io, exit }: { readonly io: CommandIo; readonly exit: (code: number) => void },
 ): void {
-  const { summary, params, command: spec, print = JSON.stringify } = VIEWS[method];
+  const { summary, params, command: spec, print } = VIEWS[method];
   if (!spec) return;
   const { properties = {}, required = [] } = jsonSchema(params);
   const command = parent.command(name).summary(summary).description(`${summary}.`);
@@ -71,12 +72,19 @@ function addCommand<M extends MethodName>(
     const option = optionOf(parameter, flags, properties[parameter]);
     command.addOption(option.makeOptionMandatory(required.includes(parameter)));
   }
+  if (spec.verbose) command.option('--verbose', spec.verbose);
   withDaemon(command).action(async (...given) => {
-    const { config, dataDir, json, ...options } = given.at(-2);
+    const { config, dataDir, json, verbose, ...options } = given.at(-2);
     const call = { ...options, ...Object.fromEntries(parameters.map((key, at) => [key, given[at]])) };
     const progress = json ? undefined : spec.progress?.(call);
     if (progress) io.stderr.write(`${progress}\n`);
-    const result = await ask(io, { config, dataDir, json }, method, call, print);
+    const result = await ask(
+      io,
+      { config, dataDir, json },
+      method,
+      call,
+      (found) => print?.(found, verbose) ?? jsonText(found),
+    );
     exit(spec.exit?.(result, call) ?? 0);
   });
 }

@@ -13,7 +13,7 @@ import { presetNames, presetText } from '../cluster/presets.ts';
 import { previewCharter, standaloneGenesis } from '../cluster/standalone.ts';
 import { inlineToml } from '../cluster/toml-issues.ts';
 import { loadConfig } from '../config/config.ts';
-import { type CommandIo, printable } from '../platform/terminal.ts';
+import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { splitUrl } from '../rpc/results/names.ts';
 import {
   type DescribedRequest,
@@ -60,7 +60,7 @@ export function rulesCommand(command: Command, io: CommandIo): void {
       if (preset !== undefined && url === undefined && !json) return void io.stdout.write(presetText(preset));
       const sites = preset === undefined ? await sitesIn(resolve(io.cwd, first!)) : presetSites(preset);
       const [result, lines] = url === undefined ? listing(sites) : explanation(sites, url, options);
-      io.stdout.write(`${json ? JSON.stringify(result) : lines.map(printable).join('\n')}\n`);
+      io.stdout.write(`${json ? jsonText(result) : lines.map(printable).join('\n')}\n`);
     });
 }
 

@@ -19,6 +19,7 @@ import { standaloneCharter } from '../cluster/standalone.ts';
 import { loadConfig } from '../config/config.ts';
 import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
+import { jsonText } from '../platform/terminal.ts';
 
 export interface SignOptions {
   readonly dir: string;
@@ -56,7 +57,7 @@ export interface Signed {
 export async function sign(url: string, options: SignOptions, io: CommandIo, now: number): Promise<void> {
   const signed = await signedBy(await sitesOf(options, io), url, options, io.cwd, now);
   const plain = options.showKey ? signed.secret : (signed.token ?? signed.url);
-  io.stdout.write(`${options.json ? JSON.stringify(signed) : plain}\n`);
+  io.stdout.write(`${options.json ? jsonText(signed) : plain}\n`);
 }
 
 async function sitesOf({ dir, charter, config: file }: SignOptions, { env, cwd }: CommandIo): Promise<Sites> {

@@ -7,7 +7,7 @@ import type { LogEntry } from '../ingest/formats/entry.ts';
 import { type LogFormat, readLogFile } from '../ingest/log-reader.ts';
 import { addressBytes } from '../platform/address.ts';
 import { openGeoip } from '../platform/geoip.ts';
-import { bytes, type CommandIo, printable, span } from '../platform/terminal.ts';
+import { bytes, type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
 import { comparePolicies } from '../simulation/comparison.ts';
 import { describeLayout, type Layout, readLayout } from '../simulation/layout.ts';
 import { isPartName } from '../simulation/parts.ts';
@@ -80,11 +80,11 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
     const { requests, pops, sizes } = trace;
     const result = { requests, bytes: trace.bytes, policies, pops, resources: sizes.length };
     io.stdout.write(
-      `${JSON.stringify({ ...result, malformedLines: malformed, ...retiredFields(trace, policies) })}\n`,
+      `${jsonText({ ...result, malformedLines: malformed, ...retiredFields(trace, policies) })}\n`,
     );
     return 0;
   }
-  const skipped = malformed > 0 ? [`${malformed} malformed lines were skipped.`] : [];
+  const skipped = malformed > 0 ? [`Skipped ${counted(malformed, 'malformed line')}.`] : [];
   const lines = [...verdict(policies), '', subject, ...skipped, '', textReport(policies), ''];
   io.stdout.write(lines.join('\n'));
   return 0;

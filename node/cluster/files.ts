@@ -22,6 +22,7 @@ import { popIdOf } from '../../protocol/membership/pop-key.ts';
 import { REVOCATION_BYTES, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import { decode, encode } from '../../protocol/wire/codec.ts';
 import { bytes } from '../../protocol/wire/schemas.ts';
+import { unreadable } from '../platform/unreadable.ts';
 
 /**
  * Files that `presage keys` writes and the daemon reads. Private keys are PKCS #8 PEM; signed documents are base64
@@ -80,7 +81,7 @@ export async function readText(path: string, what: string): Promise<string> {
   } catch (error) {
     throw new PresageError(
       'CONFIG_INVALID',
-      `${what}: cannot read ${path}: ${(error as Error).message}`,
+      `${what}: cannot read ${unreadable(path, error).message}`,
       {},
       error,
     );

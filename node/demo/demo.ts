@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { basename } from 'node:path';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import { readLogFile } from '../ingest/log-reader.ts';
-import { type CommandIo, processIo } from '../platform/terminal.ts';
+import { type CommandIo, jsonText, processIo } from '../platform/terminal.ts';
 import type { Load } from './load/load.ts';
 import { nullLoad } from './load/null.ts';
 import { PLACES } from './load/places.ts';
@@ -75,7 +75,7 @@ export async function demo(
     const facts = report(await run.findings());
     const verdicts = promises(facts);
     const held = verdicts.every((one) => one.held);
-    if (options.json) io.stdout.write(`${JSON.stringify({ ...facts, promises: verdicts, held })}\n`);
+    if (options.json) io.stdout.write(`${jsonText({ ...facts, promises: verdicts, held })}\n`);
     else {
       if (options.verbose) io.stdout.write(`\n${details(facts, verdicts)}\n`);
       io.stdout.write(`\n${summary(facts, verdicts)}\n`);

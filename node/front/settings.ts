@@ -1,4 +1,5 @@
 import { createHmac } from 'node:crypto';
+import { PresageError } from '../../protocol/errors.ts';
 import type { FrontKind } from '../../protocol/invalidation/fronts.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
@@ -32,4 +33,16 @@ export function frontSettings(
     log: log ?? adapter.log,
     secret: createHmac('sha256', key).update('front recall').digest('hex').slice(0, 32),
   };
+}
+
+/** Throws `CONFIG_INVALID` if a path could end its string, or name a variable, in the configuration of a front. */
+export function checkPaths(paths: Pick<FrontSettings, 'log' | 'cache'>): void {
+  for (const key of ['log', 'cache'] as const) {
+    const path = paths[key] ?? '';
+    if (!/["'\\$\p{Cc}]/u.test(path)) continue;
+    throw new PresageError('CONFIG_INVALID', `front.${key} = ${path}: the front would misread this path`, {
+      remedy:
+        'Choose a path without quotes, backslashes, dollar signs and line breaks, and restart the daemon.',
+    });
+  }
 }

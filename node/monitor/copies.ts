@@ -1,8 +1,8 @@
 import type { CopyReport } from '../../protocol/monitoring/messages.ts';
-import { span } from '../platform/terminal.ts';
+import { counted, span } from '../platform/terminal.ts';
 import type { Copy } from '../rpc/methods/spread.ts';
 import type { PopState } from './pops.ts';
-import { counted, listed } from './wording.ts';
+import { listed } from './wording.ts';
 
 /** One resource at one PoP. `report` is undefined if the PoP has not replied. */
 export interface Placement {
@@ -49,8 +49,9 @@ export function answerOf(name: string, placements: readonly Placement[]): string
   if (missing.length > 0) return `${name} is missing at ${namesOf(missing)}: ${missing[0]?.report?.detail}.`;
   const [best] = ahead.toSorted((a, b) => (leadOf(b.report) ?? 0) - (leadOf(a.report) ?? 0));
   const leadMs = leadOf(best?.report);
-  if (leadMs) return `${name} was at ${best?.pop.name} ${span(leadMs)} before its first request there.`;
-  if (best) return `${name} is ready at ${namesOf(ahead)}, before its first request there.`;
+  // After a purge, the file has had requests before. Only the copy is certain to have had none.
+  if (leadMs) return `A copy of ${name} was at ${best?.pop.name} ${span(leadMs)} before a client needed it.`;
+  if (best) return `A copy of ${name} is ready at ${namesOf(ahead)}, before a client needs it.`;
   if (pulling.length > 0) return `${name} is being copied to ${namesOf(pulling)}.`;
   if (held.length === 0) return `No PoP reports a copy of ${name}.`;
   return `${name} is stored at ${held.length} of ${counted(placements.length, 'PoP')}, because clients requested it.`;

@@ -4,7 +4,7 @@ import { FULL_MESH } from '../../protocol/membership/topology.ts';
 import type { Drain } from '../../protocol/routing/drains.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
 import type { PopRow } from '../rpc/methods/overview.ts';
-import { popName } from '../rpc/results/names.ts';
+import { byName, popName } from '../rpc/results/names.ts';
 import type { Member, SavedMember } from './members.ts';
 import type { Parts } from './parts.ts';
 
@@ -25,7 +25,7 @@ type Needs = Pick<
   'clock' | 'drains' | 'identity' | 'nameOf' | 'network' | 'operator' | 'peers' | 'table'
 >;
 
-/** Returns all PoPs, sorted by region and name. */
+/** Returns all PoPs, sorted by name. */
 export function popStates(parts: Needs, members: ReadonlyMap<PopId, Member>): PopState[] {
   const { clock, drains, identity, network, peers } = parts;
   const connected = new Set([peers.self, ...peers.connected()]);
@@ -50,7 +50,7 @@ export function popStates(parts: Needs, members: ReadonlyMap<PopId, Member>): Po
       fallback: fallbackOf(parts, place, isServing),
     };
   });
-  return pops.sort((a, b) => a.region.localeCompare(b.region) || a.name.localeCompare(b.name));
+  return byName(pops);
 }
 
 /** Returns the next PoP for the clients of a PoP's region, for the first site that has one. */

@@ -1,8 +1,8 @@
 import { CANNOT_FOLLOW } from '../network/incompatibility.ts';
-import { decimal, span } from '../platform/terminal.ts';
+import { counted, decimal, span } from '../platform/terminal.ts';
 import type { Overview, Problem } from '../rpc/methods/overview.ts';
 import type { PopState } from './pops.ts';
-import { counted, listed } from './wording.ts';
+import { listed } from './wording.ts';
 
 const MINUTE_MS = 60_000;
 /** Problems of `status` that follow from lost PoPs. They get no row of their own while a PoP is lost. */

@@ -1,12 +1,12 @@
 import type { ForecastExplanation } from '../../actors/demand/forecaster.ts';
 import type { Key16 } from '../../protocol/ids.ts';
-import { decimal, span } from '../platform/terminal.ts';
+import { counted, decimal, span } from '../platform/terminal.ts';
 import { COPY_REASONS } from '../rpc/methods/explain.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
 import type { Placement } from './copies.ts';
 import { type Parts, realTime } from './parts.ts';
 import type { Signs } from './resources.ts';
-import { counted, listed } from './wording.ts';
+import { listed } from './wording.ts';
 
 type Story = Spread['story'];
 
@@ -78,7 +78,7 @@ function copyEvents(placements: readonly Placement[]): Story {
   const uses = placements.flatMap(({ pop, report }) => {
     if (!report?.used) return [];
     const { at, waitMs, missMs } = report.used;
-    const text = `First request at ${pop.name}, answered in ${span(Math.ceil(waitMs))}. A miss takes about ${span(missMs)}.`;
+    const text = `First request for the copy at ${pop.name}, answered in ${span(Math.ceil(waitMs))}. A miss takes about ${span(missMs)}.`;
     return [{ at, text }];
   });
   return [...copied, ...earliest(uses, USES_MAX)];

@@ -10,9 +10,6 @@ export function listed(names: readonly string[]): string {
   );
 }
 
-export const counted = (count: number, noun: string): string =>
-  `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
-
 export const asSentence = (text: string): string => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 
 /** Returns the last segment of a resource's path, or the whole key if that is empty. */

@@ -55,6 +55,13 @@ export const printable = (text: string): string =>
     return `\\u${code}`;
   });
 
+/** Returns JSON that is safe for a terminal. `JSON.stringify` leaves some control characters as they are. */
+export const jsonText = (value: unknown): string => printable(JSON.stringify(value));
+
+/** Formats a number with its noun, such as `1 copy` or `1,200 responses`. */
+export const counted = (count: number, noun: string, plural = `${noun}s`): string =>
+  `${count.toLocaleString('en')} ${count === 1 ? noun : plural}`;
+
 /** Formats a size, such as `1.50 MiB`. */
 export function bytes(amount: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];

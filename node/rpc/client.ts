@@ -102,7 +102,10 @@ function transportError(error: Error, dataDir: string): PresageError {
 /** A response: by JSON-RPC, or of the HTTP server if it rejected the request. */
 interface Answer<M extends MethodName> {
   readonly result: Result<M>;
-  readonly error?: { readonly message: string; readonly data: { readonly code: string } };
+  readonly error?: {
+    readonly message: string;
+    readonly data: { readonly code: string; readonly remedy?: string };
+  };
   readonly code?: string;
   readonly message?: string;
 }
@@ -116,5 +119,7 @@ function resultOf<M extends MethodName>(method: M, text: string): Result<M> {
   }
   const code = answer.error?.data.code ?? answer.code;
   if (code === undefined) return answer.result;
-  throw new PresageError(isErrorCode(code) ? code : 'INTERNAL', answer.error?.message ?? answer.message);
+  throw new PresageError(isErrorCode(code) ? code : 'INTERNAL', answer.error?.message ?? answer.message, {
+    remedy: answer.error?.data.remedy,
+  });
 }

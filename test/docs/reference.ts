@@ -86,8 +86,8 @@ scrape_configs:
 
 const LIMITS_INTRO = `# Limits
 
-Limits keep one client or peer from stopping a PoP, or from slowing down the others. \`presage status\` shows each
-active limit with its use. The [metrics](metrics.md) \`presage_limit_max\`, \`presage_limit_used\` and
+Limits keep one client or peer from stopping a PoP, or from slowing down the others. \`presage status --verbose\` shows
+each active limit with its use. The [metrics](metrics.md) \`presage_limit_max\`, \`presage_limit_used\` and
 \`presage_limit_rejected_total\` have its name in the label \`limit\`. [overload.md](overload.md) explains those for clients.
 
 The use is that of the busiest client, peer or thread. For sizes and times, it is the highest of the last one to two
@@ -107,7 +107,9 @@ interface Method {
   readonly summary: string;
   readonly params: unknown;
   readonly result: unknown;
-  readonly command?: { readonly usage?: string; readonly options?: object } | undefined;
+  readonly command?:
+    | { readonly usage?: string; readonly options?: object; readonly verbose?: string }
+    | undefined;
 }
 
 const code = (text: string) => `\`${text}\``;
@@ -175,6 +177,7 @@ function rpcPage(): string {
 
 function commandOf(name: string, { command }: Method): string {
   const options = Object.values(command?.options ?? {}).map((flags) => `[${flags}]`);
+  if (command?.verbose) options.push('[--verbose]');
   return ['presage', name.replace('.', ' '), ...(command?.usage ? [command.usage] : []), ...options].join(
     ' ',
   );

@@ -1,6 +1,6 @@
 import type { History, Overview } from '../api.ts';
 import { display } from './display.ts';
-import { DAY, HOUR, MINUTE, megabits, number, percent, withUnit } from './format.ts';
+import { bitRate, DAY, HOUR, MINUTE, number, percent, withUnit } from './format.ts';
 import { html, type Markup } from './markup.ts';
 import { note, section } from './parts.ts';
 import { type Marker, plot, selectedIndex, selectedTime, type TimeAxis } from './plot.ts';
@@ -43,10 +43,10 @@ const COMPARISONS: readonly Comparison[] = [
   },
   {
     title: 'The origin sends',
-    actual: ({ originBytes }) => megabits(originBytes),
-    without: ({ plainOriginBytes }) => megabits(plainOriginBytes),
+    actual: ({ originBytes }) => 8 * originBytes,
+    without: ({ plainOriginBytes }) => 8 * plainOriginBytes,
     better: Math.min,
-    format: (rate) => withUnit(number(rate), 'Mbit/s'),
+    format: bitRate,
   },
 ];
 
@@ -75,10 +75,7 @@ export function benefitSection(overview: Overview, pop?: string): Markup {
 
 function priceOf({ steps }: History, { unusedShare }: Overview): string {
   if (unusedShare === null) return 'Nothing has been copied yet.';
-  const rate = withUnit(
-    number(megabits(steps.findLast((rates) => rates !== null)?.peerBytes ?? 0)),
-    'Mbit/s',
-  );
+  const rate = bitRate(8 * (steps.findLast((rates) => rates !== null)?.peerBytes ?? 0));
   return `Its price: PoPs send each other ${rate}, and ${percent(unusedShare)} of the copied bytes are unused so far.`;
 }
 
@@ -125,11 +122,13 @@ function chart(comparison: Comparison, steps: History['steps'], axis: TimeAxis, 
   const index = selectedIndex(axis);
   const rates = steps[index];
   const shown = (value: number | null = null) => (rates && value !== null ? format(value, rates) : '–');
-  const keys = [
+  const compared = [
     ...(total ? [{ kind: 'all', value: `${rates ? number(total(rates)) : '–'}/s`, text: '' }] : []),
     { kind: 'ahead', value: shown(actual[index]), text: 'with' },
     { kind: 'past', value: shown(without[index]), text: 'without' },
   ];
+  const isIdle = rates?.requests === 0 && shown(actual[index]) === '–';
+  const keys = isIdle ? [{ kind: 'all', value: 'no requests', text: '' }] : compared;
   const reading = keys.map(({ value, text }) => `${value} ${text}`).join(', ');
   const top = topOf(layers.flatMap(({ values }) => (comparison.cutsPeaks ? withoutPeaks(values) : values)));
   return html`<figure>

@@ -6,23 +6,31 @@ export const DAY = 24 * HOUR;
 const numberFormat = (options: Intl.NumberFormatOptions) => new Intl.NumberFormat('en', options).format;
 const whole = numberFormat({ maximumFractionDigits: 0 });
 const tenths = numberFormat({ maximumFractionDigits: 1 });
+const firstDigit = numberFormat({ maximumSignificantDigits: 1 });
+const abbreviated = numberFormat({ notation: 'compact' });
 /** Two digits, which is all that an estimate deserves. */
 export const estimate = numberFormat({ maximumSignificantDigits: 2 });
 /** For axes, such as `20K`. */
-export const compact = numberFormat({ notation: 'compact' });
-export const number = (value: number): string => (value < 10 ? tenths(value) : whole(value));
+export const compact = (value: number): string => abbreviated(value).replace('B', 'G');
+/** Never rounds a small value to 0, which would contradict its chart. */
+export const number = (value: number): string =>
+  (value < 0.1 ? firstDigit : value < 10 ? tenths : whole)(value);
 
 /** Keeps a number and its unit on one line. */
 export const withUnit = (value: string, unit: string): string => `${value}\u00a0${unit}`;
 export const percent = (share: number, digits = 0): string => withUnit((100 * share).toFixed(digits), '%');
 export const counted = (count: number, noun: string): string =>
   `${whole(count)} ${noun}${count === 1 ? '' : 's'}`;
-export const megabits = (bytes: number): number => (8 * bytes) / 1e6;
 export const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 
 export function size(bytes: number): string {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
   return withUnit(number(bytes / 1024 ** power), `${['', 'Ki', 'Mi', 'Gi', 'Ti'][power]}B`);
+}
+
+export function bitRate(bits: number): string {
+  const power = Math.min(3, Math.floor(Math.log10(Math.max(1, bits)) / 3));
+  return withUnit(number(bits / 1000 ** power), `${['', 'k', 'M', 'G'][power]}bit/s`);
 }
 
 export function duration(ms: number): string {

@@ -8,7 +8,7 @@ import type { Identity } from '../../cluster/identity.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
 import { choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
-import { type Naming, popName, regionOf } from '../results/names.ts';
+import { byName, type Naming, popName, regionOf } from '../results/names.ts';
 import { accuracyFields, accuracyValues } from '../results/retired.ts';
 import { ASK_MS, method } from './method.ts';
 
@@ -146,7 +146,9 @@ export const accuracy = method({
 
   print: (found) =>
     [
-      copiesTable(found),
+      found.copies.some(({ copies }) => copies > 0)
+        ? copiesTable(found)
+        : 'nothing has been copied ahead of a request yet',
       ...proposersTable(found),
       ...networkLine(found),
       ...signalsTable(found),
@@ -184,7 +186,7 @@ const copiesTable = (found: Accuracy): string =>
 
 function proposersTable({ proposers }: Accuracy): string[] {
   if (proposers.length === 0) return [];
-  const rows = proposers.map(({ name, weight, missed, pop }) => [name, decimal(weight), missed, pop]);
+  const rows = byName(proposers).map(({ name, weight, missed, pop }) => [name, decimal(weight), missed, pop]);
   return [table(['proposer', '>weight', '>missed', 'peer id'], rows)];
 }
 

@@ -14,7 +14,7 @@ import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import type { Edge } from '../../http/edge.ts';
 import type { Network } from '../../network/network.ts';
-import { printable } from '../../platform/terminal.ts';
+import { counted, printable } from '../../platform/terminal.ts';
 import { type DeliveryNeeds, deliver, delivery, deliveryTable } from '../results/delivery.ts';
 import { drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
 import { boolean, count, integer, list, nullable, text } from '../results/fields.ts';
@@ -205,5 +205,5 @@ function progressText({ finished, responses, transfers }: Progress): string {
   }
   return finished
     ? 'the TTL has passed, and all responses and transfers have finished'
-    : `still in progress: ${responses} responses, ${transfers} transfers; repeat the command to wait longer`;
+    : `still in progress: ${counted(responses, 'response')}, ${counted(transfers ?? 0, 'transfer')}; repeat the command to wait longer`;
 }

@@ -11,7 +11,14 @@ import type { CopyRefusal } from '../../../protocol/placement/worth.ts';
 import { rulesOf } from '../../../protocol/sites/ruling.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Edge } from '../../http/edge.ts';
-import { fields, instant as formatInstant, printable } from '../../platform/terminal.ts';
+import {
+  counted,
+  decimal,
+  fields,
+  bytes as formatBytes,
+  instant as formatInstant,
+  printable,
+} from '../../platform/terminal.ts';
 import { boolean, choice, instant, list, named, nullable, resource, text } from '../results/fields.ts';
 import { keysOf, type Naming, popName, resourceOf, splitUrl, stampText } from '../results/names.ts';
 import { EXCLUSIONS, reasonOf } from '../results/reasons.ts';
@@ -57,7 +64,11 @@ export const explain = method({
     answer: text('Reason, in a sentence'),
     steps: list(step, 'Stages in the order of an epoch'),
   }),
-  command: { usage: '<RESOURCE>', options: REQUEST_OPTIONS },
+  command: {
+    usage: '<RESOURCE>',
+    options: REQUEST_OPTIONS,
+    verbose: 'Also show the figures of each step, and what each PoP expects',
+  },
 
   async run({ resource: wanted, ...request }, daemon: Needs) {
     const { store, names, actors, identity } = daemon;
@@ -95,21 +106,27 @@ export const explain = method({
     };
   },
 
-  print({ key, key16, here, answer, steps }) {
+  print({ key, key16, here, answer, steps }, isVerbose = false) {
     const head = fields([
       ['reason', answer],
       ['resource', key],
-      ['key16', key16],
       ['here', here],
+      ...(isVerbose ? [['key16', key16] as const] : []),
     ]);
-    return [head, ...steps.map(formatStep)].join('\n\n');
+    // The decision sums up what each PoP expects.
+    const shown = steps.filter(({ facts }) => isVerbose || !('weight' in facts));
+    return `${head}\n\n${shown.map((one) => formatStep(one, isVerbose)).join('\n')}`;
   },
 });
 
-function formatStep({ step: stage, verdict, code, at, facts }: Step): string {
-  const when = at === null ? '' : `, ${formatInstant(at)}`;
-  const figures = Object.entries(facts).map(([name, value]) => `    ${name}: ${value ?? '-'}`);
-  const head = `${stage}${when}: ${verdict}${code === null ? '' : ` [${code}]`}`;
+function formatStep({ step: stage, verdict, code, at, facts }: Step, isVerbose: boolean): string {
+  const when = at === null || !isVerbose ? '' : `, ${formatInstant(at)}`;
+  // The facts of the rules are the settings that apply.
+  const figures = Object.entries(isVerbose || stage === 'rules' ? facts : {}).map(
+    ([name, value]) => `    ${name}: ${typeof value === 'number' ? decimal(value) : (value ?? '-')}`,
+  );
+  const title = stage === 'proposals' ? 'forecast' : stage;
+  const head = `${title}${when}: ${verdict}${code === null ? '' : ` [${code}]`}`;
   return [head, ...figures].map(printable).join('\n');
 }
 
@@ -142,7 +159,7 @@ function demandStep(demand: ForecastExplanation['demand'], nameOf: (pop: PopId) 
   const where = pops.map(nameOf).join(', ');
   return {
     step: 'demand',
-    verdict: `${requests} requests from about ${clients} client networks at ${where}`,
+    verdict: `${counted(requests, 'request')} from about ${counted(clients, 'client network')} at ${where}`,
     code: null,
     at: Math.floor(Math.max(0, ...regions.map(({ last }) => last))),
     facts: {
@@ -189,8 +206,8 @@ const proposalSteps = ({ proposals }: DecidedResource, nameOf: (pop: PopId) => s
       .join(', ');
     const verdict =
       proposed === undefined
-        ? `${nameOf(pop)} did not propose it again at this height`
-        : `${nameOf(pop)} proposed ${proposed}`;
+        ? `${nameOf(pop)} has sent no new forecast for it`
+        : `${nameOf(pop)} expects ${proposed}`;
     return { step: 'proposals', verdict, code: null, at: null, facts };
   });
 
@@ -203,12 +220,12 @@ function agreedSteps(
   const use =
     basis === 'agreed' ? 'the plan follows from it' : 'the active plan follows from forecasts of this PoP';
   if (!agreed) {
-    const verdict = `the decision at height ${height} does not include it; ${use}`;
+    const verdict = `the latest forecast of the cluster does not include it; ${use}`;
     return [{ step: 'decision', verdict, code: null, at, facts: { height, hash } }];
   }
   return agreed.regions.map(({ region, expected }) => {
     const requests = expected / MILLI;
-    const verdict = `decided at height ${height}: ${requests.toFixed(2)} requests expected from ${region}; ${use}`;
+    const verdict = `the PoPs agree to expect ${requests.toFixed(1)} requests from ${region}; ${use}`;
     return {
       step: 'decision',
       verdict,
@@ -263,7 +280,7 @@ function worthSteps(explanation: WorthExplanation | undefined): Step[] {
     lastEvicted === undefined
       ? 'nothing has been evicted yet'
       : `the last evicted response was worth ${perMiBHour(lastEvicted)}`;
-  const verdict = `${product} ÷ ${bytes} bytes = ${perMiBHour(worth)} ms per MiB and hour; ${evicted}`;
+  const verdict = `${product} ÷ ${formatBytes(bytes)} = ${perMiBHour(worth)} ms per MiB and hour; ${evicted}`;
   const facts = { requestsPerHour, savedMs, bytes };
   const steps: Step[] = [{ step: 'plan', verdict, code: null, at: null, facts }];
   if (!copy) return steps;

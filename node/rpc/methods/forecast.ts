@@ -3,6 +3,7 @@ import type { ForecastExplanation } from '../../../actors/demand/forecaster.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import {
+  counted,
   decimal,
   fields,
   instant as formatInstant,
@@ -82,7 +83,8 @@ export const forecast = method({
 
 function regionTable(one: RegionForecast): string {
   const error = one.error === null ? '' : `, error ${decimal(one.error)} MASE`;
-  const recent = one.recent.length === 0 ? '' : `; past requests: ${one.recent.map(decimal).join(' ')}`;
+  const total = one.recent.reduce((sum, requests) => sum + requests, 0);
+  const recent = total === 0 ? '' : `; ${counted(Math.round(total), 'recent request')}`;
   const head = `${one.region}: ${one.class}, model ${one.model}, steps of ${span(one.stepMs)}${error}${recent}`;
   const rows = one.mean.map((mean, step) => [
     formatInstant(one.start + step * one.stepMs),

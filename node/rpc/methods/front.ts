@@ -7,7 +7,7 @@ import type { Config } from '../../config/config.ts';
 import { plainEndpoint } from '../../config/listeners.ts';
 import { FrontCheck } from '../../front/check.ts';
 import { type ClusterFronts, isWildcard } from '../../front/cluster-fronts.ts';
-import { ADAPTERS, frontSettings } from '../../front/settings.ts';
+import { ADAPTERS, checkPaths, frontSettings } from '../../front/settings.ts';
 import { printable } from '../../platform/terminal.ts';
 import { boolean, choice, integer, list, nullable, text } from '../results/fields.ts';
 import { method } from './method.ts';
@@ -43,8 +43,10 @@ export const frontConfig = method({
         'CONFIG_INVALID',
         'a front needs an address in http.listen with a fixed port and without TLS, such as http://127.0.0.1:8080',
       );
+    const settings = frontSettings(kind, config.front, identity);
+    checkPaths(settings);
     const files = ADAPTERS[kind].configure({
-      ...frontSettings(kind, config.front, identity),
+      ...settings,
       daemon: isWildcard(listen.host) ? { ...listen, host: '127.0.0.1' } : listen,
       backups: await fronts.backups(kind),
       hosts: sites.all.length > 0 ? sites.all.flatMap(({ hosts }) => hosts) : ['*'],

@@ -17,6 +17,8 @@ export interface MethodCommand<Call, Result> {
   readonly usage?: string;
   /** Option of each parameter, such as `--limit <N>`. Values called `TIME` may also be ISO 8601. */
   readonly options?: { readonly [Name in keyof Call]?: string };
+  /** Help text of `--verbose`, if `print` has more to show. */
+  readonly verbose?: string;
   /** Line for standard error before a call that takes long. */
   readonly progress?: (params: Call) => string | undefined;
   /** Exit code; 0 by default. */
@@ -31,7 +33,7 @@ export interface MethodView<Call, Result> {
   /** Undefined if no command consists of this call alone. */
   readonly command?: MethodCommand<Call, Result>;
   /** Formats the result for people; JSON by default. */
-  readonly print?: (result: Result) => string;
+  readonly print?: (result: Result, isVerbose?: boolean) => string;
 }
 
 /** One method of the local RPC. `Needs` are the parts of the daemon that it uses. */

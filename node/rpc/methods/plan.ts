@@ -3,7 +3,7 @@ import type { ListedPlan } from '../../../actors/demand/forecaster.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { Key16, PopId } from '../../../protocol/ids.ts';
 import type { Identity } from '../../cluster/identity.ts';
-import { bytes, decimal, table } from '../../platform/terminal.ts';
+import { bytes, counted, decimal, table } from '../../platform/terminal.ts';
 import { boolean, choice, count, instant, limit, list, named, number, text } from '../results/fields.ts';
 import { keysOf, type Naming, popName } from '../results/names.ts';
 import { PLACEMENT_VALUES, placementFields, targetFields, targetValues } from '../results/retired.ts';
@@ -82,7 +82,8 @@ export const plan = method({
       bytes(one.bytes),
       one.targets.map(({ name, held }) => (held ? `${name} (held)` : name)).join(', '),
     ]);
-    const head = `epoch ${epoch}, ${basis}: ${resources} resources, ${bytes(size)}`;
+    const head = `epoch ${epoch}, ${basis}: ${counted(resources, 'resource')}, ${bytes(size)}`;
+    if (rows.length === 0) return `${head}\nnothing is planned: no requests are expected yet`;
     return `${head}\n${table(['resource', '>expected', '>size', 'targets'], rows)}`;
   },
 });

@@ -4,7 +4,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import { fetcherTag, type PurgeScope } from '../../../protocol/invalidation/scopes.ts';
 import type { Replica } from '../../../protocol/replica.ts';
-import { canonicalPrefix, hostName } from '../../../protocol/sites/key.ts';
+import { canonicalPrefix } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { surrogateKeysIn } from '../../http/semantics/surrogate-keys.ts';
@@ -14,7 +14,7 @@ import { deliver, delivery, deliveryTable, exitCode, WAITING_OPTIONS, waiting } 
 import { type FetchedByNeeds, popsCalled } from '../results/fetched-by.ts';
 import { boolean, choice, count, text } from '../results/fields.ts';
 import { awaitFronts, type FrontDeliveryNeeds, fronts, frontTable } from '../results/front-delivery.ts';
-import { type Naming, namedResource, siteOf, splitUrl } from '../results/names.ts';
+import { type Naming, namedResource, siteOf, siteOfHost, splitUrl } from '../results/names.ts';
 import { method } from './method.ts';
 
 const target = {
@@ -67,6 +67,7 @@ export const purge = method({
     removed: count(
       'Responses that the call deleted on this PoP; 0 unless `kind` is url, because other purges need no search',
     ),
+    markedStale: count('Responses that a soft purge marked as stale on this PoP; 0 unless `kind` is url'),
     ...delivery,
     fronts,
     complete: boolean('Whether the call waited and no PoP is missing'),
@@ -115,6 +116,7 @@ export const purge = method({
       soft,
       kind,
       removed,
+      markedStale: soft ? met.length : 0,
       ...delivered,
       complete,
     };
@@ -122,9 +124,12 @@ export const purge = method({
 
   print(result) {
     const kind = result.soft ? ' (soft)' : '';
-    const deleted = result.kind !== 'url' ? '' : `; responses deleted on this PoP: ${result.removed}`;
+    const effect = result.soft
+      ? `marked as stale on this PoP: ${result.markedStale}`
+      : `deleted on this PoP: ${result.removed}`;
+    const met = result.kind !== 'url' ? '' : `; responses ${effect}`;
     const cleared = result.fronts.length > 0 ? `${frontTable(result.fronts)}\n\n` : '';
-    return `purge ${result.seq} of ${printable(result.target)}${kind}${deleted}\n${cleared}${deliveryTable(result)}`;
+    return `purge ${result.seq} of ${printable(result.target)}${kind}${met}\n${cleared}${deliveryTable(result)}`;
   },
 });
 
@@ -191,8 +196,7 @@ async function scopeOf(
     return { sites, scopes, name: `responses fetched by ${fetchedBy}` };
   }
   const { host, target: path } = splitUrl(prefix ?? '');
-  const site = daemon.sites.ofHost(hostName(host));
-  if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host}`);
+  const site = siteOfHost(daemon.sites, host);
   const name = canonicalPrefix(host, path, keyingOf(site));
   return { sites: [site.id], scopes: [{ kind: 'prefix', prefix: name }], name };
 }

@@ -14,7 +14,7 @@ import { instant as formatInstant, printable, table } from '../../platform/termi
 import { popFields } from '../results/delivery.ts';
 import type { DrainNeeds } from '../results/drain-state.ts';
 import { boolean, choice, count, instant, integer, list, nullable, number, text } from '../results/fields.ts';
-import { type Naming, popName, siteOf } from '../results/names.ts';
+import { byName, type Naming, popName, siteOf } from '../results/names.ts';
 import { method } from './method.ts';
 
 /** Longest wait for the list of a peer, real ms. */
@@ -112,7 +112,9 @@ function rowOf(
   { receipts, ...purge }: LoggedPurge,
 ): v.InferOutput<typeof row> {
   const named = (pop: PopId) => ({ pop, name: popName(daemon, pop) });
-  const applied = [{ pop: issuer, afterMs: 0 }, ...receipts.filter(({ acknowledged }) => acknowledged)];
+  const applied = receipts
+    .filter(({ acknowledged }) => acknowledged)
+    .map(({ pop, afterMs }) => ({ ...named(pop), afterMs }));
   // A PoP that has left the cluster serves no clients, so it is not missing.
   const others = receipts
     .filter(({ pop, acknowledged }) => !acknowledged && daemon.nameOf(pop))
@@ -121,9 +123,9 @@ function rowOf(
     ...purge,
     issuer,
     issuerName: popName(daemon, issuer),
-    acknowledged: applied.map(({ pop, afterMs }) => ({ ...named(pop), afterMs })),
-    missing: others.filter(({ pop }) => !daemon.drains.of(pop)),
-    drained: others.filter(({ pop }) => daemon.drains.of(pop)),
+    acknowledged: [{ ...named(issuer), afterMs: 0 }, ...byName(applied)],
+    missing: byName(others).filter(({ pop }) => !daemon.drains.of(pop)),
+    drained: byName(others).filter(({ pop }) => daemon.drains.of(pop)),
   };
 }
 

@@ -15,6 +15,7 @@ import type { MetricsRegistry } from '../../platform/metrics.ts';
 import {
   bytes,
   type Cell,
+  counted,
   decimal,
   fields,
   instant as formatInstant,
@@ -30,7 +31,7 @@ import { auditProblems, auditRows, audits, auditsOf } from '../results/audits.ts
 import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
-import { limitRow, limitsTable } from '../results/limits.ts';
+import { limitRow, limitsTable, needsAttention } from '../results/limits.ts';
 import { ASK_MS, method } from './method.ts';
 
 const agreement = v.object({
@@ -188,7 +189,7 @@ export const status = method({
   summary: 'Show the health, load and storage of this PoP',
   params: v.strictObject({}),
   result,
-  command: {},
+  command: { verbose: 'Also show all limits, the threads and further figures' },
 
   async run(_params, daemon: Needs): Promise<Status> {
     const { actors, network, metrics, clock, demand, store, trainer } = daemon;
@@ -248,15 +249,16 @@ export const status = method({
     };
   },
 
-  print(found) {
+  print(found, isVerbose) {
     const problems = found.lacks.map((problem) => `problem: ${printable(problem)}`);
     const errors = found.errors.map(({ code, count: times }) => [code, times]);
+    const rows = [...identityRows(found), ...activityRows(found)];
+    const limits = isVerbose ? found.limits : found.limits.filter(needsAttention);
     return [
-      fields([...identityRows(found), ...activityRows(found)]),
-      ...(found.httpThreads.length === 0 ? [] : ['', httpThreadsTable(found.httpThreads)]),
-      '',
-      limitsTable(found.limits),
-      ...(problems.length === 0 ? [] : ['', ...problems]),
+      ...(problems.length === 0 ? [] : [...problems, '']),
+      fields(rows.filter(([name]) => isVerbose || !DETAILS.has(name))),
+      ...(found.httpThreads.length === 0 || !isVerbose ? [] : ['', httpThreadsTable(found.httpThreads)]),
+      ...(limits.length === 0 ? [] : ['', limitsTable(limits)]),
       ...(errors.length === 0 ? [] : ['', table(['error', '>count'], errors)]),
     ].join('\n');
   },
@@ -369,6 +371,9 @@ function agreementProblems({ agreement: state, planned }: ForecasterStatus): str
   return problems;
 }
 
+/** Rows that only `--verbose` shows. */
+const DETAILS = new Set(['p2p', 'rpc', 'epoch', 'state, plan', 'memory tier', 'history', 'forecasts']);
+
 type Row = [name: string, value: Cell];
 
 function identityRows(found: Status): Row[] {
@@ -401,7 +406,7 @@ function identityRows(found: Status): Row[] {
 function agreementRows({ agreement: state }: Status): Row[] {
   if (!state) return [];
   const short = (hash: string | null) => hash?.slice(0, 16) ?? '-';
-  const proposals = `${state.included} of ${state.members} proposals`;
+  const proposals = `${state.included} of ${counted(state.members, 'proposal')}`;
   const voting = state.voting ? '' : ', not voting';
   return [
     ['agreement', `height ${state.height}, ${proposals}, weight ${decimal(state.weight)}${voting}`],
@@ -419,17 +424,20 @@ function activityRows(found: Status): Row[] {
     ],
     ['fills', `${served.peerFills} from peers, ${served.originFills} from the origin`],
     ['sent', bytes(served.bytes)],
-    ['stored', `${storage.replicas} responses, ${storage.contents} large bodies`],
+    [
+      'stored',
+      `${counted(storage.replicas, 'response')}, ${counted(storage.contents, 'large body', 'large bodies')}`,
+    ],
     ['disk', `${bytes(storage.diskBytes)} of ${bytes(storage.diskBudget)}`],
     ['memory tier', `${bytes(storage.memoryBytes)} of ${bytes(storage.memoryBudget)}`],
     [
       'mirrored',
       `${bytes(mirror.pulledBytes)}, including ${bytes(mirror.speculativeBytes)} speculative and ` +
-        `${bytes(mirror.unusedBytes)} unused; ${mirror.inFlight} copies in progress`,
+        `${bytes(mirror.unusedBytes)} unused; ${counted(mirror.inFlight, 'copy', 'copies')} in progress`,
     ],
     [
       'history',
-      `${demand.series} resources, ${bytes(demand.historyBytes)} of ${bytes(demand.historyBudget)}`,
+      `${counted(demand.series, 'resource')}, ${bytes(demand.historyBytes)} of ${bytes(demand.historyBudget)}`,
     ],
     [
       'forecasts',

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Config } from '../../config/config.ts';
-import { bytes, decimal, fields } from '../../platform/terminal.ts';
+import { bytes, counted, decimal, fields } from '../../platform/terminal.ts';
 import type { Store } from '../../storage/storage.ts';
 import { count, integer, number } from '../results/fields.ts';
 import { method } from './method.ts';
@@ -39,7 +39,10 @@ export const storeCheck = method({
 
   print: (result) =>
     fields([
-      ['read', `${result.replicas} responses, ${bytes(result.bytes)} in ${decimal(result.tookMs / 1000)} s`],
+      [
+        'read',
+        `${counted(result.replicas, 'response')}, ${bytes(result.bytes)} in ${decimal(result.tookMs / 1000)} s`,
+      ],
       ['removed', `${result.damaged} damaged, ${result.purged} purged, ${result.forbidden} not allowed here`],
       ['disk', `${bytes(result.diskBytes)} of ${bytes(result.diskBudget)}`],
     ]),

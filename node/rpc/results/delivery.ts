@@ -11,7 +11,7 @@ import { takesPurges } from '../../network/protocols.ts';
 import { decimal, printable, table } from '../../platform/terminal.ts';
 import type { DrainNeeds } from './drain-state.ts';
 import { boolean, integer, list, number, text } from './fields.ts';
-import { popName } from './names.ts';
+import { byName, popName } from './names.ts';
 
 /** Time for writing the notice to disk, in addition to the wait for acknowledgments, real ms. */
 const WRITE_MS = 5_000;
@@ -118,17 +118,22 @@ export const exitCode = (
 ): number => (wait && !complete ? 1 : 0);
 
 export function deliveryTable({ acknowledged, missing, drained, complete }: Delivery): string {
+  const absent = missing.filter(({ code }) => code !== 'not-awaited');
   const rows = [
-    ...acknowledged.map((one) => [one.name, 'acknowledged', `${decimal(one.afterMs)} ms`, one.pop]),
-    ...missing.map((one) => [one.name, 'missing', one.code, one.pop]),
-    ...drained.map((one) => [one.name, 'drained', '', one.pop]),
+    ...byName(acknowledged).map((one) => [one.name, 'acknowledged', `${decimal(one.afterMs)} ms`, one.pop]),
+    ...byName(missing).map((one) =>
+      absent.includes(one) ? [one.name, 'missing', one.code, one.pop] : [one.name, 'sent', '', one.pop],
+    ),
+    ...byName(drained).map((one) => [one.name, 'drained', '', one.pop]),
   ];
   const end =
     missing.length === 0
       ? `all PoPs have acknowledged${drained.length > 0 ? ', except drained ones' : ''}`
-      : complete
-        ? 'all reachable PoPs have acknowledged'
-        : 'some PoPs have not acknowledged yet';
+      : absent.length === 0
+        ? 'sent to all PoPs; --wait waits until they have acknowledged'
+        : complete
+          ? 'all reachable PoPs have acknowledged'
+          : 'some PoPs have not acknowledged yet';
   const warnings = missing
     .filter(({ code }) => code === 'PEER_INCOMPATIBLE')
     .map(

@@ -15,6 +15,10 @@ type LimitRow = v.InferOutput<typeof limitRow>;
 
 const FORMATS = { count: String, bytes, ms: span, 'per second': (value: number) => `${value}/s` };
 
+/** Whether a limit was enforced, or is nearly reached. */
+export const needsAttention = ({ max, used, rejected }: LimitRow): boolean =>
+  rejected > 0 || (used > 0 && used >= 0.8 * max);
+
 export const limitsTable = (rows: readonly LimitRow[]): string =>
   table(
     ['limit', '>used', '>maximum', '>rejected'],

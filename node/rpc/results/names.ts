@@ -1,4 +1,5 @@
 import { domainToASCII } from 'node:url';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import {
   isKey16,
@@ -46,6 +47,20 @@ export function splitUrl(text: string): { host: string; target: string } {
   return { host: canonicalHost(authority, port), target: rest.startsWith('/') ? rest : `/${rest}` };
 }
 
+/** Maximum number of host names in a remedy. */
+const HOSTS_MAX = 10;
+
+/** Returns the site of a host that an operator has typed. Throws `HTTP_UNKNOWN_SITE`. */
+export function siteOfHost(sites: Sites, host: string): Site {
+  const site = sites.ofHost(hostName(host));
+  if (site) return site;
+  const hosts = sites.all.flatMap((one) => one.hosts);
+  const listed = hosts.slice(0, HOSTS_MAX).join(', ') + (hosts.length > HOSTS_MAX ? ' and others' : '');
+  const remedy =
+    hosts.length === 0 ? undefined : `Check the host name in the URL. The sites serve ${listed}.`;
+  throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host}`, { remedy });
+}
+
 /** Returns the resource of a URL, canonical key or key16. Throws `RPC_PARAMS` or `HTTP_UNKNOWN_SITE`. */
 export function resourceOf({ names, sites }: Pick<Naming, 'names' | 'sites'>, text: string): Resource {
   if (isKey16(text)) {
@@ -53,8 +68,7 @@ export function resourceOf({ names, sites }: Pick<Naming, 'names' | 'sites'>, te
     return { key16: text, key: name?.key, site: name?.site };
   }
   const { host, target } = splitUrl(text);
-  const site = sites.ofHost(hostName(host));
-  if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site serves ${host}`);
+  const site = siteOfHost(sites, host);
   const { key } = canonicalTarget(host, target, keyingOf(site));
   return { key16: key16Of(key, site.secret), key, site: site.id };
 }
@@ -78,6 +92,10 @@ export const keysOf = ({ names, store }: Pick<Naming, 'names' | 'store'>, key16:
 
 /** Returns the name of a PoP, or its peer id if this PoP does not have its certificate. */
 export const popName = ({ nameOf }: Pick<Naming, 'nameOf'>, pop: PopId): string => nameOf(pop) ?? pop;
+
+/** Sorts PoPs for people. Peer ids, by which the cluster orders them, look random. */
+export const byName = <T extends { readonly name: string }>(pops: readonly T[]): T[] =>
+  pops.toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
 
 export const stampText = ({ time, counter, pop }: Stamp): string => `${time}.${counter}@${pop}`;
 

@@ -364,6 +364,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     soft: false,
     kind: 'url',
     removed: 4,
+    markedStale: 0,
     acknowledged: [{ ...pop, afterMs: 1.5 }],
     missing: [{ pop: '12D3KooWy', name: 'nyc1', code: 'PEER_TIMEOUT' }],
     drained: [],

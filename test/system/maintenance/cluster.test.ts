@@ -133,6 +133,15 @@ describe('Remote purges', () => {
     expect((await remote('GET /purges?limit=1')).body.purges).toMatchObject([{ site: 'main' }]);
   });
 
+  it('counts the responses that a soft purge meets', async () => {
+    await until('it is stored', async () =>
+      /hit; ttl/.test((await fetchAt(0, '/soft')).headers['cache-status']!),
+    );
+    expect((await presage(pop(0), `purge http://${HOST}/soft --soft`)).output).toContain(
+      'marked as stale on this PoP: 1',
+    );
+  });
+
   it('purges for a plugin that disconnects without waiting for the response', async () => {
     const port = Number(new URL(pop(0).ready.purge!).port);
     const socket = connect({ host: '127.0.0.1', port, ca: ONE.certificate }).on('error', () => undefined);

@@ -90,7 +90,7 @@ test('simulate prints one JSON object with all keys and policies', async () => {
 
 test('simulate prints a table without --json', async () => {
   expect(await run({ json: false })).toMatch(
-    /clients would wait \d+ % less.*1500 requests.*1 malformed lines.*presage/s,
+    /clients would wait \d+ % less.*1500 requests.*1 malformed line\..*presage/s,
   );
 });
 

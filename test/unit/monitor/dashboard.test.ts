@@ -1,6 +1,7 @@
 import { describe, expect, expectTypeOf, it } from 'vitest';
 import type { Api } from '../../../node/dashboard/api.ts';
 import { findAsset } from '../../../node/dashboard/assets.ts';
+import { bitRate, compact, number } from '../../../node/dashboard/browser/format.ts';
 import { html } from '../../../node/dashboard/browser/markup.ts';
 import { area, line } from '../../../node/dashboard/browser/shapes.ts';
 import type { Call, Result } from '../../../node/rpc/methods/methods.ts';
@@ -20,6 +21,17 @@ describe('Dashboard', () => {
   it('escapes values in lists and attributes, but not nested markup', () => {
     const { text } = html`<a title="${'"'}">${['<', html`<br>`, false, 0]}</a>`;
     expect(text).toBe('<a title="&#34;">&#60;<br>0</a>');
+  });
+
+  it.each([
+    [200, '200 bit/s', '200'],
+    [2e9, '2 Gbit/s', '2G'],
+  ])('reads a rate of %d bit/s like its axis', (bits, reading, tick) => {
+    expect([bitRate(bits).replace('\u00a0', ' '), compact(bits)]).toEqual([reading, tick]);
+  });
+
+  it('rounds no small rate to 0', () => {
+    expect([0, 0.0021, 0.26].map(number)).toEqual(['0', '0.002', '0.3']);
   });
 
   it('leaves gaps in charts where values are unknown', () => {
