@@ -57,7 +57,12 @@ export const startEdge = (origin: string) => printing('./http-edge.ts', [origin]
 export const startBare = (bytes: number) => printing('./http-bare.ts', [String(bytes)]);
 
 /** Starts the daemon as an operator would. `secure` enables TLS and HTTP/2. */
-export async function startPresage(directory: string, origin: string, secure = false): Promise<Served> {
+export async function startPresage(
+  directory: string,
+  origin: string,
+  secure = false,
+  preset?: string,
+): Promise<Served> {
   const tls = secure ? await certificates(directory) : undefined;
   const child = start([
     ...[
@@ -65,10 +70,11 @@ export async function startPresage(directory: string, origin: string, secure = f
       'node/presage.ts',
       'start',
       '--data-dir',
-      join(directory, secure ? 'tls' : 'plain'),
+      join(directory, `${secure ? 'tls' : 'plain'}${preset ?? ''}`),
     ],
     ...['--origin', origin, '--http', '127.0.0.1:0', '--dns', 'off', '--log-level', 'warn'],
     ...['--storage-memory', `${MEMORY_MB}MiB`],
+    ...(preset ? ['--preset', preset] : []),
     ...(tls ? ['--http-tls-certificate', tls.certificate, '--http-tls-key', tls.key] : []),
   ]);
   const url = /\bhttp=(\S+)/.exec(await firstLine(child))?.[1];

@@ -19,9 +19,13 @@ import { measureScaling } from './threads/scaling.ts';
 
 /** Number of runs per server and case. Servers alternate, so that other load affects all of them alike. */
 const ROUNDS = Number(process.env.HTTP_ROUNDS ?? 5);
+const PRESET = process.env.HTTP_PRESET;
 
-/** `ours` is the daemon, `edge` its HTTP edge alone, `peer` nginx, `bare` Node's own server with nothing behind it. */
-type Name = 'ours' | 'peer' | 'varnish' | 'edge' | 'bare';
+/**
+ * `ours` is the daemon, `preset` the same with `PRESET`, `edge` its HTTP edge alone, `peer` nginx, `bare` Node's own
+ * server with nothing behind it.
+ */
+type Name = 'ours' | 'preset' | 'peer' | 'varnish' | 'edge' | 'bare';
 type ByName<T> = Partial<Record<Name, T>>;
 
 /** Results of one case, by server. */
@@ -35,6 +39,8 @@ interface Measured {
   readonly ratioPerCpu: number;
   readonly varnishRatio?: number;
   readonly varnishRatioPerCpu?: number;
+  /** Rate per CPU second with the preset, divided by that without rules: the median of the rounds. */
+  readonly presetRatioPerCpu?: number;
   readonly p99Ms: ByName<number | undefined>;
   /** Each server runs at half of its own `rate`. */
   readonly p99AtHalfLoadMs?: { readonly ours: number; readonly peer: number; readonly ratio: number };
@@ -51,6 +57,7 @@ interface Measured {
  * requests.
  *
  * `HTTP_CASES` selects cases by parts of their names, and `flood` or `threads`. `HTTP_ROUNDS` sets the number of runs.
+ * `HTTP_PRESET` adds a daemon with this preset.
  * Needs Debian's nginx-light, varnish, wrk and nghttp2-client.
  */
 export async function run(_options: { json: boolean }) {
@@ -64,15 +71,19 @@ export async function run(_options: { json: boolean }) {
   try {
     const origin = await begin(startOrigin());
     const nginx = await begin(startNginx(directory, origin.url));
+    const daemons = async (isSecure: boolean) => ({
+      ours: await begin(startPresage(directory, origin.url, isSecure)),
+      ...(PRESET && { preset: await begin(startPresage(directory, origin.url, isSecure, PRESET)) }),
+    });
     const plain = lazy(async () => ({
       peer: nginx,
       varnish: await begin(startVarnish(directory, origin.url)),
-      ours: await begin(startPresage(directory, origin.url)),
+      ...(await daemons(false)),
       edge: await begin(startEdge(origin.url)),
     }));
     const secure = lazy(async () => ({
       peer: { ...nginx, url: nginx.secure },
-      ours: await begin(startPresage(directory, origin.url, true)),
+      ...(await daemons(true)),
     }));
     const cases: Measured[] = [];
     const wanted = process.env.HTTP_CASES?.split(',');
@@ -82,6 +93,8 @@ export async function run(_options: { json: boolean }) {
       const servers = { ...(await (each.kind === 'tls' ? secure() : plain())), ...(bare && { bare }) };
       const measured = await measure(each, servers, origin.url, directory);
       say(`${each.name}: ${measured.ratioPerCpu.toFixed(2)} times nginx per CPU second`);
+      if (PRESET)
+        say(`${each.name}: ${measured.presetRatioPerCpu?.toFixed(3)} of that with the preset ${PRESET}`);
       cases.push({ ...measured, ...(await atHalfLoad(each, servers, measured.rate, directory)) });
       if (bare) await stop(bare);
     }
@@ -122,8 +135,8 @@ async function measure(
   const originRequests = lists<number>();
   for (const server of names) await warm(`${servers[server]!.url}/${bytes}`, bytes);
   // These runs fill the caches. V8 needs two to compile the code.
-  for (const [n, server] of (['peer', 'ours', 'ours'] as const).entries())
-    await load(servers[server]!, directory, ROUNDS + n);
+  for (const [n, server] of (['peer', 'ours', 'ours', 'preset', 'preset'] as const).entries())
+    if (servers[server]) await load(servers[server]!, directory, ROUNDS + n);
   for (let round = 0; round < ROUNDS; round += 1) {
     for (const server of names) {
       const at = servers[server]!;
@@ -153,6 +166,9 @@ async function measure(
     ...(servers.varnish && {
       varnishRatio: against(rate, 'varnish'),
       varnishRatioPerCpu: against(perCpu, 'varnish'),
+    }),
+    ...(runs.preset && {
+      presetRatioPerCpu: median(runs.preset.map((run, at) => run.ratePerCpu / runs.ours![at]!.ratePerCpu)),
     }),
     p99Ms: each((list) => {
       const known = list.map((it) => it.p99Ms).filter((it) => it !== undefined);
