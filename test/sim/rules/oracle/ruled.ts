@@ -1,6 +1,6 @@
 /** Once, Own and Unchanged for the site with rules. What they allow depends on the edition that a PoP has activated. */
-import { REWRITTEN_PREFIX } from '../editions.ts';
-import type { Arrival, Exchange, Request } from '../history.ts';
+import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
+import type { Arrival, Exchange, History, Request } from '../history.ts';
 import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
 import { narrowed } from './http.ts';
 import { repeatedRequests } from './once.ts';
@@ -11,15 +11,18 @@ const PLANNED_MS = 3_000;
 /** Headers that shape a response of the application. */
 const SHAPING = ['cookie', 'authorization', 'x-tenant'];
 
+const editionAt = ({ activations }: History, pop: number, time: number): number =>
+  activations.findLast((one) => one.pop === pop && one.at <= time)?.edition ?? 0;
+
 /** Returns a complaint only if every edition that was active on a PoP between two times has one. */
 function underAnyEdition(
   { history }: Evidence,
   { pop, from, to }: { readonly pop: number; readonly from: number; readonly to: number },
-  complain: (edition: (typeof history.settings.editions)[number]) => string | undefined,
+  complain: (edition: Edition) => string | undefined,
 ): string | undefined {
-  const editionAt = (time: number) =>
-    history.activations.findLast((one) => one.pop === pop && one.at <= time)?.edition ?? 0;
-  const complaints = history.settings.editions.slice(editionAt(from - 1), editionAt(to) + 1).map(complain);
+  const complaints = history.settings.editions
+    .slice(editionAt(history, pop, from - 1), editionAt(history, pop, to) + 1)
+    .map(complain);
   return complaints.includes(undefined) ? undefined : complaints[0];
 }
 
@@ -120,7 +123,8 @@ function metPurge({ startedAt, endedAt, resource, request }: Exchange, evidence:
       }),
     );
   return history.activations.some(
-    ({ edition, at }) => queryRules(edition) !== queryRules(edition - 1) && overlaps(at, at + TRAVEL_MS),
+    ({ pop, edition, at }) =>
+      overlaps(at, at + TRAVEL_MS) && queryRules(edition) !== queryRules(editionAt(history, pop, at - 1)),
   );
 }
 
