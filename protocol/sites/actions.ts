@@ -1,4 +1,4 @@
-import type { RuledRequest } from './conditions.ts';
+import { isNamed, type RuledRequest } from './conditions.ts';
 import { actsInOwnName } from './origins.ts';
 import {
   type CompiledRule,
@@ -18,23 +18,33 @@ export type Action =
 /** Returns the action for a request, or undefined if the cache handles it. `respond` goes before `bypass`. */
 export function actionOf(ruling: Ruling, request: RuledRequest): Action | undefined {
   const { responders, bypassers, overruledBy } = ruling;
-  const holds = ({ tests }: CompiledRule) => tests.every((test) => test.holds(request));
-  const responder = responders.find(holds);
+  const responder = firstHolding(responders, request);
   const status = responder?.settings.respond;
   if (responder && status) return { kind: 'respond', rule: responder, status };
-  const bypasser = bypassers.find(holds);
+  const bypasser = firstHolding(bypassers, request);
   if (bypasser?.settings.bypass) return { kind: 'bypass', rule: bypasser };
   if (overruledBy && sendsCredentials(ruling, request))
     return { kind: 'bypass', rule: overruledBy, isForCredentials: true };
   return undefined;
 }
 
+function firstHolding(rules: readonly CompiledRule[], request: RuledRequest): CompiledRule | undefined {
+  for (const rule of rules) if (rule.tests.every((test) => test.holds(request))) return rule;
+  return undefined;
+}
+
 /** Whether the client's Authorization shapes the origin's response. */
-const sendsCredentials = ({ settings }: Ruling, { raw }: RuledRequest): boolean =>
-  settings.requestHeaders?.authorization === undefined &&
-  !settings.authorize &&
-  !actsInOwnName(settings) &&
-  raw.some((text, at) => at % 2 === 0 && text.length === 13 && text.toLowerCase() === 'authorization');
+function sendsCredentials({ settings }: Ruling, { raw }: RuledRequest): boolean {
+  for (let at = 0; at < raw.length; at += 2) {
+    if (isNamed(raw[at]!, 'authorization'))
+      return (
+        settings.requestHeaders?.authorization === undefined &&
+        !settings.authorize &&
+        !actsInOwnName(settings)
+      );
+  }
+  return false;
+}
 
 /** Whether any request for the URL can get an action. */
 export const mayAct = ({ responders, bypassers }: Ruling): boolean =>

@@ -55,11 +55,22 @@ function headersOf({ raw }: RuledRequest): Pair[] {
   return headers;
 }
 
+/** Whether a header has a name, which must be in lower case. */
+export const isNamed = (header: string, name: string): boolean =>
+  header.length === name.length && (header === name || header.toLowerCase() === name);
+
 function cookiesOf({ raw }: RuledRequest): Pair[] {
   const cookies: Pair[] = [];
   for (let at = 0; at + 1 < raw.length; at += 2) {
-    if (raw[at]!.length !== 6 || raw[at]!.toLowerCase() !== 'cookie') continue;
-    for (const cookie of raw[at + 1]!.split(';')) if (cookie.trim() !== '') cookies.push(pairOf(cookie));
+    if (!isNamed(raw[at]!, 'cookie')) continue;
+    // This runs for most hits on pages, and `split` takes twice as long.
+    const line = raw[at + 1]!;
+    for (let start = 0, end = 0; start < line.length; start = end + 1) {
+      end = line.indexOf(';', start);
+      if (end < 0) end = line.length;
+      const cookie = pairOf(line.slice(start, end));
+      if (cookie[0] !== '' || cookie[1] !== '') cookies.push(cookie);
+    }
   }
   return cookies;
 }
@@ -75,12 +86,9 @@ function pairTest(
     const [name, value] = pairOf(entry);
     return { name: compileName(name), value: compileValue(entry.includes('=') ? value : '*') };
   });
-  return (request) =>
-    holds(
-      list,
-      pairsOf(request),
-      ({ name, value }, pair) => matches(name, pair[0]) && matches(value, pair[1]),
-    );
+  const fits = ({ name, value }: (typeof list.wanted)[number], pair: Pair) =>
+    matches(name, pair[0]) && matches(value, pair[1]);
+  return (request) => holds(list, pairsOf(request), fits);
 }
 
 const TESTS: Record<RequestCondition, (entries: readonly string[]) => Test['holds']> = {

@@ -25,9 +25,18 @@ export function holds<T, I>(
   items: readonly I[],
   fits: (entry: T, item: I) => boolean,
 ): boolean {
-  const isExcepted = (item: I) => list.excepted.some((entry) => fits(entry, item));
-  if (list.wanted.length === 0) return list.excepted.length > 0 && !items.some(isExcepted);
-  return items.some((item) => list.wanted.some((entry) => fits(entry, item)) && !isExcepted(item));
+  const { wanted, excepted } = list;
+  for (const item of items) {
+    if (wanted.length === 0) {
+      if (fitsAny(excepted, item, fits)) return false;
+    } else if (fitsAny(wanted, item, fits) && !fitsAny(excepted, item, fits)) return true;
+  }
+  return wanted.length === 0 && excepted.length > 0;
+}
+
+function fitsAny<T, I>(entries: readonly T[], item: I, fits: (entry: T, item: I) => boolean): boolean {
+  for (const entry of entries) if (fits(entry, item)) return true;
+  return false;
 }
 
 export const patternOf = (text: string): Pattern => text.split('*');
@@ -48,7 +57,8 @@ export function matches(pattern: Pattern, text: string, spans?: number[]): boole
   if (pattern.length === 1) return text === first;
   const last = pattern[pattern.length - 1]!;
   const end = text.length - last.length;
-  if (end < first.length || !text.startsWith(first) || !text.endsWith(last)) return false;
+  if (end < first.length) return false;
+  if ((first !== '' && !text.startsWith(first)) || (last !== '' && !text.endsWith(last))) return false;
   let at = first.length;
   for (let index = 1; index < pattern.length - 1; index++) {
     const part = pattern[index]!;
@@ -65,7 +75,10 @@ export function matches(pattern: Pattern, text: string, spans?: number[]): boole
 export const covers = (list: Listed<Pattern>, text: string): boolean => holds(list, [text], matches);
 
 /** Returns a path as patterns see it: decoded, and with repeated slashes merged. */
-export const comparablePath = (path: string): string => decoded(path).replace(/\/{2,}/g, '/');
+export function comparablePath(path: string): string {
+  const text = decoded(path);
+  return text.includes('//') ? text.replace(/\/{2,}/g, '/') : text;
+}
 
 /** Returns the texts of a path that the stars of the first matching pattern take, with their percent-encoding. */
 export function capturesOf(patterns: readonly Pattern[], path: string): string[] {

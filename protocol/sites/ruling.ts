@@ -154,7 +154,10 @@ export function rulingOfKey(site: RuledSite, key: string): Ruling {
 }
 
 /** Removes the query, and the number of a slice. */
-export const withoutQuery = (target: string): string => target.replace(/[?#].*/s, '');
+export function withoutQuery(target: string): string {
+  const end = target.search(/[?#]/);
+  return end < 0 ? target : target.slice(0, end);
+}
 
 /** Returns the rule that decides a setting or its `entry`, or else the first one that contributes to its table. */
 export const deciderOf = (

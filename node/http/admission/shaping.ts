@@ -1,4 +1,5 @@
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import { isNamed } from '../../../protocol/sites/conditions.ts';
 import { keptCookies } from '../../../protocol/sites/keying.ts';
 
 /** Returns header lines without those that `requestHeaders` replaces or removes. They must not select a variant. */
@@ -15,12 +16,12 @@ export function withoutReplaced(
 
 /** Returns header lines with only the cookies that `key.cookies` names, in one line. */
 export function withKeyedCookies(raw: readonly string[], names: readonly string[]): readonly string[] {
-  const kept: string[] = [];
+  const kept = raw.slice();
   let cookies = '';
-  for (let at = 0; at + 1 < raw.length; at += 2) {
-    const name = raw[at]!;
-    if (name.length !== 6 || name.toLowerCase() !== 'cookie') kept.push(name, raw[at + 1]!);
-    else if (names.length > 0) cookies += `${raw[at + 1]};`;
+  for (let at = kept.length - 2; at >= 0; at -= 2) {
+    if (!isNamed(kept[at]!, 'cookie')) continue;
+    if (names.length > 0) cookies = `${kept[at + 1]};${cookies}`;
+    kept.splice(at, 2);
   }
   const line = cookies && keptCookies(cookies, names);
   if (line !== '') kept.push('cookie', line);
