@@ -59,7 +59,7 @@ import {
 } from '../storage/storage.ts';
 import { Capacity } from './capacity.ts';
 import { purgeRekeyedSites } from './key-rules.ts';
-import { haveNewRules } from './rule-changes.ts';
+import { withNewRules } from './rule-changes.ts';
 import { Traffic } from './traffic.ts';
 
 /**
@@ -528,10 +528,9 @@ function followOperator(
     for (const site of previous) if (!isDeepStrictEqual(site, sites.ofId(site.id))) waits.forget(site.id);
     geography.replace(charter);
     updateTrust();
-    if (haveNewRules(previous, charter.sites)) {
-      edge.rulesChanged();
-      fronts.own?.leases.recallAll();
-    }
+    const reruled = withNewRules(previous, charter.sites);
+    for (const { id } of reruled) edge.rulesChanged(id);
+    if (reruled.length > 0) fronts.own?.leases.recallAll();
     void store.obey();
     rekeyed = rekeyed
       .then(() => purgeRekeyedSites(charter.sites, store, actors.notices))

@@ -2,9 +2,9 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Site } from '../../protocol/charter/charter.ts';
 import { rulesOf } from '../../protocol/sites/ruling.ts';
 
-/** Whether a site that is in both lists has other rules in the second. */
-export const haveNewRules = (before: readonly Site[], after: readonly Site[]): boolean =>
-  after.some((site) => {
+/** Returns the sites that are in both lists, and have other rules in the second. */
+export const withNewRules = (before: readonly Site[], after: readonly Site[]): Site[] =>
+  after.filter((site) => {
     const old = before.find(({ id }) => id === site.id);
     return old !== undefined && !isDeepStrictEqual(rulesOf(old), rulesOf(site));
   });

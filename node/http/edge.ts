@@ -1,6 +1,6 @@
 import type { CopyOptions } from '../../actors/supervision/parts.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
-import type { Key16 } from '../../protocol/ids.ts';
+import type { Key16, SiteId } from '../../protocol/ids.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import type { Slice } from '../../protocol/slices.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
@@ -223,9 +223,9 @@ export class Edge {
   }
 
   /** Forgets what was learned under earlier rules. Otherwise, a URL with a new lifetime would not be copied for an hour. */
-  rulesChanged(): void {
-    this.#fills.cacheability.forget();
-    this.core.context.partials.clear();
+  rulesChanged(site: SiteId): void {
+    this.#fills.cacheability.forget(site);
+    this.core.context.partials.forget(site);
   }
 
   /** Returns why the last response for a resource could not be stored, if so. */

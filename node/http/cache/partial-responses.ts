@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { siteAllows } from '../../../protocol/charter/charter.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
+import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import type { DemandClock } from '../../../protocol/ports/clock.ts';
 import type { FetchTicket, ReplicaIndex } from '../../../protocol/replica.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
@@ -106,8 +106,8 @@ export class PartialResponses {
     recording.finish();
   }
 
-  clear(): void {
-    this.#kept.clear();
+  forget(site: SiteId): void {
+    for (const [key16, { ticket }] of [...this.#kept]) if (ticket.site === site) this.drop(key16);
   }
 
   drop(key16: Key16): void {

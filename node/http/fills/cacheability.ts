@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
+import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import { hash32 } from '../../../protocol/math/rendezvous.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
@@ -30,8 +30,13 @@ export class Cacheability {
   readonly #clock: Clock;
   readonly #reasons = new BoundedMap<Key16, Uncacheable>(REMEMBERED_MAX);
   /** The last response that could not be reused, by resource and unknown request headers. Times are monotonic ms. */
-  readonly #last = new BoundedMap<string, { readonly at: number; readonly until: number }>(REMEMBERED_MAX);
-  readonly #streaks = new BoundedMap<number, number>(REMEMBERED_MAX);
+  readonly #last = new BoundedMap<
+    string,
+    { readonly site: SiteId; readonly at: number; readonly until: number }
+  >(REMEMBERED_MAX);
+  readonly #streaks = new BoundedMap<number, { readonly site: SiteId; readonly length: number }>(
+    REMEMBERED_MAX,
+  );
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -47,34 +52,35 @@ export class Cacheability {
     return this.#reasons.get(key16);
   }
 
-  forget(): void {
-    this.#reasons.clear();
-    this.#last.clear();
-    this.#streaks.clear();
+  /** Forgets which responses of a site could not be reused. */
+  forget(site: SiteId): void {
+    for (const [id, last] of this.#last) if (last.site === site) this.#last.delete(id);
+    for (const [pattern, streak] of this.#streaks) if (streak.site === site) this.#streaks.delete(pattern);
   }
 
   reusable(asked: Asked): void {
     this.#last.delete(idOf(asked));
     this.#last.delete(asked.resolved.key16 + ANY_HEADERS);
-    this.#streaks.set(patternOf(asked.resolved.key), CREDIT);
+    this.#streaks.set(patternOf(asked.resolved.key), { site: asked.resolved.site.id, length: CREDIT });
   }
 
   /** Records a response that the origin does not let others reuse. Its effect is limited to requests like `asked`. */
   notReusable(asked: Asked, status: number): void {
     const at = this.#clock.monotonic();
     const id = idOf(asked);
+    const site = asked.resolved.site.id;
     // Any client can provoke errors, with URLs that do not exist.
     const isSuccess = status < 400;
-    this.#last.set(id, { at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
+    this.#last.set(id, { site, at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
     if (!isSuccess) return;
     if (id === asked.resolved.key16) this.refused(asked.resolved);
-    else this.#last.set(asked.resolved.key16 + ANY_HEADERS, { at, until: at + REMEMBER_MS });
+    else this.#last.set(asked.resolved.key16 + ANY_HEADERS, { site, at, until: at + REMEMBER_MS });
   }
 
   /** Counts a response against the pattern of its URL. */
-  refused({ key }: Resource): void {
-    const pattern = patternOf(key);
-    this.#streaks.set(pattern, Math.min(STREAK.noCollapsing, (this.#streaks.get(pattern) ?? 0) + 1));
+  refused(resolved: Asked['resolved']): void {
+    const length = Math.min(STREAK.noCollapsing, this.#streakOf(resolved) + 1);
+    this.#streaks.set(patternOf(resolved.key), { site: resolved.site.id, length });
   }
 
   /** Whether a recent response to such a request could not be reused (hit-for-miss in Varnish). */
@@ -108,7 +114,7 @@ export class Cacheability {
   }
 
   #streakOf({ key }: Resource): number {
-    return this.#streaks.get(patternOf(key)) ?? 0;
+    return this.#streaks.get(patternOf(key))?.length ?? 0;
   }
 }
 

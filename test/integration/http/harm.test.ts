@@ -136,7 +136,7 @@ describe('Own', () => {
     await get('/me', 'Cookie: ann');
     await stored(1);
     // As after a restart, the PoP no longer knows that requests for the page must not collapse.
-    under.edge.rulesChanged();
+    under.edge.rulesChanged(under.site.id);
     const ann = get('/me', 'Cookie: ann');
     await expect.poll(() => origin.seen).toHaveLength(2);
     const load = vi.spyOn(under.index, 'load');

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import type { FinishedRequest } from '../../../node/http/cache/observation.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import { key16Of, type ResourceKey, type SiteId } from '../../../protocol/ids.ts';
 import type { Part } from '../../../protocol/placement/replica-worth.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
 import { type Handler, type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
@@ -124,6 +124,16 @@ describe('Lifetimes of rules', () => {
     under.demand.push(100_000);
     activate('rules = [{ name = "longer", lifetime = "1h" }]');
     expect((await send('/')).cache).toMatch(/^"pop-1"; hit; detail=longer; ttl=3[45]\d\d$/);
+  });
+
+  it('let a URL be copied that could not be reused before', async () => {
+    await begin('', sends());
+    await send('/');
+    activate(MINUTE);
+    under.edge.rulesChanged('other' as SiteId);
+    expect(await copy('/')).toBeUndefined();
+    under.edge.rulesChanged(site.id);
+    expect(await copy('/')).toMatchObject({ status: 200 });
   });
 
   it('do not outlast the token of a URL', async () => {
