@@ -109,7 +109,7 @@ export class Outcomes {
     return {
       ...this.#cache.storedReply(stored, source, now),
       personal: joined.leader ? personal : undefined,
-      ended: (sent) => retainAfterPart(miss, joined, sent),
+      ended: (sent) => retainAfterRange(miss, joined, sent),
     };
   }
 
@@ -152,6 +152,8 @@ export class Outcomes {
     const { fill, leader, wanted, whole } = joined;
     const { deps, pop } = this.#context;
     if (!leader && !this.#mayShare(miss, joined, streaming)) return undefined;
+    // The client leaves before the body, for which the fill was started.
+    if (exchange.request.method === 'HEAD') fill.waiters.retain();
     // An origin that has ignored the range would do so again.
     if (!(leader && wanted.ownRange) && farAhead(exchange.request, streaming)) {
       const ahead = forwardRead(this.#context, exchange, { why, detail: 'range-ahead' });
@@ -159,7 +161,7 @@ export class Outcomes {
         ...reply,
         ended: (sent) => {
           reply.ended?.(sent);
-          retainAfterPart(miss, joined, sent);
+          retainAfterRange(miss, joined, sent);
         },
       }));
     }
@@ -180,7 +182,7 @@ export class Outcomes {
         this.#fills.withdraw(fill);
         return undefined;
       },
-      ended: (sent) => retainAfterPart(miss, joined, sent),
+      ended: (sent) => retainAfterRange(miss, joined, sent),
       size: () => length ?? body.length,
       content: (sent) => {
         // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
@@ -290,10 +292,9 @@ export class Outcomes {
   }
 }
 
-/** Lets a fill continue after its client has got only a range or the head, because further requests will probably follow. */
-function retainAfterPart({ exchange }: Miss, { fill, wanted }: Joined, { status }: Sent): void {
-  const isPart = status === 206 || exchange.request.method === 'HEAD';
-  if (isPart && !wanted.ownRange && !exchange.permit.signal.aborted) fill.waiters.retain();
+/** Lets a fill continue after its client has got a range, because further ones will probably follow. */
+function retainAfterRange({ exchange }: Miss, { fill, wanted }: Joined, { status }: Sent): void {
+  if (status === 206 && !wanted.ownRange && !exchange.permit.signal.aborted) fill.waiters.retain();
 }
 
 /** Whether the requested range is more than `AHEAD_MAX_BYTES` ahead of the received bytes. */

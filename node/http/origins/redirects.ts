@@ -69,7 +69,8 @@ export class Redirects {
       if (!next || !mayFollow(attempt, next, url)) {
         if (hops === 0) return response;
         const until = this.#clock.monotonic() + REMEMBERED_MS;
-        if (response.status < 300) this.#targets.set(keyOf(attempt), { url, redirect, until });
+        if (response.status < 300 && !isOrigin(attempt, url))
+          this.#targets.set(keyOf(attempt), { url, redirect, until });
         return combined(attempt, { url, redirect }, next ? redirectingTo(next, response) : response);
       }
       discard(response);

@@ -65,7 +65,10 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
       writeFiles(secrets, { registry: `${MIRROR}\n` });
       const preset = 'preset = "oci"\nfollow = ["127.0.0.1"]';
       const mirror = `id = "mirror"\nhosts = ["localhost"]\norigin = "${withTokens.url}"\noriginAuth.secret = "registry"`;
-      const toml = `${preset}\nauthorize = "origin"\n[[sites]]\n${mirror}\n${preset}`;
+      // The registry cannot upload to rclone, so pushes go to one with a disk.
+      const writable = await startRegistry(stage, { auth: { htpasswd: { realm: 'registry', path: users } } });
+      const rules = `rules = [{ path = ["/v2/disk/*"], origin = "http://127.0.0.1:${writable}", originHost = "$origin" }]`;
+      const toml = `${preset}\nauthorize = "origin"\n${rules}\n[[sites]]\n${mirror}\n${preset}`;
       const flags = [
         '--secrets-directory',
         secrets,
@@ -143,6 +146,28 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
         }
       }
     }, 180_000);
+
+    it('takes a push from a user, and from nobody else', async () => {
+      const other = await buildImage(stage);
+      await expect(skopeo(stage, visitor.host).push(other, 'disk/new:v1')).rejects.toThrow(
+        /unauthorized|authentication/,
+      );
+      await skopeo(stage, visitor.host, ANN).push(other, 'disk/new:v1');
+      expect(await skopeo(stage, visitor.host, ANN).pull('disk/new:v1')).toEqual(other.hashes);
+    });
+
+    it('sends each layer once if all PoPs want it at the same time', async () => {
+      const hashes = [...new Set(downloads())].filter((hash) => image.hashes.includes(hash ?? ''));
+      const before = downloads().length;
+      const read = (pop: number, hash = '') =>
+        http({
+          url: `http://${hostOf(pop)}/v2/team/app/blobs/sha256:${hash}`,
+          headers: { host: 'crowd.test', ...basic(ANN) },
+        });
+      const responses = await Promise.all(hashes.flatMap((hash) => [0, 1, 2].map((pop) => read(pop, hash))));
+      expect(responses.filter(({ status }) => status !== 200)).toEqual([]);
+      expect(downloads().slice(before).sort()).toEqual(hashes.sort());
+    });
 
     it('is mirrored with the tokens of the PoPs, which show their secret nowhere', async () => {
       const host = hostOf(0, 'localhost');

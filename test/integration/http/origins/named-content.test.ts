@@ -28,6 +28,17 @@ describe('Content that its URL names by hash', () => {
 });
 
 describe('HEAD at a registry', () => {
+  it('stores a manifest whose body arrives long after the client has left', async () => {
+    const origin = await server((_request, response) => {
+      response.writeHead(200, { 'content-length': 8 }).flushHeaders();
+      setTimeout(() => response.end('manifest'), 700);
+    });
+    const edge = await edgeFor(`origin = "${origin.url}"\npreset = "oci"`);
+    const head = async () => (await edge.get('/v2/app/manifests/v1', {}, 'HEAD')).headers['cache-status'];
+    await expect.poll(head, { interval: 600, timeout: 10_000 }).toContain('; hit');
+    expect(origin.seen).toHaveLength(1);
+  });
+
   it('stores a manifest, but downloads no layer', async () => {
     const origin = await server(replying(200, {}, 'manifest'));
     const edge = await edgeFor(`origin = "${origin.url}"\npreset = "oci"`);
