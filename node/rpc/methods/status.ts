@@ -253,10 +253,12 @@ export const status = method({
     const problems = found.lacks.map((problem) => `problem: ${printable(problem)}`);
     const errors = found.errors.map(({ code, count: times }) => [code, times]);
     const rows = [...identityRows(found), ...activityRows(found)];
+    const isDetail = (name: string) =>
+      DETAILS.has(name) || (found.mode === 'alone' && CLUSTER_ROWS.has(name));
     const limits = isVerbose ? found.limits : found.limits.filter(needsAttention);
     return [
       ...(problems.length === 0 ? [] : [...problems, '']),
-      fields(rows.filter(([name]) => isVerbose || !DETAILS.has(name))),
+      fields(rows.filter(([name]) => isVerbose || !isDetail(name))),
       ...(found.httpThreads.length === 0 || !isVerbose ? [] : ['', httpThreadsTable(found.httpThreads)]),
       ...(limits.length === 0 ? [] : ['', limitsTable(limits)]),
       ...(errors.length === 0 ? [] : ['', table(['error', '>count'], errors)]),
@@ -373,6 +375,8 @@ function agreementProblems({ agreement: state, planned }: ForecasterStatus): str
 
 /** Rows that only `--verbose` shows. */
 const DETAILS = new Set(['p2p', 'rpc', 'epoch', 'state, plan', 'memory tier', 'history', 'forecasts']);
+/** Rows that say nothing about a standalone PoP. */
+const CLUSTER_ROWS = new Set(['mode', 'agreement', 'peers']);
 
 type Row = [name: string, value: Cell];
 

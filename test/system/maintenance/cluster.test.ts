@@ -225,7 +225,7 @@ describe('Maintenance', () => {
     await until('the TTL has passed', async () => {
       const { code, output } = await presage(pop(1), 'drain --for 2h --timeout 3s');
       expect(code).toBe(1);
-      return output.includes('still in progress: 1 responses');
+      return output.includes('still in progress: 1 response,');
     });
     await once(body.resume(), 'end');
     expect((await presage(pop(1), 'drain --for 2h')).code).toBe(0);
