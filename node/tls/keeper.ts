@@ -135,10 +135,11 @@ export class CertificateKeeper {
     const { site } = wanted;
     const ordering =
       this.#orders.get(site) ??
-      this.#order(wanted).finally(() => {
+      this.#order(wanted).finally(async () => {
         this.#orders.delete(site);
         // The peers fetch the certificate, or show the failure.
-        return this.#exchange.compare([site]);
+        await this.#exchange.compare([site]);
+        this.#rounds.wake();
       });
     this.#orders.set(site, ordering);
     return ordering;

@@ -57,6 +57,8 @@ export interface TestPop {
   isCutOff: boolean;
   /** Whether its orders never end. */
   hangs: boolean;
+  /** Duration of a write to its disk. */
+  writeMs: number;
   process: Process | undefined;
 }
 
@@ -84,6 +86,7 @@ export class Cluster {
       disk: new Map(),
       isCutOff: false,
       hangs: false,
+      writeMs: 0,
       process: undefined,
     }));
     this.#charter = charterOf(site);
@@ -135,7 +138,7 @@ export class Cluster {
   }
 
   async start(pop: TestPop): Promise<void> {
-    const holdings = await Holdings.open(pop.name, tableOf(pop), silentLog);
+    const holdings = await Holdings.open(pop.name, tableOf(pop, this.#time), silentLog);
     const handlers: Process['handlers'] = new Map();
     const watchers: Process['watchers'] = new Set();
     const clock: Clock = {
@@ -212,13 +215,15 @@ export class Cluster {
   }
 }
 
-function tableOf({ key, disk }: TestPop): Pick<Table<Holding>, 'entries' | 'batch'> {
+function tableOf(pop: TestPop, time: VirtualClock): Pick<Table<Holding>, 'entries' | 'batch'> {
+  const { key, disk } = pop;
   const { encode, decode } = holdingTable(key);
   return {
     async *entries() {
       for (const [site, bytes] of disk) yield [site, decode(bytes)];
     },
     async batch(writes) {
+      if (pop.writeMs > 0) await new Promise<void>((resolve) => time.after(pop.writeMs, resolve));
       for (const write of writes) {
         if (write.type === 'put') disk.set(write.key, encode(write.value));
         else disk.delete(write.key);

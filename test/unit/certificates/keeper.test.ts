@@ -285,6 +285,19 @@ describe('A private key', () => {
     expect([cluster.revoked, cluster.problems(pop)]).toEqual([[first], []]);
   });
 
+  it('is revoked at once after the operator has ordered its successor', async () => {
+    const cluster = await Cluster.started(2);
+    const before = cluster.ids();
+    cluster.failure = new PresageError('ACME_RATE_LIMITED', 'too many', { retryAfterMs: DAY });
+    cluster.sign('allow = ["pop0"]');
+    await cluster.run(MINUTE);
+    cluster.failure = undefined;
+    cluster.pops[0]!.writeMs = 10;
+    const { keeper, holdings } = cluster.pops[0]!.process!;
+    await Promise.all([keeper.order(holdings.wanted.get(SITE)!), cluster.run(MINUTE)]);
+    expect(cluster.revoked).toEqual(before);
+  });
+
   it('reaches a PoP that joins allow without an order, and is replaced and deleted when that PoP leaves', async () => {
     const cluster = await Cluster.started(3, 'allow = ["pop0", "pop1"]');
     const guest = cluster.pops[2]!;
