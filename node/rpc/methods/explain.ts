@@ -321,7 +321,7 @@ function transferSteps(result: CopierStatus['result']): Step[] {
 const SERVING = {
   valid: 'served from this PoP',
   stale: 'served from this PoP after revalidation',
-  gone: 'purged',
+  gone: 'purged, or fetched under other rules',
 } as const;
 
 const servingStep = (

@@ -1,12 +1,22 @@
 import { describe, expect, it } from 'vitest';
 import { reportOf } from './run.ts';
-import { runScenario } from './scenario.ts';
+import { type Outcome, runScenario } from './scenario.ts';
 
 const SEEDS = Array.from({ length: 20 }, (_, at) => at + 1);
 
 describe('The five rules', () => {
   it.each(SEEDS)('hold for seed %i', async (seed) => {
     expect(reportOf({ seed }, await runScenario({ seed }))).toBe('');
+  });
+
+  it('hold under rules that change, and that share responses', async () => {
+    const options = Array.from({ length: 15 }, (_, at) => ({ seed: 101 + at, kinds: ['ruled'] }));
+    const outcomes: Outcome[] = [];
+    for (const one of options) outcomes.push(await runScenario(one));
+    expect(outcomes.map((outcome, at) => reportOf(options[at]!, outcome)).join('')).toBe('');
+    const total = (name: string) => outcomes.reduce((sum, { counts }) => sum + (counts[name] ?? 0), 0);
+    expect(total('changes of rules')).toBeGreaterThan(options.length);
+    expect(total('hits by a rule')).toBeGreaterThan(100);
   });
 
   it('are judged on the same history for the same seed', async () => {
