@@ -59,26 +59,23 @@ export class Reports {
     const { status, bytes, source, count } = served;
     const { kind, stored } = source;
     const durationMs = deps.clock.monotonic() - startedAt;
-    const site = resolved.site.id;
-    const rules = source.action ? [source.action.rule.name] : resolved.ruling.names;
-    if (kind === 'none') {
-      const { head } = request;
-      this.recorder.finished({
-        head,
-        client,
-        site,
-        status,
-        bytes,
-        cache: kind,
-        rules,
-        durationMs,
-        mirrored: false,
-      });
-      return;
-    }
+    const mirrored = stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfCopy(stored.replica);
+    this.recorder.finished({
+      head: request.head,
+      client,
+      site: resolved.site.id,
+      status,
+      bytes,
+      cache: kind,
+      rules: source.action ? [source.action.rule.name] : resolved.ruling.names,
+      durationMs,
+      mirrored,
+      count,
+    });
+    // A fixed response is no demand for a resource.
+    if (kind === 'none') return;
     scheme.count(request.secure, count);
     if (options.makesOwnRequests) prefetcher.served(client, requested, at, served);
-    const mirrored = stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfCopy(stored.replica);
     const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
     if (shareable && stored) refresher.watch(stored, at);
     deps.observe({
@@ -98,18 +95,6 @@ export class Reports {
       waitMs: served.waitMs ?? durationMs,
       shareable,
       query: resolved.hasQuery,
-      count,
-    });
-    this.recorder.finished({
-      head: request.head,
-      client,
-      site,
-      status,
-      bytes,
-      cache: kind,
-      rules,
-      durationMs,
-      mirrored,
       count,
     });
   };
