@@ -2,6 +2,8 @@
 const UNUSED = 0.4;
 /** Learning rate of trust. */
 const STEP = 0.02;
+/** Loss of trust for an evicted copy while the limit is exceeded. By `STEP` alone, it would take hundreds of copies. */
+const OVER_LIMIT_STEP = 0.1;
 const TRUST_MIN = 0.01;
 /** Weight of the newest copy in the moving average of sizes. */
 const SIZE_STEP = 0.01;
@@ -181,8 +183,12 @@ export class Copies {
     const copy = this.#unused.get(resource);
     if (!copy) return;
     this.#unused.delete(resource);
-    copy.account.evictedBytes += copy.size;
-    this.#count(copy.account.kind, 'evictions');
+    const { account, size } = copy;
+    account.evictedBytes += size;
+    this.#count(account.kind, 'evictions');
+    // Copies that a reporter causes have a limit of their own.
+    if (account.reporter === 0 && account.evictedBytes > account.usedBytes)
+      this.#adjustTrust(account, size, -OVER_LIMIT_STEP);
   }
 
   /** All accounts, and the unused copies with the index of their account. */

@@ -36,6 +36,8 @@ const BURST_REQUESTS_MAX = 100;
 export const ANNOUNCED_S = 600;
 /** Maximum time that an unused copy is assumed to stay stored, s. */
 const STAY_MAX_S = 72 * 3_600;
+/** Minimum time over which the filling of an empty store is averaged, s. The first requests of a PoP are all misses. */
+const FILLING_MIN_S = 600;
 /** Weight of the newest eviction in the moving average `stay`. */
 const STAY_STEP = 0.02;
 /** Maximum number of parts that are remembered after they were refused for lack of trust. */
@@ -132,6 +134,9 @@ export class Worth {
   readonly #doubted = new BoundedMap<number, CopyOrder>(DOUBTED_MAX);
   readonly #checks: Check[] = [];
   #checkedAt = 0;
+  /** Size of the resources that clients have requested here, and the time of the first request. */
+  #requestedBytes = 0;
+  #firstRequestAt: number | undefined;
   /** Mean time for which replicas stayed unused before they were evicted, s; 0 before the first eviction. */
   stay = 0;
   /** Whether the region of this PoP is in an off-peak window. */
@@ -167,6 +172,8 @@ export class Worth {
   count(resource: number, now: number, requests = 1): void {
     this.#learn(now);
     const size = this.#options.surroundings.sizeOf(resource);
+    this.#firstRequestAt ??= now;
+    if (this.#requests[resource] === 0) this.#requestedBytes += size;
     const copy = this.copies.used(resource, size);
     const announced = this.#announced.get(resource);
     if (announced) {
@@ -312,9 +319,18 @@ export class Worth {
   }
 
   #demandOrder(resource: number, now: number): CopyOrder {
-    const stay = Math.min(STAY_MAX_S, this.stay || STAY_MAX_S);
+    const stay = Math.min(STAY_MAX_S, this.stay || this.#fillingTime(now));
     const chance = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
     return { resource, kind: 'demand', reporter: 0, chance };
+  }
+
+  /**
+   * Returns the time in which the requests of clients would fill the storage, s. It stands for `stay` until the first
+   * eviction. If copies seemed to stay for days, a single request anywhere would justify one.
+   */
+  #fillingTime(now: number): number {
+    const elapsed = Math.max(FILLING_MIN_S, now - (this.#firstRequestAt ?? now));
+    return (elapsed * this.#options.surroundings.storage) / Math.max(1, this.#requestedBytes);
   }
 
   #announcementOrder({ resource, reporter, requests, start }: AnnouncedDemand): CopyOrder {

@@ -117,6 +117,17 @@ describe('Worth', () => {
     expect(createWorth().worth.demandElsewhere(5, 600)).toBeUndefined();
   });
 
+  it('does not copy what one client elsewhere wanted, if the storage will soon be full', () => {
+    const orderAfter = (ownFiles: number) => {
+      const { cluster, worth } = createWorth({ sizeOf: () => 10_000 });
+      for (let resource = 0; resource < ownFiles; resource += 1) worth.count(resource, 10);
+      cluster.add(1, [[99, 1]], 30);
+      return worth.demandElsewhere(99, 30);
+    };
+    expect(orderAfter(0)?.kind).toBe('demand');
+    expect(orderAfter(40)).toBeUndefined();
+  });
+
   it('protects a copied companion from eviction for a minute', () => {
     const { worth } = createWorth();
     worth.copied({ resource: 7, kind: 'companions', reporter: 0, chance: 1 }, 100);
@@ -236,6 +247,20 @@ describe('CompanionCounts', () => {
 });
 
 describe('Copies', () => {
+  it('lose their trust within a few dozen evictions while most stay unused, and not otherwise', () => {
+    const trustAfter = (isUsed: (resource: number) => boolean) => {
+      const copies = new Copies();
+      for (let resource = 0; resource < 30; resource += 1) {
+        copies.add(resource, { kind: 'demand', reporter: 0, chance: 0.5 }, 100, 0);
+        if (isUsed(resource)) copies.used(resource, 100);
+        else copies.evicted(resource);
+      }
+      return copies.trustIn('demand');
+    };
+    expect(trustAfter(() => false)).toBeLessThan(0.02);
+    expect(trustAfter((resource) => resource % 5 < 3)).toBeCloseTo(0.5, 1);
+  });
+
   const order = { kind: 'demand', reporter: 0, chance: 0.5 } as const;
 
   it('lowers trust when most copies stay unused, and raises it when most are used', () => {
