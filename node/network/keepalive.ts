@@ -6,12 +6,12 @@ import type { Random } from '../../protocol/ports/random.ts';
 const PERIOD_MS = 5_000;
 const DEADLINE_MS = 5_000;
 /** Number of recent round trips per peer. Their minimum estimates the latency without queueing. */
-const SAMPLES = 8;
+const SAMPLES = 24;
 /** Time without any data after which a peer counts as dead, real ms. */
 const SILENCE_MS = 20_000;
-/** Number and spacing of extra pings on a new connection. Transfers need round trips early, to choose a peer. */
-const FIRST_SAMPLES = 3;
-const FIRST_PAUSE_MS = 100;
+/** Number and spacing of extra pings on a new connection. A busy start must not make a near peer look distant. */
+const FIRST_SAMPLES = 16;
+const FIRST_PAUSE_MS = 200;
 /** Timer delay that indicates a blocked event loop, ms. Silence is then not the peer's fault. */
 const LATE_MS = 1_000;
 

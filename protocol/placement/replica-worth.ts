@@ -9,7 +9,7 @@ import { ClusterDemand } from './cluster-demand.ts';
 import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type PartKind } from './copies.ts';
 import { FetchTimes } from './fetch-times.ts';
 import { LastRequests } from './last-requests.ts';
-import { type Source, sourceOfMiss } from './miss-cost.ts';
+import { fetchMs, type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
 import { ResourceNumbers } from './resource-numbers.ts';
 import { SizeGuesses } from './size-guesses.ts';
@@ -50,6 +50,12 @@ export interface WorthExplanation {
   /** Latency that a stored byte saves, ms per second. */
   readonly worth: number;
   readonly lastEvicted: number | undefined;
+  /** Expected time of a miss from the origin and from the nearest PoP that stores the resource, and which one wins. */
+  readonly miss: {
+    readonly originMs: number;
+    readonly peerMs: number | undefined;
+    readonly source: Source['kind'];
+  };
   /** Undefined if the replica was stored for a client's request. */
   readonly copy: CopyExplanation | undefined;
 }
@@ -362,10 +368,18 @@ export class ReplicaWorth {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return undefined;
     const copy = this.#worth.explainCopy(resource, now / 1000);
+    const bytes = this.#sizes[resource] ?? 0;
+    const origin = this.#originOf(this.#sites[resource]);
+    const peer = this.#nearestPeer(resource);
     return {
       requestsPerHour: 3_600 * this.#worth.expected(resource, now / 1000),
       savedMs: this.#worth.savedMs(resource),
-      bytes: this.#sizes[resource] ?? 0,
+      bytes,
+      miss: {
+        originMs: fetchMs(origin, bytes),
+        peerMs: peer && fetchMs(peer, bytes),
+        source: sourceOfMiss(peer, origin, bytes).kind,
+      },
       worth: this.#worth.savedPerByte(resource, now / 1000),
       lastEvicted: this.#lastEvicted,
       copy: copy.refusal === 'stored' ? undefined : copy,

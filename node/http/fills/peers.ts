@@ -244,8 +244,10 @@ const usesFetchers = ({ options, site }: Miss): boolean => !options.holdersOnly 
 /** Whether no client is expected before a copy has arrived. */
 const isAhead = ({ pace, isImminent }: Options): boolean => pace !== undefined && !isImminent;
 
-/** The slices of a download are requested ahead, and go through the transfer port. */
+/** The slices of a download are requested ahead, and a refresh usually has the body already. Neither wants it inline. */
 function pullOf({ key, request, options }: Miss, size: number): Pull {
   const isStreamed = options.isBulk && request.file !== key;
-  return isAhead(options) || isStreamed ? request : { ...request, urgentBytes: size };
+  return isAhead(options) || isStreamed || options.maxAgeMs !== undefined
+    ? request
+    : { ...request, urgentBytes: size };
 }

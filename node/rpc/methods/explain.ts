@@ -282,7 +282,7 @@ function worthSteps(explanation: WorthExplanation | undefined): Step[] {
       : `the last evicted response was worth ${perMiBHour(lastEvicted)}`;
   const verdict = `${product} ÷ ${formatBytes(bytes)} = ${perMiBHour(worth)} ms per MiB and hour; ${evicted}`;
   const facts = { requestsPerHour, savedMs, bytes };
-  const steps: Step[] = [{ step: 'plan', verdict, code: null, at: null, facts }];
+  const steps: Step[] = [{ step: 'plan', verdict, code: null, at: null, facts }, missStep(explanation.miss)];
   if (!copy) return steps;
   const { kind, refusal } = copy;
   const [chance, trust] = [figure(copy.chance), figure(copy.trust)];
@@ -297,6 +297,17 @@ function worthSteps(explanation: WorthExplanation | undefined): Step[] {
       facts: { chance, trust },
     },
   ];
+}
+
+function missStep({ originMs, peerMs, source }: WorthExplanation['miss']): Step {
+  const fromOrigin = `a miss would take ${Math.round(originMs)} ms from the origin`;
+  const winner = source === 'peer' ? 'that PoP' : 'the origin';
+  const verdict =
+    peerMs === undefined
+      ? `${fromOrigin}; no other PoP stores it`
+      : `${fromOrigin} and ${Math.round(peerMs)} ms from the nearest PoP that stores it; by cost, ${winner} wins`;
+  const facts = { originMs, ...(peerMs !== undefined && { peerMs }) };
+  return { step: 'plan', verdict, code: null, at: null, facts };
 }
 
 /** Converts ms per byte and second. */

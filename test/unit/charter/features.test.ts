@@ -34,6 +34,14 @@ describe('Features of the charter', () => {
     expect([...documentOf(signed('clientAddress = true\nshareCookies = false'))]).toEqual([...plain]);
   });
 
+  it.each(['auto', 'home', 'off'])('are not needed for the shield %s', (shield) => {
+    const encoded = signed(`allow = ["fra1"]\nshield = "${shield}"`);
+    const document = unpack(documentOf(encoded));
+    const read = openCharter(encoded, operatorKey, genesis).charter.sites[1];
+    expect([document[0], read?.allow, read?.shield]).toEqual([4, ['fra1'], shield]);
+    expect(document[12][1][10], 'an older release reads home or off').toBe(shield === 'off' ? 1 : 0);
+  });
+
   it.each([
     ['clientAddress = false', ['sites.clientAddress']],
     ['shareCookies = true', ['sites.shareCookies']],
