@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { installed } from '../../programs.ts';
 import { APT_PROGRAMS, type AptRepository, PACKAGES, startAptRepository } from './programs/apt.ts';
+import type { Relay } from './relay.ts';
 import { Site } from './site.ts';
 import { Stage } from './stage.ts';
 
@@ -30,11 +31,71 @@ describe.runIf(installed(...APT_PROGRAMS)).each([
     expect(second.clients).toBe(PACKAGES.length + 2);
     // apt asks for the two indexes to be revalidated.
     if (isCached) expect(second.origin, second.listing).toBeLessThanOrEqual(2);
+    else expect(await site.advisedPresets()).toEqual(['apt']);
   });
 
   it('gets a new version at every PoP, with indexes that match', async () => {
     await repository.publish(['app'], 2);
     for (const pop of site.cluster.pops.keys())
       expect(await install((await site.visitor(pop)).url)).toContain('app_2_amd64.deb');
+  });
+});
+
+describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () => {
+  const POPS = [0, 1, 2];
+  const UPDATES = 20;
+  const stage = new Stage();
+  let repository: AptRepository;
+  let site: Site;
+  /** All clients use it, because the port is a part of the host name. */
+  let way: Relay;
+  beforeAll(async () => {
+    repository = await startAptRepository(stage);
+    site = await Site.start(stage, {
+      port: repository.port,
+      pops: POPS.length,
+      toml: 'preset = "apt"',
+      prefersPeers: true,
+    });
+    way = await site.visitor();
+  });
+  afterAll(() => stage.close());
+
+  /** Installs on a new machine. apt fails on any "Hash Sum mismatch". */
+  async function install(pop: number) {
+    site.move(way, pop % POPS.length);
+    const apt = repository.client(way.url);
+    await apt.update();
+    expect(await apt.download()).toHaveLength(PACKAGES.length);
+    return apt;
+  }
+
+  it('fetches each package once for the cluster, and shows a new index at every PoP at once', async () => {
+    const { listing } = await site.count(async () => {
+      for (const pop of POPS) {
+        await repository.publish(['news'], 2 + pop);
+        expect(await (await install(pop)).versionOf('news')).toBe(2 + pop);
+      }
+    });
+    expect(listing.match(/\/pool\//g), listing).toHaveLength(PACKAGES.length);
+  });
+
+  it('serves all packages as hits, with matching indexes, while the repository is updated 20 times', async () => {
+    const first = 10;
+    await repository.publish(['news'], first, { byHash: true });
+    const regular = repository.client(way.url);
+    const { hits, listing } = await site.count(async () => {
+      for (let update = 1; update <= UPDATES; update += 1)
+        await Promise.all([
+          install(update),
+          regular.update(),
+          repository.publish(['news'], first + update, { byHash: true }),
+        ]);
+      await regular.update();
+    });
+    expect(listing).toContain('/by-hash/');
+    expect(listing).not.toContain('/pool/');
+    expect(hits).toBeGreaterThanOrEqual(UPDATES * PACKAGES.length);
+    expect(await regular.versionOf('news')).toBe(first + UPDATES);
   });
 });

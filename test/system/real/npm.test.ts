@@ -1,6 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { http } from '../../e2e/daemon.ts';
 import { installed } from '../../programs.ts';
-import { NPM_PROGRAMS, PACKAGES, startVerdaccio, type Verdaccio } from './programs/npm.ts';
+import { NPM_PROGRAMS, startVerdaccio, type Verdaccio } from './programs/npm.ts';
+import type { Relay } from './relay.ts';
 import { Site } from './site.ts';
 import { Stage } from './stage.ts';
 
@@ -16,9 +18,10 @@ describe.runIf(installed(...NPM_PROGRAMS))('npm with verdaccio', () => {
 
   it('installs 21 packages, and adds no load the second time', async () => {
     const { second } = await site.runs('npm', async ({ url }) =>
-      expect((await verdaccio.client(url).install('app')).sort()).toEqual(PACKAGES.toSorted()),
+      expect((await verdaccio.client(url).install('app')).sort()).toEqual(verdaccio.packages.toSorted()),
     );
-    expect(second.clients).toBe(2 * PACKAGES.length);
+    expect(second.clients).toBe(2 * verdaccio.packages.length);
+    expect(await site.advisedPresets()).toEqual(['npm']);
   });
 
   it('publishes a version that another PoP serves at once', async () => {
@@ -33,5 +36,73 @@ describe.runIf(installed(...NPM_PROGRAMS))('npm with verdaccio', () => {
     await author.publish('@private/tool', '1.0.0');
     expect(await author.install('@private/tool')).toEqual(['@private']);
     await expect(verdaccio.client(url).install('@private/tool')).rejects.toThrow('E401');
+  });
+});
+
+describe.runIf(installed(...NPM_PROGRAMS))('The preset npm on three PoPs', () => {
+  const POPS = [0, 1, 2];
+  const stage = new Stage();
+  let verdaccio: Verdaccio;
+  let site: Site;
+  /** All clients use it, because the port is a part of the host name. */
+  let way: Relay;
+  beforeAll(async () => {
+    verdaccio = await startVerdaccio(stage, 301);
+    site = await Site.start(stage, {
+      port: verdaccio.port,
+      pops: POPS.length,
+      toml: 'preset = "npm"',
+      prefersPeers: true,
+    });
+    way = await site.visitor();
+  });
+  afterAll(() => stage.close());
+
+  async function atEachPop<T>(work: () => Promise<T>): Promise<T[]> {
+    const results: T[] = [];
+    for (const pop of POPS) {
+      site.move(way, pop);
+      results.push(await work());
+    }
+    return results;
+  }
+
+  it('installs 301 packages with at least 95 % hits, and fetches them once for the cluster', async () => {
+    const { second, elsewhere } = await site.runs(
+      'npm, preset',
+      async ({ url }) => expect(await verdaccio.client(url).install('app')).toHaveLength(301),
+      way,
+    );
+    expect(second.clients).toBe(2 * 301);
+    expect(second.hits, second.listing).toBeGreaterThanOrEqual(0.95 * second.clients);
+    expect(elsewhere.origin, elsewhere.listing).toBeLessThanOrEqual(0.05 * elsewhere.clients);
+  });
+
+  it('keeps the short and the full document of a package apart', async () => {
+    const isFull = async (accept: string) =>
+      '_attachments' in JSON.parse((await http({ url: `${way.url}/lib0`, headers: { accept } })).text);
+    const both = async () => [
+      await isFull('application/vnd.npm.install-v1+json'),
+      await isFull('application/json'),
+    ];
+    expect(await atEachPop(both)).toEqual(POPS.map(() => [false, true]));
+  });
+
+  it('serves a new version at every PoP after a purge of its document', async () => {
+    const latest = () => verdaccio.client(way.url).latest('app');
+    expect(await atEachPop(latest)).toEqual(POPS.map(() => '1.0.0'));
+    await verdaccio.client(way.url, { signedIn: true }).publish('app', '1.1.0');
+    await site.cluster.pops[0]!.rpc('purge', { url: `${way.url}/app`, wait: true });
+    expect(await atEachPop(latest)).toEqual(POPS.map(() => '1.1.0'));
+  });
+
+  it('gives a private package only to those who are signed in', async () => {
+    const author = verdaccio.client(way.url, { signedIn: true });
+    await author.publish('@private/tool', '1.0.0');
+    expect(await author.install('@private/tool')).toEqual(['@private']);
+    for (const path of ['/@private%2ftool', '/@private/tool/-/tool-1.0.0.tgz'])
+      expect(await atEachPop(async () => (await http({ url: way.url + path })).status)).toEqual([
+        401, 401, 401,
+      ]);
   });
 });

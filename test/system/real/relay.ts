@@ -23,6 +23,8 @@ export interface Route {
 /** A TCP relay that records the HTTP/1.1 requests that pass. It changes no byte, so pipelines and signatures survive. */
 export class Relay {
   readonly requests: SeenRequest[] = [];
+  /** Bytes from the server, with headers. */
+  received = 0;
   /** Applies to new connections. */
   route: Route;
   readonly #sockets = new Set<Socket>();
@@ -68,6 +70,9 @@ export class Relay {
     const copy = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
     this.#parser.emit('connection', copy);
     client.on('data', (bytes) => copy.push(bytes)).on('close', () => copy.push(null));
+    server.on('data', ({ length }) => {
+      this.received += length;
+    });
     const connectedAt = performance.now() + roundTripMs;
     this.#forward(client, server, roundTripMs / 2, connectedAt);
     this.#forward(server, client, roundTripMs / 2, connectedAt);

@@ -1,7 +1,9 @@
 import assert from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { METHODS, type Result } from '../../../node/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, until } from '../../e2e/daemon.ts';
+import { parseMetrics, scrape } from '../../prometheus-text.ts';
 import { Relay } from './relay.ts';
 import type { Stage } from './stage.ts';
 
@@ -16,6 +18,8 @@ export interface SiteOptions {
   readonly toml?: string;
   /** Default: the charter's default. With a short epoch, a test sees sooner what the cluster requests on its own. */
   readonly epoch?: string;
+  /** Whether a PoP always waits for a peer that has the file, however busy the machine and however near the origin is. */
+  readonly prefersPeers?: boolean;
   /** Further flags of each PoP. */
   readonly flags?: readonly string[];
 }
@@ -24,6 +28,10 @@ export interface SiteOptions {
 export interface Run {
   readonly clients: number;
   readonly origin: number;
+  /** Requests that a PoP served fresh from its own store, without a peer or the origin. */
+  readonly hits: number;
+  /** Bytes that the clients received, with headers. */
+  readonly bytes: number;
   /** The requests at the origin, one in each line, for the message of a failed assertion. */
   readonly listing: string;
 }
@@ -47,14 +55,14 @@ export class Site {
   }
 
   static async start(stage: Stage, options: SiteOptions): Promise<Site> {
-    const { port, roundTripMs = 0, pops = 2, toml = '', epoch, flags = [] } = options;
+    const { port, roundTripMs = 0, pops = 2, toml = '', epoch, prefersPeers, flags = [] } = options;
     const origin = await Relay.start(stage, { port, roundTripMs });
     const cluster = await startCluster(stage.folder('cluster'), pops, {
       origin: origin.url,
-      site: toml,
+      site: prefersPeers ? `shield = "home"\n${toml}` : toml,
       charter: (text) => text.replace(/^epoch = .*\nhorizon = .*\n/, epoch ? `epoch = "${epoch}"\n` : ''),
       // The default, which other tests raise: a late peer must not make a request reach the origin twice.
-      flags: () => ['--p2p-patience', '200ms', ...flags],
+      flags: () => ['--p2p-patience', prefersPeers ? '10s' : '200ms', ...flags],
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
     await cluster.meshed();
@@ -86,7 +94,13 @@ export class Site {
   /** Counts the requests that `work` causes, including those that the PoPs send on their own soon afterwards. */
   async count(work: () => Promise<unknown>): Promise<Run> {
     const sent = () => this.#visitors.reduce((sum, { requests }) => sum + requests.length, 0);
-    const [clients, origin] = [sent(), this.origin.requests.length];
+    const received = () => this.#visitors.reduce((sum, visitor) => sum + visitor.received, 0);
+    const [clients, origin, bytes, hits] = [
+      sent(),
+      this.origin.requests.length,
+      received(),
+      await this.#hits(),
+    ];
     await work();
     await until('the origin gets no more requests', async () => {
       const before = this.origin.requests.length;
@@ -96,23 +110,55 @@ export class Site {
     const lines = this.origin.requests
       .slice(origin)
       .map(({ method, target, headers }) => [method, target, headers.range, headers['user-agent']].join(' '));
-    return { clients: sent() - clients, origin: lines.length, listing: lines.join('\n') };
+    return {
+      clients: sent() - clients,
+      origin: lines.length,
+      hits: (await this.#hits()) - hits,
+      bytes: received() - bytes,
+      listing: lines.join('\n'),
+    };
+  }
+
+  async #hits(): Promise<number> {
+    const texts = await Promise.all(this.cluster.pops.map(scrape));
+    return texts
+      .flatMap((text) => [...parseMetrics(text)])
+      .filter(([series]) => series.startsWith('http_requests_total{') && series.includes('cache="hit"'))
+      .reduce((sum, [, count]) => sum + count, 0);
+  }
+
+  /** Prints what `presage advise` says at the first PoP, and returns the presets that it proposes. */
+  async advisedPresets(): Promise<string[]> {
+    const advice = await this.cluster.pops[0]!.rpc<Result<'advise'>>('advise');
+    process.stdout.write(`${METHODS.advise.print?.(advice)}\n\n`);
+    return advice.sites.flatMap(({ proposals }) => proposals.flatMap(({ preset }) => preset ?? []));
+  }
+
+  /** Adds a preset to the site in a new charter, and waits until all PoPs follow it. It needs a short epoch. */
+  async adopt(preset: string): Promise<void> {
+    await this.cluster.updateCharter(0, (toml) => `${toml}preset = "${preset}"\n`);
+    await until('all PoPs have activated the charter', async () => {
+      const texts = await Promise.all(this.cluster.pops.map(scrape));
+      return texts.every((text) => parseMetrics(text).get('charter_version') === 2);
+    });
   }
 
   /**
    * Runs a client twice at the first PoP, then at the second, and prints the counts. Fails if, after the first run, the
    * origin gets more requests than the client has sent. `client` must start without a cache of its own.
    */
-  async runs(name: string, client: (visitor: Relay) => Promise<unknown>) {
-    const visitor = await this.visitor();
+  async runs(name: string, client: (visitor: Relay) => Promise<unknown>, way?: Relay) {
+    const visitor = way ?? (await this.visitor());
     const first = await this.count(() => client(visitor));
     const second = await this.count(() => client(visitor));
     this.move(visitor, 1);
     const elsewhere = await this.count(() => client(visitor));
-    const cells = Object.entries({ first, second, elsewhere }).map(([run, { clients, origin }]) =>
-      `${run} ${clients}/${origin}`.padEnd(18),
+    const cells = Object.entries({ first, second, elsewhere }).map(([run, { clients, origin, hits }]) =>
+      `${run} ${clients}/${origin}/${hits}`.padEnd(22),
     );
-    process.stdout.write(`requests of clients/at the origin | ${name.padEnd(22)} | ${cells.join(' | ')}\n`);
+    process.stdout.write(
+      `requests of clients/at the origin/hits | ${name.padEnd(22)} | ${cells.join(' | ')}\n`,
+    );
     for (const { clients, origin, listing } of [second, elsewhere])
       assert(origin <= clients, `for ${clients} requests of ${name}, the origin got ${origin}:\n${listing}`);
     return { first, second, elsewhere };

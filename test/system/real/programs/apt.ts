@@ -12,7 +12,10 @@ const LIBRARIES = Array.from({ length: 40 }, (_, index) => `lib${index}`);
 export const PACKAGES = ['app', ...LIBRARIES];
 const PACKAGE_BYTES = 100_000;
 
-/** Builds the packages that lie in $SOURCES, dates them back as on a mirror, and writes and signs the indexes. */
+/**
+ * Builds the packages that lie in $SOURCES, dates them back as on a mirror, and writes and signs the indexes. InRelease
+ * appears last and at once, as on a mirror.
+ */
 const PUBLISH = `
   index=dists/stable/main/binary-amd64 release=APT::FTPArchive::Release
   mkdir -p pool $index
@@ -20,9 +23,10 @@ const PUBLISH = `
   apt-ftparchive packages pool > $index/Packages
   gzip -nkf $index/Packages
   apt-ftparchive -o $release::Suite=stable -o $release::Components=main -o $release::Architectures=amd64 \\
-    release dists/stable > "$SOURCES/Release"
-  gpg --yes --clearsign -o dists/stable/InRelease "$SOURCES/Release"
-  find . -type f -mmin -60 -exec touch -d "$AGE" {} +`;
+    -o APT::FTPArchive::DoByHash=$BY_HASH -o APT::FTPArchive::By-Hash-Keep=100 release dists/stable > "$SOURCES/Release"
+  gpg --clearsign -o InRelease "$SOURCES/Release"
+  find . -type f -mmin -60 -exec touch -d "$AGE" {} +
+  mv InRelease dists/stable/`;
 
 /** Starts a signed apt repository on nginx. `directives` are added to its server. */
 export async function startAptRepository(stage: Stage, directives = '') {
@@ -34,7 +38,8 @@ export async function startAptRepository(stage: Stage, directives = '') {
   await gpg('--passphrase', '', '--quick-gen-key', 'repository@example.test', 'ed25519');
   await gpg('--output', key, '--export');
 
-  async function publish(names: readonly string[], version: number): Promise<void> {
+  /** With `byHash`, apt requests the indexes by their hashes, so it survives an update between two requests. */
+  async function publish(names: readonly string[], version: number, { byHash = false } = {}): Promise<void> {
     const SOURCES = stage.folder('sources');
     for (const name of names) {
       const depends = name === 'app' ? `Depends: ${LIBRARIES.join(', ')}\n` : '';
@@ -44,7 +49,10 @@ export async function startAptRepository(stage: Stage, directives = '') {
       });
     }
     const AGE = `${100 - version} hours ago`;
-    await stage.run('sh', ['-ec', PUBLISH], { cwd: root, env: { GNUPGHOME, SOURCES, AGE } });
+    await stage.run('sh', ['-ec', PUBLISH], {
+      cwd: root,
+      env: { GNUPGHOME, SOURCES, AGE, BY_HASH: String(byHash) },
+    });
   }
   await publish(PACKAGES, 1);
 
@@ -61,10 +69,18 @@ export async function startAptRepository(stage: Stage, directives = '') {
       'var/lib/apt/lists/partial/empty': '',
       'var/cache/apt/archives/partial/empty': '',
     });
-    const aptGet = (...args: string[]) =>
-      stage.run('apt-get', args, { env: { APT_CONFIG: join(directory, 'apt.conf') } });
+    const env = { APT_CONFIG: join(directory, 'apt.conf') };
+    const aptGet = (...args: string[]) => stage.run('apt-get', args, { env });
     return {
       update: () => aptGet('update', '--error-on=any'),
+      /** Returns the newest version of a package in the indexes. */
+      async versionOf(name: string): Promise<number> {
+        return Number(
+          /^Version: (\d+)$/m.exec(
+            await stage.run('apt-cache', ['show', '--no-all-versions', name], { env }),
+          )?.[1],
+        );
+      },
       /** Downloads `app` with its dependencies, and returns the names of the files. */
       async download(): Promise<string[]> {
         await aptGet('install', '--yes', '--download-only', 'app');

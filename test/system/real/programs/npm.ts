@@ -7,11 +7,47 @@ import { type Stage, writeFiles } from '../stage.ts';
 
 export const NPM_PROGRAMS = ['verdaccio', 'npm', 'tar'];
 
-/** `app` and its dependencies, as a tree in which each package needs four others. */
-export const PACKAGES = ['app', ...Array.from({ length: 20 }, (_, index) => `lib${index}`)];
+/**
+ * Writes `app` and its dependencies as verdaccio stores them, because it takes a quarter of a second to publish each.
+ * They form a tree in which each package needs four others.
+ */
+async function stock(stage: Stage, storage: string, packages: readonly string[]): Promise<void> {
+  const manifests = packages.map((name, index) => {
+    const needed = packages.slice(4 * index + 1, 4 * index + 5).map((other) => [other, '^1.0.0']);
+    return { name, version: '1.0.0', dependencies: Object.fromEntries(needed) };
+  });
+  for (const manifest of manifests) writeFiles(join(storage, manifest.name), sourceOf(manifest));
+  const pack = 'for name in *; do tar -C $name -czf $name/$name-1.0.0.tgz --remove-files package; done';
+  await stage.run('sh', ['-ec', pack], { cwd: storage });
+  for (const manifest of manifests) {
+    const { name } = manifest;
+    const file = `${name}-1.0.0.tgz`;
+    const bytes = readFileSync(join(storage, name, file));
+    const dist = {
+      tarball: `http://localhost/${name}/-/${file}`,
+      shasum: createHash('sha1').update(bytes).digest('hex'),
+      integrity: `sha512-${createHash('sha512').update(bytes).digest('base64')}`,
+    };
+    const published = new Date().toISOString();
+    const document = {
+      name,
+      'dist-tags': { latest: '1.0.0' },
+      versions: { '1.0.0': { ...manifest, dist } },
+      time: { created: published, modified: published, '1.0.0': published },
+      _attachments: { [file]: { shasum: dist.shasum, version: '1.0.0' } },
+    };
+    writeFiles(join(storage, name), { 'package.json': JSON.stringify(document) });
+  }
+}
 
-/** Starts verdaccio without an uplink, and publishes `PACKAGES`. */
-export async function startVerdaccio(stage: Stage) {
+const sourceOf = (manifest: object) => ({
+  'package/package.json': JSON.stringify(manifest),
+  'package/data': randomBytes(20_000),
+});
+
+/** Starts verdaccio without an uplink. It has `count` packages: `app` and its dependencies. */
+export async function startVerdaccio(stage: Stage, count = 21) {
+  const packages = ['app', ...Array.from({ length: count - 1 }, (_, index) => `lib${index}`)];
   const directory = stage.folder('verdaccio');
   const port = await freePort();
   const config = {
@@ -26,51 +62,17 @@ export async function startVerdaccio(stage: Stage) {
     middlewares: { audit: { enabled: false } },
   };
   writeFiles(directory, { 'config.yaml': JSON.stringify(config) });
+  await stock(stage, join(directory, 'storage'), packages);
   await stage.serve(port, 'verdaccio', ['-c', join(directory, 'config.yaml'), '-l', `127.0.0.1:${port}`]);
 
-  async function put(path: string, document: object, headers = {}) {
-    const { status, text } = await http({
-      url: `http://127.0.0.1:${port}/${path}`,
-      method: 'PUT',
-      headers: { 'content-type': 'application/json', ...headers },
-      body: JSON.stringify(document),
-    });
-    if (status !== 201) throw new Error(`PUT /${path}: ${status} ${text}`);
-    return JSON.parse(text);
-  }
-  const { token } = await put('-/user/org.couchdb.user:ann', { name: 'ann', password: 'ann-secret' });
-
-  /** Returns a folder with `package/`, the source of a package. */
-  function source(manifest: object): string {
-    const folder = stage.folder('source');
-    writeFiles(folder, {
-      'package/package.json': JSON.stringify(manifest),
-      'package/data': randomBytes(20_000),
-    });
-    return folder;
-  }
-
-  // `npm publish` would take a second for each.
-  for (const [index, name] of PACKAGES.entries()) {
-    const needed = PACKAGES.slice(4 * index + 1, 4 * index + 5).map((other) => [other, '^1.0.0']);
-    const manifest = { name, version: '1.0.0', dependencies: Object.fromEntries(needed) };
-    const cwd = source(manifest);
-    const file = `${name}-1.0.0.tgz`;
-    await stage.run('tar', ['-czf', file, 'package'], { cwd });
-    const bytes = readFileSync(join(cwd, file));
-    const dist = {
-      tarball: `http://127.0.0.1:${port}/${name}/-/${file}`,
-      shasum: createHash('sha1').update(bytes).digest('hex'),
-      integrity: `sha512-${createHash('sha512').update(bytes).digest('base64')}`,
-    };
-    const document = {
-      name,
-      'dist-tags': { latest: '1.0.0' },
-      versions: { '1.0.0': { ...manifest, dist } },
-      _attachments: { [file]: { data: bytes.toString('base64'), length: bytes.length } },
-    };
-    await put(name, document, { authorization: `Bearer ${token}` });
-  }
+  const account = await http({
+    url: `http://127.0.0.1:${port}/-/user/org.couchdb.user:ann`,
+    method: 'PUT',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ name: 'ann', password: 'ann-secret' }),
+  });
+  if (account.status !== 201) throw new Error(`no account: ${account.status} ${account.text}`);
+  const { token } = JSON.parse(account.text);
 
   /** Returns npm with an empty cache. It checks the hash of each package. */
   function client(url: string, { signedIn = false } = {}) {
@@ -93,12 +95,16 @@ export async function startVerdaccio(stage: Stage) {
         await npm(project, 'install', name);
         return readdirSync(join(project, 'node_modules')).filter((entry) => !entry.startsWith('.'));
       },
-      publish: (name: string, version: string) => npm(join(source({ name, version }), 'package'), 'publish'),
+      publish(name: string, version: string): Promise<string> {
+        const folder = stage.folder('source');
+        writeFiles(folder, sourceOf({ name, version }));
+        return npm(join(folder, 'package'), 'publish');
+      },
       latest: async (name: string) => (await npm(project, 'view', name, 'version')).trim(),
     };
   }
 
-  return { port, client };
+  return { port, packages, client };
 }
 
 export type Verdaccio = Awaited<ReturnType<typeof startVerdaccio>>;

@@ -17,9 +17,10 @@ export const WORDPRESS_PROGRAMS = [
 export const HOST = 'news.test';
 export const ADMIN = { name: 'admin', password: 'admin-secret' };
 
-/** Keeps WordPress from contacting anything. */
+/** Keeps WordPress from contacting other machines. */
 const OFFLINE = `
-  add_filter('pre_http_request', fn() => new WP_Error('offline', 'No network'));
+  add_filter('pre_http_request', fn($response, $options, $url) =>
+    parse_url($url, PHP_URL_HOST) === '127.0.0.1' ? $response : new WP_Error('offline', 'No network'), 10, 3);
   add_filter('pre_wp_mail', '__return_true');
   add_filter('pre_option_show_avatars', '__return_zero');`;
 
@@ -77,6 +78,7 @@ export async function startWordPress(stage: Stage, plugin = '') {
     WP_HOME: `http://${HOST}`,
     WP_SITEURL: `http://${HOST}`,
     WP_HTTP_BLOCK_EXTERNAL: true,
+    WP_ACCESSIBLE_HOSTS: '127.0.0.1',
     DISABLE_WP_CRON: true,
     AUTOMATIC_UPDATER_DISABLED: true,
   };
@@ -106,6 +108,7 @@ export async function startWordPress(stage: Stage, plugin = '') {
   const port = await startNginx(
     stage,
     `root ${root}; index index.php;
+    gzip_types text/css application/javascript image/svg+xml;
     set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For;
     location / { try_files $uri $uri/ /index.php?$args; }
     location ~ \\.php$ { include /etc/nginx/fastcgi.conf; fastcgi_pass 127.0.0.1:${await startPhp(stage)}; }`,
@@ -125,7 +128,11 @@ export async function startWordPress(stage: Stage, plugin = '') {
     );
   };
 
-  return { port, php, publish };
+  /** Installs a plugin that is always active. */
+  const addPlugin = (name: string, code: string) =>
+    writeFiles(root, { [`wp-content/mu-plugins/${name}`]: code });
+
+  return { port, php, publish, addPlugin };
 }
 
 export type WordPress = Awaited<ReturnType<typeof startWordPress>>;

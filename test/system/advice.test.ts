@@ -1,0 +1,42 @@
+import { randomUUID } from 'node:crypto';
+import { appendFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import type { Result } from '../../node/rpc/methods/methods.ts';
+import { presage } from '../command.ts';
+import { http, scratch, startDaemon } from '../e2e/daemon.ts';
+import { startOrigin } from '../integration/http/origin.ts';
+
+const PROBLEM = 'most requests for the site shop wait for the origin, because the origin states no lifetime';
+
+it('names a site that stores nothing, and prints rules that store only what stays equal', async () => {
+  const origin = await startOrigin(
+    ({ url = '' }, response) => void response.end(url.includes('api') ? randomUUID() : url),
+  );
+  onTestFinished(() => origin.close());
+  const directory = scratch(onTestFinished);
+  const file = join(directory, 'presage.toml');
+  writeFileSync(file, `dataDir = "data"\n[[sites]]\nid = "shop"\nhosts = ["*"]\norigin = "${origin.url}"\n`);
+  const pop = await startDaemon(join(directory, 'data'), ['--config', file]);
+  onTestFinished(async () => void (await pop.stop('SIGKILL')));
+  const run = async (...args: string[]) => (await presage([...args, '--config', file])).out;
+  const isHit = async (path: string) =>
+    /; hit/.test((await http({ url: pop.ready.http + path })).headers['cache-status']!);
+  const paths = ['/about', '/images/logo.png', '/api/stock'];
+
+  expect(await run('advise')).toContain('No requests yet');
+  for (let round = 0; round < 7; round += 1) for (const path of paths) expect(await isHit(path)).toBe(false);
+  expect(await run('status')).toContain(PROBLEM);
+  expect(await run('doctor')).toContain(PROBLEM);
+  await expect
+    .poll(async () => JSON.stringify((await pop.rpc<Result<'overview'>>('overview')).problems))
+    .toContain(PROBLEM);
+
+  const [explanation, rules = ''] = (await run('advise')).split('Add to the site shop:');
+  expect(explanation).toMatch(/no-lifetime +\/api\/\* +7 .* changed/);
+  appendFileSync(file, rules);
+  pop.process.kill('SIGHUP');
+  await expect.poll(() => Promise.all(paths.map(isHit))).toEqual([true, true, false]);
+  expect(await run('status')).not.toContain(PROBLEM);
+  await expect(pop.rpc('advise', { site: 'blog' })).rejects.toThrow('no site blog; expected one of shop');
+});
