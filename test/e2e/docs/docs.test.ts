@@ -15,7 +15,7 @@ let directory: string;
 beforeAll(() => {
   directory = scratch((fn) => cleanups.push(fn));
   const copied = ['package.json', 'package-lock.json', 'tsconfig.json', 'tsconfig.build.json', '.ci/prepare'];
-  for (const name of [...copied, 'protocol', 'forecasting', 'actors', 'node'])
+  for (const name of [...copied, 'protocol', 'forecasting', 'actors', 'node', 'docs'])
     cpSync(join(root, name), join(directory, 'presage', name), { recursive: true });
   symlinkSync(join(root, 'node_modules'), join(directory, 'presage/node_modules'));
   mkdirSync(join(directory, 'bin'));
