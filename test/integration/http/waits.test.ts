@@ -8,7 +8,11 @@ import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 type Headers = Record<string, string>;
 
-const RULES = [{ name: 'indexes', path: ['/indexes/*'], lifetime: '0s' }];
+const RULES = [
+  { path: ['/indexes/*'], lifetime: '0s' },
+  { path: ['/pages/*'], lifetime: '1m' },
+  { path: ['/admin/*'], bypass: true },
+];
 const FRESH = { 'cache-control': 'max-age=600' };
 
 const waits = new WaitLedger();
@@ -71,6 +75,8 @@ describe('The reason for a wait', () => {
     ['Authorization', { fields: FRESH, headers: { authorization: 'Bearer a' } }, { authorization: 2 }],
     ['a reload', { fields: FRESH, headers: { 'cache-control': 'no-cache' } }, { first: 1, reload: 1 }],
     ['a rule with the lifetime 0', { folder: '/indexes', fields: { etag: '"1"' } }, { first: 1, expired: 1 }],
+    ['a cookie under a rule', { folder: '/pages', headers: { cookie: 'a=1' } }, { cookie: 1 }],
+    ['a bypass', { folder: '/admin' }, { bypass: 2 }],
     ['POST', { method: 'POST' }, { method: 2 }],
     ['404', { status: 404 }, { error: 2 }],
   ])('follows from %s', async (_, given, expected) => {
