@@ -187,8 +187,10 @@ export class Puller {
     const { urgentBytes } = request;
     const source = fetchTimes.peer(holder);
     const inlineBytes = urgentBytes && this.#inline.reserve(holder, source, urgentBytes);
+    const needsPort =
+      urgentBytes === undefined ? request.isBulk && !request.pace : (inlineBytes ?? 0) < urgentBytes;
     // The handshake then overlaps with this call.
-    if (urgentBytes && (inlineBytes ?? 0) < urgentBytes && !isNear(source)) transfers.prepare(holder);
+    if (needsPort && !isNear(source)) transfers.prepare(holder);
     const startedAt = clock.monotonic();
     const message: ReplicaRequest = {
       key16: request.key16,

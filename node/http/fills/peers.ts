@@ -244,10 +244,12 @@ const usesFetchers = ({ options, site }: Miss): boolean => !options.holdersOnly 
 /** Whether no client is expected before a copy has arrived. */
 const isAhead = ({ pace, isImminent }: Options): boolean => pace !== undefined && !isImminent;
 
-/** The slices of a download are requested ahead, and a refresh usually has the body already. Neither wants it inline. */
-function pullOf({ key, request, options }: Miss, size: number): Pull {
+/**
+ * Asks for the body in the first reply, except where that would be wasted: the slices of a download are requested ahead, a
+ * refresh usually has the body already, and a site that verifies copies may refuse the offer.
+ */
+function pullOf({ key, site, request, options }: Miss, size: number): Pull {
   const isStreamed = options.isBulk && request.file !== key;
-  return isAhead(options) || isStreamed || options.maxAgeMs !== undefined
-    ? request
-    : { ...request, urgentBytes: size };
+  const isWasted = isStreamed || options.maxAgeMs !== undefined || (site.verify ?? 'none') !== 'none';
+  return isAhead(options) || isWasted ? request : { ...request, urgentBytes: size };
 }
