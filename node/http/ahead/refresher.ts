@@ -15,6 +15,8 @@ import { fieldsSelecting, madeUpRequest } from '../fills/requests.ts';
 const LEAD_SHARE = 0.1;
 const LEAD_MIN_MS = 500;
 const LEAD_MAX_MS = 30_000;
+/** Time that distant PoPs may need for a refresh, real ms. Half of a short lead would be too little. */
+const PEERS_NEED_MS = 2_000;
 /** Time before expiry by which a refresh should be complete if the other PoPs are silent, real ms. */
 const PEERS_MARGIN_MS = 100;
 /** Minimum freshness on arrival, real ms. It also ends the refreshes of a response whose expiry does not move. */
@@ -139,13 +141,14 @@ export class Refresher {
     const { source, content } = stored.replica;
     const realLeadMs = leadMs / deps.demand.speed;
     const originMs = deps.fetchTimes.of(site.id).firstByteMs ?? 0;
+    const latestMs = realLeadMs - PEERS_MARGIN_MS - 2 * originMs;
     const renewed = await this.#fill(site, name, stored, {
       source: stored.usedAt > 0 ? 'client' : source,
       askPeers: true,
       // A response of this age is not yet due for its own refresh.
       younger: { variant: name.variant, maxAgeMs: Math.floor(freshOnArrivalMs(stored) - 2 * leadMs) },
       // If the home PoP does not respond, time must remain for the origin.
-      peersTimeoutMs: Math.max(realLeadMs / 2 + originMs, realLeadMs - PEERS_MARGIN_MS - 2 * originMs),
+      peersTimeoutMs: Math.max(realLeadMs / 2 + originMs, Math.min(PEERS_NEED_MS, latestMs)),
     });
     if (!renewed) return 'not-stored';
     return renewed.content === content ? 'unchanged' : 'changed';

@@ -133,7 +133,9 @@ describe('Log reader', () => {
           };
           const once = await run(Math.max(1, bytes.length));
           expect(await run(size)).toEqual(once);
-          expect(once.found.length + once.malformed.length).toBeLessThanOrEqual(lines.length);
+          expect(once.found.length + once.malformed.length).toBeLessThanOrEqual(
+            String(bytes).split(/[\r\n]/).length,
+          );
           for (const observation of once.found) checked(observation);
         },
       ),

@@ -12,9 +12,12 @@ function distance(reader: 'player' | 'download', ...times: number[]): number {
 const steady = (ms: number) => Array<number>(30).fill(ms);
 
 describe('ReadAhead', () => {
-  it('grows from one to seven slices for a download', () => {
+  it('starts with what a fetch keeps in flight, and grows to seven slices for a download', () => {
+    const inFlight = (100 * 25_000) / SLICE_BYTES;
     expect([distance('download'), distance('download', 0), distance('download', ...steady(0))]).toEqual([
-      1, 2, 7,
+      1 + inFlight,
+      2 + inFlight,
+      7,
     ]);
   });
 

@@ -37,7 +37,8 @@ describe.each(ROADS)('Through $name', (road) => {
       expect((await edge.ask(path, { 'cache-control': control })).forwarded === undefined).toBe(served);
     });
 
-    it.each(CASES.filter(([, seconds]) => seconds === 0))(
+    // Each case needs an edge of its own, and a thread would only relay it.
+    it.each(CASES.filter(([, seconds]) => seconds === 0 && !road.setting?.threads))(
       'evaluates a response that is still being stored: %j, %i s, %s',
       async (fields, _seconds, control, served) => {
         const slow = await Conversation.start(road);
