@@ -36,6 +36,8 @@ const BURST_REQUESTS_MAX = 100;
 export const ANNOUNCED_S = 600;
 /** Maximum time that an unused copy is assumed to stay stored, s. */
 const STAY_MAX_S = 72 * 3_600;
+/** Share of the storage below which it may well have room for everything. */
+const FILLING_SHARE = 1 / 4;
 /** Minimum time over which the filling of an empty store is averaged, s. The first requests of a PoP are all misses. */
 const FILLING_MIN_S = 600;
 /** Weight of the newest eviction in the moving average `stay`. */
@@ -319,18 +321,22 @@ export class Worth {
   }
 
   #demandOrder(resource: number, now: number): CopyOrder {
-    const stay = Math.min(STAY_MAX_S, this.stay || this.#fillingTime(now));
+    const stay = Math.min(STAY_MAX_S, this.stay || this.#firstStay(resource, now));
     const chance = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
     return { resource, kind: 'demand', reporter: 0, chance };
   }
 
   /**
-   * Returns the time in which the requests of clients would fill the storage, s. It stands for `stay` until the first
-   * eviction. If copies seemed to stay for days, a single request anywhere would justify one.
+   * Stands for `stay` until the first eviction, s: the time in which the requests of clients would fill the storage. If
+   * all copies seemed to stay for days, a single request anywhere would justify one. That time is too short for a site
+   * that fits into the storage, so a mostly empty one does assume days for what was requested repeatedly.
    */
-  #fillingTime(now: number): number {
-    const elapsed = Math.max(FILLING_MIN_S, now - (this.#firstRequestAt ?? now));
-    return (elapsed * this.#options.surroundings.storage) / Math.max(1, this.#requestedBytes);
+  #firstStay(resource: number, now: number): number {
+    const { cluster, surroundings } = this.#options;
+    const share = this.#requestedBytes / surroundings.storage;
+    cluster.counts.read(resource, now, this.#clusterCounts);
+    if (share < FILLING_SHARE && (this.#clusterCounts[SPEEDS - 1] ?? 0) > 1) return STAY_MAX_S;
+    return share > 0 ? Math.max(FILLING_MIN_S, now - (this.#firstRequestAt ?? now)) / share : STAY_MAX_S;
   }
 
   #announcementOrder({ resource, reporter, requests, start }: AnnouncedDemand): CopyOrder {

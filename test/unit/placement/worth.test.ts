@@ -118,14 +118,16 @@ describe('Worth', () => {
   });
 
   it('does not copy what one client elsewhere wanted, if the storage will soon be full', () => {
-    const orderAfter = (ownFiles: number) => {
+    const orderAfter = (ownFiles: number, requests = 1) => {
       const { cluster, worth } = createWorth({ sizeOf: () => 10_000 });
       for (let resource = 0; resource < ownFiles; resource += 1) worth.count(resource, 10);
-      cluster.add(1, [[99, 1]], 30);
+      cluster.add(1, [[99, requests]], 30);
       return worth.demandElsewhere(99, 30);
     };
     expect(orderAfter(0)?.kind).toBe('demand');
-    expect(orderAfter(40)).toBeUndefined();
+    expect(orderAfter(10)).toBeUndefined();
+    expect(orderAfter(10, 2)?.kind).toBe('demand');
+    expect(orderAfter(40, 2)).toBeUndefined();
   });
 
   it('protects a copied companion from eviction for a minute', () => {
