@@ -45,7 +45,7 @@ beforeAll(async () => {
 describe('Package', () => {
   it('contains only the program, its documentation and the examples', () => {
     const needed =
-      /^(dist\/.*\.(js|json|html|css|svg|txt)|docs\/.*|node\/examples\/.*|[A-Z]+(\.md)?|package\.json)$/;
+      /^(dist\/.*\.(js|json|html|css|svg|txt|toml)|docs\/.*|node\/examples\/.*|[A-Z]+(\.md)?|package\.json)$/;
     expect(files.filter((file) => !needed.test(file) || file.includes('test/'))).toEqual([]);
   });
 

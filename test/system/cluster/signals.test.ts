@@ -1,8 +1,8 @@
 import { expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../../node/rpc/methods/methods.ts';
-import { startCluster } from '../cluster.ts';
-import { http, scratch, until } from '../daemon.ts';
-import { startOrigin } from '../origin.ts';
+import { startCluster } from '../../e2e/cluster.ts';
+import { http, scratch, until } from '../../e2e/daemon.ts';
+import { startOrigin } from '../../e2e/origin.ts';
 
 it('relays a signal from one PoP to the others', async () => {
   const origin = await startOrigin();

@@ -1,7 +1,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { startCluster } from '../cluster.ts';
-import { type Daemon, http, scratch, until } from '../daemon.ts';
-import { bodyOf, startOrigin } from '../origin.ts';
+import { startCluster } from '../../e2e/cluster.ts';
+import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
+import { bodyOf, startOrigin } from '../../e2e/origin.ts';
 
 const HOST = 'files.example';
 

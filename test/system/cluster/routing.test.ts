@@ -1,8 +1,8 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { startCluster } from '../cluster.ts';
-import { type Daemon, http, scratch, until } from '../daemon.ts';
-import { bodyOf, startOrigin } from '../origin.ts';
-import { resolve } from '../resolver.ts';
+import { startCluster } from '../../e2e/cluster.ts';
+import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
+import { bodyOf, startOrigin } from '../../e2e/origin.ts';
+import { resolve } from '../../e2e/resolver.ts';
 
 const HOST = 'files.example';
 const ADDRESSES = ['127.0.3.1', '127.0.3.2', '127.0.3.3'];

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { startCluster, type TestCluster } from '../cluster.ts';
-import { type Daemon, http, scratch, until } from '../daemon.ts';
-import { bodyOf, startOrigin, type TestOrigin } from '../origin.ts';
+import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
+import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
+import { bodyOf, startOrigin, type TestOrigin } from '../../e2e/origin.ts';
 
 const HOST = 'files.example';
 
