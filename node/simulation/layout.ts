@@ -24,6 +24,8 @@ export interface Layout {
   readonly thinkMs: number;
   /** Bytes per second of one transfer from another PoP or from the origin, after its slow start. */
   readonly fetchRate: number;
+  /** Time that Presage takes for a request beyond what an ordinary cache takes. Default: 0. */
+  readonly workMs?: number;
   /** The PoPs of countries or top-level domains, in lower case. */
   readonly popOfCountry?: ReadonlyMap<string, number>;
 }
@@ -39,6 +41,7 @@ const SCHEMA = v.object({
   clientMs: v.optional(milliseconds, CLIENT_MS),
   originMs: v.optional(v.union([milliseconds, v.array(milliseconds)]), 200),
   thinkMs: v.optional(milliseconds, THINK_MS),
+  workMs: v.optional(milliseconds, 0),
   megabits: v.optional(v.pipe(v.number(), v.minValue(0.001), v.maxValue(1e6)), MEGABITS),
   countries: v.optional(v.array(v.array(v.pipe(v.string(), v.toLowerCase())))),
 });
@@ -91,7 +94,7 @@ export async function readLayout(pops: string): Promise<Layout> {
     const [issue] = parsed.issues;
     throw invalid(`${v.getDotPath(issue) ?? 'the file'}: ${issue.message}`);
   }
-  const { pops: names, distances, clientMs, originMs, thinkMs, megabits, countries } = parsed.output;
+  const { pops: names, distances, clientMs, originMs, thinkMs, workMs, megabits, countries } = parsed.output;
   if (distances.length !== names.length || distances.some((row) => row.length !== names.length)) {
     throw invalid('distances must have a row and a column for each PoP');
   }
@@ -105,6 +108,7 @@ export async function readLayout(pops: string): Promise<Layout> {
     clientMs,
     originMs: Array.isArray(originMs) ? originMs : names.map(() => originMs),
     thinkMs,
+    workMs,
     fetchRate: bytesPerSecond(megabits),
     popOfCountry: new Map(countries?.flatMap((list, pop) => list.map((country) => [country, pop] as const))),
   };

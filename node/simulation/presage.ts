@@ -19,6 +19,7 @@ const SITE = 1;
 export class PresagePolicy implements Policy {
   readonly name = 'presage';
   readonly upstream = 'peers';
+  readonly isPresage = true;
   readonly pops: Worth[] = [];
   #cluster: ClusterDemand | undefined;
   /** Requests of this epoch at each PoP, by resource. */
@@ -115,7 +116,7 @@ export class PresagePolicy implements Policy {
 
   /**
    * Copies the parts of a page when the first of them is requested. The daemon starts as it sends the page, and is thus
-   * ahead of the browser by a round trip and the time of parsing.
+   * ahead of the browser by a round trip and the time of parsing, less its own work.
    */
   #prefetch(pop: number, page: number, requested: number, replay: Replay): void {
     const { trace, options, now } = replay;
@@ -125,7 +126,7 @@ export class PresagePolicy implements Policy {
     for (const part of parts) {
       const order = this.pops[pop]?.part(part, 'parts', SITE);
       if (!order) continue;
-      replay.copy(pop, part, now - (options.clientMs + PARSE_MS) / 1000);
+      replay.copy(pop, part, now - (options.clientMs + PARSE_MS - (options.workMs ?? 0)) / 1000);
       this.pops[pop]?.copied(order, now);
     }
   }

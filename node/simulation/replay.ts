@@ -18,6 +18,8 @@ export interface ReplayOptions extends SourcesOptions {
 export interface Policy {
   readonly name: string;
   readonly upstream: Upstream;
+  /** Whether each request takes `workMs`. */
+  readonly isPresage?: boolean;
   /** Called once for each PoP, before the first request. */
   createOrder(pop: number, replay: Replay): EvictionOrder;
   /** Called before each request. */
@@ -201,7 +203,8 @@ export class Replay {
       totals.hits += 1;
       totals.hitBytes += size;
     } else if (this.now < (this.#originBusyUntil[resource] ?? 0)) totals.waitedForOrigin += 1;
-    this.#latencies[totals.requests] = this.options.clientMs + (waitMs ?? 0);
+    const { clientMs, workMs = 0 } = this.options;
+    this.#latencies[totals.requests] = clientMs + (this.#policy.isPresage ? workMs : 0) + (waitMs ?? 0);
     totals.requests += 1;
     totals.bytes += size;
   }

@@ -22,6 +22,9 @@ const ROOM_FOR_ALL = 2;
 const USUAL = { world: 'global', storage: 0.1, seconds: 75, warmUp: 25, rate: 30 } as const;
 const LOG = {
   ...USUAL,
+  // On this load, the daemons' hits take three times as long during the first 45 s as later.
+  warmUp: 45,
+  seconds: 80,
   isLog: true,
   rate: 40,
   generate: (recipe: Recipe, log: string) => playLog(log, recipe),

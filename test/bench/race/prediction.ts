@@ -10,6 +10,9 @@ import { LAST_MILE_MS } from './loads/pages.ts';
 import type { Plan, Sample } from './plan.ts';
 import { BYTES_PER_MS, THINK_MS } from './worlds.ts';
 
+/** Time by which a hit of Presage took longer than one of nginx, with five PoPs on two cores: 2 to 9 ms, mostly 4. */
+const WORK_MS = 4;
+
 /** Writes an access log in which the top-level domain of a client is its PoP. */
 function accessLog({ load, world }: Plan, samples: readonly Sample[], beganAt: number): string {
   const rows = samples.map(({ at, pop, client, path, referrer }) => [
@@ -30,6 +33,7 @@ const layoutOf = ({ world }: Plan) => ({
   clientMs: LAST_MILE_MS,
   originMs: world.origin.map((roundTripMs) => roundTripMs + THINK_MS),
   thinkMs: THINK_MS,
+  workMs: WORK_MS,
   megabits: (8 * BYTES_PER_MS) / 1000,
   countries: world.pops.map((name) => [name]),
 });

@@ -62,6 +62,11 @@ describe('A replayed miss', () => {
     expect(lastWait('reactive-lru', twice(FAR, FAR))).toBe(0);
   });
 
+  it('adds the work of the daemon only for Presage', () => {
+    const waits = ['presage', 'cooperative'].map((name) => lastWait(name, twice(FAR, FAR), { workMs: 4 }));
+    expect(waits).toEqual([4, 0]);
+  });
+
   it('saves only the time of the origin itself at a shield', () => {
     expect(lastWait('shielded-lru', twice(NEAR, FAR))).toBe(200);
   });
