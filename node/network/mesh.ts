@@ -7,6 +7,7 @@ import { profileBeforeAdmit2 } from '../../protocol/legacy/profile.ts';
 import { ADMIT_DEADLINE_MS, ADMIT_PROTOCOLS } from '../../protocol/membership/admission.ts';
 import type { PeerRecord } from '../../protocol/membership/peer-record.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
+import { NEAR_MS } from '../../protocol/placement/miss-cost.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import {
   type StreamProtocol,
@@ -49,7 +50,24 @@ const PING_PROTOCOL = streamProtocol({
   reply: opaque(0),
 });
 
-const PROTOCOL_VERSIONS = [...PROTOCOLS, PEERS_PROTOCOL, PING_PROTOCOL].flatMap(versionsOf<StreamProtocol>);
+/**
+ * Lets TCP find the speed of a path before a client waits for it; see `keepWarm`. The reply is padding. Without it, the
+ * first bodies from each distant PoP would take as many round trips as from the origin.
+ */
+const PADDING_BYTES = 512 * 1024;
+const WARM_PROTOCOL = streamProtocol({
+  name: 'warm',
+  id: '/presage/warm/1',
+  concurrency: 1,
+  request: opaque(0),
+  reply: opaque(PADDING_BYTES),
+});
+/** Time after a connection at which it is warmed, ms. Purges are reconciled first, and the round trip is known by then. */
+const WARM_AFTER_MS = 2_000;
+
+const PROTOCOL_VERSIONS = [...PROTOCOLS, PEERS_PROTOCOL, PING_PROTOCOL, WARM_PROTOCOL].flatMap(
+  versionsOf<StreamProtocol>,
+);
 
 export const OWN_PROFILE: Profile = {
   release: VERSION,
@@ -86,6 +104,8 @@ export class Mesh {
   readonly #profiles = new Map<PopId, Profile>();
   /** Consecutive keepalive intervals in which a peer had no gossip stream. */
   readonly #withoutGossip = new Map<PopId, number>();
+  /** The functions that cancel the timers of `#warmSoon`. */
+  readonly #warmings = new Set<() => void>();
   #closing = false;
   #ticks = 0;
   #warnedAt = 0;
@@ -150,6 +170,7 @@ export class Mesh {
   static async attach(node: Node, identity: DirectoryOptions, deps: MeshDeps): Promise<Mesh> {
     const mesh = new Mesh(node, identity, deps);
     mesh.streams.handle(PING_PROTOCOL, async () => new Uint8Array());
+    mesh.streams.handle(WARM_PROTOCOL, async () => new Uint8Array(PADDING_BYTES));
     mesh.streams.handle(PEERS_PROTOCOL, async (from, request) => {
       mesh.#receive(from, request);
       return mesh.directory.exchange(true);
@@ -199,6 +220,7 @@ export class Mesh {
   /** Stops all timers and the node. */
   async close(): Promise<void> {
     this.#closing = true;
+    for (const cancel of this.#warmings) cancel();
     this.#dialer.close();
     this.#keepAlive.close();
     await this.#node.stop();
@@ -262,10 +284,22 @@ export class Mesh {
     // A connection from before the peer's restart with another release may still be open.
     this.#notify(peer, takesPurges(profile));
     if (before.length === 0) void this.#exchange(peer);
+    if (before.length === 0) this.#warmSoon(peer);
     for (const protocol of AWAITED_PROTOCOLS) {
       const version = commonVersion(protocol, profile.protocols);
       if (version) this.#requests.prepare(peer, version);
     }
+  }
+
+  #warmSoon(peer: PopId): void {
+    const cancel = this.#deps.clock.after(WARM_AFTER_MS, () => {
+      this.#warmings.delete(cancel);
+      if ((this.#keepAlive.roundTripMs(peer) ?? 0) <= NEAR_MS) return;
+      const options = { deadlineMs: EXCHANGE_DEADLINE_MS };
+      // Older releases lack the protocol.
+      this.streams.call(peer, WARM_PROTOCOL, new Uint8Array(), options).catch(() => undefined);
+    });
+    this.#warmings.add(cancel);
   }
 
   #closed(connection: Connection): void {

@@ -4,6 +4,7 @@ import { peerSource, type Source, transferMs } from './miss-cost.ts';
 
 /** Weight of the newest fetch in the moving averages. */
 const STEP = 0.1;
+const FASTER_STEP = 0.5;
 /** Minimum body size for measuring the rate, bytes. The time of a shorter body shows the round trip instead. */
 const RATED_BYTES_MIN = 512 * 1024;
 /** Defaults for sources without measurements, ms. */
@@ -30,7 +31,6 @@ export class FetchTimes {
   /** Returns the measured round trip to another PoP, ms. */
   roundTripTo: (pop: PopId) => number | undefined = () => undefined;
   readonly #sources = new BoundedMap<PopId | SiteId, SourceTimes>(SOURCES_MAX);
-  readonly #responses = new BoundedMap<PopId | SiteId, number>(SOURCES_MAX);
   readonly #failures = new BoundedMap<PopId | SiteId, number>(SOURCES_MAX);
 
   of(source: PopId | SiteId): SourceTimes {
@@ -66,11 +66,10 @@ export class FetchTimes {
 
   /** Records the time from a request to the first byte of the response, ms. */
   firstByte(source: PopId | SiteId, ms: number): void {
-    const responses = (this.#responses.get(source) ?? 0) + 1;
-    this.#responses.set(source, responses);
     this.#failures.delete(source);
-    // The first response includes a handshake, which must not dominate the average for long.
-    this.#record(source, 'firstByteMs', ms, Math.max(STEP, 1 / responses));
+    // Responses that include a handshake must not make a distant PoP look better than the origin.
+    const isFaster = ms < (this.of(source).firstByteMs ?? 0);
+    this.#record(source, 'firstByteMs', ms, isFaster ? FASTER_STEP : STEP);
   }
 
   /** Records that an origin has not responded, or with an error of its own. */

@@ -8,7 +8,7 @@ const FIRST_WINDOW_BYTES = { origin: 14_480, peer: 128 * 1024 } as const;
 /** Time that a PoP needs to read and sign a replica, and the other one to check it, ms. */
 const PEER_WORK_MS = 3;
 /** Round trip that no client notices, ms. Below it, measurements differ by noise, so the origin is always spared. */
-const NEAR_MS = 10;
+export const NEAR_MS = 10;
 /** Share of the origin's time that a client may wait longer, if that can spare the origin a request. */
 const PATIENCE = 0.1;
 

@@ -309,7 +309,7 @@ describe('FetchTimes', () => {
   it('soon forgets the handshake of the first response', () => {
     const times = new FetchTimes();
     for (const ms of [200, 100, 100, 100]) times.firstByte(site, ms);
-    expect(times.origin(site).firstByteMs).toBeCloseTo(125);
+    expect(times.origin(site).firstByteMs).toBeCloseTo(112.5);
     expect(times.of('img' as SiteId)).toEqual({});
   });
 
