@@ -82,6 +82,10 @@ function reasonOf({ options, deps }: EdgeContext, exchange: OpenExchange, reply:
 /** Returns a body that reports its hash once a reader has got all of it. */
 function fingerprinted(body: BodySource, report: (content: Fingerprint) => void): BodySource {
   if (body.size !== undefined && body.size > HASHED_MAX) return body;
+  if (body.whole) {
+    report(createHash('sha256').update(body.whole).digest('hex'));
+    return body;
+  }
   return {
     ...body,
     async *read(start = 0, end) {

@@ -245,8 +245,15 @@ export class EdgeRequest {
 
   /** Returns the combined value of a header (RFC 9110 §5.3). */
   #value(name: string): string | undefined {
-    const lines = this.#received(name);
-    return lines.length > 1 ? lines.join(', ') : lines[0];
+    const { raw } = this;
+    let value: string | undefined;
+    // Each request is asked for a dozen headers that it rarely has, so this allocates no list.
+    for (let at = 0; at < raw.length; at += 2) {
+      const candidate = raw[at]!;
+      if (candidate.length === name.length && candidate.toLowerCase() === name)
+        value = value === undefined ? raw[at + 1] : `${value}, ${raw[at + 1]}`;
+    }
+    return value;
   }
 
   #namedHost(): string {

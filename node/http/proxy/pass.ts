@@ -44,10 +44,28 @@ export async function askOrigin(
 export function passedReply(
   context: EdgeContext,
   { request, permit }: Exchange,
-  { status, headers, body, trailers }: OriginResponse,
+  { status, headers, body, length, trailers }: OriginResponse,
   source: Omit<Source, 'kind'>,
   tap?: Tap,
 ): Reply {
+  const passed = {
+    status,
+    fields: headers,
+    source: { ...source, kind: 'pass' as const },
+    ended: (sent: Sent) => tap?.ended?.(sent),
+  };
+  // Most bodies arrive together with their head, and then need only one write.
+  if (request.method === 'GET' && length && body.readableLength === length && !hasEvents(headers)) {
+    const whole: Buffer = body.read();
+    body.resume();
+    tap?.add(whole);
+    const pause = permit.received(length);
+    async function* read(): AsyncGenerator<Uint8Array> {
+      await pause;
+      yield whole;
+    }
+    return { ...passed, body: { size: undefined, isPassed: true, whole: pause ? undefined : whole, read } };
+  }
   const { signal } = permit;
   if (signal.aborted) body.destroy();
   else signal.addEventListener('abort', () => body.destroy());
@@ -65,11 +83,5 @@ export function passedReply(
       throw coded(error, 'ORIGIN_UNREACHABLE');
     }
   }
-  return {
-    status,
-    fields: headers,
-    body: { size: undefined, isPassed: true, read, trailers },
-    source: { ...source, kind: 'pass' },
-    ended: (sent) => tap?.ended?.(sent),
-  };
+  return { ...passed, body: { size: undefined, isPassed: true, read, trailers } };
 }
