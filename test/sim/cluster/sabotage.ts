@@ -249,7 +249,7 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'failing peer not skipped',
-    seed: 1,
+    seed: 58,
     by: 'peers',
     pops: 2,
     faults: ['slow-peer'],
