@@ -53,6 +53,8 @@ function reasonOf({ options, deps }: EdgeContext, exchange: OpenExchange, reply:
   if (request.hasAuthorization && !source.isReusable) return 'authorization';
   if (why === 'bypass') return 'bypass';
   if (why === 'request') return 'reload';
+  // The fill has already judged the response.
+  if (detail === 'private' || (detail === 'no-store' && request.directives.empty)) return 'no-store';
   const usual = why === 'stale' ? 'expired' : 'first';
   const hasCookie = request.lines('cookie').length > 0;
   if (source.isReusable && !hasCookie) return usual;

@@ -170,6 +170,7 @@ export class MetricsRegistry implements Metrics {
   }
 
   #bounded(name: MetricName, labels: Labels): Labels {
+    if (this.#series.get(name)?.has(Object.values(labels).join('\u0000'))) return labels;
     const cut = Object.entries(labels).map(
       ([key, value]) => [key, value.slice(0, LABEL_LENGTH_MAX)] as const,
     );

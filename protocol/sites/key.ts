@@ -147,7 +147,8 @@ export const escapeText = (text: string): string =>
   text.replace(/[ \x80-\uffff]+/g, (found) => encodeURI(found.toWellFormed()));
 
 /** Percent-encodes the bytes beyond ASCII in a string that has one character per byte. */
-export const escapeBytes = (bytes: string): string => bytes.replace(/[\x80-\xff]/g, percentEncoded);
+export const escapeBytes = (bytes: string): string =>
+  /[\x80-\xff]/.test(bytes) ? bytes.replace(/[\x80-\xff]/g, percentEncoded) : bytes;
 
 const percentEncoded = (char: string): string =>
   `%${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`;
