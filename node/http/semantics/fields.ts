@@ -115,12 +115,3 @@ export function endToEnd(raw: readonly string[]): [name: string, value: string][
   });
   return named.size === 0 ? fields : fields.filter(([name]) => !named.has(name));
 }
-
-/** Returns `[name, value, …]` without the lines that have one of `names`. */
-export function withoutLines(head: readonly string[], names: readonly string[]): string[] {
-  const kept: string[] = [];
-  forEachLine(head, (name, value) => {
-    if (!names.includes(name)) kept.push(name, value);
-  });
-  return kept;
-}
