@@ -30,6 +30,10 @@ export interface SentinelDeps {
   held(key16: Key16): Replica | undefined;
   /** Called with each burst that another PoP reports. */
   burst(burst: ReportedDemand): void;
+  /** See `ReplicaWorth.takeRisen`. */
+  takeRisen(): Key16[];
+  /** Called with each resource that has begun to rise at another PoP. */
+  rising(rising: Omit<ReportedDemand, 'requests'>): void;
 }
 
 const SECOND_MS = 1_000;
@@ -47,7 +51,7 @@ interface Hot {
   count: number;
 }
 
-/** Reacts to bursts between epochs: counts requests per second and exchanges burst reports with other PoPs. */
+/** Reacts between epochs: counts requests per second, and exchanges reports of bursts and trends with other PoPs. */
 export const createSentinel =
   (deps: SentinelDeps): CreateBehavior<Message> =>
   (context) =>
@@ -66,8 +70,10 @@ class Sentinel implements Behavior<Message> {
     this.#countedAt = deps.demand.now();
     deps.gossip.subscribe(BURST_TOPIC, (reporter, reports) => {
       const pops = deps.peers.connected().length + 1;
-      for (const { key16, size, expected } of reports)
-        deps.burst({ key16, size, reporter, requests: expected / pops });
+      for (const { key16, size, expected } of reports) {
+        if (expected > 0) deps.burst({ key16, size, reporter, requests: expected / pops });
+        else deps.rising({ key16, size, reporter });
+      }
       return { verdict: 'accept' };
     });
     context.every(SECOND_MS, { type: 'second' });
@@ -110,6 +116,10 @@ class Sentinel implements Behavior<Message> {
       this.#reportedAt.set(key16, now);
       reports.push({ key16, size: replica.size, expected: count * EXPECTED_SECONDS });
       this.#deps.events.emit('rising', { key16, region, count, reporter: this.#deps.peers.self });
+    }
+    for (const key16 of this.#deps.takeRisen()) {
+      const replica = this.#deps.held(key16);
+      if (replica) reports.push({ key16, size: replica.size, expected: 0 });
     }
     if (reports.length === 0) return;
     await publish(this.#context, this.#deps.gossip, BURST_TOPIC, reports);

@@ -32,6 +32,8 @@ export type CopierMessage =
     }
   /** Another PoP reports a burst. */
   | { readonly type: 'burst'; readonly burst: ReportedDemand }
+  /** Another PoP reports a new resource that several of its clients want. */
+  | { readonly type: 'rising'; readonly rising: Omit<ReportedDemand, 'requests'> }
   /** A client received content that refers to these resources. */
   | { readonly type: 'parts'; readonly parts: readonly Part[] }
   /** Share of the link that clients use, 0 … 1. */
@@ -133,6 +135,9 @@ class Copier implements Behavior<Message> {
         this.#queue.add(requests);
         return;
       }
+      case 'rising':
+        this.#queue.add(worth.rising(message.rising, demand.now()));
+        return;
       case 'parts':
         this.#queue.add(message.parts.flatMap((part) => this.#orderPart(part)));
         return;

@@ -147,6 +147,8 @@ function sentinelOf({ copier }: References, { network, storage }: PopParts, { de
     demand,
     held: (key16) => newestReplica(replicas, replicas.get(key16), undefined),
     burst: (burst) => void copier.tell({ type: 'burst', burst }),
+    takeRisen: () => replicas.catalogue.worth.takeRisen(),
+    rising: (rising) => void copier.tell({ type: 'rising', rising }),
   });
 }
 

@@ -12,6 +12,8 @@ import type { Policy, Replay } from './replay.ts';
 const EPOCH_S = 30;
 /** Time in which a browser finds the parts of a page that has arrived, ms. */
 const PARSE_MS = 20;
+/** Mean time until the other PoPs know that a resource rises, and its name, s. */
+const REPORT_S = 0.8;
 /** Number of the only site. Parts are trusted by site, and 0 would mean none. */
 const SITE = 1;
 
@@ -27,6 +29,8 @@ export class PresagePolicy implements Policy {
   /** One for each PoP, if responses expire. */
   readonly #refreshes: Refreshes[] = [];
   #parts: ReadonlyMap<number, ReadonlySet<number>> | undefined;
+  /** Reports of rising resources that are on their way, oldest first. */
+  readonly #rising: { readonly resource: number; readonly reporter: number; readonly at: number }[] = [];
   #epochEnd = 0;
 
   createOrder(pop: number, replay: Replay): EvictionOrder {
@@ -67,6 +71,7 @@ export class PresagePolicy implements Policy {
 
   advance(now: number, replay: Replay): void {
     for (const refreshes of this.#refreshes) refreshes.advance(replay);
+    this.#followTrends(replay);
     if (now < this.#epochEnd) return;
     const { epochS = EPOCH_S } = replay.options;
     this.#epochEnd = epochS * (1 + Math.floor(now / epochS));
@@ -111,6 +116,22 @@ export class PresagePolicy implements Policy {
     for (const order of this.pops[pop]?.visit(resource, trace.client[index] ?? 0, now) ?? []) {
       replay.copy(pop, order.resource);
       this.pops[pop]?.copied(order, now);
+    }
+    for (const risen of this.pops[pop]?.trends.takeRisen() ?? [])
+      this.#rising.push({ resource: risen, reporter: pop, at: now + REPORT_S });
+  }
+
+  #followTrends(replay: Replay): void {
+    for (let next = this.#rising[0]; next && next.at <= replay.now; next = this.#rising[0]) {
+      this.#rising.shift();
+      const { resource, reporter } = next;
+      this.pops.forEach((worth, pop) => {
+        // Reporters are numbered from 1.
+        const order = pop === reporter ? undefined : worth.rising(resource, reporter + 1, replay.now);
+        if (!order) return;
+        replay.copy(pop, resource);
+        worth.copied(order, replay.now);
+      });
     }
   }
 

@@ -285,6 +285,17 @@ export class ReplicaWorth {
     return order ? this.#order([order], now / 1000) : [];
   }
 
+  /** Notes that a resource has begun to rise at another PoP. Returns the copy to make. */
+  rising({ key16, size, reporter }: Omit<ReportedDemand, 'requests'>, now: number): CopyRequest[] {
+    const order = this.#worth.rising(this.#use(key16, size), hash32(reporter), now / 1000);
+    return order ? this.#order([order], now / 1000) : [];
+  }
+
+  /** Returns what has begun to rise at this PoP since the last call. */
+  takeRisen(): Key16[] {
+    return this.#worth.trends.takeRisen().flatMap((resource) => this.#numbers.keyOf(resource) ?? []);
+  }
+
   /** Whether a client of any PoP is expected to request the resource within `periodMs`. */
   isExpectedWithin(key16: Key16, periodMs: number, now: number): boolean {
     const resource = this.#numbers.find(key16);

@@ -5,6 +5,7 @@ import { Copies, type CopyKind, type PartKind } from './copies.ts';
 import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { costMs, fetchMs, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
+import { Trends } from './trends.ts';
 
 /** Metadata of a stored response, bytes. */
 const METADATA_BYTES = 512;
@@ -44,6 +45,8 @@ const FILLING_MIN_S = 600;
 const STAY_STEP = 0.02;
 /** Maximum number of parts that are remembered after they were refused for lack of trust. */
 const DOUBTED_MAX = 4_096;
+/** Recent requests up to which a resource is new at a PoP, and may begin to rise. */
+const NEW_REQUESTS_MAX = 2;
 
 /** Time until which an unused copy is not evicted, s. */
 const protectionOf = (kind: CopyKind, now: number): number => (kind === 'demand' ? 0 : now + VISIT_S);
@@ -123,6 +126,7 @@ export interface WorthOptions {
 export class Worth {
   readonly weights = new RateWeights();
   readonly copies = new Copies();
+  readonly trends = new Trends();
   readonly #options: WorthOptions;
   /** Requests of clients at this PoP. */
   readonly counts: DecayingCounts;
@@ -165,6 +169,7 @@ export class Worth {
     this.counts.clear(resource);
     this.#requests[resource] = 0;
     this.#forecasts[resource] = 0;
+    this.trends.forget(resource);
     this.#doubted.delete(resource);
     this.#announced.delete(resource);
     this.copies.evicted(resource);
@@ -173,6 +178,7 @@ export class Worth {
   /** Counts requests of clients at this PoP. */
   count(resource: number, now: number, requests = 1): void {
     this.#learn(now);
+    this.trends.requested(resource, requests, now);
     const size = this.#options.surroundings.sizeOf(resource);
     this.#firstRequestAt ??= now;
     if (this.#requests[resource] === 0) this.#requestedBytes += size;
@@ -197,6 +203,7 @@ export class Worth {
     const { cluster, pop } = this.#options;
     const before = this.#visits.add(client, resource, now);
     if (!before) return [];
+    if (this.#recent(resource, now) <= NEW_REQUESTS_MAX) this.trends.visited(resource, before, now);
     cluster.companions.addVisits(resource);
     for (const leader of before) cluster.companions.add(pop, leader, resource);
     const orders: CopyOrder[] = [];
@@ -242,6 +249,16 @@ export class Worth {
     return this.#refusal(order) ? undefined : order;
   }
 
+  /** Notes that a resource rises at `reporter`. Returns an order if clients here tend to follow those of that PoP. */
+  rising(resource: number, reporter: number, now: number): CopyOrder | undefined {
+    // Demand that was here before says nothing about who follows whom.
+    if (this.#recent(resource, now) >= 1 / 2) return undefined;
+    const chance = this.copies.trustIn('burst', reporter) * this.trends.chance(reporter);
+    this.trends.add(resource, reporter, now);
+    const order = { resource, kind: 'burst', reporter, chance, until: 0 } as const;
+    return this.#refusal(order) ? undefined : order;
+  }
+
   /** Returns an order if a resource that a page or playlist of `site` names should be copied. */
   part(resource: number, kind: PartKind, site: number): CopyOrder | undefined {
     const order = { resource, kind, reporter: site, chance: this.copies.trustIn(kind, site) };
@@ -263,7 +280,8 @@ export class Worth {
     const { surroundings } = this.#options;
     const { kind, reporter } = copy.account;
     const size = Math.max(copiedBytes, surroundings.sizeOf(resource));
-    const protectedUntil = kind === 'announcement' ? copy.protectedUntil : protectionOf(kind, now);
+    const protectedUntil =
+      kind === 'announcement' ? copy.protectedUntil : copy.protectedUntil && protectionOf(kind, now);
     // The size of announced content is not known before the first copy, which may be larger than the gate allows.
     const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind) - copy.size + size;
     const isTooLarge = unused > surroundings.storage * COPY_SHARE_MAX;
@@ -300,7 +318,8 @@ export class Worth {
   /** Latency that a stored byte of the resource saves, ms per second. */
   savedPerByte(resource: number, now: number): number {
     const size = this.#options.surroundings.sizeOf(resource);
-    return (this.expected(resource, now) * this.savedMs(resource)) / (size + METADATA_BYTES);
+    const rate = this.expected(resource, now) + this.trends.rate(resource, now);
+    return (rate * this.savedMs(resource)) / (size + METADATA_BYTES);
   }
 
   /** Latency that a stored replica saves per request, ms. */
@@ -318,6 +337,12 @@ export class Worth {
     const unused = Math.min(now - storedAt, this.counts.silence(resource, now));
     this.stay += (unused - this.stay) * (this.stay > 0 ? STAY_STEP : 1);
     this.copies.evicted(resource);
+  }
+
+  /** Returns the requests of the last minutes at this PoP. */
+  #recent(resource: number, now: number): number {
+    this.counts.read(resource, now, this.#ownCounts);
+    return this.#ownCounts[0] ?? 0;
   }
 
   #demandOrder(resource: number, now: number): CopyOrder {

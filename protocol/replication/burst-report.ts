@@ -8,7 +8,7 @@ import { key16, rows, uint } from '../wire/schemas.ts';
 export interface BurstReport {
   readonly key16: Key16;
   readonly size: number;
-  /** Requests that are expected in the next minute, at all PoPs. */
+  /** Requests that are expected in the next minute, at all PoPs. 0 for the first few requests; see `Trends`. */
   readonly expected: number;
 }
 
