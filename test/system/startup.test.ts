@@ -1,5 +1,4 @@
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -32,12 +31,15 @@ print('bound', flush=True)
 print(s.recv(999).decode())`;
     const manager = spawn('python3', ['-c', script, socket]);
     onTestFinished(() => void manager.kill());
-    await once(manager.stdout, 'data');
-    const told = once(manager.stdout, 'data');
+    let output = '';
+    manager.stdout.on('data', (data) => {
+      output += data;
+    });
+    await expect.poll(() => output).toContain('bound');
     vi.stubEnv('NOTIFY_SOCKET', socket);
     onTestFinished(() => void vi.unstubAllEnvs());
     const daemon = await startDaemon(join(directory, 'data'), FLAGS);
     onTestFinished(async () => void (await daemon.stop('SIGKILL')));
-    expect(String(await told)).toContain('READY=1');
+    await expect.poll(() => output).toContain('READY=1');
   });
 });

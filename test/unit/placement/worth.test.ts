@@ -370,3 +370,56 @@ describe('ResourceNumbers', () => {
     expect(numbers.keyOf(1)).toBe('d');
   });
 });
+
+describe('Trends', () => {
+  const [LEADER, OTHER] = [2, 3];
+
+  function request(worth: Worth, resource: number, client: number, now: number) {
+    worth.count(resource, now);
+    worth.visit(resource, client, now);
+  }
+
+  it('reports a new resource at its second client, and then what else such a crowd requests', () => {
+    const { worth } = createWorth();
+    request(worth, 1, 100, 1_000);
+    request(worth, 1, 100, 1_001);
+    request(worth, 2, 101, 1_000);
+    request(worth, 2, 102, 1_030);
+    expect(worth.trends.takeRisen()).toEqual([]);
+
+    request(worth, 3, 103, 1_040);
+    request(worth, 3, 104, 1_041);
+    request(worth, 3, 105, 1_042);
+    request(worth, 4, 105, 1_043);
+    request(worth, 5, 106, 1_043);
+    expect(worth.trends.takeRisen()).toEqual([3, 4]);
+    request(worth, 3, 107, 1_060);
+    request(worth, 3, 108, 1_061);
+    expect(worth.trends.takeRisen()).toEqual([]);
+  });
+
+  it('copies what rises at a PoP only if clients here have followed its reports', () => {
+    const { worth } = createWorth();
+    expect(worth.rising(0, LEADER, 990)).toBeUndefined();
+    for (let resource = 1; resource <= 10; resource += 1) {
+      worth.rising(resource, LEADER, 1_000 + resource);
+      worth.rising(20 + resource, OTHER, 1_000 + resource);
+      request(worth, resource, resource, 1_001 + resource);
+    }
+    expect(worth.rising(50, LEADER, 1_020)?.chance).toBeGreaterThan(0.6);
+    expect(worth.rising(51, OTHER, 1_020)).toBeUndefined();
+    // The copy outranks what was requested once, but only while its crowd is expected.
+    expect(worth.worth(50, 1_025)).toBeGreaterThan(worth.worth(1, 1_025));
+    expect(worth.worth(50, 1_040)).toBeLessThan(worth.worth(1, 1_040));
+  });
+
+  it('gives a PoP no credit for reporting what is popular here anyway', () => {
+    const { worth } = createWorth();
+    for (let resource = 1; resource <= 10; resource += 1) {
+      request(worth, resource, 1, 1_000);
+      worth.rising(resource, OTHER, 1_020);
+      request(worth, resource, 2, 1_021);
+    }
+    expect(worth.rising(50, OTHER, 1_022)).toBeUndefined();
+  });
+});
