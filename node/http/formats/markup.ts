@@ -14,35 +14,51 @@ export type MarkupEvent =
   /** Marks the end of a step. */
   | { readonly type: 'pause' };
 
+/** Parses HTML or XML piece by piece. */
+export class MarkupParser {
+  readonly #events: MarkupEvent[] = [];
+  readonly #parser: Parser;
+  #depth = 0;
+  #text = '';
+
+  constructor(options: { readonly xmlMode: boolean }) {
+    this.#parser = new Parser(
+      {
+        onopentag: (name, attributes) => this.#add({ type: 'open', name, attributes }, 1),
+        ontext: (piece) => {
+          this.#text += piece;
+        },
+        onclosetag: (name) => this.#add({ type: 'close', name, text: this.#text }, -1),
+      },
+      options,
+    );
+  }
+
+  /** Whether the caller should stop. */
+  get isTooDeep(): boolean {
+    return this.#depth > DEPTH_MAX;
+  }
+
+  write(piece: string): MarkupEvent[] {
+    this.#parser.write(piece);
+    return this.#events.splice(0);
+  }
+
+  #add(event: MarkupEvent, deeper: number): void {
+    this.#depth += deeper;
+    this.#events.push(event);
+    this.#text = '';
+  }
+}
+
 /** Parses HTML or XML step by step. Stops early if elements are nested too deeply. */
 export function* markupEvents(
   source: string,
   options: { readonly xmlMode: boolean },
 ): Generator<MarkupEvent> {
-  const events: MarkupEvent[] = [];
-  let depth = 0;
-  let text = '';
-  const parser = new Parser(
-    {
-      onopentag(name, attributes) {
-        depth += 1;
-        events.push({ type: 'open', name, attributes });
-        text = '';
-      },
-      ontext(piece) {
-        text += piece;
-      },
-      onclosetag(name) {
-        depth -= 1;
-        events.push({ type: 'close', name, text });
-        text = '';
-      },
-    },
-    options,
-  );
-  for (let at = 0; at < source.length && depth <= DEPTH_MAX; at += STEP) {
-    parser.write(source.slice(at, at + STEP));
-    yield* events.splice(0);
+  const parser = new MarkupParser(options);
+  for (let at = 0; at < source.length && !parser.isTooDeep; at += STEP) {
+    yield* parser.write(source.slice(at, at + STEP));
     yield { type: 'pause' };
   }
 }

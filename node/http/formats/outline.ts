@@ -1,5 +1,7 @@
 /** Maximum number of parts per response. */
 export const PARTS_MAX = 64;
+/** Maximum number of dependencies per package. */
+export const DEPENDENCIES_MAX = 256;
 /** Maximum number of segments per playlist, over all tracks. */
 export const SEGMENTS_MAX = 8_192;
 /** Number of segments that are kept from the end of a live track. */
@@ -27,11 +29,16 @@ export class Outline {
   /** Absolute URLs that clients request right after the response, in document order. */
   readonly parts = new Set<string>();
   readonly tracks: Track[] = [];
+  /** The ranges of versions that clients want of a package, if they are known. */
+  readonly wanted: readonly string[];
+  /** Absolute URLs of the packages that those versions need, each with its range. */
+  readonly dependencies: { readonly url: string; readonly range: string }[] = [];
   /** Interval at which a live playlist grows, ms; undefined for all other responses. */
   updateMs: number | undefined;
 
-  constructor(url: string) {
+  constructor(url: string, wanted: readonly string[] = []) {
     this.base = url;
+    this.wanted = wanted;
   }
 
   get isFull(): boolean {
@@ -42,6 +49,12 @@ export class Outline {
   add(reference: string | undefined, base = this.base): void {
     const url = this.isFull ? undefined : absolute(reference, base);
     if (url) this.parts.add(url.href);
+  }
+
+  /** Adds a dependency, unless the reference is invalid or there are too many. */
+  depend(reference: string, base: string, range: string): void {
+    const url = this.dependencies.length < DEPENDENCIES_MAX ? absolute(reference, base) : undefined;
+    if (url) this.dependencies.push({ url: url.href, range });
   }
 }
 

@@ -18,17 +18,18 @@ const DECODERS = new Map<string, () => Transform>([
 /** Decompresses the start of a body and decodes it as UTF-8. Throws if the coding is unknown or the data is corrupt. */
 export async function readText(body: Body, coding = 'identity'): Promise<{ text: string; isWhole: boolean }> {
   const pieces: Uint8Array[] = [];
-  for await (const piece of limited(decompressed(body, coding.toLowerCase()))) pieces.push(piece);
+  for await (const piece of limited(decompressed(limited(body), coding))) pieces.push(piece);
   const bytes = Buffer.concat(pieces);
   return { text: new TextDecoder().decode(bytes), isWhole: bytes.length < TEXT_BYTES_MAX };
 }
 
-function decompressed(body: Body, coding: string): Body {
-  if (coding === 'identity') return body;
-  const decoder = DECODERS.get(coding);
+/** Undoes a content coding. Throws if it is unknown. */
+export function decompressed(body: Body, coding: string): Body {
+  if (coding.toLowerCase() === 'identity') return body;
+  const decoder = DECODERS.get(coding.toLowerCase());
   if (!decoder) throw new PresageError('INPUT_MALFORMED', 'unknown content coding');
   // The reader of the returned stream receives all errors.
-  return pipeline(limited(body), decoder(), () => undefined);
+  return pipeline(body, decoder(), () => undefined);
 }
 
 async function* limited(body: Body): AsyncGenerator<Uint8Array> {

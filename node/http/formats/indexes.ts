@@ -1,0 +1,104 @@
+import { Readable } from 'node:stream';
+import { PresageError } from '../../../protocol/errors.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
+import { isManifest } from '../semantics/named-content.ts';
+import { INDEX_STEP, type IndexParser, type Listed, MANIFEST_TYPES } from './listing.ts';
+import { type Body, decompressed } from './text.ts';
+
+/** Maximum size of an index, both before and after decompression, bytes. A sitemap may have 50 MiB. */
+export const INDEX_BYTES_MAX = 128 * 1024 * 1024;
+/** Maximum number of files in an index. */
+export const LISTED_MAX = 150_000;
+/** Bytes at the start of a body that tell its compression and its format. */
+const START_BYTES = 256;
+
+/** Returns the value of Accept with which to request an index. A registry withholds the types that it does not name. */
+export const acceptOfIndex = (path: string): string =>
+  isManifest(path) ? MANIFEST_TYPES : 'application/vnd.npm.install-v1+json, */*;q=0.8';
+
+/**
+ * Yields the files that an index names: a feed, a sitemap or sitemap index, apt's `InRelease`, `Release` or `Packages`, the
+ * document of an npm package, or a manifest of a container registry. It may be compressed with gzip, xz or zstd.
+ *
+ * Each list is the result of one short step, so the caller can pause between them. Throws `INPUT_MALFORMED` if the body
+ * is no such index, is incomplete, or exceeds a limit; the files before that may have been yielded.
+ */
+export async function* readIndex(url: string, headers: Fields, body: Body): AsyncGenerator<Listed[]> {
+  try {
+    const decoded = decompressed(bounded(body), firstOf(headers, 'content-encoding') ?? 'identity');
+    const { start, whole } = await peek(bounded(await unpacked(bounded(decoded))));
+    let parser: IndexParser | undefined;
+    let count = 0;
+    const decoder = new TextDecoder();
+    for await (const bytes of whole) {
+      // Within the loop, so that a failure releases the body.
+      parser ??= await parserFor(url, start);
+      for (let at = 0; at < bytes.length; at += INDEX_STEP) {
+        const files = parser.write(decoder.decode(bytes.subarray(at, at + INDEX_STEP), { stream: true }));
+        count += files.length;
+        if (count > LISTED_MAX) throw malformed(`it names more than ${LISTED_MAX} files`);
+        yield files;
+      }
+    }
+    yield parser?.end() ?? [];
+  } catch (error) {
+    throw error instanceof PresageError ? error : malformed((error as Error).message);
+  }
+}
+
+/** Goes by the content, because origins send all kinds of media types. Parsers are loaded on first use. */
+async function parserFor(url: string, start: Buffer): Promise<IndexParser> {
+  const { pathname } = new URL(url);
+  const text = start.toString().trimStart();
+  if (text.startsWith('<')) return (await import('./feeds.ts')).feedParser(url);
+  if (text.startsWith('{') && isManifest(pathname)) return (await import('./oci.ts')).manifestParser(url);
+  if (text.startsWith('{')) return (await import('./npm.ts')).packumentParser(url);
+  if (/\/(?:In)?Release$/.test(pathname)) return (await import('./apt.ts')).releaseParser(url);
+  if (/^package:/i.test(text) || /\/(?:Packages(?:\.\w+)?$|by-hash\/)/.test(pathname))
+    return (await import('./apt.ts')).packagesParser(url);
+  throw malformed('it is no feed, sitemap, apt index, npm package or manifest');
+}
+
+/** Undoes the compression of a file such as `Packages.xz` or `sitemap.xml.gz`. */
+async function unpacked(body: Body): Promise<Body> {
+  const { start, whole } = await peek(body);
+  const magic = start.toString('hex', 0, 6);
+  if (magic.startsWith('1f8b')) return decompressed(whole, 'gzip');
+  if (magic.startsWith('28b52ffd')) return decompressed(whole, 'zstd');
+  if (magic !== 'fd377a585a00') return whole;
+  const { XzReadableStream } = (await import('xz-decompress')).default;
+  return new XzReadableStream(Readable.toWeb(Readable.from(whole)) as ReadableStream<Uint8Array>);
+}
+
+/** Returns the start of a body, and the body including it. */
+async function peek(body: Body): Promise<{ start: Buffer; whole: AsyncIterable<Uint8Array> }> {
+  const rest = (async function* () {
+    yield* body;
+  })();
+  let start = Buffer.alloc(0);
+  while (start.length < START_BYTES) {
+    const { done, value } = await rest.next();
+    if (done) break;
+    start = Buffer.concat([start, value]);
+  }
+  async function* whole(): AsyncGenerator<Uint8Array> {
+    try {
+      yield start;
+      yield* rest;
+    } finally {
+      await rest.return();
+    }
+  }
+  return { start: start.subarray(0, START_BYTES), whole: whole() };
+}
+
+async function* bounded(body: Body): AsyncGenerator<Uint8Array> {
+  let bytes = 0;
+  for await (const piece of body) {
+    bytes += piece.length;
+    if (bytes > INDEX_BYTES_MAX) throw malformed(`it is larger than ${INDEX_BYTES_MAX} bytes`);
+    yield piece;
+  }
+}
+
+const malformed = (why: string) => new PresageError('INPUT_MALFORMED', why);
