@@ -30,6 +30,8 @@ export type CopierMessage =
       readonly type: 'announced';
       readonly announced: readonly (ReportedDemand & { readonly start: number })[];
     }
+  /** Indexes have listed new files; they are in `worth.families`. */
+  | { readonly type: 'published' }
   /** Another PoP reports a burst. */
   | { readonly type: 'burst'; readonly burst: ReportedDemand }
   /** Another PoP reports a new resource that several of its clients want. */
@@ -126,6 +128,9 @@ class Copier implements Behavior<Message> {
         return;
       case 'announced':
         this.#queue.add(worth.announce(message.announced, demand.now()));
+        return;
+      case 'published':
+        this.#queue.add(worth.published(demand.now()));
         return;
       case 'burst': {
         const requests = worth.burst(message.burst, demand.now());

@@ -154,7 +154,7 @@ export class CopyQueue {
     const { isStored, nameOf, fetch } = this.#deps;
     const { key16 } = request;
     if (isStored(key16, request.kind)) return 'left-to-client';
-    const name = request.part ?? (await nameOf(key16));
+    const name: Name | undefined = request.part ?? request.file ?? (await nameOf(key16));
     if (!name) return 'name-unknown';
     const source = sourceOf(request);
     const replica = await fetch(key16, name, source, (bytes) => this.#pace(bytes), request);

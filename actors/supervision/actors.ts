@@ -5,6 +5,7 @@ import { createAnnouncer } from '../placement/announcer.ts';
 import { createRouter } from '../routing/router.ts';
 import { superviseDemand } from './demand.ts';
 import { INTENSITY } from './intensity.ts';
+import { newFilesOf } from './new-files.ts';
 import { membersOf, type PopParts } from './parts.ts';
 import { createReferences, type References } from './references.ts';
 import { superviseStorage } from './storage.ts';
@@ -30,6 +31,7 @@ export async function startActors(
     superviseDemand(system, actors, parts, world),
     system.run(actors.router, routerOf(parts)),
     system.run(actors.announcer, announcerOf(actors, parts, world)),
+    system.run(actors.newFiles, newFilesOf(actors, parts, world)),
   ]);
   await system.start(tree, failed);
   return { ...actors, system, stop: () => system.stop(STOP_DEADLINE_MS) };

@@ -58,7 +58,7 @@ export function copierDeps(
           source,
           pace,
           bytes: worth.extentOf(request),
-          fields: request.part?.fields,
+          fields: (request.part ?? request.file)?.fields,
           isImminent: request.kind === 'parts',
           isAnnounced: request.kind === 'announcement',
         },

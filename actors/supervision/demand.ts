@@ -173,7 +173,10 @@ function observerOf(
       copier.tell({ type: 'requested', requests: batch });
     },
     shared: (summary) => {
-      forecaster.tell({ type: 'summary', summary });
+      forecaster.tell({
+        type: 'summary',
+        summary: storage.replicas.catalogue.worth.families.counted(summary),
+      });
       copier.tell({ type: 'summary', summary });
       router.tell({ type: 'capacities', pop: summary.pop, capacities: summary.capacities });
     },

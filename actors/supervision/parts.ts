@@ -23,6 +23,7 @@ import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { ObservationBuffer } from '../demand/observer.ts';
 import type { OwnAnnouncement } from '../placement/announcer.ts';
+import type { StoredListing } from '../placement/new-files.ts';
 import type { PopAddresses } from '../routing/router.ts';
 import type { NoticeStore } from '../storage/notice-store.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
@@ -79,6 +80,7 @@ export interface PopStorage {
   readonly learned: Table<unknown>;
   readonly accuracy: Table<AccuracyTally>;
   readonly announcements: Table<OwnAnnouncement>;
+  readonly newFiles: Table<StoredListing>;
 }
 
 export interface Planning {

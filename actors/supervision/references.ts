@@ -4,6 +4,7 @@ import type { SentinelMessage } from '../demand/sentinel.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import type { AnnouncerMessage } from '../placement/announcer.ts';
 import type { CopierMessage } from '../placement/copier.ts';
+import type { NewFilesMessage } from '../placement/new-files.ts';
 import type { RouterMessage } from '../routing/router.ts';
 import type { CatalogueMessage } from '../storage/catalogue.ts';
 import type { NoticesMessage } from '../storage/notices.ts';
@@ -24,6 +25,7 @@ export const createReferences = (system: ActorSystem) => ({
   observer: system.reference<never>('observer', reports(4_096)),
   router: system.reference<RouterMessage>('router', reports(1_024)),
   announcer: system.reference<AnnouncerMessage>('announcer', commands(256)),
+  newFiles: system.reference<NewFilesMessage>('new-files', commands(1_024)),
 });
 
 export type References = ReturnType<typeof createReferences>;

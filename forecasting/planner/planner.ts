@@ -12,6 +12,7 @@ import {
 import { Plan, popsOf } from '../../protocol/decision/plan.ts';
 import type { DecidedState } from '../../protocol/decision/state.ts';
 import { History } from '../../protocol/demand/history.ts';
+import { isFamily } from '../../protocol/demand/publication.ts';
 import { RING_BYTES } from '../../protocol/demand/rings.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
@@ -161,7 +162,7 @@ export class Planner {
     this.#reports.add(summary, participant && !participant.degraded ? participant.state.members.length : 1);
     this.#accuracy.addActuals(summary);
     this.#signals.addActuals(summary);
-    return this.#trends.add(summary);
+    return this.#trends.add(summary).filter(({ key16 }) => !isFamily(key16));
   }
 
   /** Adds signals from outside the cluster. Returns how many were accepted. */
@@ -316,6 +317,7 @@ export class Planner {
     const plan = this.#plan;
     const id = plan.pops.find((one) => one.name === pop)?.id ?? pop;
     const resources = plan.resources
+      .filter(({ key16 }) => !isFamily(key16))
       .map((resource) => ({ resource, requests: plan.requestsAt(resource) }))
       .filter(({ requests }) => id === undefined || requests.has(id as PopId));
     return {

@@ -1,4 +1,5 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
+import { isFamily } from '../../protocol/demand/publication.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import { isSlice, type Key16, type PopId, type RegionId } from '../../protocol/ids.ts';
 import type { BurstDetector } from './bursts.ts';
@@ -90,7 +91,7 @@ export class Trends {
     const rise = (trend: Trend) => trend.perMinute - trend.usualPerMinute;
     const trends = [...this.#rising.values()]
       .map(({ trend, rates }) => ({ ...trend, perMinute: sumAt(now, rates) }))
-      .filter(({ key16, perMinute }) => perMinute > 0 && !isSlice(key16))
+      .filter(({ key16, perMinute }) => perMinute > 0 && !isSlice(key16) && !isFamily(key16))
       .filter((trend) => region === undefined || trend.region === region)
       .filter((trend) => this.#bursts.active(trend.key16 + trend.region))
       .sort((a, b) => rise(b) - rise(a) || (a.key16 < b.key16 ? -1 : 1))

@@ -52,6 +52,7 @@ import {
   ANNOUNCEMENTS,
   HISTORY,
   LEARNED,
+  NEW_FILES,
   type OpenBlobs,
   type OpenDisk,
   openStore,
@@ -444,6 +445,7 @@ const storageOf = ({ database, notices, purges, texts, replicas }: Store): PopSt
   learned: database.table(LEARNED),
   accuracy: database.table(ACCURACY),
   announcements: database.table(ANNOUNCEMENTS),
+  newFiles: database.table(NEW_FILES),
 });
 
 function planningOf(

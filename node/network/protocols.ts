@@ -3,6 +3,7 @@ import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../protocol/catalogue/me
 import { CERTIFICATE_KEY_PROTOCOL, CERTIFICATES_PROTOCOL } from '../../protocol/certificates/messages.ts';
 import { DOCUMENT_PROTOCOL } from '../../protocol/charter/messages.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
+import { PUBLICATION_PROTOCOL } from '../../protocol/demand/publication.ts';
 import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
 import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
 import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../protocol/invalidation/fronts.ts';
@@ -30,6 +31,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,
   PARENT_PROTOCOL,
+  PUBLICATION_PROTOCOL,
   PURGE_LOG_PROTOCOL,
   REPLICA_PROTOCOL,
 ];

@@ -3,6 +3,7 @@ import { chmod, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
 import type { OwnAnnouncement } from '../../actors/placement/announcer.ts';
+import type { StoredListing } from '../../actors/placement/new-files.ts';
 import { META } from '../../actors/storage/meta.ts';
 import { NoticeStore } from '../../actors/storage/notice-store.ts';
 import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/storage/replicas.ts';
@@ -10,6 +11,7 @@ import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import { SAVED_NETWORK, type SavedNetwork } from '../../forecasting/training/trainer.ts';
 import { siteAllows } from '../../protocol/charter/charter.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
+import { LISTING, packListing, unpackListing } from '../../protocol/demand/publication.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { HybridClock } from '../../protocol/hybrid-clock.ts';
 import type { ResourceKey, SiteId } from '../../protocol/ids.ts';
@@ -65,6 +67,16 @@ export const ACCURACY: TableSpec<AccuracyTally> = recordTable(
   }),
 );
 export const NEURAL_NETWORK: TableSpec<SavedNetwork> = recordTable('neuralNetwork', SAVED_NETWORK);
+
+/** The files that watched indexes have listed recently. */
+export const NEW_FILES: TableSpec<StoredListing> = recordTable(
+  'newFiles',
+  v.pipe(
+    v.strictTuple([LISTING, v.boolean()]),
+    v.transform(([listing, isOwn]): StoredListing => ({ listing: unpackListing(listing), isOwn })),
+  ),
+  ({ listing, isOwn }) => [packListing(listing), isOwn],
+);
 
 /** Announcements made at this PoP, with the resource names that peers will request. */
 export const ANNOUNCEMENTS: TableSpec<OwnAnnouncement> = recordTable(

@@ -28,6 +28,7 @@ export const PARTS = {
   learned: 2,
   pops: 3,
   announcements: 1,
+  newFiles: 1,
   agreement: 2,
   operatorDocuments: 1,
   accuracy: 2,

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { isKey16, type Key16 } from '../ids.ts';
-import { COPY_KINDS } from '../placement/copies.ts';
+import type { CopyKind } from '../placement/copies.ts';
 import { gossipTopic } from '../ports/gossip.ts';
 import { streamProtocol } from '../ports/streams.ts';
 import { type Codec, decode, encode } from '../wire/codec.ts';
@@ -66,6 +66,16 @@ export const popReport = v.object({
 });
 export type PopReport = v.InferOutput<typeof popReport>;
 
+/** The kinds of copies that all releases know. An older PoP would refuse a reply with another one. */
+const REPORTED_KINDS = ['companions', 'demand', 'announcement', 'burst', 'parts', 'segments'] as const;
+type ReportedKind = (typeof REPORTED_KINDS)[number];
+const REPORTED_AS: Readonly<Record<Exclude<CopyKind, ReportedKind>, ReportedKind>> = {
+  published: 'announcement',
+};
+
+export const reportedKind = (kind: CopyKind): ReportedKind =>
+  REPORTED_KINDS.find((known) => known === kind) ?? REPORTED_AS[kind as keyof typeof REPORTED_AS];
+
 /** One resource at one PoP. */
 const copyReport = v.object({
   state: v.picklist(['ahead', 'held', 'pulling', 'missing', 'unneeded']),
@@ -74,7 +84,7 @@ const copyReport = v.object({
   responses: uint(0xffff_ffff),
   size: whole,
   /** A recent copy, with the predicted chance of a request that led to it. */
-  copied: v.nullable(v.object({ at: whole, kind: v.picklist(COPY_KINDS), chance: amount })),
+  copied: v.nullable(v.object({ at: whole, kind: v.picklist(REPORTED_KINDS), chance: amount })),
   /** The first request for the copy. */
   used: v.nullable(v.object({ at: whole, waitMs: amount, missMs: amount })),
   worth: v.nullable(

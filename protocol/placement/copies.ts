@@ -10,16 +10,25 @@ const SIZE_STEP = 0.01;
 /** Maximum weight of one copy in a trust update, as a multiple of the mean size. */
 const SIZE_FACTOR_MAX = 3;
 /**
- * Weight of a part or segment in a trust update. It is fixed because their size is unknown when they are ordered, and
+ * Weight of a part, segment or new file in a trust update. It is fixed because their size is unknown when they are ordered, and
  * low because a page orders dozens before the first one is used.
  */
 const PART_FACTOR = 0.25;
+const NAMED_KINDS: readonly CopyKind[] = ['parts', 'segments', 'published'];
 
 /**
  * Why a PoP copies: companions of a request, demand at other PoPs, an announcement, another PoP's report of a burst,
- * the parts of a page, or the next segments of a stream.
+ * the parts of a page, the next segments of a stream, or a new file in an index.
  */
-export const COPY_KINDS = ['companions', 'demand', 'announcement', 'burst', 'parts', 'segments'] as const;
+export const COPY_KINDS = [
+  'companions',
+  'demand',
+  'announcement',
+  'burst',
+  'parts',
+  'segments',
+  'published',
+] as const;
 export type CopyKind = (typeof COPY_KINDS)[number];
 /** Kinds of copies that are predicted from content. Each site has its own account for them. */
 export type PartKind = Extract<CopyKind, 'parts' | 'segments'>;
@@ -32,6 +41,7 @@ const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
   burst: 1,
   parts: 1,
   segments: 1,
+  published: 1,
 };
 
 /** Totals over a set of copies. Bytes that are neither used nor evicted still wait for their first use. */
@@ -238,7 +248,7 @@ export class Copies {
     if (size > 0) this.#meanSize += (size - this.#meanSize) * (this.#meanSize === 0 ? 1 : SIZE_STEP);
     // The size of an announced resource is unknown until it is copied, so assume the mean.
     const bySize = size > 0 ? Math.min(SIZE_FACTOR_MAX, size / this.#meanSize) : 1;
-    const factor = account.kind === 'parts' || account.kind === 'segments' ? PART_FACTOR : bySize;
+    const factor = NAMED_KINDS.includes(account.kind) ? PART_FACTOR : bySize;
     account.trust = Math.min(1, Math.max(TRUST_MIN, account.trust * Math.exp(step * factor)));
   }
 }

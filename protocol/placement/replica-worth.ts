@@ -1,3 +1,4 @@
+import { isFamily } from '../demand/publication.ts';
 import type { Summary } from '../demand/summary.ts';
 import type { Observation } from '../demand/window.ts';
 import type { Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
@@ -7,6 +8,7 @@ import type { Replica } from '../replica.ts';
 import { fileOfHead, SLICE_BYTES, type SlicePlace, sliceOf } from '../slices.ts';
 import { ClusterDemand } from './cluster-demand.ts';
 import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type PartKind } from './copies.ts';
+import { accountOf, Families, type NewFile } from './families.ts';
 import { FetchTimes } from './fetch-times.ts';
 import { LastRequests } from './last-requests.ts';
 import { fetchMs, type Source, sourceOfMiss } from './miss-cost.ts';
@@ -28,6 +30,8 @@ export interface CopyRequest {
   readonly value: number;
   /** Set if content named the resource. */
   readonly part?: Part;
+  /** Set if an index listed the resource. */
+  readonly file?: NewFile;
 }
 
 /** A resource that a page or a stream refers to. */
@@ -115,6 +119,7 @@ interface PeerHoldings {
 export class ReplicaWorth {
   readonly fetchTimes = new FetchTimes();
   readonly sizeGuesses = new SizeGuesses();
+  readonly families = new Families();
   /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
   isTarget: (site: SiteId) => boolean = () => true;
   /** See `Site.prefetch`, which also covers companions. */
@@ -215,6 +220,7 @@ export class ReplicaWorth {
       // A copy counts as used only if it saved a client the wait for the origin.
       if (askedOrigin && !this.#ordered.has(key16)) this.#worth.copies.evicted(resource);
       this.#worth.count(resource, now, count);
+      this.families.requested(key16, now);
       this.#lastRequests.add(resource, now, count);
       const companions = (client: number) =>
         this.#worth.visit(resource, client, now).filter((order) => this.#mayPrefetch(order));
@@ -258,14 +264,38 @@ export class ReplicaWorth {
 
   /** Replaces the forecast on which the PoPs agreed: requests per second that are expected here. */
   expect(forecasts: readonly Forecast[], now: number): CopyRequest[] {
-    const rates = forecasts.map(
-      ({ key16, site, size, rate }) => [this.#use(key16, size, site), rate] as const,
-    );
+    const rates = forecasts
+      .filter(({ key16 }) => !isFamily(key16))
+      .map(({ key16, site, size, rate }) => [this.#use(key16, size, site), rate] as const);
     this.#worth.setForecasts(rates);
-    return this.#copyForDemand(
-      rates.map(([resource]) => resource),
-      now / 1000,
-    );
+    this.families.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
+    const resources = rates.map(([resource]) => resource);
+    return [...this.published(now), ...this.#copyForDemand(resources, now / 1000)];
+  }
+
+  /** Estimates the demand for the new files in `families`. Returns those to copy now. */
+  published(nowMs: number): CopyRequest[] {
+    const now = nowMs / 1000;
+    for (const key16 of this.families.expire(now)) {
+      const resource = this.#numbers.find(key16);
+      if (resource !== undefined) this.#worth.outdated(resource);
+    }
+    const rateOf = (key16: Key16) => {
+      const resource = this.#numbers.find(key16);
+      return resource === undefined ? 0 : this.#worth.expected(resource, now);
+    };
+    return this.families.estimate(now, rateOf).flatMap((borrowed) => {
+      const { file, isNegligible } = borrowed;
+      // Thousands of unwanted files would displace the counts of those that clients request.
+      const resource = isNegligible
+        ? this.#numbers.find(file.key16)
+        : this.#use(file.key16, file.size, file.site);
+      if (resource === undefined || !this.isTarget(file.site)) return [];
+      const order = this.#worth.published(resource, accountOf(file.family), borrowed);
+      if (!order) return [];
+      this.families.ordered(file.key16, now);
+      return this.#order([order], now).map((request) => ({ ...request, file }));
+    });
   }
 
   /** Replaces all announcements; `start`: when demand begins. Returns the resources to copy now. */
@@ -337,8 +367,10 @@ export class ReplicaWorth {
    * Returns how many bytes a copy takes from the start of a sliced file. Demand at an edge has the size of the head,
    * because slices have their own. Demand from a log has the size of the response.
    */
-  extentOf({ kind, part, size }: CopyRequest): number {
-    return kind === 'announcement' || part ? Math.floor(COPY_SHARE_MAX * this.#stored.budgetBytes) : size;
+  extentOf({ kind, part, file, size }: CopyRequest): number {
+    return kind === 'announcement' || part || file
+      ? Math.floor(COPY_SHARE_MAX * this.#stored.budgetBytes)
+      : size;
   }
 
   /** Records that an ordered copy was stored. `copiedBytes` includes the slices that were copied with a head. */

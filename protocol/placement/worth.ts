@@ -3,6 +3,7 @@ import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
 import { Copies, type CopyKind, type PartKind } from './copies.ts';
 import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
+import { type Borrowed, FRESH_S } from './families.ts';
 import { costMs, fetchMs, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
 import { Trends } from './trends.ts';
@@ -133,6 +134,8 @@ export class Worth {
   readonly #requests: Uint32Array;
   /** Requests per second that the PoPs agreed to expect here. */
   readonly #forecasts: Float32Array;
+  /** Requests per second that new files borrow from their families, until their first request here. */
+  readonly #borrowed: Float32Array;
   readonly #visits = new Visits<number>();
   /** Announcements whose first request is awaited. */
   #announced = new Map<number, AnnouncedDemand[]>();
@@ -156,6 +159,7 @@ export class Worth {
     this.counts = new DecayingCounts(options.capacity);
     this.#requests = new Uint32Array(options.capacity);
     this.#forecasts = new Float32Array(options.capacity);
+    this.#borrowed = new Float32Array(options.capacity);
   }
 
   /** Replaces all forecasts: the requests per second that are expected at this PoP. */
@@ -170,6 +174,7 @@ export class Worth {
     this.#requests[resource] = 0;
     this.#forecasts[resource] = 0;
     this.trends.forget(resource);
+    this.#borrowed[resource] = 0;
     this.#doubted.delete(resource);
     this.#announced.delete(resource);
     this.copies.evicted(resource);
@@ -194,6 +199,7 @@ export class Worth {
       this.#doubted.delete(resource);
       this.copies.missed(doubted.kind, doubted.reporter, size);
     }
+    this.#borrowed[resource] = 0;
     this.counts.add(resource, now, requests);
     this.#requests[resource] = (this.#requests[resource] ?? 0) + requests;
   }
@@ -261,10 +267,26 @@ export class Worth {
 
   /** Returns an order if a resource that a page or playlist of `site` names should be copied. */
   part(resource: number, kind: PartKind, site: number): CopyOrder | undefined {
-    const order = { resource, kind, reporter: site, chance: this.copies.trustIn(kind, site) };
-    const refusal = this.#refusal(order);
-    if (refusal === 'unlikely' || refusal === 'not-worth-its-bytes') this.#doubted.set(resource, order);
-    return refusal ? undefined : order;
+    return this.#named({ resource, kind, reporter: site, chance: 1 });
+  }
+
+  /** Sets the demand for a new file of the family `reporter`. Returns an order if it should be copied now. */
+  published(
+    resource: number,
+    reporter: number,
+    { rate, dailyRate, mayOrder }: Borrowed,
+  ): CopyOrder | undefined {
+    this.#borrowed[resource] = rate;
+    if (!mayOrder) return undefined;
+    // A copy that the next busy hours will need is cheaper now.
+    const requests = (this.isOffPeak ? dailyRate : rate) * Math.min(FRESH_S, this.stay || FRESH_S);
+    return this.#named({ resource, kind: 'published', reporter, chance: 1 - Math.exp(-requests) });
+  }
+
+  /** Records that a file is no longer new. In a store with room, its unused copy would block later ones forever. */
+  outdated(resource: number): void {
+    this.#borrowed[resource] = 0;
+    if (this.copies.get(resource)?.account.kind === 'published') this.copies.evicted(resource);
   }
 
   /** Records that a copy was ordered. */
@@ -306,7 +328,8 @@ export class Worth {
 
   /** Requests per second that are expected here. */
   expected(resource: number, now: number): number {
-    return this.weights.expected(this.#measure(resource, now, this.#rates));
+    const measured = this.weights.expected(this.#measure(resource, now, this.#rates));
+    return Math.max(measured, this.#borrowed[resource] ?? 0);
   }
 
   /** The worth by which replicas are evicted: infinite for copies that are still protected. */
@@ -343,6 +366,14 @@ export class Worth {
   #recent(resource: number, now: number): number {
     this.counts.read(resource, now, this.#ownCounts);
     return this.#ownCounts[0] ?? 0;
+  }
+
+  /** Discounts the order for a resource that content names by the trust in its reporter. Returns it if it passes. */
+  #named(named: CopyOrder): CopyOrder | undefined {
+    const order = { ...named, chance: named.chance * this.copies.trustIn(named.kind, named.reporter) };
+    const refusal = this.#refusal(order);
+    if (refusal && !this.#refusal(named)) this.#doubted.set(order.resource, order);
+    return refusal ? undefined : order;
   }
 
   #demandOrder(resource: number, now: number): CopyOrder {

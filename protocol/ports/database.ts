@@ -10,6 +10,7 @@ export const TABLES = {
   learned: 11,
   pops: 12,
   announcements: 13,
+  newFiles: 17,
   agreement: 20,
   operatorDocuments: 21,
   accuracy: 25,

@@ -260,6 +260,7 @@ export const COPY_REASONS: Readonly<Record<CopyKind, string>> = {
   companions: 'requests for related resources',
   parts: 'a page that refers to it',
   segments: 'a stream that clients play',
+  published: 'its appearance in an index',
   demand: 'demand at other PoPs',
   announcement: 'an announcement',
   burst: 'a burst at another PoP',

@@ -1,0 +1,50 @@
+import { siteAllows } from '../../protocol/charter/charter.ts';
+import { familyOf, type Listing } from '../../protocol/demand/publication.ts';
+import { key16Of } from '../../protocol/ids.ts';
+import type { NewFile } from '../../protocol/placement/families.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import { STORED_KEY_MAX } from '../../protocol/sites/key.ts';
+import { sliceOf } from '../../protocol/slices.ts';
+import { createNewFiles } from '../placement/new-files.ts';
+import { learnName } from './copying.ts';
+import type { PopParts } from './parts.ts';
+import type { References } from './references.ts';
+
+/** Connects the actor for new files to the other parts of its PoP. */
+export function newFilesOf({ copier }: References, parts: PopParts, { demand }: World) {
+  const { self, network, storage, resources } = parts;
+  return createNewFiles({
+    demand,
+    streams: network.streams,
+    peers: network.peers,
+    table: storage.newFiles,
+    learned: storage.learned,
+    families: storage.replicas.catalogue.worth.families,
+    resolve: (listing) => newFileOf(parts, listing),
+    allows: (id, pop) => {
+      const site = resources.sites.ofId(id);
+      const name = pop === self.pop ? self.name : network.certificateOf(pop)?.name;
+      return site !== undefined && name !== undefined && siteAllows(site, name);
+    },
+    added: () => void copier.tell({ type: 'published' }),
+  });
+}
+
+function newFileOf(parts: PopParts, listing: Listing): NewFile | undefined {
+  const { index, key, at, size = 0, predecessor, fields = [] } = listing;
+  const site = parts.resources.sites.ofKey(index);
+  if (!site || Math.max(index.length, key.length) > STORED_KEY_MAX || sliceOf(key)) return undefined;
+  const key16 = key16Of(key, site.secret);
+  if (learnName(parts, key16, key)?.site !== site.id) return undefined;
+  return {
+    key16,
+    key,
+    site: site.id,
+    index,
+    family: familyOf(index, site.secret),
+    at: at / 1_000,
+    size: Math.max(0, size) || 0,
+    predecessor: predecessor && key16Of(predecessor, site.secret),
+    fields,
+  };
+}

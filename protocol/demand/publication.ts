@@ -1,0 +1,98 @@
+import * as v from 'valibot';
+import { type Key16, key16Of, type ResourceKey } from '../ids.ts';
+import { streamProtocol } from '../ports/streams.ts';
+import type { Replica } from '../replica.ts';
+import { STORED_KEY_MAX } from '../sites/key.ts';
+import { messageCodec } from '../wire/codec.ts';
+import { rows, text, uint } from '../wire/schemas.ts';
+
+/** A file that has appeared in an index. */
+export interface PublishedFile {
+  readonly key: ResourceKey;
+  /** Bytes, if the index states them. */
+  readonly size?: number | undefined;
+  /** The previous version of the same package or tag. */
+  readonly predecessor?: ResourceKey | undefined;
+  /** The request headers by which clients will select a variant. */
+  readonly fields?: Replica['headers'] | undefined;
+}
+
+/** New files of one index. */
+export interface Publication {
+  /** Names the family of the files, so it must be the same for all versions of the index. */
+  readonly index: ResourceKey;
+  readonly files: readonly PublishedFile[];
+}
+
+/** A new file as PoPs store and exchange it. */
+export interface Listing extends PublishedFile {
+  readonly index: ResourceKey;
+  /** When it appeared, demand time in ms. */
+  readonly at: number;
+}
+
+/** End of the key16 of every family. */
+const FAMILY_MARK = 'fa3117e5';
+
+/** The name of the series that counts the requests for all new files of an index. */
+export const familyOf = (index: ResourceKey, siteSecret: Uint8Array): Key16 =>
+  (key16Of(index, siteSecret).slice(0, -FAMILY_MARK.length) + FAMILY_MARK) as Key16;
+
+export const isFamily = (key16: Key16): boolean => key16.endsWith(FAMILY_MARK);
+
+/** Maximum number of listings in one call. */
+export const LISTINGS_MAX = 64;
+/** With other fields, such as Cookie, a peer could choose as whom this PoP requests a file. */
+const SELECTING = ['accept', 'accept-encoding', 'accept-language', 'origin', 'x-forwarded-proto'] as const;
+
+const name = v.pipe(
+  text(STORED_KEY_MAX, 1),
+  v.transform((key) => key as ResourceKey),
+);
+const field = v.strictTuple([
+  v.pipe(text(32), v.values(SELECTING)),
+  v.pipe(text(1_024), v.regex(/^[ -~]*$/, 'field value')),
+]);
+
+/** `[index, key, at, size, predecessor | nil, [[name, value]…]]` */
+export const LISTING = v.strictTuple([
+  name,
+  name,
+  uint(),
+  uint(),
+  v.nullable(name),
+  rows(field, SELECTING.length),
+]);
+
+/** Leaves out the hints that `LISTING` would refuse. They come from an index, which may state anything. */
+export const packListing = ({ index, key, at, size, predecessor, fields = [] }: Listing): unknown => [
+  index,
+  key,
+  at,
+  v.is(uint(), size) ? size : 0,
+  v.is(name, predecessor) ? predecessor : null,
+  [...new Map(fields)].filter((one) => v.is(field, one)),
+];
+
+export const unpackListing = ([index, key, at, size, predecessor, fields]: v.InferOutput<
+  typeof LISTING
+>): Listing => ({ index, key, at, size, predecessor: predecessor ?? undefined, fields });
+
+/** Passes new files to a PoP that their site allows. Gossip would show their names to all PoPs. */
+export const PUBLICATION_PROTOCOL = streamProtocol({
+  name: 'publication',
+  id: '/presage/publication/1',
+  concurrency: 2,
+  request: messageCodec(
+    'publication',
+    rows(LISTING, LISTINGS_MAX),
+    (listings: readonly Listing[]) => listings.map(packListing),
+    (listings) => listings.map(unpackListing),
+  ),
+  reply: messageCodec(
+    'accepted listings',
+    uint(LISTINGS_MAX),
+    (accepted: number) => accepted,
+    (accepted) => accepted,
+  ),
+});
