@@ -13,6 +13,8 @@ export const REFUSAL_BYTES = 512;
 /** Frame kinds that the client sends. */
 export const CALL = 0;
 export const CANCEL = 1;
+/** A call whose reply the client does not want. Only for protocols that are newer than this kind. */
+export const TELL = 2;
 /** Frame kinds that the server sends. */
 export const REPLY = 16;
 export const BUSY = 17;

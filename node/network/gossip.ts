@@ -1,17 +1,14 @@
-import {
-  type GossipSub,
-  type GossipsubOpts,
-  type Message,
-  TopicValidatorResult,
-} from '@chainsafe/libp2p-gossipsub';
+import { type GossipSub, type GossipsubOpts, TopicValidatorResult } from '@chainsafe/libp2p-gossipsub';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { type Genesis, genesis8 } from '../../protocol/membership/genesis.ts';
 import type { ByteGossip, GossipReceiver, GossipTopic, Verdict } from '../../protocol/ports/gossip.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
+import type { Streams } from '../../protocol/ports/streams.ts';
 import { versionsOf } from '../../protocol/ports/versions.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
+import { BROADCAST_PROTOCOL, packBroadcast, unpackBroadcast } from './broadcast.ts';
 import type { StreamOpener } from './gossip-streams.ts';
 import { TOPICS } from './protocols.ts';
 
@@ -29,6 +26,9 @@ const IDONTWANT_BYTES = 4096;
 
 /** Message rate limit per author and topic, with headroom for mass purges and flash crowds. */
 const AUTHOR_RATE = { perSecond: 200, burst: 2_000 };
+/** Cost of an invalid broadcast. As in gossipsub, the author is ignored for a while after about ten. */
+const REJECTED_TOKENS = AUTHOR_RATE.burst / 10;
+const NO_REPLY = new Uint8Array();
 
 /** `/presage/<topic id>/<genesis8>` */
 export const topicName = (topic: GossipTopic, genesis: Genesis): string =>
@@ -102,6 +102,9 @@ declare module '@chainsafe/libp2p-gossipsub' {
 export interface GossipDeps {
   readonly log: Log;
   readonly metrics: Metrics;
+  readonly streams: Pick<Streams, 'handle'>;
+  /** Sends a request of `BROADCAST_PROTOCOL` to all PoPs and returns their number, or to none. */
+  readonly broadcast: (request: Uint8Array) => number;
   /** Monotonic ms. */
   readonly monotonic: () => number;
   /** Whether this PoP knows a valid certificate of the author. */
@@ -110,34 +113,34 @@ export interface GossipDeps {
   readonly lacks: (author: PopId, id: string) => boolean;
 }
 
-/** Broadcasts over gossipsub. */
+/**
+ * Sends a message straight to all PoPs while this one has a working connection to each, and over gossipsub otherwise.
+ * There, a PoP receives each message from up to twelve neighbors, and checks a signature.
+ */
 export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDeps): ByteGossip {
   const { metrics, log } = deps;
   const receivers = new Map<string, GossipReceiver<Uint8Array>>();
 
   // Only certified PoPs get a bucket, which bounds this map.
   const buckets = new Map<string, TokenBucket>();
-  const withinRate = (topic: GossipTopic, author: PopId): boolean => {
-    const now = deps.monotonic();
+  const bucketOf = (topic: GossipTopic, author: PopId): TokenBucket => {
     const key = `${topic.id} ${author}`;
-    const bucket = buckets.get(key) ?? new TokenBucket(AUTHOR_RATE, now);
+    const bucket = buckets.get(key) ?? new TokenBucket(AUTHOR_RATE, deps.monotonic());
     buckets.set(key, bucket);
-    return bucket.take(now);
+    return bucket;
   };
 
-  const validate = async (topic: GossipTopic, message: Message): Promise<Verdict> => {
-    if (message.type !== 'signed') return { verdict: 'reject', code: 'WIRE_SIGNATURE' };
-    const author = message.from.toString() as PopId;
+  const validate = async (topic: GossipTopic, author: PopId, message: Uint8Array): Promise<Verdict> => {
     // Do not penalize the forwarder: it may know a certificate that this PoP has not received yet.
     if (!deps.isCertified(author)) return { verdict: 'ignore', code: 'PEER_UNKNOWN' };
     // The first release uses some of today's ids for other messages.
     if (deps.lacks(author, topic.id)) return { verdict: 'ignore', code: 'PEER_INCOMPATIBLE' };
-    if (message.data.length > topic.message.maxBytes) return { verdict: 'reject', code: 'WIRE_TOO_LARGE' };
-    if (!withinRate(topic, author)) return { verdict: 'ignore', code: 'PEER_BUSY' };
+    if (message.length > topic.message.maxBytes) return { verdict: 'reject', code: 'WIRE_TOO_LARGE' };
+    if (!bucketOf(topic, author).take(deps.monotonic())) return { verdict: 'ignore', code: 'PEER_BUSY' };
     const receive = receivers.get(topic.id);
     if (!receive) return { verdict: 'ignore', code: 'ACTOR_STOPPED' };
     try {
-      return await receive(author, message.data);
+      return await receive(author, message);
     } catch (thrown) {
       const error = coded(thrown);
       log.error('gossip receiver failed', {
@@ -149,32 +152,58 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
       return { verdict: 'ignore', code: error.code };
     }
   };
+  const count = (topic: GossipTopic, verdict: Verdict, bytes: number): void => {
+    const result = verdict.verdict === 'accept' ? 'accept' : verdict.code;
+    metrics.count('gossip_received_total', { topic: topic.name, verdict: verdict.verdict, result });
+    metrics.count('gossip_received_bytes_total', { topic: topic.name }, bytes);
+    if (topic.name === 'summary') metrics.count('summary_bytes_total', { direction: 'in' }, bytes);
+  };
+
   for (const topic of TOPIC_VERSIONS) {
     pubsub.topicValidators.set(topicName(topic, genesis), async (_forwarder, message) => {
-      const verdict = await validate(topic, message);
-      const result = verdict.verdict === 'accept' ? 'accept' : verdict.code;
-      metrics.count('gossip_received_total', { topic: topic.name, verdict: verdict.verdict, result });
-      metrics.count('gossip_received_bytes_total', { topic: topic.name }, message.data.length);
-      if (topic.name === 'summary')
-        metrics.count('summary_bytes_total', { direction: 'in' }, message.data.length);
+      const verdict: Verdict =
+        message.type === 'signed'
+          ? await validate(topic, message.from.toString() as PopId, message.data)
+          : { verdict: 'reject', code: 'WIRE_SIGNATURE' };
+      count(topic, verdict, message.data.length);
       if (verdict.verdict === 'accept') return TopicValidatorResult.Accept;
       return verdict.verdict === 'reject' ? TopicValidatorResult.Reject : TopicValidatorResult.Ignore;
     });
   }
+  deps.streams.handle(BROADCAST_PROTOCOL, async (author, request) => {
+    const { id, message } = unpackBroadcast(request);
+    const topic = TOPIC_VERSIONS.find((one) => one.id === id);
+    // A later release may have further topics.
+    if (!topic || !receivers.has(id)) return NO_REPLY;
+    const verdict = await validate(topic, author, message);
+    count(topic, verdict, message.length);
+    if (verdict.verdict === 'reject') bucketOf(topic, author).spend(deps.monotonic(), REJECTED_TOKENS);
+    return NO_REPLY;
+  });
+
+  /** Returns the number of recipients. */
+  const send = async (topic: GossipTopic, bytes: Uint8Array): Promise<number> => {
+    // Floods are rare and urgent, so they take every way.
+    const reached = topic.flood ? 0 : deps.broadcast(packBroadcast(topic, bytes));
+    if (reached > 0) return reached;
+    // Copy the data: gossipsub keeps it for several heartbeats, and the caller may reuse its buffer.
+    const data = new Uint8Array(bytes);
+    const { recipients } = await pubsub.publish(topicName(topic, genesis), data, {
+      floodPublish: topic.flood,
+    });
+    return recipients.length;
+  };
 
   return {
     async publish(topic, bytes) {
+      const { length } = bytes;
       const { maxBytes } = topic.message;
-      if (bytes.length > maxBytes) {
-        throw new PresageError('WIRE_TOO_LARGE', `${topic.id}: ${bytes.length} bytes, at most ${maxBytes}`);
-      }
-      // Copy the data: gossipsub keeps it for several heartbeats, and the caller may reuse its buffer.
-      const data = new Uint8Array(bytes);
-      const options = { floodPublish: topic.flood };
-      const { recipients } = await pubsub.publish(topicName(topic, genesis), data, options);
+      if (length > maxBytes)
+        throw new PresageError('WIRE_TOO_LARGE', `${topic.id}: ${length} bytes, at most ${maxBytes}`);
+      const recipients = await send(topic, bytes);
       metrics.count('gossip_published_total', { topic: topic.name });
-      if (topic.name === 'summary') metrics.count('summary_bytes_total', { direction: 'out' }, data.length);
-      metrics.count('gossip_published_bytes_total', { topic: topic.name }, data.length * recipients.length);
+      if (topic.name === 'summary') metrics.count('summary_bytes_total', { direction: 'out' }, length);
+      metrics.count('gossip_published_bytes_total', { topic: topic.name }, length * recipients);
     },
     subscribe(topic, receive) {
       receivers.set(topic.id, receive);

@@ -9,6 +9,8 @@ const DEADLINE_MS = 5_000;
 const SAMPLES = 24;
 /** Time without any data after which a peer counts as dead, real ms. */
 const SILENCE_MS = 20_000;
+/** Time without any data after which a connection may be broken: the longest interval and a round trip, real ms. */
+const DOUBT_MS = 6_500;
 /** Number and spacing of extra pings on a new connection. A busy start must not make a near peer look distant. */
 const FIRST_SAMPLES = 16;
 const FIRST_PAUSE_MS = 200;
@@ -30,6 +32,8 @@ export interface KeepAliveDeps {
 /** Measures round trips and detects peers that disappear without closing their connection. */
 export interface KeepAlive {
   roundTripMs(peer: PopId): number | undefined;
+  /** Whether data from a peer is arriving as often as on a working connection. */
+  isResponsive(peer: PopId): boolean;
   up(peer: PopId): void;
   down(peer: PopId): void;
   close(): void;
@@ -89,6 +93,7 @@ export function createKeepAlive(deps: KeepAliveDeps): KeepAlive {
       const list = samples.get(peer);
       return list && list.length > 0 ? Math.min(...list) : undefined;
     },
+    isResponsive: (peer) => clock.monotonic() - (deps.lastReceived(peer) ?? -DOUBT_MS) < DOUBT_MS,
     up(peer) {
       samples.set(peer, []);
       since.set(peer, clock.monotonic());

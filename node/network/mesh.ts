@@ -20,6 +20,7 @@ import type { World } from '../../protocol/ports/world.ts';
 import { opaque } from '../../protocol/wire/codec.ts';
 import { VERSION } from '../platform/version.ts';
 import { AdmissionGate } from './admission.ts';
+import { BROADCAST_PROTOCOL } from './broadcast.ts';
 import { Dialer } from './dialer.ts';
 import { Directory, type DirectoryOptions, PEERS_PROTOCOL, type PeerExchange } from './directory.ts';
 import { createKeepAlive, type KeepAlive } from './keepalive.ts';
@@ -65,9 +66,13 @@ const WARM_PROTOCOL = streamProtocol({
 /** Time after a connection at which it is warmed, ms. Purges are reconciled first, and the round trip is known by then. */
 const WARM_AFTER_MS = 2_000;
 
-const PROTOCOL_VERSIONS = [...PROTOCOLS, PEERS_PROTOCOL, PING_PROTOCOL, WARM_PROTOCOL].flatMap(
-  versionsOf<StreamProtocol>,
-);
+const PROTOCOL_VERSIONS = [
+  ...PROTOCOLS,
+  PEERS_PROTOCOL,
+  PING_PROTOCOL,
+  WARM_PROTOCOL,
+  BROADCAST_PROTOCOL,
+].flatMap(versionsOf<StreamProtocol>);
 
 export const OWN_PROFILE: Profile = {
   release: VERSION,
@@ -215,6 +220,14 @@ export class Mesh {
   /** Connects to a peer if necessary, which reveals its profile. Throws `PEER_UNKNOWN`. */
   async reach(peer: PopId): Promise<void> {
     await this.#requests.connect(peer, DIAL_MS);
+  }
+
+  /** Sends a broadcast to every known PoP and returns their number. Sends nothing if it might not reach one of them. */
+  broadcast(request: Uint8Array): number {
+    const peers = this.directory.known();
+    const isSent =
+      peers.every(this.#keepAlive.isResponsive) && this.#requests.tellAll(peers, BROADCAST_PROTOCOL, request);
+    return isSent ? peers.length : 0;
   }
 
   /** Stops all timers and the node. */

@@ -95,6 +95,8 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
   const gossip = createGossip(node.services.pubsub, genesis, {
     log,
     metrics,
+    streams: mesh.streams,
+    broadcast: (request) => mesh.broadcast(request),
     monotonic: () => clock.monotonic(),
     isCertified: (author) => directory.certificateOf(author) !== undefined,
     lacks: (author, id) => mesh.isLinked(author) && mesh.profileOf(author)?.protocols.includes(id) === false,

@@ -13,6 +13,7 @@ import {
   REFUSAL_BYTES,
   REFUSED,
   REPLY,
+  TELL,
 } from './frames.ts';
 
 /** Maximum number of queued calls. Further calls throw `PEER_BUSY`. */
@@ -67,8 +68,7 @@ export class StreamClient {
       if (this.#closed) throw this.#closed;
       if (signal?.aborted) throw new PresageError('CANCELLED');
       if (this.#queued.size >= WAITING_CALLS) throw new PresageError('PEER_BUSY', 'too many queued calls');
-      const call = this.#nextCall;
-      this.#nextCall = call === 0xffff_ffff ? 1 : call + 1;
+      const call = this.#newCall();
       const cancelTimer = this.#deps.clock.after(deadlineMs, () => this.#cancel(call, 'PEER_TIMEOUT'));
       const onAbort = () => this.#cancel(call, 'CANCELLED');
       signal?.addEventListener('abort', onAbort, { once: true });
@@ -84,6 +84,16 @@ export class StreamClient {
     });
   }
 
+  /** Whether the stream is open, and its peer keeps up with it. */
+  get isFlowing(): boolean {
+    return this.#current !== undefined && this.#current.writer.pending < this.#spec.concurrency;
+  }
+
+  /** Sends a request that gets no reply. It is dropped unless the stream is flowing. */
+  tell(request: Uint8Array): void {
+    if (this.isFlowing) this.#current?.writer.push(this.#newCall(), TELL, request);
+  }
+
   /** Opens the stream before the first call. */
   prepare(): void {
     if (this.#current === undefined && !this.#opening) void this.#open();
@@ -92,6 +102,12 @@ export class StreamClient {
   close(error: PresageError): void {
     this.#closed = error;
     this.#reset(error);
+  }
+
+  #newCall(): number {
+    const call = this.#nextCall;
+    this.#nextCall = call === 0xffff_ffff ? 1 : call + 1;
+    return call;
   }
 
   #cancel(call: number, code: 'PEER_TIMEOUT' | 'CANCELLED'): void {

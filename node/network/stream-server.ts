@@ -12,6 +12,7 @@ import {
   REFUSAL_BYTES,
   REFUSED,
   REPLY,
+  TELL,
 } from './frames.ts';
 
 /** Maximum unsent replies in addition to the calls in progress. Above it, the server stops reading requests. */
@@ -50,12 +51,14 @@ class StreamServer {
 
   listen(): void {
     const stream = this.#stream;
+    const { maxBytes } = this.#spec.request;
+    const limits: Record<number, number> = { [CALL]: maxBytes, [TELL]: maxBytes, [CANCEL]: 0 };
     const reader = frameReader({
-      limit: (kind) => (kind === CALL ? this.#spec.request.maxBytes : kind === CANCEL ? 0 : undefined),
+      limit: (kind) => limits[kind],
       begin: (call, kind, bytes) => kind === CANCEL || this.#reserve(call, bytes),
       end: (call, kind, payload) => {
         if (kind === CANCEL) this.#working.get(call)?.abort();
-        else void this.#work(call, payload);
+        else void this.#work(call, payload, kind === CALL);
       },
     });
     stream.addEventListener('message', (event) => {
@@ -86,7 +89,7 @@ class StreamServer {
     return false;
   }
 
-  async #work(call: number, request: Uint8Array): Promise<void> {
+  async #work(call: number, request: Uint8Array, wantsReply: boolean): Promise<void> {
     const release = this.#releaseArriving;
     this.#releaseArriving = undefined;
     const controller = new AbortController();
@@ -100,7 +103,7 @@ class StreamServer {
       if (reply && reply.length > this.#spec.reply.maxBytes)
         throw new PresageError('WIRE_TOO_LARGE', `reply of ${reply.length} bytes is too large`);
       this.#deps.answered(reply ? 'OK' : 'PEER_BUSY');
-      if (controller.signal.aborted) done();
+      if (!wantsReply || controller.signal.aborted) done();
       else this.#send(call, reply ? REPLY : BUSY, reply ?? new Uint8Array(), done);
     } catch (thrown) {
       const { code, message } = coded(thrown);

@@ -86,6 +86,20 @@ export class RequestStreams implements ByteStreams, Negotiation {
     }
   }
 
+  /** Sends a request without a reply to all peers, or to none unless each has a stream that takes it now. */
+  tellAll(peers: readonly PopId[], protocol: StreamProtocol, request: Uint8Array): boolean {
+    const clients: StreamClient[] = [];
+    for (const peer of peers) {
+      const connection = this.#deps.connectionTo(peer);
+      if (!connection || !this.speaks(peer, protocol.id)) return false;
+      clients.push(this.#client(connection, peer, protocol));
+    }
+    for (const client of clients) client.prepare();
+    if (!clients.every(({ isFlowing }) => isFlowing)) return false;
+    for (const client of clients) client.tell(request);
+    return true;
+  }
+
   async connect(peer: PopId, deadlineMs: number): Promise<number> {
     const began = this.#deps.clock.monotonic();
     await this.#connect(peer, deadlineMs);

@@ -54,7 +54,12 @@ describe('Mesh', () => {
   });
 
   it('delivers gossip among fifteen PoPs that share one address', async () => {
-    const all = await cluster(15);
+    const all = await cluster(16);
+    // With all PoPs connected, messages would not take gossipsub.
+    const gone = all.pop()!;
+    closing.delete(gone);
+    await gone.close();
+    await until('the loss is known', () => all.every((pop) => !pop.isLinked(gone.self)));
     const received = new Map<string, Set<string>>();
     for (const pop of all) {
       pop.gossip.subscribe(RAW_TOPICS.summary, (author, bytes) => {
@@ -87,6 +92,30 @@ describe('Mesh', () => {
     expect(toMesh).toBeGreaterThan(0);
     expect(toMesh).toBeLessThan(14 * 10_000);
   }, 300_000);
+
+  it('sends gossip straight to all PoPs while all are connected, and ignores an author of invalid messages', async () => {
+    const [author, ...others] = (await cluster(3)) as [TestPop, TestPop, TestPop];
+    const heard = others.map((pop) => {
+      const messages: string[] = [];
+      pop.gossip.subscribe(RAW_TOPICS.summary, (from, bytes) => {
+        messages.push(`${from} ${Buffer.from(bytes)}`);
+        return bytes.length > 0 ? { verdict: 'accept' } : { verdict: 'reject', code: 'WIRE_SCHEMA' };
+      });
+      return messages;
+    });
+    const isDirect = (pop: TestPop) => pop.metrics.total('peer_calls_total', { protocol: 'broadcast' }) > 0;
+    const repeat = async (text: string, isDone: () => boolean) => {
+      while (!isDone()) {
+        await author.gossip.publish(RAW_TOPICS.summary, Buffer.from(text));
+        await pause(5);
+      }
+    };
+    await repeat('hello', () => others.every(isDirect));
+    expect(heard.map((messages) => messages.at(-1))).toEqual(others.map(() => `${author.self} hello`));
+    expect(author.metrics.total('peer_bytes_total', { protocol: 'broadcast', direction: 'replies' })).toBe(0);
+
+    await repeat('', () => others[0].metrics.total('gossip_received_total', { result: 'PEER_BUSY' }) > 0);
+  });
 
   it('connects when the bootstrap PoP starts last', async () => {
     const operator = createOperator();

@@ -51,6 +51,17 @@ describe('KeepAlive', () => {
     keepAlive.down(PEER);
     expect(keepAlive.roundTripMs(PEER)).toBeUndefined();
   });
+  it('doubts a connection as soon as one ping is overdue', async () => {
+    let alive = true;
+    const { run, keepAlive, dead } = world(() => (alive ? 300 : undefined));
+    for (let second = 1; second <= 60; second += 1) {
+      await run(1_000 * second);
+      expect(keepAlive.isResponsive(PEER)).toBe(true);
+    }
+    alive = false;
+    await run(67_000);
+    expect([keepAlive.isResponsive(PEER), dead]).toEqual([false, []]);
+  });
   it('declares a peer dead only after twenty seconds of silence', async () => {
     let alive = true;
     const { run, dead } = world(() => (alive ? 20 : undefined));
