@@ -10,6 +10,8 @@ const SPARE_SLOTS = 8_192;
 const USES_MAX = 255;
 /** Maximum number of slots that are searched per entry of a sample, in case the table is nearly empty. */
 const SEARCHED_SLOTS = 8_192;
+/** Slots are counted in blocks of 2 to this power, so that a sample skips the empty parts of the table. */
+const BLOCK_BITS = 7;
 
 /** Reads one field of a slot. Slot numbers are always in range. */
 const at = (field: Uint32Array | Uint16Array | Uint8Array, slot: number): number => field[slot]!;
@@ -34,6 +36,8 @@ export class EntryTable {
   /** 0 for a deletion (tombstone). */
   readonly #sizes: Uint16Array;
   readonly #uses: Uint8Array;
+  /** Used slots of each block. */
+  readonly #usedInBlock: Uint8Array;
   /** Used slots, including those of deletions. */
   #used = 0;
   #deletions = 0;
@@ -49,6 +53,7 @@ export class EntryTable {
     this.#positions = new Uint32Array(this.#slots);
     this.#sizes = new Uint16Array(this.#slots);
     this.#uses = new Uint8Array(this.#slots);
+    this.#usedInBlock = new Uint8Array((this.#slots >>> BLOCK_BITS) + 1);
   }
 
   get count(): number {
@@ -97,7 +102,7 @@ export class EntryTable {
     // A search ends at an empty slot, so one must remain.
     if (this.#positions[slot] === 0 && this.#used === this.#slots - 1)
       throw new PresageError('STORE_FULL', 'there are too many stored responses: raise storage.objects');
-    if (this.#positions[slot] === 0) this.#used += 1;
+    if (this.#positions[slot] === 0) this.#countUsed(slot, 1);
     else this.#release(slot);
     this.#units += unitsOfSize(size);
     this.#tags[slot] = hash.tag;
@@ -152,7 +157,7 @@ export class EntryTable {
     const randomSlot = () => Math.floor(random.float() * this.#slots);
     let slot = randomSlot();
     for (let left = count * SEARCHED_SLOTS; left > 0 && sample.length < wanted; left -= 1) {
-      slot = this.#next(slot);
+      slot = this.#nextInUsedBlock(slot);
       const size = at(this.#sizes, slot);
       if (this.#positions[slot] === 0 || size === 0 || (isMarkedSize(size) && !includesMarked)) continue;
       const hash = { tag: at(this.#tags, slot), mark: at(this.#marks, slot) };
@@ -185,6 +190,20 @@ export class EntryTable {
     return slot + 1 === this.#slots ? 0 : slot + 1;
   }
 
+  /** The table must not be empty. */
+  #nextInUsedBlock(slot: number): number {
+    const next = this.#next(slot);
+    let block = next >>> BLOCK_BITS;
+    if (this.#usedInBlock[block] !== 0) return next;
+    while (this.#usedInBlock[block] === 0) block = block + 1 === this.#usedInBlock.length ? 0 : block + 1;
+    return block << BLOCK_BITS;
+  }
+
+  #countUsed(slot: number, change: 1 | -1): void {
+    this.#used += change;
+    this.#usedInBlock[slot >>> BLOCK_BITS]! += change;
+  }
+
   /** Stops counting the entry or the deletion in a used slot. */
   #release(slot: number): void {
     const size = at(this.#sizes, slot);
@@ -194,7 +213,6 @@ export class EntryTable {
 
   /** Empties a slot and moves up later entries that would not be found behind the gap. */
   #empty(gap: number): void {
-    this.#used -= 1;
     this.#release(gap);
     for (let slot = this.#next(gap); this.#positions[slot] !== 0; slot = this.#next(slot)) {
       const home = this.#home(at(this.#tags, slot));
@@ -208,5 +226,6 @@ export class EntryTable {
       gap = slot;
     }
     this.#positions[gap] = 0;
+    this.#countUsed(gap, -1);
   }
 }
