@@ -2,6 +2,7 @@ import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import { readName } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { systemClock } from '../platform/clock.ts';
+import { tuneEngine } from '../platform/engine.ts';
 import { openLog } from '../platform/log.ts';
 import { collectGarbage } from '../platform/memory.ts';
 import { MetricsRegistry } from '../platform/metrics.ts';
@@ -57,6 +58,7 @@ export async function start(config: Config, explained: Explained, isReloadDue: (
     ['purge', listeners.purge],
     ['p2p', pop.network?.addresses().join(',')],
   ];
+  tuneEngine();
   // V8 would keep the roughly 20 MB of garbage from startup as long as the PoP is idle.
   collectGarbage();
   process.stdout.write(

@@ -5,6 +5,7 @@ import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
 import { reserveOf } from '../config/memory.ts';
+import { tuneEngine } from './engine.ts';
 import { libcFunction } from './libc.ts';
 
 const SAMPLE_MS = 100;
@@ -71,7 +72,8 @@ export class MemoryMonitor implements Memory {
     };
     this.#countPause = limit.reject;
     this.limit = { ...limit, reject };
-    if (totalBytes !== undefined) limitGarbage();
+    // A stated limit also applies during the start.
+    if (totalBytes !== undefined) tuneEngine();
     this.#clock = clock;
     this.#sample();
   }
@@ -144,14 +146,6 @@ export class MemoryMonitor implements Memory {
     this.#rate.setRate({ perSecond, burst: spare / 8 }, this.#clock.monotonic());
     return resident;
   }
-}
-
-function limitGarbage(): void {
-  // V8 would let the heap grow to four times its live size between collections.
-  setFlagsFromString('--heap-growing-percent=50');
-  // Otherwise, buffers count against that small allowance, and downloads spend two thirds of their time in collections.
-  if (process.versions.v8.startsWith('13.'))
-    setFlagsFromString('--external-memory-accounted-in-global-limit');
 }
 
 /** Returns `undefined` if the process has no free file descriptor, which Linux needs for the measurement. */

@@ -1,0 +1,20 @@
+import { setFlagsFromString } from 'node:v8';
+
+/**
+ * Calls after which V8 compiles a function with its best compiler. With the usual 3,000, a quiet PoP spends more time
+ * on compiling than it saves. A busy one reaches this number within seconds.
+ */
+const CALLS_BEFORE_TURBOFAN = 12_000;
+
+/**
+ * Replaces defaults of V8 that suit a browser, or depend on the size of the machine. They apply to all threads. Modules
+ * that are loaded afterwards miss Node's cache of compiled code.
+ */
+export function tuneEngine(): void {
+  // On a large machine, V8 would let the heap grow to four times its live size between collections.
+  setFlagsFromString('--heap-growing-percent=50');
+  // Otherwise, new buffers count against a small allowance, and cause a full collection every few seconds.
+  if (process.versions.v8.startsWith('13.'))
+    setFlagsFromString('--external-memory-accounted-in-global-limit');
+  setFlagsFromString(`--invocation-count-for-turbofan=${CALLS_BEFORE_TURBOFAN}`);
+}
