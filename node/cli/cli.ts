@@ -339,9 +339,12 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
     .option('--lifetime <DURATION>', 'How long responses are fresh (default: they never expire)')
     .option('--epoch <DURATION>', 'How often the PoPs share their demand (default: 30s)')
     .option('--warm-up <DURATION>', 'Start of the log that fills the caches, but is not counted')
+    .option('--purge-every <DURATION>', 'Purge everything at this interval')
+    .option('--new-pop-every <DURATION>', 'Replace one PoP after the other by a new one at this interval')
+    .option('--no-warm', 'Do not let Presage warm after a purge, or fill a new PoP')
     .addOption(
       new Option('--region-by <RULE>', 'Rule that assigns clients to regions')
-        .choices(['geoip', 'tld', 'hash'])
+        .choices(['geoip', 'longitude', 'tld', 'hash'])
         .default('hash'),
     )
     .option('--json', 'Print the result as JSON')

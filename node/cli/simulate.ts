@@ -10,6 +10,7 @@ import { openGeoip } from '../platform/geoip.ts';
 import { bytes, type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
 import { comparePolicies } from '../simulation/comparison.ts';
 import { describeLayout, type Layout, readLayout } from '../simulation/layout.ts';
+import { byLongitude } from '../simulation/longitudes.ts';
 import { isPartName } from '../simulation/parts.ts';
 import type { ReplayOptions } from '../simulation/replay.ts';
 import { htmlReport, textReport, verdict } from '../simulation/report.ts';
@@ -32,7 +33,11 @@ export interface SimulateOptions {
   readonly lifetime?: string;
   readonly epoch?: string;
   readonly warmUp?: string;
-  readonly regionBy: 'geoip' | 'tld' | 'hash';
+  /** Durations; see `DisruptionOptions`. */
+  readonly purgeEvery?: string;
+  readonly newPopEvery?: string;
+  readonly warm?: boolean;
+  readonly regionBy: 'geoip' | 'longitude' | 'tld' | 'hash';
   readonly json?: boolean;
   /** File for the report as a web page. */
   readonly html?: string;
@@ -54,15 +59,19 @@ const SHOWN_MAX = 10;
 export async function simulate(options: SimulateOptions, io: CommandIo): Promise<number> {
   const layout = await readLayout(options.pops);
   const settings = settingsOf(options);
-  const labelOf = await labels(options.regionBy, io);
+  const [labelOf, placed] = await grouping(options, layout, io);
   const progress = progressLine(io);
   const { trace, malformed } = await readLogs(options, io, progress, (builder) =>
-    builder.finish(layout.names.length, labelOf, layout.popOfCountry),
+    builder.finish(layout.names.length, labelOf, placed),
   );
   const spanS = (trace.at.at(-1) ?? 0) - (trace.at[0] ?? 0);
-  if ((settings.warmUpS ?? 0) > spanS) {
-    const message = `--warm-up: ${options.warmUp}: the log covers only ${span(1000 * spanS)}`;
-    throw new PresageError('CONFIG_INVALID', message, { option: '--warm-up' });
+  for (const [option, text, seconds = 0] of [
+    ['--warm-up', options.warmUp, settings.warmUpS],
+    ['--purge-every', options.purgeEvery, settings.purgeEveryS],
+    ['--new-pop-every', options.newPopEvery, settings.newPopEveryS],
+  ] as const) {
+    const message = `${option}: ${text}: the log covers only ${span(1000 * spanS)}`;
+    if (seconds > spanS) throw new PresageError('CONFIG_INVALID', message, { option });
   }
   const unique = trace.sizes.reduce((sum, size) => sum + size, 0);
   const storages = (options.storage ?? STORAGE)
@@ -92,10 +101,11 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
 
 function settingsOf(options: SimulateOptions): Omit<ReplayOptions, keyof Layout | 'storage'> {
   const { bandwidth = BANDWIDTH, originPrice = '0ms', shield, lifetime, epoch, warmUp = '0ms' } = options;
-  const seconds = (option: string, text: string) =>
+  const { purgeEvery, newPopEvery, warm = true } = options;
+  const seconds = (option: string, text: string, least = '1s') =>
     setting(option, text, () => {
       const ms = parseDuration(text);
-      if (ms < 1000) throw new Error(`${text}: expected at least 1s`);
+      if (ms < parseDuration(least)) throw new Error(`${text}: expected at least ${least}`);
       return ms / 1000;
     });
   return {
@@ -105,6 +115,9 @@ function settingsOf(options: SimulateOptions): Omit<ReplayOptions, keyof Layout 
     ...(shield !== undefined && { shield }),
     ...(lifetime !== undefined && { lifetimeS: seconds('--lifetime', lifetime) }),
     ...(epoch !== undefined && { epochS: seconds('--epoch', epoch) }),
+    ...(purgeEvery !== undefined && { purgeEveryS: seconds('--purge-every', purgeEvery, '1m') }),
+    ...(newPopEvery !== undefined && { newPopEveryS: seconds('--new-pop-every', newPopEvery, '1m') }),
+    warms: warm,
   };
 }
 
@@ -199,16 +212,28 @@ function setting(option: string, text: string, parse: (text: string) => number):
   }
 }
 
-async function labels(by: SimulateOptions['regionBy'], io: CommandIo): Promise<LabelOf> {
-  if (by === 'hash') return () => undefined;
-  if (by === 'tld') return topLevelDomain;
+/** Returns the label of each client, and the PoPs of the labels that have a fixed one. */
+async function grouping(
+  { regionBy, pops }: SimulateOptions,
+  { names, popOfCountry }: Layout,
+  io: CommandIo,
+): Promise<[LabelOf, Layout['popOfCountry']]> {
+  if (regionBy === 'hash') return [() => undefined, popOfCountry];
+  if (regionBy === 'tld') return [topLevelDomain, popOfCountry];
+  const invalid = (remedy: string) =>
+    new PresageError('CONFIG_INVALID', `--region-by ${regionBy}: ${remedy}`);
   const database = io.env.PRESAGE_GEO_DATABASE;
-  if (database === undefined) {
-    throw new PresageError(
-      'CONFIG_INVALID',
-      '--region-by geoip: name a country database in PRESAGE_GEO_DATABASE, or use tld or hash',
-    );
+  const countryOf = database === undefined ? undefined : await countries(database);
+  if (regionBy === 'longitude') {
+    if (popOfCountry)
+      throw invalid(`${pops} has no longitudes: list its \`countries\`, and use geoip or tld`);
+    return byLongitude(names.length, countryOf);
   }
+  if (!countryOf) throw invalid('name a country database in PRESAGE_GEO_DATABASE, or use tld or hash');
+  return [countryOf, popOfCountry];
+}
+
+async function countries(database: string): Promise<LabelOf> {
   const countryOf = await openGeoip(database);
   return (client) => {
     const address = addressBytes(client);

@@ -1,13 +1,7 @@
 import type { CopierStatus } from '../../actors/placement/copier.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { isSlice, type Key16 } from '../../protocol/ids.ts';
-import {
-  AMOUNT_MAX,
-  type CopyReport,
-  type PopReport,
-  ROWS_MAX,
-  reportedKind,
-} from '../../protocol/monitoring/messages.ts';
+import { AMOUNT_MAX, type CopyReport, type PopReport, ROWS_MAX } from '../../protocol/monitoring/messages.ts';
 import type { PopEvent } from '../../protocol/ports/events.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
 import type { Parts } from './parts.ts';
@@ -40,7 +34,7 @@ export class CopyLog {
     } else if (type === 'mirror') {
       // The order is closed already if a client requested the resource while it was arriving.
       const order = store.replicas.explainWorth(data.key16)?.copy;
-      const copied = order ? { at, kind: reportedKind(order.kind), chance: order.chance } : null;
+      const copied = order ? { at, kind: order.kind, chance: order.chance } : null;
       this.#copies.set(data.key16, { copied, used: null });
     } else if (type === 'mirror-used') {
       const copy = this.#copies.get(data.key16);

@@ -51,7 +51,21 @@ export class Cache {
     this.stored.push(resource);
     this.#bytes += size;
     this.order.stored(resource, size);
-    while (this.#bytes > this.#budget) {
+    this.#shrinkTo(this.#budget);
+  }
+
+  /** Removes all resources, also those that are on their way. */
+  clear(): void {
+    this.ordered.clear();
+    this.#readyAt.fill(0);
+    if (this.order.cleared) this.order.cleared();
+    else this.#shrinkTo(0);
+    for (const resource of this.stored.splice(0)) this.#places[resource] = -1;
+    this.#bytes = 0;
+  }
+
+  #shrinkTo(bytes: number): void {
+    while (this.#bytes > bytes) {
       const victim = this.order.victim(this.stored);
       if (victim === undefined) return;
       this.#evict(victim);

@@ -8,6 +8,8 @@ export interface EvictionOrder {
   /** The next resource to evict; `stored` lists all that are stored. */
   victim(stored: readonly number[]): number | undefined;
   evicted(resource: number): void;
+  /** Called if the cache loses all its content. Without this method, each resource is evicted in turn. */
+  cleared?(): void;
 }
 
 /** A doubly linked list of numbers, each in it at most once. */

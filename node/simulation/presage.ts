@@ -3,10 +3,12 @@ import { leastWorth } from '../../protocol/placement/least-worth.ts';
 import { weightsOf } from '../../protocol/placement/rate-weights.ts';
 import { Worth } from '../../protocol/placement/worth.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
+import type { Disruption } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
 import { partsOf } from './parts.ts';
 import { Refreshes } from './refreshes.ts';
 import type { Policy, Replay } from './replay.ts';
+import { warmAfterPurge, warmNewPop } from './warming.ts';
 
 /** Default time between two exchanges of summaries, s. */
 const EPOCH_S = 30;
@@ -28,6 +30,8 @@ export class PresagePolicy implements Policy {
   readonly #requests: Map<number, number>[] = [];
   /** One for each PoP, if responses expire. */
   readonly #refreshes: Refreshes[] = [];
+  /** For each PoP, creates the state of a new one in its place. */
+  readonly #createWorth: (() => Worth)[] = [];
   #parts: ReadonlyMap<number, ReadonlySet<number>> | undefined;
   /** Reports of rising resources that are on their way, oldest first. */
   readonly #rising: { readonly resource: number; readonly reporter: number; readonly at: number }[] = [];
@@ -39,23 +43,26 @@ export class PresagePolicy implements Policy {
     const random = seededRandom(pop + 1);
     this.#cluster ??= new ClusterDemand(capacity);
     this.#cluster.pops = trace.pops;
-    const worth = new Worth({
-      pop,
-      capacity,
-      cluster: this.#cluster,
-      surroundings: {
-        isStored: (resource) => replay.has(pop, resource),
-        sizeOf: (resource) => trace.sizes[resource] ?? 0,
-        nearestPeer: (resource) => replay.sources.nearestPeer(pop, resource),
-        originOf: () => replay.sources.origin(pop),
-        storage: options.storage,
-        randomStored: () => {
-          const stored = replay.stored(pop);
-          return stored[Math.floor(random.float() * stored.length)];
+    const cluster = this.#cluster;
+    const createWorth = () =>
+      new Worth({
+        pop,
+        capacity,
+        cluster,
+        surroundings: {
+          isStored: (resource) => replay.has(pop, resource),
+          sizeOf: (resource) => trace.sizes[resource] ?? 0,
+          nearestPeer: (resource) => replay.sources.nearestPeer(pop, resource),
+          originOf: () => replay.sources.origin(pop),
+          storage: options.storage,
+          randomStored: () => {
+            const stored = replay.stored(pop);
+            return stored[Math.floor(random.float() * stored.length)];
+          },
         },
-      },
-    });
-    this.pops.push(worth);
+      });
+    this.#createWorth.push(createWorth);
+    this.pops.push(createWorth());
     this.#requests.push(new Map());
     if (options.lifetimeS) this.#refreshes.push(new Refreshes(pop, options.lifetimeS, capacity));
     const storedAt = new Float64Array(capacity);
@@ -64,9 +71,20 @@ export class PresagePolicy implements Policy {
         storedAt[resource] = replay.now;
       },
       used: () => undefined,
-      victim: (stored) => leastWorth(stored, random, (resource) => worth.worth(resource, replay.now)),
-      evicted: (resource) => worth.evicted(resource, storedAt[resource] ?? 0, replay.now),
+      victim: (stored) =>
+        leastWorth(stored, random, (resource) => this.pops[pop]!.worth(resource, replay.now)),
+      evicted: (resource) => this.pops[pop]!.evicted(resource, storedAt[resource] ?? 0, replay.now),
+      cleared: () => undefined,
     };
+  }
+
+  emptied(kind: Disruption['kind'], pop: number, lost: readonly number[], replay: Replay): void {
+    if (kind === 'new-pop') this.pops[pop] = this.#createWorth[pop]!();
+    const worth = this.pops[pop]!;
+    if (kind === 'purge') for (const resource of lost) worth.purged(resource, replay.now);
+    if (replay.options.warms === false) return;
+    if (kind === 'purge') warmAfterPurge(replay, pop, worth, lost);
+    else warmNewPop(replay, pop, worth);
   }
 
   advance(now: number, replay: Replay): void {

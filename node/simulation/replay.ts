@@ -1,17 +1,26 @@
 import { fetchMs } from '../../protocol/placement/miss-cost.ts';
 import { Cache } from './cache.ts';
+import {
+  AFTERMATH_S,
+  type Aftermath,
+  type Disruption,
+  type DisruptionOptions,
+  disruptionsOf,
+} from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
 import { type Need, Sources, type SourcesOptions, type Upstream } from './sources.ts';
 import type { Trace } from './trace.ts';
 
 /** Capacities, distances and settings of the replayed PoPs. */
-export interface ReplayOptions extends SourcesOptions {
+export interface ReplayOptions extends SourcesOptions, DisruptionOptions {
   /** Bytes per second that a PoP may spend on copies. */
   readonly bandwidth: number;
   /** Time between two exchanges of summaries, s. Default: that of the charter. */
   readonly epochS?: number;
   /** Time at the start of the trace that is replayed, but not counted, s. */
   readonly warmUpS?: number;
+  /** Whether Presage warms after a disruption. Default: true. */
+  readonly warms?: boolean;
 }
 
 /** A caching policy. It learns of requests when they arrive, never before. */
@@ -28,6 +37,8 @@ export interface Policy {
   requested?(index: number, replay: Replay): void;
   /** Called after each request. */
   served?(index: number, replay: Replay): void;
+  /** Called for each PoP that a disruption has emptied. */
+  emptied?(kind: Disruption['kind'], pop: number, lost: readonly number[], replay: Replay): void;
 }
 
 export interface PolicyOutcome {
@@ -49,6 +60,8 @@ export interface PolicyOutcome {
     readonly p95: number;
     readonly p99: number;
   };
+  /** Missing without disruptions. */
+  readonly aftermath?: Aftermath;
 }
 
 /** Counts since the end of the warm-up. */
@@ -66,13 +79,13 @@ export class Totals {
   peerBytes = 0;
   copiedBytes = 0;
   usedBytes = 0;
+  readonly aftermath = { requests: 0, hits: 0, ms: 0 };
 }
 
-/** A copy on its way to a PoP. */
-interface Transfer {
-  readonly cache: Cache;
-  readonly resource: number;
-  readonly arrivesAt: number;
+/** Something that happens between two requests, such as the arrival of a copy. */
+interface Event {
+  readonly at: number;
+  run(): void;
 }
 
 /** Replays a trace under one policy. Each PoP has a cache of its own, and every fetch takes time. */
@@ -85,8 +98,10 @@ export class Replay {
   totals = new Totals();
   readonly #policy: Policy;
   readonly #caches: readonly Cache[];
-  /** Copies in flight, by descending arrival time. */
-  readonly #transfers: Transfer[] = [];
+  /** By descending time. */
+  readonly #events: Event[] = [];
+  /** For each PoP, the end of the hour after its last disruption, s. */
+  readonly #disruptedUntil: Float64Array;
   /** For each PoP, the time at which all ordered copies will have been sent, s. */
   readonly #busyUntil: Float64Array;
   /** For each PoP, the copies that no client has requested yet. */
@@ -103,6 +118,7 @@ export class Replay {
     this.options = options;
     this.#policy = policy;
     this.#busyUntil = new Float64Array(pops);
+    this.#disruptedUntil = new Float64Array(pops);
     this.#unused = Array.from({ length: pops }, () => new Set());
     this.#requested = new Uint8Array(sizes.length * pops);
     this.#originBusyUntil = new Float64Array(sizes.length);
@@ -112,6 +128,19 @@ export class Replay {
       (_, pop) => new Cache(sizes, options.storage, policy.createOrder(pop, this)),
     );
     this.sources = new Sources(options, policy.upstream, sizes, this.#caches);
+    for (const one of disruptionsOf(trace, options).reverse())
+      this.schedule(one.at, () => this.#disrupt(one));
+  }
+
+  /** Runs an action at a time, s, before the requests of that time. */
+  schedule(at: number, run: () => void): void {
+    const place = this.#events.findLastIndex((other) => other.at > at);
+    this.#events.splice(place + 1, 0, { at, run });
+  }
+
+  /** Returns when the last fetch of a resource at a PoP ends, s. */
+  readyAt(pop: number, resource: number): number {
+    return this.#caches[pop]!.readyAt(resource);
   }
 
   /** Whether a PoP stores the resource or is receiving it. */
@@ -139,8 +168,9 @@ export class Replay {
     const arrivesAt = Math.max(sentAt, cache.readyAt(resource));
     cache.expect(resource, arrivesAt, cache.expiresAt(resource));
     cache.ordered.add(resource);
-    const place = this.#transfers.findLastIndex((other) => other.arrivesAt >= arrivesAt);
-    this.#transfers.splice(place + 1, 0, { cache, resource, arrivesAt });
+    this.schedule(arrivesAt, () => {
+      if (cache.ordered.delete(resource)) cache.store(resource);
+    });
     this.totals.copiedBytes += size;
     this.#unused[pop]?.add(resource);
   }
@@ -159,8 +189,7 @@ export class Replay {
     for (let index = 0; index < requests; index += 1) {
       if (index % step === 0) progress(index / requests);
       if (index === firstCounted) this.#startCounting();
-      this.now = at[index] ?? 0;
-      this.#receiveCopies();
+      this.#moveTo(at[index] ?? 0);
       this.#policy.advance?.(this.now, this);
       this.#policy.requested?.(index, this);
       this.#serve(index);
@@ -174,13 +203,24 @@ export class Replay {
     for (const copies of this.#unused) copies.clear();
   }
 
-  #receiveCopies(): void {
-    for (;;) {
-      const next = this.#transfers.at(-1);
-      if (!next || next.arrivesAt > this.now) return;
-      this.#transfers.pop();
-      next.cache.ordered.delete(next.resource);
-      next.cache.store(next.resource);
+  #moveTo(now: number): void {
+    for (let next = this.#events.at(-1); next && next.at <= now; next = this.#events.at(-1)) {
+      this.#events.pop();
+      this.now = Math.max(this.now, next.at);
+      next.run();
+    }
+    this.now = now;
+  }
+
+  #disrupt({ kind, pops }: Disruption): void {
+    if (kind === 'purge') this.sources.purgeShield();
+    for (const pop of pops) {
+      const cache = this.#caches[pop]!;
+      const lost = [...cache.stored, ...cache.ordered];
+      cache.clear();
+      this.#unused[pop]?.clear();
+      this.#disruptedUntil[pop] = this.now + AFTERMATH_S;
+      this.#policy.emptied?.(kind, pop, lost, this);
     }
   }
 
@@ -204,7 +244,13 @@ export class Replay {
       totals.hitBytes += size;
     } else if (this.now < (this.#originBusyUntil[resource] ?? 0)) totals.waitedForOrigin += 1;
     const { clientMs, workMs = 0 } = this.options;
-    this.#latencies[totals.requests] = clientMs + (this.#policy.isPresage ? workMs : 0) + (waitMs ?? 0);
+    const ms = clientMs + (this.#policy.isPresage ? workMs : 0) + (waitMs ?? 0);
+    this.#latencies[totals.requests] = ms;
+    if (this.now < (this.#disruptedUntil[pop] ?? 0)) {
+      totals.aftermath.requests += 1;
+      totals.aftermath.hits += Number(isHit);
+      totals.aftermath.ms += ms;
+    }
     totals.requests += 1;
     totals.bytes += size;
   }
@@ -247,6 +293,7 @@ export class Replay {
     const quantile = (q: number) => Math.round(sorted[Math.floor(q * (sorted.length - 1))] ?? 0);
     const mean = sorted.reduce((sum, ms) => sum + ms, 0) / Math.max(1, totals.requests);
     const ratio = (part: number, whole: number) => Math.round((10_000 * part) / Math.max(1, whole)) / 10_000;
+    const { requests, hits, ms } = totals.aftermath;
     return {
       policy: this.#policy.name,
       hitRatio: ratio(totals.hits, totals.requests),
@@ -263,6 +310,13 @@ export class Replay {
         p95: quantile(0.95),
         p99: quantile(0.99),
       },
+      ...(requests > 0 && {
+        aftermath: {
+          requests,
+          hitRatio: ratio(hits, requests),
+          meanMs: Math.round((10 * ms) / requests) / 10,
+        },
+      }),
     };
   }
 }

@@ -68,7 +68,16 @@ export function textReport(outcomes: readonly Outcome[]): string {
     bytes(outcome.prefetchedBytes),
     percent(outcome.wastedBytes / outcome.prefetchedBytes),
   ]);
-  return table(titles, rows);
+  return [table(titles, rows), ...aftermathTable(outcomes)].join('\n\n');
+}
+
+function aftermathTable(outcomes: readonly Outcome[]): string[] {
+  const rows = outcomes.flatMap(({ storage, policy, aftermath }) =>
+    aftermath ? [[bytes(storage), policy, aftermath.meanMs, percent(aftermath.hitRatio)]] : [],
+  );
+  if (rows.length === 0) return [];
+  const title = 'In the hour after each purge, and in the first hour of each new PoP:';
+  return [title, table(['>storage', 'policy', '>mean ms', '>hits'], rows)];
 }
 
 const escapeHtml = (text: string): string =>

@@ -97,6 +97,10 @@ export class Sources {
     return this.#neighbors[pop]?.find(({ cache }) => cache.has(resource))?.source;
   }
 
+  purgeShield(): void {
+    this.#shield?.clear();
+  }
+
   fetch(need: Need): Delivery {
     if (this.#shield) return this.#throughShield(need, this.#shield);
     return this.#upstream === 'peers' ? this.#amongPeers(need) : this.#fromOrigin(need, 0);

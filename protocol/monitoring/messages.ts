@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { isKey16, type Key16 } from '../ids.ts';
-import type { CopyKind } from '../placement/copies.ts';
+import { COPY_KINDS, type CopyKind } from '../placement/copies.ts';
 import { gossipTopic } from '../ports/gossip.ts';
 import { streamProtocol } from '../ports/streams.ts';
 import { type Codec, decode, encode } from '../wire/codec.ts';
@@ -66,15 +66,17 @@ export const popReport = v.object({
 });
 export type PopReport = v.InferOutput<typeof popReport>;
 
-/** The kinds of copies that all releases know. An older PoP would refuse a reply with another one. */
-const REPORTED_KINDS = ['companions', 'demand', 'announcement', 'burst', 'parts', 'segments'] as const;
-type ReportedKind = (typeof REPORTED_KINDS)[number];
-const REPORTED_AS: Readonly<Record<Exclude<CopyKind, ReportedKind>, ReportedKind>> = {
-  published: 'announcement',
-};
+/** The kinds of copies in version 1 of the protocol. A PoP shows a kind that its release lacks as `demand`. */
+const FIRST_KINDS = v.picklist(['companions', 'demand', 'announcement', 'burst', 'parts', 'segments']);
+const kindIn = (known: readonly CopyKind[], name: string): CopyKind =>
+  known.find((kind) => kind === name) ?? 'demand';
+const anyKind = v.pipe(
+  text(32),
+  v.transform((name) => kindIn(COPY_KINDS, name)),
+);
 
-export const reportedKind = (kind: CopyKind): ReportedKind =>
-  REPORTED_KINDS.find((known) => known === kind) ?? REPORTED_AS[kind as keyof typeof REPORTED_AS];
+const copiedWith = <S extends v.GenericSchema>(kind: S) =>
+  v.nullable(v.object({ at: whole, kind, chance: amount }));
 
 /** One resource at one PoP. */
 const copyReport = v.object({
@@ -84,7 +86,7 @@ const copyReport = v.object({
   responses: uint(0xffff_ffff),
   size: whole,
   /** A recent copy, with the predicted chance of a request that led to it. */
-  copied: v.nullable(v.object({ at: whole, kind: v.picklist(REPORTED_KINDS), chance: amount })),
+  copied: copiedWith(anyKind),
   /** The first request for the copy. */
   used: v.nullable(v.object({ at: whole, waitMs: amount, missMs: amount })),
   worth: v.nullable(
@@ -110,11 +112,28 @@ export const REPORT_TOPIC = gossipTopic({
   message: mapCodec('report', popReport, 64 * 1024),
 });
 
-/** Requests the state of resources at a PoP. The reply has the order of the request. */
-export const COPIES_PROTOCOL = streamProtocol({
+const firstCopyReport = v.object({ ...copyReport.entries, copied: copiedWith(FIRST_KINDS) });
+
+const withFirstKind = ({ copied, ...report }: CopyReport): CopyReport => ({
+  ...report,
+  copied: copied && { ...copied, kind: kindIn(FIRST_KINDS.options, copied.kind) },
+});
+
+const COPIES_PROTOCOL_1 = streamProtocol<Key16[], CopyReport[]>({
   name: 'copies',
   id: '/presage/copies/1',
   concurrency: 2,
   request: mapCodec('copies request', rows(key16, ROWS_MAX), 512),
+  reply: {
+    ...mapCodec('copies reply', rows(firstCopyReport, ROWS_MAX), 8 * 1024),
+    encode: (reports) => encode(reports.map(withFirstKind)),
+  },
+});
+
+/** Requests the state of resources at a PoP. The reply has the order of the request. */
+export const COPIES_PROTOCOL = streamProtocol({
+  ...COPIES_PROTOCOL_1,
+  id: '/presage/copies/2',
   reply: mapCodec('copies reply', rows(copyReport, ROWS_MAX), 8 * 1024),
+  older: [COPIES_PROTOCOL_1],
 });

@@ -18,7 +18,7 @@ const NAMED_KINDS: readonly CopyKind[] = ['parts', 'segments', 'published'];
 
 /**
  * Why a PoP copies: companions of a request, demand at other PoPs, an announcement, another PoP's report of a burst,
- * the parts of a page, the next segments of a stream, or a new file in an index.
+ * the parts of a page, the next segments of a stream, a new file in an index, a purge, or because it is new itself.
  */
 export const COPY_KINDS = [
   'companions',
@@ -28,10 +28,16 @@ export const COPY_KINDS = [
   'parts',
   'segments',
   'published',
+  'purge',
+  'join',
 ] as const;
 export type CopyKind = (typeof COPY_KINDS)[number];
 /** Kinds of copies that are predicted from content. Each site has its own account for them. */
 export type PartKind = Extract<CopyKind, 'parts' | 'segments'>;
+/** Kinds of copies that restore lost content. They come all at once, long before their use, so trust cannot steer them. */
+export type WarmKind = Extract<CopyKind, 'purge' | 'join'>;
+
+export const isWarming = (kind: CopyKind): kind is WarmKind => kind === 'purge' || kind === 'join';
 
 /** Trust before the first outcome. */
 const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
@@ -42,6 +48,8 @@ const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
   parts: 1,
   segments: 1,
   published: 1,
+  purge: 1,
+  join: 1,
 };
 
 /** Totals over a set of copies. Bytes that are neither used nor evicted still wait for their first use. */
@@ -189,13 +197,15 @@ export class Copies {
     this.#adjustTrust(this.#open(kind, reporter), size, STEP / (1 - UNUSED));
   }
 
+  /** Records that a purge has removed a replica, which says nothing about trust. Returns the copy if it was unused. */
+  purged(resource: number): UnusedCopy | undefined {
+    return this.#lose(resource);
+  }
+
   evicted(resource: number): void {
-    const copy = this.#unused.get(resource);
+    const copy = this.#lose(resource);
     if (!copy) return;
-    this.#unused.delete(resource);
     const { account, size } = copy;
-    account.evictedBytes += size;
-    this.#count(account.kind, 'evictions');
     // Copies that a reporter causes have a limit of their own.
     if (account.reporter === 0 && account.evictedBytes > account.usedBytes)
       this.#adjustTrust(account, size, -OVER_LIMIT_STEP);
@@ -224,6 +234,15 @@ export class Copies {
     }
   }
 
+  #lose(resource: number): OpenCopy | undefined {
+    const copy = this.#unused.get(resource);
+    if (!copy) return undefined;
+    this.#unused.delete(resource);
+    copy.account.evictedBytes += copy.size;
+    this.#count(copy.account.kind, 'evictions');
+    return copy;
+  }
+
   #count(kind: CopyKind, field: keyof CopyCounts): void {
     const counts = this.countsOf(kind);
     this.#counts.set(kind, { ...counts, [field]: counts[field] + 1 });
@@ -245,6 +264,7 @@ export class Copies {
   }
 
   #adjustTrust(account: OpenAccount, size: number, step: number): void {
+    if (isWarming(account.kind)) return;
     if (size > 0) this.#meanSize += (size - this.#meanSize) * (this.#meanSize === 0 ? 1 : SIZE_STEP);
     // The size of an announced resource is unknown until it is copied, so assume the mean.
     const bySize = size > 0 ? Math.min(SIZE_FACTOR_MAX, size / this.#meanSize) : 1;

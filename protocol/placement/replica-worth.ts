@@ -240,6 +240,7 @@ export class ReplicaWorth {
       bit,
       numbers.map((resource, i) => [resource, counts[i] ?? 0] as const),
       now,
+      summary.tail.requests,
     );
     if (rateSums.length === 2 * RATES) {
       const sums = Float64Array.from(rateSums, (sum) => sum / MILLI);

@@ -1,12 +1,13 @@
 import { BoundedMap } from '../bounded-map.ts';
 import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
-import { Copies, type CopyKind, type PartKind } from './copies.ts';
+import { Copies, type CopyKind, isWarming, type PartKind, type WarmKind } from './copies.ts';
 import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { type Borrowed, FRESH_S } from './families.ts';
 import { costMs, fetchMs, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
 import { Trends } from './trends.ts';
+import { PurgeHistory, WARM_AHEAD_S, WARM_SHARE } from './warming.ts';
 
 /** Metadata of a stored response, bytes. */
 const METADATA_BYTES = 512;
@@ -50,7 +51,8 @@ const DOUBTED_MAX = 4_096;
 const NEW_REQUESTS_MAX = 2;
 
 /** Time until which an unused copy is not evicted, s. */
-const protectionOf = (kind: CopyKind, now: number): number => (kind === 'demand' ? 0 : now + VISIT_S);
+const protectionOf = (kind: CopyKind, now: number): number =>
+  kind === 'demand' || isWarming(kind) ? 0 : now + VISIT_S;
 
 /** The policy's view of the storage of this PoP and its peers. */
 export interface Surroundings {
@@ -136,6 +138,7 @@ export class Worth {
   readonly #forecasts: Float32Array;
   /** Requests per second that new files borrow from their families, until their first request here. */
   readonly #borrowed: Float32Array;
+  readonly #purges: PurgeHistory;
   readonly #visits = new Visits<number>();
   /** Announcements whose first request is awaited. */
   #announced = new Map<number, AnnouncedDemand[]>();
@@ -157,6 +160,7 @@ export class Worth {
   constructor(options: WorthOptions) {
     this.#options = options;
     this.counts = new DecayingCounts(options.capacity);
+    this.#purges = new PurgeHistory(options.capacity);
     this.#requests = new Uint32Array(options.capacity);
     this.#forecasts = new Float32Array(options.capacity);
     this.#borrowed = new Float32Array(options.capacity);
@@ -175,6 +179,7 @@ export class Worth {
     this.#forecasts[resource] = 0;
     this.trends.forget(resource);
     this.#borrowed[resource] = 0;
+    this.#purges.clear(resource);
     this.#doubted.delete(resource);
     this.#announced.delete(resource);
     this.copies.evicted(resource);
@@ -200,6 +205,7 @@ export class Worth {
       this.copies.missed(doubted.kind, doubted.reporter, size);
     }
     this.#borrowed[resource] = 0;
+    this.#purges.requested(resource);
     this.counts.add(resource, now, requests);
     this.#requests[resource] = (this.#requests[resource] ?? 0) + requests;
   }
@@ -228,8 +234,45 @@ export class Worth {
 
   /** Returns an order if demand at other PoPs justifies a copy now. */
   demandElsewhere(resource: number, now: number): CopyOrder | undefined {
+    // What a purge has removed comes back from the origin only by `warm`, at the origin's pace, or for a client.
+    const isPurged = this.#purges.isPurgedSince(resource, now - this.counts.silence(resource, now));
+    if (isPurged && !this.#options.surroundings.nearestPeer(resource)) return undefined;
     const order = this.#demandOrder(resource, now);
     return this.#refusal(order) ? undefined : order;
+  }
+
+  /** Records that a purge has removed a replica, or made it stale. */
+  purged(resource: number, now: number): void {
+    this.#purges.add(resource, now, this.copies.purged(resource)?.account.kind === 'purge');
+  }
+
+  /** Whether a request within the time for which warming looks ahead is likely enough. */
+  isWorthWarming(resource: number, now: number): boolean {
+    return this.#chanceSoon(resource, now) >= ORIGIN_CHANCE_MIN;
+  }
+
+  /**
+   * Chooses among resources that this PoP has lost or never had, and returns their orders, the most valuable first.
+   * `bytesOf` includes the slices that are copied with a head.
+   */
+  warm(
+    kind: WarmKind,
+    resources: readonly number[],
+    now: number,
+    bytesOf = (resource: number) => this.#options.surroundings.sizeOf(resource),
+  ): CopyOrder[] {
+    const ranked = resources
+      .map((resource) => ({ resource, kind, reporter: 0, chance: this.#chanceSoon(resource, now) }))
+      .filter((order) => !this.#refusal(order) && !this.#purges.isPurgedTooOften(order.resource))
+      .map((order) => ({ order, worth: this.savedPerByte(order.resource, now) }))
+      .sort((a, b) => b.worth - a.worth);
+    let room = WARM_SHARE * this.#options.surroundings.storage;
+    return ranked.flatMap(({ order }) => {
+      const bytes = bytesOf(order.resource) + METADATA_BYTES;
+      if (bytes > room) return [];
+      room -= bytes;
+      return [order];
+    });
   }
 
   /** Replaces all announcements. Returns the resources that should be copied now. */
@@ -376,6 +419,10 @@ export class Worth {
     return refusal ? undefined : order;
   }
 
+  #chanceSoon(resource: number, now: number): number {
+    return 1 - Math.exp(-this.expected(resource, now) * WARM_AHEAD_S);
+  }
+
   #demandOrder(resource: number, now: number): CopyOrder {
     const stay = Math.min(STAY_MAX_S, this.stay || this.#firstStay(resource, now));
     const chance = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
@@ -403,10 +450,12 @@ export class Worth {
   /** The gate for every copy: the latency that it probably saves must be worth the bytes that may stay unused. */
   #refusal({ resource, kind, reporter, chance }: CopyOrder): CopyRefusal | undefined {
     const { surroundings } = this.#options;
-    const completes = kind === 'announcement' && surroundings.isPartial?.(resource);
+    // A soft purge leaves the replica in the store.
+    const completes = kind === 'purge' || (kind === 'announcement' && surroundings.isPartial?.(resource));
     if (surroundings.isStored(resource) && !completes) return 'stored';
     const size = surroundings.sizeOf(resource);
-    const peer = surroundings.nearestPeer(resource);
+    // Peers lose their replicas to the same purge.
+    const peer = kind === 'purge' ? undefined : surroundings.nearestPeer(resource);
     if (chance < (peer ? PEER_CHANCE_MIN : ORIGIN_CHANCE_MIN)) return 'unlikely';
     const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind);
     if (unused + size > surroundings.storage * COPY_SHARE_MAX) return 'too-large';
@@ -419,21 +468,20 @@ export class Worth {
     return pays ? undefined : 'not-worth-its-bytes';
   }
 
-  /** Writes the rates that estimate the demand: four of this PoP, four of the average other PoP, and the forecast. */
+  /** Writes the rates that estimate the demand: four of this PoP, four of the others at its size, and the forecast. */
   #measure(resource: number, now: number, rates: Float64Array): Float64Array {
-    const { cluster } = this.#options;
+    const { cluster, pop } = this.#options;
     const own = this.#ownCounts;
     const all = this.#clusterCounts;
     this.counts.read(resource, now, own);
     cluster.counts.read(resource, now, all);
     const silence = this.counts.silence(resource, now);
     const clusterSilence = cluster.counts.silence(resource, now);
-    const otherPops = Math.max(1, cluster.pops - 1);
+    const share = cluster.shareOf(pop);
     for (let speed = 0; speed < SPEEDS; speed += 1) {
       const mine = own[speed] ?? 0;
       rates[speed] = rateOf(mine, speed, silence);
-      rates[SPEEDS + speed] =
-        rateOf(Math.max(0, (all[speed] ?? 0) - mine), speed, clusterSilence) / otherPops;
+      rates[SPEEDS + speed] = rateOf(Math.max(0, (all[speed] ?? 0) - mine), speed, clusterSilence) * share;
     }
     rates[2 * SPEEDS] = this.#forecasts[resource] ?? 0;
     return rates;

@@ -5,7 +5,7 @@ import { ringLayout } from '../../node/simulation/layout.ts';
 import { REACTIVE_POLICIES } from '../../node/simulation/policies.ts';
 import { PresagePolicy } from '../../node/simulation/presage.ts';
 import { type Policy, Replay } from '../../node/simulation/replay.ts';
-import { type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
+import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
 
 const LOGS = [
@@ -27,6 +27,7 @@ const renamed = (url: string, at: number): string =>
 export async function readLog(
   file: string,
   nameOf: (url: string, at: number) => string = (url) => url,
+  [labelOf, placed]: readonly [LabelOf, ReadonlyMap<string, number>?] = [topLevelDomain],
 ): Promise<Trace> {
   const folder = process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data');
   const builder = new TraceBuilder();
@@ -35,7 +36,7 @@ export async function readLog(
       if (method === 'GET' && status === 200 && bytes > 0)
         builder.add({ at, client, key: nameOf(host + url, at), bytes });
   }
-  return builder.finish(POPS, topLevelDomain);
+  return builder.finish(POPS, labelOf, placed);
 }
 
 /** Random independent requests, as `presage demo --load null` sends them. */

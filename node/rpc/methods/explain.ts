@@ -264,6 +264,8 @@ export const COPY_REASONS: Readonly<Record<CopyKind, string>> = {
   demand: 'demand at other PoPs',
   announcement: 'an announcement',
   burst: 'a burst at another PoP',
+  purge: 'a purge, and the demand before it',
+  join: 'demand in the cluster when the PoP joined',
 };
 const REFUSALS: Readonly<Record<CopyRefusal, string>> = {
   stored: 'it is already stored',

@@ -1,0 +1,46 @@
+/** Time within which a warmed copy should be used, s. */
+export const WARM_AHEAD_S = 6 * 3_600;
+/** Share of the storage that one warming may fill. The rest is for what clients request in the meantime. */
+export const WARM_SHARE = 0.8;
+/** Time from a purge to its warming, real ms. The purge has reached all PoPs by then, and so have those of its burst. */
+export const SETTLE_MS = 2_000;
+/** Maximum concurrent copies from peers. */
+export const PULLS_MAX = 16;
+/** Warmed copies in a row that the next purge removes unused, after which a resource waits for a client. */
+const IN_VAIN_MAX = 3;
+
+/** Remembers which numbered resources were purged at this PoP. Times are in seconds. */
+export class PurgeHistory {
+  readonly #purgedAt: Float64Array;
+  readonly #inVain: Uint8Array;
+
+  constructor(capacity: number) {
+    this.#purgedAt = new Float64Array(capacity);
+    this.#inVain = new Uint8Array(capacity);
+  }
+
+  /** `wasInVain`: whether the purge has removed a copy that followed an earlier purge, before any client used it. */
+  add(resource: number, now: number, wasInVain: boolean): void {
+    this.#purgedAt[resource] = now;
+    if (wasInVain) this.#inVain[resource] = Math.min(IN_VAIN_MAX, (this.#inVain[resource] ?? 0) + 1);
+  }
+
+  requested(resource: number): void {
+    this.#inVain[resource] = 0;
+  }
+
+  isPurgedSince(resource: number, time: number): boolean {
+    const purgedAt = this.#purgedAt[resource] ?? 0;
+    return purgedAt > 0 && purgedAt >= time;
+  }
+
+  /** Whether a resource is purged more often than it is requested. */
+  isPurgedTooOften(resource: number): boolean {
+    return this.#inVain[resource] === IN_VAIN_MAX;
+  }
+
+  clear(resource: number): void {
+    this.#purgedAt[resource] = 0;
+    this.#inVain[resource] = 0;
+  }
+}
