@@ -67,9 +67,7 @@ export class FetchTimes {
   /** Records the time from a request to the first byte of the response, ms. */
   firstByte(source: PopId | SiteId, ms: number): void {
     this.#failures.delete(source);
-    // Responses that include a handshake must not make a distant PoP look better than the origin.
-    const isFaster = ms < (this.of(source).firstByteMs ?? 0);
-    this.#record(source, 'firstByteMs', ms, isFaster ? FASTER_STEP : STEP);
+    this.#record(source, 'firstByteMs', ms);
   }
 
   /** Records that an origin has not responded, or with an error of its own. */
@@ -94,9 +92,11 @@ export class FetchTimes {
     this.#record(id, 'byteMs', Math.max(0, ms - slowStartMs) / bytes);
   }
 
-  #record(source: PopId | SiteId, field: keyof SourceTimes, newest: number, step = STEP): void {
+  #record(source: PopId | SiteId, field: keyof SourceTimes, newest: number): void {
     const times = this.of(source);
     const before = times[field] ?? newest;
+    // A handshake, or a pause of this PoP, must not make a distant PoP look better than the origin for long.
+    const step = newest < before ? FASTER_STEP : STEP;
     this.#sources.set(source, { ...times, [field]: before + step * (newest - before) });
   }
 }

@@ -7,6 +7,8 @@ import { CHUNK_BYTES } from '../ports/blobs.ts';
 const FIRST_WINDOW_BYTES = { origin: 14_480, peer: 128 * 1024 } as const;
 /** Time that a PoP needs to read and sign a replica, and the other one to check it, ms. */
 const PEER_WORK_MS = 3;
+/** Round trips before the first chunk begins to arrive from a transfer port: the handshakes and the request. */
+const TRANSFER_ROUND_TRIPS = 3;
 /** Round trip that no client notices, ms. Below it, measurements differ by noise, so the origin is always spared. */
 export const NEAR_MS = 10;
 /** Share of the origin's time that a client may wait longer, if that can spare the origin a request. */
@@ -44,10 +46,14 @@ export function transferMs({ kind, roundTripMs, byteMs }: Omit<Source, 'firstByt
   return ms + left * byteMs;
 }
 
-/** Returns the expected time of a miss until its last byte, ms. A peer's first reply holds at most one chunk. */
+/**
+ * Returns the expected time of a miss until its last byte, ms. A peer's first reply holds at most one chunk. More takes
+ * further requests at its transfer port, whose connections are used too rarely to stay warm.
+ */
 export function fetchMs(source: Source, size: number): number {
-  const secondRequestMs = source.kind === 'peer' && size > CHUNK_BYTES ? source.roundTripMs : 0;
-  return source.firstByteMs + secondRequestMs + transferMs(source, size);
+  if (source.kind === 'origin' || size <= CHUNK_BYTES) return source.firstByteMs + transferMs(source, size);
+  const requestsMs = TRANSFER_ROUND_TRIPS * source.roundTripMs;
+  return source.firstByteMs + requestsMs + transferMs({ ...source, kind: 'origin' }, size);
 }
 
 /** Returns the price of `size` bytes from a source, ms. */

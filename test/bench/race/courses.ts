@@ -49,5 +49,5 @@ export const COURSES: Readonly<Record<string, Course>> = {
     warmUp: 35,
   },
   large: { ...SINGLES, title: '16 MB in all regions at once', generate: largeFiles, seconds: 20 },
-  probe: { ...SINGLES, title: 'single misses', generate: probes, seconds: 31 },
+  probe: { ...SINGLES, title: 'single misses', generate: probes, seconds: 45 },
 };

@@ -6,7 +6,7 @@ const PROBES = [
   { name: '8 KB', size: 8_000, gapMs: 300 },
   { name: '100 KB', size: 100_000, gapMs: 400 },
   { name: '1 MB', size: 1_000_000, gapMs: 500 },
-  { name: '12 MB', size: 12_000_000, gapMs: 1_100 },
+  { name: '12 MB', size: 12_000_000, gapMs: 2_400 },
 ];
 const LARGE_BYTES = 16_000_000;
 const LARGE_EVERY_MS = 5_000;
@@ -31,7 +31,8 @@ function warmUpOf({ warmUp }: Recipe): { files: Map<string, File>; requests: Req
 /** Single misses of each size at each PoP: for a file that no PoP has, and for one that another PoP has fetched. */
 export function probes(recipe: Recipe): Load {
   const { files, requests } = warmUpOf(recipe);
-  let at = 1000 * recipe.warmUp;
+  // The race reads the metrics of all PoPs when the warm-up ends.
+  let at = 1000 * recipe.warmUp + 500;
   for (const [index, { name, size, gapMs }] of PROBES.entries()) {
     for (const isNew of [true, false]) {
       for (const pop of ALL_POPS) {

@@ -4,7 +4,7 @@ import { setPriority } from 'node:os';
 import { workerData } from 'node:worker_threads';
 import koffi from 'koffi';
 import { BYTES_PER_MS, ORIGIN, roundTripOf, type World } from '../worlds.ts';
-import { FIRST_PORT, PORTS } from './ports.ts';
+import { CONTENDERS, FIRST_PORT, PORTS, SERVICES } from './ports.ts';
 
 /** Shared counters. The first three have an entry for each port from `FIRST_PORT` on. */
 export interface Counters {
@@ -24,7 +24,7 @@ export interface DelayLineTask {
   readonly counters: Counters;
 }
 
-/** One direction between two sites. */
+/** One direction between two sites, for one contender. On a shared link, the first to start would slow the others. */
 interface Link {
   readonly delayMs: number;
   readonly queue: { readonly due: number; readonly packet: Buffer }[];
@@ -48,9 +48,9 @@ const buffer = Buffer.alloc(VIRTIO_BYTES + 65_536);
 const ip = buffer.subarray(VIRTIO_BYTES);
 const tcp = ip.subarray(IP_BYTES);
 const links = Array.from(
-  { length: SITES * SITES },
+  { length: CONTENDERS.length * SITES * SITES },
   (_, index): Link => ({
-    delayMs: roundTripOf(world, Math.floor(index / SITES), index % SITES) / 2,
+    delayMs: roundTripOf(world, Math.floor(index / SITES) % SITES, index % SITES) / 2,
     queue: [],
     freeAt: 0,
   }),
@@ -62,11 +62,9 @@ function add(counter: Float64Array, index: number, amount = 1): void {
   counter[index] = (counter[index] ?? 0) + amount;
 }
 
-function count(from: number, to: number, length: number): void {
+function count(service: number, from: number, to: number, length: number): void {
   const source = tcp.readUInt16BE(0);
   const target = tcp.readUInt16BE(2);
-  const service = Math.min(source, target) - FIRST_PORT;
-  if (service < 0 || service >= PORTS) return;
   add(counters.bytes, service, length);
   if (tcp[13] === SYN) add(counters.connections, service);
   const hasData = length > IP_BYTES + 4 * (tcp.readUInt8(12) >> 4);
@@ -79,10 +77,13 @@ function receive(): void {
   const length = readSync(tun, buffer);
   const from = ip.readUInt8(14);
   const to = ip.readUInt8(18);
-  const link = links[from * SITES + to];
+  const service = Math.min(tcp.readUInt16BE(0), tcp.readUInt16BE(2)) - FIRST_PORT;
+  const isKnown = service >= 0 && service < PORTS;
+  const contender = isKnown ? Math.floor(service / SERVICES.length) : 0;
+  const link = links[(contender * SITES + from) * SITES + to];
   const isTcp = ip[0] === 0x45 && ip[9] === 6;
-  if (!isTcp || !link || to >= SITES) return;
-  count(from, to, length - VIRTIO_BYTES);
+  if (!isTcp || !link || from >= SITES || to >= SITES) return;
+  if (isKnown) count(service, from, to, length - VIRTIO_BYTES);
   link.freeAt = Math.max(link.freeAt, performance.now()) + length / BYTES_PER_MS;
   link.queue.push({ due: link.freeAt + link.delayMs, packet: Buffer.from(buffer.subarray(0, length)) });
 }
