@@ -10,11 +10,14 @@ import type { FillRequest } from '../fills/fill.ts';
 import type { Fills } from '../fills/fills.ts';
 import { forRefresh } from '../fills/purposes.ts';
 import { fieldsSelecting, madeUpRequest } from '../fills/requests.ts';
+import { Calendar } from './calendar.ts';
 
 /** How long before expiry a refresh starts: a share of the time for which the response is fresh, within real ms. */
 const LEAD_SHARE = 0.1;
 const LEAD_MIN_MS = 500;
 const LEAD_MAX_MS = 30_000;
+/** Last share of that time over which refreshes are spread if many are due together. They would starve the clients. */
+const EARLY_SHARE = 0.5;
 /** Time that distant PoPs may need for a refresh, real ms. Half of a short lead would be too little. */
 const PEERS_NEED_MS = 2_000;
 /** Time before expiry by which a refresh should be complete if the other PoPs are silent, real ms. */
@@ -34,6 +37,20 @@ const RESCHEDULE_MS = 1_000;
 /** Names a stored response without keeping its body in memory. */
 export type VariantName = Pick<Replica, 'key' | 'key16' | 'variant'>;
 
+interface Scheduled {
+  /** Demand ms. */
+  readonly dueAt: number;
+  /** The time in the calendar, which runs at the speed of real time. */
+  readonly bookedAt: number;
+  readonly cancelTimer: () => void;
+}
+
+interface Due {
+  readonly name: VariantName;
+  /** Time by which the refresh is ahead of the usual lead, demand ms. */
+  readonly earlyMs: number;
+}
+
 const freshOnArrivalMs = (stored: StoredResponse): number => -stored.stalenessMs(stored.replica.receivedAt);
 
 /**
@@ -45,9 +62,9 @@ const freshOnArrivalMs = (stored: StoredResponse): number => -stored.stalenessMs
 export class Refresher {
   readonly #context: EdgeContext;
   readonly #fills: Fills;
-  /** The functions that cancel the timers. */
-  readonly #scheduled = new BoundedMap<string, () => void>(SCHEDULED_MAX);
-  readonly #due = new BoundedMap<string, VariantName>(SCHEDULED_MAX);
+  readonly #calendar = new Calendar();
+  readonly #scheduled = new BoundedMap<string, Scheduled>(SCHEDULED_MAX);
+  readonly #due = new BoundedMap<string, Due>(SCHEDULED_MAX);
   #active = 0;
   #isClosed = false;
 
@@ -74,32 +91,68 @@ export class Refresher {
 
   close(): void {
     this.#isClosed = true;
-    for (const cancel of this.#scheduled.values()) cancel();
+    for (const { cancelTimer } of this.#scheduled.values()) cancelTimer();
     this.#due.clear();
   }
 
   #schedule(stored: StoredResponse): void {
+    const { demand, isExpectedWithin } = this.#context.deps;
     const leadMs = this.#leadMs(stored);
     if (this.#isClosed || leadMs === undefined) return;
+    if (!isExpectedWithin || !this.#context.options.makesOwnRequests) return;
     const { key, key16, variant } = stored.replica;
-    const leftMs = -stored.stalenessMs(this.#context.deps.demand.now());
-    this.#awaitDemand({ key, key16, variant }, stored.lifetimeMs, Math.max(0, leftMs - leadMs), RECHECKS);
+    const now = demand.now();
+    const dueAt = now - stored.stalenessMs(now) - leadMs;
+    const id = key16 + variant;
+    const present = this.#scheduled.get(id);
+    if (present?.dueAt === dueAt) {
+      this.#scheduled.set(id, present);
+      return;
+    }
+    // The key chooses the earlier time, so that all PoPs choose the same.
+    const share = Number.parseInt(key16.slice(0, 4), 16) / 0x10000;
+    const earlyMs = share * Math.max(0, EARLY_SHARE * freshOnArrivalMs(stored) - leadMs);
+    const { lifetimeMs } = stored;
+    this.#awaitDemand({ key, key16, variant }, lifetimeMs, Math.max(now, dueAt), RECHECKS, earlyMs);
   }
 
-  /** Queues the refresh after `delayMs` if a request is expected then. Times are demand ms. */
-  #awaitDemand(name: VariantName, lifetimeMs: number, delayMs: number, rechecks: number): void {
+  /**
+   * Queues the refresh at `dueAt` if a request is expected then. If many others are due at that time, it may start
+   * `mayAdvanceMs` earlier. Times are demand ms.
+   */
+  #awaitDemand(
+    name: VariantName,
+    lifetimeMs: number,
+    dueAt: number,
+    rechecks: number,
+    mayAdvanceMs = 0,
+  ): void {
     const { clock, demand, isExpectedWithin } = this.#context.deps;
-    if (!isExpectedWithin || !this.#context.options.makesOwnRequests) return;
     const id = name.key16 + name.variant;
-    this.#scheduled.get(id)?.();
-    const cancel = clock.after(Math.ceil(delayMs / demand.speed), () => {
+    this.#cancel(this.#scheduled.get(id));
+    const now = demand.now();
+    const wanted = dueAt / demand.speed;
+    const earlier = (dueAt - mayAdvanceMs) / demand.speed;
+    const bookedAt = this.#calendar.book(wanted, dueAt - mayAdvanceMs > now ? earlier : wanted);
+    const earlyMs = bookedAt === wanted ? 0 : mayAdvanceMs;
+    const cancelTimer = clock.after(Math.ceil((dueAt - earlyMs - now) / demand.speed), () => {
       this.#scheduled.delete(id);
-      if (isExpectedWithin(name.key16, lifetimeMs)) {
-        this.#due.set(id, name);
+      this.#calendar.release(bookedAt);
+      if (isExpectedWithin?.(name.key16, lifetimeMs)) {
+        this.#due.set(id, { name, earlyMs });
         if (this.#active < ACTIVE_MAX) void this.#work();
-      } else if (rechecks > 0) this.#awaitDemand(name, lifetimeMs, RECHECK_SHARE * lifetimeMs, rechecks - 1);
+      } else if (earlyMs > 0) this.#awaitDemand(name, lifetimeMs, dueAt, rechecks);
+      else if (rechecks > 0)
+        this.#awaitDemand(name, lifetimeMs, demand.now() + RECHECK_SHARE * lifetimeMs, rechecks - 1);
     });
-    for (const [, cancelEvicted] of this.#scheduled.set(id, cancel)) cancelEvicted();
+    for (const [, evicted] of this.#scheduled.set(id, { dueAt, bookedAt, cancelTimer }))
+      this.#cancel(evicted);
+  }
+
+  #cancel(scheduled: Scheduled | undefined): void {
+    if (!scheduled) return;
+    scheduled.cancelTimer();
+    this.#calendar.release(scheduled.bookedAt);
   }
 
   /** Returns how long before expiry the refresh starts, demand ms, or `undefined` if there must be none. */
@@ -114,16 +167,16 @@ export class Refresher {
   async #work(): Promise<void> {
     const { metrics } = this.#context.deps;
     this.#active += 1;
-    for (const [id, name] of this.#due) {
+    for (const [id, due] of this.#due) {
       this.#due.delete(id);
-      const outcome = await this.#refresh(name).catch(codeOf);
+      const outcome = await this.#refresh(due).catch(codeOf);
       if (outcome) metrics.count('edge_refreshes_total', { outcome });
     }
     this.#active -= 1;
   }
 
   /** Returns `undefined` if the response needs no refresh now. */
-  async #refresh(name: VariantName): Promise<'unchanged' | 'changed' | 'not-stored' | undefined> {
+  async #refresh({ name, earlyMs }: Due): Promise<'unchanged' | 'changed' | 'not-stored' | undefined> {
     const { deps, options } = this.#context;
     const stored = await this.#load(name);
     const leadMs = stored && this.#leadMs(stored);
@@ -131,7 +184,7 @@ export class Refresher {
     if (!stored || !leadMs || site?.id !== stored.replica.site || !siteAllows(site, options.name))
       return undefined;
     const now = deps.demand.now();
-    if (stored.fresh(now + leadMs)) {
+    if (stored.fresh(now + leadMs + earlyMs)) {
       // A client or a peer has renewed the response in the meantime.
       this.#schedule(stored);
       return undefined;
@@ -146,7 +199,10 @@ export class Refresher {
       source: stored.usedAt > 0 ? 'client' : source,
       askPeers: true,
       // A response of this age is not yet due for its own refresh.
-      younger: { variant: name.variant, maxAgeMs: Math.floor(freshOnArrivalMs(stored) - 2 * leadMs) },
+      younger: {
+        variant: name.variant,
+        maxAgeMs: Math.floor(freshOnArrivalMs(stored) - 2 * leadMs - earlyMs),
+      },
       // If the home PoP does not respond, time must remain for the origin.
       peersTimeoutMs: Math.max(realLeadMs / 2 + originMs, Math.min(PEERS_NEED_MS, latestMs)),
     });

@@ -57,6 +57,24 @@ describe('Refresh before expiry', () => {
     expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, '"one"', '"one"']);
   });
 
+  it('spreads the refreshes of responses that expire together, and repeats none', async () => {
+    const { clock, under, origin, counted } = await start();
+    for (let file = 1; file < 50; file += 1) {
+      await until('the response is stored', async () => {
+        const { headers } = await http({ url: `${under.url}/${file}` });
+        return String(headers['cache-status']).includes('; hit');
+      });
+    }
+    await clock.advance(LIFETIME_MS / 2 - 1_000);
+    expect(origin.seen).toHaveLength(50);
+    await clock.advance(LIFETIME_MS / 2 - 31_000);
+    const refreshed = () => under.metrics.counts.get('edge_refreshes_total unchanged') ?? 0;
+    await until('most are refreshed early', () => refreshed() >= 30);
+    await clock.advance(3_000);
+    await counted('unchanged', 50);
+    expect(origin.seen).toHaveLength(100);
+  });
+
   it('requests the stored variant, without the cookies of a client', async () => {
     const negotiated = { 'accept-language': 'de', 'accept-encoding': 'identity' };
     const vary = 'accept-language, accept-encoding, accept';
