@@ -54,8 +54,8 @@ export class Pops {
       ...['--http', `${addressOf(pop)}:${port}`, '--http-tls-certificate', pem, '--http-tls-key', pem],
       // Test daemons are otherwise more patient than real ones.
       ...['--p2p-patience', String(KEYS['p2p.patience'].default)],
-      ...['--storage-budget', `${BUDGET_MIB}MiB`, '--storage-memory', '8MiB', '--memory-history', '16MiB'],
-      ...['--storage-max-object', '2MiB', '--access-log', 'json', '--access-log-sample', '0.01'],
+      ...['--storage-budget', `${BUDGET_MIB}MiB`, '--storage-max-object', '2MiB'],
+      ...['--access-log', 'json', '--access-log-sample', '0.01'],
     ];
     const cluster = await startCluster(directory, POPS.length, {
       origin,

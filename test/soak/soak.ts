@@ -44,7 +44,7 @@ finish(false);
 function readOptions() {
   const command: Command = new Command('npm run soak --')
     .description('Run a cluster under full load with purges and faults, and judge the result')
-    .option('--duration <DURATION>', 'Length of the run, such as 3m', '1h')
+    .option('--duration <DURATION>', 'Length of the run, such as 3m', '2h')
     .option('--clients <N>', 'Number of concurrent clients', '32')
     .option('--unique <SHARE>', 'Share of requests for URLs that never recur, 0 to 1', '0')
     .option('--out <DIR>', 'Directory for the report, samples and logs (default: a new one in .soak)')

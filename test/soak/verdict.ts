@@ -9,6 +9,12 @@ export const WARM_UP = 1 / 3;
 const TRENDS_FROM = 1_800;
 /** Maximum growth per hour that counts as flat, as a share of the median. */
 const GROWTH_MAX = 0.1;
+/** Shortest run in whose second half the resident memory must have settled, seconds, and its growth per hour then, MiB. */
+const SETTLED = { fromSeconds: 7_200, growthMax: 10 };
+/** Lowest rate of a minute, as a share of the median. */
+const RATE_MIN = 0.7;
+/** Time in which the PoPs compile their code and fill their empty caches, seconds. Its rate is not judged. */
+const COLD_SECONDS = 120;
 /** Maximum difference between the hit ratios of the four quarters after the warm-up. */
 const HIT_RATIO_SPREAD_MAX = 0.05;
 /** Longest time without a decision, seconds. */
@@ -48,12 +54,16 @@ const check = (name: string, holds: boolean, evidence: string, isJudged = true):
 
 export function judge(run: Run): Verdict {
   const warm = run.samples.filter(({ at }) => at >= WARM_UP * run.seconds);
+  const secondHalf = run.samples.filter(({ at }) => at >= run.seconds / 2);
   const isLong = run.seconds >= TRENDS_FROM;
   const checks = [
     ...correctness(run),
     ...operation(run),
     flat('Heap is flat', warm, 'heap', isLong),
-    flat('Resident memory is flat', warm, 'resident', isLong),
+    run.seconds >= SETTLED.fromSeconds
+      ? flat('Resident memory is flat', secondHalf, 'resident', true, SETTLED.growthMax)
+      : flat('Resident memory is flat', warm, 'resident', isLong),
+    steadyRate(run.samples, isLong),
     steadyHitRatio(warm, isLong),
   ];
   const hasFailed = checks.some(({ result }) => result === 'failed');
@@ -123,6 +133,7 @@ function flat(
   samples: readonly Sample[],
   field: keyof Pick<PopSample, 'heap' | 'resident'>,
   isLong: boolean,
+  growthMax?: number,
 ): Check {
   const points = samples.flatMap(({ at, pops: [pop] }) => (pop?.[field] ? [{ at, value: pop[field] }] : []));
   if (points.length < 2) return check(name, false, 'no samples', isLong);
@@ -132,8 +143,27 @@ function flat(
       points.flatMap((a, index) => points.slice(index + 1).map((b) => (b.value - a.value) / (b.at - a.at))),
     );
   const level = median(points.map(({ value }) => value));
-  const evidence = `${slope > 0 ? '+' : ''}${slope.toFixed(1)} MiB per hour at ${whole(level)} MiB (pop0; limit +${whole(GROWTH_MAX * level)})`;
-  return check(name, slope <= GROWTH_MAX * level, evidence, isLong);
+  const limit = growthMax ?? GROWTH_MAX * level;
+  const evidence = `${slope > 0 ? '+' : ''}${slope.toFixed(1)} MiB per hour at ${whole(level)} MiB (pop0; limit +${whole(limit)})`;
+  return check(name, slope <= limit, evidence, isLong);
+}
+
+/** Judges the minute that starts with each sample, also during disruptions. */
+function steadyRate(all: readonly Sample[], isLong: boolean): Check {
+  const samples = all.filter(({ at, seconds }) => at - seconds >= COLD_SECONDS);
+  const minutes = samples.flatMap(({ at, seconds }, first) => {
+    const last = samples.findIndex((sample) => sample.at >= at - seconds + 60);
+    if (last < 0) return [];
+    const minute = samples.slice(first, last + 1);
+    const rate = sum(minute, 'responses') / sum(minute, 'seconds');
+    return [{ from: at - seconds, rate, isDisrupted: minute.some(({ isDisrupted }) => isDisrupted) }];
+  });
+  const [slowest] = minutes.toSorted((a, b) => a.rate - b.rate);
+  if (!slowest) return check('Rate is steady', false, 'no samples', isLong);
+  const usual = median(minutes.map(({ rate }) => rate));
+  const when = `from second ${whole(slowest.from)}${slowest.isDisrupted ? ', with a disruption' : ''}`;
+  const evidence = `the slowest minute has ${(slowest.rate / usual).toFixed(2)} of the median, ${whole(usual)} per second (${when}; limit ${RATE_MIN})`;
+  return check('Rate is steady', slowest.rate >= RATE_MIN * usual, evidence, isLong);
 }
 
 function steadyHitRatio(samples: readonly Sample[], isLong: boolean): Check {

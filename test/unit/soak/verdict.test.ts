@@ -39,27 +39,31 @@ describe('Soak test', () => {
     [['Heap is flat'], (minute) => ({ heap: 100 + minute / 3 })],
     [['Resident memory is flat'], (minute) => ({ resident: 300 + minute })],
     [['Hit ratio is steady'], (minute) => ({ hits: 90 - minute / 3 })],
+    [[], (minute) => (minute === 1 ? { responses: 10, hits: 9 } : {})],
+    [['Rate is steady'], (minute) => (minute === 10 ? { responses: 60, hits: 54 } : {})],
     [['All PoPs keep deciding'], (minute) => ({ height: Math.min(50, minute) })],
     [['Storage stays within its budget'], (minute) => ({ stored: 10 + minute })],
   ])('fails the checks %j', (failed, change) => {
-    const samples = Array.from({ length: 60 }, (_, minute) => {
-      const pop = { heap: 100, resident: 300, stored: 10, height: minute, ...change(minute) };
-      return {
-        at: 60 * minute,
-        responses: 100,
-        hits: 90,
-        pops: Array(4).fill(pop),
-        ...change(minute),
-      } as Sample;
-    });
-    const { checks } = judge({
-      seconds: 3_600,
-      isComplete: true,
-      purges: 1,
-      samples,
-      disruptions: [],
-      failures: [],
-    });
-    expect(checks.filter(({ result }) => result !== 'passed').map(({ name }) => name)).toEqual(failed);
+    expect(failedChecks(60, change)).toEqual(failed);
+  });
+
+  it.each([
+    [[], 8],
+    [['Resident memory is flat'], 12],
+  ])('fails the checks %j if memory grows by %i MiB in the second hour', (failed, growth) => {
+    const resident = (minute: number) => (minute < 60 ? 5 * minute : 300 + (growth * (minute - 60)) / 60);
+    expect(failedChecks(120, (minute) => ({ resident: resident(minute) }))).toEqual(failed);
   });
 });
+
+function failedChecks(minutes: number, change: (minute: number) => Partial<PopSample & Sample>): string[] {
+  const samples = Array.from({ length: minutes }, (_, minute) => {
+    const pop = { heap: 100, resident: 300, stored: 10, height: minute, ...change(minute) };
+    const usual = { at: 60 * minute, seconds: 60, responses: 100, hits: 90, pops: Array(4).fill(pop) };
+    return { ...usual, ...change(minute) } as Sample;
+  });
+  const run = { seconds: 60 * minutes, isComplete: true, purges: 1, samples, disruptions: [], failures: [] };
+  return judge(run)
+    .checks.filter(({ result }) => result !== 'passed')
+    .map(({ name }) => name);
+}
