@@ -7,10 +7,13 @@ import type { MetricsRegistry } from '../platform/metrics.ts';
 import { invalidationsOf } from '../storage/invalidations.ts';
 import type { Pop } from './pop.ts';
 
-/** Share of `memory.total` for the copies of all threads, and the same for their unsent responses. */
+/** Share of `memory.total` for the unsent responses of all threads, and at most the same for their copies. */
 const MEMORY_SHARE = 1 / 32;
-/** Maximum memory for the copies of one thread. Small ones are mostly objects, which must fit into its heap. */
-const COPY_BYTES_MAX = 256 * 1024 * 1024;
+/**
+ * Memory for the copies of one thread: a share of `storage.memory`, within bounds. Small ones are mostly objects, which
+ * must fit into its heap.
+ */
+const COPIES = { share: 1 / 2, leastBytes: 16 * 1024 * 1024, mostBytes: 256 * 1024 * 1024 };
 
 interface Parts extends Pick<Pop, 'edge' | 'store'> {
   readonly config: Config;
@@ -25,7 +28,8 @@ export async function startHttpThreads({ config, edge, store, memory, log, metri
   if (threads === 1) return;
   const { HttpThreads } = await import('../http/threads/threads.ts');
   const unsentBytes = Math.ceil((MEMORY_SHARE * memory.limit.max) / threads);
-  const copyBytes = Math.min(unsentBytes, COPY_BYTES_MAX);
+  const wantedBytes = Math.max(COPIES.leastBytes, Math.ceil(COPIES.share * config.storage.memory));
+  const copyBytes = Math.min(wantedBytes, COPIES.mostBytes, unsentBytes);
   const keepsHeads = config.accessLog.format !== 'off' || config.traces.endpoint !== undefined;
   const started = await HttpThreads.start(
     { threads, keepsHeads, copyBytes, unsentBytes },

@@ -4,7 +4,7 @@ import type { Config, Explained } from '../config/config.ts';
 import { systemClock } from '../platform/clock.ts';
 import { tuneEngine } from '../platform/engine.ts';
 import { openLog } from '../platform/log.ts';
-import { collectGarbage } from '../platform/memory.ts';
+import { collectGarbage, machineBytes } from '../platform/memory.ts';
 import { MetricsRegistry } from '../platform/metrics.ts';
 import { EventHub } from '../rpc/events.ts';
 import { openDaemon } from './daemon.ts';
@@ -22,6 +22,9 @@ const SHUTDOWN_MS = 25_000;
 export async function start(config: Config, explained: Explained, isReloadDue: () => boolean): Promise<void> {
   const log = openLog({ level: config.log.level, fields: { pop: await readName(config) } });
   for (const warning of explained.warnings) log.warn(warning);
+  const { total } = config.memory;
+  // Tuning slows the start down, so it comes first only if the start must keep a limit.
+  if (total !== undefined) tuneEngine(total);
   const metrics = new MetricsRegistry();
   const events = new EventHub(() => systemClock.now());
   const ended = Promise.withResolvers<number>();
@@ -58,7 +61,7 @@ export async function start(config: Config, explained: Explained, isReloadDue: (
     ['purge', listeners.purge],
     ['p2p', pop.network?.addresses().join(',')],
   ];
-  tuneEngine();
+  if (total === undefined) tuneEngine(machineBytes());
   // V8 would keep the roughly 20 MB of garbage from startup as long as the PoP is idle.
   collectGarbage();
   process.stdout.write(

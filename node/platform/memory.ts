@@ -1,14 +1,15 @@
 import { totalmem } from 'node:os';
-import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
 import { reserveOf } from '../config/memory.ts';
-import { tuneEngine } from './engine.ts';
 import { libcFunction } from './libc.ts';
 
-const SAMPLE_MS = 100;
+/** Interval between measurements: the time in which clients could take all spare memory, within bounds. */
+const SAMPLE = { leastMs: 100, mostMs: 1_000, bytesPerMs: 4 * 1024 * 1024 };
 /** Fast downloads could cross the limit between two samples, so memory is also measured after this many bytes. */
 const SAMPLE_BYTES = 2 * 1024 * 1024;
 /**
@@ -20,8 +21,11 @@ const DOWNLOAD_RATE = { perSpareByte: 2, least: 4 * 1024 * 1024 };
 const HEAP_RESERVE_SHARE = 0.2;
 /** Share of the reserves that is left when memory counts as exhausted. */
 const EXHAUSTED_SHARE = 2 / 3;
-/** Interval at which free memory is returned to the operating system while little is spare, real ms. */
-const TRIM_MS = 1_000;
+/**
+ * Shortest intervals at which free memory is returned to the operating system, real ms: while little is spare, and
+ * otherwise, when it is done only after a full collection.
+ */
+const TRIM_MS = { short: 1_000, usual: 10_000 };
 /** Bodies are outside the JavaScript heap, so requests need at least this many times more memory than heap. */
 const BYTES_PER_HEAP_BYTE = 16;
 /** Maximum share of time for forced garbage collections. */
@@ -30,8 +34,9 @@ const COLLECTING_SHARE = { short: 0.02, exhausted: 0.2 };
 const GROWTH_SHARE = 0.02;
 /** Interval of forced collections while memory is short but does not grow, real ms. */
 const RETRY_MS = 10_000;
-/** Share of the limit from which V8's young generation no longer grows. Under load, it would take 128 MiB. */
-const YOUNG_SHARE = 1 / 32;
+
+/** Returns the memory of the container or the machine. */
+export const machineBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || totalmem());
 
 /** The memory of the process, as far as load shedding needs to know it. */
 export interface Memory {
@@ -55,16 +60,20 @@ export class MemoryMonitor implements Memory {
   #collected = { resident: 0, at: 0, tookMs: 0 };
   readonly #rate = new TokenBucket({ perSecond: DOWNLOAD_RATE.least, burst: 0 }, 0);
   #trimmedAt = 0;
+  /** Whether a full collection has freed buffers since the last trim. */
+  #hasFreed = false;
+  readonly #collections = new PerformanceObserver((list) => {
+    this.#hasFreed ||= list.getEntries().some(isFullCollection);
+  });
   #unmeasuredBytes = 0;
   /** Whether load was shed since the last forced collection. */
   #hasShed = false;
   #shed: (() => void) | undefined;
-  #youngGrowth = 2;
   #cancel: (() => void) | undefined;
 
   /** Without `totalBytes`, the limit is the memory of the container or the machine. */
   constructor(totalBytes: number | undefined, { clock, metrics }: Pick<World, 'clock' | 'metrics'>) {
-    const max = totalBytes ?? Math.min(totalmem(), process.constrainedMemory() || totalmem());
+    const max = totalBytes ?? machineBytes();
     const limit = declareLimit(metrics, 'memory.total', { max, used: () => process.memoryUsage.rss() });
     const reject = () => {
       this.#hasShed = true;
@@ -72,9 +81,8 @@ export class MemoryMonitor implements Memory {
     };
     this.#countPause = limit.reject;
     this.limit = { ...limit, reject };
-    // A stated limit also applies during the start.
-    if (totalBytes !== undefined) tuneEngine();
     this.#clock = clock;
+    this.#collections.observe({ entryTypes: ['gc'] });
     this.#sample();
   }
 
@@ -96,18 +104,16 @@ export class MemoryMonitor implements Memory {
 
   close(): void {
     this.#cancel?.();
+    this.#collections.disconnect();
   }
 
   #sample(): void {
-    this.#cancel = this.#clock.after(SAMPLE_MS, () => this.#sample());
-    this.#limitYoungGeneration();
     const resident = this.#measure();
+    const delayMs = Math.min(SAMPLE.mostMs, Math.max(SAMPLE.leastMs, this.spareBytes / SAMPLE.bytesPerMs));
+    this.#cancel = this.#clock.after(delayMs, () => this.#sample());
     if (this.isExhausted) this.#shed?.();
     const startedAt = this.#clock.monotonic();
-    if (this.spareBytes < reserveOf(this.limit.max) && startedAt >= this.#trimmedAt + TRIM_MS) {
-      this.#trimmedAt = startedAt;
-      void trimAllocator();
-    }
+    this.#trimIfDue(startedAt);
     const last = this.#collected;
     const nextAt = last.at + last.tookMs / COLLECTING_SHARE[this.isExhausted ? 'exhausted' : 'short'];
     const hasGrown = resident > last.resident + GROWTH_SHARE * this.limit.max;
@@ -120,12 +126,12 @@ export class MemoryMonitor implements Memory {
     this.#collected = { resident: this.#measure(), at: startedAt, tookMs };
   }
 
-  /** V8 reads the maximum size only at its start, but the growth factor each time. */
-  #limitYoungGeneration(): void {
-    const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
-    const growth = (young?.space_size ?? 0) < YOUNG_SHARE * this.limit.max ? 2 : 1;
-    if (growth !== this.#youngGrowth) setFlagsFromString(`--semi-space-growth-factor=${growth}`);
-    this.#youngGrowth = growth;
+  #trimIfDue(now: number): void {
+    const isShort = this.spareBytes < reserveOf(this.limit.max);
+    if (!(isShort || this.#hasFreed) || now < this.#trimmedAt + TRIM_MS[isShort ? 'short' : 'usual']) return;
+    this.#trimmedAt = now;
+    this.#hasFreed = false;
+    void trimAllocator();
   }
 
   /** Updates the state, and returns the resident bytes. */
@@ -148,6 +154,9 @@ export class MemoryMonitor implements Memory {
   }
 }
 
+const isFullCollection = (entry: object): boolean =>
+  (entry as { detail?: NodeGCPerformanceDetail }).detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
+
 /** Returns `undefined` if the process has no free file descriptor, which Linux needs for the measurement. */
 function residentBytes(): number | undefined {
   try {
@@ -159,7 +168,7 @@ function residentBytes(): number | undefined {
 
 let mallocTrim: ReturnType<typeof libcFunction> | undefined;
 
-/** Returns the memory of freed buffers. glibc would keep it, and the PoP would still shed load long after an attack. */
+/** Returns the memory of freed buffers. glibc would keep the peak for ever, and add to it as its free lists fragment. */
 async function trimAllocator(): Promise<void> {
   mallocTrim ??= libcFunction('int malloc_trim(size_t)');
   (await mallocTrim)?.(0);
