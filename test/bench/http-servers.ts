@@ -8,8 +8,10 @@ import { fileURLToPath } from 'node:url';
 import { ONE } from '../integration/http/certificates.ts';
 import { freePort } from '../ports.ts';
 
-/** Size of the memory cache of Presage and Varnish, MiB. */
-const MEMORY_MB = 256;
+/** Size of the memory cache of Presage and Varnish if one request is repeated, MiB. */
+export const MEMORY_MB = 256;
+/** The load generator and the origin have a core of their own, unless the benchmark is confined to one. */
+export const CORES = { server: 0, load: availableParallelism() > 1 ? 1 : 0 };
 
 /** A server under load, on the first core. */
 export interface Served {
@@ -23,7 +25,7 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 
 /** Pins a command to a core. Servers use core 0; the load generator and the origin use core 1. */
 export function pinned(command: readonly string[], core: 0 | 1 = 0): string[] {
-  return availableParallelism() > 1 ? ['taskset', '-c', String(core), ...command] : [...command];
+  return CORES.load > 0 ? ['taskset', '-c', String(core), ...command] : [...command];
 }
 
 function start(
@@ -56,26 +58,18 @@ export const startEdge = (origin: string) => printing('./http-edge.ts', [origin]
 /** Starts Node's own HTTP server with one body in memory. */
 export const startBare = (bytes: number) => printing('./http-bare.ts', [String(bytes)]);
 
-/** Starts the daemon as an operator would. `secure` enables TLS and HTTP/2. */
+/** Starts the daemon as an operator would. `name` is that of its data directory, and `isSecure` enables TLS and HTTP/2. */
 export async function startPresage(
   directory: string,
   origin: string,
-  secure = false,
-  preset?: string,
+  { name, isSecure, flags }: { name: string; isSecure: boolean; flags: readonly string[] },
 ): Promise<Served> {
-  const tls = secure ? await certificates(directory) : undefined;
+  const tls = isSecure ? await certificates(directory) : undefined;
   const child = start([
-    ...[
-      process.execPath,
-      'node/presage.ts',
-      'start',
-      '--data-dir',
-      join(directory, `${secure ? 'tls' : 'plain'}${preset ?? ''}`),
-    ],
+    ...[process.execPath, 'node/presage.ts', 'start', '--data-dir', join(directory, name)],
     ...['--origin', origin, '--http', '127.0.0.1:0', '--dns', 'off', '--log-level', 'warn'],
-    ...['--storage-memory', `${MEMORY_MB}MiB`],
-    ...(preset ? ['--preset', preset] : []),
     ...(tls ? ['--http-tls-certificate', tls.certificate, '--http-tls-key', tls.key] : []),
+    ...flags,
   ]);
   const url = /\bhttp=(\S+)/.exec(await firstLine(child))?.[1];
   if (url === undefined) throw new Error('the daemon serves no HTTP');
@@ -92,8 +86,9 @@ export async function startNginx(directory: string, origin: string): Promise<Ser
     `daemon off;
 ${process.getuid?.() === 0 ? 'user root;' : ''}
 worker_processes 1;
+worker_rlimit_nofile 16384;
 pid ${directory}/nginx.pid;
-events { worker_connections 1024; }
+events { worker_connections 2048; }
 http {
   access_log off;
   keepalive_requests 1000000000;
@@ -104,9 +99,9 @@ http {
   fastcgi_temp_path ${directory}/fastcgi;
   uwsgi_temp_path ${directory}/uwsgi;
   scgi_temp_path ${directory}/scgi;
-  proxy_cache_path ${directory}/cache keys_zone=bench:10m max_size=1g;
-  open_file_cache max=1000;
-  upstream origin { server ${new URL(origin).host}; keepalive 64; }
+  proxy_cache_path ${directory}/cache levels=1:2 keys_zone=bench:64m max_size=10g inactive=1d use_temp_path=off;
+  open_file_cache max=10000;
+  upstream origin { server ${new URL(origin).host}; keepalive 128; keepalive_requests 1000000000; }
   server {
     listen 127.0.0.1:${port};
     listen 127.0.0.1:${securePort} ssl http2;
@@ -117,8 +112,11 @@ http {
       proxy_pass http://origin;
       proxy_http_version 1.1;
       proxy_set_header Connection "";
+      proxy_buffer_size 16k;
+      proxy_buffers 16 16k;
       proxy_cache bench;
       proxy_cache_lock on;
+      proxy_cache_revalidate on;
       # Otherwise, uncacheable requests would wait for the lock.
       proxy_cache_bypass $args;
     }
@@ -146,7 +144,7 @@ export async function startVarnish(directory: string, origin: string): Promise<S
   return { process: child, url: `http://127.0.0.1:${port}` };
 }
 
-async function certificates(directory: string): Promise<{ certificate: string; key: string }> {
+export async function certificates(directory: string): Promise<{ certificate: string; key: string }> {
   const at = { certificate: join(directory, 'certificate.pem'), key: join(directory, 'key.pem') };
   await writeFile(at.certificate, ONE.certificate);
   await writeFile(at.key, ONE.key, { mode: 0o600 });

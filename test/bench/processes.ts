@@ -15,6 +15,10 @@ export async function cpuSeconds(pid: number | undefined): Promise<number> {
   return ticks / CLOCK_TICKS;
 }
 
+/** Returns the CPU seconds of the first thread of a process. */
+export const mainThreadSeconds = async (pid: number | undefined): Promise<number> =>
+  Number.parseInt(await readFile(`/proc/${pid}/task/${pid}/schedstat`, 'utf8'), 10) / 1e9;
+
 /** Returns the resident memory of a process and its descendants. Shared pages count once per process. */
 export async function residentMiB(pid: number | undefined): Promise<number> {
   let kib = 0;

@@ -1,6 +1,5 @@
-import { readFile } from 'node:fs/promises';
 import type { Daemon } from '../../e2e/daemon.ts';
-import { cpuSeconds, median, residentMiB, say } from '../processes.ts';
+import { cpuSeconds, mainThreadSeconds, median, residentMiB, say } from '../processes.ts';
 import { BYTES, execute, HTTP1, HTTP2, load, onStage } from './stage.ts';
 
 const ROUNDS = Number(process.env.HTTP_ROUNDS ?? 5);
@@ -70,6 +69,3 @@ async function measure(name: ScalingCase, daemon: Daemon) {
   const mainShare = ((await mainThreadSeconds(pid)) - mainBefore) / seconds;
   return { perCpu: Math.round(requests / seconds), mainShare: Number(mainShare.toFixed(3)) };
 }
-
-const mainThreadSeconds = async (pid: number | undefined) =>
-  Number.parseInt(await readFile(`/proc/${pid}/task/${pid}/schedstat`, 'utf8'), 10) / 1e9;

@@ -1,0 +1,224 @@
+import { execFileSync } from 'node:child_process';
+import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { startCluster } from '../../e2e/cluster.ts';
+import { CORES, certificates, type Served, startNginx, startPresage, stop } from '../http-servers.ts';
+import { cpuSeconds, mainThreadSeconds, median, residentMiB, say } from '../processes.ts';
+import { Clients } from './clients.ts';
+import { Origin } from './origin.ts';
+import { CASES, type Case, FOLDERS, inTurn } from './traffic.ts';
+
+/** V8 needs several seconds of load to compile a path. */
+const WARM_UP_ROUNDS = 3;
+/** Work that follows the last response counts too, real ms. */
+const AFTERMATH_MS = 150;
+/** Requests in one round of misses through a peer. All rounds together stay below the versions that PoPs announce. */
+const PEER_REQUESTS = 1_500;
+
+type Name = keyof typeof CASES;
+const THREADED: readonly Name[] = ['hits', 'catalogue', 'uncacheable', 'misses', 'revalidations'];
+export const TYPICAL = [...Object.keys(CASES), 'peer', 'shares'];
+
+export interface TypicalOptions {
+  /** Some of `TYPICAL`. `shares` repeats the selected cases with two threads. */
+  readonly names: readonly string[];
+  readonly rounds: number;
+  readonly preset: string;
+  readonly directory: string;
+}
+
+/** Processor time for one request, µs. */
+interface Round {
+  readonly all: number;
+  readonly main: number;
+}
+
+/** Medians of one case. */
+export interface Compared {
+  readonly name: string;
+  readonly micros: number;
+  readonly nginxMicros: number;
+  /** Requests per second of processor time, divided by those of nginx in the same round. */
+  readonly ratio: number;
+  readonly runs: readonly number[];
+  readonly residentMiB: number;
+}
+
+/**
+ * Compares the daemon with nginx on typical traffic: TLS 1.3, 256 client networks, and a browser's headers that differ in
+ * every request. The servers run on one core, and the clients and the origin on another.
+ */
+export async function measureTypical({ names, rounds, preset, directory }: TypicalOptions) {
+  pin(process.pid, CORES.load);
+  const origin = new Origin();
+  const url = await origin.listen();
+  const stage = new Stage(origin, rounds);
+  const started: Served[] = [];
+  const cases = (Object.keys(CASES) as Name[]).filter((name) => names.includes(name));
+  try {
+    const plain = await startNginx(directory, url);
+    const nginx = { ...plain, url: plain.secure };
+    started.push(nginx);
+    const daemon = async (threads: number) => {
+      const flags = ['--preset', preset, '--http-threads', String(threads)];
+      started.push(await startPresage(directory, url, { name: 'typical', isSecure: true, flags }));
+      return started.at(-1)!;
+    };
+    const single = await daemon(1);
+    const compared: Compared[] = [];
+    for (const name of cases) compared.push(await stage.compare(name, CASES[name], single, nginx));
+    await stop(single);
+    const shares = [];
+    if (names.includes('shares')) {
+      const threaded = await daemon(2);
+      stage.filled.set(threaded, stage.filled.get(single) ?? new Set());
+      for (const name of cases) if (THREADED.includes(name)) shares.push(await stage.share(name, threaded));
+      await stop(threaded);
+    }
+    if (names.includes('peer')) compared.push(await throughPeer(stage, directory, url, nginx));
+    return { compared, shares };
+  } finally {
+    for (const server of started) await stop(server);
+    origin.close();
+  }
+}
+
+const pin = (pid: number | undefined, core: number) =>
+  execFileSync('taskset', ['--all-tasks', '--pid', '--cpu-list', String(core), String(pid)]);
+
+/** Measures a PoP whose misses another PoP holds. nginx has no peers, so it asks the origin. */
+async function throughPeer(
+  stage: Stage,
+  directory: string,
+  origin: string,
+  nginx: Served,
+): Promise<Compared> {
+  const { certificate, key } = await certificates(directory);
+  await mkdir(join(directory, 'cluster'));
+  const cluster = await startCluster(join(directory, 'cluster'), 2, {
+    origin,
+    // A long epoch prevents copies because of demand.
+    epoch: '10m',
+    founders: false,
+    site: 'shield = "home"',
+    flags: () => ['--http-tls-certificate', certificate, '--http-tls-key', key, '--http-threads', '1'],
+  });
+  try {
+    await cluster.meshed();
+    const [asker, holder] = cluster.pops.map(({ process, ready }) => ({ process, url: ready.http! }));
+    pin(asker!.process.pid, CORES.server);
+    return await stage.compare('peer', { ...CASES.misses, requests: PEER_REQUESTS }, asker!, nginx, holder);
+  } finally {
+    await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));
+  }
+}
+
+class Stage {
+  /** The folders whose objects each server has stored. */
+  readonly filled = new Map<Served, Set<Case['folder']>>();
+  readonly #origin: Origin;
+  readonly #rounds: number;
+
+  constructor(origin: Origin, rounds: number) {
+    this.#origin = origin;
+    this.#rounds = rounds;
+  }
+
+  /** The servers alternate, so that other load affects both alike. `holder` gets each request before Presage does. */
+  async compare(
+    name: string,
+    traffic: Case,
+    ours: Served,
+    nginx: Served,
+    holder?: Served,
+  ): Promise<Compared> {
+    const [own, other] = [await this.#prepare(ours, traffic), await this.#prepare(nginx, traffic)];
+    const ahead = holder && new Clients(holder.url, traffic.protocol);
+    const measureOurs = async () => {
+      if (!ahead) return this.#measure(ours, own, traffic);
+      const ids = Array.from({ length: traffic.requests }, FOLDERS[traffic.folder].draw);
+      const again =
+        (at = inTurn()) =>
+        () =>
+          ids[at()]!;
+      await ahead.load(traffic.folder, again(), ids.length);
+      await sleep(1_000);
+      const { origin: _, ...withoutOrigin } = traffic;
+      return this.#measure(ours, own, withoutOrigin, again());
+    };
+    for (let round = 0; round < WARM_UP_ROUNDS; round += 1) await measureOurs();
+    await this.#measure(nginx, other, traffic);
+    const pairs: [Round, Round][] = [];
+    while (pairs.length < this.#rounds)
+      pairs.push([await measureOurs(), await this.#measure(nginx, other, traffic)]);
+    for (const clients of [own, other, ahead]) clients?.close();
+    const runs = pairs.map(([a, b]) => Number((b.all / a.all).toFixed(2)));
+    const result = {
+      name,
+      micros: Math.round(median(pairs.map(([{ all }]) => all))),
+      nginxMicros: Math.round(median(pairs.map(([, { all }]) => all))),
+      ratio: median(runs),
+      runs,
+      residentMiB: await residentMiB(ours.process.pid),
+    };
+    say(
+      `${name}: ${result.ratio} of nginx (${runs.join(', ')}), ${result.micros} µs against ${result.nginxMicros}, ` +
+        `${result.residentMiB} MiB`,
+    );
+    return result;
+  }
+
+  /** Measures the work that stays on the main thread if HTTP threads serve the connections. It limits a large machine. */
+  async share(name: Name, server: Served) {
+    const clients = await this.#prepare(server, CASES[name]);
+    const all: Round[] = [];
+    while (all.length < WARM_UP_ROUNDS + this.#rounds)
+      all.push(await this.#measure(server, clients, CASES[name]));
+    clients.close();
+    const rounds = all.slice(WARM_UP_ROUNDS);
+    const micros = Math.round(median(rounds.map((round) => round.all)));
+    const mainShare = Number(median(rounds.map((round) => round.main / round.all)).toFixed(3));
+    say(`${name} with two threads: ${micros} µs, ${Math.round(100 * mainShare)} % of it in the main thread`);
+    return { name, micros, mainShare };
+  }
+
+  /** Stores the objects of a case, and returns its clients. */
+  async #prepare(server: Served, { folder, protocol }: Case): Promise<Clients> {
+    const filled = this.filled.get(server) ?? new Set();
+    if (!filled.has(folder)) {
+      const filling = new Clients(server.url, 'http/1.1');
+      await filling.load(folder, inTurn(), FOLDERS[folder].stored);
+      filling.close();
+      this.filled.set(server, filled.add(folder));
+    }
+    return new Clients(server.url, protocol);
+  }
+
+  /** Runs one round. Throws if the origin's counts show that the server did something else than the case intends. */
+  async #measure(
+    server: Served,
+    clients: Clients,
+    traffic: Case,
+    draw = FOLDERS[traffic.folder].draw,
+  ): Promise<Round> {
+    const { folder, requests, origin } = traffic;
+    const { pid } = server.process;
+    const counts = { ...this.#origin.counts };
+    const [all, main] = [await cpuSeconds(pid), await mainThreadSeconds(pid)];
+    await clients.load(folder, draw, requests);
+    await sleep(AFTERMATH_MS);
+    for (const status of [200, 304] as const) {
+      const count = this.#origin.counts[status] - counts[status];
+      if (Math.abs(count / requests - Number(status === origin)) > 0.05)
+        throw new Error(
+          `${requests} requests for ${server.url}/${folder} caused ${count} responses with ${status}`,
+        );
+    }
+    const micros = (seconds: number) => (1e6 * seconds) / requests;
+    return {
+      all: micros((await cpuSeconds(pid)) - all),
+      main: micros((await mainThreadSeconds(pid)) - main),
+    };
+  }
+}
