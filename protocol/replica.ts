@@ -172,13 +172,17 @@ export interface ReplicaIndex {
   store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined>;
   /** Adopts a replica from a peer if its fence covers all purges known here and no newer version is known. */
   adopt(replica: Replica): Promise<Replica | undefined>;
-  /** Updates the header fields after a 304 (RFC 9111 §4.3.4), and advances the purge fence to the ticket. */
+  /**
+   * Updates the header fields after a 304 (RFC 9111 §4.3.4), and advances the purge fence to the ticket. An update that
+   * `isRoutine` changes only the times of a response without a lifetime, and need not reach the disk at once.
+   */
   refresh(
     ticket: FetchTicket,
     replica: Replica,
     headers: FetchedResponse['headers'],
     requestedAt: number,
     receivedAt: number,
+    isRoutine?: boolean,
   ): Promise<Replica | undefined>;
   /** Deletes one variant (eviction or invalidation by an unsafe method). */
   drop(key16: Key16, variant: string): Promise<void>;

@@ -26,6 +26,8 @@ import { WorthArchive } from './worth-archive.ts';
 
 /** How long an unreferenced blob is kept, real ms. Readers can finish, and a new replica can reuse the blob. */
 const UNUSED_MS = 30_000;
+/** Interval at which routine revalidations are written, demand ms. After a restart, `stale-if-error` may end this early. */
+const ROUTINE_MS = 60_000;
 
 type StoreWorld = Omit<World, 'events'>;
 
@@ -214,7 +216,7 @@ export class ReplicaStore implements ReplicaIndex {
   /** Brings an entry into memory, unless it has changed since it was read or its content is lost. */
   #restore(entry: Entry): HeldReplica | undefined {
     if (!this.#entries.isCurrent(entry)) return undefined;
-    const replica = replicaOf(entry, this.#blobs);
+    const replica = replicaOf(entry, this.#blobs, false);
     if (replica) {
       const held = this.catalogue.restoreReplica(replica, this.#world.demand.now());
       // The blob of a purged replica may be deleted. Its record would then look damaged.
@@ -269,10 +271,17 @@ export class ReplicaStore implements ReplicaIndex {
     headers: FetchedResponse['headers'],
     requestedAt: number,
     receivedAt: number,
+    isRoutine = false,
   ): Promise<Replica | undefined> {
-    return this.#finish(
-      this.catalogue.refresh(ticket, replica, headers, requestedAt, receivedAt, this.#moment()),
-    );
+    const isRecorded =
+      isRoutine &&
+      Math.floor(receivedAt / ROUTINE_MS) === Math.floor(replica.receivedAt / ROUTINE_MS) &&
+      this.validity(replica) === 'valid';
+    const change = this.catalogue.refresh(ticket, replica, headers, requestedAt, receivedAt, this.#moment());
+    // An entry contains its body, which would be written again with every request.
+    return isRecorded && change?.writes.length === 1 && change.unused.length === 0
+      ? change.replica
+      : this.#finish(change);
   }
 
   async drop(key16: Key16, variant: string): Promise<void> {

@@ -71,6 +71,7 @@ const spec = <S extends v.GenericSchema>(name: string, schema: S) => ({
   depth: 4,
   elements: 40_000,
 });
+const REPLICA_SPEC = spec('replica record', REPLICA);
 
 const packStamp = ({ time, counter, pop }: Replica['version']) => [time, counter, pop];
 const unpackStamp = ([time, counter, pop]: readonly [number, number, PopId]) => ({ time, counter, pop });
@@ -107,7 +108,7 @@ export const REPLICA_RECORD = {
   /** Throws `WIRE_*` if the record is damaged. */
   decode: (data: Uint8Array): Replica => {
     const [, key, id, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] =
-      decode(data, spec('replica record', REPLICA));
+      decode(data, REPLICA_SPEC);
     const [covered, tags, version, source, group, rules, provenance, recipe] = rest;
     return {
       key: key as ResourceKey,
@@ -118,6 +119,7 @@ export const REPLICA_RECORD = {
       headers,
       content,
       size,
+      body: undefined,
       requestedAt,
       receivedAt,
       tags,
@@ -132,12 +134,19 @@ export const REPLICA_RECORD = {
   },
 };
 
-/** Decodes the replica of an entry. Returns undefined if its record or body is damaged or missing. */
-export function replicaOf({ record, body }: Entry, blobs: Pick<Blobs, 'has'>): Replica | undefined {
+/**
+ * Decodes the replica of an entry. Returns undefined if its record or body is damaged or missing. The checksum of the
+ * entry already covers the body, so a request need not wait until it `isHashed` too.
+ */
+export function replicaOf(
+  { record, body }: Entry,
+  blobs: Pick<Blobs, 'has'>,
+  isHashed = true,
+): Replica | undefined {
   try {
     const replica = REPLICA_RECORD.decode(record);
     if (body.length !== replica.size) return blobs.has(replica.content) ? replica : undefined;
-    return chunkHashOf(body) === replica.content ? { ...replica, body } : undefined;
+    return !isHashed || chunkHashOf(body) === replica.content ? { ...replica, body } : undefined;
   } catch {
     return undefined;
   }

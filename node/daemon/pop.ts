@@ -14,6 +14,7 @@ import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import { WaitLedger } from '../../protocol/advice/ledger.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
+import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { verifyByPop } from '../../protocol/membership/pop-key.ts';
@@ -360,6 +361,7 @@ function createEdge(
   const { origin, memory, yieldTurn } = pop.platform;
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
+  const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
   return new Edge(edgeOptions(config, name), {
     index,
     blobs,
@@ -394,8 +396,14 @@ function createEdge(
       const now = clock.monotonic();
       pop.traffic.count(served, now);
       pop.waits.count(served.site.id, served.count ?? 1, now);
-      pop.observations.merge(demandOfEdge(served, names));
+      // A new replica without its first request would seem worthless, and a copy unused.
+      const weight =
+        served.hit === 'miss' || served.hit === 'peer' || served.mirrored ? 1 : sampler.weigh(now);
+      if (weight === 0) return;
+      const count = weight * (served.count ?? 1);
+      pop.observations.merge(demandOfEdge(weight === 1 ? served : { ...served, count }, names));
     },
+    hasPeers: () => peers.connected().length > 0,
     waits: pop.waits,
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
     isExpectedWithin: (key16, periodMs) =>

@@ -84,19 +84,7 @@ export class MemoryHits {
     return this.#lookup.selectEquivalent(resolved, request.lines, now)?.stored;
   }
 
-  #verdict(request: EdgeRequest, stored: StoredResponse): Precondition {
-    const { evaluated } = request;
-    if (evaluated?.headers === stored.headers) return evaluated.verdict;
-    const { conditions } = request;
-    const verdict = evaluate(
-      conditions,
-      stored.replica.status,
-      stored.headers,
-      this.#context.deps.clock.now(),
-    );
-    // Memoize only comparisons of entity tags. The meaning of a two-digit year depends on the current time.
-    if (conditions.ifNoneMatch !== undefined && conditions.ifUnmodifiedSince === undefined)
-      request.evaluated = { headers: stored.headers, verdict };
-    return verdict;
+  #verdict({ conditions }: EdgeRequest, { replica, headers }: StoredResponse): Precondition {
+    return evaluate(conditions, replica.status, headers, this.#context.deps.clock.now());
   }
 }

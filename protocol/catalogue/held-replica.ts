@@ -48,6 +48,8 @@ export class HeldReplica implements Replica {
   dropped = false;
   /** Number of uses since the replica was loaded into memory. */
   uses = 0;
+  /** Belongs to the edge. In a `WeakMap`, the values for all replicas would slow down each garbage collection. */
+  parsed: unknown;
 
   constructor(replica: Replica, handle: PurgeHandle) {
     this.key = replica.key;

@@ -1,6 +1,7 @@
-import { createHash } from 'node:crypto';
+import { hash as digest } from 'node:crypto';
 import { compareStamps } from '../hybrid-clock.ts';
 import type { BlobHash, Key16 } from '../ids.ts';
+import { memoized } from '../memoized.ts';
 import type { FetchedResponse, Stamp } from '../replica.ts';
 
 /** Maximum number of versions, about 300 bytes each. The oldest are evicted, unless their replica is in memory. */
@@ -23,8 +24,9 @@ export interface Version {
 export type VariantId = string;
 
 /** Returns 16 hex digits that identify a variant, or the empty string for the empty variant. */
-export const variantHash = (variant: string): string =>
-  variant === '' ? '' : createHash('sha256').update(variant).digest('hex').slice(0, 16);
+export const variantHash = memoized((variant) =>
+  variant === '' ? '' : digest('sha256', variant).slice(0, 16),
+);
 
 export const variantId = (key16: Key16, hash: string): VariantId => key16 + hash;
 export const key16OfVariant = (id: VariantId): Key16 => id.slice(0, 32) as Key16;
@@ -34,7 +36,7 @@ export const hashOfVariant = (id: VariantId): string => id.slice(32);
 export function validatorOf(headers: FetchedResponse['headers']): string {
   const field = (name: string) => headers.find(([key]) => key === name)?.[1];
   const value = field('etag')?.replace(/^W\//, '') ?? field('last-modified');
-  return value === undefined ? '' : createHash('sha256').update(value).digest('hex').slice(0, 16);
+  return value === undefined ? '' : digest('sha256', value).slice(0, 16);
 }
 
 /**

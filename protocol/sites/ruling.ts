@@ -58,8 +58,6 @@ export interface Ruling {
   /** The rules that may decide `respond` and `bypass` for a request, in order. Mostly empty. */
   readonly responders: readonly CompiledRule[];
   readonly bypassers: readonly CompiledRule[];
-  /** Whether one of them has the condition `from`. */
-  readonly usesAddress: boolean;
   /**
    * The rule that makes responses reusable without the origin's consent. The origin has then not promised that a
    * response suits everyone, so cookies and credentials must not shape a shared one.
@@ -78,7 +76,6 @@ export const NO_RULING: Ruling = {
   names: [],
   responders: [],
   bypassers: [],
-  usesAddress: false,
   overruledBy: undefined,
   rewritten: undefined,
   recipe: '',
@@ -207,7 +204,6 @@ function combine(matching: readonly CompiledRule[]): Ruling {
     names: matching.filter(isDecisive).map(({ name }) => name),
     responders,
     bypassers,
-    usesAddress: [...responders, ...bypassers].some(({ written }) => written.from !== undefined),
     overruledBy,
     rewritten: undefined,
     recipe: recipeOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),

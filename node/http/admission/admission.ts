@@ -1,11 +1,9 @@
 import { siteAllows } from '../../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
-import { type Action, actionOf, queryOf } from '../../../protocol/sites/actions.ts';
-import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
+import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
 import { NO_RULING } from '../../../protocol/sites/ruling.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
-import type { FastRequest } from '../messages/known-requests.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
 import { harmlessHeaders } from '../semantics/request-fields.ts';
 import { dropsOnlySignature } from '../semantics/signatures.ts';
@@ -15,16 +13,15 @@ import type { Client, Clients } from './client.ts';
 import type { Admitted, Bypass } from './exchange.ts';
 import { requireHttps } from './https-redirect.ts';
 import { answerProbe, HEALTH_PATH } from './probes.ts';
-import { EdgeRequest, type Resolved, type ResolvedRequest } from './request.ts';
+import { EdgeRequest, type Resolved } from './request.ts';
 import type { Resolver } from './resolver.ts';
 
 /** Methods that clients must not use, because they echo requests, open tunnels or purge. */
 const REFUSED_METHODS = new Set(['TRACE', 'TRACK', 'CONNECT', ...PURGE_METHODS]);
 const OK: OwnResponse = { status: 200, fields: [] };
 
-/** A request from any kind of connection. Only those of the fast paths can be memoized. */
-export type Arrived = Omit<HttpRequest, 'socket' | 'complete' | 'readableEnded'> &
-  Partial<Pick<FastRequest, 'text' | 'memo'>>;
+/** A request from any kind of connection. */
+export type Arrived = Omit<HttpRequest, 'socket' | 'complete' | 'readableEnded'>;
 
 export interface Refusal {
   readonly kind: 'refused';
@@ -41,15 +38,6 @@ export type Verdict =
 
 /** Checks the sender of a purge and carries it out. Never rejects. */
 export type Purger = (message: HttpRequest) => Promise<OwnResponse>;
-
-/** The part of `Admitted` that holds for all equal requests on connections of the same kind. */
-interface Checked extends ResolvedRequest {
-  bypass: Bypass | undefined;
-  action: Action | undefined;
-  /** The request as the rules saw it, if they look at its address. Other clients send the same head. */
-  addressed: RuledRequest | undefined;
-  readonly isEncrypted: boolean;
-}
 
 export interface AdmissionOptions {
   /** Name of this PoP. */
@@ -92,27 +80,15 @@ export class Admission {
     const { clients } = this.#deps;
     const sender = clients.ofConnection(socket);
     const client = clients.behind(sender, head.rawHeaders);
-    const known = this.#memoized(head, socket, sender, client);
-    const response = known ? undefined : this.#answer(head, socket, sender);
+    const response = this.#answer(head, socket, sender);
     if (response) return { kind: 'answered', response };
-    const answer = !known && PURGE_METHODS.has(head.method ?? '') && this.#deps.purger?.();
+    const answer = PURGE_METHODS.has(head.method ?? '') && this.#deps.purger?.();
     if (answer) return { kind: 'purge', answer };
     try {
-      const { request, resolved, bypass, action } = known ?? this.#check(head, socket, sender, client);
-      return { kind: 'admitted', client, request, resolved, bypass, action };
+      return this.#check(head, socket, sender, client);
     } catch (error) {
       return { kind: 'refused', client, error: coded(error) };
     }
-  }
-
-  #memoized(head: Arrived, socket: ClientSocket, sender: Client, { address }: Client): Checked | undefined {
-    const known = head.memo as Checked | undefined;
-    const isAlike =
-      known?.isEncrypted === (socket.encrypted === true) && known.request.isFromFront === sender.isFront;
-    if (!isAlike || !this.#deps.resolver.isCurrent(known.resolved)) return undefined;
-    const { addressed, action, resolved } = known;
-    if (!addressed || addressed.address === address) return known;
-    return actionOf(resolved.ruling, { ...addressed, address })?.rule === action?.rule ? known : undefined;
   }
 
   #answer(head: Arrived, socket: ClientSocket, sender: Client): OwnResponse | undefined {
@@ -126,7 +102,7 @@ export class Admission {
   }
 
   /** Throws `HTTP_*` if the request is refused. */
-  #check(head: Arrived, socket: ClientSocket, sender: Client, client: Client): Checked {
+  #check(head: Arrived, socket: ClientSocket, sender: Client, client: Client): Admitted {
     const { method, url, rawHeaders, httpVersion, httpVersionMajor } = head;
     const message = { method, url, rawHeaders, httpVersion, httpVersionMajor, socket };
     const request = new EdgeRequest(message, sender.isFront, this.#harmless);
@@ -139,23 +115,10 @@ export class Admission {
       });
     request.resolved = resolved;
     const bypass = this.#whyBypassed(head, resolved);
-    const isEncrypted = socket.encrypted === true;
-    const checked: Checked = {
-      request,
-      resolved,
-      bypass,
-      action: undefined,
-      addressed: undefined,
-      isEncrypted,
-    };
-    requireHttps(checked);
-    if (resolved.site.private) admitPrivate(checked, this.#name, this.#deps.clock.now());
-    if (resolved.ruling !== NO_RULING) applyRules(checked, client.address);
-    // Credentials must be checked every time.
-    const hasCredentials =
-      resolved.site.private || request.hasAuthorization || request.needsConsent || resolved.signed;
-    if (head.text !== undefined && !hasCredentials) head.memo = checked;
-    return checked;
+    const admitted: Admitted = { kind: 'admitted', client, request, resolved, bypass, action: undefined };
+    requireHttps(admitted);
+    if (resolved.site.private) admitPrivate(admitted, this.#name, this.#deps.clock.now());
+    return resolved.ruling === NO_RULING ? admitted : withRules(admitted);
   }
 
   #whyBypassed(head: Arrived, { site }: Resolved): Bypass | undefined {
@@ -169,14 +132,18 @@ export class Admission {
 }
 
 /** Evaluates the request conditions, and then removes from the request what the origin must not get. */
-function applyRules(checked: Checked, address: string): void {
-  const { request, resolved } = checked;
+function withRules({ kind, client, request, resolved, bypass: usual }: Admitted): Admitted {
   const { ruling } = resolved;
-  const ruled = { method: request.method, query: queryOf(resolved.verbatim), address, raw: request.raw };
-  checked.action = actionOf(ruling, ruled);
-  if (checked.action) checked.bypass ??= 'rule';
+  const { method, raw } = request;
+  const action = actionOf(ruling, {
+    method,
+    query: queryOf(resolved.verbatim),
+    address: client.address,
+    raw,
+  });
+  let bypass = usual ?? (action && 'rule');
   // The origin would allow, and send, something else than the resource, such as its `?acl`.
-  if (ruling.settings.authorize && !dropsOnlySignature(resolved)) checked.bypass ??= 'authorize';
-  if (ruling.usesAddress) checked.addressed = ruled;
-  request.shape(ruling.settings, checked.bypass === undefined);
+  if (ruling.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';
+  request.shape(ruling.settings, bypass === undefined);
+  return { kind, client, request, resolved, bypass, action };
 }

@@ -5,6 +5,7 @@ import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Memory } from '../../platform/memory.ts';
+import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import type { Client } from './client.ts';
 import { Turns } from './turns.ts';
 
@@ -45,14 +46,14 @@ export interface Requester {
   readonly network: string;
   readonly hasQuotas?: boolean;
   /** Aborts when it no longer waits. */
-  readonly signal?: AbortSignal | undefined;
+  readonly signal?: Signal | undefined;
   /** Counts bytes from the origin, which are free if shared with another network. Returns a promise to wait for. */
   received?(bytes: number, isShared?: boolean): Promise<void> | undefined;
 }
 
 /** The permission to serve one request. */
 export interface Permit extends Required<Requester> {
-  readonly signal: AbortSignal;
+  readonly signal: Signal;
   /** Set if the request must wait briefly, so that other networks are served in the middle of a burst. */
   readonly turn: Promise<void> | undefined;
   /** Counts a fetch. Returns a promise if it must wait. Throws `HTTP_LIMITED` if that would take too long. */
@@ -115,20 +116,16 @@ export class Quotas {
     this.#checkMemory(own);
     this.#count(network, 1);
     let receivedBytes = 0;
-    // Hits from disk never need the signal.
-    let controller: AbortController | undefined;
-    const control = () => (controller ??= new AbortController());
+    const signal = new Cancellation();
     return {
       network,
       hasQuotas: !isExempt,
       turn: isExempt ? undefined : this.#turnOf(network),
-      get signal() {
-        return control().signal;
-      },
+      signal,
       beforeFetch: () => {
         if (isExempt) return undefined;
         const now = this.#deps.clock.monotonic();
-        const delay = this.#spend(network, 'misses', 1, control().signal);
+        const delay = this.#spend(network, 'misses', 1, signal);
         if (!delay) this.#bucketsOf(network, now).starts.spend(now, STARTS_PER_FETCH);
         return delay;
       },
@@ -137,15 +134,15 @@ export class Quotas {
         const isLarge = receivedBytes > SMALL_BYTES;
         const pause = isLarge ? this.#deps.memory?.received(bytes) : undefined;
         if (isExempt) return pause;
-        const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, control().signal);
+        const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, signal);
         if (!isLarge) return delay;
         const turn = () => this.#turns?.take(bytes);
         return pause || delay ? Promise.all([pause, delay]).then(turn) : turn();
       },
-      abandon: () => control().abort(ABANDONED),
+      abandon: () => signal.abort(ABANDONED),
       release: () => {
         this.#count(network, -1);
-        controller?.abort(ABANDONED);
+        signal.abort(ABANDONED);
       },
     };
   }
@@ -208,7 +205,7 @@ export class Quotas {
   }
 
   /** Takes tokens. If there are too few, returns a promise that resolves when they are earned or the client leaves. */
-  #spend(network: string, name: RateName, tokens: number, signal: AbortSignal): Promise<void> | undefined {
+  #spend(network: string, name: RateName, tokens: number, signal: Signal): Promise<void> | undefined {
     const { clock } = this.#deps;
     const now = clock.monotonic();
     const limit = this.#limits[name];

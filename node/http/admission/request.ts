@@ -13,7 +13,7 @@ import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields } from '../semantics/fields.ts';
 import { harmlessHeaders, isDropped, isSuspicious, withoutOptions } from '../semantics/request-fields.ts';
 import { SIGNING_FIELDS, signsNarrowing } from '../semantics/signatures.ts';
-import type { Conditions, Precondition } from '../semantics/validators.ts';
+import type { Conditions } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { canonicalEncodings, preferredCoding, SCHEME_FIELD } from '../semantics/vary.ts';
 import { withKeyedCookies, withoutReplaced } from './shaping.ts';
@@ -22,6 +22,7 @@ import { withKeyedCookies, withoutReplaced } from './shaping.ts';
 const LINES_MAX = 128;
 const NO_CACHE = new Directives(['no-cache']);
 const HARMLESS = harmlessHeaders([]);
+const NO_LINES: readonly string[] = [];
 const HTTP = ['http'];
 const HTTPS = ['https'];
 const ABSOLUTE = /^https?:\/\/([^/?#@]*)(?:\/|(?=\?)|$)([^#]*)$/i;
@@ -59,7 +60,7 @@ export const isPrivate = ({ site, ruling }: Resolved): boolean =>
 
 /** The parsed head of a request. Throws `HTTP_TOO_LARGE`, or `HTTP_MALFORMED` if the host is ambiguous. */
 export class EdgeRequest {
-  /** The head as it arrived. It has no socket, because requests are memoized beyond their connection. */
+  /** The head as it arrived. It has no socket, because reports outlive the connection. */
   readonly head: Omit<RequestHead, 'socket'>;
   readonly method: string;
   readonly target: string;
@@ -78,8 +79,6 @@ export class EdgeRequest {
   hasAuthorization: boolean;
   /** Whether the origin must allow the use of the cache. Credentials then go to the origin, but select no response. */
   needsConsent = false;
-  /** Memoized result of evaluating the preconditions against stored headers. It must not keep the body in memory. */
-  evaluated: { readonly headers: Fields; readonly verdict: Precondition } | undefined;
   /** The resource, once the request is admitted. */
   resolved: Resolved | undefined;
   readonly #harmless: RegExp;
@@ -119,7 +118,9 @@ export class EdgeRequest {
       ifUnmodifiedSince: this.#value('if-unmodified-since'),
       ifRange: this.#value('if-range'),
     };
-    this.conditional = Object.values(this.conditions).some((value) => value !== undefined);
+    const { ifMatch, ifNoneMatch, ifModifiedSince, ifUnmodifiedSince, ifRange } = this.conditions;
+    this.conditional =
+      (ifMatch ?? ifNoneMatch ?? ifModifiedSince ?? ifUnmodifiedSince ?? ifRange) !== undefined;
     const target = escapeBytes(message.url ?? '');
     const absolute = target.startsWith('/') ? null : ABSOLUTE.exec(target);
     // The authority of an absolute target overrides Host (RFC 9112 §3.2.2).
@@ -224,21 +225,22 @@ export class EdgeRequest {
     const path = this.#spelling;
     // An origin that a rule overrules has not promised that its response suits clients with other cookies.
     const distrustsCookies = resolved?.ruling.overruledBy && !resolved.ruling.settings.key?.cookies;
-    const isUnknown = (field: Fields[number]) =>
-      (distrustsCookies && field[0] === 'cookie') ||
-      (isSuspicious(field, this.#harmless) && !(needsConsent && SIGNING_FIELDS.test(field[0])));
-    const lines = endToEnd(this.raw)
-      .filter((field) => (field[0] === 'via' || !isDropped(field[0], isVerbatim)) && isUnknown(field))
-      .map(([name, value]) => `${name}: ${value}`);
+    const isUnknown = (name: string, value: string) =>
+      ((distrustsCookies && name === 'cookie') ||
+        (isSuspicious(name, value, this.#harmless) && !(needsConsent && SIGNING_FIELDS.test(name)))) &&
+      (name === 'via' || !isDropped(name, isVerbatim));
+    const lines = endToEnd(this.raw, isUnknown).map(([name, value]) => `${name}: ${value}`);
     const isUsual = !resolved || path === resolved.path || isUsualSpelling(path, resolved.path);
     return isUsual ? lines : [...lines, `:path: ${path}`];
   }
 
   #received(name: string): readonly string[] {
-    const lines: string[] = [];
-    for (let at = 0; at < this.raw.length; at += 2) {
-      const candidate = this.raw[at]!;
-      if (candidate.length === name.length && candidate.toLowerCase() === name) lines.push(this.raw[at + 1]!);
+    const { raw } = this;
+    let lines: readonly string[] = NO_LINES;
+    for (let at = 0; at < raw.length; at += 2) {
+      const candidate = raw[at]!;
+      if (candidate.length === name.length && candidate.toLowerCase() === name)
+        lines = [...lines, raw[at + 1]!];
     }
     return lines;
   }

@@ -69,7 +69,7 @@ export class Cache {
         whole: replica.body ?? blobs.peek(replica.content),
         read: (start, end) => this.#context.read(replica, start, end),
       },
-      source: { ...source, stored, isReusable: stored.isReusable },
+      source: { stored, isReusable: stored.isReusable, ...source },
       age: ageOf(stored, now),
       file: stored.file,
       fallback: async (error) => {

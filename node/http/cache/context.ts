@@ -1,4 +1,5 @@
 import type { WaitLedger } from '../../../protocol/advice/ledger.ts';
+import { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
@@ -77,11 +78,13 @@ export class EdgeContext {
 
   /** Returns the parsed form of a replica under the rules of its site, by default the active ones. Memoized. */
   stored(replica: Replica, site: SiteSettings | undefined = this.#siteOf(replica)): StoredResponse {
-    const known = this.#stored.get(replica);
+    const isHeld = replica instanceof HeldReplica;
+    const known = isHeld ? (replica.parsed as StoredResponse | undefined) : this.#stored.get(replica);
     if (known && (!site || known.site === site)) return known;
     const made = new StoredResponse(replica, this.options.heuristic, site ?? {});
     made.usedAt = known?.usedAt ?? 0;
-    this.#stored.set(replica, made);
+    if (isHeld) replica.parsed = made;
+    else this.#stored.set(replica, made);
     if (made.variance) this.equivalentUrls.note(replica.key, replica.key16, made.variance);
     return made;
   }
@@ -165,6 +168,8 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
   readonly fill: PeerFill;
+  /** Whether any PoP is connected. If absent, `fill` is always asked. */
+  readonly hasPeers?: () => boolean;
   /** If absent, no replica from a peer is audited. */
   readonly audits?: Audits;
   readonly origin: OriginClient;

@@ -8,6 +8,9 @@ import { confirms, freshenedFields } from '../semantics/validators.ts';
 import type { EdgeContext } from './context.ts';
 import { type Fetched, type StoredResponse, storedFields } from './stored-response.ts';
 
+/** Maximum number of fields that are compared with each other. */
+const COMPARED_MAX = 64;
+
 /** A stored response after the origin has confirmed its body. */
 export type Freshened =
   /** `personal` are the fields of the update that were not stored, because they are only for its client. */
@@ -38,9 +41,21 @@ export async function freshen(
   const shared = headers.filter(([name]) => !terms.omit.includes(name));
   const known = new Set(surrogateKeysOf(stored.headers));
   if (surrogateKeysOf(update).some((key) => !known.has(key)) || !areStorable(shared)) return undefined;
-  const replica = await context.deps.index.refresh(ticket, stored.replica, shared, requestedAt, receivedAt);
+  // Without a lifetime, the next request revalidates the response again, whether or not the disk knows of this time.
+  const isRoutine =
+    terms.lifetimeMs === 0 && stored.lifetimeMs === 0 && differOnlyInTime(shared, stored.headers);
+  const { index } = context.deps;
+  const replica = await index.refresh(ticket, stored.replica, shared, requestedAt, receivedAt, isRoutine);
   if (replica)
     return { kind: 'stored', replica, personal: update.filter(([name]) => terms.omit.includes(name)) };
-  const isUsable = stored.replica.body && !context.deps.index.purgedSince(ticket, stored.replica.tags);
+  const isUsable = stored.replica.body && !index.purgedSince(ticket, stored.replica.tags);
   return isUsable ? { kind: 'replaced', headers } : undefined;
+}
+
+function differOnlyInTime(a: Fields, b: Fields): boolean {
+  const isIn = (fields: Fields) => (field: Fields[number]) =>
+    field[0] === 'date' ||
+    field[0] === 'age' ||
+    fields.some((other) => other[0] === field[0] && other[1] === field[1]);
+  return a.length <= COMPARED_MAX && b.length <= COMPARED_MAX && a.every(isIn(b)) && b.every(isIn(a));
 }

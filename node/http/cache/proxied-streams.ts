@@ -1,5 +1,6 @@
 import { PresageError } from '../../../protocol/errors.ts';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import type { Signal } from '../messages/cancellation.ts';
 
 export type StreamKind = 'tunnels' | 'events' | 'grpc' | 'uploads';
 
@@ -32,7 +33,7 @@ export class ProxiedStreams {
   }
 
   /** Registers a stream until it is closed, or until `signal` aborts. Throws `HTTP_OVERLOADED`. */
-  open(kind: StreamKind, signal?: AbortSignal): ProxiedStream {
+  open(kind: StreamKind, signal?: Signal): ProxiedStream {
     const { open, limit } = this.#kinds[kind];
     signal?.throwIfAborted();
     if (open.size >= limit.max) {

@@ -71,7 +71,8 @@ export class PreparedResponses {
     const response = new PreparedResponse(reply.status, head, body);
     const isRepeated = known?.age === age;
     cache.set(stored, { age, site: resolved.site, response: isRepeated ? response : undefined });
-    if (isRepeated) this.#count(response.size);
+    // A body from another cache stays in memory for as long as this refers to it.
+    if (isRepeated) this.#count(response.size + (body === stored.replica.body ? 0 : (body?.length ?? 0)));
     return response;
   }
 

@@ -1,6 +1,7 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import { hash32 } from '../../../protocol/math/rendezvous.ts';
+import { memoized } from '../../../protocol/memoized.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
 import type { FillRequest, Uncacheable } from './fill.ts';
@@ -124,10 +125,10 @@ const idOf = ({ resolved, lines }: Asked): string => resolved.key16 + unknownPar
  * Returns a hash that similar URLs share. A URL with a query resembles those with the same path. Any other resembles those
  * with the same extension and folders, where all folders with a digit count as equal.
  */
-function patternOf(key: string): number {
+const patternOf = memoized((key): number => {
   const mark = key.indexOf('?');
   if (mark >= 0) return hash32(key.slice(0, mark + 1));
   const [host, ...folders] = key.replace(/\/$/, '').split('/');
   const extension = /\.\w{1,8}$/.exec(folders.pop() ?? '')?.[0] ?? '';
   return hash32([host, ...folders.map((folder) => (/\d/.test(folder) ? '' : folder)), extension].join('/'));
-}
+});

@@ -36,7 +36,8 @@ export class ContentWriter {
       const { hash: content, size } = await this.#blob.finish();
       return { content, size };
     }
-    const body = Buffer.concat(this.#pieces);
+    const [first] = this.#pieces;
+    const body = first?.length === this.#length ? first : Buffer.concat(this.#pieces);
     return { content: chunkHashOf(body), size: body.length, body };
   }
 

@@ -4,6 +4,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Fetched } from '../cache/stored-response.ts';
+import type { Signal } from '../messages/cancellation.ts';
 import type { ByteRange } from '../semantics/ranges.ts';
 
 /** Time without readers after which a download is paused, real ms. */
@@ -20,7 +21,7 @@ export interface DownloadOptions {
   /** The bytes that the response contains. */
   readonly range: ByteRange;
   /** Aborts when the client that caused the response has left. Until then, the response is its to read. */
-  readonly owner: AbortSignal | undefined;
+  readonly owner: Signal | undefined;
   /** Whether the response may stay open after a pause of this length, real ms. */
   mayPause(ms: number): boolean;
 }

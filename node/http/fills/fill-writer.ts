@@ -49,7 +49,6 @@ export class FillWriter {
     this.#backlog.reserve(length, fill.done);
     fill.waiters.streaming(body, length);
     return {
-      ...metadata,
       kind: 'streaming',
       // A response cannot be served stale before it is stored.
       limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
@@ -58,6 +57,7 @@ export class FillWriter {
       length,
       body,
       stored: this.#pump(fill, request, fetched, metadata, body).catch(() => undefined),
+      ...metadata,
     };
   }
 
@@ -82,12 +82,13 @@ export class FillWriter {
       body.stored(undefined);
     };
     try {
-      for await (const chunk of response.body as AsyncIterable<Buffer>) {
+      for await (const chunk of response.body) {
         const stall = (response.length ?? body.length) > EAGER_BYTES_MAX ? body.stalled() : undefined;
         isPaced ||= stall !== undefined;
         if (stall) await stall;
         if (fill.pace) await fill.pace(chunk.length);
-        await fill.waiters.received(chunk.length);
+        const pause = fill.waiters.received(chunk.length);
+        if (pause) await pause;
         if (check && !check.add(chunk)) this.#distrust(fill, resolved, body);
         body.push(chunk);
         // With a known length, clients are served before the last write has returned.

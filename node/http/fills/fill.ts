@@ -102,7 +102,7 @@ export interface FillRequest {
   /** Time after which the fill falls back from other PoPs to the origin, real ms. */
   readonly peersTimeoutMs?: number;
   /** The only status that may be stored, so that an error or a redirect cannot replace a response that is still fresh. */
-  readonly requiredStatus?: number;
+  readonly requiredStatus?: number | undefined;
   /** The only body that may be stored; see `bodyIdOf`. */
   readonly requiredBody?: string;
   /** Whether no client has sent this request. */
@@ -114,7 +114,7 @@ export interface FillRequest {
   /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */
   readonly beforeStore?: (content: Content) => Promise<unknown>;
   readonly ticket?: FetchTicket;
-  readonly interim?: NonNullable<OriginRequest['interim']>;
+  readonly interim?: OriginRequest['interim'];
 }
 
 /** The reason why a response cannot be stored. */

@@ -220,14 +220,14 @@ export class Fills {
     }
     const uncacheable = (why: Uncacheable): Outcome => {
       cacheability.explain(key16, why);
-      return { ...fetched, kind: 'uncacheable', why };
+      return { kind: 'uncacheable', why, ...fetched };
     };
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.
     if (request.isMadeUp && (status === 401 || status === 403)) cacheability.refused(resolved);
     if (status !== (request.requiredStatus ?? status))
       return uncacheable(status === 206 ? 'partial' : 'status');
-    const terms = this.#context.termsOf(resolved, { ...response, status }, response.receivedAt);
+    const terms = this.#context.termsOf(resolved, { status, headers: response.headers }, response.receivedAt);
     const framed = response.framed || bodiless(status);
     const why =
       whyNotStored(request, terms) ??

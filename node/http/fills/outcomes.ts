@@ -105,7 +105,7 @@ export class Outcomes {
     const stored = this.#context.stored(replica, miss.exchange.resolved.site);
     const now = this.#context.deps.demand.now();
     if (!this.#mayUse(miss, joined, how, stored, now)) return undefined;
-    const source = { ...OBTAINED[how], why: miss.why, isCollapsed: !joined.leader };
+    const source = { why: miss.why, isCollapsed: !joined.leader, ...OBTAINED[how] };
     return {
       ...this.#cache.storedReply(stored, source, now),
       personal: joined.leader ? personal : undefined,
@@ -169,7 +169,12 @@ export class Outcomes {
     return {
       status,
       fields: leader ? streaming.received : headers,
-      body: { size: length, read: (start, end) => body.read(start, end), trailers: () => body.trailers },
+      body: {
+        size: length,
+        whole: file ? undefined : body.whole(length),
+        read: (start, end) => body.read(start, end),
+        trailers: () => body.trailers,
+      },
       source: whole
         ? { kind: 'hit', detail: 'storing', isReusable }
         : { kind: 'miss', why, originStatus: status, isStored: true, isCollapsed: !leader, isReusable, rule },

@@ -19,7 +19,9 @@ export function forClient(
   stale: Stored,
   how: Pick<FillRequest, 'staleIfError' | 'askPeers' | 'uncollapsed' | 'interim'>,
 ): FillRequest {
-  return { ...asked, ...revalidating(stale), ...how, uncollapsed: asked.uncollapsed || how.uncollapsed };
+  const { staleIfError, askPeers, interim } = how;
+  const uncollapsed = asked.uncollapsed || how.uncollapsed;
+  return { ...asked, staleIfError, askPeers, interim, uncollapsed, ...revalidating(stale) };
 }
 
 /** A client waits for a range of an unknown file. One byte must not cost a file, and any error may be due to the range. */

@@ -43,8 +43,12 @@ export function fieldsSelecting(variant: string): Fields | undefined {
 export function clientRequest(context: EdgeContext, exchange: Exchange): FillRequest {
   const { request, resolved, permit } = exchange;
   const { hasAuthorization, directives, lines, path } = request;
+  // All members are named, because adding one to a copy is many times slower than replacing one.
   return {
-    ...PLAIN,
+    stored: undefined,
+    staleIfError: false,
+    source: 'client',
+    askPeers: false,
     resolved,
     path,
     lines,
@@ -53,8 +57,9 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): FillReq
     hasAuthorization,
     directives,
     uncollapsed: hasAuthorization || directives.has('no-store'),
+    interim: undefined,
     // Any other status may be due to the credentials of this client.
-    ...(request.needsConsent && { requiredStatus: 200 }),
+    requiredStatus: request.needsConsent ? 200 : undefined,
   };
 }
 

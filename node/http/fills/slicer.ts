@@ -62,7 +62,7 @@ export class Slicer {
   /** The last download that each client has caused, and its version. */
   readonly #owned = new WeakMap<Requester, { readonly id: string; readonly download: Download }>();
   /** The heads of the files of which these bodies are another range. */
-  readonly #heads = new WeakMap<Readable, Buffer>();
+  readonly #heads = new WeakMap<object, Buffer>();
   readonly #paused: FairQueue;
   readonly #pausedLimit: Limit;
   /** Retired versions, until this monotonic time, ms. */

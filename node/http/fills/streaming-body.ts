@@ -50,6 +50,12 @@ export class StreamingBody {
     return this.#from === 0;
   }
 
+  /** Returns the body if it has arrived in one piece of this length. */
+  whole(length: number | undefined): Buffer | undefined {
+    const [first] = this.#pieces;
+    return first?.length === length && this.#from === 0 && !this.#failure ? first : undefined;
+  }
+
   push(bytes: Buffer): void {
     this.#pieces.push(bytes);
     this.#end += bytes.length;

@@ -8,6 +8,7 @@ import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext, PeerFill, Reserve } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
+import type { OriginResponse } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
@@ -59,12 +60,13 @@ export class Upstream {
 
   /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of a request in vain that no client has sent. */
   async obtain(fill: Fill, request: FillRequest): Promise<Obtained> {
-    const { index, demand, audits } = this.#context.deps;
+    const { index, demand, audits, hasPeers } = this.#context.deps;
     let reserve: Reserve | undefined;
     const keep = (holders: Reserve) => {
       reserve = holders;
     };
-    const answer = request.askPeers ? await this.#askPeers(fill, request, keep) : undefined;
+    const answer =
+      request.askPeers && hasPeers?.() !== false ? await this.#askPeers(fill, request, keep) : undefined;
     if (answer === 'uncacheable' && request.isMadeUp) throw new PresageError('CONTENT_UNCACHEABLE');
     const found = answer === 'uncacheable' ? undefined : answer;
     let isAudit = request.isAudit ?? false;
@@ -194,28 +196,34 @@ export class Upstream {
     if (isMadeUp && needsClient(ruling.settings)) throw new PresageError('CONTENT_UNCACHEABLE');
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();
-    const response = await origin
-      .fetch({
-        ...underRules(resolved, path, [...headers, ...fields]),
+    const ruled = underRules(resolved, path, fields.length > 0 ? [...headers, ...fields] : headers);
+    let response: OriginResponse;
+    try {
+      response = await origin.fetch({
+        site,
+        host: ruled.host,
+        settings: ruling.settings,
+        path: ruled.path,
+        headers: ruled.headers,
         method,
         fills: sliceOf(resolved.key) ? 'slice' : 'resource',
         network: requester.network,
         isDispensable: staleIfError || source !== 'client',
         signal: waiters.signal,
         queued: (claim) => waiters.queued(claim),
-        ...(interim && { interim }),
-      })
-      .catch((error: unknown) => {
-        if (codeOf(error) === 'ORIGIN_TIMEOUT')
-          this.#timeouts.set(site.id, (this.#timeouts.get(site.id) ?? 0) + 1);
-        if (codeOf(error) !== 'CANCELLED') fetchTimes.failed(site.id);
-        throw error;
+        interim,
       });
+    } catch (error) {
+      if (codeOf(error) === 'ORIGIN_TIMEOUT')
+        this.#timeouts.set(site.id, (this.#timeouts.get(site.id) ?? 0) + 1);
+      if (codeOf(error) !== 'CANCELLED') fetchTimes.failed(site.id);
+      throw error;
+    }
     this.#timeouts.delete(site.id);
     if (FAILURES.has(response.status)) fetchTimes.failed(site.id);
     else fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-    const ruled = withRuledVary(response, ruling.settings.key);
-    const keyed = { ...response, headers: withImpliedVary(ruled, headers, stored?.headers) };
+    const varied = withImpliedVary(withRuledVary(response, ruling.settings.key), headers, stored?.headers);
+    const keyed = varied === response.headers ? response : { ...response, headers: varied };
     return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
   }
 

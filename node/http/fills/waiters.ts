@@ -1,6 +1,7 @@
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Claim } from '../../platform/fair-queue.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
+import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import { type StreamingBody, WINDOW_BYTES } from './streaming-body.ts';
 
 /** Time for a small body to arrive after its last client has left, real ms. Cancelling it costs a connection. */
@@ -9,7 +10,7 @@ const GRACE_MS = 500;
 /** The clients, peers and background tasks that wait for one fill. Cancels the fetch when the last one leaves. */
 export class Waiters {
   readonly #clock: Clock;
-  readonly #controller = new AbortController();
+  readonly #cancellation = new Cancellation();
   /** Each requester with the listener on its signal. */
   readonly #waiting = new Map<Requester, () => void>();
   readonly #leader: Requester;
@@ -29,8 +30,8 @@ export class Waiters {
     return this.#leader;
   }
 
-  get signal(): AbortSignal {
-    return this.#controller.signal;
+  get signal(): Signal {
+    return this.#cancellation;
   }
 
   add(requester: Requester): void {
@@ -71,7 +72,7 @@ export class Waiters {
     this.#waiting.delete(requester);
     if (this.#isNeeded()) return;
     const cancel = () => {
-      if (!this.#isNeeded()) this.#controller.abort(ABANDONED);
+      if (!this.#isNeeded()) this.#cancellation.abort(ABANDONED);
     };
     if (this.#arriving && (this.#arriving.length ?? this.#arriving.body.length) <= WINDOW_BYTES)
       this.#clock.after(GRACE_MS, cancel);

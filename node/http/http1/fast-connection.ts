@@ -1,11 +1,12 @@
 import type { Socket } from 'node:net';
-import { type FastRequest, KNOWN_BYTES_MAX, type KnownRequests } from '../messages/known-requests.ts';
+import type { FastRequest, Receive } from '../messages/fast-request.ts';
 import type { HttpResponse } from '../messages/messages.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import type { ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { readIntoSharedBuffer } from '../messages/shared-buffer.ts';
 import type { Timeouts } from '../messages/timeouts.ts';
+import { writeJoined } from '../messages/write-buffers.ts';
 import { CLOSE, FastResponse, type ResponseHost } from './fast-response.ts';
 import type { Pipeline } from './pipelining.ts';
 import { readHead } from './request-head.ts';
@@ -17,7 +18,7 @@ import { readHead } from './request-head.ts';
 const HALF_CLOSED_MS = 750;
 
 export interface FastConnectionDeps {
-  readonly requests: KnownRequests;
+  readonly receive: Receive;
   readonly slowPath: SlowPath;
   readonly timeouts: Timeouts;
   /** The `persistence` of a connection that stays open. */
@@ -94,15 +95,11 @@ export class FastConnection implements ResponseHost, ServedConnection {
   }
 
   readonly #received = (inbox: Buffer, length: number): void => {
-    const mayBeKnown = !this.#rest && length <= KNOWN_BYTES_MAX && this.#isReady;
-    const known = mayBeKnown && this.#deps.requests.get(inbox.toString('latin1', 0, length));
-    if (known) {
-      this.#serve(known);
-      return;
-    }
     const chunk = inbox.subarray(0, length);
-    this.#rest = this.#rest ? Buffer.concat([this.#rest, chunk]) : Buffer.from(chunk);
+    this.#rest = this.#rest ? Buffer.concat([this.#rest, chunk]) : chunk;
     this.#read();
+    // The next read of any connection overwrites the inbox.
+    if (this.#rest?.buffer === inbox.buffer) this.#rest = Buffer.from(this.#rest);
     if (this.#rest && this.#rest.length > HEADER_BYTES_MAX) this.socket.pause();
   };
 
@@ -119,19 +116,11 @@ export class FastConnection implements ResponseHost, ServedConnection {
       const bytes = this.#rest;
       const head = readHead(bytes);
       if (!head) {
-        this.#handOver(bytes);
+        this.#handOver(Buffer.from(bytes));
         return;
       }
-      const whole = head.length === bytes.length;
-      this.#rest = whole ? undefined : bytes.subarray(head.length);
-      this.#serve({
-        method: head.method,
-        url: head.target,
-        rawHeaders: head.raw,
-        httpVersionMajor: 1,
-        text: whole && bytes.length <= KNOWN_BYTES_MAX ? bytes.toString('latin1') : undefined,
-        memo: undefined,
-      });
+      this.#rest = head.length === bytes.length ? undefined : bytes.subarray(head.length);
+      this.#serve({ method: head.method, url: head.target, rawHeaders: head.raw, httpVersionMajor: 1 });
     }
     if (this.#current) this.#serveAhead(this.#current);
     this.#reading = false;
@@ -175,7 +164,7 @@ export class FastConnection implements ResponseHost, ServedConnection {
 
   #serve(request: FastRequest): void {
     const { socket, persistence } = this;
-    const { requests, timeouts } = this.#deps;
+    const { receive, timeouts } = this.#deps;
     if (this.#waitingSince !== undefined) {
       timeouts[this.#begun ? 'idle' : 'head'].record(performance.now() - this.#waitingSince);
       this.#waitingSince = undefined;
@@ -184,9 +173,9 @@ export class FastConnection implements ResponseHost, ServedConnection {
       this.#begun = true;
       socket.setTimeout(timeouts.idle.max);
     }
-    const received = requests.receive(request, socket);
+    const received = receive(request, socket);
     if (received instanceof PreparedResponse) {
-      for (const piece of received.http1(persistence)) socket.write(piece);
+      writeJoined(socket, received.http1(persistence), received.body);
       this.finished(persistence !== CLOSE);
     } else {
       const response = new FastResponse(this, request.method === 'HEAD');

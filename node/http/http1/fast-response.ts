@@ -1,7 +1,8 @@
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
-import { fieldLines, flat, headText, JOINED_MAX } from '../messages/head-text.ts';
+import { fieldLines, flat, headText } from '../messages/head-text.ts';
 import { bodiless, type HttpResponse } from '../messages/messages.ts';
+import { writeJoined } from '../messages/write-buffers.ts';
 import { forEachLine } from '../semantics/fields.ts';
 
 /** The `persistence` of the last response on a connection. */
@@ -79,17 +80,15 @@ export class FastResponse implements HttpResponse {
     }
     if (!this.#chunked) {
       if (this.#head === '') return socket.write(bytes);
-      if (bytes.length <= JOINED_MAX) {
-        const head = Buffer.from(this.#head, 'latin1');
-        this.#head = '';
-        return this.#host.socket.write(Buffer.concat([head, bytes]));
-      }
+      const head = this.#head;
+      this.#head = '';
+      return writeJoined(socket, head, bytes);
     }
     socket.cork();
     this.#flush();
-    if (this.#chunked) socket.write(`${bytes.length.toString(16)}\r\n`, 'latin1');
-    let more = socket.write(bytes);
-    if (this.#chunked) more = socket.write('\r\n', 'latin1');
+    socket.write(`${bytes.length.toString(16)}\r\n`, 'latin1');
+    socket.write(bytes);
+    const more = socket.write('\r\n', 'latin1');
     socket.uncork();
     return more;
   }

@@ -9,6 +9,8 @@ const FRAMING = new Set([
   'transfer-encoding',
   'upgrade',
 ]);
+/** Most names need no closer look, because they have another length. */
+const FRAMING_LENGTHS = new Set([...FRAMING, 'connection'].map(({ length }) => length));
 const VISIBLE = /^[\x21-\x7e\x80-\xff]+$/;
 /** Matches the header lines and the final empty line, starting at `lastIndex`. */
 const FIELDS = /(?:[\w!#$%&'*+.^`|~-]+:[\t\x20-\x7e\x80-\xff]*\r\n)*\r\n/y;
@@ -41,7 +43,7 @@ export function readHead(bytes: Buffer): Head | undefined {
   const raw: string[] = [];
   for (let at = lineEnd + 2; at < length - 2; ) {
     const colon = text.indexOf(':', at);
-    const stop = text.indexOf('\r\n', colon);
+    const stop = text.indexOf('\r', colon);
     const name = text.slice(at, colon);
     const value = text.slice(afterSpace(text, colon + 1), beforeSpace(text, colon, stop));
     if (framing(name, value)) return undefined;
@@ -60,6 +62,7 @@ export function withEscapedTarget(bytes: Buffer): Buffer {
 
 /** Whether a header affects message framing or the state of the connection. */
 function framing(name: string, value: string): boolean {
+  if (!FRAMING_LENGTHS.has(name.length)) return false;
   const lower = name.toLowerCase();
   return FRAMING.has(lower) || (lower === 'connection' && value.toLowerCase() !== 'keep-alive');
 }

@@ -1,4 +1,5 @@
 import type { Writable } from 'node:stream';
+import { BUFFERS } from '../messages/write-buffers.ts';
 import {
   DEFAULT_WINDOW,
   FLAG,
@@ -12,11 +13,9 @@ import {
 } from './frames.ts';
 import { NO_TABLE } from './hpack.ts';
 import type { Stream } from './stream.ts';
-import { WriteBuffers } from './write-buffers.ts';
 
 /** Size at which a write takes no further frame, bytes. With the last frame, it fits into 128 KiB. */
 const WRITE_BYTES = 111 * 1024;
-const BUFFERS = new WriteBuffers();
 
 /**
  * Sends the frames of a connection, within its flow-control windows (RFC 9113 §5.2). Streams take turns. Only one write

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
-import { type FastRequest, KNOWN_BYTES_MAX, type KnownRequests } from '../messages/known-requests.ts';
+import type { FastRequest, Receive } from '../messages/fast-request.ts';
 import { HEADER_BYTES_MAX, type HttpRequest, headerOf, problemDetails } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import type { Refused, SlowPath } from '../messages/served-connection.ts';
@@ -47,7 +47,7 @@ const TOO_LARGE = new PreparedResponse(
 
 export interface Http2Deps {
   readonly clock: Clock;
-  readonly requests: KnownRequests;
+  readonly receive: Receive;
   readonly slowPath: Pick<SlowPath, 'handle'>;
   readonly timeouts: Timeouts;
   readonly limits: Http2Limits;
@@ -215,27 +215,13 @@ export class Streams {
   }
 
   #onRequest(id: number, flags: number, rawHeaders: readonly string[]): void {
-    const text = textOf(rawHeaders);
-    const known = text === undefined ? undefined : this.#deps.requests.get(text);
-    // A field with a line feed could imitate several valid ones.
-    if (known?.rawHeaders.length === rawHeaders.length && flags & FLAG.endStream) {
-      this.#serve(this.#accept(id, flags), known);
-      return;
-    }
     const head = readRequest(rawHeaders);
     if (!head || (head.length && flags & FLAG.endStream)) {
       this.#reject(id, ERROR.protocol);
       return;
     }
     const { method, url, length } = head;
-    this.#serve(this.#accept(id, flags, length), {
-      method,
-      url,
-      rawHeaders,
-      httpVersionMajor: 2,
-      text,
-      memo: undefined,
-    });
+    this.#serve(this.#accept(id, flags, length), { method, url, rawHeaders, httpVersionMajor: 2 });
   }
 
   #onTrailers(id: number, flags: number, fields: readonly string[] | undefined): void {
@@ -258,7 +244,7 @@ export class Streams {
   }
 
   #lookUp(stream: Stream, request: FastRequest): void {
-    const received = this.#deps.requests.receive(request, this.#host.socket);
+    const received = this.#deps.receive(request, this.#host.socket);
     if (received instanceof PreparedResponse) this.#respond(stream, received);
     else this.#pass(stream, request, received);
   }
@@ -348,13 +334,6 @@ export class Streams {
     stream.body?.destroy();
     stream.writer?.closed();
   }
-}
-
-/** See `FastRequest.text`. */
-function textOf(fields: readonly string[]): string | undefined {
-  let length = 0;
-  for (const field of fields) length += field.length + 1;
-  return length <= KNOWN_BYTES_MAX ? fields.join('\n') : undefined;
 }
 
 const messageOf = (

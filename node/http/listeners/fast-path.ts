@@ -7,7 +7,7 @@ import { Pipeline, pipelinePlaces } from '../http1/pipelining.ts';
 import { Http2Connection } from '../http2/connection.ts';
 import { declareHttp2Limits, NetworkResets } from '../http2/floods.ts';
 import type { Http2Deps } from '../http2/streams.ts';
-import { KnownRequests, type Receive } from '../messages/known-requests.ts';
+import type { Receive } from '../messages/fast-request.ts';
 import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { declareTimeouts } from '../messages/timeouts.ts';
 
@@ -39,7 +39,7 @@ export class FastPath {
       pipelineOf: (socket) => new Pipeline(socket, places, networkOf(socket.remoteAddress ?? '') ?? ''),
       slowPath,
       timeouts,
-      requests: new KnownRequests(receive),
+      receive,
       keepAlive: `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(clientTimeoutMs / 1000)}\r\n`,
       serveHttp2: (socket, bytes) => new Http2Connection(socket, this.#http2, bytes),
     };
@@ -49,7 +49,7 @@ export class FastPath {
       limits,
       clock,
       refused,
-      requests: new KnownRequests(receive),
+      receive,
       resets: new NetworkResets(clock, limits.resets),
       networkOf,
     };

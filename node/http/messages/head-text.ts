@@ -1,9 +1,6 @@
 import { STATUS_CODES, validateHeaderName, validateHeaderValue } from 'node:http';
 import { forEachLine } from '../semantics/fields.ts';
 
-/** Maximum size of a body that is copied into one buffer with its head to save a write, bytes. */
-export const JOINED_MAX = 64 * 1024;
-
 /** Serializes a response head without the final empty line. Throws if a header name or value is invalid. */
 export function headText(status: number, fields: readonly string[], persistence: string): string {
   return `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? 'Unknown'}\r\n${fieldLines(fields)}${persistence}`;

@@ -1,4 +1,4 @@
-import { headText, JOINED_MAX } from './head-text.ts';
+import { headText } from './head-text.ts';
 
 /** A complete response that is serialized once and sent many times. */
 export class PreparedResponse {
@@ -9,7 +9,7 @@ export class PreparedResponse {
   readonly #head: string;
   #headerBlock: Uint8Array | undefined;
   #persistence = '';
-  #http1: readonly Uint8Array[] = [];
+  #http1 = '';
 
   /** Throws if a header name or value is invalid. */
   constructor(status: number, fields: readonly string[], body: Uint8Array | undefined) {
@@ -19,32 +19,22 @@ export class PreparedResponse {
     this.#head = headText(status, fields, '');
   }
 
-  /** Approximate memory of the serialized forms, bytes. */
+  /** Approximate memory of the serialized heads, bytes. */
   get size(): number {
-    return 3 * this.#head.length + (this.body?.length ?? 0);
+    return 3 * this.#head.length;
   }
 
   /** Returns the head for HTTP/2, which `encode` builds once. */
   headerBlock(encode: (fields: readonly string[], status: number) => Uint8Array): Uint8Array {
-    this.#headerBlock ??= unpooled(encode(this.fields, this.status));
+    // A part of Node's pool would keep the whole pool in memory.
+    this.#headerBlock ??= new Uint8Array(encode(this.fields, this.status));
     return this.#headerBlock;
   }
 
-  /** Returns the bytes for HTTP/1.1 with the given Connection header, in one piece unless the body is large. */
-  http1(persistence: string): readonly Uint8Array[] {
-    if (persistence === this.#persistence) return this.#http1;
-    const { body } = this;
-    const head = Buffer.from(`${this.#head}${persistence}\r\n`, 'latin1');
+  /** Returns the head for HTTP/1.1 with the given Connection header. */
+  http1(persistence: string): string {
+    if (persistence !== this.#persistence) this.#http1 = `${this.#head}${persistence}\r\n`;
     this.#persistence = persistence;
-    this.#http1 = body && body.length > JOINED_MAX ? [unpooled(head), body] : [unpooled(head, body)];
     return this.#http1;
   }
-}
-
-/** Copies bytes into a buffer of their own. A part of Node's pool would keep the whole pool in memory. */
-function unpooled(head: Uint8Array, body?: Uint8Array): Buffer {
-  const bytes = Buffer.allocUnsafeSlow(head.length + (body?.length ?? 0));
-  bytes.set(head);
-  if (body) bytes.set(body, head.length);
-  return bytes;
 }

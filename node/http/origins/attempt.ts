@@ -1,5 +1,6 @@
 import { type OriginTls, OWN_HOST } from '../../../protocol/charter/origin-settings.ts';
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import { memoized } from '../../../protocol/memoized.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import type { OriginRequest, OriginResponse } from './origin.ts';
 
@@ -36,23 +37,27 @@ export type Send<R extends Routed = Attempt> = (request: R) => Promise<OriginRes
 
 export function routed(request: OriginRequest): Routed {
   const { site, host, path, settings = rulingOf(site, host, path).settings } = request;
-  return { ...request, settings, origins: settings.origin ?? [site.origin] };
+  return { settings, origins: settings.origin ?? [site.origin], ...request };
 }
+
+const partsOf = memoized((origin) => {
+  const url = new URL(origin);
+  return { url: url.origin, host: url.host, basePath: url.pathname.replace(/\/$/, '') };
+});
 
 /** Addresses a request to one of its origins. */
 export function attemptAt(origin: string, request: Routed): Attempt {
-  const url = new URL(origin);
-  const basePath = url.pathname.replace(/\/$/, '');
+  const { url, host, basePath } = partsOf(origin);
   const { settings, site } = request;
   const { originHost = (settings.origin ? undefined : site.originHost) ?? request.host, originTls } =
     settings;
   return {
-    ...request,
-    server: { url: url.origin, tls: originTls },
+    server: { url, tls: originTls },
     basePath,
-    path: basePath + request.path,
-    host: originHost === OWN_HOST ? url.host : originHost,
     clientHost: request.host,
+    ...request,
+    path: basePath + request.path,
+    host: originHost === OWN_HOST ? host : originHost,
   };
 }
 

@@ -1,5 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
+import type { Signal } from '../messages/cancellation.ts';
+import type { WholeBody } from './origin-body.ts';
 
 /** A request as it is sent to an origin, in the form that undici takes. */
 export interface OriginCall {
@@ -8,7 +10,7 @@ export interface OriginCall {
   /** `[name, value, …]`, including Host. */
   readonly headers: readonly string[];
   readonly body: Readable | null;
-  readonly signal: AbortSignal | null;
+  readonly signal: Signal | null;
 }
 
 /** A connection that has switched to another protocol. */
@@ -17,11 +19,11 @@ export interface Tunnel {
   readonly protocol: string;
 }
 
-/** A response in the form that undici returns. */
+/** A response as it was received. */
 export interface RawResponse {
   readonly statusCode: number;
   readonly headers: string[];
-  readonly body: Readable;
+  readonly body: Readable | WholeBody;
   /** Complete when the body has ended. */
   readonly trailers: Record<string, string | string[]>;
   readonly tunnel?: Tunnel;

@@ -1,4 +1,4 @@
-import type { Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
@@ -9,6 +9,7 @@ import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../
 import { hasEvents } from '../semantics/media-types.ts';
 import { parseContentRange } from '../semantics/ranges.ts';
 import type { Attempt, Send, Server } from './attempt.ts';
+import type { RawResponse } from './call.ts';
 import { OriginDialer } from './dialer.ts';
 import { originError } from './failures.ts';
 import { GrpcSessions } from './grpc-sessions.ts';
@@ -79,29 +80,37 @@ export class ServerConnections {
   readonly fetch: Send = async (request) => {
     const pool = this.#poolOf(request.server);
     if (request.isGrpc) return this.#attempt(pool, request);
-    const { release } = await this.#claim(pool.queue, request);
+    const claim = this.#claim(pool.queue, request);
+    const { release } = claim instanceof Promise ? await claim : claim;
+    const { clock, metrics } = this.#deps;
+    const startedAt = clock.monotonic();
     try {
-      const response = await this.#send(pool, request);
-      const isEndless = hasEvents(response.headers);
-      abortIfSilent(response.body, this.#options.bodyTimeoutMs);
+      const response = await this.#attempt(pool, request);
+      const { body } = response;
+      if (body instanceof Readable) abortIfSilent(body, this.#options.bodyTimeoutMs);
       // Event streams have their own limit. Otherwise, a few hundred subscribers would block all misses.
-      if (isEndless || response.body.destroyed) release();
-      else response.body.once('close', release);
+      if (response.body.whole || body.destroyed || hasEvents(response.headers)) release();
+      else body.once('close', release);
       return response;
     } catch (error) {
       release();
       throw error;
+    } finally {
+      metrics.observe('origin_response_seconds', (clock.monotonic() - startedAt) / 1000);
     }
   };
 
-  /** Waits for a connection. Throws `ORIGIN_BUSY` or `CANCELLED`. */
-  async #claim(queue: FairQueue, { network = OWN_NETWORK, signal, queued }: OriginRequest): Promise<Claim> {
+  /** Returns a promise if the request must wait for a connection. Throws `ORIGIN_BUSY` or `CANCELLED`. */
+  #claim(queue: FairQueue, request: OriginRequest): Claim | Promise<Claim> {
+    const { network = OWN_NETWORK, signal } = request;
     if (signal?.aborted) throw new PresageError('CANCELLED');
-    const hasSlot = queue.hasSlotFor(network);
+    return (queue.hasSlotFor(network) && queue.claim(network, ignore)) || this.#wait(queue, request);
+  }
+
+  async #wait(queue: FairQueue, { network = OWN_NETWORK, signal, queued }: OriginRequest): Promise<Claim> {
     const { promise: granted, resolve, reject } = Promise.withResolvers<void>();
     const claim = queue.claim(network, resolve);
     if (!claim) throw busy(this.#limits.queue);
-    if (hasSlot) return claim;
     const { connections, wait } = this.#limits;
     connections.reject();
     const queuedAt = this.#deps.clock.monotonic();
@@ -119,16 +128,6 @@ export class ServerConnections {
       wait.record(this.#deps.clock.monotonic() - queuedAt);
       cancelDeadline();
       signal?.removeEventListener('abort', leave);
-    }
-  }
-
-  async #send(pool: OriginPool, request: Attempt): Promise<OriginResponse> {
-    const started = this.#deps.clock.monotonic();
-    try {
-      return await this.#attempt(pool, request);
-    } finally {
-      const seconds = (this.#deps.clock.monotonic() - started) / 1000;
-      this.#deps.metrics.observe('origin_response_seconds', seconds);
     }
   }
 
@@ -151,25 +150,23 @@ export class ServerConnections {
       headers: flat,
       body: request.body ?? null,
       signal: request.signal ?? null,
-      responseHeaders: 'raw' as const,
       headersTimeout:
         request.settings.originTimeout ?? (request.isDispensable ? responseTimeoutMs : passTimeoutMs),
       // The dialer chooses the name for TLS. Without a constant here, undici would reconnect for each other Host.
       servername: pool.dialer.url.hostname,
-      ...(request.interim && { onInfo: forwardInterim(request.interim) }),
+      onInfo: request.interim && forwardInterim(request.interim),
     };
     try {
-      const response = request.upgrade
+      const response: RawResponse = request.upgrade
         ? await requestUpgrade(pool.dialer, call, request.upgrade, call.headersTimeout)
         : await (request.isGrpc ? pool.grpc : pool.pool).request(call);
-      // undici's types ignore `responseHeaders: 'raw'`.
-      const raw = response.headers as unknown as string[];
+      const { headers: raw, body, tunnel } = response;
       const { length, chunked } = framing(raw);
-      response.body.on('error', ignore);
-      // Without `pause`, the listener would start the flow before the caller reads.
-      response.body.pause().on('data', ({ length: bytes }: Buffer) => {
+      const count = ({ length: bytes }: Buffer) =>
         metrics.count('origin_bytes_total', { site: request.site.id }, bytes);
-      });
+      // Without `pause`, the listener would start the flow before the caller reads.
+      if (body instanceof Readable) body.on('error', ignore).pause().on('data', count);
+      else if (body.whole.length > 0) count(body.whole);
       metrics.count('origin_responses_total', {
         class: `${Math.floor(response.statusCode / 100)}xx`,
       });
@@ -177,8 +174,8 @@ export class ServerConnections {
       return {
         status: response.statusCode === 200 && isPart(request, headers, length) ? 206 : response.statusCode,
         headers,
-        body: response.body,
-        ...('tunnel' in response && { tunnel: response.tunnel }),
+        body,
+        tunnel,
         trailers: () => trailingFields(response.trailers),
         length,
         framed: chunked || length !== undefined,
@@ -245,9 +242,8 @@ const ignore = (): void => undefined;
 /** Skips 100, which concerns only the origin connection, and 101, which would switch protocols. */
 const forwardInterim =
   (interim: NonNullable<OriginRequest['interim']>) =>
-  (info: { statusCode: number; headers: unknown }): void => {
-    // undici's types ignore `responseHeaders: 'raw'`.
-    if (info.statusCode > 101) interim(info.statusCode, endToEnd(info.headers as string[]));
+  (status: number, raw: string[]): void => {
+    if (status > 101) interim(status, endToEnd(raw));
   };
 
 function framing(raw: readonly string[]): { length: number | undefined; chunked: boolean } {

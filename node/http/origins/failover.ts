@@ -100,7 +100,8 @@ export class Failover {
     const sent = this.#watched(origin, { ...request, signal: own.signal });
     try {
       const response = await Promise.race([sent, left.promise]);
-      response.body.once('close', unlink);
+      if (response.body.whole) unlink();
+      else response.body.once('close', unlink);
       return response;
     } catch (error) {
       unlink();

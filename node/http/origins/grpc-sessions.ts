@@ -8,6 +8,7 @@ import type { Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { PresageError } from '../../../protocol/errors.ts';
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
+import { nativeSignal } from '../messages/cancellation.ts';
 import { endToEnd, groupByName } from '../semantics/fields.ts';
 import type { OriginCall, RawResponse } from './call.ts';
 import type { OriginDialer } from './dialer.ts';
@@ -57,7 +58,10 @@ export class GrpcSessions {
     const head = { ':method': method, ':path': path, ':authority': String(host), ...fields, te: 'trailers' };
     const connection = await this.#reserve();
     try {
-      const stream = (await connection.ready).request(head, { endStream: !body, ...(signal && { signal }) });
+      const stream = (await connection.ready).request(head, {
+        endStream: !body,
+        ...(signal && { signal: nativeSignal(signal) }),
+      });
       stream.once('close', () => {
         connection.calls--;
         closeIfDone(connection);

@@ -2,8 +2,10 @@ import type { Readable } from 'node:stream';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import type { Claim } from '../../platform/fair-queue.ts';
+import type { Signal } from '../messages/cancellation.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { Tunnel } from './call.ts';
+import type { OriginBody } from './origin-body.ts';
 
 /** The network of requests without a client, such as copies and refreshes. */
 export const OWN_NETWORK = 'self';
@@ -27,13 +29,13 @@ export interface OriginRequest {
   readonly isDispensable?: boolean;
   /** Set if the response is meant for the store. The caller checks the version of a slice. */
   readonly fills?: 'resource' | 'slice';
-  readonly signal?: AbortSignal;
+  readonly signal?: Signal;
   /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
   readonly network?: string;
   /** Called if the request has to wait for a connection. */
   readonly queued?: (claim: Claim) => void;
   /** Receives interim responses (1xx other than 100 and 101). */
-  readonly interim?: (status: number, headers: Fields) => void;
+  readonly interim?: ((status: number, headers: Fields) => void) | undefined;
 }
 
 export interface OriginResponse {
@@ -41,9 +43,9 @@ export interface OriginResponse {
   /** End-to-end fields, names in lower case. */
   readonly headers: Fields;
   /** Occupies a connection until it is read or destroyed. */
-  readonly body: Readable;
+  readonly body: OriginBody;
   /** Set if the origin has switched protocols. */
-  readonly tunnel?: Tunnel;
+  readonly tunnel?: Tunnel | undefined;
   /** Returns the trailers that may be forwarded. Call it after reading the complete body. */
   readonly trailers: () => Fields;
   /** Content-Length, if the origin sent it. */

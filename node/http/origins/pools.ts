@@ -1,7 +1,9 @@
-import { type Dispatcher, Pool } from 'undici';
+import { Pool } from 'undici';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
+import type { RawResponse } from './call.ts';
 import type { OriginDialer } from './dialer.ts';
+import { dispatch, type PooledCall } from './dispatch.ts';
 import { failedOnReuse, repairingConnector } from './response-head.ts';
 
 /** Methods that may be sent again (RFC 9110 §9.2.1). */
@@ -46,13 +48,13 @@ export class OriginPools {
     this.#pools = { lasting: pool(keepAliveMs), brief: pool(BRIEF_MS), unused: pool(BRIEF_MS) };
   }
 
-  async request(call: Dispatcher.RequestOptions): Promise<Dispatcher.ResponseData> {
+  async request(call: PooledCall): Promise<RawResponse> {
     const { lasting, brief, unused } = this.#pools;
     const isRepeatable = SAFE.has(call.method) && !call.body;
-    const onNewConnection = () => unused.request({ ...call, reset: true });
+    const onNewConnection = () => dispatch(unused, call, true);
     if (!isRepeatable && this.#clock.monotonic() < this.#waryUntil) return onNewConnection();
     try {
-      return await (isRepeatable ? lasting : brief).request(call);
+      return await dispatch(isRepeatable ? lasting : brief, call);
     } catch (error) {
       if (!failedOnReuse(error)) throw error;
       if (isRepeatable) return onNewConnection();

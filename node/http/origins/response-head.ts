@@ -6,6 +6,9 @@ import type { OriginDialer } from './dialer.ts';
 
 /** Codes with which a connection fails when the other side has closed it. */
 const CLOSED = new Set(['UND_ERR_SOCKET', 'ECONNRESET', 'EPIPE', 'ECONNABORTED', 'ETIMEDOUT']);
+/** A final head without its empty line, in which nothing needs to be corrected. */
+const USUAL_HEAD = /^HTTP\/1\.[01] [2-9][^\r\n]*\r\n(?:[^\s:]+:[^\r\n]*\r\n)*$/;
+const HEAD_END = Buffer.from('\r\n\r\n');
 
 /**
  * Corrects the heads of an origin's responses as RFC 9112 asks of a proxy: line ends without CR (§2.2), blanks before a
@@ -29,6 +32,10 @@ export class HeadRepair {
   /** Returns the bytes for the parser. Holds back an incomplete head. */
   take(chunk: Buffer): Buffer {
     if (this.#head === undefined) return chunk;
+    if (this.#head === '' && USUAL_HEAD.test(chunk.toString('latin1', 0, chunk.indexOf(HEAD_END) + 2))) {
+      this.#head = undefined;
+      return chunk;
+    }
     let rest = this.#head + chunk.toString('latin1');
     let heads = '';
     this.#head = undefined;

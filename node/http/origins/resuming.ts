@@ -1,4 +1,4 @@
-import { PassThrough, type Readable } from 'node:stream';
+import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { firstOf } from '../semantics/fields.ts';
@@ -8,6 +8,7 @@ import { NARROWING } from '../semantics/request-fields.ts';
 import { ifRangeMatches } from '../semantics/validators.ts';
 import type { Routed, Send } from './attempt.ts';
 import type { OriginResponse } from './origin.ts';
+import type { OriginBody } from './origin-body.ts';
 
 /**
  * Completes a body that breaks off or stalls, if its URL has several origins and one of them has the same version.
@@ -31,6 +32,7 @@ function resumable(
   response: OriginResponse,
   { clock, pauseMs, send }: Deps,
 ): OriginResponse {
+  if (response.body.whole) return response;
   const { headers, receivedAt } = response;
   const range = rangeIn(response);
   const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified') ?? '';
@@ -42,7 +44,7 @@ function resumable(
   let attempts = request.origins.length;
   const body = new PassThrough().on('error', ignore).once('close', () => source.destroy());
 
-  async function restFrom(start: number, end: number): Promise<Readable | undefined> {
+  async function restFrom(start: number, end: number): Promise<OriginBody | undefined> {
     if (body.destroyed || attempts-- <= 0) return undefined;
     const fields = request.headers.filter(([name]) => !NARROWING.has(name));
     fields.push(['range', `bytes=${start}-${end - 1}`], ['if-range', validator]);

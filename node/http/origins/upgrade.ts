@@ -28,7 +28,7 @@ export async function requestUpgrade(
     ],
   });
   // The signal must not reach the socket, because a tunnel outlives its request.
-  const abort = () => request.destroy(signal?.reason);
+  const abort = () => request.destroy(signal?.reason as Error);
   signal?.addEventListener('abort', abort);
   request.once('close', () => signal?.removeEventListener('abort', abort));
   const late = setTimeout(() => {

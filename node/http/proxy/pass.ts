@@ -1,7 +1,7 @@
 import { coded } from '../../../protocol/errors.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { Reply, Sent } from '../cache/reply.ts';
+import type { BodySource, Reply, Sent } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import type { Fetched } from '../cache/stored-response.ts';
 import { bodiless } from '../messages/messages.ts';
@@ -48,23 +48,25 @@ export function passedReply(
   source: Omit<Source, 'kind'>,
   tap?: Tap,
 ): Reply {
-  const passed = {
+  const replyWith = (passed: BodySource): Reply => ({
     status,
     fields: headers,
-    source: { ...source, kind: 'pass' as const },
-    ended: (sent: Sent) => tap?.ended?.(sent),
-  };
+    body: passed,
+    source: { ...source, kind: 'pass' },
+    ended: (sent) => tap?.ended?.(sent),
+  });
+  const { whole } = body;
+  const isPlain = request.method !== 'HEAD' && !bodiless(status) && !hasEvents(headers);
   // Most bodies arrive together with their head, and then need only one write.
-  if (request.method === 'GET' && length && body.readableLength === length && !hasEvents(headers)) {
-    const whole: Buffer = body.read();
-    body.resume();
+  if (whole?.length && isPlain && (length !== undefined || trailers().length === 0)) {
     tap?.add(whole);
-    const pause = permit.received(length);
-    async function* read(): AsyncGenerator<Uint8Array> {
-      await pause;
-      yield whole;
-    }
-    return { ...passed, body: { size: undefined, isPassed: true, whole: pause ? undefined : whole, read } };
+    const pause = permit.received(whole.length);
+    return replyWith({
+      size: undefined,
+      isPassed: true,
+      whole: pause ? undefined : whole,
+      read: () => after(pause, whole),
+    });
   }
   const { signal } = permit;
   if (signal.aborted) body.destroy();
@@ -72,7 +74,7 @@ export function passedReply(
   const events = hasEvents(headers) && !signal.aborted ? context.streams.open('events', signal) : undefined;
   async function* read(): AsyncGenerator<Uint8Array> {
     try {
-      for await (const piece of body as AsyncIterable<Buffer>) {
+      for await (const piece of body) {
         if (request.method === 'HEAD' || bodiless(status)) return;
         await permit.received(piece.length);
         events?.count('out', piece.length);
@@ -83,5 +85,10 @@ export function passedReply(
       throw coded(error, 'ORIGIN_UNREACHABLE');
     }
   }
-  return { ...passed, body: { size: undefined, isPassed: true, read, trailers } };
+  return replyWith({ size: undefined, isPassed: true, read, trailers });
+}
+
+async function* after(pause: Promise<void> | undefined, whole: Buffer): AsyncGenerator<Uint8Array> {
+  await pause;
+  yield whole;
 }

@@ -3,6 +3,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
+import { nativeSignal } from '../messages/cancellation.ts';
 
 /** Bytes that an upload must send within each period of the limit `request.progress`. */
 const PROGRESS_BYTES = 64 * 1024;
@@ -17,7 +18,7 @@ export function bodyOf({ pipeBody, permit }: Exchange, received: (bytes: number)
       received(piece.length);
       done(null, permit.signal.aborted ? undefined : piece);
     },
-    signal: permit.signal,
+    signal: nativeSignal(permit.signal),
   });
   body.on('error', () => undefined);
   pipeBody(body);

@@ -1,3 +1,5 @@
+import { memoized } from '../../../protocol/memoized.ts';
+
 const MONTHS = ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'];
 const IMF = /^[a-z]{3}, (?<day>\d{2}) (?<month>[a-z]{3}) (?<year>\d{4}) (?<time>\d{2}:\d{2}:\d{2}) gmt$/i;
 const RFC850 =
@@ -9,6 +11,13 @@ const ASCTIME = /^[a-z]{3} (?<month>[a-z]{3}) (?<day>[ \d]\d) (?<time>\d{2}:\d{2
  * the date is invalid. `now` (Unix ms) determines the century of a two-digit year.
  */
 export function parseDate(text: string, now: number): number | undefined {
+  return fixedDateOf(text) ?? anyDateOf(text, now);
+}
+
+/** The usual format does not depend on the current time. */
+const fixedDateOf = memoized((text) => (IMF.test(text) ? anyDateOf(text, 0) : undefined));
+
+function anyDateOf(text: string, now: number): number | undefined {
   const { year, month, day, time } =
     (IMF.exec(text) ?? RFC850.exec(text) ?? ASCTIME.exec(text))?.groups ?? {};
   if (!year || !month || !time) return undefined;

@@ -104,14 +104,22 @@ export function trailingFields(section: Readonly<Record<string, string | string[
 }
 
 /** End-to-end fields of raw header lines (`[name, value, name, value …]`), names in lower case. */
-export function endToEnd(raw: readonly string[]): [name: string, value: string][] {
-  const named = new Set<string>();
+export function endToEnd(
+  raw: readonly string[],
+  isWanted?: (name: string, value: string) => boolean,
+): [name: string, value: string][] {
+  let named: Set<string> | undefined;
   const fields: [string, string][] = [];
-  forEachLine(raw, (rawName, value) => {
-    const name = rawName.toLowerCase();
-    if (name === 'connection') for (const option of membersOf([value])) named.add(option.toLowerCase());
+  for (let at = 0; at + 1 < raw.length; at += 2) {
+    const name = raw[at]!.toLowerCase();
+    const value = raw[at + 1]!;
+    if (name === 'connection' && value !== 'keep-alive') {
+      named ??= new Set();
+      for (const option of membersOf([value])) named.add(option.toLowerCase());
+    }
     // A colon marks the pseudo-headers of HTTP/2.
-    if (!name.startsWith(':') && !HOP_BY_HOP.has(name)) fields.push([name, value]);
-  });
-  return named.size === 0 ? fields : fields.filter(([name]) => !named.has(name));
+    if (name[0] !== ':' && isWanted?.(name, value) !== false && !HOP_BY_HOP.has(name))
+      fields.push([name, value]);
+  }
+  return named ? fields.filter(([name]) => !named.has(name)) : fields;
 }

@@ -1,4 +1,5 @@
 import { parseDictionary } from 'structured-headers';
+import { memoized } from '../../../protocol/memoized.ts';
 import { Directives } from './directives.ts';
 import { type Fields, linesOf, membersOf } from './fields.ts';
 
@@ -22,8 +23,14 @@ export function policyOf(headers: Fields): Policy {
     targetedDirectives(linesOf(headers, 'cdn-cache-control')) ??
     surrogateDirectives(linesOf(headers, 'surrogate-control'));
   if (directives) return { directives, targeted: true };
-  return { directives: new Directives(linesOf(headers, 'cache-control')), targeted: false };
+  const lines = linesOf(headers, 'cache-control');
+  return {
+    directives: lines.length > 1 ? new Directives(lines) : directivesIn(lines[0] ?? ''),
+    targeted: false,
+  };
 }
+
+const directivesIn = memoized((line) => new Directives([line]));
 
 /**
  * Returns the fields that clients of a private site receive. Adds `private` (RFC 9111 §5.2.2.7) and removes targeted

@@ -1,4 +1,4 @@
-import { type Fields, membersOf } from './fields.ts';
+import { membersOf } from './fields.ts';
 
 /** Headers in which proxies state the URL that the client requested. An origin would take them for Presage's word. */
 const ORIGINAL_URL = [
@@ -134,8 +134,11 @@ export function harmlessHeaders(further: readonly string[]): RegExp {
 }
 
 /** Whether a forwarded header could change a response although Vary does not name it. */
-export function isSuspicious([name, value]: Fields[number], harmless: RegExp): boolean {
-  return !UNDERSTOOD.has(name) && ((name !== 'via' && !harmless.test(name)) || MARKUP.test(value));
+export function isSuspicious(name: string, value: string, harmless: RegExp): boolean {
+  return (
+    !UNDERSTOOD.has(name) &&
+    ((name !== 'via' && !harmless.test(name)) || (value.includes('<') && MARKUP.test(value)))
+  );
 }
 
 /** Removes the lines that Connection names. The origin does not see them, so they must not select a variant. */

@@ -8,6 +8,7 @@ export const SURROGATE_KEY_FIELDS: readonly string[] = ['surrogate-key', 'cache-
 
 /** Returns all keys by which a response can be purged, from Surrogate-Key, Cache-Tag and `PLUGIN_HEADERS`. */
 export function surrogateKeysOf(headers: Fields): string[] {
+  if (!headers.some((field) => SURROGATE_KEY_FIELDS.includes(field[0]))) return [];
   const keys = [
     ...linesOf(headers, 'surrogate-key').flatMap(words),
     ...linesOf(headers, 'cache-tag').flatMap(phrases),

@@ -1,3 +1,4 @@
+import { memoized } from '../../../protocol/memoized.ts';
 import { type Fields, firstOf, linesOf, membersOf } from './fields.ts';
 
 /** Content codings that the edge requests from origins. */
@@ -63,7 +64,12 @@ function fewMembersOf(lines: readonly string[]): string[] | undefined {
  * Reduces Accept-Encoding to the members of `ENCODINGS` that the client accepts; empty if it accepts none. Otherwise,
  * each of the many spellings of this header would be a separate variant, and mirrored replicas would rarely match.
  */
-export function canonicalEncodings(lines: readonly string[]): string {
+export const canonicalEncodings = (lines: readonly string[]): string =>
+  lines.length > 1 ? acceptedEncodings(lines) : encodingsIn(lines[0] ?? '');
+
+const encodingsIn = memoized((line) => acceptedEncodings([line]));
+
+function acceptedEncodings(lines: readonly string[]): string {
   const members = (fewMembersOf(lines) ?? []).map(weighted);
   return ENCODINGS.filter((coding) =>
     members.some(({ value, weight }) => value === coding && weight > 0),

@@ -96,14 +96,7 @@ export class BlobFiles {
   async frame(file: FileHandle, { hash, size, encrypted }: BlobName): Promise<Frame> {
     const header = await readExactly(file, 0, HEADER_BYTES);
     const table = await readExactly(file, tablePosition({ size, encrypted }), 32 * chunkCount(size));
-    const manifest = decodeFrame(header, table, hash);
-    if (manifest.size !== size || (manifest.salt !== undefined) !== encrypted)
-      throw new PresageError(
-        'CONTENT_MISMATCH',
-        `blob ${hash}: size or encoding differs from the file name`,
-        { hash },
-      );
-    return manifest;
+    return frameOf(header, table, { hash, size, encrypted });
   }
 
   /** Durably renames a synced file to its final path. */
@@ -171,6 +164,15 @@ export class BlobFiles {
   async #entries(area: string): Promise<Dirent[]> {
     return await readdir(join(this.#root, area), { withFileTypes: true });
   }
+}
+
+/** Throws `CONTENT_MISMATCH`. */
+export function frameOf(header: Buffer, table: Buffer, { hash, size, encrypted }: BlobName): Frame {
+  const frame = decodeFrame(header, table, hash);
+  if (frame.size === size && (frame.salt !== undefined) === encrypted) return frame;
+  throw new PresageError('CONTENT_MISMATCH', `blob ${hash}: size or encoding differs from the file name`, {
+    hash,
+  });
 }
 
 /** Reads exactly `length` bytes. Throws `CONTENT_MISMATCH` if the file is too short. */

@@ -6,6 +6,8 @@ import type { Random } from '../../../protocol/ports/random.ts';
 const BLOB_SHARE = 1 / 8;
 /** Maximum size of a blob in memory, bytes. For larger ones, reading and hashing cost little compared with sending. */
 const BLOB_BYTES_MAX = 8 * 1024 * 1024;
+/** Blobs compared per eviction. Every read from disk pays for this, and a poor choice costs only another one. */
+const SAMPLE = 8;
 /** Estimated overhead per blob. */
 const ENTRY_BYTES = 256;
 
@@ -39,7 +41,7 @@ export class MemoryTier {
   add(hash: BlobHash, bytes: Buffer): void {
     if (this.get(hash) || !this.accepts(bytes.length)) return;
     while (this.#usedBytes + bytes.length + ENTRY_BYTES > this.#budgetBytes) {
-      const victim = this.#blobs.leastWorth(this.#random, (blob) => this.#worthOf(blob.hash));
+      const victim = this.#blobs.leastWorth(this.#random, (blob) => this.#worthOf(blob.hash), SAMPLE);
       if (!victim) return;
       this.delete(victim.hash);
     }

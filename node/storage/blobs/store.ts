@@ -19,10 +19,19 @@ import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';
-import { BlobFiles, diskError, readExactly } from './files.ts';
-import { type BlobName, chunkPosition, type Frame, fileBytes, storedLength } from './format.ts';
+import { BlobFiles, diskError, frameOf, readExactly } from './files.ts';
+import {
+  type BlobName,
+  chunkPosition,
+  type Frame,
+  fileBytes,
+  HEADER_BYTES,
+  storedLength,
+  tablePosition,
+} from './format.ts';
 import { MemoryTier } from './memory-tier.ts';
 import { BlobPartials } from './partials.ts';
+import { readPart } from './read-part.ts';
 import { BlobSpace, type FreeSpace } from './space.ts';
 import { StreamWriter } from './writer.ts';
 
@@ -156,9 +165,13 @@ class FileBlobs implements Blobs {
       yield* piecesOf(held, 0, start, last);
       return;
     }
+    if (entry.size <= PIECE_BYTES && entry.size > 0) {
+      yield* piecesOf(await this.#readShort(entry), 0, start, last);
+      return;
+    }
     const whole = start <= 0 && last === entry.size;
     const keep = whole && this.#mayKeep(entry) ? ([] as Buffer[]) : undefined;
-    const file = await this.#open(hash, entry);
+    const file = await this.#open(entry);
     try {
       const { chunks, salt } = await this.#frame(file, entry);
       const cipher = salt && new ChunkCipher(this.#encryptionKey, salt);
@@ -179,11 +192,30 @@ class FileBlobs implements Blobs {
     }
   }
 
+  /** Reads a blob of one piece with its frame, because each call of the thread pool costs more than these bytes. */
+  async #readShort(entry: Entry): Promise<Buffer> {
+    const { hash } = entry;
+    const file = await readPart(this.#files.path(entry), 0, fileBytes(entry)).catch((error) => {
+      throw this.#unreadable(entry, error);
+    });
+    try {
+      const { salt } = frameOf(file.subarray(0, HEADER_BYTES), file.subarray(tablePosition(entry)), entry);
+      const stored = file.subarray(HEADER_BYTES, tablePosition(entry));
+      const bytes = salt ? new ChunkCipher(this.#encryptionKey, salt).decrypt(0, stored) : stored;
+      if (chunkHashOf(bytes) !== hash)
+        throw new PresageError('CONTENT_MISMATCH', `chunk 0 of ${hash} is damaged`, { hash, index: 0 });
+      if (this.#index.has(hash)) this.#memory.add(hash, bytes);
+      return bytes;
+    } catch (error) {
+      throw await this.#failed(hash, error);
+    }
+  }
+
   async chunkHashes(hash: BlobHash): Promise<readonly BlobHash[]> {
     const entry = this.#entry(hash);
     const known = this.#frames.get(hash);
     if (known) return known.chunks;
-    const file = await this.#open(hash, entry);
+    const file = await this.#open(entry);
     try {
       return (await this.#frame(file, entry)).chunks;
     } catch (error) {
@@ -313,7 +345,7 @@ class FileBlobs implements Blobs {
 
   #mayKeep(entry: Entry): boolean {
     entry.reads++;
-    return this.#memory.accepts(entry.size) && (entry.size <= PIECE_BYTES || entry.reads > 1);
+    return this.#memory.accepts(entry.size) && entry.reads > 1;
   }
 
   #cache(hash: BlobHash, pieces: readonly Uint8Array[]): void {
@@ -331,14 +363,19 @@ class FileBlobs implements Blobs {
     return frame;
   }
 
-  async #open(hash: BlobHash, entry: Entry) {
+  async #open(entry: Entry) {
     try {
       return await open(this.#files.path(entry), 'r');
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw diskError(error, 'opening a blob');
-      if (this.#index.get(hash) === entry) this.#lose(hash, 'CONTENT_MISSING');
-      throw new PresageError('CONTENT_MISSING', `blob ${hash} has no file`, { hash }, error);
+      throw this.#unreadable(entry, error);
     }
+  }
+
+  #unreadable(entry: Entry, error: unknown): PresageError {
+    const { hash } = entry;
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') return diskError(error, 'opening a blob');
+    if (this.#index.get(hash) === entry) this.#lose(hash, 'CONTENT_MISSING');
+    return new PresageError('CONTENT_MISSING', `blob ${hash} has no file`, { hash }, error);
   }
 
   /** Handles a read error. A damaged blob is removed from the index immediately, and its file is quarantined. */

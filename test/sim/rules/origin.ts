@@ -1,5 +1,6 @@
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
+import type { Signal } from '../../../node/http/messages/cancellation.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
@@ -114,7 +115,7 @@ async function* piecesOf(body: Buffer, clock: Clock): AsyncGenerator<Buffer> {
 }
 
 /** Throws `CANCELLED` as soon as `signal` is aborted. */
-function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
+function pause(clock: Clock, ms: number, signal?: Signal): Promise<void> {
   return new Promise((resolve, reject) => {
     const cancel = () => reject(new PresageError('CANCELLED'));
     if (signal?.aborted) cancel();

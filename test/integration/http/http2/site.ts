@@ -33,7 +33,6 @@ export class Site {
       slowPath: this.slowPath,
       isFront: () => false,
       receive: (request) => {
-        request.memo = true;
         return request.url.startsWith('/hit')
           ? new PreparedResponse(200, [], bodyOf(request.url))
           : undefined;

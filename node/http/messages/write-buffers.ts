@@ -1,9 +1,13 @@
+import type { Writable } from 'node:stream';
+
 /** Maximum total size of the unused buffers of a thread, bytes. */
 const SPARE_BYTES_MAX = 4 * 1024 * 1024;
 const SIZE_MIN = 1024;
+/** Maximum size of a body that is copied into one buffer with its head to save a write, bytes. */
+const JOINED_MAX = 64 * 1024;
 
 /** Recycles the buffers of finished writes. A new buffer for each write would keep the garbage collector busy. */
-export class WriteBuffers {
+class WriteBuffers {
   /** By their size, which is a power of two. */
   readonly #spare = new Map<number, Buffer[]>();
   #spareBytes = 0;
@@ -27,4 +31,19 @@ export class WriteBuffers {
     else this.#spare.set(buffer.length, [buffer]);
     this.#spareBytes += buffer.length;
   }
+}
+
+export const BUFFERS = new WriteBuffers();
+
+/** Writes an HTTP/1.1 head and its body, in one piece unless the body is large. Returns the result of `write`. */
+export function writeJoined(socket: Writable, head: string, body: Uint8Array | undefined): boolean {
+  if (body && body.length > JOINED_MAX) {
+    writeJoined(socket, head, undefined);
+    return socket.write(body);
+  }
+  const size = head.length + (body?.length ?? 0);
+  const buffer = BUFFERS.take(size);
+  buffer.write(head, 'latin1');
+  if (body) buffer.set(body, head.length);
+  return socket.write(buffer.subarray(0, size), (error) => error || BUFFERS.release(buffer));
 }
