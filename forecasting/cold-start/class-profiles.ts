@@ -154,6 +154,10 @@ export class ShortSeries {
     });
   }
 
+  prior(resource: ResourceDemand, region: RegionId, now: number): ClassPrior {
+    return this.#profilesAt(now).prior(resource, region);
+  }
+
   #profilesAt(now: number): ClassProfiles {
     if (this.#profiles === undefined || now - this.#at >= REFRESH_MS || now < this.#at) {
       this.#profiles = new ClassProfiles(this.#history.resources(), now);

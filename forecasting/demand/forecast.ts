@@ -33,13 +33,7 @@ export function forecastDemand(
   request: DemandRequest,
   memo?: SeasonalMemo,
 ): DemandForecast {
-  const first = history.first ?? firstRequest(history);
-  const seasonal = seasonalForecast(history.id, trimmed(history.hour, first), request, memo);
-  const short = (burst = false): HorizonForecast => shortTermForecast(history, request, first, burst);
-  const horizon =
-    seasonal === undefined
-      ? withPrior(short(), history, request, first)
-      : adjust(seasonal, history, request, short);
+  const horizon = history.rate === undefined ? modelled(history, request, memo) : steady(history.rate, request);
   const { next, mean, relativeVariance } = horizon;
   const upper = countQuantile(mean, mean + relativeVariance * mean * mean, request.level);
   return {
@@ -51,6 +45,23 @@ export function forecastDemand(
     upper: Math.max(milli(mean), milli(upper)),
   };
 }
+
+function modelled(history: DemandHistory, request: DemandRequest, memo?: SeasonalMemo): HorizonForecast {
+  const first = history.first ?? firstRequest(history);
+  const seasonal = seasonalForecast(history.id, trimmed(history.hour, first), request, memo);
+  const short = (burst = false): HorizonForecast => shortTermForecast(history, request, first, burst);
+  return seasonal === undefined
+    ? withPrior(short(), history, request, first)
+    : adjust(seasonal, history, request, short);
+}
+
+const steady = (rate: number, { windowMs, horizonMs }: DemandRequest): HorizonForecast => ({
+  model: 'recent-rate',
+  class: 'short',
+  next: rate * windowMs,
+  mean: rate * horizonMs,
+  relativeVariance: UNPROVEN,
+});
 
 /** Corrects a seasonal forecast by the demand since the last full hour. Returns a short-term forecast for a burst. */
 function adjust(

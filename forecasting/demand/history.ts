@@ -19,6 +19,8 @@ export interface DemandHistory {
   readonly first?: number;
   /** Requests for similar series (same region, site and kind of content), and in which time, ms. */
   readonly prior?: { readonly requests: number; readonly overMs: number };
+  /** Recent requests per ms, while the whole history is too short for the rings. */
+  readonly rate?: number;
 }
 
 export interface DemandRequest {

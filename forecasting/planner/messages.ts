@@ -1,3 +1,4 @@
+import type { VectorRegion } from '../../protocol/decision/demand-vector.ts';
 import type { AgreementStatus, DecidedResource } from '../../protocol/decision/participant.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
@@ -132,6 +133,8 @@ export interface Explanation {
     readonly region: RegionId;
     readonly recent: readonly number[];
   })[];
+  /** Forecasts for the other regions, from their shares in the demand for similar resources. */
+  readonly borrowed: readonly VectorRegion[];
   /** One entry for each region with requests. */
   readonly timelines: readonly Timeline[];
   readonly decided: DecidedResource | undefined;

@@ -2,7 +2,7 @@ import type { AgreementInput } from '../../protocol/agreement/steps.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import type { LocalForecast } from '../../protocol/decision/application.ts';
-import { expectedRequests } from '../../protocol/decision/demand-vector.ts';
+import { expectedRequests, type VectorResource } from '../../protocol/decision/demand-vector.ts';
 import {
   type AgreementSetup,
   type MachineEffect,
@@ -11,7 +11,7 @@ import {
 } from '../../protocol/decision/participant.ts';
 import { Plan, popsOf } from '../../protocol/decision/plan.ts';
 import type { DecidedState } from '../../protocol/decision/state.ts';
-import { History } from '../../protocol/demand/history.ts';
+import type { History } from '../../protocol/demand/history.ts';
 import { isFamily } from '../../protocol/demand/publication.ts';
 import { RING_BYTES } from '../../protocol/demand/rings.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
@@ -19,12 +19,9 @@ import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
 import { sizeOfClass } from '../../protocol/math/size-class.ts';
 import type { Forecast } from '../../protocol/placement/replica-worth.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
-import { ShortSeries } from '../cold-start/class-profiles.ts';
 import { Accuracy } from '../demand/accuracy.ts';
-import { forecastDemand } from '../demand/forecast.ts';
 import type { DemandForecast, DemandHistory, DemandRequest } from '../demand/history.ts';
-import { demandHistory } from '../demand/history.ts';
-import { SeasonalMemo } from '../demand/seasonal.ts';
+import { LEVEL, Outlook, pairOf } from '../demand/outlook.ts';
 import { type Timeline, timelineOf } from '../demand/timeline.ts';
 import type { Series } from '../series/series.ts';
 import { BurstDetector, MINUTE_BURSTS } from '../signals/bursts.ts';
@@ -67,14 +64,8 @@ export interface PlannerSeams {
   ) => Participant;
 }
 
-/** Maximum number of series that are forecast in one epoch, oldest first. */
-const SERIES_MAX = 10_000;
-/** Maximum number of short series among them, those with the most recent requests first. They take some 0.1 s. */
-const SHORT_SERIES_MAX = 1_000;
 /** Number of series that are forecast between other calls. They take 4 ms, or 50 ms when a new hour has begun. */
 const BATCH = 64;
-/** Level of the upper quantile of forecasts. */
-const LEVEL = 0.9;
 /** Estimated memory of a resource without its rings. */
 const RESOURCE_BYTES = 1_200;
 /** How long the last decision is used if there is no new one, real ms. */
@@ -89,12 +80,11 @@ const PROPOSALS_KEPT = 8;
 export class Planner {
   readonly #options: PlannerOptions;
   readonly #seams: PlannerSeams;
+  readonly #outlook: Outlook;
   readonly #history: History;
   readonly #reports = new ClusterReports();
   readonly #accuracy = new Accuracy(LEVEL);
-  readonly #memo = new SeasonalMemo();
   readonly #trends: Trends;
-  readonly #shortSeries: ShortSeries;
   readonly #signals: Signals;
   #charter: Charter;
   #charterHash: string;
@@ -117,13 +107,13 @@ export class Planner {
     this.#seams = seams;
     this.#charter = options.charter;
     this.#charterHash = options.charterHash;
-    this.#history = new History(options.historyBytes);
+    this.#outlook = new Outlook(options.historyBytes);
+    this.#history = this.#outlook.history;
     this.#plan = new Plan([], [], options.charter);
     this.#signals = new Signals({
       regions: () => this.#charter.regions,
       horizonMs: () => this.#charter.horizonMs,
     });
-    this.#shortSeries = new ShortSeries(this.#history);
     this.#trends = new Trends(new BurstDetector(MINUTE_BURSTS), {
       expected: (key16, region) => (this.#series.get(key16 + region)?.next ?? 0) / 1000,
       usualPerMinute: (key16, region) => this.#usual(key16, region),
@@ -134,7 +124,7 @@ export class Planner {
   restore({ rows, windows, accuracy, signals }: SavedState): number {
     this.#accuracy.restore(accuracy);
     this.#signals.restore(signals);
-    return this.#history.restore(rows, windows);
+    return this.#outlook.restore(rows, windows);
   }
 
   changes(): Changes {
@@ -157,7 +147,7 @@ export class Planner {
    * Adds the window of a PoP. Returns the resources whose demand has begun to rise; undefined if the window is not new.
    */
   addSummary(summary: Summary): readonly Trend[] | undefined {
-    if (!this.#history.add(summary)) return undefined;
+    if (!this.#outlook.add(summary)) return undefined;
     const participant = this.#participant;
     this.#reports.add(summary, participant && !participant.degraded ? participant.state.members.length : 1);
     this.#accuracy.addActuals(summary);
@@ -175,21 +165,9 @@ export class Planner {
     return trainingSeries(this.#history, now);
   }
 
-  /**
-   * Functions that read the series that this PoP forecasts: first long ones, then short ones. Each is read only when it
-   * is forecast, because all of them together take some 90 MB.
-   */
+  /** The series that this PoP forecasts; see `Outlook.series`. */
   series(now: number): (() => DemandHistory | undefined)[] {
-    const history = this.#history;
-    const isForecast = (key16: Key16) => !this.#participant || this.#participant.isForecasterOf(key16);
-    const series: (() => DemandHistory | undefined)[] = [];
-    for (const { resource, region } of history.established()) {
-      if (series.length >= SERIES_MAX) break;
-      if (isForecast(resource.key16)) series.push(() => demandHistory(history, resource.key16, region, now));
-    }
-    const limit = Math.min(SHORT_SERIES_MAX, SERIES_MAX - series.length);
-    const short = this.#shortSeries.series(now, limit, isForecast);
-    return [...series, ...short.map((one) => () => one)];
+    return this.#outlook.series(now, (key16) => !this.#participant || this.#participant.isForecasterOf(key16));
   }
 
   /** Forecasts all series for the next `prepare`. Lets other calls run in between. */
@@ -213,7 +191,7 @@ export class Planner {
         await this.#seams.yieldTurn?.();
       }
       const history = read();
-      if (history) forecasts.push(forecastDemand(history, request, this.#memo));
+      if (history) forecasts.push(this.#outlook.forecast(history, request));
     }
     this.#progress.pending = 0;
     this.#progress.done += forecasts.length;
@@ -288,6 +266,9 @@ export class Planner {
     const decided = this.#participant?.resource(key16);
     const site = known?.site ?? decided?.agreed?.site;
     const own = this.#plan.pops.find(({ id }) => id === this.#options.self);
+    const forecasts = this.#forecasts.filter((one) => one.key16 === key16);
+    const expected = forecasts.map(({ region, forecast }) => ({ region, expected: forecast.mean }));
+    const { regions, horizonMs } = this.#charter;
     return {
       demand: known && {
         size: known.size,
@@ -296,13 +277,13 @@ export class Planner {
         regions: known.regions.map(({ region, total, last }) => ({ region, requests: total, last })),
         pops: known.pops.map(({ pop }) => pop),
       },
-      forecasts: this.#forecasts
-        .filter((one) => one.key16 === key16)
+      forecasts: forecasts
         .map(({ forecast, region }) => ({
           ...forecast,
           region,
           recent: this.#history.series(key16, region, 'minute', now)?.values ?? [],
         })),
+      borrowed: this.#outlook.completion(key16, regions, expected, { now, horizonMs }),
       timelines: this.#timelines(key16, now),
       decided,
       targets: (site === undefined ? [] : this.#plan.targetsOf(site)).map((one) => ({
@@ -404,13 +385,19 @@ export class Planner {
   #summary(how: Pick<PlanSummary, 'basis' | 'epoch' | 'height' | 'charterDiffers'>): PlanSummary {
     const plan = this.#plan;
     const horizonS = this.#charter.horizonMs / 1_000;
+    const { self } = this.#options;
+    const served = Map.groupBy(
+      plan.targets.filter(({ pops }) => pops[0] === self),
+      ({ site }) => site,
+    );
     return {
       ...how,
       hash: plan.hash,
       forecasts: plan.resources.flatMap((resource): Forecast[] => {
-        const expected = plan.requestsAt(resource).get(this.#options.self);
         const { key16, site, sizeClass } = resource;
-        return expected === undefined
+        const regions = served.get(site)?.map(({ region }) => region) ?? [this.#options.region];
+        const expected = plan.requestsAt(resource).get(self) ?? this.#borrowed(resource, regions);
+        return expected === 0
           ? []
           : [{ key16, site, size: sizeOfClass(sizeClass), rate: expected / 1_000 / horizonS }];
       }),
@@ -418,6 +405,14 @@ export class Planner {
         first === undefined ? [] : [[site, region, first] as const],
       ),
     };
+  }
+
+  /** The requests from those of the `regions` that have no forecast for a resource, thousandths. */
+  #borrowed({ key16, regions: forecasts }: VectorResource, regions: readonly RegionId[]): number {
+    const now = this.#epoch?.now ?? 0;
+    return regions
+      .filter((region) => !forecasts.some((one) => one.region === region))
+      .reduce((sum, region) => sum + this.#outlook.borrowed(key16, region, forecasts, now), 0);
   }
 
   /** The forecast for this PoP's proposal. Undefined before the end of the first epoch. */
@@ -456,6 +451,3 @@ export class Planner {
     return one ? (one.total * 60_000) / Math.max(60_000, one.last - one.first) : 0;
   }
 }
-
-/** Splits the id of a series: 32 hex digits, then the region. */
-const pairOf = (id: string) => ({ key16: id.slice(0, 32) as Key16, region: id.slice(32) as RegionId });

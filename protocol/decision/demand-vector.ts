@@ -7,7 +7,7 @@ export const VECTOR_RESOURCES = 20_000;
 /** A change below 1/2ⁿ of the old value is ignored, so that the vector does not fluctuate. */
 const HYSTERESIS = 4;
 /** Fading demand is dropped below this, thousandths: a twentieth of a request over the horizon. */
-const EXPECTED_MIN = 50;
+export const EXPECTED_MIN = 50;
 /**
  * A refresh makes up for the heights since the last one, but at most for this many: when demand follows proposals, and
  * when it fades.

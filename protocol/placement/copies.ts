@@ -66,6 +66,8 @@ export interface CopyOutcome {
 export interface CopyCounts {
   readonly uses: number;
   readonly evictions: number;
+  /** Time that the misses would have taken which the used ones replaced, ms. */
+  readonly savedMs: number;
 }
 
 /** The copies of one kind. Each PoP that announces demand or reports bursts has an account of its own. */
@@ -127,7 +129,7 @@ export class Copies {
   }
 
   countsOf(kind: CopyKind): CopyCounts {
-    return this.#counts.get(kind) ?? { uses: 0, evictions: 0 };
+    return this.#counts.get(kind) ?? { uses: 0, evictions: 0, savedMs: 0 };
   }
 
   /** Bytes of a kind that still wait for their first use. */
@@ -190,6 +192,11 @@ export class Copies {
     return copy;
   }
 
+  /** Records that the first use of a copy has saved a miss of `ms`. */
+  saved({ account }: UnusedCopy, ms: number): void {
+    this.#count(account.kind, 'savedMs', ms);
+  }
+
   /**
    * Raises the trust in `reporter`, because a client requested a resource that it announced but that was not copied.
    */
@@ -243,9 +250,9 @@ export class Copies {
     return copy;
   }
 
-  #count(kind: CopyKind, field: keyof CopyCounts): void {
+  #count(kind: CopyKind, field: keyof CopyCounts, amount = 1): void {
     const counts = this.countsOf(kind);
-    this.#counts.set(kind, { ...counts, [field]: counts[field] + 1 });
+    this.#counts.set(kind, { ...counts, [field]: counts[field] + amount });
   }
 
   #open(kind: CopyKind, reporter: number): OpenAccount {

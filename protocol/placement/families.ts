@@ -75,6 +75,7 @@ export interface FamilyRecord {
 }
 
 export interface NewFileExplanation extends FamilyRecord {
+  readonly family: Key16;
   readonly at: number;
   /** The part of the family's forecast that falls to this file. */
   readonly share: number;
@@ -243,7 +244,7 @@ export class Families {
     const { file, share, clues, isRequested } = member;
     const evidence = this.#evidenceOf(file);
     const rates = isRequested ? undefined : weighted(clues, evidence);
-    return { ...this.#recordOf(file.family, evidence), at: file.at, share, rates };
+    return { ...this.#recordOf(file.family, evidence), family: file.family, at: file.at, share, rates };
   }
 
   records(): FamilyRecord[] {

@@ -38,6 +38,11 @@ export class RateWeights {
     };
   }
 
+  /** The factor of the agreed forecast in `expected`. */
+  get ofForecast(): number {
+    return this.#weights[RATES - 1] ?? 0;
+  }
+
   /** Expected requests per second. Never 0, so that an unknown resource can be ranked too. */
   expected(rates: Float64Array): number {
     let sum = 1e-12;

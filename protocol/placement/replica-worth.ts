@@ -196,6 +196,11 @@ export class ReplicaWorth {
     return COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
   }
 
+  /** See `RateWeights.ofForecast`. */
+  get forecastWeight(): number {
+    return this.#worth.weights.ofForecast;
+  }
+
   /** In off-peak hours, copies need a lower chance of use. */
   setOffPeak(isOffPeak: boolean): void {
     this.#worth.isOffPeak = isOffPeak;

@@ -193,6 +193,7 @@ export class Worth {
     this.#firstRequestAt ??= now;
     if (this.#requests[resource] === 0) this.#requestedBytes += size;
     const copy = this.copies.used(resource, size);
+    if (copy) this.copies.saved(copy, this.#missMs(resource));
     const announced = this.#announced.get(resource);
     if (announced) {
       this.#announced.delete(resource);
@@ -409,6 +410,12 @@ export class Worth {
   #recent(resource: number, now: number): number {
     this.counts.read(resource, now, this.#ownCounts);
     return this.#ownCounts[0] ?? 0;
+  }
+
+  #missMs(resource: number): number {
+    const { surroundings } = this.#options;
+    const size = surroundings.sizeOf(resource);
+    return fetchMs(sourceOfMiss(surroundings.nearestPeer(resource), surroundings.originOf(resource), size), size);
   }
 
   /** Discounts the order for a resource that content names by the trust in its reporter. Returns it if it passes. */

@@ -6,9 +6,10 @@ import { COPY_KINDS } from '../../../protocol/placement/copies.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
-import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
+import { bytes, decimal, instant as formatInstant, percent, printable, span, table } from '../../platform/terminal.ts';
 import { choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { byName, type Naming, popName, regionOf } from '../results/names.ts';
+import { perHour } from '../results/new-files.ts';
 import { accuracyFields, accuracyValues } from '../results/retired.ts';
 import { ASK_MS, method } from './method.ts';
 
@@ -61,6 +62,16 @@ const copies = v.object({
   evictedBytes: count('Part that was evicted without a request, bytes'),
   waitingBytes: count('Part that is stored and not requested yet, bytes'),
   trust: number('Trust in the predicted chance of use, 0 … 1; mean of the reporting PoPs'),
+  uses: count('Copies that a client requested since the start of this PoP'),
+  savedMs: count('Expected time of the misses that these replaced, ms'),
+});
+
+const family = v.object({
+  index: text('Index that lists the files'),
+  files: count('New files that it has listed'),
+  requested: count('Those that a client requested here while they were new'),
+  expectedPerHour: number('Agreed forecast for all of its new files together, at this PoP'),
+  accuracy: number('First requests ÷ those that the forecast predicted; it multiplies the forecast'),
 });
 
 const signalSource = v.object({
@@ -90,6 +101,8 @@ const result = v.object({
     'Accuracy by model, class and region, most samples first; figures without a sample are null',
   ),
   copies: list(copies, 'Use of copies by reason; survives restarts'),
+  forecastWeight: number('Factor of the agreed forecast in the requests that are expected for a known file'),
+  families: list(family, 'Families of new files, those with the most files first'),
   signals: list(signalSource, 'Value of signals by source'),
   network: v.pipe(network, v.description('Neural network that is trained across series')),
   ...accuracyFields,
@@ -134,10 +147,16 @@ export const accuracy = method({
           proposer: daemon.identity.name,
           weight: own ? own.weight / MILLI : 1,
         })),
-      copies: worth.copies.map(({ uses: _uses, evictions: _evictions, ...one }) => ({
+      copies: worth.copies.map(({ evictions: _, ...one }) => ({
         ...one,
+        savedMs: Math.round(one.savedMs),
         waitingBytes: one.bytes - one.usedBytes - one.evictedBytes,
       })),
+      forecastWeight: worth.forecastWeight,
+      families: worth.families
+        .records()
+        .map(({ forecast, ...one }) => ({ ...one, expectedPerHour: perHour(forecast) }))
+        .sort((a, b) => b.files - a.files),
       signals: [...status.signals],
       network: networkOf(daemon),
       ...(await accuracyValues(worth, daemon.metrics)),
@@ -149,6 +168,8 @@ export const accuracy = method({
       found.copies.some(({ copies }) => copies > 0)
         ? copiesTable(found)
         : 'nothing has been copied ahead of a request yet',
+      ...familiesTable(found),
+      `the forecast has a weight of ${decimal(found.forecastWeight)} in the worth of known files, beside the counts of requests`,
       ...proposersTable(found),
       ...networkLine(found),
       ...signalsTable(found),
@@ -172,7 +193,7 @@ function networkOf({ trainer }: Needs): Accuracy['network'] {
 
 const copiesTable = (found: Accuracy): string =>
   table(
-    ['copies for', '>copies', '>bytes', '>used', '>evicted unused', '>waiting', '>trust'],
+    ['copies for', '>copies', '>bytes', '>used', '>evicted unused', '>waiting', '>trust', '>time saved'],
     found.copies.map((one) => [
       one.kind,
       one.copies,
@@ -181,8 +202,21 @@ const copiesTable = (found: Accuracy): string =>
       bytes(one.evictedBytes),
       bytes(one.waitingBytes),
       one.copies === 0 ? null : decimal(one.trust),
+      one.uses === 0 ? null : span(one.savedMs),
     ]),
   );
+
+function familiesTable({ families }: Accuracy): string[] {
+  if (families.length === 0) return [];
+  const rows = families.map(({ index, files, requested, expectedPerHour, accuracy }) => [
+    printable(index),
+    files,
+    requested,
+    expectedPerHour,
+    decimal(accuracy),
+  ]);
+  return [table(['new files of', '>listed', '>requested here', '>expected per hour', '>actual ÷ forecast'], rows)];
+}
 
 function proposersTable({ proposers }: Accuracy): string[] {
   if (proposers.length === 0) return [];

@@ -8,6 +8,9 @@ import { isKey16, type PopId } from '../../../protocol/ids.ts';
 import type { CopyKind } from '../../../protocol/placement/copies.ts';
 import type { WorthExplanation } from '../../../protocol/placement/replica-worth.ts';
 import type { CopyRefusal } from '../../../protocol/placement/worth.ts';
+import type { DemandClock } from '../../../protocol/ports/clock.ts';
+import type { NewFileExplanation } from '../../../protocol/placement/families.ts';
+import { newFileStory } from '../results/new-files.ts';
 import { rulesOf } from '../../../protocol/sites/ruling.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Edge } from '../../http/edge.ts';
@@ -53,6 +56,7 @@ interface Needs extends Naming {
   readonly actors: Pick<Actors, 'forecaster' | 'copier'>;
   readonly edge: Pick<Edge, 'whyUncacheable'>;
   readonly identity: Identity;
+  readonly demand: DemandClock;
 }
 
 export const explain = method({
@@ -81,6 +85,7 @@ export const explain = method({
     const nameOf = (pop: PopId) => popName(daemon, pop);
     const [held] = await store.replicas.load(key16);
     const standing = held ? store.replicas.validity(held) : 'gone';
+    const newFile = store.replicas.catalogue.worth.families.explain(key16);
     const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);
     return {
       ...keysOf(daemon, key16),
@@ -89,6 +94,7 @@ export const explain = method({
         ...explanation,
         source: standing === 'gone' ? undefined : held?.source,
         result,
+        index: newFile?.rates && newFile.index,
         action: rules?.action,
         uncacheable: daemon.edge.whyUncacheable(key16),
         hasQuery: keysOf(daemon, key16).key.includes('?'),
@@ -96,6 +102,7 @@ export const explain = method({
       steps: [
         ...(rules ? [rulesStep(rules)] : []),
         demandStep(explanation.demand, nameOf),
+        ...(newFile ? newFileSteps(newFile, daemon.demand.now()) : []),
         ...forecastSteps(explanation.forecasts),
         ...decisionSteps(explanation, nameOf),
         ...targetSteps(explanation.targets, identity.self, nameOf),
@@ -170,6 +177,13 @@ function demandStep(demand: ForecastExplanation['demand'], nameOf: (pop: PopId) 
     },
   };
 }
+
+const newFileSteps = (file: NewFileExplanation, now: number): Step[] =>
+  newFileStory(file, now).map((verdict, line) =>
+    line === 0
+      ? { step: 'demand', verdict, code: null, at: Math.floor(1_000 * file.at), facts: { index: file.index } }
+      : { step: 'proposals', verdict, code: null, at: null, facts: {} },
+  );
 
 const forecastSteps = (forecasts: ForecastExplanation['forecasts']): Step[] =>
   forecasts.map(({ region, model, next, mean, upper }) => ({

@@ -1,6 +1,11 @@
 import * as v from 'valibot';
 import type { ForecastExplanation } from '../../../actors/demand/forecaster.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
+import { LEVEL } from '../../../forecasting/demand/outlook.ts';
+import { UNPROVEN } from '../../../forecasting/demand/short-term.ts';
+import { countQuantile } from '../../../forecasting/series/count-quantile.ts';
+import type { VectorRegion } from '../../../protocol/decision/demand-vector.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import {
   counted,
@@ -20,7 +25,7 @@ const MILLI = 1_000;
 
 const regionForecast = v.object({
   region: text('Region of the clients'),
-  model: text('Forecasting model'),
+  model: text('Forecasting model; borrowed: from other regions and similar resources; family: from the new files of its index'),
   class: text('Class of the series: rising, established or new'),
   start: instant('Start of the first step, demand time'),
   stepMs: count('Length of a step, ms of demand time'),
@@ -31,6 +36,7 @@ const regionForecast = v.object({
   error: nullable(number('Mean absolute scaled error of the model on this series')),
 });
 type RegionForecast = v.InferOutput<typeof regionForecast>;
+type Forecasts = ForecastExplanation['forecasts'];
 
 interface Needs extends Naming {
   readonly actors: Pick<Actors, 'forecaster'>;
@@ -46,12 +52,10 @@ export const forecast = method({
   async run({ resource: wanted, region: name }, daemon: Needs) {
     const { key16 } = resourceOf(daemon, wanted);
     const region = regionOf(daemon, name);
-    const { forecasts, planned } = await daemon.actors.forecaster.ask<ForecastExplanation>(
-      (reply) => ({ type: 'explain', key16, reply }),
-      ASK_MS,
-    );
+    const { forecasts, borrowed, planned } = await explanationOf(daemon, key16);
     const { horizonMs } = daemon.operator.charters.current();
-    const regions = forecasts
+    const own = [...forecasts, ...borrowed.map((one) => estimate('borrowed', one))];
+    const regions = (own.length > 0 ? own : await familyForecasts(daemon, key16))
       .filter((one) => region === undefined || one.region === region)
       .sort((a, b) => b.mean - a.mean)
       .map(
@@ -80,6 +84,30 @@ export const forecast = method({
       ...(regions.length === 0 ? ['no requests are forecast yet'] : regions.map(regionTable)),
     ].join('\n\n'),
 });
+
+const explanationOf = ({ actors }: Needs, key16: Key16) =>
+  actors.forecaster.ask<ForecastExplanation>((reply) => ({ type: 'explain', key16, reply }), ASK_MS);
+
+/** A forecast that no series of its own supports. */
+function estimate(model: string, { region, expected }: VectorRegion): Forecasts[number] {
+  const mean = expected / MILLI;
+  const upper = Math.max(mean, countQuantile(mean, mean + UNPROVEN * mean ** 2, LEVEL));
+  return { id: '', region, model, class: 'new', next: 0, mean: expected, upper: MILLI * upper, recent: [] };
+}
+
+/** The forecasts for a new file that nobody has requested: its share in those of its family. */
+async function familyForecasts(daemon: Needs, key16: Key16): Promise<Forecasts> {
+  const file = daemon.store.replicas.catalogue.worth.families.explain(key16);
+  if (!file) return [];
+  const { forecasts } = await explanationOf(daemon, file.family);
+  const { regions, horizonMs } = daemon.operator.charters.current();
+  // A rate per second times ms gives thousandths.
+  const novelty = (file.rates?.novelty ?? 0) * horizonMs;
+  return regions.map((region) => {
+    const family = forecasts.find((one) => one.region === region)?.mean ?? 0;
+    return estimate('family', { region, expected: Math.round(forecasts.length > 0 ? file.share * family : novelty) });
+  });
+}
 
 function regionTable(one: RegionForecast): string {
   const error = one.error === null ? '' : `, error ${decimal(one.error)} MASE`;

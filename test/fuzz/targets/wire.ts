@@ -11,6 +11,7 @@ import {
 } from '../../../protocol/catalogue/messages.ts';
 import { variantId } from '../../../protocol/catalogue/versions.ts';
 import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
+import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
 import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
@@ -278,6 +279,16 @@ export const wireTargets: readonly Target[] = [
     shape,
     seeds: [NAME_PROTOCOL.request.encode([key16(1), key16(2)])],
     run: called(NAME_PROTOCOL),
+  },
+  {
+    name: 'publication',
+    shape,
+    seeds: [
+      PUBLICATION_PROTOCOL.request.encode([
+        { index: key, key, at: START, size: 9, predecessor: key, fields: [['accept', '*/*']] },
+      ]),
+    ],
+    run: called(PUBLICATION_PROTOCOL),
   },
   {
     name: 'name-reply',

@@ -1,0 +1,119 @@
+import { EXPECTED_MIN, type VectorRegion } from '../../protocol/decision/demand-vector.ts';
+import { History, type HistoryRow, type RegionDemand } from '../../protocol/demand/history.ts';
+import { isFamily } from '../../protocol/demand/publication.ts';
+import type { Summary } from '../../protocol/demand/summary.ts';
+import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
+import { ShortSeries } from '../cold-start/class-profiles.ts';
+import { RegionShares } from '../cold-start/region-shares.ts';
+import { YoungDemand } from '../cold-start/young-demand.ts';
+import { forecastDemand } from './forecast.ts';
+import { type DemandForecast, type DemandHistory, type DemandRequest, demandHistory } from './history.ts';
+import { SeasonalMemo } from './seasonal.ts';
+
+/** Level of the upper quantile of forecasts. */
+export const LEVEL = 0.9;
+/** Maximum number of series that are forecast in one epoch, oldest first. */
+const SERIES_MAX = 10_000;
+/** Maximum number of short series among them, those with the most recent requests first. They take some 0.1 s. */
+const SHORT_SERIES_MAX = 1_000;
+
+/** Splits the id of a series: 32 hex digits, then the region. */
+export const pairOf = (id: string) => ({ key16: id.slice(0, 32) as Key16, region: id.slice(32) as RegionId });
+
+/** The demand of a cluster, and what follows from it for each resource and region. Times are demand time, ms. */
+export class Outlook {
+  readonly history: History;
+  readonly #memo = new SeasonalMemo();
+  readonly #young = new YoungDemand();
+  readonly #shares = new RegionShares();
+  readonly #shortSeries: ShortSeries;
+
+  constructor(historyBytes?: number) {
+    this.history = new History(historyBytes);
+    this.#shortSeries = new ShortSeries(this.history);
+  }
+
+  /** See `History.restore`. */
+  restore(rows: readonly HistoryRow[], windows: readonly (readonly [PopId, number, number])[]): number {
+    const invalid = this.history.restore(rows, windows);
+    if (this.history.size > 0) this.#young.restored();
+    for (const resource of this.history.resources()) {
+      if (isFamily(resource.key16)) continue;
+      for (const { region, recent, last } of resource.regions) this.#shares.add(resource, region, recent, last);
+    }
+    return invalid;
+  }
+
+  /** See `History.add`. */
+  add(summary: Summary): boolean {
+    if (!this.history.add(summary)) return false;
+    this.#young.add(summary);
+    for (const resource of summary.resources) {
+      if (isFamily(resource.key16)) continue;
+      for (const { region, count } of resource.regions) this.#shares.add(resource, region, count, summary.to);
+    }
+    return true;
+  }
+
+  /**
+   * Functions that read the series of the `wanted` resources: first long ones, then short ones. Each is read only when
+   * it is forecast, because all of them together take some 90 MB.
+   */
+  series(now: number, wanted: (key16: Key16) => boolean = () => true): (() => DemandHistory | undefined)[] {
+    const { history } = this;
+    const series: (() => DemandHistory | undefined)[] = [];
+    for (const { resource, region } of history.established()) {
+      if (series.length >= SERIES_MAX) break;
+      if (wanted(resource.key16)) series.push(() => demandHistory(history, resource.key16, region, now));
+    }
+    const limit = Math.min(SHORT_SERIES_MAX, SERIES_MAX - series.length);
+    return [...series, ...this.#shortSeries.series(now, limit, wanted).map((one) => () => one)];
+  }
+
+  forecast(series: DemandHistory, request: DemandRequest): DemandForecast {
+    return forecastDemand(this.#young.repaired(series), request, this.#memo);
+  }
+
+  /**
+   * Returns the requests that are expected from a region without a forecast of its own, given the `forecasts` of the
+   * others, in thousandths. Fewer than `least` count as 0.
+   */
+  borrowed(
+    key16: Key16,
+    region: RegionId,
+    forecasts: readonly VectorRegion[],
+    now: number,
+    least = EXPECTED_MIN,
+  ): number {
+    const resource = this.history.get(key16);
+    if (!resource || isFamily(key16) || forecasts.length === 0) return 0;
+    const others = forecasts.map((one) => one.region);
+    const sum = forecasts.reduce((all, { expected }) => all + expected, 0);
+    const expected = Math.round(sum * this.#shares.ratio(resource, region, others, now));
+    return expected >= least ? expected : 0;
+  }
+
+  /**
+   * Completes the `forecasts` of a resource: returns one for each other of the `regions`. If there is none to borrow
+   * from, the few requests so far and those for similar resources stand for them.
+   */
+  completion(
+    key16: Key16,
+    regions: readonly RegionId[],
+    forecasts: readonly VectorRegion[],
+    { now, horizonMs }: Pick<DemandRequest, 'now' | 'horizonMs'>,
+  ): VectorRegion[] {
+    const resource = this.history.get(key16);
+    if (!resource) return [];
+    const sparse = ({ region, total, first }: RegionDemand): VectorRegion => {
+      const prior = this.#shortSeries.prior(resource, region, now);
+      // The first request only starts the observation. It counts half, as with Jeffreys's prior.
+      const rate = (total - 1 / 2 + prior.requests) / (Math.max(0, now - first) + prior.overMs);
+      return { region, expected: Math.round(1_000 * rate * horizonMs) };
+    };
+    const own = forecasts.length > 0 ? [] : resource.regions.map(sparse);
+    const known = [...forecasts, ...own];
+    const others = regions.filter((region) => !known.some((one) => one.region === region));
+    return [...own, ...others.map((region) => ({ region, expected: this.borrowed(key16, region, known, now, 0) }))];
+  }
+}
