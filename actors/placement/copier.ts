@@ -130,7 +130,7 @@ class Copier implements Behavior<Message> {
         this.#queue.add(worth.announce(message.announced, demand.now()));
         return;
       case 'published':
-        this.#queue.add(worth.published(demand.now()));
+        this.#queue.add(worth.published('added', demand.now()));
         return;
       case 'burst': {
         const requests = worth.burst(message.burst, demand.now());

@@ -15,7 +15,7 @@ const FIT_REQUESTS_MAX = 100;
 /** Possible strengths of the prior, ms: the age at which a series has as much weight as its class. */
 const WEAKEST_MS = 180_000;
 const STRENGTHS_MS = [1, 2, 4, 8, 16, 32, 64, 128].map((factor) => factor * WEAKEST_MS);
-/** Interval at which the rates of the classes are updated, demand time. */
+/** Default interval at which the rates of the classes are updated, demand time. */
 const REFRESH_MS = 600_000;
 /** Maximum age of a short series. Older ones without rings have too little demand for a forecast. */
 const SHORT_SERIES_MS = 6 * 3_600_000;
@@ -122,11 +122,13 @@ const classesOf = (
  */
 export class ShortSeries {
   readonly #history: Pick<History, 'resources' | 'series'>;
+  readonly #refreshMs: number;
   #profiles: ClassProfiles | undefined;
   #at = 0;
 
-  constructor(history: Pick<History, 'resources' | 'series'>) {
+  constructor(history: Pick<History, 'resources' | 'series'>, refreshMs = REFRESH_MS) {
     this.#history = history;
+    this.#refreshMs = refreshMs;
   }
 
   /** Returns at most `limit` series of resources that are `wanted`, those with the most recent requests first. */
@@ -159,7 +161,7 @@ export class ShortSeries {
   }
 
   #profilesAt(now: number): ClassProfiles {
-    if (this.#profiles === undefined || now - this.#at >= REFRESH_MS || now < this.#at) {
+    if (this.#profiles === undefined || now - this.#at >= this.#refreshMs || now < this.#at) {
       this.#profiles = new ClassProfiles(this.#history.resources(), now);
       this.#at = now;
     }

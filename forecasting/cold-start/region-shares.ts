@@ -19,7 +19,8 @@ export class RegionShares {
       const known = this.#counts.get(name);
       if (!known) this.#counts.set(name, { count: requests, at });
       else {
-        known.count = known.count * fade(at - known.at, HALF_LIFE_MS) + requests * fade(known.at - at, HALF_LIFE_MS);
+        known.count =
+          known.count * fade(at - known.at, HALF_LIFE_MS) + requests * fade(known.at - at, HALF_LIFE_MS);
         known.at = Math.max(known.at, at);
       }
     }
@@ -30,8 +31,10 @@ export class RegionShares {
    * the prior of a gamma-Poisson model: the more often the others have requested it alone, the less is expected here.
    */
   ratio(resource: ResourceDemand, region: RegionId, others: readonly RegionId[], now: number): number {
-    const requestsOf = (wanted: RegionId) => resource.regions.find((one) => one.region === wanted)?.total ?? 0;
-    const sumOf = (value: (other: RegionId) => number) => others.reduce((sum, other) => sum + value(other), 0);
+    const requestsOf = (wanted: RegionId) =>
+      resource.regions.find((one) => one.region === wanted)?.total ?? 0;
+    const sumOf = (value: (other: RegionId) => number) =>
+      others.reduce((sum, other) => sum + value(other), 0);
     const usual = this.#weight(resource, region, now) / sumOf((other) => this.#weight(resource, other, now));
     return (usual * (1 + requestsOf(region))) / (1 + usual * sumOf(requestsOf));
   }

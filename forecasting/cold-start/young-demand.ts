@@ -65,5 +65,9 @@ function scaled(ring: Ring, since: number): Ring {
   const observed = (start + stepMs - since) / stepMs;
   if (observed >= 1 || values.length === 0) return ring;
   if (observed < OBSERVED_MIN) return { start: start + stepMs, stepMs, values: values.slice(1) };
-  return { start, stepMs, values: Array.from(values, (count, step) => (step === 0 ? count / observed : count)) };
+  return {
+    start,
+    stepMs,
+    values: Array.from(values, (count, step) => (step === 0 ? count / observed : count)),
+  };
 }

@@ -33,7 +33,8 @@ export function forecastDemand(
   request: DemandRequest,
   memo?: SeasonalMemo,
 ): DemandForecast {
-  const horizon = history.rate === undefined ? modelled(history, request, memo) : steady(history.rate, request);
+  const horizon =
+    history.rate === undefined ? modelled(history, request, memo) : steady(history.rate, request);
   const { next, mean, relativeVariance } = horizon;
   const upper = countQuantile(mean, mean + relativeVariance * mean * mean, request.level);
   return {

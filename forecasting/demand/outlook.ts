@@ -28,9 +28,10 @@ export class Outlook {
   readonly #shares = new RegionShares();
   readonly #shortSeries: ShortSeries;
 
-  constructor(historyBytes?: number) {
+  /** `profilesMs`: interval at which the mean demand of similar resources is computed, which reads the whole history. */
+  constructor(historyBytes?: number, profilesMs?: number) {
     this.history = new History(historyBytes);
-    this.#shortSeries = new ShortSeries(this.history);
+    this.#shortSeries = new ShortSeries(this.history, profilesMs);
   }
 
   /** See `History.restore`. */
@@ -39,7 +40,8 @@ export class Outlook {
     if (this.history.size > 0) this.#young.restored();
     for (const resource of this.history.resources()) {
       if (isFamily(resource.key16)) continue;
-      for (const { region, recent, last } of resource.regions) this.#shares.add(resource, region, recent, last);
+      for (const { region, recent, last } of resource.regions)
+        this.#shares.add(resource, region, recent, last);
     }
     return invalid;
   }
@@ -114,6 +116,9 @@ export class Outlook {
     const own = forecasts.length > 0 ? [] : resource.regions.map(sparse);
     const known = [...forecasts, ...own];
     const others = regions.filter((region) => !known.some((one) => one.region === region));
-    return [...own, ...others.map((region) => ({ region, expected: this.borrowed(key16, region, known, now, 0) }))];
+    return [
+      ...own,
+      ...others.map((region) => ({ region, expected: this.borrowed(key16, region, known, now, 0) })),
+    ];
   }
 }

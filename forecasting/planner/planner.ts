@@ -167,7 +167,10 @@ export class Planner {
 
   /** The series that this PoP forecasts; see `Outlook.series`. */
   series(now: number): (() => DemandHistory | undefined)[] {
-    return this.#outlook.series(now, (key16) => !this.#participant || this.#participant.isForecasterOf(key16));
+    return this.#outlook.series(
+      now,
+      (key16) => !this.#participant || this.#participant.isForecasterOf(key16),
+    );
   }
 
   /** Forecasts all series for the next `prepare`. Lets other calls run in between. */
@@ -277,12 +280,11 @@ export class Planner {
         regions: known.regions.map(({ region, total, last }) => ({ region, requests: total, last })),
         pops: known.pops.map(({ pop }) => pop),
       },
-      forecasts: forecasts
-        .map(({ forecast, region }) => ({
-          ...forecast,
-          region,
-          recent: this.#history.series(key16, region, 'minute', now)?.values ?? [],
-        })),
+      forecasts: forecasts.map(({ forecast, region }) => ({
+        ...forecast,
+        region,
+        recent: this.#history.series(key16, region, 'minute', now)?.values ?? [],
+      })),
       borrowed: this.#outlook.completion(key16, regions, expected, { now, horizonMs }),
       timelines: this.#timelines(key16, now),
       decided,

@@ -341,6 +341,10 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
     .option('--warm-up <DURATION>', 'Start of the log that fills the caches, but is not counted')
     .option('--purge-every <DURATION>', 'Purge everything at this interval')
     .option('--new-pop-every <DURATION>', 'Replace one PoP after the other by a new one at this interval')
+    .option(
+      '--published <FILE|DURATION>',
+      'Let indexes list new files: those in a file, or each late one of the log this long before its first request',
+    )
     .option('--no-warm', 'Do not let Presage warm after a purge, or fill a new PoP')
     .addOption(
       new Option('--region-by <RULE>', 'Rule that assigns clients to regions')

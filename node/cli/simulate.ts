@@ -12,6 +12,7 @@ import { comparePolicies } from '../simulation/comparison.ts';
 import { describeLayout, type Layout, readLayout } from '../simulation/layout.ts';
 import { byLongitude } from '../simulation/longitudes.ts';
 import { isPartName } from '../simulation/parts.ts';
+import { guessPublished, readPublished, withPublished } from '../simulation/published.ts';
 import type { ReplayOptions } from '../simulation/replay.ts';
 import { htmlReport, textReport, verdict } from '../simulation/report.ts';
 import { retiredFields } from '../simulation/retired.ts';
@@ -37,6 +38,8 @@ export interface SimulateOptions {
   readonly purgeEvery?: string;
   readonly newPopEvery?: string;
   readonly warm?: boolean;
+  /** A file of new names, or the duration by which each late file of the log is listed before its first request. */
+  readonly published?: string;
   readonly regionBy: 'geoip' | 'longitude' | 'tld' | 'hash';
   readonly json?: boolean;
   /** File for the report as a web page. */
@@ -60,9 +63,10 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   const layout = await readLayout(options.pops);
   const settings = settingsOf(options);
   const [labelOf, placed] = await grouping(options, layout, io);
+  const publish = await publisher(options.published);
   const progress = progressLine(io);
   const { trace, malformed } = await readLogs(options, io, progress, (builder) =>
-    builder.finish(layout.names.length, labelOf, placed),
+    publish(builder.finish(layout.names.length, labelOf, placed), builder),
   );
   const spanS = (trace.at.at(-1) ?? 0) - (trace.at[0] ?? 0);
   for (const [option, text, seconds = 0] of [
@@ -119,6 +123,17 @@ function settingsOf(options: SimulateOptions): Omit<ReplayOptions, keyof Layout 
     ...(newPopEvery !== undefined && { newPopEveryS: seconds('--new-pop-every', newPopEvery, '1m') }),
     warms: warm,
   };
+}
+
+/** Returns a function that adds the names of `--published` to a trace. */
+async function publisher(given: string | undefined): Promise<(trace: Trace, builder: TraceBuilder) => Trace> {
+  if (given === undefined) return (trace) => trace;
+  if (/^\d+(\.\d+)?(ms|[smhd])$/.test(given)) {
+    const leadS = setting('--published', given, parseDuration) / 1000;
+    return (trace, builder) => withPublished(trace, builder.keys, guessPublished(trace, builder.keys, leadS));
+  }
+  const listed = await readPublished(given);
+  return (trace, builder) => withPublished(trace, builder.keys, listed);
 }
 
 /** Returns the key of the file that embeds a part. It ignores the host in Referer, because many logs name none. */

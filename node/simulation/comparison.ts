@@ -1,5 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { startThread } from '../../forecasting/workers/thread.ts';
+import { WITHOUT_FORECASTS } from './foresight.ts';
 import type { PolicyOutcome, ReplayOptions } from './replay.ts';
 import type { Trace } from './trace.ts';
 import type { ReplayTask, ReplayWorker } from './worker.ts';
@@ -22,6 +23,7 @@ const POLICIES: readonly string[] = [
   'threshold-push',
   'oracle',
   'shielded-lru',
+  WITHOUT_FORECASTS,
 ];
 
 /**
@@ -30,6 +32,7 @@ const POLICIES: readonly string[] = [
  */
 const JOBS: readonly (readonly string[])[] = [
   ['presage', 'threshold-push'],
+  [WITHOUT_FORECASTS],
   ['oracle'],
   ['gdsf'],
   ['w-tinylfu'],

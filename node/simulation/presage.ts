@@ -5,6 +5,7 @@ import { Worth } from '../../protocol/placement/worth.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 import type { Disruption } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
+import { type Contribution, Foresight, WITHOUT_FORECASTS } from './foresight.ts';
 import { partsOf } from './parts.ts';
 import { Refreshes } from './refreshes.ts';
 import type { Policy, Replay } from './replay.ts';
@@ -21,7 +22,7 @@ const SITE = 1;
 
 /** The policy of the daemon. All PoPs receive the same summaries, so the replayed ones share one `ClusterDemand`. */
 export class PresagePolicy implements Policy {
-  readonly name = 'presage';
+  readonly name: string;
   readonly upstream = 'peers';
   readonly isPresage = true;
   readonly pops: Worth[] = [];
@@ -36,6 +37,17 @@ export class PresagePolicy implements Policy {
   /** Reports of rising resources that are on their way, oldest first. */
   readonly #rising: { readonly resource: number; readonly reporter: number; readonly at: number }[] = [];
   #epochEnd = 0;
+  readonly #hasForecasts: boolean;
+  #foresight: Foresight | undefined;
+
+  constructor({ hasForecasts = true } = {}) {
+    this.name = hasForecasts ? 'presage' : WITHOUT_FORECASTS;
+    this.#hasForecasts = hasForecasts;
+  }
+
+  contributions(): Contribution[] {
+    return this.#foresight?.contributions() ?? [];
+  }
 
   createOrder(pop: number, replay: Replay): EvictionOrder {
     const { trace, options } = replay;
@@ -92,6 +104,7 @@ export class PresagePolicy implements Policy {
     this.#followTrends(replay);
     if (now < this.#epochEnd) return;
     const { epochS = EPOCH_S } = replay.options;
+    this.#foresight ??= new Foresight(replay, this.pops, epochS, this.#hasForecasts);
     this.#epochEnd = epochS * (1 + Math.floor(now / epochS));
     const changed = new Set<number>();
     this.#requests.forEach((requests, pop) => {
@@ -125,6 +138,7 @@ export class PresagePolicy implements Policy {
     const requests = this.#requests[pop];
     requests?.set(resource, (requests.get(resource) ?? 0) + 1);
     this.pops[pop]?.count(resource, now);
+    this.#foresight?.requested(resource, pop);
   }
 
   served(index: number, replay: Replay): void {

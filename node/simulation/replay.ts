@@ -8,6 +8,7 @@ import {
   disruptionsOf,
 } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
+import type { Contribution } from './foresight.ts';
 import { type Need, Sources, type SourcesOptions, type Upstream } from './sources.ts';
 import type { Trace } from './trace.ts';
 
@@ -37,6 +38,8 @@ export interface Policy {
   requested?(index: number, replay: Replay): void;
   /** Called after each request. */
   served?(index: number, replay: Replay): void;
+  /** Called after the last request. */
+  contributions?(): readonly Contribution[];
   /** Called for each PoP that a disruption has emptied. */
   emptied?(kind: Disruption['kind'], pop: number, lost: readonly number[], replay: Replay): void;
 }
@@ -60,6 +63,8 @@ export interface PolicyOutcome {
     readonly p95: number;
     readonly p99: number;
   };
+  /** What the copies have done, by their reason. Only Presage tells. */
+  readonly contributions?: readonly Contribution[];
   /** Missing without disruptions. */
   readonly aftermath?: Aftermath;
 }
@@ -310,6 +315,7 @@ export class Replay {
         p95: quantile(0.95),
         p99: quantile(0.99),
       },
+      ...(this.#policy.contributions && { contributions: this.#policy.contributions() }),
       ...(requests > 0 && {
         aftermath: {
           requests,

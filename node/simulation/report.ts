@@ -1,5 +1,6 @@
-import { bytes, percent, table } from '../platform/terminal.ts';
+import { bytes, percent, span, table } from '../platform/terminal.ts';
 import type { Outcome } from './comparison.ts';
+import { WITHOUT_FORECASTS } from './foresight.ts';
 
 /** Share by which the latency may exceed that of the largest storage, for a size to count as large enough. */
 const ENOUGH = 0.01;
@@ -68,7 +69,34 @@ export function textReport(outcomes: readonly Outcome[]): string {
     bytes(outcome.prefetchedBytes),
     percent(outcome.wastedBytes / outcome.prefetchedBytes),
   ]);
-  return [table(titles, rows), ...aftermathTable(outcomes)].join('\n\n');
+  return [table(titles, rows), ...contributionsTable(outcomes), ...aftermathTable(outcomes)].join('\n\n');
+}
+
+/** What each source of foresight has saved. Forecasts serve several of them, so only leaving them out shows theirs. */
+function contributionsTable(outcomes: readonly Outcome[]): string[] {
+  const ours = outcomes.filter(({ policy }) => policy === 'presage');
+  const rows = ours.flatMap(({ storage, contributions = [] }) =>
+    contributions.map(({ kind, copies, bytes: size, uses, usedBytes, savedMs }) => [
+      bytes(storage),
+      kind,
+      copies,
+      uses,
+      bytes(size),
+      percent(1 - usedBytes / size),
+      span(savedMs),
+    ]),
+  );
+  const forecasts = ours.flatMap(({ storage, latencyMs: { mean } }) => {
+    const without = outcomeOf(outcomes, WITHOUT_FORECASTS, storage)?.latencyMs.mean;
+    return without === undefined
+      ? []
+      : [
+          `With ${bytes(storage)} per PoP, clients would wait ${mean} ms with forecasts, and ${without} ms without.`,
+        ];
+  });
+  const titles = ['>storage', 'copies for', '>copies', '>used', '>copied', '>unused', '>time saved'];
+  const copies = rows.length === 0 ? [] : ['What Presage copied before a request:', table(titles, rows)];
+  return [...copies, forecasts.join('\n')].filter((text) => text !== '');
 }
 
 function aftermathTable(outcomes: readonly Outcome[]): string[] {

@@ -1,4 +1,5 @@
 import { hash32 } from '../../protocol/math/rendezvous.ts';
+import type { PublishedName } from './published.ts';
 
 /** A request that another cache logged. */
 export interface LoggedRequest {
@@ -29,6 +30,8 @@ export interface Trace {
   readonly sizes: Float64Array;
   /** Bytes served: the sum of the sizes over all requests. */
   readonly bytes: number;
+  /** The new files of indexes, in order of time. */
+  readonly published?: readonly PublishedName[];
 }
 
 /** Gives each client a label, such as its country. Clients with equal labels use the same PoP. */
@@ -83,6 +86,11 @@ export class TraceBuilder {
 
   get requests(): number {
     return this.#length;
+  }
+
+  /** The keys of the resources, in the order of their numbers. */
+  get keys(): Iterable<string> {
+    return this.#resources.texts;
   }
 
   add({ at, client, key, bytes, referrer }: LoggedRequest): void {

@@ -1,6 +1,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
+import { WITHOUT_FORECASTS } from './foresight.ts';
 import { bestThresholds, Oracle, PopularityPush, REACTIVE_POLICIES, ThresholdPush } from './policies.ts';
 import { PresagePolicy } from './presage.ts';
 import { type Policy, type PolicyOutcome, Replay, type ReplayOptions } from './replay.ts';
@@ -43,6 +44,8 @@ export class ReplayWorker {
         return new PopularityPush();
       case 'presage':
         return new PresagePolicy();
+      case WITHOUT_FORECASTS:
+        return new PresagePolicy({ hasForecasts: false });
       case 'threshold-push':
         return new ThresholdPush(trace, bestThresholds(trace, budget).limited);
       case 'oracle':

@@ -106,6 +106,8 @@ const SAVED = v.object({
 });
 export type SavedFamilies = v.InferOutput<typeof SAVED>;
 
+export type Scope = 'all' | 'added';
+
 interface Member {
   readonly file: NewFile;
   /** Rates by clue, before their weights, since the time `since`. */
@@ -141,6 +143,9 @@ export class Families {
   readonly #members = new BoundedMap<Key16, Member>(NEW_FILES_MAX);
   readonly #evidence = new BoundedMap<Key16, Evidence>(FAMILIES_MAX);
   #forecasts: ReadonlyMap<Key16, number> = new Map();
+  /** Sum of the freshness of each family's files. */
+  readonly #freshness = new Map<Key16, number>();
+  #added: Member[] = [];
   #estimatedAt = 0;
 
   /** Adds a file, unless it is known with the same or a later time. */
@@ -148,6 +153,7 @@ export class Families {
     if (file.at <= (this.#members.get(file.key16)?.file.at ?? -1)) return;
     const member = { file, clues: none(), since: 0, share: 0, isRequested: false, orders: 0, orderedAt: 0 };
     this.#members.set(file.key16, member);
+    if (this.#added.length < NEW_FILES_MAX) this.#added.push(member);
     const evidence = this.#evidenceOf(file);
     evidence.files += 1;
     this.#evidence.set(file.family, evidence);
@@ -204,18 +210,26 @@ export class Families {
     return old.map(({ file }) => file.key16);
   }
 
-  /** Estimates the demand from now on. `rateOf` returns the requests per second that are expected for a known file. */
-  estimate(now: number, rateOf: (key16: Key16) => number): Borrowed[] {
-    this.#age(now);
+  /**
+   * Estimates the demand from now on, for all files or only for those that were added since the last call. `rateOf`
+   * returns the requests per second that are expected for a known file.
+   */
+  estimate(scope: Scope, now: number, rateOf: (key16: Key16) => number): Borrowed[] {
+    const members = scope === 'all' ? [...this.#members.values()] : this.#added;
+    const freshness = this.#freshness;
+    this.#added = [];
+    if (scope === 'all') {
+      this.#age(now);
+      freshness.clear();
+    }
     const freshnessOf = ({ at }: NewFile) => Math.exp(Math.min(0, at - now) / FRESH_S);
-    const freshness = new Map<Key16, number>();
-    for (const member of this.#members.values()) {
+    for (const member of members) {
       const { file } = member;
       freshness.set(file.family, (freshness.get(file.family) ?? 0) + freshnessOf(file));
       if (!member.isRequested) this.#predict(member, this.#evidenceOf(file), now);
     }
     const borrowed: Borrowed[] = [];
-    for (const member of this.#members.values()) {
+    for (const member of members) {
       if (member.isRequested) continue;
       const { file, orders, orderedAt } = member;
       const evidence = this.#evidenceOf(file);

@@ -8,7 +8,7 @@ import type { Replica } from '../replica.ts';
 import { fileOfHead, SLICE_BYTES, type SlicePlace, sliceOf } from '../slices.ts';
 import { ClusterDemand } from './cluster-demand.ts';
 import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type PartKind } from './copies.ts';
-import { accountOf, Families, type NewFile } from './families.ts';
+import { accountOf, Families, type NewFile, type Scope } from './families.ts';
 import { FetchTimes } from './fetch-times.ts';
 import { LastRequests } from './last-requests.ts';
 import { fetchMs, type Source, sourceOfMiss } from './miss-cost.ts';
@@ -276,13 +276,13 @@ export class ReplicaWorth {
     this.#worth.setForecasts(rates);
     this.families.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
     const resources = rates.map(([resource]) => resource);
-    return [...this.published(now), ...this.#copyForDemand(resources, now / 1000)];
+    return [...this.published('all', now), ...this.#copyForDemand(resources, now / 1000)];
   }
 
   /** Estimates the demand for the new files in `families`. Returns those to copy now. */
-  published(nowMs: number): CopyRequest[] {
+  published(scope: Scope, nowMs: number): CopyRequest[] {
     const now = nowMs / 1000;
-    for (const key16 of this.families.expire(now)) {
+    for (const key16 of scope === 'all' ? this.families.expire(now) : []) {
       const resource = this.#numbers.find(key16);
       if (resource !== undefined) this.#worth.outdated(resource);
     }
@@ -290,7 +290,7 @@ export class ReplicaWorth {
       const resource = this.#numbers.find(key16);
       return resource === undefined ? 0 : this.#worth.expected(resource, now);
     };
-    return this.families.estimate(now, rateOf).flatMap((borrowed) => {
+    return this.families.estimate(scope, now, rateOf).flatMap((borrowed) => {
       const { file, isNegligible } = borrowed;
       // Thousands of unwanted files would displace the counts of those that clients request.
       const resource = isNegligible

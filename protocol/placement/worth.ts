@@ -415,7 +415,10 @@ export class Worth {
   #missMs(resource: number): number {
     const { surroundings } = this.#options;
     const size = surroundings.sizeOf(resource);
-    return fetchMs(sourceOfMiss(surroundings.nearestPeer(resource), surroundings.originOf(resource), size), size);
+    return fetchMs(
+      sourceOfMiss(surroundings.nearestPeer(resource), surroundings.originOf(resource), size),
+      size,
+    );
   }
 
   /** Discounts the order for a resource that content names by the trust in its reporter. Returns it if it passes. */

@@ -34,6 +34,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   http: () => import('./http.ts'),
   hostile: () => import('./hostile/hostile.ts'),
   replicate: () => import('./replicate.ts'),
+  foresight: () => import('./foresight.ts'),
   forecast: () => import('./forecast.ts'),
   ingest: () => import('./ingest.ts'),
   invalidate: () => import('./invalidate.ts'),

@@ -6,7 +6,15 @@ import { COPY_KINDS } from '../../../protocol/placement/copies.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
-import { bytes, decimal, instant as formatInstant, percent, printable, span, table } from '../../platform/terminal.ts';
+import {
+  bytes,
+  decimal,
+  instant as formatInstant,
+  percent,
+  printable,
+  span,
+  table,
+} from '../../platform/terminal.ts';
 import { choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { byName, type Naming, popName, regionOf } from '../results/names.ts';
 import { perHour } from '../results/new-files.ts';
@@ -215,7 +223,9 @@ function familiesTable({ families }: Accuracy): string[] {
     expectedPerHour,
     decimal(accuracy),
   ]);
-  return [table(['new files of', '>listed', '>requested here', '>expected per hour', '>actual ÷ forecast'], rows)];
+  return [
+    table(['new files of', '>listed', '>requested here', '>expected per hour', '>actual ÷ forecast'], rows),
+  ];
 }
 
 function proposersTable({ proposers }: Accuracy): string[] {

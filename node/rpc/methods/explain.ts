@@ -6,11 +6,10 @@ import type { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
 import type { DecidedResource } from '../../../protocol/decision/participant.ts';
 import { isKey16, type PopId } from '../../../protocol/ids.ts';
 import type { CopyKind } from '../../../protocol/placement/copies.ts';
+import type { NewFileExplanation } from '../../../protocol/placement/families.ts';
 import type { WorthExplanation } from '../../../protocol/placement/replica-worth.ts';
 import type { CopyRefusal } from '../../../protocol/placement/worth.ts';
 import type { DemandClock } from '../../../protocol/ports/clock.ts';
-import type { NewFileExplanation } from '../../../protocol/placement/families.ts';
-import { newFileStory } from '../results/new-files.ts';
 import { rulesOf } from '../../../protocol/sites/ruling.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Edge } from '../../http/edge.ts';
@@ -24,6 +23,7 @@ import {
 } from '../../platform/terminal.ts';
 import { boolean, choice, instant, list, named, nullable, resource, text } from '../results/fields.ts';
 import { keysOf, type Naming, popName, resourceOf, splitUrl, stampText } from '../results/names.ts';
+import { newFileStory } from '../results/new-files.ts';
 import { EXCLUSIONS, reasonOf } from '../results/reasons.ts';
 import {
   type DescribedRequest,

@@ -25,7 +25,9 @@ const MILLI = 1_000;
 
 const regionForecast = v.object({
   region: text('Region of the clients'),
-  model: text('Forecasting model; borrowed: from other regions and similar resources; family: from the new files of its index'),
+  model: text(
+    'Forecasting model; borrowed: from other regions and similar resources; family: from the new files of its index',
+  ),
   class: text('Class of the series: rising, established or new'),
   start: instant('Start of the first step, demand time'),
   stepMs: count('Length of a step, ms of demand time'),
@@ -105,7 +107,10 @@ async function familyForecasts(daemon: Needs, key16: Key16): Promise<Forecasts> 
   const novelty = (file.rates?.novelty ?? 0) * horizonMs;
   return regions.map((region) => {
     const family = forecasts.find((one) => one.region === region)?.mean ?? 0;
-    return estimate('family', { region, expected: Math.round(forecasts.length > 0 ? file.share * family : novelty) });
+    return estimate('family', {
+      region,
+      expected: Math.round(forecasts.length > 0 ? file.share * family : novelty),
+    });
   });
 }
 

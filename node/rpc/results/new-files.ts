@@ -22,5 +22,9 @@ export function newFileStory(file: NewFileExplanation, now: number): string[] {
     perHour(rates.predecessor) > 1e-6 && `${perHour(rates.predecessor)} as for its predecessor`,
     `${perHour(rates.novelty)} because it is new`,
   ].filter(Boolean);
-  return [`${listed}; ${record}`, family, `until its first request here, it borrows requests per hour: ${parts.join(', ')}`];
+  return [
+    `${listed}; ${record}`,
+    family,
+    `until its first request here, it borrows requests per hour: ${parts.join(', ')}`,
+  ];
 }

@@ -58,7 +58,8 @@ export function reasonOf(findings: Findings): string {
     return `This request does not use the cache: the rule ${action.rule.name} ${what}.`;
   }
   if (!source) return `It is not here: ${absenceOf(findings)}.`;
-  if (index && source === 'plan') return `It is here because ${index} lists it as new, and a request here is likely.`;
+  if (index && source === 'plan')
+    return `It is here because ${index} lists it as new, and a request here is likely.`;
   const unshared = hasQuery && !demand ? ` It is not mirrored: ${TOO_FEW_NETWORKS}.` : '';
   return `It is here because ${SOURCES[source]}.${unshared}`;
 }

@@ -11,8 +11,8 @@ import {
 } from '../../../protocol/catalogue/messages.ts';
 import { variantId } from '../../../protocol/catalogue/versions.ts';
 import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
-import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
+import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
 import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
