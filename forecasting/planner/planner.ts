@@ -21,7 +21,6 @@ import type { Forecast } from '../../protocol/placement/replica-worth.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import { Accuracy } from '../demand/accuracy.ts';
 import type { DemandForecast, DemandHistory, DemandRequest } from '../demand/history.ts';
-import { LEVEL, Outlook, pairOf } from '../demand/outlook.ts';
 import { type Timeline, timelineOf } from '../demand/timeline.ts';
 import type { Series } from '../series/series.ts';
 import { BurstDetector, MINUTE_BURSTS } from '../signals/bursts.ts';
@@ -40,6 +39,7 @@ import type {
   PlanSummary,
   SavedState,
 } from './messages.ts';
+import { LEVEL, Outlook, pairOf } from './outlook.ts';
 import { proposedResources, type RegionForecast } from './region-forecast.ts';
 
 export interface PlannerOptions {

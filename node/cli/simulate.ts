@@ -91,7 +91,16 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   if (options.html !== undefined) await writeHtml(options.html, htmlReport(subject, policies));
   if (options.json === true) {
     const { requests, pops, sizes } = trace;
-    const result = { requests, bytes: trace.bytes, policies, pops, resources: sizes.length };
+    const result = {
+      requests,
+      bytes: trace.bytes,
+      policies: policies.map(({ contributions: _, ...outcome }) => outcome),
+      foresight: policies.flatMap(({ policy, storage, contributions = [] }) =>
+        policy === 'presage' ? contributions.map((one) => ({ storage, ...one })) : [],
+      ),
+      pops,
+      resources: sizes.length,
+    };
     io.stdout.write(
       `${jsonText({ ...result, malformedLines: malformed, ...retiredFields(trace, policies) })}\n`,
     );

@@ -1,4 +1,4 @@
-import { LEVEL, Outlook, pairOf } from '../../forecasting/demand/outlook.ts';
+import { LEVEL, Outlook, pairOf } from '../../forecasting/planner/outlook.ts';
 import type { VectorRegion } from '../../protocol/decision/demand-vector.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
 import { isFamily } from '../../protocol/demand/publication.ts';

@@ -1,11 +1,11 @@
 import { familyOf, isFamily } from '../../protocol/demand/publication.ts';
 import type { ResourceKey } from '../../protocol/ids.ts';
-import { COPY_KINDS, type CopyKind } from '../../protocol/placement/copies.ts';
+import { COPY_KINDS } from '../../protocol/placement/copies.ts';
 import { accountOf, Families, type NewFile, type Scope } from '../../protocol/placement/families.ts';
 import type { CopyOrder, Worth } from '../../protocol/placement/worth.ts';
 import { Forecasts, keyOf, resourceOf, SITE } from './forecasts.ts';
-import type { PublishedName } from './published.ts';
-import type { Replay } from './replay.ts';
+import type { Contribution, Replay } from './replay.ts';
+import type { PublishedName } from './trace.ts';
 
 /** The replay forecasts this many times, but at most once per epoch, and at least at this interval, s. */
 const ROUNDS = 100;
@@ -14,17 +14,6 @@ const NO_SECRET = new Uint8Array(1);
 
 /** Name of the policy that shows what the forecasts contribute. */
 export const WITHOUT_FORECASTS = 'no-forecasts';
-
-/** What the copies of one kind have done at all PoPs, since the end of the warm-up. */
-export interface Contribution {
-  readonly kind: CopyKind;
-  readonly copies: number;
-  readonly bytes: number;
-  /** Copies that a client requested, their size, and the time of the misses that they replaced. */
-  readonly uses: number;
-  readonly usedBytes: number;
-  readonly savedMs: number;
-}
 
 const FIGURES = ['copies', 'bytes', 'uses', 'usedBytes', 'savedMs'] as const;
 

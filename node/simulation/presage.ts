@@ -5,10 +5,10 @@ import { Worth } from '../../protocol/placement/worth.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 import type { Disruption } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
-import { type Contribution, Foresight, WITHOUT_FORECASTS } from './foresight.ts';
+import { Foresight, WITHOUT_FORECASTS } from './foresight.ts';
 import { partsOf } from './parts.ts';
 import { Refreshes } from './refreshes.ts';
-import type { Policy, Replay } from './replay.ts';
+import type { Contribution, Policy, Replay } from './replay.ts';
 import { warmAfterPurge, warmNewPop } from './warming.ts';
 
 /** Default time between two exchanges of summaries, s. */

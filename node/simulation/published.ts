@@ -2,18 +2,10 @@ import { readFile } from 'node:fs/promises';
 import * as v from 'valibot';
 import { PresageError } from '../../protocol/errors.ts';
 import { canonicalTarget, VERBATIM } from '../../protocol/sites/key.ts';
-import type { Trace } from './trace.ts';
+import type { PublishedName, Trace } from './trace.ts';
 
 /** The part of a log in which a first request does not show that a file is new. */
 const OLD_SHARE = 1 / 4;
-
-/** A resource of a trace that an index lists from the time `at` on, s. */
-export interface PublishedName {
-  readonly at: number;
-  readonly resource: number;
-  readonly index: string;
-  readonly predecessor?: number | undefined;
-}
 
 /** A new file by its key. `bytes` counts only if no client requests it. */
 export interface Listed {

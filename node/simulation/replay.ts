@@ -1,3 +1,4 @@
+import type { CopyKind } from '../../protocol/placement/copies.ts';
 import { fetchMs } from '../../protocol/placement/miss-cost.ts';
 import { Cache } from './cache.ts';
 import {
@@ -8,7 +9,6 @@ import {
   disruptionsOf,
 } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
-import type { Contribution } from './foresight.ts';
 import { type Need, Sources, type SourcesOptions, type Upstream } from './sources.ts';
 import type { Trace } from './trace.ts';
 
@@ -42,6 +42,17 @@ export interface Policy {
   contributions?(): readonly Contribution[];
   /** Called for each PoP that a disruption has emptied. */
   emptied?(kind: Disruption['kind'], pop: number, lost: readonly number[], replay: Replay): void;
+}
+
+/** What the copies of one kind have done at all PoPs, since the end of the warm-up. */
+export interface Contribution {
+  readonly kind: CopyKind;
+  readonly copies: number;
+  readonly bytes: number;
+  /** Copies that a client requested, their size, and the time of the misses that they replaced. */
+  readonly uses: number;
+  readonly usedBytes: number;
+  readonly savedMs: number;
 }
 
 export interface PolicyOutcome {

@@ -1,5 +1,4 @@
 import { hash32 } from '../../protocol/math/rendezvous.ts';
-import type { PublishedName } from './published.ts';
 
 /** A request that another cache logged. */
 export interface LoggedRequest {
@@ -12,6 +11,14 @@ export interface LoggedRequest {
   readonly bytes: number;
   /** Key of the page or style sheet that embeds the resource, if the log tells. */
   readonly referrer?: string | undefined;
+}
+
+/** A resource of a trace that an index lists from the time `at` on, s. */
+export interface PublishedName {
+  readonly at: number;
+  readonly resource: number;
+  readonly index: string;
+  readonly predecessor?: number | undefined;
 }
 
 /** Requests in order of time, in columns that threads share. Resources and client networks are numbered. */

@@ -1,4 +1,4 @@
-import { LEVEL, Outlook } from '../../forecasting/demand/outlook.ts';
+import { LEVEL, Outlook } from '../../forecasting/planner/outlook.ts';
 import { DemandWindow } from '../../protocol/demand/window.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';

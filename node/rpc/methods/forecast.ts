@@ -1,8 +1,8 @@
 import * as v from 'valibot';
 import type { ForecastExplanation } from '../../../actors/demand/forecaster.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
-import { LEVEL } from '../../../forecasting/demand/outlook.ts';
 import { UNPROVEN } from '../../../forecasting/demand/short-term.ts';
+import { LEVEL } from '../../../forecasting/planner/outlook.ts';
 import { countQuantile } from '../../../forecasting/series/count-quantile.ts';
 import type { VectorRegion } from '../../../protocol/decision/demand-vector.ts';
 import type { Key16 } from '../../../protocol/ids.ts';

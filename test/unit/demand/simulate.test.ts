@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { simulate } from '../../../node/cli/simulate.ts';
 import type { CommandIo } from '../../../node/platform/terminal.ts';
 import type { Outcome } from '../../../node/simulation/comparison.ts';
+import type { Contribution } from '../../../node/simulation/replay.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 
 let directory: string;
@@ -104,6 +105,22 @@ test('simulate throws coded errors for invalid options', async () => {
   await expect(run({ log: [join(directory, 'none.log')] })).rejects.toMatchObject({
     code: 'INPUT_UNREADABLE',
   });
+});
+
+test('simulate copies published names before their first request, and counts those that nobody wants', async () => {
+  const names = join(directory, 'names.jsonl');
+  const line = (url: string) =>
+    JSON.stringify({ at: '2025-12-31T23:00:00Z', url, index: '/feed', bytes: 500 });
+  writeFileSync(names, `${line('/d/149.gif')}\n${line('/unwanted')}\n`);
+  const { foresight } = JSON.parse(await run({ published: names })) as { foresight: Contribution[] };
+  const published = foresight.find(({ kind }) => kind === 'published')!;
+  expect(published).toMatchObject({ copies: 6, bytes: 3 * (1000 + 97 * 149 + 500) });
+  expect(published.usedBytes).toBe(published.uses * (1000 + 97 * 149));
+  expect(published.savedMs).toBeGreaterThan(0);
+
+  writeFileSync(names, `${line('/a')}\n${line('b')}\n`);
+  await expect(run({ published: names })).rejects.toThrow('names.jsonl:2: url: expected a path or a URL');
+  await expect(run({ published: 'soon' })).rejects.toThrow('--published: soon: neither a duration');
 });
 
 test('simulate reads and validates a PoP layout file', async () => {

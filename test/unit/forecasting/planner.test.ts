@@ -7,6 +7,7 @@ import type { Capacities, Summary } from '../../../protocol/demand/summary.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
 import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
+import { youngForecasts } from '../../bench/young.ts';
 import { charterOf } from '../../property/decision/charter.ts';
 import { founder, genesis, operator, REGIONS, SITES } from '../../property/decision/cluster.ts';
 
@@ -184,13 +185,45 @@ describe('Planner', () => {
     const plan = await busy(driver);
     expect(plan).toMatchObject({ basis: 'own', height: 0 });
     expect(plan?.preferred).toEqual(members.map(({ id, region }) => [SITES[0], region, id]));
-    // Only requests of its own region are expected at a PoP.
-    expect(plan?.forecasts.map(({ key16 }) => key16)).toEqual([key(1)]);
+    // Of what only the other region has requested for an hour, little is expected at this PoP.
+    const [own, borrowed] = plan?.forecasts ?? [];
+    expect([own?.key16, borrowed?.key16]).toEqual([key(1), key(2)]);
+    expect(borrowed!.rate).toBeLessThan(own!.rate / 100);
     const [one, other] = driver.planner.listPlan(10).listed;
     expect(one).toMatchObject({ key16: key(1), targets: members.map(({ id }) => id) });
     expect(other).toMatchObject({ key16: key(2), targets: [members[1]!.id] });
     expect(driver.planner.listPlan(1)).toMatchObject({ resources: 2, listed: [one] });
     expect(driver.planner.listPlan(10, 'pop-0')).toMatchObject({ resources: 1, listed: [one] });
+  });
+
+  it('has a forecast for every region, also after a single request', async () => {
+    const driver = new Driver();
+    await busy(driver);
+    driver.window([[3, us, 1]]);
+    for (const n of [1, 2, 3]) {
+      const { forecasts, borrowed } = driver.planner.explain(key(n), driver.now);
+      const regions = [...forecasts, ...borrowed].map(({ region }) => region);
+      expect(regions.sort()).toEqual([...CHARTER.regions].sort());
+      if (n > 1) expect(borrowed.find(({ region }) => region === eu)?.expected).toBeGreaterThan(0);
+    }
+  });
+
+  it('expects more of a file from a region that has a greater share in similar files', async () => {
+    const driver = new Driver();
+    await busy(driver);
+    driver.window([[3, us, 1]]);
+    const { borrowed } = driver.planner.explain(key(3), driver.now);
+    const expectedIn = (wanted: RegionId | undefined) =>
+      borrowed.find(({ region }) => region === wanted)?.expected;
+    const silent = CHARTER.regions.find((region) => region !== eu && region !== us);
+    expect(expectedIn(eu)).toBeGreaterThan(10 * expectedIn(silent)!);
+  });
+
+  it('forecasts a steady load better than by the last window, from the first seconds on', () => {
+    for (const { error, lastWindow, bias } of youngForecasts([60, 180, 420], 2)) {
+      expect(error).toBeLessThan(lastWindow);
+      expect(Math.abs(bias - 1)).toBeLessThan(0.05);
+    }
   });
 
   it('explains the targets of a resource', async () => {

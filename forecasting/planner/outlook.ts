@@ -6,9 +6,14 @@ import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
 import { ShortSeries } from '../cold-start/class-profiles.ts';
 import { RegionShares } from '../cold-start/region-shares.ts';
 import { YoungDemand } from '../cold-start/young-demand.ts';
-import { forecastDemand } from './forecast.ts';
-import { type DemandForecast, type DemandHistory, type DemandRequest, demandHistory } from './history.ts';
-import { SeasonalMemo } from './seasonal.ts';
+import { forecastDemand } from '../demand/forecast.ts';
+import {
+  type DemandForecast,
+  type DemandHistory,
+  type DemandRequest,
+  demandHistory,
+} from '../demand/history.ts';
+import { SeasonalMemo } from '../demand/seasonal.ts';
 
 /** Level of the upper quantile of forecasts. */
 export const LEVEL = 0.9;
