@@ -59,7 +59,8 @@ export function copierDeps(
           pace,
           bytes: worth.extentOf(request),
           fields: (request.part ?? request.file)?.fields,
-          isImminent: request.kind === 'parts',
+          isImminent: request.kind === 'parts' || request.kind === 'dependencies',
+          isPublished: request.kind === 'published',
           isAnnounced: request.kind === 'announcement',
         },
       );

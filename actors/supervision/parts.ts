@@ -114,6 +114,8 @@ export interface CopyOptions {
   readonly fields?: Replica['headers'] | undefined;
   /** Whether an operator has named the resource, so that it is requested whatever its last response was. */
   readonly isAnnounced?: boolean;
+  /** Whether a watched index names the resource. */
+  readonly isPublished?: boolean;
   /** Whether a client is about to request the resource, so that the copy should come from the fastest source. */
   readonly isImminent?: boolean;
 }

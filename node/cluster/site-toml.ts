@@ -17,6 +17,7 @@ import {
   SETTING_NAMES,
   textLike,
 } from '../../protocol/charter/rule-settings.ts';
+import { watchIntervalMs, watchList } from '../../protocol/charter/watch.ts';
 import type { SiteId } from '../../protocol/ids.ts';
 import { certificateKeys } from './acme-toml.ts';
 import { checkRoutes, withAuthorities } from './origin-toml.ts';
@@ -68,6 +69,8 @@ const DEFAULTS = {
     {},
   ),
   prefetch: v.optional(v.boolean(), true),
+  watch: v.exactOptional(watchList),
+  watchInterval: v.exactOptional(v.pipe(duration, watchIntervalMs)),
 };
 
 /** Keys that become fields of `Site`. The other settings become a rule. */
@@ -120,7 +123,11 @@ export function readSite(table: Table, position = 0, directory = '.'): WrittenSi
   const chosen = table.preset === undefined ? undefined : readTable(presetChoice(), table, where).preset;
   const { preset, defaults } = chosen === undefined ? NO_PRESET : readPreset(chosen, presetText(chosen));
   const normalise = { ...(defaults.normalise as Table), ...(table.normalise as Table) };
-  const { originHost, ...fields } = readTable(v.object(FIELDS), { ...defaults, ...table, normalise }, where);
+  const {
+    originHost,
+    watch = [],
+    ...fields
+  } = readTable(v.object(FIELDS), { ...defaults, ...table, normalise }, where);
   const onSite = SETTING_NAMES.filter((setting) => !(setting in FIELDS));
   // Every release reads one origin and a fixed `originHost`. Anything else needs the order of the rules.
   const isList = Array.isArray(table.origin) && table.origin.length > 1;
@@ -132,10 +139,18 @@ export function readSite(table: Table, position = 0, directory = '.'): WrittenSi
     ...fields,
     id: fields.id as SiteId,
     ...(originHost !== undefined && !isHostRuled && { originHost }),
+    ...(watch.length > 0 && { watch }),
     ...(rules.length > 0 && { rules }),
     ...(preset && { preset }),
   };
   checkRoutes(site, where);
+  const isOwn = (url: URL | null) => !url || site.hosts.includes('*') || site.hosts.includes(url.hostname);
+  const foreign = watch.find((entry) => !isOwn(URL.parse(entry)));
+  if (foreign)
+    throw invalid(
+      where,
+      `watch = ${JSON.stringify(foreign)}: expected a path, or a URL with one of \`hosts\``,
+    );
   return site;
 }
 

@@ -43,6 +43,7 @@ import { edgeOptions } from '../http/cache/context.ts';
 import { Edge } from '../http/edge.ts';
 import { PeerSources } from '../http/fills/peers.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
+import { Watcher } from '../http/watching/watcher.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
 import type { Network } from '../network/network.ts';
@@ -113,6 +114,8 @@ export interface Pop {
   readonly waits: WaitLedger;
   readonly edge: Edge;
   readonly fronts: ClusterFronts;
+  /** Undefined if this PoP makes no requests of its own. */
+  readonly watcher: Watcher | undefined;
   readonly puller: Puller;
   nameOf(pop: PopId): string | undefined;
   table(): RoutingTable;
@@ -131,6 +134,8 @@ const BY_CHANCE = new Set(['partial', 'overload']);
 const SAMPLE_MS = 500;
 /** Longest wait for the leave request to be sent, real ms. */
 const LEAVE_MS = 2_000;
+/** Longest wait for the new files of an index to be on disk, real ms. */
+const PUBLISH_MS = 30_000;
 
 /** Starts a PoP. Calls `failed` if its actors reach the restart limit. */
 export async function startPop(
@@ -193,11 +198,12 @@ export async function startPop(
     clock,
     watchdog: puller.watchdog,
   });
+  let watcher: Watcher | undefined;
   const fronts = createFronts(config, identity, base, world, onClose);
   const edge: Edge = createEdge(
     config,
     identity,
-    { ...base, puller, fetchers, fronts, platform, actors: () => actors },
+    { ...base, puller, fetchers, fronts, platform, actors: () => actors, watcher: () => watcher },
     world,
   );
   onClose('origin', () => origin.close());
@@ -215,7 +221,10 @@ export async function startPop(
     copying: copyingOf(config, edge),
     observations,
     capacities: () => capacity.report(),
-    purged: (purges) => fronts.own?.purged(purges),
+    purged: (purges) => {
+      fronts.own?.purged(purges);
+      watcher?.purged(purges);
+    },
     publish: (next) => {
       table = next;
     },
@@ -224,7 +233,22 @@ export async function startPop(
   onClose('actors', () => actors.stop(), 10_000);
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
 
-  const pop = { ...base, known, puller, edge, fronts, zones, actors, table: () => table };
+  if (config.http.ownRequests === 'on') {
+    watcher = await Watcher.open({
+      ...world,
+      ...connections,
+      database,
+      sites,
+      origin,
+      via: edge.core.context.via,
+      isAlone: alone,
+      publish: (publication) =>
+        actors.newFiles.ask<void>((reply) => ({ type: 'publish', publication, reply }), PUBLISH_MS),
+    });
+    onClose('watcher', () => watcher?.close());
+  }
+
+  const pop = { ...base, watcher, known, puller, edge, fronts, zones, actors, table: () => table };
   servePeers(pop, puller, fetchers, identity, { ...world, yieldTurn });
   followOperator(pop, world);
   const sample = () => {
@@ -353,6 +377,7 @@ function createEdge(
     readonly fetchers: Fetchers;
     readonly platform: Pick<Platform, 'origin' | 'memory' | 'yieldTurn'>;
     actors(): Actors;
+    watcher(): Watcher | undefined;
   },
   world: World,
 ): Edge {
@@ -410,6 +435,7 @@ function createEdge(
       index.catalogue.worth.isExpectedWithin(key16, periodMs, demand.now()),
     isUnusedCopy: (key16) => index.catalogue.worth.isUnusedCopy(key16),
     prefetch: (parts) => void pop.actors().copier.tell({ type: 'parts', parts }),
+    watch: (requested, served) => pop.watcher()?.served(requested, served),
     regionOf: (address) => {
       const { by, region } = geography.locateText(address);
       // A client of unknown region is probably near the PoP that it has connected to.
@@ -519,7 +545,10 @@ function servePeers(
 
 /** Applies new charters, founders and revocations, and proposes the documents that the operator has signed. */
 function followOperator(
-  pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits' | 'edge' | 'fronts'>,
+  pop: Pick<
+    Pop,
+    'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits' | 'edge' | 'fronts' | 'watcher'
+  >,
   { events, log }: World,
 ): void {
   const { operator, actors, sites, geography, store, waits, edge, fronts } = pop;
@@ -547,6 +576,7 @@ function followOperator(
       .catch((error: unknown) =>
         log.warn('a site with a new rule for keys could not be purged', { code: codeOf(error) }),
       );
+    pop.watcher?.review();
     actors.router.tell({ type: 'rebuild' });
     actors.forecaster.tell({ type: 'charter', charter, hash: charters.terms().hash });
   };

@@ -83,7 +83,7 @@ export class Edge {
     const cache = new Cache(context, lookup);
     const fills = new Fills(context);
     const refresher = new Refresher(context, fills);
-    const prefetcher = new Prefetcher(context, resolver, refresher, fills.cacheability);
+    const prefetcher = new Prefetcher(context, resolver, refresher, fills);
     this.#fills = fills;
     this.#ahead = { prefetcher, refresher, scheme: new UsualScheme() };
     this.#copying = new Copying(context, { ...this.#ahead, lookup, fills });

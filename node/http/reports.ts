@@ -76,6 +76,7 @@ export class Reports {
     if (kind === 'none') return;
     scheme.count(request.secure, count);
     if (options.makesOwnRequests) prefetcher.served(client, requested, at, served);
+    if (resolved.site.watch) deps.watch?.(requested, served);
     const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
     if (shareable && stored) refresher.watch(stored, at);
     deps.observe({

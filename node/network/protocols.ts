@@ -6,6 +6,7 @@ import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { PUBLICATION_PROTOCOL } from '../../protocol/demand/publication.ts';
 import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
 import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
+import { WATCH_PROTOCOL } from '../../protocol/demand/watch.ts';
 import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../protocol/invalidation/fronts.ts';
 import { PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
@@ -34,6 +35,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   PUBLICATION_PROTOCOL,
   PURGE_LOG_PROTOCOL,
   REPLICA_PROTOCOL,
+  WATCH_PROTOCOL,
 ];
 /** Protocols for whose calls clients wait. */
 export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [CLAIM_PROTOCOL, NAME_PROTOCOL, REPLICA_PROTOCOL];

@@ -36,6 +36,8 @@ export const PARTS = {
   popStates: 1,
   traffic: 1,
   certificates: 1,
+  watches: 1,
+  indexVersions: 1,
   replicaRecords: 2,
   segments: 1,
   segmentIndexes: 1,

@@ -86,6 +86,10 @@ export interface Site {
   readonly shield: 'auto' | 'home' | 'off';
   /** Whether PoPs read pages and playlists, and fetch what they refer to before clients request it. */
   readonly prefetch: boolean;
+  /** Paths, URLs and patterns of the indexes whose new files are copied before clients request them. Never empty. */
+  readonly watch?: readonly string[];
+  /** Time between two checks of such an index, real ms. */
+  readonly watchInterval?: number;
   /** How a PoP uses stored content after a restart or a partition, until it has received all purges. */
   readonly cutOff: 'serve-stale' | 'revalidate';
   /** DNS zone of this site, whose responses depend on the client. */

@@ -7,6 +7,7 @@ import { ACME, nameList } from './acme.ts';
 import type { Charter, Site } from './charter.ts';
 import { presetSchema, RULES_LENGTH_MAX, rulesSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
+import { watchIntervalMs, watchList } from './watch.ts';
 
 /**
  * A part of the charter that not every release can read. The document lists only the features that it uses, each as a
@@ -128,6 +129,8 @@ const FEATURES: readonly CharterFeature[] = [
   rulesFeature('rules', rulesSchema),
   rulesFeature('preset', presetSchema),
   ...SETTING_NAMES.map(settingFeature),
+  siteFeature('watch', watchList, (entries) => entries),
+  siteFeature('watchInterval', watchIntervalMs, (ms) => ms),
 ];
 
 /** Names of the features that this release can read. */

@@ -11,10 +11,14 @@ const SIZE_STEP = 0.01;
 const SIZE_FACTOR_MAX = 3;
 /**
  * Weight of a part, segment or new file in a trust update. It is fixed because their size is unknown when they are ordered, and
- * low because a page orders dozens before the first one is used.
+ * low because a page orders dozens before the first one is used, and a package up to thousands.
  */
-const PART_FACTOR = 0.25;
-const NAMED_KINDS: readonly CopyKind[] = ['parts', 'segments', 'published'];
+const PART_FACTORS: Partial<Record<CopyKind, number>> = {
+  parts: 0.25,
+  segments: 0.25,
+  published: 0.25,
+  dependencies: 0.03,
+};
 
 /**
  * Why a PoP copies: companions of a request, demand at other PoPs, an announcement, another PoP's report of a burst,
@@ -30,10 +34,11 @@ export const COPY_KINDS = [
   'published',
   'purge',
   'join',
+  'dependencies',
 ] as const;
 export type CopyKind = (typeof COPY_KINDS)[number];
 /** Kinds of copies that are predicted from content. Each site has its own account for them. */
-export type PartKind = Extract<CopyKind, 'parts' | 'segments'>;
+export type PartKind = Extract<CopyKind, 'parts' | 'segments' | 'dependencies'>;
 /** Kinds of copies that restore lost content. They come all at once, long before their use, so trust cannot steer them. */
 export type WarmKind = Extract<CopyKind, 'purge' | 'join'>;
 
@@ -47,6 +52,7 @@ const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
   burst: 1,
   parts: 1,
   segments: 1,
+  dependencies: 1,
   published: 1,
   purge: 1,
   join: 1,
@@ -275,7 +281,7 @@ export class Copies {
     if (size > 0) this.#meanSize += (size - this.#meanSize) * (this.#meanSize === 0 ? 1 : SIZE_STEP);
     // The size of an announced resource is unknown until it is copied, so assume the mean.
     const bySize = size > 0 ? Math.min(SIZE_FACTOR_MAX, size / this.#meanSize) : 1;
-    const factor = NAMED_KINDS.includes(account.kind) ? PART_FACTOR : bySize;
+    const factor = PART_FACTORS[account.kind] ?? bySize;
     account.trust = Math.min(1, Math.max(TRUST_MIN, account.trust * Math.exp(step * factor)));
   }
 }

@@ -18,6 +18,8 @@ export const TABLES = {
   popStates: 30,
   traffic: 31,
   certificates: 40,
+  watches: 45,
+  indexVersions: 46,
   // Only the migration opens these.
   replicas: 1,
   tags: 6,

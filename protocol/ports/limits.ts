@@ -203,6 +203,16 @@ export const LIMITS = {
     'Purges by one token or address in a burst, and then 50 per second. Further requests get 429.',
   ),
   'purge.connections': limit('count', '512', 'Connections to `purge.listen`. A new one replaces the oldest.'),
+  'watch.indexes': limit(
+    'count',
+    '1,024',
+    'Watched indexes of one site, and 8 host names for each path. The one that was used least recently is forgotten.',
+  ),
+  'watch.names': limit(
+    'bytes',
+    '256 MiB',
+    'Compressed names in all watched indexes, on disk. Further indexes are not compared.',
+  ),
 } as const satisfies Readonly<Record<string, LimitSpec>>;
 
 export type LimitName = keyof typeof LIMITS;

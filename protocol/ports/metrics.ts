@@ -209,6 +209,12 @@ export const METRICS = {
     'format',
     'outcome',
   ),
+  index_checks_total: counter(
+    'Checks of watched indexes by this PoP, by outcome (unchanged, changed or failed).',
+    'site',
+    'outcome',
+  ),
+  index_new_files_total: counter('New files that this PoP has found in watched indexes.', 'site'),
   prefetches_limited_total: counter(
     'Parts and segments that were not prefetched because of the rate limit of their site.',
   ),

@@ -3,9 +3,18 @@ import type { PartKind } from '../placement/copies.ts';
 import { type Rate, TokenBucket } from '../token-bucket.ts';
 
 /** Prefetches per site and kind. */
-const RATE: Rate = { perSecond: 50, burst: 200 };
+const RATES: Readonly<Record<PartKind, Rate>> = {
+  parts: { perSecond: 50, burst: 200 },
+  segments: { perSecond: 50, burst: 200 },
+  // One installation needs a document and a tarball for each of a thousand packages.
+  dependencies: { perSecond: 50, burst: 2_000 },
+};
 /** A file counts as one more prefetch for each of these bytes. */
-const BYTES_PER_TOKEN: Readonly<Record<PartKind, number>> = { parts: 256 * 1024, segments: 4 * 1024 * 1024 };
+const BYTES_PER_TOKEN: Readonly<Record<PartKind, number>> = {
+  parts: 256 * 1024,
+  segments: 4 * 1024 * 1024,
+  dependencies: 256 * 1024,
+};
 
 interface Account {
   readonly site: SiteId;
@@ -28,7 +37,7 @@ export class PartBudgets {
 
   #bucketOf({ site, kind }: Account, now: number): TokenBucket {
     const id = `${kind} ${site}`;
-    const bucket = this.#buckets.get(id) ?? new TokenBucket(RATE, now);
+    const bucket = this.#buckets.get(id) ?? new TokenBucket(RATES[kind], now);
     this.#buckets.set(id, bucket);
     return bucket;
   }

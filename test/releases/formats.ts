@@ -66,6 +66,7 @@ function versions(): Record<string, string> {
     ...each(protocol('replica'), 'replica-request', 'replica-replies', 'replica-offer'),
     ...each(protocol('name'), 'name-request', 'name-reply'),
     ...each(protocol('charter'), 'document-request', 'document-reply'),
+    ...each(protocol('watch'), 'watch-request'),
     ...each(JOIN_PROTOCOL, 'join-reply'),
     admission: `${ADMIT_PROTOCOL} ${certificate}`,
     operation: `${AGREEMENT_TOPIC.id} ${certificate}`,

@@ -32,7 +32,7 @@ export class Playback {
   }
 
   /** Records the order of the segments in a playlist. Returns those that its players request next. */
-  list({ tracks, updateMs }: References, isPersonal: boolean): ResourceKey[] {
+  list({ tracks, updateMs }: Pick<References, 'tracks' | 'updateMs'>, isPersonal: boolean): ResourceKey[] {
     for (const { segments } of tracks)
       segments.forEach((key, index) => {
         const known = this.#segments.get(key);

@@ -12,10 +12,12 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { Served } from '../cache/observation.ts';
 import type { Content } from '../cache/reply.ts';
 import type { Cacheability } from '../fills/cacheability.ts';
+import type { Fills } from '../fills/fills.ts';
 import { fieldsSelecting } from '../fills/requests.ts';
 import { formatOf, isMedia } from '../formats/formats.ts';
 import { parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
+import { Dependencies, isForInstaller } from './dependencies.ts';
 import { LivePlaylists } from './live.ts';
 import { Playback } from './playback.ts';
 import { Reader, type References } from './reader.ts';
@@ -48,8 +50,8 @@ interface Trail {
 }
 
 /**
- * Predicts requests from the content that the edge serves: the parts of pages, and the next segments of streams. The
- * copier decides which of them are fetched.
+ * Predicts requests from the content that the edge serves: the parts of pages, the layers of images, the dependencies
+ * of packages, and the next segments of streams. The copier decides which of them are fetched.
  */
 export class Prefetcher {
   readonly #context: EdgeContext;
@@ -57,6 +59,7 @@ export class Prefetcher {
   readonly #refresher: Refresher;
   readonly #cacheability: Cacheability;
   readonly #reader: Reader;
+  readonly #dependencies: Dependencies;
   readonly #live: LivePlaylists;
   readonly #playback = new Playback();
   /** Parts whose own parts are prefetched when they arrive. */
@@ -64,12 +67,15 @@ export class Prefetcher {
   /** Callbacks for the segments on which a live playlist waits. */
   readonly #awaited = new Map<Key16, () => void>();
 
-  constructor(context: EdgeContext, resolver: Resolver, refresher: Refresher, cacheability: Cacheability) {
-    this.#cacheability = cacheability;
+  constructor(context: EdgeContext, resolver: Resolver, refresher: Refresher, fills: Fills) {
+    this.#cacheability = fills.cacheability;
     this.#context = context;
     this.#resolver = resolver;
     this.#refresher = refresher;
     this.#reader = new Reader(context.deps);
+    this.#dependencies = new Dependencies(context, fills, this.#reader, (from, keys, fields) =>
+      this.#order('dependencies', from, keys, { isLocal: false, fields }),
+    );
     this.#live = new LivePlaylists(context.deps.clock, (resolved) =>
       this.#checkLive(resolved).catch(this.#failed),
     );
@@ -85,10 +91,13 @@ export class Prefetcher {
     // The parts of a personal response may be personal too. A prefetch would store those of a guest in their place.
     if (!isReusable && request.isIdentified) return;
     if (used) used.prefetchAt = at + REPEAT_MS;
-    const content = served.content ?? (used && this.#contentOf(used.replica));
+    const content = served.content ?? (used && this.#context.contentOf(used.replica));
     if (!content || (used?.replica.status ?? status) >= 300) return;
     const { headers } = content;
     const format = formatOf(path, headers);
+    // Without a lifetime for packages, there is probably none for their tarballs either.
+    if (!format && isReusable && isForInstaller({ request, resolved }, headers))
+      this.#dependencies.served({ request, resolved }, content);
     if (!format && (this.#playback.isListed(key) || isMedia(path, headers)))
       this.#play(client, resolved, headers, request.negotiation, isReusable);
     if (!format && firstOf(headers, 'link') === undefined) return;
@@ -105,11 +114,12 @@ export class Prefetcher {
   /** Handles a response that was stored without a client's request. */
   fetched(resolved: Resolved, replica: Replica): void {
     this.#awaited.get(resolved.key16)?.();
+    this.#dependencies.fetched(resolved, replica);
     const trail = this.#ordered.get(resolved.key16);
     this.#ordered.delete(resolved.key16);
     // Browsers load the parts of a style sheet immediately, but not those of a prefetched page or a playlist.
     if (trail && replica.status === 200 && formatOf(resolved.path, replica.headers) === 'css')
-      this.#scan(resolved, this.#contentOf(replica), trail).catch(this.#failed);
+      this.#scan(resolved, this.#context.contentOf(replica), trail).catch(this.#failed);
   }
 
   close(): void {
@@ -162,7 +172,7 @@ export class Prefetcher {
         : await this.#refresher.refreshOnBehalf(resolved.site, held, { beforeStore });
     // Reloading a playlist that no client can reuse would only add to the requests of the players.
     if (replica?.status !== 200 || this.#context.stored(replica).lifetimeMs === 0) return undefined;
-    const references = await this.#scan(resolved, this.#contentOf(replica), trail);
+    const references = await this.#scan(resolved, this.#context.contentOf(replica), trail);
     if (references?.updateMs === undefined) return undefined;
     const freshMs = this.#freshForMs(replica);
     return freshMs > 0 ? freshMs - halfLifeMs : references.updateMs / CHECKS_PER_UPDATE;
@@ -220,10 +230,6 @@ export class Prefetcher {
     );
     if (missing.length > 0) deps.prefetch(missing);
     return missing.map(({ key16 }) => key16);
-  }
-
-  #contentOf(replica: Replica): Content {
-    return { headers: replica.headers, hash: replica.content, read: () => this.#context.read(replica) };
   }
 
   readonly #failed = (error: unknown): undefined => {

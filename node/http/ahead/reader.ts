@@ -28,6 +28,7 @@ export interface References {
   readonly parts: readonly ResourceKey[];
   readonly tracks: readonly { readonly segments: readonly ResourceKey[]; readonly isDefault: boolean }[];
   readonly updateMs: number | undefined;
+  readonly dependencies: readonly { readonly key: ResourceKey; readonly range: string }[];
 }
 
 /**
@@ -37,12 +38,15 @@ export interface References {
 export class Reader {
   readonly #world: Pick<World, 'clock' | 'metrics'>;
   readonly #budgets = new Map<string, TokenBucket>();
-  readonly #active = { html: 0, css: 0, hls: 0, dash: 0, link: 0 };
-  readonly #results = new LRUCache<string, References & { readonly hash: string }>({
+  readonly #active = { html: 0, css: 0, hls: 0, dash: 0, oci: 0, npm: 0, link: 0 };
+  readonly #results = new LRUCache<string, References & { readonly version: string }>({
     maxSize: MEMORY_BYTES,
-    sizeCalculation: ({ parts, tracks }) =>
+    sizeCalculation: ({ parts, tracks, dependencies }) =>
       parts
-        .concat(...tracks.map(({ segments }) => segments))
+        .concat(
+          dependencies.map(({ key }) => key),
+          ...tracks.map(({ segments }) => segments),
+        )
         .reduce((sum, key) => sum + key.length + KEY_BYTES, 4 * KEY_BYTES),
   });
 
@@ -50,17 +54,25 @@ export class Reader {
     this.#world = world;
   }
 
-  /** Returns what a response refers to; undefined if it is unreadable or a limit is reached. Never rejects. */
-  async read(resolved: Resolved, content: Content): Promise<References | undefined> {
-    const { hash, headers } = content;
+  /**
+   * Returns what a response refers to; undefined if it is unreadable or a limit is reached. Never rejects. See
+   * `Outline.wanted`.
+   */
+  async read(
+    resolved: Resolved,
+    content: Content,
+    format: Format | 'link' = formatOf(resolved.path, content.headers) ?? 'link',
+    wanted: readonly string[] = [],
+  ): Promise<References | undefined> {
+    const { hash } = content;
+    const version = [hash, format, ...wanted].join('\n');
     const known = this.#results.get(resolved.key16);
-    if (known && known.hash === hash) return known;
-    const format = formatOf(resolved.path, headers) ?? 'link';
+    if (known?.version === version) return known;
     const count = (outcome: string) => this.#world.metrics.count('scans_total', { format, outcome });
     this.#active[format] += 1;
     try {
-      const references = await this.#scan(resolved, content, format);
-      if (references && hash) this.#results.set(resolved.key16, { ...references, hash });
+      const references = await this.#scan(resolved, content, format, wanted);
+      if (references && hash) this.#results.set(resolved.key16, { ...references, version });
       count(references ? 'scanned' : 'limited');
       return references;
     } catch {
@@ -75,6 +87,7 @@ export class Reader {
     resolved: Resolved,
     { headers, read }: Content,
     format: Format | 'link',
+    wanted: readonly string[],
   ): Promise<References | undefined> {
     const now = this.#world.clock.monotonic();
     const id = `${format} ${resolved.site.id}`;
@@ -82,12 +95,12 @@ export class Reader {
     this.#budgets.set(id, budget);
     // Each scan is charged one slice for reading and decompressing, which cannot be timed.
     if (this.#active[format] > ACTIVE_MAX || !budget.take(now, SLICE_MS)) return undefined;
-    const outline = new Outline(`http://${resolved.key}`);
+    const outline = new Outline(`http://${resolved.key}`, wanted);
     scanLinks(linesOf(headers, 'link'), outline);
     if (format !== 'link') {
       const { text, isWhole } = await readText(read(), firstOf(headers, 'content-encoding'));
       // The start of a page is useful, but a truncated playlist would seem to be live.
-      if (!isWhole && (format === 'hls' || format === 'dash')) return undefined;
+      if (!isWhole && format !== 'html' && format !== 'css') return undefined;
       const scan = await SCANNERS[format]();
       await this.#run(scan(text, outline), budget);
     }
@@ -126,11 +139,22 @@ function* referencesOf(outline: Outline, from: Resolved): Generator<void, Refere
   const tracks = [];
   for (const { segments, base, isDefault } of outline.tracks)
     tracks.push({ segments: yield* keysOf(segments, base), isDefault });
-  return { parts: yield* keysOf(outline.parts, outline.base), tracks, updateMs: outline.updateMs };
+  const dependencies = [];
+  for (const { url, range } of outline.dependencies)
+    for (const key of yield* keysOf([url], url)) dependencies.push({ key, range });
+  return {
+    parts: yield* keysOf(outline.parts, outline.base),
+    tracks,
+    dependencies,
+    updateMs: outline.updateMs,
+  };
 }
 
 /** Returns the key of a URL of the same site. Skips URLs with a token for the origin, which may be valid only once. */
-function keyOf(url: URL | undefined, { host, site }: Resolved): ResourceKey | undefined {
+export function keyOf(
+  url: URL | undefined,
+  { host, site }: Pick<Resolved, 'host' | 'site'>,
+): ResourceKey | undefined {
   // A site for all hosts (`*`) must not claim those of third parties.
   if (!url || url.host === '*' || (url.host !== host && !site.hosts.includes(url.host))) return undefined;
   try {

@@ -13,7 +13,7 @@ import { hostName, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
 import type { QuotaOptions } from '../admission/quotas.ts';
-import type { Resolved } from '../admission/request.ts';
+import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { ResolverDeps } from '../admission/resolver.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
 import type { OriginClient } from '../origins/origin.ts';
@@ -24,9 +24,10 @@ import type { ResponseHead } from '../semantics/variants.ts';
 import { VARIANT_LENGTH_MAX } from '../semantics/vary.ts';
 import { EquivalentUrls } from './equivalent-urls.ts';
 import type { Lender } from './lender.ts';
-import type { Demand, ServedRequest } from './observation.ts';
+import type { Demand, Served, ServedRequest } from './observation.ts';
 import { PartialResponses } from './partial-responses.ts';
 import { ProxiedStreams } from './proxied-streams.ts';
+import type { Content } from './reply.ts';
 import { ruleOf, type SiteSettings, StoredResponse } from './stored-response.ts';
 
 /** Maximum number of variants per resource, since clients can create them. */
@@ -97,6 +98,11 @@ export class EdgeContext {
   async *read({ body, content }: Replica, start?: number, end?: number): AsyncGenerator<Uint8Array> {
     if (body) yield body.subarray(start, end);
     else yield* this.deps.blobs.read(content, start, end);
+  }
+
+  /** Returns a stored response in the form that readers take. */
+  contentOf(replica: Replica): Content {
+    return { headers: replica.headers, hash: replica.content, read: () => this.read(replica) };
   }
 
   /** Counts a replica that could not be sent, and drops it unless the disk is the cause, which may recover. */
@@ -192,6 +198,8 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly isUnusedCopy?: (key16: Key16) => boolean;
   /** Receives resources that clients will probably request next. */
   readonly prefetch: (parts: readonly Part[]) => void;
+  /** Receives the responses of sites that watch indexes. */
+  readonly watch?: (requested: CountedRequest, served: Served) => void;
   readonly regionOf: (address: string) => RegionId;
   /** HMAC key for the network prefixes of clients, 32 bytes; random by default. */
   readonly clientKey?: Uint8Array;

@@ -107,6 +107,8 @@ export interface FillRequest {
   readonly requiredBody?: string;
   /** Whether no client has sent this request. */
   readonly isMadeUp?: boolean;
+  /** Whether it is worth trying without credentials, although the origin judges clients. */
+  readonly mayBePublic?: boolean;
   /** Set for copies, for which no client waits. */
   readonly pace?: Pace;
   /** True if no other request may share this response, for example because the client sent `Authorization`. */

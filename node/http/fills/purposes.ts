@@ -4,6 +4,7 @@ import type { Requester } from '../admission/quotas.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import type { Fields } from '../semantics/fields.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
 import type { FillRequest } from './fill.ts';
 
 // The reasons to fetch into the store. Each function takes a `clientRequest` or a `madeUpRequest`, and names what differs.
@@ -68,6 +69,8 @@ export function forCopy(asked: FillRequest, held: Stored, options: CopyOptions):
     source,
     pace,
     isImminent,
+    // This PoP could read the index, and the hash proves that it gets what any client would.
+    mayBePublic: options.isPublished === true && namedHashOf(asked.resolved.key) !== undefined,
     askPeers: true,
     requiredStatus: 200,
   };

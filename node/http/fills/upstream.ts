@@ -185,7 +185,18 @@ export class Upstream {
   }
 
   async #send(
-    { resolved, path, requester, headers, interim, stored, staleIfError, source, isMadeUp }: FillRequest,
+    {
+      resolved,
+      path,
+      requester,
+      headers,
+      interim,
+      stored,
+      staleIfError,
+      source,
+      isMadeUp,
+      mayBePublic,
+    }: FillRequest,
     fields: Fields,
     { ticket, waiters }: Fill,
     method: 'GET' | 'HEAD' = 'GET',
@@ -193,7 +204,8 @@ export class Upstream {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
     const { site, ruling } = resolved;
     // An audit would take the origin's refusal for proof that a replica is wrong.
-    if (isMadeUp && needsClient(ruling.settings)) throw new PresageError('CONTENT_UNCACHEABLE');
+    if (isMadeUp && !mayBePublic && needsClient(ruling.settings))
+      throw new PresageError('CONTENT_UNCACHEABLE');
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();
     const ruled = underRules(resolved, path, fields.length > 0 ? [...headers, ...fields] : headers);

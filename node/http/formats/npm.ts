@@ -4,7 +4,7 @@ import * as v from 'valibot';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { NamedHash } from '../semantics/named-content.ts';
 import { jsonParser } from './json.ts';
-import { hashOf, type IndexParser, type Listed, listed, parsedInSteps } from './listing.ts';
+import { hashOf, type IndexParser, type Listed, listed } from './listing.ts';
 import type { Outline } from './outline.ts';
 
 const NAME = /^(?:@[\w.~-]+\/)?[\w~-][\w.~-]*$/;
@@ -28,22 +28,24 @@ const VERSION = v.object({
 });
 type Version = v.InferOutput<typeof VERSION>;
 
-interface Packument {
-  readonly tags: Map<string, string>;
-  readonly versions: Map<string, Version>;
-}
+/** The versions are checked only when they are chosen, because a package can have thousands. */
+const table = v.custom<Readonly<Record<string, unknown>>>(
+  (value) => typeof value === 'object' && value !== null,
+);
+const PACKUMENT = v.object({
+  'dist-tags': v.fallback(v.record(v.string(), v.string()), {}),
+  versions: table,
+});
+type Packument = v.InferOutput<typeof PACKUMENT>;
 
-/** Finds the tarballs of all versions in the document of a package, short or full. Fills `packument`, if given. */
-export function packumentParser(url: string, packument?: Packument): IndexParser {
+/** Finds the tarballs of all versions in the document of a package, short or full. */
+export function packumentParser(url: string): IndexParser {
   let isPackument = false;
   // The times of a package with many versions are selected only so that they do not count as one large value.
-  const json = jsonParser(['$.dist-tags.*', '$.versions.*', '$.time.*'], (value, [field, key]) => {
+  const json = jsonParser(['$.dist-tags.*', '$.versions.*', '$.time.*'], (value, [field]) => {
     isPackument ||= field !== 'time';
-    if (field === 'dist-tags' && typeof value === 'string') packument?.tags.set(String(key), value);
     const version = field === 'versions' ? v.safeParse(VERSION, value) : undefined;
-    if (!version?.success) return [];
-    packument?.versions.set(String(key), version.output);
-    return tarballOf(version.output, url);
+    return version?.success ? tarballOf(version.output, url) : [];
   });
   return {
     write: json.write,
@@ -56,11 +58,14 @@ export function packumentParser(url: string, packument?: Packument): IndexParser
 
 /** Finds what an installation requests next: the tarballs of the wanted versions, and their dependencies. */
 export function* scanPackument(text: string, outline: Outline): Generator<void, void> {
-  const packument: Packument = { tags: new Map(), versions: new Map() };
-  yield* parsedInSteps(text, packumentParser(outline.base, packument));
+  // A client waits for hundreds of these. They are short enough for one step of the faster parser.
+  const packument = v.parse(PACKUMENT, JSON.parse(text));
   for (const range of outline.wanted.length > 0 ? outline.wanted : ['latest']) {
-    const version = packument.versions.get((yield* chosen(packument, range)) ?? '');
-    if (!version) continue;
+    const { success, output: version } = v.safeParse(
+      VERSION,
+      packument.versions[(yield* chosen(packument, range)) ?? ''],
+    );
+    if (!success) continue;
     // Of the builds for each platform, a client takes at most one.
     if (!version.os && !version.cpu) outline.add(tarballOf(version, outline.base)[0]?.url);
     for (const [name, wanted] of dependenciesOf(version))
@@ -69,13 +74,16 @@ export function* scanPackument(text: string, outline: Outline): Generator<void, 
 }
 
 /** Returns the version that npm takes: that of a tag, or the latest if it fits, or else the highest that fits. */
-function* chosen({ tags, versions }: Packument, wanted: string): Generator<void, string | undefined> {
-  if (tags.has(wanted)) return tags.get(wanted);
+function* chosen(
+  { 'dist-tags': tags, versions }: Packument,
+  wanted: string,
+): Generator<void, string | undefined> {
+  if (Object.hasOwn(tags, wanted)) return tags[wanted];
   const range = rangeOf(wanted);
-  const latest = tags.get('latest') ?? '';
+  const latest = tags.latest ?? '';
   if (!range || range.test(latest)) return range && latest;
   let best: ReturnType<typeof parseVersion> = null;
-  for (const name of versions.keys()) {
+  for (const name of Object.keys(versions)) {
     const version = parseVersion(name);
     if (version && range.test(version) && (!best || version.compare(best) > 0)) best = version;
     yield;

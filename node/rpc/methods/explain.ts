@@ -273,6 +273,7 @@ const targetSteps = (
 export const COPY_REASONS: Readonly<Record<CopyKind, string>> = {
   companions: 'requests for related resources',
   parts: 'a page that refers to it',
+  dependencies: 'a package that needs it',
   segments: 'a stream that clients play',
   published: 'its appearance in an index',
   demand: 'demand at other PoPs',

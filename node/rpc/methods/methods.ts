@@ -26,6 +26,7 @@ import { storeCheck } from './store-check.ts';
 import { tag } from './tag.ts';
 import { tokenCreate, tokenList, tokenRevoke } from './token.ts';
 import { trending } from './trending.ts';
+import { watched } from './watched.ts';
 
 /**
  * All methods of the local RPC, in the order of the help. Fields may be added to results; none is removed or changes its
@@ -50,6 +51,7 @@ export const METHODS = {
   drain,
   undrain,
   announce,
+  watched,
   signal,
   ingest,
   history,

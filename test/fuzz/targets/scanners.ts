@@ -2,8 +2,10 @@ import { scanCss } from '../../../node/http/formats/css.ts';
 import { scanDash } from '../../../node/http/formats/dash.ts';
 import { scanHls } from '../../../node/http/formats/hls.ts';
 import { scanHtml } from '../../../node/http/formats/html.ts';
+import { readIndex } from '../../../node/http/formats/indexes.ts';
 import { scanLinks } from '../../../node/http/formats/links.ts';
 import { Outline, PARTS_MAX, type Scanner, URL_MAX } from '../../../node/http/formats/outline.ts';
+import * as indexes from '../../index-samples.ts';
 import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../scanner-samples.ts';
 import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
 
@@ -37,11 +39,29 @@ const stepwise = (scan: Scanner) => (text: string, outline: Outline) => {
   for (let count = 0; count < STEPS_MAX; count += 1) if (steps.next().done) return;
 };
 
-/** The scanners that find the parts of pages and playlists. */
+const indexTarget = (name: string, path: string, seeds: string[]): Target => ({
+  name: `index-${name}`,
+  shape: 'text',
+  seeds: seeds.map(bytesOf),
+  words: ['../', '//', '__proto__', ...new Set(seeds.join(' ').split(/[\s,]+/))],
+  share: 0.1,
+  async run(input) {
+    for await (const files of readIndex(`http://site.test${path}`, [], [input]))
+      for (const { url, size = 0 } of files)
+        mustHold(/^https?:\/\/[!-~]+$/.test(url) && url.length <= URL_MAX && size >= 0, 'invalid file');
+  },
+});
+
+/** The scanners that find the parts of pages and playlists, and the files of indexes. */
 export const scannerTargets: readonly Target[] = [
   target('html', stepwise(scanHtml), [HTML]),
   target('css', stepwise(scanCss), [CSS]),
   target('hls', stepwise(scanHls), [HLS, HLS_MASTER]),
   target('dash', stepwise(scanDash), [DASH, DASH_LIVE]),
   target('link', (text, outline) => scanLinks([text], outline), [LINK]),
+  indexTarget('xml', '/feed', [indexes.RSS, indexes.ATOM, indexes.SITEMAP, indexes.SITEMAP_INDEX]),
+  indexTarget('apt', '/dists/a/InRelease', [indexes.RELEASE]),
+  indexTarget('packages', '/dists/a/Packages', [indexes.PACKAGES]),
+  indexTarget('npm', '/a', [indexes.PACKUMENT]),
+  indexTarget('oci', '/v2/a/manifests/b', [indexes.MANIFEST, indexes.IMAGE_INDEX]),
 ];

@@ -14,6 +14,7 @@ import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
 import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
+import { WATCH_PROTOCOL } from '../../../protocol/demand/watch.ts';
 import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
 import { admission } from '../../../protocol/membership/admission.ts';
@@ -295,6 +296,21 @@ export const wireTargets: readonly Target[] = [
     shape,
     seeds: [NAME_PROTOCOL.reply.encode([[key16(1), key]])],
     run: roundTrip(NAME_PROTOCOL.reply.decode, NAME_PROTOCOL.reply.encode),
+  },
+  {
+    name: 'watch-request',
+    shape,
+    seeds: [
+      undefined,
+      { inner: '', readAt: START, etag: '"a"', lastModified: '', revision: digest, names: bits },
+    ].map((version) =>
+      WATCH_PROTOCOL.request.encode({
+        watch: { key, isHttps: true, usedAt: START, uploadedAt: 0 },
+        readAt: START,
+        version,
+      }),
+    ),
+    run: called(WATCH_PROTOCOL),
   },
   {
     name: 'document-request',

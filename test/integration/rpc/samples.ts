@@ -489,6 +489,21 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   history: { start: T, stepMs: 5_000, steps: [null] },
   spread: { resources: [] },
   ingest: { accepted: 1, refused: 0, reasons: [] },
+  watched: {
+    indexes: [
+      {
+        index: HOSTILE,
+        site: 'www',
+        home: 'fra1',
+        usedAt: T,
+        changedAt: T,
+        checkedAt: T,
+        newFiles: 2,
+        failure: HOSTILE,
+      },
+    ],
+    total: 1,
+  },
   link: { url: 'http://h/a', key: 'h/a', key16: KEY16, label: 'aaa', name: null, link: null },
   config: {
     file: null,

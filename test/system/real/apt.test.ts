@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { installed } from '../../programs.ts';
-import { APT_PROGRAMS, type AptRepository, PACKAGES, startAptRepository } from './programs/apt.ts';
+import { APT_PROGRAMS, type AptRepository, debOf, PACKAGES, startAptRepository } from './programs/apt.ts';
 import type { Relay } from './relay.ts';
-import { Site } from './site.ts';
+import { hitsOf, Site, untilCopied, untilWatched } from './site.ts';
 import { Stage } from './stage.ts';
 
 describe.runIf(installed(...APT_PROGRAMS)).each([
@@ -77,7 +77,30 @@ describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () =>
         expect(await (await install(pop)).versionOf('news')).toBe(2 + pop);
       }
     });
-    expect(listing.match(/\/pool\//g), listing).toHaveLength(PACKAGES.length);
+    expect(listing.match(/\/pool\/(?!news)/g), listing).toHaveLength(PACKAGES.length);
+  });
+
+  it('has the packages of an update at every PoP before the first client upgrades', async () => {
+    const { pops } = site.cluster;
+    const updated = PACKAGES.slice(0, 5);
+    await untilWatched(pops, `${way.url}/dists/stable/InRelease`);
+    await repository.publish(updated, 5);
+    // The purge only saves the wait for the next check.
+    await pops[0]!.rpc('purge', { url: `${way.url}/dists/stable/InRelease` });
+    await untilCopied(
+      pops,
+      updated.map((name) => way.url + debOf(name, 5)),
+    );
+    for (const pop of POPS) {
+      site.move(way, pop);
+      const apt = repository.client(way.url);
+      await apt.update();
+      const before = await hitsOf(pops);
+      expect(await apt.upgrade()).toHaveLength(updated.length);
+      await expect.poll(() => hitsOf(pops)).toBe(before + updated.length);
+    }
+    const fetched = site.origin.requests.filter(({ target }) => target.endsWith('_5_amd64.deb'));
+    expect(fetched).toHaveLength(updated.length);
   });
 
   it('serves all packages as hits, with matching indexes, while the repository is updated 20 times', async () => {
@@ -94,7 +117,8 @@ describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () =>
       await regular.update();
     });
     expect(listing).toContain('/by-hash/');
-    expect(listing).not.toContain('/pool/');
+    // No client installs `news`, but a check of the index may find its versions.
+    expect(listing).not.toMatch(/\/pool\/(?!news)/);
     expect(hits).toBeGreaterThanOrEqual(UPDATES * PACKAGES.length);
     expect(await regular.versionOf('news')).toBe(first + UPDATES);
   });

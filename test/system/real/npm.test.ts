@@ -3,7 +3,7 @@ import { http } from '../../e2e/daemon.ts';
 import { installed } from '../../programs.ts';
 import { NPM_PROGRAMS, startVerdaccio, type Verdaccio } from './programs/npm.ts';
 import type { Relay } from './relay.ts';
-import { Site } from './site.ts';
+import { Site, untilCopied } from './site.ts';
 import { Stage } from './stage.ts';
 
 describe.runIf(installed(...NPM_PROGRAMS))('npm with verdaccio', () => {
@@ -68,11 +68,14 @@ describe.runIf(installed(...NPM_PROGRAMS))('The preset npm on three PoPs', () =>
   }
 
   it('installs 301 packages with at least 95 % hits, and fetches them once for the cluster', async () => {
-    const { second, elsewhere } = await site.runs(
+    const { first, second, elsewhere } = await site.runs(
       'npm, preset',
       async ({ url }) => expect(await verdaccio.client(url).install('app')).toHaveLength(301),
       way,
     );
+    // Nothing is fetched twice, and the PoP is ahead of npm. A busy machine limits how far.
+    expect(first.origin, first.listing).toBe(2 * 301);
+    expect(first.listing.match(/Presage$/gm)?.length).toBeGreaterThan(100);
     expect(second.clients).toBe(2 * 301);
     expect(second.hits, second.listing).toBeGreaterThanOrEqual(0.95 * second.clients);
     expect(elsewhere.origin, elsewhere.listing).toBeLessThanOrEqual(0.05 * elsewhere.clients);
@@ -94,6 +97,13 @@ describe.runIf(installed(...NPM_PROGRAMS))('The preset npm on three PoPs', () =>
     await verdaccio.client(way.url, { signedIn: true }).publish('app', '1.1.0');
     await site.cluster.pops[0]!.rpc('purge', { url: `${way.url}/app`, wait: true });
     expect(await atEachPop(latest)).toEqual(POPS.map(() => '1.1.0'));
+  });
+
+  it('has a version that was published through it at every PoP', async () => {
+    const tarball = `${way.url}/app/-/app-1.1.0.tgz`;
+    await untilCopied(site.cluster.pops, [tarball]);
+    const get = () => http({ url: tarball, headers: { 'accept-encoding': 'gzip,deflate' } });
+    for (const { headers } of await atEachPop(get)) expect(headers['cache-status']).toContain('; hit');
   });
 
   it('gives a private package only to those who are signed in', async () => {

@@ -13,7 +13,7 @@ import {
   startTokenService,
 } from './programs/registry.ts';
 import { KEY, REGION, S3_PROGRAMS, SECRET, serveS3 } from './programs/s3.ts';
-import { Relay } from './relay.ts';
+import { isCheck, Relay } from './relay.ts';
 import { httpPortOf, Site } from './site.ts';
 import { Stage, writeFiles } from './stage.ts';
 
@@ -105,7 +105,7 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
         expect(await skopeo(stage, visitor.host, login).pull(NAME)).toEqual(image.hashes);
         const fetched = site.origin.requests
           .slice(before)
-          .filter(({ method, target }) => method !== 'HEAD' && target !== '/v2/');
+          .filter((request) => request.method !== 'HEAD' && request.target !== '/v2/' && !isCheck(request));
         expect(fetched).toEqual([]);
       }
       // All but the manifest are blobs.
@@ -186,7 +186,7 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
         'cache-status': expect.stringContaining('; hit'),
       });
       expect(await skopeo(stage, host).pull(NAME)).toEqual(image.hashes);
-      expect(withTokens.requests.slice(before)).toEqual([]);
+      expect(withTokens.requests.slice(before).filter((request) => !isCheck(request))).toEqual([]);
       await expect(skopeo(stage, host).push(image, 'team/other:v1')).rejects.toThrow();
 
       const [pop] = site.cluster.pops;

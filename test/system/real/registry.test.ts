@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { installed } from '../../programs.ts';
 import { buildImage, REGISTRY_PROGRAMS, skopeo, startRegistry } from './programs/registry.ts';
-import { Site } from './site.ts';
+import { hitsOf, Site, untilCopied } from './site.ts';
 import { Stage } from './stage.ts';
 
 describe.runIf(installed(...REGISTRY_PROGRAMS))('skopeo with a container registry', () => {
@@ -31,5 +31,26 @@ describe.runIf(installed(...REGISTRY_PROGRAMS))('skopeo with a container registr
     const { hashes } = await push('team/app:v1');
     for (const pop of site.cluster.pops.keys())
       expect(await skopeo(stage, (await site.visitor(pop)).host).pull('team/app:v1')).toEqual(hashes);
+  });
+
+  it('has a pushed image at every PoP before its first pull, with the preset', async () => {
+    await site.adopt('oci', 'authorize = "origin"');
+    const { pops } = site.cluster;
+    const [way, image] = [await site.visitor(), await buildImage(stage)];
+    await skopeo(stage, way.host).push(image, 'team/new:v1');
+    await untilCopied(
+      pops,
+      image.blobs.map((blob) => `${way.url}/v2/team/new/${blob}`),
+    );
+    for (const pop of pops.keys()) {
+      site.move(way, pop);
+      const before = await hitsOf(pops);
+      expect(await skopeo(stage, way.host).pull('team/new:v1')).toEqual(image.hashes);
+      await expect.poll(() => hitsOf(pops)).toBeGreaterThanOrEqual(before + image.blobs.length);
+    }
+    const downloads = site.origin.requests.filter(
+      ({ method, target }) => method === 'GET' && target.includes('/new/blobs/sha256'),
+    );
+    expect(downloads).toHaveLength(image.blobs.length);
   });
 });

@@ -11,6 +11,10 @@ export interface SeenRequest {
   readonly headers: IncomingHttpHeaders;
 }
 
+/** Whether a request is the check of a watched index. */
+export const isCheck = ({ headers }: SeenRequest): boolean =>
+  headers['user-agent'] === 'Presage' && headers['cache-control'] === 'max-age=0';
+
 export interface Route {
   /** Port of the server on 127.0.0.1. */
   readonly port: number;

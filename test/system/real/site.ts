@@ -4,7 +4,7 @@ import { METHODS, type Result } from '../../../node/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, until } from '../../e2e/daemon.ts';
 import { parseMetrics, scrape } from '../../prometheus-text.ts';
-import { Relay } from './relay.ts';
+import { isCheck, Relay } from './relay.ts';
 import type { Stage } from './stage.ts';
 
 export interface SiteOptions {
@@ -40,6 +40,34 @@ export interface Run {
 const QUIET_MS = 2_500;
 
 export const httpPortOf = (pop: Daemon | undefined): number => Number(pop?.ready.http?.split(':').at(-1));
+
+/** Returns the number of requests that PoPs have served fresh from their own stores. */
+export async function hitsOf(pops: readonly Daemon[]): Promise<number> {
+  const texts = await Promise.all(pops.map(scrape));
+  return texts
+    .flatMap((text) => [...parseMetrics(text)])
+    .filter(([series]) => series.startsWith('http_requests_total{') && series.includes('cache="hit"'))
+    .reduce((sum, [, count]) => sum + count, 0);
+}
+
+/** Waits until a PoP has read the first version of a watched index. */
+export const untilWatched = (pops: readonly Daemon[], url: string): Promise<void> =>
+  until(`${url} is watched`, async () => {
+    const lists = await Promise.all(pops.map((pop) => pop.rpc<Result<'watched'>>('watched')));
+    const rows = lists.flatMap(({ indexes }) => indexes);
+    return rows.some(({ index, changedAt }) => `http://${index}` === url && changedAt !== null);
+  });
+
+/** Waits until all PoPs have copied the URLs completely. It asks without causing demand. */
+export async function untilCopied(pops: readonly Daemon[], urls: readonly string[]): Promise<void> {
+  for (const [pop, resource] of pops.flatMap((one) => urls.map((url) => [one, url] as const)))
+    await until(`${pop.ready.name} has copied ${resource}`, async () => {
+      const { steps } = await pop.rpc<Result<'explain'>>('explain', { resource });
+      return steps.some(
+        ({ step, code }) => step === 'transfer' && (code === null || code === 'left-to-client'),
+      );
+    });
+}
 
 /** An origin behind a cluster of real PoPs. Relays record the requests on both sides of the cluster. */
 export class Site {
@@ -91,7 +119,10 @@ export class Site {
     return Math.min(...(await Promise.all(states)).map(({ agreement }) => agreement.planHeight));
   }
 
-  /** Counts the requests that `work` causes, including those that the PoPs send on their own soon afterwards. */
+  /**
+   * Counts the requests that `work` causes, including those that the PoPs send on their own soon afterwards. The checks
+   * of watched indexes follow a schedule, so they do not count.
+   */
   async count(work: () => Promise<unknown>): Promise<Run> {
     const sent = () => this.#visitors.reduce((sum, { requests }) => sum + requests.length, 0);
     const received = () => this.#visitors.reduce((sum, visitor) => sum + visitor.received, 0);
@@ -99,32 +130,25 @@ export class Site {
       sent(),
       this.origin.requests.length,
       received(),
-      await this.#hits(),
+      await hitsOf(this.cluster.pops),
     ];
     await work();
     await until('the origin gets no more requests', async () => {
       const before = this.origin.requests.length;
       await sleep(QUIET_MS);
-      return this.origin.requests.length === before;
+      return this.origin.requests.slice(before).every(isCheck);
     });
     const lines = this.origin.requests
       .slice(origin)
+      .filter((request) => !isCheck(request))
       .map(({ method, target, headers }) => [method, target, headers.range, headers['user-agent']].join(' '));
     return {
       clients: sent() - clients,
       origin: lines.length,
-      hits: (await this.#hits()) - hits,
+      hits: (await hitsOf(this.cluster.pops)) - hits,
       bytes: received() - bytes,
       listing: lines.join('\n'),
     };
-  }
-
-  async #hits(): Promise<number> {
-    const texts = await Promise.all(this.cluster.pops.map(scrape));
-    return texts
-      .flatMap((text) => [...parseMetrics(text)])
-      .filter(([series]) => series.startsWith('http_requests_total{') && series.includes('cache="hit"'))
-      .reduce((sum, [, count]) => sum + count, 0);
   }
 
   /** Prints what `presage advise` says at the first PoP, and returns the presets that it proposes. */
@@ -134,9 +158,9 @@ export class Site {
     return advice.sites.flatMap(({ proposals }) => proposals.flatMap(({ preset }) => preset ?? []));
   }
 
-  /** Adds a preset to the site in a new charter, and waits until all PoPs follow it. It needs a short epoch. */
-  async adopt(preset: string): Promise<void> {
-    await this.cluster.updateCharter(0, (toml) => `${toml}preset = "${preset}"\n`);
+  /** Adds a preset and further keys to the site in a new charter, and waits until all PoPs follow it. It needs a short epoch. */
+  async adopt(preset: string, keys = ''): Promise<void> {
+    await this.cluster.updateCharter(0, (toml) => `${toml}preset = "${preset}"\n${keys}\n`);
     await until('all PoPs have activated the charter', async () => {
       const texts = await Promise.all(this.cluster.pops.map(scrape));
       return texts.every((text) => parseMetrics(text).get('charter_version') === 2);

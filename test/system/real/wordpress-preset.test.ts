@@ -4,7 +4,7 @@ import { installed } from '../../programs.ts';
 import { openChromium, Reader } from './programs/browsers.ts';
 import { ADMIN, HOST, startWordPress, WORDPRESS_PROGRAMS, type WordPress } from './programs/wordpress.ts';
 import { Relay } from './relay.ts';
-import { Site } from './site.ts';
+import { Site, untilCopied } from './site.ts';
 import { Stage } from './stage.ts';
 
 const POPS = [0, 1, 2];
@@ -129,5 +129,15 @@ describe.runIf(installed(...WORDPRESS_PROGRAMS, 'chromium'))('The preset wordpre
     await expect
       .poll(async () => (await frontPages()).map((text) => text.includes('Text of announced')))
       .toEqual([true, true, true]);
+
+    // The purge has made a PoP check the feed.
+    await untilCopied(site.cluster.pops, [`http://${HOST}/announced/`]);
+    for (const at of POPS) {
+      const { headers, text } = await (await guest(at)).get('/announced/');
+      expect([headers['cache-status'], text]).toEqual([
+        expect.stringContaining('; hit'),
+        expect.stringContaining('Text of announced'),
+      ]);
+    }
   });
 });

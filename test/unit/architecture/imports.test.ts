@@ -64,6 +64,7 @@ const FOLDERS = [
   'node/http/proxy',
   'node/http/fills',
   'node/http/ahead',
+  'node/http/watching',
   'node/http',
   'node/http/threads',
   'node/transfer',

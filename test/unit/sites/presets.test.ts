@@ -2,8 +2,10 @@ import { describe, expect, it } from 'vitest';
 import { presetNames } from '../../../node/cluster/presets.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { printDuration } from '../../../node/config/units.ts';
+import type { ResourceKey } from '../../../protocol/ids.ts';
 import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
+import { isWatched } from '../../../protocol/sites/watching.ts';
 
 const siteWith = (preset: string) => readSite({ id: 'www', hosts: ['h'], origin: 'http://o', preset });
 
@@ -64,5 +66,37 @@ describe('Presets', () => {
 
   it.each(presetNames())('%s is valid', (name) => {
     expect(siteWith(name).preset?.rules.length).toBeGreaterThan(0);
+  });
+});
+
+describe('Watched indexes', () => {
+  const read = (keys: object) => ({
+    ...readSite({ id: 'www', hosts: ['h'], origin: 'http://o', ...keys }),
+    secret: new Uint8Array(32),
+    accessKeys: [],
+  });
+
+  it.each([
+    ['wordpress', '/feed/', '/ /a/feed/'],
+    ['apt', '/debian/dists/stable/InRelease /flat/Release', '/pool/a.deb /dists/a/InRelease?b'],
+    ['npm', '/a /@s%2Fa', '/a/-/a-1.0.0.tgz /-/ping /a?write=true'],
+    ['oci', '/v2/a/b/manifests/v1', '/v2/a/manifests/sha256:1 /v2/a/blobs/sha256:1'],
+  ])('of %s are %s', (preset, watched, others) => {
+    const site = read({ preset });
+    const paths = `${watched} ${others}`.split(' ');
+    expect(paths.filter((path) => isWatched(site, `h${path}` as ResourceKey)).join(' ')).toBe(watched);
+  });
+
+  it('of a preset can be switched off', () => {
+    expect(read({ preset: 'apt', watch: [] })).not.toHaveProperty('watch');
+  });
+
+  it.each([
+    [{ watch: ['feed.xml'] }, /watch.*feed.xml.*expected a path/],
+    [{ watch: ['/*?a'] }, /watch.*without a query/],
+    [{ watch: ['https://other/feed'] }, /watch.*other.*one of `hosts`/],
+    [{ watchInterval: '10ms' }, /watchInterval.*at least "1s"/],
+  ])('cannot be %j', (keys, message) => {
+    expect(() => read(keys)).toThrow(message);
   });
 });

@@ -7,9 +7,12 @@ import { startNginx } from './nginx.ts';
 
 export const APT_PROGRAMS = ['apt-get', 'apt-ftparchive', 'dpkg-deb', 'gpg', 'nginx'];
 
-const LIBRARIES = Array.from({ length: 40 }, (_, index) => `lib${index}`);
+const LIBRARIES = Array.from({ length: 40 }, (_, index) => `lib${index || 'c++'}`);
 /** `app` and its dependencies. */
 export const PACKAGES = ['app', ...LIBRARIES];
+/** Returns the path of a version of a package, as apt requests it. */
+export const debOf = (name: string, version: number): string =>
+  `/pool/${name.replaceAll('+', '%2b')}_${version}_amd64.deb`;
 const PACKAGE_BYTES = 100_000;
 
 /**
@@ -71,6 +74,8 @@ export async function startAptRepository(stage: Stage, directives = '') {
     });
     const env = { APT_CONFIG: join(directory, 'apt.conf') };
     const aptGet = (...args: string[]) => stage.run('apt-get', args, { env });
+    const downloaded = () =>
+      readdirSync(join(directory, 'var/cache/apt/archives')).filter((name) => name.endsWith('.deb'));
     return {
       update: () => aptGet('update', '--error-on=any'),
       /** Returns the newest version of a package in the indexes. */
@@ -84,7 +89,15 @@ export async function startAptRepository(stage: Stage, directives = '') {
       /** Downloads `app` with its dependencies, and returns the names of the files. */
       async download(): Promise<string[]> {
         await aptGet('install', '--yes', '--download-only', 'app');
-        return readdirSync(join(directory, 'var/cache/apt/archives')).filter((name) => name.endsWith('.deb'));
+        return downloaded();
+      },
+      /** Downloads the updates for a machine that has version 1 of all packages, and returns the names of the files. */
+      async upgrade(): Promise<string[]> {
+        const installed = (name: string) =>
+          `Package: ${name}\nStatus: install ok installed\nVersion: 1\nArchitecture: amd64\n`;
+        writeFiles(directory, { status: PACKAGES.map(installed).join('\n') });
+        await aptGet('upgrade', '--yes', '--download-only');
+        return downloaded();
       },
     };
   }

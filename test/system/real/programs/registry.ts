@@ -21,6 +21,8 @@ export interface Image {
   readonly directory: string;
   /** Sorted hashes of the manifest, the configuration and the layers. */
   readonly hashes: readonly string[];
+  /** Paths of the configuration and the layers within a repository. */
+  readonly blobs: readonly string[];
 }
 
 /** Starts a container registry, by default an empty one that is open to all. Returns its port. */
@@ -88,7 +90,9 @@ export async function buildImage(stage: Stage): Promise<Image> {
     'oci-layout': JSON.stringify({ imageLayoutVersion: '1.0.0' }),
     'index.json': JSON.stringify({ schemaVersion: 2, manifests: [manifest] }),
   });
-  return { directory, hashes: readdirSync(join(directory, 'blobs/sha256')).sort() };
+  const hashes = readdirSync(join(directory, 'blobs/sha256')).sort();
+  const digests = hashes.map((hash) => `sha256:${hash}`).filter((digest) => digest !== manifest.digest);
+  return { directory, hashes, blobs: digests.map((digest) => `blobs/${digest}`) };
 }
 
 /** Returns skopeo for the registry at `host`. `login` is `USER:PASSWORD`. */

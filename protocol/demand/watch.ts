@@ -1,0 +1,110 @@
+import * as v from 'valibot';
+import type { ResourceKey } from '../ids.ts';
+import { streamProtocol } from '../ports/streams.ts';
+import { STORED_KEY_MAX } from '../sites/key.ts';
+import { messageCodec } from '../wire/codec.ts';
+import { bytes, text, uint } from '../wire/schemas.ts';
+
+/** An index that the cluster watches. Times are real Unix ms, and 0 for never. */
+export interface Watch {
+  readonly key: ResourceKey;
+  /** The scheme of its last client. Responses vary by it, so copies must use it too. */
+  readonly isHttps: boolean;
+  /** When a client last requested it, or any URL of its host if `watch` spells out its path. */
+  readonly usedAt: number;
+  /** When a client last uploaded a version. */
+  readonly uploadedAt: number;
+}
+
+/** What was last read from a watched index, or from one that it names. The next version is compared with it. */
+export interface IndexVersion {
+  /** Empty for the watched index itself, and otherwise the name that all versions of the inner index share. */
+  readonly inner: string;
+  /** Real Unix ms. It rises with each version of the watched index and of those that it names. */
+  readonly readAt: number;
+  /** The validators of the response. They are empty if a 304 would hide a change of an inner index. */
+  readonly etag: string;
+  readonly lastModified: string;
+  /** The hash or the time by which the outer index tells whether this one has changed, if it states one. */
+  readonly revision: string;
+  /** The keys of the files with their series, packed. */
+  readonly names: Uint8Array;
+}
+
+/** Maximum size of `IndexVersion.names`, bytes. Debian's 63,000 packages need about a third. */
+export const NAMES_BYTES_MAX = 3 * 1024 * 1024;
+/** Maximum length of a validator, characters. */
+export const VALIDATOR_MAX = 256;
+
+const key = v.pipe(
+  text(STORED_KEY_MAX, 1),
+  v.transform((name) => name as ResourceKey),
+);
+const validator = v.pipe(text(VALIDATOR_MAX), v.regex(/^[ -~]*$/, 'field value'));
+
+export const WATCH = v.pipe(
+  v.strictTuple([key, v.boolean(), uint(), uint()]),
+  v.transform(([key, isHttps, usedAt, uploadedAt]): Watch => ({ key, isHttps, usedAt, uploadedAt })),
+);
+export const packWatch = ({ key, isHttps, usedAt, uploadedAt }: Watch) => [key, isHttps, usedAt, uploadedAt];
+
+export const INDEX_VERSION = v.pipe(
+  v.strictTuple([text(STORED_KEY_MAX), uint(), validator, validator, text(128), bytes(NAMES_BYTES_MAX)]),
+  v.transform(
+    ([inner, readAt, etag, lastModified, revision, names]): IndexVersion => ({
+      inner,
+      readAt,
+      etag,
+      lastModified,
+      revision,
+      names,
+    }),
+  ),
+);
+export const packVersion = ({ inner, readAt, etag, lastModified, revision, names }: IndexVersion) => [
+  inner,
+  readAt,
+  etag,
+  lastModified,
+  revision,
+  names,
+];
+
+/** Combines what two PoPs know about an index, in any order. */
+export const mergeWatches = (a: Watch, b: Watch): Watch => ({
+  ...(b.usedAt > a.usedAt ? b : a),
+  uploadedAt: Math.max(a.uploadedAt, b.uploadedAt),
+});
+
+export interface Handover {
+  readonly watch: Watch;
+  /** `readAt` of the caller's version, or 0. */
+  readonly readAt: number;
+  readonly version?: IndexVersion | undefined;
+}
+
+/**
+ * Tells the home PoP of an index, or a substitute, about it. The reply is `readAt` of the version that this PoP has, or 0.
+ * The caller then sends the newer versions, that of the watched index itself last.
+ */
+export const WATCH_PROTOCOL = streamProtocol({
+  name: 'watch',
+  id: '/presage/watch/1',
+  concurrency: 4,
+  request: messageCodec(
+    'watched index',
+    v.strictTuple([WATCH, uint(), v.nullable(INDEX_VERSION)]),
+    ({ watch, readAt, version }: Handover) => [
+      packWatch(watch),
+      readAt,
+      version ? packVersion(version) : null,
+    ],
+    ([watch, readAt, version]): Handover => ({ watch, readAt, version: version ?? undefined }),
+  ),
+  reply: messageCodec(
+    'version of a watched index',
+    uint(),
+    (readAt: number) => readAt,
+    (readAt) => readAt,
+  ),
+});

@@ -1,0 +1,253 @@
+import { hash } from 'node:crypto';
+import { afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { HOST, ORIGIN_MS, Publisher } from './world.ts';
+
+const HITS = new Set(['hit']);
+const BROWSER = { headers: ['accept-encoding', 'gzip, deflate, br'] };
+const sha256 = (text: string) => hash('sha256', text);
+
+let world: Publisher;
+afterEach(() => world.stop());
+// Virtual time would not wait for a parser that is being loaded.
+beforeAll(() =>
+  Promise.all(['feeds', 'apt', 'oci', 'npm'].map((name) => import(`../../../node/http/formats/${name}.ts`))),
+);
+
+const feed = (...links: string[]) => ({
+  body: `<rss><channel>${links.map((link) => `<item><link>${link}</link></item>`).join('')}</channel></rss>`,
+  cacheControl: 'no-store',
+});
+
+/** Returns the PoP that checked the feed last. */
+const home = () => world.pops[world.seen.findLast(({ path }) => path === '/feed')!.pop]!;
+
+describe('A watched feed', () => {
+  const start = async (pops = 4, site = {}) => {
+    world = await Publisher.start(
+      pops,
+      { watch: ['/feed'], watchInterval: 10_000, ...site },
+      { '/feed': feed('/files/old') },
+    );
+  };
+  const publish = (...links: string[]) => world.files.set('/feed', feed(...links, '/files/old'));
+
+  it('is revalidated by one PoP, and its new entries leave the origin once and are hits everywhere', async () => {
+    await start();
+    await world.pass(10);
+    publish('/files/new', 'http://other.example/files/foreign', '/files/secret?token=1');
+    await world.pass(15);
+    const checks = world.seen.filter(({ path }) => path === '/feed');
+    expect(checks.map(({ status }) => status)).toEqual([200, 304, 200]);
+    expect(new Set(checks.map(({ pop }) => pop)).size).toBe(1);
+    for (const { headers } of world.seen) expect(headers.get('sec-purpose')).toBe('prefetch');
+    expect(await world.everywhere('/files/new', BROWSER)).toEqual(HITS);
+    expect(world.fetched(/files/)).toEqual(['/files/new']);
+  });
+
+  it('is checked after a purge of any page of its site', async () => {
+    await start(3, { watchInterval: 3_600_000 });
+    publish('/files/new');
+    world.purge('/');
+    await world.pass(5);
+    expect(await world.everywhere('/files/new', BROWSER)).toEqual(HITS);
+  });
+
+  it('is compared with its last version by the next PoP, by one that returns, and after a power failure', async () => {
+    await start();
+    const first = home();
+    first.crash();
+    publish('/files/1');
+    await world.pass(30);
+    expect(home()).not.toBe(first);
+    expect(world.fetched(/files/)).toEqual(['/files/1']);
+
+    publish('/files/2', '/files/1');
+    void first.start();
+    await world.pass(15);
+    expect(home()).toBe(first);
+    expect(world.fetched(/files/)).toEqual(['/files/1', '/files/2']);
+
+    await world.pass(30);
+    world.stop();
+    publish('/files/3', '/files/2', '/files/1');
+    for (const pop of world.pops) void pop.start();
+    await world.pass(15);
+    expect(await world.everywhere('/files/3', BROWSER)).toEqual(HITS);
+    expect(world.fetched(/files\/(old|3)/)).toEqual(['/files/3']);
+  });
+
+  it('has nothing new when it returns after it was empty, broken or missing', async () => {
+    await start(1);
+    for (const broken of [feed(), { body: '<rss><channel>' }, undefined]) {
+      if (broken) world.files.set('/feed', broken);
+      else world.files.delete('/feed');
+      await world.pass(11);
+    }
+    expect(world.pops[0]!.running!.watcher!.list()[0]?.failure?.message).toContain('status 404');
+    publish('/files/new');
+    await world.pass(15);
+    expect(world.fetched(/files/)).toEqual(['/files/new']);
+  });
+
+  it('is known only to the PoPs that its site allows', async () => {
+    await start(3);
+    const allowed = world.pops.find((pop) => pop !== home())!.certificate.name;
+    world.stop();
+    await start(3, { allow: [allowed] });
+    expect(world.pops.filter(({ running }) => running!.watcher!.list().length > 0)).toEqual([home()]);
+    expect(home().certificate.name).toBe(allowed);
+  });
+
+  it('is watched at the host names that clients use, and at most at eight', async () => {
+    await start(1);
+    for (let port = 1; port <= 12; port += 1) await world.get(0, '/files/old', { host: `${HOST}:${port}` });
+    await world.pass(5);
+    expect(world.pops[0]!.running!.watcher!.list()).toHaveLength(1 + 8);
+    publish('/files/new');
+    await world.pass(20);
+    expect(await world.get(0, '/files/new', { ...BROWSER, host: `${HOST}:12` })).toBe('hit');
+  });
+});
+
+describe('A watched index of indexes', () => {
+  const urls = (root: string, entry: string, ...paths: string[]) => ({
+    body: `<${root}>${paths.map((path) => `<${entry}><loc>${path}</loc></${entry}>`).join('')}</${root}>`,
+  });
+
+  it('finds the new pages in old and in new sitemaps, but not those of one that was only late', async () => {
+    const index = (...paths: string[]) => urls('sitemapindex', 'sitemap', ...paths);
+    const pages = (...paths: string[]) => urls('urlset', 'url', ...paths);
+    const files = { '/sitemap': index('/1.xml', '/late.xml'), '/1.xml': pages('/files/old') };
+    world = await Publisher.start(2, { watch: ['/sitemap'], watchInterval: 10_000 }, files);
+    world.files.set('/late.xml', pages('/files/late'));
+    await world.pass(11);
+    world.files.set('/1.xml', pages('/files/old', '/files/a'));
+    await world.pass(11);
+    expect(world.fetched(/files/)).toEqual(['/files/a']);
+    world.files.set('/sitemap', index('/1.xml', '/late.xml', '/2.xml')).set('/2.xml', pages('/files/b'));
+    await world.pass(11);
+    expect(world.fetched(/files/)).toEqual(['/files/a', '/files/b']);
+  });
+
+  it('waits for the package list that InRelease states, and reads only lists that have changed', async () => {
+    const packages = (version: number) => ({
+      body: `Package: a\nArchitecture: all\nFilename: files/a_${version}.deb\n\nPackage: b\nFilename: files/b.deb\n`,
+    });
+    const line = (folder: string, version: number) =>
+      ` ${sha256(packages(version).body)} 1 ${folder}/Packages\n`;
+    const release = (version: number) => ({
+      body: `SHA256:\n${line('main', version)}${line('still', 1)}${line('unwanted', version)}`,
+    });
+    const files = {
+      '/dists/s/InRelease': release(1),
+      '/dists/s/main/Packages': packages(1),
+      '/dists/s/still/Packages': packages(1),
+    };
+    world = await Publisher.start(
+      3,
+      { watch: ['*/InRelease', '!*/unwanted/*'], watchInterval: 10_000 },
+      files,
+    );
+    expect(world.seen).toEqual([]);
+    await world.get(0, '/dists/s/InRelease');
+    await world.get(0, '/other/InRelease');
+    await world.pass(5);
+    world.files.set('/dists/s/InRelease', release(2));
+    await world.pass(11);
+    world.files.set('/dists/s/main/Packages', packages(2));
+    await world.pass(12);
+    expect(await world.everywhere('/files/a_2.deb')).toEqual(HITS);
+    expect(world.fetched(/files|still|unwanted/)).toEqual(['/dists/s/still/Packages', '/files/a_2.deb']);
+    const known = world.pops.flatMap(({ running }) => running!.watcher!.list().map(({ watch }) => watch.key));
+    expect(new Set(known)).toEqual(new Set([`${HOST}/dists/s/InRelease`]));
+  });
+
+  it('copies all that an upload names, and then checks the tag without pulling it', async () => {
+    const descriptor = (body: string) => ({ digest: `sha256:${sha256(body)}`, size: body.length });
+    const image = JSON.stringify({
+      schemaVersion: 2,
+      config: descriptor('config'),
+      layers: [descriptor('layer')],
+    });
+    const paths = [
+      `manifests/sha256:${sha256(image)}`,
+      ...['config', 'layer'].map((body) => `blobs/sha256:${sha256(body)}`),
+    ];
+    const files = Object.fromEntries(
+      [image, 'config', 'layer'].map((body, at) => [`/v2/a/${paths[at]}`, { body }]),
+    );
+    files['/v2/a/manifests/v1'] = {
+      body: JSON.stringify({ schemaVersion: 2, manifests: [descriptor(image)] }),
+    };
+    world = await Publisher.start(
+      3,
+      { watch: ['/v2/*/manifests/*', '!*/sha256:*'], watchInterval: 10_000 },
+      files,
+    );
+    await world.get(1, '/v2/a/manifests/v1', { method: 'PUT', headers: ['content-length', '2'], body: '{}' });
+    await world.pass(15);
+    const ofTag = world.seen.filter(({ path }) => path.endsWith('v1'));
+    expect(ofTag.map(({ method }) => method)).toEqual(['PUT', 'GET', 'HEAD']);
+    for (const path of paths)
+      expect(await world.everywhere(`/v2/a/${path}`, { headers: ['accept-encoding', 'gzip'] })).toEqual(HITS);
+  });
+});
+
+describe('The dependencies of a package', () => {
+  const NAMES = Array.from({ length: 40 }, (_, index) => `p${index}`);
+  const LEVELS = 4;
+  const npm = (command: string) => ({
+    headers: [
+      'user-agent',
+      'npm/11',
+      'npm-command',
+      command,
+      'accept',
+      'application/json',
+      'accept-encoding',
+      'gzip',
+    ],
+  });
+  /** Each needs three others, and the first, in a version that is not the latest. */
+  const packument = (name: string, index: number) => {
+    const needed = [...NAMES.slice(3 * index + 1, 3 * index + 4), 'p0'];
+    const dependencies = Object.fromEntries(needed.map((other) => [other, '^1']));
+    const version = (number: string) => ({ dependencies, dist: { tarball: `/files/${name}-${number}` } });
+    const versions = { '1.0.0': version('1.0.0'), '2.0.0': version('2.0.0') };
+    const body = JSON.stringify({ versions, 'dist-tags': { latest: index === 0 ? '1.0.0' : '2.0.0' } });
+    return [`/${name}`, { body, type: 'application/json' }] as const;
+  };
+
+  /** Requests one package after the other, and returns the round trips to the origin that it has waited. */
+  async function install(): Promise<number> {
+    const startedAt = world.now;
+    for (const name of NAMES) await world.get(0, `/${name}`, npm('install'));
+    for (const name of NAMES) await world.get(0, `/files/${name}-1.0.0`, npm('install'));
+    return (world.now - startedAt) / ORIGIN_MS;
+  }
+
+  it('cost a round trip for each level of the tree, also when they have expired', async () => {
+    world = await Publisher.start(1, {}, Object.fromEntries(NAMES.map(packument)));
+    expect(await install()).toBeLessThan(LEVELS + 2);
+    expect(world.fetched(/./)).toEqual(NAMES.flatMap((name) => [`/${name}`, `/files/${name}-1.0.0`]).sort());
+    world.pops[0]!.skewMs = 4_000_000;
+    await world.pass(31);
+    world.seen.length = 0;
+    const startedAt = world.now;
+    for (const name of NAMES) await world.get(0, `/${name}`, npm('install'));
+    expect((world.now - startedAt) / ORIGIN_MS).toBeLessThan(LEVELS + 2);
+    expect(world.fetched(/^\/p/).length).toBeGreaterThanOrEqual(NAMES.length);
+  });
+
+  it.each([
+    ['only reads it', {}, npm('view')],
+    ['is no installer', {}, BROWSER],
+    ['has a token', {}, { headers: [...npm('install').headers, 'authorization', 'Bearer a'] }],
+    ['is on a site without prefetching', { prefetch: false }, npm('install')],
+  ])('are not fetched for a client that %s', async (_, site, request) => {
+    world = await Publisher.start(1, site, Object.fromEntries(NAMES.map(packument)));
+    await world.get(0, '/p0', request);
+    await world.pass(2);
+    expect(world.fetched(/./)).toEqual(['/p0']);
+  });
+});

@@ -1,0 +1,165 @@
+import { hash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import { loadConfig } from '../../../node/config/config.ts';
+import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import type { ResourceKey } from '../../../protocol/ids.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { addressIn, charterOf, credentialsOf, readRevocations, STALE_HOST } from '../cluster/operator.ts';
+import type { ClientRequest } from '../world/client.ts';
+import { CoalescingClock, VirtualClock } from '../world/clock.ts';
+import { VirtualNetwork } from '../world/links.ts';
+import { ClusterNetwork } from '../world/network.ts';
+import { SharedWork } from '../world/planner.ts';
+import { SimulatedPop } from '../world/pop.ts';
+import { SeededDraws } from '../world/random.ts';
+
+export const HOST = STALE_HOST;
+/** Time to the first byte of the origin, ms. */
+export const ORIGIN_MS = 200;
+
+interface File {
+  readonly body: string;
+  readonly type?: string;
+  readonly cacheControl?: string;
+}
+
+interface Seen {
+  readonly pop: number;
+  readonly method: string;
+  readonly path: string;
+  readonly headers: ReadonlyMap<string, string>;
+  readonly status: number;
+}
+
+/** PoPs before an origin that publishes files, on virtual time. Paths below `/files/` always exist. */
+export class Publisher {
+  readonly files = new Map<string, File>();
+  readonly seen: Seen[] = [];
+  readonly pops: SimulatedPop[];
+  readonly #clock = new VirtualClock();
+
+  private constructor(count: number, site: Partial<Site>) {
+    const clock = this.#clock;
+    const draws = new SeededDraws(1);
+    const conditions = { loss: 0, duplicates: 0, minMs: 20, maxMs: 40, stragglers: 0 };
+    const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, conditions);
+    const revocations = { read: readRevocations };
+    const network = new ClusterNetwork(links, { clock, random: draws.apart().random, revocations });
+    const base = loadConfig({ env: {}, cwd: '/' });
+    const config = {
+      ...base,
+      p2p: { ...base.p2p, bootstrap: ['simulated'] },
+      storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
+      cluster: { ...base.cluster, audit: 0 },
+      memory: { ...base.memory, history: 8 << 20 },
+    };
+    const work = new SharedWork();
+    this.pops = credentialsOf(count, count, charterOf(30_000, 1, { shield: 'auto', ...site })).map(
+      (credentials, index) =>
+        new SimulatedPop({
+          index,
+          credentials,
+          config,
+          clock,
+          network,
+          origin: { client: (own) => this.#originOf(index, own) },
+          work,
+          random: draws.apart().random,
+          disk: { minMs: 1, maxMs: 1 },
+          speed: 1,
+          logLines: 20,
+          happened: () => undefined,
+        }),
+    );
+  }
+
+  static async start(
+    count: number,
+    site: Partial<Site>,
+    files: Readonly<Record<string, File>>,
+  ): Promise<Publisher> {
+    const publisher = new Publisher(count, site);
+    for (const [path, file] of Object.entries(files)) publisher.files.set(path, file);
+    for (const pop of publisher.pops) void pop.start();
+    await publisher.pass(8);
+    return publisher;
+  }
+
+  get now(): number {
+    return this.#clock.now;
+  }
+
+  async pass(seconds: number): Promise<void> {
+    await this.#clock.runSettled(1_000 * seconds);
+  }
+
+  /** Returns the status of the cache for a request: `hit` or `miss`. */
+  async get(pop: number, path: string, request: Partial<ClientRequest> = {}): Promise<string> {
+    let status: string | undefined;
+    void this.pops[pop]!.request({ host: HOST, path, address: addressIn(0, 1), ...request }).then(
+      (response) => {
+        status = response?.headers.get('cache-status') ?? '';
+      },
+    );
+    await this.#clock.runSettled(10_000, () => status !== undefined);
+    return status?.includes('; hit') ? 'hit' : 'miss';
+  }
+
+  /** Requests a file at each running PoP. */
+  async everywhere(path: string, request: Partial<ClientRequest> = {}): Promise<Set<string>> {
+    const statuses = new Set<string>();
+    for (const pop of this.pops) if (pop.up) statuses.add(await this.get(pop.index, path, request));
+    return statuses;
+  }
+
+  purge(path: string): void {
+    const { store, sites, actors } = this.pops[0]!.running!;
+    const scope = { kind: 'url', key: (HOST + path) as ResourceKey } as const;
+    const bodies = store.purges.purgesFor(sites.ofHost(HOST)!.id, scope, false);
+    const request = { kind: store.purges.name, bodies, wait: false };
+    void actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 5_000);
+  }
+
+  /** Returns the sorted paths of the requests at the origin that match. */
+  fetched(pattern: RegExp): string[] {
+    return this.seen
+      .map(({ path }) => path)
+      .filter((path) => pattern.test(path))
+      .sort();
+  }
+
+  stop(): void {
+    for (const pop of this.pops) pop.crash();
+  }
+
+  #originOf(pop: number, clock: Clock): OriginClient {
+    const fetch = async ({ method, path, headers }: OriginRequest): Promise<OriginResponse> => {
+      const requestedAt = clock.now();
+      await new Promise<void>((resolve) => void clock.after(ORIGIN_MS, resolve));
+      const file = this.files.get(path) ?? (path.startsWith('/files/') ? { body: path } : undefined);
+      const { body, type = 'text/plain', cacheControl = 'max-age=3600' }: File = file ?? { body: '' };
+      const etag = `"${hash('sha256', body)}"`;
+      const sent = new Map(headers);
+      const status = !file ? 404 : method === 'PUT' ? 201 : sent.get('if-none-match') === etag ? 304 : 200;
+      this.seen.push({ pop, method, path, headers: sent, status });
+      const bytes = Buffer.from(status === 200 && method === 'GET' ? body : '');
+      return {
+        status,
+        headers: [
+          ['etag', etag],
+          ['content-type', type],
+          ['cache-control', cacheControl],
+          ['vary', 'accept-encoding'],
+        ],
+        requestedAt,
+        receivedAt: clock.now(),
+        framed: true,
+        body: Readable.from([bytes], { objectMode: false }),
+        length: bytes.length,
+        trailers: () => [],
+      };
+    };
+    return { fetch, close: async () => undefined };
+  }
+}
