@@ -36,6 +36,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   replicate: () => import('./replicate.ts'),
   foresight: () => import('./foresight.ts'),
   forecast: () => import('./forecast.ts'),
+  indexes: () => import('./indexes/indexes.ts'),
   ingest: () => import('./ingest.ts'),
   invalidate: () => import('./invalidate.ts'),
   join: () => import('./join.ts'),

@@ -11,25 +11,41 @@ export const canRace = (): boolean =>
   available('root with /dev/net/tun', process.getuid?.() === 0 && existsSync('/dev/net/tun'));
 
 /**
- * Runs a plan as the first process of new namespaces for processes, mounts and the network. When that process ends, for
+ * Runs a program as the first process of new namespaces for processes, mounts and the network. When that process ends, for
  * whatever reason, the kernel ends all servers and removes their devices and files. Nothing has a name outside, so
  * several races can run side by side, and none can reach another host.
  */
-export async function runPlan(plan: Plan, signal?: AbortSignal): Promise<Outcome> {
+export async function runIsolated<Task extends object, Result>(
+  program: string,
+  task: Task,
+  signal?: AbortSignal,
+): Promise<Result> {
   const namespaces = ['--net', '--pid', '--fork', '--kill-child', '--mount-proc'];
-  const child = spawn('unshare', [...namespaces, process.execPath, join(import.meta.dirname, 'track.ts')], {
+  const child = spawn('unshare', [...namespaces, process.execPath, program], {
     stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     serialization: 'advanced',
     env: { ...process.env, PATH },
     killSignal: 'SIGKILL',
     signal,
   });
-  let outcome: Outcome | undefined;
-  child.once('message', (message: Outcome) => {
+  let outcome: Result | undefined;
+  child.once('message', (message: Result) => {
     outcome = message;
   });
-  child.send(plan);
+  child.send(task);
   const [code] = await once(child, 'close');
   if (!outcome) throw new Error(`the race ended without a result, with exit code ${code}`);
   return outcome;
+}
+
+export const runPlan = (plan: Plan, signal?: AbortSignal): Promise<Outcome> =>
+  runIsolated(join(import.meta.dirname, 'track.ts'), plan, signal);
+
+/** The other end of `runIsolated`. */
+export async function serveIsolated<Task, Result>(work: (task: Task) => Promise<Result>): Promise<void> {
+  // Anywhere else, the program would change the routes and mounts of the machine.
+  if (process.pid !== 1 || !process.send) throw new Error('start this program with: npm run bench');
+  process.on('disconnect', () => process.exit(1));
+  const [task] = await once(process, 'message');
+  process.send(await work(task), () => process.exit(0));
 }

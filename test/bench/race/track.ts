@@ -1,6 +1,5 @@
 // The first process of the namespaces that `runPlan` creates. It is the router, the origin and all clients.
 import { execFileSync } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { cpus, setPriority } from 'node:os';
 import { join } from 'node:path';
@@ -10,6 +9,7 @@ import { Clients } from './client.ts';
 import type { Server } from './contenders/contender.ts';
 import { startNginx } from './contenders/nginx.ts';
 import { startPresage } from './contenders/presage.ts';
+import { serveIsolated } from './isolation.ts';
 import { bodyOf, type Load, type Request } from './loads/load.ts';
 import { Network } from './network/network.ts';
 import { addressOf, type ContenderName, portOf } from './network/ports.ts';
@@ -145,8 +145,4 @@ async function race(plan: Plan): Promise<Outcome> {
   };
 }
 
-// Anywhere else, this program would change the routes and mounts of the machine.
-if (process.pid !== 1 || !process.send) throw new Error('start a race with: npm run bench -- race');
-process.on('disconnect', () => process.exit(1));
-const [plan] = await once(process, 'message');
-process.send(await race(plan), () => process.exit(0));
+await serveIsolated(race);

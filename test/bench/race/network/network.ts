@@ -105,6 +105,11 @@ export class Network {
     return this.#sites[site]!.within(work);
   }
 
+  /** Returns the file by which `nsenter` enters a site. */
+  pathOf(site: number): string {
+    return this.#sites[site]!.path;
+  }
+
   resetCounters(): void {
     for (const counter of Object.values(this.#counters)) counter.fill(0);
   }
