@@ -76,15 +76,17 @@ export class DiurnalProfile {
     parts: readonly { readonly region: RegionId; readonly total: number }[],
     region: RegionId,
   ): (hour: number) => number {
-    const weighted = new HourCounts();
-    let total = 0;
-    for (const part of parts) {
-      for (const [hour, factor] of this.#factorsOf(part.region).entries())
-        weighted.add(hour, part.total * factor);
-      total += part.total;
-    }
     const own = this.#factorsOf(region);
-    return (hour) => (weighted.at(hour) > 0 ? ((own[hour] ?? 1) * total) / weighted.at(hour) : 1);
+    const all = parts.map((part) => ({ total: part.total, factors: this.#factorsOf(part.region) }));
+    const total = all.reduce((sum, part) => sum + part.total, 0);
+    const ratioAt = (hour: number) => {
+      let weighted = 0;
+      for (const part of all) weighted += part.total * part.factors[hour]!;
+      return weighted > 0 ? (own[hour]! * total) / weighted : 1;
+    };
+    // Most series are short or sparse, and ask for few hours.
+    const known: number[] = [];
+    return (hour) => (known[hour] ??= ratioAt(hour));
   }
 
   #factorsOf(region: RegionId): readonly number[] {

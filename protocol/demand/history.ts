@@ -170,7 +170,10 @@ export class History {
     const share = own.total / Math.max(1, resource.total);
     const shareAt = this.#shareAt(resource, region, share);
     const { start, stepMs } = shared;
-    return { ...shared, values: shared.values.map((count, i) => count * shareAt(start + i * stepMs)) };
+    return {
+      ...shared,
+      values: shared.values.map((count, i) => count && count * shareAt(start + i * stepMs)),
+    };
   }
 
   /** The (resource, region) pairs that have rings, in order of their first request. */
