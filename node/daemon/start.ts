@@ -2,7 +2,7 @@ import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import { readName } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { systemClock } from '../platform/clock.ts';
-import { tuneEngine } from '../platform/engine.ts';
+import { tuneCompilers, tuneHeaps } from '../platform/engine.ts';
 import { openLog } from '../platform/log.ts';
 import { collectGarbage, machineBytes } from '../platform/memory.ts';
 import { MetricsRegistry } from '../platform/metrics.ts';
@@ -24,7 +24,7 @@ export async function start(config: Config, explained: Explained, isReloadDue: (
   for (const warning of explained.warnings) log.warn(warning);
   const { total } = config.memory;
   // Tuning slows the start down, so it comes first only if the start must keep a limit.
-  if (total !== undefined) tuneEngine(total);
+  if (total !== undefined) tuneHeaps(total);
   const metrics = new MetricsRegistry();
   const events = new EventHub(() => systemClock.now());
   const ended = Promise.withResolvers<number>();
@@ -61,9 +61,10 @@ export async function start(config: Config, explained: Explained, isReloadDue: (
     ['purge', listeners.purge],
     ['p2p', pop.network?.addresses().join(',')],
   ];
-  if (total === undefined) tuneEngine(machineBytes());
+  if (total === undefined) tuneHeaps(machineBytes());
   // V8 would keep the roughly 20 MB of garbage from startup as long as the PoP is idle.
   collectGarbage();
+  tuneCompilers();
   process.stdout.write(
     `ready ${fields.flatMap(([key, value]) => (value ? [`${key}=${value}`] : [])).join(' ')}\n`,
   );

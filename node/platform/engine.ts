@@ -1,3 +1,4 @@
+// These flags apply to all threads. Modules that are loaded after a change miss Node's cache of compiled code.
 import { PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 
@@ -9,17 +10,21 @@ const CALLS_BEFORE_TURBOFAN = 12_000;
 /** Size from which the young generation no longer grows. On a large machine, V8 would take 128 MiB. */
 const YOUNG = { shareOfTotal: 1 / 32, bytesMax: 24 * 1024 * 1024 };
 
-/**
- * Replaces defaults of V8 that suit a browser, or depend on the size of the machine. They apply to all threads. Modules
- * that are loaded afterwards miss Node's cache of compiled code.
- */
-export function tuneEngine(totalBytes: number): void {
+/** Sets V8's compilers up for code that runs for months. Call it after the start, whose code runs only once. */
+export function tuneCompilers(): void {
+  setFlagsFromString(`--invocation-count-for-turbofan=${CALLS_BEFORE_TURBOFAN}`);
+  // Otherwise, the rarer ways of a request stay in the interpreter, and are compiled again after each pause.
+  for (const flag of ['always-sparkplug', 'no-lazy-feedback-allocation', 'no-flush-bytecode'])
+    setFlagsFromString(`--${flag}`);
+}
+
+/** Replaces the limits of V8's heaps that depend on the size of the machine. */
+export function tuneHeaps(totalBytes: number): void {
   // On a large machine, V8 would let the heap grow to four times its live size between collections.
   setFlagsFromString('--heap-growing-percent=50');
   // Otherwise, new buffers count against a small allowance, and cause a full collection every few seconds.
   if (process.versions.v8.startsWith('13.'))
     setFlagsFromString('--external-memory-accounted-in-global-limit');
-  setFlagsFromString(`--invocation-count-for-turbofan=${CALLS_BEFORE_TURBOFAN}`);
   limitYoungGeneration(Math.min(YOUNG.bytesMax, YOUNG.shareOfTotal * totalBytes));
 }
 
