@@ -32,7 +32,7 @@ export interface ReplicaSignature {
   readonly bytes: Uint8Array;
 }
 
-/** The PoPs that vouch for a replica from a peer. */
+/** The PoPs that vouch for a replica from a peer, or through a shield. */
 export interface Provenance {
   /** The PoP that fetched the body, then those that revalidated it. Each of them could have forged the replica. */
   readonly sources: readonly NamedPop[];
@@ -40,7 +40,7 @@ export interface Provenance {
   readonly witnesses: readonly NamedPop[];
   /** When this PoP verified the signature, real Unix ms. */
   readonly acceptedAt: number;
-  /** Signature of the last source. Undefined once this PoP has revalidated the replica, which it then signs itself. */
+  /** Signature of the last source. Undefined after a shield, or once this PoP has revalidated the replica, which it then signs itself. */
   readonly signature: ReplicaSignature | undefined;
 }
 
@@ -122,6 +122,8 @@ export interface FetchedResponse {
   readonly receivedAt: number;
   readonly tags: readonly string[];
   readonly source: ReplicaSource;
+  /** Set if the response has passed another PoP. */
+  readonly provenance?: Provenance | undefined;
 }
 
 /** Records which purges and rules applied when a request was sent to the origin. */

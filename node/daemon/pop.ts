@@ -43,6 +43,8 @@ import { edgeOptions } from '../http/cache/context.ts';
 import { Edge } from '../http/edge.ts';
 import { PeerSources } from '../http/fills/peers.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
+import { serveAsShield } from '../http/shield/carrier.ts';
+import { Shields } from '../http/shield/shields.ts';
 import { Watcher } from '../http/watching/watcher.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
@@ -366,6 +368,7 @@ function createEdge(
     | 'operator'
     | 'geography'
     | 'peers'
+    | 'streams'
     | 'nameOf'
     | 'traffic'
     | 'waits'
@@ -415,6 +418,18 @@ function createEdge(
       metrics,
       fetchers: pop.fetchers,
       reconciled: () => store.notices.reconciled,
+      isAvoided: (peer) => pop.drains.isAvoided(peer),
+    }),
+    shields: new Shields({
+      sizeGuesses: index.catalogue.worth.sizeGuesses,
+      fetchTimes,
+      clock,
+      random,
+      metrics,
+      peers,
+      streams: pop.streams,
+      nameOf,
+      sizeAtHolders: (key16) => index.sizeAtHolders(key16),
       isAvoided: (peer) => pop.drains.isAvoided(peer),
     }),
     observe: (served) => {
@@ -514,11 +529,13 @@ function servePeers(
   pop: Pick<Pop, 'store' | 'streams' | 'transfers' | 'sites' | 'names' | 'edge' | 'nameOf'>,
   puller: Puller,
   fetchers: Fetchers,
-  { self, privateKey }: Identity,
+  { self, name, privateKey }: Identity,
   { clock, demand, metrics, tracer, yieldTurn }: World & Pick<Platform, 'yieldTurn'>,
 ): void {
   const { store, streams, transfers, sites, names, edge, nameOf } = pop;
   const { replicas: index, blobs } = store;
+  const { origin, fetchTimes } = edge.core.context.deps;
+  serveAsShield({ name, streams, sites, origin, fetchTimes, clock, nameOf });
   serveReplicas({
     index,
     blobs,

@@ -20,12 +20,14 @@ import {
 } from './finding.ts';
 
 const UNREACHABLE = 'Start that PoP, and open its p2p.listen port (TCP 7400) in all firewalls.';
+/** Added waiting that clients notice, ms. */
+const NOTICED_MS = 50;
 
 /** Checks the peers of the daemon. Without any, checks whether the bootstrap addresses accept connections. */
 export async function checkPeers({ p2p }: Config, daemon: DaemonReport | undefined): Promise<Finding[]> {
   if (!daemon || daemon.peers.length === 1)
     return mapConcurrently(p2p.bootstrap, (address) => probe(address, p2p.listen));
-  const { peers, agreement } = daemon.status;
+  const { peers, agreement, homeWaitMs } = daemon.status;
   const summary = `${peers.connected} of ${peers.known} connected`;
   const findings = [
     peers.connected > 0 ? ok(summary) : failure(summary, 'Check the network, and the log for ADMIT_ errors.'),
@@ -35,6 +37,13 @@ export async function checkPeers({ p2p }: Config, daemon: DaemonReport | undefin
       failure(
         'the cluster makes no decisions',
         'Bring lost PoPs back; docs/cluster.md shows how many are needed.',
+      ),
+    );
+  if (homeWaitMs && homeWaitMs >= NOTICED_MS)
+    findings.push(
+      warning(
+        `shield = "home" adds about ${homeWaitMs} ms to a miss`,
+        'Sign the charter with shield = "auto", unless the origin must get as few requests as possible.',
       ),
     );
   for (const { name, state, incompatibility, transferProblem, certificateExpires } of daemon.peers.slice(1)) {

@@ -18,6 +18,7 @@ import { commonVersion } from '../../protocol/ports/versions.ts';
 import { BURST_TOPIC } from '../../protocol/replication/burst-report.ts';
 import { CLAIM_PROTOCOL } from '../../protocol/replication/claims.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/messages.ts';
+import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../protocol/replication/shield.ts';
 
 /** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
 export const PROTOCOLS: readonly StreamProtocol[] = [
@@ -31,14 +32,21 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   DOCUMENT_PROTOCOL,
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,
+  ORIGIN_TIME_PROTOCOL,
   PARENT_PROTOCOL,
   PUBLICATION_PROTOCOL,
   PURGE_LOG_PROTOCOL,
   REPLICA_PROTOCOL,
+  SHIELD_PROTOCOL,
   WATCH_PROTOCOL,
 ];
 /** Protocols for whose calls clients wait. */
-export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [CLAIM_PROTOCOL, NAME_PROTOCOL, REPLICA_PROTOCOL];
+export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [
+  CLAIM_PROTOCOL,
+  NAME_PROTOCOL,
+  REPLICA_PROTOCOL,
+  SHIELD_PROTOCOL,
+];
 export const TOPICS: readonly GossipTopic[] = [
   AGREEMENT_TOPIC,
   ANNOUNCEMENT_TOPIC,

@@ -1,12 +1,16 @@
 import type { Site } from '../../protocol/charter/charter.ts';
 import { mix32 } from '../../protocol/math/rendezvous.ts';
 import {
+  fastestShield,
   fetchMs,
   peerSource,
+  type Shield,
   type Source,
+  shieldedMs,
   sourceOfMiss,
   waitsForHome,
 } from '../../protocol/placement/miss-cost.ts';
+import { SIZES_MAX } from '../../protocol/placement/size-guesses.ts';
 import { SLICE_BYTES } from '../../protocol/slices.ts';
 import { Cache } from './cache.ts';
 import { LeastRecentlyUsed } from './eviction-order.ts';
@@ -66,6 +70,10 @@ export class Sources {
   /** The peers of each PoP, nearest first. */
   readonly #neighbors: readonly (readonly Neighbor[])[];
   readonly #shield: Cache | undefined;
+  /** The PoPs through which each PoP could reach the origin. */
+  readonly #ways: readonly (readonly Shield[])[];
+  /** The sizes of the last misses. The daemon knows better, because it tells kinds of URLs apart. */
+  readonly #sizes: number[] = [];
 
   constructor(options: SourcesOptions, upstream: Upstream, sizes: Float64Array, caches: readonly Cache[]) {
     const { originMs, thinkMs, distances, fetchRate, originPrice = 0, storage } = options;
@@ -84,6 +92,11 @@ export class Sources {
         .map((cache, other) => ({ cache, source: peerSource(distances[pop]?.[other] ?? 0, byteMs) }))
         .filter(({ cache }) => cache !== own)
         .sort((a, b) => a.source.roundTripMs - b.source.roundTripMs),
+    );
+    this.#ways = caches.map((_, pop) =>
+      this.#origins
+        .map((origin, other) => ({ origin, peer: peerSource(distances[pop]?.[other] ?? 0, byteMs) }))
+        .filter((way) => fastestShield([way], this.origin(pop), [SLICE_BYTES])),
     );
     if (upstream === 'shield') this.#shield = new Cache(sizes, storage, new LeastRecentlyUsed(sizes.length));
   }
@@ -109,6 +122,16 @@ export class Sources {
   #fromOrigin({ pop, size, at }: Need, delayMs: number): Delivery {
     const expiresAt = at + delayMs / 1000 + (this.#options.lifetimeS ?? Number.POSITIVE_INFINITY);
     return { ms: delayMs + fetchMs(this.origin(pop), size), asksOrigin: true, isFromCache: false, expiresAt };
+  }
+
+  /** Takes the way through another PoP if that is expected to be faster. */
+  #forClient(need: Need, delayMs: number, isHeld: boolean): Delivery {
+    const { pop, size, isPatient } = need;
+    const direct = this.#fromOrigin(need, delayMs);
+    if (isPatient || size === 0 || (this.#options.shield ?? 'auto') !== 'auto') return direct;
+    const way = fastestShield(this.#ways[pop] ?? [], this.origin(pop), isHeld ? [size] : this.#sizes);
+    if (this.#sizes.push(size) > SIZES_MAX) this.#sizes.shift();
+    return way ? { ...direct, ms: delayMs + shieldedMs(way, size), isFromCache: true } : direct;
   }
 
   /** The shield saves the time that the origin takes, but not the way. As with nginx, the lifetime starts again. */
@@ -139,16 +162,16 @@ export class Sources {
       ({ cache, source }) => cache.readyAt(resource) + (ANNOUNCE_MS + source.roundTripMs / 2) / 1000 <= at,
     );
     if (holder && isWorthAsking(holder)) return this.#fromPeer(need, holder, 0);
-    if (holder || shield === 'off') return this.#fromOrigin(need, 0);
+    if (holder || shield === 'off') return this.#forClient(need, 0, holder !== undefined);
     // The home PoP of the resource knows who is fetching it, but asking takes a round trip.
     const homeMs = distances[pop]?.[mix32(resource) % distances.length] ?? 0;
     const isLarge = size > LARGE_BYTES;
     // A PoP only guesses the size of a new file, and guesses low.
-    if (!isPatient && !isLarge && !waitsForHome(homeMs, origin, 0)) return this.#fromOrigin(need, 0);
+    if (!isPatient && !isLarge && !waitsForHome(homeMs, origin, 0)) return this.#forClient(need, 0, false);
     const fetcher = isLarge
       ? fetchers.sort((a, b) => a.cache.readyAt(resource) - b.cache.readyAt(resource))[0]
       : fetchers.find(isWorthAsking);
-    return fetcher ? this.#fromPeer(need, fetcher, homeMs) : this.#fromOrigin(need, homeMs);
+    return fetcher ? this.#fromPeer(need, fetcher, homeMs) : this.#forClient(need, homeMs, false);
   }
 
   /** A peer that is still fetching passes each slice on when it is complete. */

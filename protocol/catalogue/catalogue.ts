@@ -204,6 +204,7 @@ export class Catalogue {
       fence,
       tags,
       version,
+      provenance: response.provenance,
       recipe: ticket.recipe || undefined,
       source,
       group: 0,

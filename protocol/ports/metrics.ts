@@ -137,6 +137,10 @@ export const METRICS = {
     'Responses that were fetched once more without unknown request headers, to share them; see `http.harmlessHeaders`.',
   ),
   edge_peer_failures_total: counter('Misses that peers failed to fill, by error code.', 'code'),
+  shielded_requests_total: counter(
+    'Misses that this PoP has sent through a shield, by outcome: answered or an error code.',
+    'outcome',
+  ),
   edge_refreshes_total: counter(
     'Refreshes before expiry, by outcome: unchanged, changed, not-stored or an error code.',
     'outcome',

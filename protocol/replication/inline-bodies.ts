@@ -4,7 +4,7 @@ import { CHUNK_BYTES } from '../ports/blobs.ts';
 import { INLINE_BYTES } from './messages.ts';
 
 /** Time for which large bodies may occupy the connection to a peer, ms. Purges and votes wait behind them. */
-const OCCUPIED_MS = 150;
+export const OCCUPIED_MS = 150;
 
 /** Decides which large bodies come with their offer. The others take a second request, at the transfer port. */
 export class InlineBodies {

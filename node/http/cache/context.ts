@@ -8,15 +8,23 @@ import type { Blobs } from '../../../protocol/ports/blobs.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import type { Audits } from '../../../protocol/provenance/audits.ts';
-import type { ArrivingReplica, Replica, ReplicaIndex, ReplicaSource } from '../../../protocol/replica.ts';
+import type {
+  ArrivingReplica,
+  NamedPop,
+  Replica,
+  ReplicaIndex,
+  ReplicaSource,
+} from '../../../protocol/replica.ts';
 import { hostName, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
 import type { QuotaOptions } from '../admission/quotas.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { ResolverDeps } from '../admission/resolver.ts';
+import type { Signal } from '../messages/cancellation.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
-import type { OriginClient } from '../origins/origin.ts';
+import type { OriginClient, OriginResponse } from '../origins/origin.ts';
+import type { Fields } from '../semantics/fields.ts';
 import type { Heuristic } from '../semantics/freshness.ts';
 import { RANGES_MAX } from '../semantics/ranges.ts';
 import { type Terms, termsOf } from '../semantics/terms.ts';
@@ -176,6 +184,8 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly fill: PeerFill;
   /** Whether any PoP is connected. If absent, `fill` is always asked. */
   readonly hasPeers?: () => boolean;
+  /** If absent, all requests go to the origin directly. */
+  readonly shields?: ShieldFinder;
   /** If absent, no replica from a peer is audited. */
   readonly audits?: Audits;
   readonly origin: OriginClient;
@@ -245,6 +255,18 @@ export interface PeerFill {
       readonly charge?: (bytes: number) => Promise<void> | undefined;
     } & Partial<Younger>,
   ): Promise<ArrivingReplica | 'uncacheable' | undefined>;
+}
+
+/** The way of one request to the origin, through another PoP. */
+export interface ShieldedWay {
+  readonly shield: NamedPop;
+  /** Returns `undefined` if the shield has failed before a response. Otherwise like `OriginClient.fetch`. */
+  fetch(signal: Signal): Promise<OriginResponse | undefined>;
+}
+
+export interface ShieldFinder {
+  /** Returns a way for a GET that is expected to be faster than the direct one, if there is any. */
+  wayFor(resolved: Resolved, headers: Fields): ShieldedWay | undefined;
 }
 
 /** Converts the configuration to options for `Edge`. */

@@ -1,5 +1,5 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
-import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
+import { type FetchTicket, isParticular, type NamedPop, type Replica } from '../../../protocol/replica.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
 import { deciderOf, type RuledSite, type Ruling, rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { fileOfHead, type SlicedFile } from '../../../protocol/slices.ts';
@@ -169,6 +169,8 @@ export const ageOf = ({ bornAt }: Aged, now: number): number =>
 export interface Fetched {
   readonly ticket: FetchTicket;
   readonly response: OriginResponse;
+  /** The PoP through which the response has come, if any. */
+  readonly shield?: NamedPop | undefined;
   /** Demand ms. */
   readonly requestedAt: number;
   readonly receivedAt: number;

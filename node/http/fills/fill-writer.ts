@@ -65,7 +65,7 @@ export class FillWriter {
   async #pump(
     fill: Fill,
     { resolved, source, beforeStore, requiredBody }: FillRequest,
-    { response, ticket, requestedAt, receivedAt }: Fetched,
+    { response, ticket, shield, requestedAt, receivedAt }: Fetched,
     { headers, variant, file }: Pick<Streaming, 'headers' | 'variant' | 'file'>,
     body: StreamingBody,
   ): Promise<Replica | undefined> {
@@ -107,7 +107,8 @@ export class FillWriter {
     fill.waiters.retain();
     if (!response.length) this.#backlog.add(body.length, fill.done);
     if (!writer) return undefined;
-    if (!isPaced) fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
+    if (!isPaced && !shield)
+      fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
     if (beforeStore && body.inMemory) await beforeStore({ headers, read: () => body.read() });
     if (fill.invalidated && body.inMemory) {
       await stopStoring(new PresageError('CONTENT_FENCED'));
@@ -129,6 +130,12 @@ export class FillWriter {
         receivedAt,
         source,
         tags: surrogateKeysOf(headers),
+        provenance: shield && {
+          sources: [shield],
+          witnesses: [],
+          acceptedAt: Math.floor(response.receivedAt),
+          signature: undefined,
+        },
       });
       // Index its No-Vary-Search rule now, so that equivalent URLs hit immediately.
       if (stored) this.#context.stored(stored, resolved.site);

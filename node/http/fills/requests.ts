@@ -3,6 +3,7 @@ import type { Replica } from '../../../protocol/replica.ts';
 import { hostName, isSigned } from '../../../protocol/sites/key.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import type { Exchange } from '../admission/exchange.ts';
+import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { forwarded } from '../proxy/origin-request.ts';
@@ -63,18 +64,37 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): FillReq
   };
 }
 
-/** Returns a fill that no client has sent, before it gets its purpose. `isAwaited`: a client of a peer may wait. */
-export function madeUpRequest(
-  via: string,
-  site: Site,
-  { key, key16 }: Pick<Replica, 'key' | 'key16'>,
-  selecting: Fields,
-  isAwaited = false,
-): FillRequest {
+/** Returns the URL of a canonical key. */
+export function resolvedKey(site: Site, { key, key16 }: Pick<Replica, 'key' | 'key16'>): Resolved {
   const slash = key.indexOf('/');
   const host = key.slice(0, slash);
   const path = key.slice(slash);
   const ruling = rulingOf(site, host, path);
+  return {
+    site,
+    ruling,
+    host,
+    name: hostName(host),
+    key,
+    key16,
+    path,
+    spelled: path,
+    verbatim: path,
+    hasQuery: path.includes('?'),
+    signed: isSigned(key),
+  };
+}
+
+/** Returns a fill that no client has sent, before it gets its purpose. `isAwaited`: a client of a peer may wait. */
+export function madeUpRequest(
+  via: string,
+  site: Site,
+  name: Pick<Replica, 'key' | 'key16'>,
+  selecting: Fields,
+  isAwaited = false,
+): FillRequest {
+  const resolved = resolvedKey(site, name);
+  const { host, path, ruling } = resolved;
   const { requestHeaders = {} } = ruling.settings;
   // As for clients, a header that a rule replaces selects no variant.
   const own = selecting.filter(([name]) => name === SCHEME_FIELD || !Object.hasOwn(requestHeaders, name));
@@ -83,19 +103,7 @@ export function madeUpRequest(
     name === FACTS.crossOrigin ? crossOriginOf(lines, host) : linesOf(fields, name);
   return {
     ...PLAIN,
-    resolved: {
-      site,
-      ruling,
-      host,
-      name: hostName(host),
-      key,
-      key16,
-      path,
-      spelled: path,
-      verbatim: path,
-      hasQuery: path.includes('?'),
-      signed: isSigned(key),
-    },
+    resolved,
     path,
     lines,
     headers: [...fields, ['via', via], ['x-forwarded-host', host]],

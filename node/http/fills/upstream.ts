@@ -5,10 +5,11 @@ import { arrived, type FetchTicket } from '../../../protocol/replica.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { EdgeContext, PeerFill, Reserve } from '../cache/context.ts';
+import type { EdgeContext, PeerFill, Reserve, ShieldedWay } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginResponse } from '../origins/origin.ts';
+import { resumable } from '../origins/resuming.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
@@ -25,6 +26,8 @@ import type { Slicer } from './slicer.ts';
 const REPEATS_MAX = 2;
 /** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */
 const PEERS_TIMEOUT_MS = 10_000;
+/** Silence of a shield after which the rest of a body is requested from the origin, real ms. */
+const STALL_MS = 3_000;
 /** Timeouts in a row after which an origin is taken to hang. */
 const TIMEOUTS_MAX = 2;
 /** Origin statuses that count as errors for stale-if-error (RFC 5861 §4). */
@@ -181,27 +184,39 @@ export class Upstream {
     // The fields of a shared response must not make a personal one look cacheable.
     const known =
       stored || request.uncollapsed ? undefined : partials.select(request.resolved, request.lines);
-    return known ? fetchRest(known, send, deps.clock.now()) : send([]);
+    if (known) return fetchRest(known, send, deps.clock.now());
+    const way = !stored && isAwaitedMiss(request) && deps.shields?.wayFor(request.resolved, request.headers);
+    return way ? this.#throughShield(way, request, fill).then((fetched) => fetched ?? send([])) : send([]);
+  }
+
+  async #throughShield(way: ShieldedWay, request: FillRequest, fill: Fill): Promise<Fetched | undefined> {
+    const { demand, clock } = this.#context.deps;
+    const { ticket } = fill;
+    const requestedAt = demand.now();
+    const carried = await way.fetch(fill.waiters.signal);
+    if (!carried) return undefined;
+    const send = async (range: Fields) => (await this.#send(request, range, fill)).response;
+    const response = carried.body.whole
+      ? carried
+      : resumable(carried, { clock, pauseMs: STALL_MS, attempts: 1, send });
+    void fill.done.then((replica) => this.#auditor.sample(request, replica));
+    return {
+      ticket,
+      response: keyed(request, response),
+      shield: way.shield,
+      requestedAt,
+      receivedAt: demand.now(),
+    };
   }
 
   async #send(
-    {
-      resolved,
-      path,
-      requester,
-      headers,
-      interim,
-      stored,
-      staleIfError,
-      source,
-      isMadeUp,
-      mayBePublic,
-    }: FillRequest,
+    request: FillRequest,
     fields: Fields,
     { ticket, waiters }: Fill,
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
+    const { resolved, path, requester, headers, interim, staleIfError, source, isMadeUp, mayBePublic } = request;
     const { site, ruling } = resolved;
     // An audit would take the origin's refusal for proof that a replica is wrong.
     if (isMadeUp && !mayBePublic && needsClient(ruling.settings))
@@ -234,9 +249,7 @@ export class Upstream {
     this.#timeouts.delete(site.id);
     if (FAILURES.has(response.status)) fetchTimes.failed(site.id);
     else fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-    const varied = withImpliedVary(withRuledVary(response, ruling.settings.key), headers, stored?.headers);
-    const keyed = varied === response.headers ? response : { ...response, headers: varied };
-    return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
+    return { ticket, response: keyed(request, response), requestedAt, receivedAt: demand.now() };
   }
 
   async #askPeers(
@@ -294,4 +307,30 @@ export class Upstream {
       cancelTimeout?.();
     }
   }
+}
+
+/** Whether a client waits for a fill, or soon will, and other PoPs may see its request. */
+const isAwaitedMiss = ({
+  askPeers,
+  uncollapsed,
+  isMadeUp,
+  isImminent,
+  path,
+  resolved,
+  lines,
+}: FillRequest): boolean =>
+  askPeers &&
+  !uncollapsed &&
+  (!isMadeUp || isImminent === true) &&
+  path === resolved.path &&
+  lines(FACTS.unknown).length === 0;
+
+/** Adds the Vary that the rules and the request imply. */
+function keyed({ resolved, headers, stored }: FillRequest, response: OriginResponse): OriginResponse {
+  const varied = withImpliedVary(
+    withRuledVary(response, resolved.ruling.settings.key),
+    headers,
+    stored?.headers,
+  );
+  return varied === response.headers ? response : { ...response, headers: varied };
 }

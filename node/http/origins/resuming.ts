@@ -1,7 +1,7 @@
 import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { Clock } from '../../../protocol/ports/clock.ts';
-import { firstOf } from '../semantics/fields.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
 import { policyOf } from '../semantics/policy.ts';
 import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
@@ -16,23 +16,34 @@ import type { OriginBody } from './origin-body.ts';
  */
 export const resuming =
   (clock: Clock, pauseMs: number, send: Send<Routed>): Send<Routed> =>
-  (request) =>
-    request.origins.length > 1 && request.method === 'GET' && !request.body
-      ? send(request).then((response) => resumable(request, response, { clock, pauseMs, send }))
-      : send(request);
+  (request) => {
+    const { origins, method, body, headers, settings } = request;
+    if (origins.length <= 1 || method !== 'GET' || body) return send(request);
+    const whole = headers.filter(([name]) => !NARROWING.has(name));
+    return send(request).then((response) =>
+      resumable(response, {
+        clock,
+        pauseMs: settings.originTimeout ?? pauseMs,
+        attempts: origins.length,
+        send: (range) => send({ ...request, headers: [...whole, ...range] }),
+      }),
+    );
+  };
 
-interface Deps {
+interface Resumption {
   readonly clock: Clock;
+  /** Silence that counts as a stall, real ms. */
   readonly pauseMs: number;
-  readonly send: Send<Routed>;
+  readonly attempts: number;
+  /** Repeats the request with these further fields. */
+  send(range: Fields): Promise<OriginResponse>;
 }
 
-function resumable(
-  request: Routed,
+/** Returns the response with a body that continues by ranges after a failure, if that is safe. */
+export function resumable(
   response: OriginResponse,
-  { clock, pauseMs, send }: Deps,
+  { clock, pauseMs, attempts, send }: Resumption,
 ): OriginResponse {
-  if (response.body.whole) return response;
   const { headers, receivedAt } = response;
   const range = rangeIn(response);
   const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified') ?? '';
@@ -41,14 +52,15 @@ function resumable(
   const isPersonal = directives.has('no-store') || directives.has('private');
   if (!range?.end || isPersonal || !ifRangeMatches(validator, headers, receivedAt)) return response;
   let source = response.body;
-  let attempts = request.origins.length;
+  let attemptsLeft = attempts;
   const body = new PassThrough().on('error', ignore).once('close', () => source.destroy());
 
   async function restFrom(start: number, end: number): Promise<OriginBody | undefined> {
-    if (body.destroyed || attempts-- <= 0) return undefined;
-    const fields = request.headers.filter(([name]) => !NARROWING.has(name));
-    fields.push(['range', `bytes=${start}-${end - 1}`], ['if-range', validator]);
-    const rest = await send({ ...request, headers: fields }).catch(ignore);
+    if (body.destroyed || attemptsLeft-- <= 0) return undefined;
+    const rest = await send([
+      ['range', `bytes=${start}-${end - 1}`],
+      ['if-range', validator],
+    ]).catch(ignore);
     if (rest && !body.destroyed && continues(rest, response, start)) return rest.body;
     rest?.body.destroy();
     return undefined;
@@ -58,7 +70,7 @@ function resumable(
     let reader: AsyncIterator<Buffer> = source[Symbol.asyncIterator]();
     for (let at = start; at < end; ) {
       const next = reader.next();
-      const isLate = !(await arrives(next, request.settings.originTimeout ?? pauseMs, clock));
+      const isLate = !(await arrives(next, pauseMs, clock));
       const rest = isLate ? await restFrom(at, end) : undefined;
       if (rest) {
         source.destroy();

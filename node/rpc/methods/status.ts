@@ -105,6 +105,9 @@ const result = v.object({
     lengthMs: count('Length of an epoch, real ms'),
   }),
   peers: v.object({ connected: count('Connected PoPs'), known: count('PoPs with a known certificate') }),
+  homeWaitMs: nullable(
+    number('Time that `shield = "home"` adds to an average miss here, ms; null if no site has this setting'),
+  ),
   requests,
   httpThreads,
   storage: v.object({
@@ -223,6 +226,7 @@ export const status = method({
       },
       epoch: epochOf(daemon, forecaster),
       peers: { connected: network?.peers.connected().length ?? 0, known: network?.known().length ?? 0 },
+      homeWaitMs: homeWaitOf(daemon),
       requests: requestsOf(daemon),
       httpThreads: threads,
       ...storageOf(daemon, copier),
@@ -404,7 +408,16 @@ function identityRows(found: Status): Row[] {
     ['epoch', `${epoch.number}, ${span(epoch.lengthMs)} each`],
     ...agreementRows(found),
     ['peers', `${peers.connected} of ${peers.known} connected`],
+    ['shield', found.homeWaitMs ? `"home" adds about ${found.homeWaitMs} ms to a miss` : null],
   ];
+}
+
+/** Any PoP is equally likely to be the home of a file, this one included. */
+function homeWaitOf({ sites, peers }: Daemon): number | null {
+  if (!sites.all.some(({ shield }) => shield === 'home')) return null;
+  const others = peers.connected();
+  const totalMs = others.reduce((sum, pop) => sum + (peers.roundTripMs(pop) ?? 0), 0);
+  return Math.round(totalMs / (others.length + 1));
 }
 
 function agreementRows({ agreement: state }: Status): Row[] {

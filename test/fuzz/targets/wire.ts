@@ -25,6 +25,7 @@ import { noticeSigner, signNotice, unverifiedOf } from '../../../protocol/notice
 import type { Replica } from '../../../protocol/replica.ts';
 import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 import { NAME_PROTOCOL, REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
 import { encode } from '../../../protocol/wire/codec.ts';
 import { founder, genesis, key16, operator, START } from '../../property/decision/cluster.ts';
 import { SIGNATURE } from '../../signatures.ts';
@@ -252,6 +253,34 @@ export const wireTargets: readonly Target[] = [
       ]),
     ],
     run: called(REPLICA_PROTOCOL),
+  },
+  {
+    name: 'shield-calls',
+    shape,
+    seeds: [
+      SHIELD_PROTOCOL.request.encode({ id: 1, step: { key, recipe: '', headers: [['accept', '*/*']] } }),
+      SHIELD_PROTOCOL.request.encode({ id: 1, step: 'cancel' }),
+    ],
+    run: roundTrip(SHIELD_PROTOCOL.request.decode, SHIELD_PROTOCOL.request.encode),
+  },
+  {
+    name: 'shield-replies',
+    shape,
+    seeds: [
+      SHIELD_PROTOCOL.reply.encode({
+        number: 0,
+        head: { status: 200, headers: [['etag', '"1"']], length: 3, framed: true },
+        bytes: Uint8Array.of(1, 2, 3),
+        end: [],
+      }),
+      SHIELD_PROTOCOL.reply.encode({
+        number: 2,
+        head: undefined,
+        bytes: Uint8Array.of(),
+        end: 'ORIGIN_TIMEOUT',
+      }),
+    ],
+    run: roundTrip(SHIELD_PROTOCOL.reply.decode, SHIELD_PROTOCOL.reply.encode),
   },
   {
     name: 'replica-replies',

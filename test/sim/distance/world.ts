@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream';
 import { loadConfig } from '../../../node/config/config.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
+import type { Fields } from '../../../node/http/semantics/fields.ts';
 import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
@@ -23,6 +24,9 @@ export const OCEAN_MS = 180;
 export const NEIGHBOR_MS = 40;
 /** Time that the origin takes for a piece of a body, ms. */
 const PIECE_MS = 10;
+/** Part of the time to the first byte that the origin takes itself, ms. */
+const THINK_MS = 30;
+const FIRST_WINDOW_BYTES = 14_480;
 
 /** Returns the body for a path that ends in `~SIZE`. */
 const bodyAt = (path: string): Buffer => bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, 1);
@@ -30,7 +34,17 @@ const bodyAt = (path: string): Buffer => bodyOf({ key: path, size: Number(/~(\d+
 /** Three PoPs and an origin at fixed distances, on virtual time. */
 export class DistantCluster {
   /** What the origin does, and has done. It sends a body only as far as it is read. */
-  readonly origin = { state: 'up' as 'up' | 'down' | 'failing' | 'slow', requests: 0, bytes: 0 };
+  readonly origin = {
+    state: 'up' as 'up' | 'down' | 'failing' | 'slow' | 'personal',
+    /** Whether a body takes a round trip for each doubling of its size. */
+    startsSlowly: false,
+    requests: 0,
+    bytes: 0,
+    /** The PoP and the header fields of the last request. */
+    last: undefined as { readonly pop: number; readonly headers: Fields } | undefined,
+  };
+  /** Names and values of the clients' header fields. */
+  headers: string[] = [];
   /** Calls between PoPs by protocol. */
   readonly calls = new Map<string, number>();
   readonly #clock = new VirtualClock();
@@ -90,9 +104,9 @@ export class DistantCluster {
   }
 
   /** Lets each PoP fetch a few small files of its own from a folder. */
-  async warm(folder: string): Promise<void> {
+  async warm(folder: string, size = 1000): Promise<void> {
     for (const pop of ORIGIN_MS.keys())
-      for (const file of [1, 2]) await this.get(`/${folder}/${pop}-${file}~1000`, pop);
+      for (const file of [1, 2]) await this.get(`/${folder}/${pop}-${file}~${size}`, pop);
   }
 
   /** Requests a file at some PoPs at once, and waits until the cluster knows who stores it. The counts start anew. */
@@ -103,9 +117,19 @@ export class DistantCluster {
     this.calls.clear();
     let hasEnded = false;
     const requests = pops.map(async (pop) => {
-      const response = await this.#pops[pop]?.request({ host: STALE_HOST, path, address: addressIn(pop, 1) });
+      const response = await this.#pops[pop]?.request({
+        host: STALE_HOST,
+        path,
+        address: addressIn(pop, 1),
+        headers: this.headers,
+      });
       const source = response?.headers.get('cache-status')?.includes('detail=peer') ? 'peer' : 'origin';
-      return { source, isWhole: response?.body.equals(bodyAt(path)), ms: clock.now - startedAt };
+      return {
+        source,
+        isWhole: response?.body.equals(bodyAt(path)),
+        ms: clock.now - startedAt,
+        cookie: response?.headers.get('set-cookie'),
+      };
     });
     const responses = Promise.all(requests).finally(() => {
       hasEnded = true;
@@ -113,6 +137,11 @@ export class DistantCluster {
     await clock.runSettled(60_000, () => hasEnded);
     await clock.runSettled(1_000);
     return responses;
+  }
+
+  /** Ends a PoP without notice, now or after some ms. */
+  crash(pop: number, afterMs = 0): void {
+    this.#clock.after(afterMs, () => this.#pops[pop]?.crash());
   }
 
   stop(): void {
@@ -123,9 +152,11 @@ export class DistantCluster {
     const { origin } = this;
     const pause = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
     async function* piecesOf(body: Buffer) {
-      for (let at = 0; at < body.length; at += PIECE_BYTES) {
-        const piece = body.subarray(at, at + PIECE_BYTES);
-        if (at > 0) await pause(PIECE_MS);
+      let window = origin.startsSlowly ? FIRST_WINDOW_BYTES : Number.POSITIVE_INFINITY;
+      for (let at = 0; at < body.length; window *= 2) {
+        const piece = body.subarray(at, at + Math.min(window, PIECE_BYTES));
+        if (at > 0) await pause(window <= 4 * PIECE_BYTES ? (ORIGIN_MS[pop] ?? 0) - THINK_MS : PIECE_MS);
+        at += piece.length;
         origin.bytes += piece.length;
         yield piece;
       }
@@ -133,6 +164,7 @@ export class DistantCluster {
     const fetch = async ({ path, headers }: OriginRequest): Promise<OriginResponse> => {
       const requestedAt = clock.now();
       origin.requests += 1;
+      origin.last = { pop, headers };
       await pause(origin.state === 'slow' ? 3_000 : (ORIGIN_MS[pop] ?? 0));
       if (origin.state === 'down') throw new PresageError('ORIGIN_UNREACHABLE');
       const whole = origin.state === 'failing' ? Buffer.alloc(0) : bodyAt(path);
@@ -143,7 +175,8 @@ export class DistantCluster {
         headers: [
           ['etag', '"1"'],
           ['accept-ranges', 'bytes'],
-          ['cache-control', origin.state === 'failing' ? 'no-store' : 'max-age=3600'],
+          ['cache-control', ['failing', 'personal'].includes(origin.state) ? 'no-store' : 'max-age=3600'],
+          ...(origin.state === 'personal' ? [['set-cookie', 'id=1'] as const] : []),
           ['content-length', String(body.length)],
           ...(range ? [['content-range', contentRange(range, whole.length)] as const] : []),
         ],

@@ -63,6 +63,7 @@ const FOLDERS = [
   'node/http/delivery',
   'node/http/proxy',
   'node/http/fills',
+  'node/http/shield',
   'node/http/ahead',
   'node/http/watching',
   'node/http',
@@ -107,6 +108,7 @@ const TIMED_BY_CLOCK = [
   'node/http/semantics/',
   'node/http/proxy/',
   'node/http/fills/',
+  'node/http/shield/',
   'node/http/ahead/',
 ];
 

@@ -1,0 +1,157 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
+import { codeOf } from '../../../protocol/errors.ts';
+import type { Key16, PopId, SiteId } from '../../../protocol/ids.ts';
+import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import { fastestShield, isNear, type Shield } from '../../../protocol/placement/miss-cost.ts';
+import type { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
+import type { Peers } from '../../../protocol/ports/peers.ts';
+import type { Streams } from '../../../protocol/ports/streams.ts';
+import type { World } from '../../../protocol/ports/world.ts';
+import { OCCUPIED_MS } from '../../../protocol/replication/inline-bodies.ts';
+import {
+  ORIGIN_TIME_PROTOCOL,
+  type OriginTime,
+  SHIELD_HOLD_MS,
+  SHIELD_PIECE_BYTES,
+  SHIELD_PROTOCOL,
+  type ShieldCall,
+} from '../../../protocol/replication/shield.ts';
+import { STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
+import { areStorable } from '../../../protocol/wire/http-metadata.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { ShieldedWay, ShieldFinder } from '../cache/context.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { mayBeShielded, usesShields } from './eligibility.ts';
+import { fetchThrough } from './shielded-response.ts';
+
+/** Round trip of an origin below which no shield can pay for its work, ms. */
+const DISTANT_MS = 40;
+/** Interval at which PoPs are asked for their time to an origin, real ms. A shield that fails is skipped until then. */
+const SURVEY_MS = 30_000;
+const ASKED_MAX = 6;
+/** Time that a call may take in addition to its round trips and the wait for the origin, real ms. */
+const GRACE_MS = 2_000;
+/** Deadline of a call for more of a body. Giving it up costs the client its response. */
+const BODY_DEADLINE_MS = 30_000;
+const HEAD_MS = 120_000;
+/** Stored files with similar URLs that are needed to expect a response that is small, and can be stored. */
+const SIMILAR_MIN = 3;
+/** Errors of a shield's own request after which the origin has not responded, so that this PoP may try itself. */
+const RETRIED = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_BUSY']);
+const SITES_MAX = 4_096;
+
+export interface ShieldsDeps extends Pick<World, 'clock' | 'metrics' | 'random'> {
+  readonly streams: Streams;
+  readonly peers: Peers;
+  readonly fetchTimes: FetchTimes;
+  readonly sizeGuesses: SizeGuesses;
+  /** The size that other PoPs have announced for a resource. */
+  sizeAtHolders(key16: Key16): number | undefined;
+  isAvoided(pop: PopId): boolean;
+  nameOf(pop: PopId): string | undefined;
+}
+
+interface Survey {
+  /** Monotonic ms. */
+  readonly until: number;
+  readonly times: Map<PopId, OriginTime>;
+}
+
+/**
+ * Sends misses through a PoP near the origin, if that is faster. Connections between PoPs are warm, while a body from
+ * a distant origin takes a round trip for each doubling of its size.
+ */
+export class Shields implements ShieldFinder {
+  readonly #deps: ShieldsDeps;
+  readonly #surveys = new BoundedMap<SiteId, Survey>(SITES_MAX);
+  #lastId: number | undefined;
+
+  constructor(deps: ShieldsDeps) {
+    this.#deps = deps;
+  }
+
+  wayFor(resolved: Resolved, headers: Fields): ShieldedWay | undefined {
+    const { fetchTimes, sizeGuesses, sizeAtHolders } = this.#deps;
+    const { site, key, key16 } = resolved;
+    if (!usesShields(site) || (fetchTimes.of(site.id).roundTripMs ?? 0) < DISTANT_MS) return undefined;
+    const { times } = this.#surveyOf(site);
+    const known = sizeAtHolders(key16);
+    const sizes = known === undefined ? sizeGuesses.recent(key) : [known];
+    if (known === STORED_HEAD_BYTES || (known === undefined && sizes.length < SIMILAR_MIN)) return undefined;
+    const origin = fetchTimes.origin(site.id);
+    const shields = [...times]
+      .filter(([pop]) => this.#isUsable(pop, site))
+      .map(([pop, time]) => ({ pop, peer: fetchTimes.peer(pop), origin: { ...origin, ...time } }));
+    const shield = fastestShield(shields, origin, sizes);
+    if (!shield || !mayBeShielded(resolved, headers) || !areStorable(headers)) return undefined;
+    return this.#through(shield, resolved, headers, () => times.delete(shield.pop));
+  }
+
+  #through(
+    { pop, peer }: Shield & { readonly pop: PopId },
+    { key, ruling }: Resolved,
+    headers: Fields,
+    failed: () => void,
+  ): ShieldedWay {
+    const { streams, clock, metrics, random, nameOf } = this.#deps;
+    // A shield may still know the requests from before a restart of this PoP.
+    const id = (this.#lastId ?? random.uint32()) + 1;
+    this.#lastId = id;
+    let deadlineMs = SHIELD_HOLD_MS + 4 * peer.roundTripMs + GRACE_MS;
+    const link = {
+      call: (step: ShieldCall['step']) => streams.call(pop, SHIELD_PROTOCOL, { id, step }, { deadlineMs }),
+      window: Math.floor(OCCUPIED_MS / (peer.byteMs * SHIELD_PIECE_BYTES)),
+      headMs: HEAD_MS,
+    };
+    return {
+      shield: { pop, name: nameOf(pop) ?? '' },
+      fetch: async (signal) => {
+        try {
+          const response = await fetchThrough(link, { key, recipe: ruling.recipe, headers }, signal, clock);
+          deadlineMs = BODY_DEADLINE_MS;
+          metrics.count('shielded_requests_total', { outcome: 'answered' });
+          return response;
+        } catch (error) {
+          const code = codeOf(error);
+          if (code === 'CANCELLED') throw error;
+          metrics.count('shielded_requests_total', { outcome: code });
+          failed();
+          if (code.startsWith('ORIGIN_') && !RETRIED.has(code)) throw error;
+          return undefined;
+        }
+      },
+    };
+  }
+
+  #isUsable(pop: PopId, site: Site): boolean {
+    const { peers, isAvoided, nameOf } = this.#deps;
+    return peers.connected().includes(pop) && !isAvoided(pop) && siteAllows(site, nameOf(pop) ?? '');
+  }
+
+  /** Returns what is known, and asks again in the background if that is old. */
+  #surveyOf(site: Site): Survey {
+    const { clock, peers, streams, fetchTimes } = this.#deps;
+    const last = this.#surveys.get(site.id);
+    if (last && clock.monotonic() < last.until) return last;
+    const { firstByteMs, roundTripMs } = fetchTimes.origin(site.id);
+    // A PoP beside the origin is about as far away as the origin.
+    const offsetOf = (pop: PopId) => Math.abs(fetchTimes.peer(pop).roundTripMs - roundTripMs);
+    const isBetween = (pop: PopId) =>
+      !isNear(fetchTimes.peer(pop)) && fetchTimes.peer(pop).roundTripMs < firstByteMs;
+    const candidates = peers
+      .connected()
+      .filter((pop) => isBetween(pop) && this.#isUsable(pop, site) && streams.speaks(pop, SHIELD_PROTOCOL))
+      .sort((a, b) => offsetOf(a) - offsetOf(b))
+      .slice(0, ASKED_MAX);
+    const times = new Map([...(last?.times ?? [])].filter(([pop]) => candidates.includes(pop)));
+    for (const pop of candidates)
+      void streams
+        .call(pop, ORIGIN_TIME_PROTOCOL, site.id, { deadlineMs: GRACE_MS })
+        .catch(() => undefined)
+        .then((time) => (time ? times.set(pop, time) : times.delete(pop)));
+    const survey = { until: clock.monotonic() + SURVEY_MS, times };
+    this.#surveys.set(site.id, survey);
+    return survey;
+  }
+}

@@ -1,0 +1,78 @@
+import { afterEach, describe, expect, it } from 'vitest';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import { DistantCluster, FAR, NEAR, NEIGHBOR, OCEAN_MS, ORIGIN_MS } from './world.ts';
+
+const SIZE = 100_000;
+
+let cluster: DistantCluster;
+afterEach(() => cluster.stop());
+
+/** Lets the distant PoPs learn that files like these are slow, and that another PoP is beside the origin. */
+async function start(site: Partial<Site> = {}): Promise<void> {
+  cluster = await DistantCluster.start(site);
+  cluster.origin.startsSlowly = true;
+  await cluster.warm('a', SIZE);
+  await cluster.get(`/a/third~${SIZE}`, FAR);
+}
+
+describe('A shield', () => {
+  it('spares a distant PoP the slow start, and its neighbor trusts the result', async () => {
+    await start();
+    cluster.headers = ['user-agent', 'curl/8'];
+    const [response] = await cluster.get(`/a/new~${SIZE}`, FAR);
+    expect(response).toMatchObject({ source: 'origin', isWhole: true });
+    expect(response?.ms).toBeLessThan(ORIGIN_MS[FAR]! + OCEAN_MS);
+    expect(cluster.origin).toMatchObject({ requests: 1, last: { pop: NEAR } });
+    expect(cluster.origin.last?.headers).toContainEqual(['user-agent', 'curl/8']);
+    expect(cluster.calls.get('shield')).toBe(1);
+    expect(await cluster.get(`/a/new~${SIZE}`, NEIGHBOR)).toMatchObject([{ source: 'peer', isWhole: true }]);
+  });
+
+  it.each([3_000_000, 24_000_000])('streams a body of %i bytes, which nobody has expected', async (size) => {
+    await start();
+    expect(await cluster.get(`/a/large~${size}`, FAR)).toMatchObject([{ isWhole: true }]);
+    expect(cluster.origin).toMatchObject({ requests: 1, bytes: size, last: { pop: NEAR } });
+    await cluster.get(`/a/next~${size}`, FAR);
+    expect(cluster.origin.last?.pop).toBe(FAR);
+  });
+
+  it.each([SIZE, 2_000_000])('returns a personal response of %i bytes with one request', async (size) => {
+    await start();
+    cluster.origin.state = 'personal';
+    expect(await cluster.get(`/a/once~${size}`, FAR)).toMatchObject([{ isWhole: true, cookie: 'id=1' }]);
+    expect(cluster.origin).toMatchObject({ requests: 1, last: { pop: NEAR } });
+  });
+
+  it('waits for a slow origin, without a second request', async () => {
+    await start();
+    cluster.origin.state = 'slow';
+    expect(await cluster.get(`/a/slow~${SIZE}`, FAR)).toMatchObject([{ isWhole: true }]);
+    expect(cluster.origin).toMatchObject({ requests: 1, last: { pop: NEAR } });
+  });
+
+  it('that has died costs one client some time', async () => {
+    await start();
+    cluster.crash(NEAR);
+    expect(await cluster.get(`/a/first~${SIZE}`, FAR)).toMatchObject([{ isWhole: true }]);
+    expect(await cluster.get(`/a/second~${SIZE}`, FAR)).toMatchObject([{ isWhole: true }]);
+    expect([cluster.origin.last?.pop, cluster.calls.get('shield')]).toEqual([FAR, undefined]);
+  });
+
+  it.each([3_000_000, 24_000_000])('that dies during a body of %i bytes does not break it', async (size) => {
+    await start();
+    cluster.crash(NEAR, 400);
+    expect(await cluster.get(`/a/large~${size}`, FAR)).toMatchObject([{ isWhole: true }]);
+  });
+
+  it.each([
+    ['a request with a cookie', {}, ['cookie', 'id=1']],
+    ['a request with an unknown header', {}, ['x-api-key', 'secret']],
+    ['a site that verifies', { verify: 'origin' as const }, []],
+    ['a site whose shield is off', { shield: 'off' as const }, []],
+  ])('never sees %s', async (_, site, headers) => {
+    await start(site);
+    cluster.headers = headers;
+    expect(await cluster.get(`/a/own~${SIZE}`, FAR)).toMatchObject([{ isWhole: true }]);
+    expect([cluster.origin.last?.pop, cluster.calls.get('shield')]).toEqual([FAR, undefined]);
+  });
+});
