@@ -216,7 +216,8 @@ export class Upstream {
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
-    const { resolved, path, requester, headers, interim, staleIfError, source, isMadeUp, mayBePublic } = request;
+    const { resolved, path, requester, headers, interim, staleIfError, source, isMadeUp, mayBePublic } =
+      request;
     const { site, ruling } = resolved;
     // An audit would take the origin's refusal for proof that a replica is wrong.
     if (isMadeUp && !mayBePublic && needsClient(ruling.settings))

@@ -408,13 +408,14 @@ function identityRows(found: Status): Row[] {
     ['epoch', `${epoch.number}, ${span(epoch.lengthMs)} each`],
     ...agreementRows(found),
     ['peers', `${peers.connected} of ${peers.known} connected`],
-    ['shield', found.homeWaitMs ? `"home" adds about ${found.homeWaitMs} ms to a miss` : null],
+    ...(found.homeWaitMs ? [`"home" adds about ${found.homeWaitMs} ms to a miss`] : []).map(row('shield')),
   ];
 }
 
 /** Any PoP is equally likely to be the home of a file, this one included. */
-function homeWaitOf({ sites, peers }: Daemon): number | null {
-  if (!sites.all.some(({ shield }) => shield === 'home')) return null;
+function homeWaitOf({ operator, network }: Needs): number | null {
+  if (!network || !operator.charters.current().sites.some(({ shield }) => shield === 'home')) return null;
+  const { peers } = network;
   const others = peers.connected();
   const totalMs = others.reduce((sum, pop) => sum + (peers.roundTripMs(pop) ?? 0), 0);
   return Math.round(totalMs / (others.length + 1));

@@ -43,6 +43,7 @@ const status: Result<'status'> = {
   },
   epoch: { number: 12, startedAt: T, lengthMs: 30_000 },
   peers: { connected: 2, known: 4 },
+  homeWaitMs: null,
   requests: {
     total: 200,
     hits: 150,
