@@ -1,7 +1,10 @@
 import type { Tariff } from '../../protocol/charter/hours.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
-import type { Key16, SiteId } from '../../protocol/ids.ts';
+import { PresageError } from '../../protocol/errors.ts';
+import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
+import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
+import { DEMAND_PROTOCOL } from '../../protocol/placement/demand-transfer.ts';
 import type {
   CopyRequest,
   Forecast,
@@ -17,6 +20,10 @@ import { PartBudgets } from '../../protocol/replication/part-budgets.ts';
 import { fileOfHead } from '../../protocol/slices.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { CopyQueue, type CopyQueueDeps, type CopyResult } from './copy-queue.ts';
+import { type ClientHold, type JoinProgress, JoinWarming } from './join-warming.ts';
+import { PurgeWarming } from './purge-warming.ts';
+import type { SiteProgress } from './site-warming.ts';
+import type { WarmingDeps } from './warming.ts';
 
 export type CopierMessage =
   /** Requests of clients at this PoP. */
@@ -38,6 +45,10 @@ export type CopierMessage =
   | { readonly type: 'rising'; readonly rising: Omit<ReportedDemand, 'requests'> }
   /** A client received content that refers to these resources. */
   | { readonly type: 'parts'; readonly parts: readonly Part[] }
+  /** These purges have taken effect. */
+  | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
+  /** This PoP has started for the first time. */
+  | { readonly type: 'joined'; readonly hold: ClientHold }
   /** Share of the link that clients use, 0 … 1. */
   | { readonly type: 'client-load'; readonly share: number }
   /** The copies in progress, and how the last copy of `key16` ended. */
@@ -54,12 +65,17 @@ type Message =
 export interface CopierStatus {
   readonly active: number;
   readonly result: CopyResult | undefined;
+  readonly join: JoinProgress | undefined;
+  readonly purges: readonly SiteProgress[];
 }
 
 export interface CopierDeps extends Omit<CopyQueueDeps, 'clock' | 'metrics' | 'finished'> {
   readonly worth: ReplicaWorth;
   readonly peers: Peers;
   readonly demand: DemandClock;
+  readonly warming: Omit<WarmingDeps, 'clock' | 'log' | 'queue' | 'settled'>;
+  /** Whether a site allows a PoP. */
+  allows(site: SiteId, pop: PopId): boolean;
   /** Saves the worth of replicas. */
   save(): Promise<void>;
   copied(request: CopyRequest, copy: Pick<Replica, 'key' | 'key16' | 'size'>): void;
@@ -73,6 +89,8 @@ export interface CopierDeps extends Omit<CopyQueueDeps, 'clock' | 'metrics' | 'f
   tariff(): Tariff;
 }
 
+/** Shortest time between two requests of a PoP for the demand, real ms. */
+const DEMAND_MS = 2_000;
 /** Interval between two snapshots of the demand, real ms. A crash loses the requests since the last one. */
 const SAVE_MS = 5 * 60_000;
 /** Interval at which the metrics of copies are updated, real ms. */
@@ -92,8 +110,13 @@ class Copier implements Behavior<Message> {
   readonly #metrics: Metrics;
   readonly #clock: Clock;
   readonly #partBudgets = new PartBudgets();
+  readonly #warming: WarmingDeps;
+  readonly #purges: PurgeWarming;
+  #join: JoinWarming | undefined;
+  /** When each PoP may ask for the demand again, monotonic ms. */
+  readonly #nextDemandAt = new Map<PopId, number>();
 
-  constructor(deps: CopierDeps, { clock, metrics, every, send }: ActorContext<Message>) {
+  constructor(deps: CopierDeps, { clock, log, metrics, every, send, serve }: ActorContext<Message>) {
     this.#deps = deps;
     this.#metrics = metrics;
     this.#clock = clock;
@@ -107,6 +130,13 @@ class Copier implements Behavior<Message> {
       clock,
       metrics,
       finished: (request, replica) => send({ type: 'finished', request, replica }),
+    });
+    const settled = () => serve(() => undefined).catch(() => undefined);
+    this.#warming = { ...deps.warming, clock, log, queue: this.#queue, settled };
+    this.#purges = new PurgeWarming(this.#warming);
+    deps.warming.streams.handle(DEMAND_PROTOCOL, async (from) => {
+      this.#admit(from);
+      return serve(() => deps.worth.warming.demand((site) => deps.allows(site, from), deps.demand.now()));
     });
     every(SAVE_MS, { type: 'save' });
     every(REPORT_MS, { type: 'report' });
@@ -146,6 +176,12 @@ class Copier implements Behavior<Message> {
       case 'parts':
         this.#queue.add(message.parts.flatMap((part) => this.#orderPart(part)));
         return;
+      case 'purged':
+        this.#purges.purged(message.purges);
+        return;
+      case 'joined':
+        this.#join = new JoinWarming(this.#warming, message.hold);
+        return;
       case 'client-load':
         this.#queue.yieldTo(message.share);
         return;
@@ -162,19 +198,29 @@ class Copier implements Behavior<Message> {
         return;
       case 'status': {
         const { active } = this.#queue;
-        message.reply.ok({ active, result: message.key16 && this.#queue.resultOf(message.key16) });
+        const result = message.key16 && this.#queue.resultOf(message.key16);
+        message.reply.ok({ active, result, join: this.#join?.progress, purges: this.#purges.progress });
       }
     }
   }
 
   async stop(): Promise<void> {
-    this.#queue.clear();
+    this.release();
     this.#deps.worth.cancelOrders();
     await this.#deps.save();
   }
 
   release(): void {
+    this.#purges.close();
+    this.#join?.close();
     this.#queue.clear();
+  }
+
+  /** Throws `PEER_BUSY` if a PoP asks for the demand again too soon, because the reply takes a pass over all resources. */
+  #admit(pop: PopId): void {
+    const now = this.#clock.monotonic();
+    if (now < (this.#nextDemandAt.get(pop) ?? now)) throw new PresageError('PEER_BUSY');
+    this.#nextDemandAt.set(pop, now + DEMAND_MS);
   }
 
   #applyTariff(): void {

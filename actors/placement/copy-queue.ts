@@ -19,6 +19,10 @@ export type CopyResult =
   | 'not-storable'
   | 'failed';
 
+/** Resolves when `bytes` more may be received. */
+export type Pace = (bytes: number) => Promise<void>;
+type Fetch = (pace: Pace) => Promise<Replica | CopyResult>;
+
 export interface CopyQueueDeps {
   readonly clock: Clock;
   readonly metrics: Metrics;
@@ -34,7 +38,7 @@ export interface CopyQueueDeps {
     key16: Key16,
     name: Name & Partial<Pick<Part, 'isLocal'>>,
     source: ReplicaSource,
-    pace: (bytes: number) => Promise<void>,
+    pace: Pace,
     request: CopyRequest,
   ): Promise<Replica | undefined>;
   /** Called once for each request that was added; without a replica if no copy was made. */
@@ -110,17 +114,24 @@ export class CopyQueue {
     for (const request of waiting) this.#deps.finished(request, undefined);
   }
 
+  /** Makes a copy at once, for callers that have a queue of their own. It shares the bandwidth and the records. */
+  async run(request: CopyRequest, fetch: Fetch): Promise<CopyResult> {
+    this.#active += 1;
+    try {
+      return await this.#copy(request, fetch);
+    } finally {
+      this.#active -= 1;
+      this.#advance();
+    }
+  }
+
   #advance(): void {
     for (;;) {
       const next = this.#mostValuable();
       const isSmall = next !== undefined && next.size <= INLINE_BYTES;
       if (!next || this.#active >= (isSmall ? ACTIVE_SMALL_MAX : ACTIVE_MAX)) return;
       this.#waiting.delete(next.key16);
-      this.#active += 1;
-      void this.#copy(next).finally(() => {
-        this.#active -= 1;
-        this.#advance();
-      });
+      void this.run(next, (pace) => this.#fetch(next, pace));
     }
   }
 
@@ -131,11 +142,11 @@ export class CopyQueue {
     return best;
   }
 
-  async #copy(request: CopyRequest): Promise<void> {
+  async #copy(request: CopyRequest, fetch: Fetch): Promise<CopyResult> {
     const { clock, metrics, events, finished } = this.#deps;
     const { key16 } = request;
     const source = sourceOf(request);
-    const copied = await this.#fetch(request).catch((error: unknown): CopyResult => {
+    const copied = await fetch((bytes) => this.#pace(bytes)).catch((error: unknown): CopyResult => {
       if (codeOf(error) === 'CONTENT_UNCACHEABLE') return 'not-storable';
       metrics.count('pull_failures_total', { code: codeOf(error) });
       return 'failed';
@@ -144,20 +155,21 @@ export class CopyQueue {
     this.#results.set(key16, outcome);
     metrics.count('mirror_outcomes_total', { outcome, source });
     finished(request, typeof copied === 'string' ? undefined : copied);
-    if (outcome === 'mirrored' || outcome === 'left-to-client') return;
+    if (outcome === 'mirrored' || outcome === 'left-to-client') return outcome;
     const retryMs = outcome === 'not-storable' ? RETRY_NOT_STORABLE_MS : RETRY_MS;
     this.#retryAt.set(key16, clock.monotonic() + retryMs);
     events.emit('mirror-failed', { key16, outcome, source });
+    return outcome;
   }
 
-  async #fetch(request: CopyRequest): Promise<Replica | CopyResult> {
+  async #fetch(request: CopyRequest, pace: Pace): Promise<Replica | CopyResult> {
     const { isStored, nameOf, fetch } = this.#deps;
     const { key16 } = request;
     if (isStored(key16, request.kind)) return 'left-to-client';
     const name: Name | undefined = request.part ?? request.file ?? (await nameOf(key16));
     if (!name) return 'name-unknown';
     const source = sourceOf(request);
-    const replica = await fetch(key16, name, source, (bytes) => this.#pace(bytes), request);
+    const replica = await fetch(key16, name, source, pace, request);
     if (!replica) return 'not-storable';
     return replica.source === source ? replica : 'left-to-client';
   }

@@ -230,6 +230,15 @@ export class ReplicaStore implements ReplicaIndex {
     return undefined;
   }
 
+  /** Applies purges to the replicas of a resource on disk, without bringing them into memory. Throws `STORE_*`. */
+  async sweep(key16: Key16): Promise<void> {
+    for (const entry of await this.#entries.get(key16)) {
+      const replica = this.#entries.isCurrent(entry) && replicaOf(entry, this.#blobs);
+      const change = replica && this.catalogue.sweepStored(replica);
+      if (change && change.writes.length > 0) await this.commit(change);
+    }
+  }
+
   /** Yields the replicas after position `after`, each with its position. May read the whole store. */
   async *scan(after?: number): AsyncGenerator<{ readonly replica: HeldReplica; readonly place: number }> {
     for await (const { entries } of this.#entries.scan(after === undefined ? {} : { after }))

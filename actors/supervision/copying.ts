@@ -29,6 +29,24 @@ export function copierDeps(
     peers,
     demand,
     events,
+    warming: {
+      demand,
+      peers,
+      streams,
+      replicas,
+      copying,
+      sites: () => sites.all,
+      warmedSite: (id) => {
+        const site = sites.ofId(id);
+        const isServed = site && siteAllows(site, self.name) && !network.isAvoided(self.pop);
+        return isServed && site.warm !== false ? site : undefined;
+      },
+      isReconciled: () => storage.notices.reconciled,
+    },
+    allows: (id, pop) => {
+      const site = sites.ofId(id);
+      return site !== undefined && siteAllows(site, network.certificateOf(pop)?.name ?? '');
+    },
     bytesPerSecond: copying.bytesPerSecond,
     save: () => replicas.saveWorth(),
     isStored: (key16, kind) =>

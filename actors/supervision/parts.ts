@@ -24,6 +24,7 @@ import type { Sites } from '../../protocol/sites/sites.ts';
 import type { ObservationBuffer } from '../demand/observer.ts';
 import type { OwnAnnouncement } from '../placement/announcer.ts';
 import type { StoredListing } from '../placement/new-files.ts';
+import type { OriginReply, WarmingSources } from '../placement/warming.ts';
 import type { PopAddresses } from '../routing/router.ts';
 import type { NoticeStore } from '../storage/notice-store.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
@@ -112,6 +113,10 @@ export interface CopyOptions {
   readonly bytes?: number;
   /** See `Part.fields`. */
   readonly fields?: Replica['headers'] | undefined;
+  /** The variant to fetch, in place of `fields`. */
+  readonly variant?: string;
+  /** Called for each response that the origin sends to this PoP. */
+  readonly responded?: (reply: OriginReply) => void;
   /** Whether an operator has named the resource, so that it is requested whatever its last response was. */
   readonly isAnnounced?: boolean;
   /** Whether a watched index names the resource. */
@@ -120,7 +125,7 @@ export interface CopyOptions {
   readonly isImminent?: boolean;
 }
 
-export interface Copying {
+export interface Copying extends WarmingSources {
   readonly bytesPerSecond: number;
   /** Copies a resource into the store. Returns `undefined` unless its response can be reused. */
   copy(site: Site, name: Pick<Replica, 'key' | 'key16'>, options: CopyOptions): Promise<Replica | undefined>;

@@ -100,6 +100,7 @@ const FIELDS = {
   httpsRedirect: v.exactOptional(v.boolean()),
   clientAddress: v.exactOptional(v.boolean()),
   shareCookies: v.exactOptional(v.boolean()),
+  warm: v.exactOptional(v.boolean()),
   private: v.optional(v.boolean(), false),
   accessKeys: v.exactOptional(listOf(accessKey, 16)),
   shield: v.optional(v.picklist(['auto', 'home', 'off']), 'auto'),

@@ -23,6 +23,7 @@ export const SITE_KEYS: readonly ConfigPath[] = [
   'origin',
   'preset',
   'http.prefetch',
+  'http.warm',
   'http.httpsRedirect',
   'http.clientAddress',
   'http.shareCookies',
@@ -63,6 +64,7 @@ function siteTables({ origin, preset, http, tables }: Config, key: KeyObject): u
   const defaults = {
     shield: 'off',
     ...(http.prefetch === 'off' && { prefetch: false }),
+    ...(http.warm === 'off' && { warm: false }),
     ...(http.httpsRedirect === 'on' && { httpsRedirect: true }),
     ...(http.clientAddress === 'off' && { clientAddress: false }),
     ...(http.shareCookies === 'on' && { shareCookies: true }),

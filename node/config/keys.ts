@@ -116,6 +116,11 @@ export const KEYS = {
     'on',
     'Whether to prefetch the parts of pages and streams. Only without a charter.',
   ),
+  'http.warm': key(
+    KINDS.toggle,
+    'on',
+    'Whether to fetch purged files again before clients request them. Only without a charter.',
+  ),
   'http.originTimeout': key(
     KINDS.duration,
     '15s',
@@ -303,6 +308,11 @@ export const KEYS = {
     KINDS.rate,
     '50MiB/s',
     'Maximum rate for copies from other PoPs. Client traffic has priority.',
+  ),
+  'mirror.warmUp': key(
+    KINDS.duration,
+    '5m',
+    'Longest time for which DNS avoids a new PoP while it fills itself from its peers.',
   ),
   'memory.total': optional(
     KINDS.size,

@@ -64,6 +64,7 @@ import {
 } from '../storage/storage.ts';
 import { Capacity } from './capacity.ts';
 import { purgeRekeyedSites } from './key-rules.ts';
+import { WarmingHold } from './own-notices.ts';
 import { withNewRules } from './rule-changes.ts';
 import { Traffic } from './traffic.ts';
 
@@ -110,6 +111,7 @@ export interface Pop {
   readonly actors: Actors;
   readonly zones: ZoneList;
   readonly drains: Drains;
+  readonly hold: WarmingHold;
   readonly capacity: Capacity;
   readonly observations: ObservationBuffer;
   readonly traffic: Traffic;
@@ -220,7 +222,7 @@ export async function startPop(
     storage: storageOf(store),
     resources: { sites, names },
     planning: planningOf(config, identity, operator, platform, world),
-    copying: copyingOf(config, edge),
+    copying: copyingOf(config, edge, puller),
     observations,
     capacities: () => capacity.report(),
     purged: (purges) => {
@@ -250,7 +252,12 @@ export async function startPop(
     onClose('watcher', () => watcher?.close());
   }
 
-  const pop = { ...base, watcher, known, puller, edge, fronts, zones, actors, table: () => table };
+  const hold = new WarmingHold({ ...connections, actors }, config.mirror.warmUp, world);
+  void store.replicas.listed.then(() => {
+    if (!alone && isNew(store)) actors.copier.tell({ type: 'joined', hold });
+  });
+
+  const pop = { ...base, watcher, known, puller, edge, fronts, zones, actors, hold, table: () => table };
   servePeers(pop, puller, fetchers, identity, { ...world, yieldTurn });
   followOperator(pop, world);
   const sample = () => {
@@ -260,6 +267,10 @@ export async function startPop(
   onClose('sampling', sampling(clock, sample));
   return pop;
 }
+
+/** Whether a PoP has neither content nor counts from an earlier run. */
+const isNew = ({ replicas }: Store): boolean =>
+  !replicas.catalogue.worth.isRestored && replicas.usage().replicas === 0;
 
 /** Connections to other PoPs. A standalone PoP has stubs. */
 type Connections = Pick<Pop, 'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf' | 'drains'>;
@@ -519,9 +530,11 @@ function planningOf(
   };
 }
 
-const copyingOf = (config: PopConfig, edge: Edge): Copying => ({
+const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
   bytesPerSecond: config.mirror.bandwidth,
   copy: (site, name, options) => edge.copy(site, name, options),
+  pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
+  repeatableMs: (site, replica) => edge.repeatableMs(site, replica),
 });
 
 /** Answers requests of other PoPs for replicas. */

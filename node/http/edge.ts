@@ -202,6 +202,11 @@ export class Edge {
     return this.#copying.copy(site, name, options);
   }
 
+  /** See `Copying.repeatableMs`. */
+  repeatableMs(site: Site, replica: Replica): number {
+    return this.#copying.repeatableMs(site, replica);
+  }
+
   /** See `Copying.sliceOnBehalf`. */
   sliceOnBehalf(site: Site, slice: Slice, peer: Requester, isCopy: boolean): Promise<Replica | undefined> {
     return this.#copying.sliceOnBehalf(site, slice, peer, isCopy);

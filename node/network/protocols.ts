@@ -12,6 +12,7 @@ import { PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../protocol/notices/messages.ts';
+import { DEMAND_PROTOCOL } from '../../protocol/placement/demand-transfer.ts';
 import type { GossipTopic } from '../../protocol/ports/gossip.ts';
 import type { StreamProtocol } from '../../protocol/ports/streams.ts';
 import { commonVersion } from '../../protocol/ports/versions.ts';
@@ -29,6 +30,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   CLAIM_PROTOCOL,
   CLEARANCE_PROTOCOL,
   COPIES_PROTOCOL,
+  DEMAND_PROTOCOL,
   DOCUMENT_PROTOCOL,
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,

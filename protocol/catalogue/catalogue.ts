@@ -82,6 +82,8 @@ export class Catalogue {
   readonly worth: ReplicaWorth;
   /** Called when a variant of a resource is stored, deleted, outdated or removed from memory. */
   onChange: (key16: Key16) => void = () => undefined;
+  /** Called when a purge has removed a replica, or made it stale. */
+  onPurged: (replica: Replica) => void = () => undefined;
 
   constructor(options: CatalogueOptions) {
     this.#options = options;
@@ -349,9 +351,20 @@ export class Catalogue {
     return { change: draft, done: false };
   }
 
+  /** Applies purges to a replica that is only on disk, where sweeps do not reach. */
+  sweepStored(replica: Replica): CatalogueChange {
+    const draft = new Draft();
+    const held = this.describe(replica);
+    const validity = this.inventory.find(held.id) ? 'valid' : this.#purged(held);
+    if (validity !== 'valid') this.onPurged(held);
+    if (validity === 'gone') this.#delete(held.id, draft);
+    return draft;
+  }
+
   #applyPurges(held: HeldReplica, draft: Draft): void {
     if (this.inventory.find(held.id) !== held) return;
     const validity = this.#purged(held);
+    if (validity === 'gone' || (validity === 'stale' && !held.withdrawn)) this.onPurged(held);
     if (validity === 'gone') this.#delete(held.id, draft);
     // Peers do not know the surrogate keys, so they cannot work out that this replica needs revalidation.
     else if ((validity === 'stale' || !this.isTrusted(held)) && !held.withdrawn) {

@@ -90,6 +90,8 @@ export interface Site {
   readonly watch?: readonly string[];
   /** Time between two checks of such an index, real ms. */
   readonly watchInterval?: number;
+  /** Whether PoPs fetch purged responses again before clients request them. Default: true. */
+  readonly warm?: boolean;
   /** How a PoP uses stored content after a restart or a partition, until it has received all purges. */
   readonly cutOff: 'serve-stale' | 'revalidate';
   /** DNS zone of this site, whose responses depend on the client. */

@@ -110,7 +110,7 @@ const settingFeature = (setting: SettingName): CharterFeature => ({
   apply: (charter) => charter,
 });
 
-const siteFlag = (key: 'clientAddress' | 'shareCookies', absent: boolean): CharterFeature =>
+const siteFlag = (key: 'clientAddress' | 'shareCookies' | 'warm', absent: boolean): CharterFeature =>
   siteFeature(key, v.boolean(), (value) => (value === absent ? undefined : value));
 
 const acmeFeature: CharterFeature = {
@@ -131,6 +131,7 @@ const FEATURES: readonly CharterFeature[] = [
   ...SETTING_NAMES.map(settingFeature),
   siteFeature('watch', watchList, (entries) => entries),
   siteFeature('watchInterval', watchIntervalMs, (ms) => ms),
+  siteFlag('warm', true),
 ];
 
 /** Names of the features that this release can read. */

@@ -13,6 +13,7 @@ import { FetchTimes } from './fetch-times.ts';
 import { LastRequests } from './last-requests.ts';
 import { fetchMs, type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
+import { ReplicaWarming, type WarmOrder } from './replica-warming.ts';
 import { ResourceNumbers } from './resource-numbers.ts';
 import { SizeGuesses } from './size-guesses.ts';
 import { COPY_SHARE_MAX, type CopyExplanation, type CopyOrder, Worth } from './worth.ts';
@@ -119,6 +120,9 @@ interface PeerHoldings {
 export class ReplicaWorth {
   readonly fetchTimes = new FetchTimes();
   readonly sizeGuesses = new SizeGuesses();
+  readonly warming: ReplicaWarming;
+  /** Whether an earlier run has left its counts. */
+  isRestored = false;
   readonly families = new Families();
   /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
   isTarget: (site: SiteId) => boolean = () => true;
@@ -182,6 +186,8 @@ export class ReplicaWorth {
         randomStored: () => this.#randomStored(),
       },
     });
+    const use = (key16: Key16, size: number) => this.#use(key16, size);
+    this.warming = new ReplicaWarming({ ...this.#state, sites: this.#sites, use });
   }
 
   /** Sums for this PoP's next summary, which show how well each rate predicted requests. */
@@ -345,6 +351,14 @@ export class ReplicaWorth {
     return this.#order(order ? [order] : [], now / 1000).map((request) => ({ ...request, part }));
   }
 
+  /** Returns the copy to make when the turn of a warming order has come, unless one is already on its way. */
+  warm({ key16, kind, chance, size }: WarmOrder, now: number): CopyRequest | undefined {
+    const resource = this.#numbers.find(key16);
+    if (resource === undefined) return undefined;
+    const [request] = this.#order([{ resource, kind, reporter: 0, chance }], now / 1000);
+    return request && { ...request, size };
+  }
+
   /** Whether a copy of the resource was ordered and has not arrived yet. */
   isOrdered(key16: Key16): boolean {
     return this.#ordered.has(key16);
@@ -403,6 +417,7 @@ export class ReplicaWorth {
   /** Continues from a snapshot. Throws `STORE_CORRUPT` and changes nothing if it is damaged. */
   restore(saved: unknown): void {
     const { unused } = restoreSnapshot(this.#state, saved);
+    this.isRestored = true;
     for (const [key16, resource] of this.#numbers) this.#byTag.set(tagOf(key16), resource);
     for (const { resource } of unused) if (!this.#isStored(resource)) this.#worth.copies.evicted(resource);
   }
@@ -494,10 +509,16 @@ export class ReplicaWorth {
     const sites = new Set(resources.map((resource) => this.#sites[resource]));
     for (const site of sites) if (site !== undefined && !this.isTarget(site)) sites.delete(site);
     return resources.flatMap((resource) => {
-      if (!sites.has(this.#sites[resource])) return [];
+      if (!sites.has(this.#sites[resource]) || this.#isLeftToWarming(resource, now)) return [];
       const order = this.#worth.demandElsewhere(resource, now);
       return order ? this.#order([order], now) : [];
     });
+  }
+
+  #isLeftToWarming(resource: number, now: number): boolean {
+    const key16 = this.#numbers.keyOf(resource);
+    if (key16 !== undefined && this.warming.queued.has(key16)) return true;
+    return this.warming.isJustPurged(this.#sites[resource], 1000 * now) && !this.#nearestPeer(resource);
   }
 
   #order(orders: readonly CopyOrder[], now: number): CopyRequest[] {

@@ -41,6 +41,8 @@ export async function startCluster(
     readonly httpPorts?: readonly number[];
     /** Selects the founders; the other PoPs join later. Default: all. `false` disables agreement. */
     readonly founders?: false | ((index: number) => boolean);
+    /** Number of PoPs that start now; `restart` starts a later one. Default: all. */
+    readonly running?: number;
     /** Proxies between the PoPs, for tests that break links. */
     readonly links?: Links;
     /** The command that enters the network namespace of a PoP. Peers then connect to `addresses`. */
@@ -126,7 +128,7 @@ export async function startCluster(
       options.launcher?.(index),
     );
   };
-  const started = await Promise.allSettled(names.map((_, index) => start(index)));
+  const started = await Promise.allSettled(names.slice(0, options.running).map((_, index) => start(index)));
   const pops = started.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
   const failed = started.find((one) => one.status === 'rejected');
   if (failed) {

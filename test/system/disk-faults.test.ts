@@ -21,7 +21,7 @@ async function origin(): Promise<TestOrigin> {
 }
 
 async function start(dataDir: string, { url }: TestOrigin, ...flags: string[]): Promise<Daemon> {
-  const daemon = await startDaemon(dataDir, ['--origin', url, ...flags]);
+  const daemon = await startDaemon(dataDir, ['--origin', url, '--http-warm', 'off', ...flags]);
   onTestFinished(async () => void (await daemon.stop('SIGKILL')));
   return daemon;
 }

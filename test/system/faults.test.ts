@@ -104,7 +104,7 @@ beforeAll(async () => {
       origin: origin.url,
       links,
       epoch: '1s',
-      site: `cutOff = "serve-stale"\n[[sites]]\nid = "strict"\nhosts = ["${STRICT}"]\norigin = "${origin.url}"\ncutOff = "revalidate"\n`,
+      site: `cutOff = "serve-stale"\nwarm = false\n[[sites]]\nid = "strict"\nhosts = ["${STRICT}"]\norigin = "${origin.url}"\ncutOff = "revalidate"\nwarm = false\n`,
     },
   );
   await cluster!.meshed();

@@ -14,7 +14,11 @@ describe('Responding to a compromised PoP', () => {
     const directory = scratch(onTestFinished);
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
-    const cluster = await startCluster(directory, 2, { origin: origin.url, founders: false });
+    const cluster = await startCluster(directory, 2, {
+      origin: origin.url,
+      founders: false,
+      site: 'warm = false',
+    });
     onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
     await cluster.meshed();
     const honest = cluster.pops[0]!;

@@ -21,6 +21,7 @@ describe.runIf(installed('curl')).each(['1', '2'])(
       pop = await startDaemon(directory, [
         '--origin',
         origin.url,
+        ...['--http-warm', 'off'],
         '--purge-networks',
         CMS,
         '--http-threads',

@@ -9,7 +9,7 @@ const CLOSED_SITE =
   '[[sites]]\nid = "closed"\nhosts = ["closed.example"]\norigin = "http://127.0.0.1:1"\nallow = ["pop1"]';
 
 it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000 }, () =>
-  withCluster(3, { epoch: '1s', site: CLOSED_SITE }, async ({ origin, pops, newPath }) => {
+  withCluster(3, { epoch: '1s', site: `warm = false\n${CLOSED_SITE}` }, async ({ origin, pops, newPath }) => {
     const [, pop] = pops;
     const path = newPath();
     const url = HOST + path;

@@ -13,6 +13,8 @@ import type { Fills } from '../fills/fills.ts';
 import { forCopy, forPeer } from '../fills/purposes.ts';
 import { commonFields, fieldsSelecting, madeUpRequest } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slice-reader.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { SCHEME_FIELD } from '../semantics/vary.ts';
 import type { Prefetcher } from './prefetcher.ts';
 import type { Refresher } from './refresher.ts';
 import type { UsualScheme } from './usual-scheme.ts';
@@ -44,18 +46,24 @@ export class Copying {
     name: Pick<Resolved, 'key' | 'key16'>,
     options: CopyOptions,
   ): Promise<Replica | undefined> {
-    const { source, pace, bytes = 0, fields = [], isAnnounced } = options;
-    const { lookup, fills, prefetcher, refresher, scheme } = this.#deps;
+    const { source, pace, bytes = 0, responded, isAnnounced } = options;
+    const { lookup, fills, prefetcher, refresher } = this.#deps;
     const { deps, via } = this.#context;
     if (!isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
     if (isNeverCached(site, name.key)) return undefined;
-    const forSlices = (asked: FillRequest) => ({ ...asked, source, pace, askPeers: true, isBulk: true });
+    const forSlices = (asked: FillRequest) => ({
+      ...asked,
+      source,
+      pace,
+      responded,
+      askPeers: true,
+      isBulk: true,
+    });
     const slice = sliceOf(name.key);
     if (slice) return this.#readerOf(site, slice.file, forSlices)?.store(slice.index);
     if (!isAnnounced && fills.cacheability.isFutile(name)) return undefined;
     const replicas = await deps.index.load(name.key16);
-    const selecting = new Map([...commonFields(site.httpsRedirect || scheme.isHttps), ...fields]);
-    const asked = madeUpRequest(via, site, name, [...selecting]);
+    const asked = madeUpRequest(via, site, name, this.#selecting(site, options));
     // After a soft purge, revalidation avoids downloading the body again.
     const held = lookup.select(asked.resolved, asked.lines, replicas)?.stored;
     const replica = await fills.complete(forCopy(asked, held, options));
@@ -70,6 +78,13 @@ export class Copying {
     return replica;
   }
 
+  /** See `WarmingSources.repeatableMs`. */
+  repeatableMs(site: Site, replica: Replica): number {
+    const { setsCookie, lifetimeMs } = this.#context.stored(replica, site);
+    const isRepeatable = this.#context.options.makesOwnRequests && fieldsSelecting(replica.variant);
+    return isRepeatable && !setsCookie ? lifetimeMs : 0;
+  }
+
   /** Stores a slice for a peer. Throws if the origin fails. */
   async sliceOnBehalf(
     site: Site,
@@ -78,6 +93,15 @@ export class Copying {
     isCopy: boolean,
   ): Promise<Replica | undefined> {
     return this.#readerOf(site, slice.file, (asked) => forPeer(asked, peer), !isCopy)?.store(slice.index);
+  }
+
+  /** Returns the request fields of a copy. */
+  #selecting(site: Site, { fields = [], variant }: CopyOptions): Fields {
+    const common = commonFields(site.httpsRedirect || this.#deps.scheme.isHttps);
+    const exact = variant ? fieldsSelecting(variant) : undefined;
+    if (!variant || !exact) return [...new Map([...common, ...fields])];
+    const scheme = common.filter(([name]) => name === SCHEME_FIELD && !variant.includes(name));
+    return [...new Map([...exact, ...scheme])];
   }
 
   /** Returns a reader without a client, or `undefined` if only a client can select the variant. */

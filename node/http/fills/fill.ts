@@ -1,3 +1,4 @@
+import type { CopyOptions } from '../../../actors/supervision/parts.ts';
 import { coded, type PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import type { ArrivingReplica, FetchTicket, Replica, ReplicaSource } from '../../../protocol/replica.ts';
@@ -111,6 +112,7 @@ export interface FillRequest {
   readonly mayBePublic?: boolean;
   /** Set for copies, for which no client waits. */
   readonly pace?: Pace;
+  readonly responded?: CopyOptions['responded'];
   /** True if no other request may share this response, for example because the client sent `Authorization`. */
   readonly uncollapsed: boolean;
   /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */

@@ -1,6 +1,7 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
+import { isDistress } from '../../../protocol/placement/origin-pace.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
@@ -225,6 +226,8 @@ export class Fills {
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.
     if (request.isMadeUp && (status === 401 || status === 403)) cacheability.refused(resolved);
+    // Peers that wait for a copy would take the origin's distress for a verdict on the URL.
+    if (request.responded && isDistress(status)) return { ...fetched, kind: 'uncacheable', why: 'status' };
     if (status !== (request.requiredStatus ?? status))
       return uncacheable(status === 206 ? 'partial' : 'status');
     const terms = this.#context.termsOf(resolved, { status, headers: response.headers }, response.receivedAt);

@@ -59,7 +59,7 @@ export function forSlice(
 
 /** Clients will probably ask. A copy may be too early or lack one of their headers, so its error must not reach them. */
 export function forCopy(asked: FillRequest, held: Stored, options: CopyOptions): FillRequest {
-  const { source, pace, bytes, isImminent = false } = options;
+  const { source, pace, bytes, responded, isImminent = false } = options;
   // Demand for a sliced file has the size of its head. Any other file of that size costs one more request.
   const extent = bytes === STORED_HEAD_BYTES && ({ extent: 'head' } as const);
   return {
@@ -68,6 +68,7 @@ export function forCopy(asked: FillRequest, held: Stored, options: CopyOptions):
     ...extent,
     source,
     pace,
+    responded,
     isImminent,
     // This PoP could read the index, and the hash proves that it gets what any client would.
     mayBePublic: options.isPublished === true && namedHashOf(asked.resolved.key) !== undefined,

@@ -32,6 +32,7 @@ import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../result
 import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
 import { limitRow, limitsTable, needsAttention } from '../results/limits.ts';
+import { warming, warmingOf, warmingRows } from '../results/warming.ts';
 import { ASK_MS, method } from './method.ts';
 
 const agreement = v.object({
@@ -125,6 +126,7 @@ const result = v.object({
     inFlight: count('Copies in progress'),
     budget: count('`mirror.bandwidth`, bytes per second'),
   }),
+  warming,
   demand: v.object({
     series: count('Resources with a demand history'),
     historyBytes: count('Memory used by the demand history, bytes'),
@@ -230,6 +232,7 @@ export const status = method({
       requests: requestsOf(daemon),
       httpThreads: threads,
       ...storageOf(daemon, copier),
+      warming: warmingOf(copier),
       demand: {
         series: forecaster.resources,
         historyBytes: forecaster.historyBytes,
@@ -396,6 +399,7 @@ function identityRows(found: Status): Row[] {
     ['mode', found.mode],
     ['ready', found.ready],
     ...drainLines([found]).map(row('drain')),
+    ...warmingRows(found.warming, found.now),
     ['version', found.version],
     ['up', span(found.now - found.startedAt)],
     ...(Math.abs(found.demandNow - found.now) > 1_000 ? [formatInstant(found.demandNow)] : []).map(

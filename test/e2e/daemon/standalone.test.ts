@@ -16,7 +16,7 @@ beforeAll(async () => {
   origin = await startOrigin();
   daemon = await startDaemon(
     scratch((clean) => cleanups.push(clean)),
-    ['--origin', origin.url],
+    ['--origin', origin.url, '--http-warm', 'off'],
   );
 });
 afterAll(async () => {

@@ -15,7 +15,7 @@ beforeAll(async () => {
   cluster = await startCluster(
     scratch((fn) => cleanups.push(fn)),
     3,
-    { origin: origin.url },
+    { origin: origin.url, site: 'warm = false' },
   );
   await cluster.meshed();
 });

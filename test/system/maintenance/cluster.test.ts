@@ -69,7 +69,7 @@ beforeAll(async () => {
     origin: origin.url,
     addresses: ADDRESSES,
     epoch: '30s',
-    site: `shield = "off"\n[[sites]]\nid = "shop"\nhosts = ["${SHOP}"]\norigin = "${origin.url}"\nallow = ["pop1"]`,
+    site: `shield = "off"\nwarm = false\n[[sites]]\nid = "shop"\nhosts = ["${SHOP}"]\norigin = "${origin.url}"\nallow = ["pop1"]`,
     flags: () => [
       ...['--purge-listen', '127.0.0.1:0', '--purge-tls-certificate', pem, '--purge-tls-key', pem],
       ...['--rpc', '127.0.0.1:0', '--http-grace', '2m'],

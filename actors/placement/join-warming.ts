@@ -1,0 +1,136 @@
+import { codeOf } from '../../protocol/errors.ts';
+import type { PopId } from '../../protocol/ids.ts';
+import {
+  type CountedDemand,
+  DEMAND_PROTOCOL,
+  medianDemand,
+} from '../../protocol/placement/demand-transfer.ts';
+import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
+import { PULLS_MAX } from '../../protocol/placement/warming.ts';
+import {
+  copyFromPeers,
+  holdersOf,
+  NO_PROGRESS,
+  type Progress,
+  sleep,
+  type WarmingDeps,
+  withChosen,
+  withDone,
+} from './warming.ts';
+
+/** Number of peers whose counts are compared. Two of them may be faulty. */
+const ASKED_MAX = 5;
+const CALL_DEADLINE_MS = 15_000;
+/** Time in which the further peers connect after the first one, real ms. */
+const GATHER_MS = 1_000;
+/** Longest wait for the purges and the catalogues of the peers, and the interval of its checks, real ms. */
+const CATCH_UP_MS = 15_000;
+const CHECK_MS = 100;
+
+/** Keeps the clients of DNS away from this PoP. */
+export interface ClientHold {
+  /** When the hold ends by itself, Unix ms; undefined if there is none. */
+  readonly until: number | undefined;
+  begin(): void;
+  end(): void;
+}
+
+export interface JoinProgress extends Progress {
+  readonly state: 'learning' | 'copying' | 'done';
+  readonly clientsAt: number | undefined;
+}
+
+/** Lets a new PoP learn the demand of the cluster, and fills it from its peers before DNS sends it clients. */
+export class JoinWarming {
+  readonly #deps: WarmingDeps;
+  readonly #hold: ClientHold;
+  readonly #asked = new Set<PopId>();
+  /** Undefined unless the cluster has demand from before this PoP. */
+  #state: JoinProgress['state'] | undefined;
+  #progress = NO_PROGRESS;
+  #isClosed = false;
+  readonly #unwatch: () => void;
+
+  constructor(deps: WarmingDeps, hold: ClientHold) {
+    this.#deps = deps;
+    this.#hold = hold;
+    const connected = Promise.withResolvers<void>();
+    this.#unwatch = deps.peers.watch((_, up) => up && connected.resolve());
+    if (deps.peers.connected().length > 0) connected.resolve();
+    void connected.promise
+      .then(() => this.#warm())
+      .catch((error: unknown) => deps.log.warn('this new PoP could not be warmed', { code: codeOf(error) }))
+      .finally(() => this.close());
+  }
+
+  get progress(): JoinProgress | undefined {
+    return this.#state && { ...this.#progress, state: this.#state, clientsAt: this.#hold.until };
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#state &&= 'done';
+    this.#unwatch();
+    this.#hold.end();
+  }
+
+  async #warm(): Promise<void> {
+    const { clock, demand, log, peers, replicas } = this.#deps;
+    const { warming } = replicas.catalogue.worth;
+    // The peers of a new cluster know no demand, and those of an older release cannot tell it.
+    const first = await this.#ask();
+    if (this.#isClosed || first.every((reply) => reply.length === 0)) return;
+    this.#state = 'learning';
+    this.#hold.begin();
+    await sleep(clock, GATHER_MS);
+    const wanted = medianDemand([...first, ...(await this.#ask())]);
+    await this.#catchUp();
+    if (this.#isClosed) return;
+    warming.learn(wanted, peers.connected().length + 1, demand.now());
+    const offered = wanted.filter(({ key16 }) => holdersOf(this.#deps, key16).length > 0);
+    const orders = warming.choose('join', new Map(offered.map(({ key16 }) => [key16, 0])), demand.now());
+    this.#state = 'copying';
+    this.#progress = withChosen(NO_PROGRESS, orders);
+    log.info('warming this new PoP from its peers', { files: orders.length, bytes: this.#progress.bytes });
+    for (const { key16 } of orders) warming.queued.add(key16);
+    const waiting = orders.values();
+    await Promise.all(Array.from({ length: PULLS_MAX }, () => this.#copy(waiting)));
+    if (!this.#isClosed) log.info('this new PoP is warm');
+  }
+
+  /** Asks the nearest peers that have not been asked yet. */
+  #ask(): Promise<(readonly CountedDemand[])[]> {
+    const { peers, streams } = this.#deps;
+    const roundTripOf = (pop: PopId) => peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER;
+    const chosen = peers
+      .connected()
+      .filter((pop) => !this.#asked.has(pop) && streams.speaks(pop, DEMAND_PROTOCOL))
+      .sort((a, b) => roundTripOf(a) - roundTripOf(b))
+      .slice(0, ASKED_MAX - this.#asked.size);
+    for (const pop of chosen) this.#asked.add(pop);
+    const options = { deadlineMs: CALL_DEADLINE_MS };
+    return Promise.all(
+      chosen.map((pop) => streams.call(pop, DEMAND_PROTOCOL, null, options).catch(() => [])),
+    );
+  }
+
+  /** Waits until this PoP knows who stores what, and the purges without which it would refuse their replicas. */
+  async #catchUp(): Promise<void> {
+    const { clock, peers, replicas, isReconciled } = this.#deps;
+    const isListed = (pop: PopId) => replicas.catalogue.peers.first(pop).kind === 'log';
+    const until = clock.monotonic() + CATCH_UP_MS;
+    const isCaughtUp = () => isReconciled() && peers.connected().every(isListed);
+    while (!this.#isClosed && !isCaughtUp() && clock.monotonic() < until) await sleep(clock, CHECK_MS);
+  }
+
+  /** Takes one order after the other from `waiting`, which several calls share. */
+  async #copy(waiting: Iterable<WarmOrder>): Promise<void> {
+    const { catalogue } = this.#deps.replicas;
+    for (const order of waiting) {
+      catalogue.worth.warming.queued.delete(order.key16);
+      if (this.#isClosed) continue;
+      if (!catalogue.has(order.key16)) await copyFromPeers(this.#deps, order);
+      this.#progress = withDone(this.#progress, order);
+    }
+  }
+}

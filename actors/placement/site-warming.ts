@@ -1,0 +1,192 @@
+import type { Site } from '../../protocol/charter/charter.ts';
+import { codeOf } from '../../protocol/errors.ts';
+import type { SiteId } from '../../protocol/ids.ts';
+import { isDistress, OriginPace } from '../../protocol/placement/origin-pace.ts';
+import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
+import { PULLS_MAX } from '../../protocol/placement/warming.ts';
+import type { Replica } from '../../protocol/replica.ts';
+import type { SlicedFile } from '../../protocol/slices.ts';
+import type { CopyResult, Pace } from './copy-queue.ts';
+import {
+  copyFromPeers,
+  copyWith,
+  holdersOf,
+  NO_PROGRESS,
+  type OriginReply,
+  type Progress,
+  type WarmingDeps,
+  withChosen,
+  withDone,
+} from './warming.ts';
+
+/** Maximum requests for a resource to an origin in distress. */
+const ATTEMPTS_MAX = 3;
+/** Time after which a resource is left to the clients, real ms. */
+const PATIENCE_MS = 3_600_000;
+
+/** What a purge has taken from a resource. */
+export interface Loss extends Pick<Replica, 'key' | 'key16' | 'site'> {
+  readonly variants: readonly string[];
+  readonly file: SlicedFile | undefined;
+}
+
+interface Job extends Loss {
+  readonly order: WarmOrder;
+  /** Monotonic ms. */
+  readonly until: number;
+  attempts: number;
+  /** Whether a copy from the holders can replace the request, and has not failed. */
+  mayPull: boolean;
+}
+
+export interface SiteProgress extends Progress {
+  readonly site: SiteId;
+  /** Time for which warming still spares the origin, ms. */
+  readonly pausedMs: number;
+}
+
+/** Fetches again what purges have taken from one site: from peers that have it back, or else at the origin's pace. */
+export class SiteWarming {
+  readonly #site: SiteId;
+  readonly #deps: WarmingDeps;
+  readonly #pace: OriginPace;
+  /** The next job is the last. */
+  #jobs: Job[] = [];
+  #progress = NO_PROGRESS;
+  #requests = 0;
+  #pulls = 0;
+  #isClosed = false;
+  #cancelPause: (() => void) | undefined;
+
+  constructor(site: SiteId, deps: WarmingDeps) {
+    this.#site = site;
+    this.#deps = deps;
+    this.#pace = new OriginPace(deps.replicas.catalogue.worth.fetchTimes.origin(site).firstByteMs);
+  }
+
+  get isDone(): boolean {
+    return this.#progress.doneFiles === this.#progress.files;
+  }
+
+  get progress(): SiteProgress {
+    const pausedMs = Math.max(0, Math.ceil(this.#pace.resumesAt - this.#deps.clock.monotonic()));
+    return { ...this.#progress, site: this.#site, pausedMs };
+  }
+
+  /** Adds orders, the most valuable first. They go before those of earlier purges, of which only the tail is left. */
+  add(chosen: readonly (readonly [WarmOrder, Loss])[]): void {
+    const until = this.#deps.clock.monotonic() + PATIENCE_MS;
+    const { queued } = this.#deps.replicas.catalogue.worth.warming;
+    for (const [order, loss] of chosen.toReversed()) {
+      const mayPull = loss.variants.length === 1 && !loss.file;
+      this.#jobs.push({ ...loss, order, until, attempts: 0, mayPull });
+      queued.add(order.key16);
+    }
+    this.#progress = withChosen(
+      this.#progress,
+      chosen.map(([order]) => order),
+    );
+    this.#advance();
+  }
+
+  /** Drops the waiting jobs. Those in progress continue. */
+  close(): void {
+    this.#isClosed = true;
+    this.#cancelPause?.();
+    for (const { key16 } of this.#jobs) this.#deps.replicas.catalogue.worth.warming.queued.delete(key16);
+    this.#jobs = [];
+  }
+
+  #advance(): void {
+    const { clock, peers, replicas, warmedSite } = this.#deps;
+    this.#cancelPause?.();
+    const site = warmedSite(this.#site);
+    const now = clock.monotonic();
+    for (let job = this.#jobs.at(-1); job; job = this.#jobs.at(-1)) {
+      const isDropped = !site || now > job.until;
+      // A site that verifies copies needs the origin or a second PoP.
+      const isPulled =
+        job.mayPull && (site?.verify ?? 'none') === 'none' && holdersOf(this.#deps, job.key16).length > 0;
+      if (!isDropped && !this.#mayStart(isPulled, peers.connected().length + 1, now)) return;
+      this.#jobs.pop();
+      replicas.catalogue.worth.warming.queued.delete(job.key16);
+      if (isDropped) this.#finish(job);
+      else void (isPulled ? this.#pull(job) : this.#request(job, site));
+    }
+  }
+
+  /** During a pause, sets the timer for its end. Otherwise the next job that ends makes room. */
+  #mayStart(isPulled: boolean, pops: number, now: number): boolean {
+    if (isPulled) return this.#pulls < PULLS_MAX;
+    const pausedMs = this.#pace.resumesAt - now;
+    if (pausedMs > 0) this.#cancelPause = this.#deps.clock.after(Math.ceil(pausedMs), () => this.#advance());
+    return pausedMs <= 0 && this.#requests < this.#pace.concurrency(pops);
+  }
+
+  async #pull(job: Job): Promise<void> {
+    this.#pulls += 1;
+    const [variant] = await this.#missing(job);
+    const result = variant === undefined ? undefined : await copyFromPeers(this.#deps, job.order, variant);
+    this.#pulls -= 1;
+    // The holder may not have noticed the purge in what it keeps only on disk.
+    job.mayPull = false;
+    this.#ended(job, result === 'failed' ? 'next' : undefined);
+  }
+
+  async #request(job: Job, site: Site): Promise<void> {
+    const { clock } = this.#deps;
+    let isInDistress = false;
+    let isRevalidated = false;
+    const failed = (retryAfterMs?: number) => {
+      isInDistress = true;
+      this.#pace.failed(clock.monotonic(), retryAfterMs);
+    };
+    const responded = ({ status, firstByteMs, retryAfterMs }: OriginReply) => {
+      isRevalidated ||= status === 304;
+      if (isDistress(status)) failed(retryAfterMs);
+      else this.#pace.responded(firstByteMs, clock.monotonic());
+    };
+    const fetch = async (variants: readonly string[], pace: Pace): Promise<Replica | CopyResult> => {
+      // Even if misses do not wait for the home PoP, warming does, so that the origin sends each file once.
+      const shielded = { ...site, shield: 'home' } as const;
+      let replica: Replica | undefined;
+      for (const variant of variants) {
+        const options = { source: 'plan', pace, bytes: job.order.size, variant, responded } as const;
+        replica = await this.#deps.copying.copy(shielded, job, options).catch((error: unknown) => {
+          if (!/^(CONTENT|STORE)_/.test(codeOf(error))) failed();
+          throw error;
+        });
+        if (!replica) return isInDistress ? 'failed' : 'not-storable';
+      }
+      // A revalidated replica keeps its source.
+      return replica && (isRevalidated || replica.source === 'plan') ? replica : 'left-to-client';
+    };
+    this.#requests += 1;
+    job.attempts += 1;
+    const variants = await this.#missing(job);
+    if (variants.length > 0) await copyWith(this.#deps, job.order, (pace) => fetch(variants, pace));
+    this.#requests -= 1;
+    // A URL that always fails must not hold up the others.
+    this.#ended(job, isInDistress && job.attempts < ATTEMPTS_MAX ? 'last' : undefined);
+  }
+
+  /** Returns the variants that no client has brought back in the meantime. */
+  async #missing({ key16, variants }: Job): Promise<string[]> {
+    const { replicas } = this.#deps;
+    const valid = (await replicas.load(key16)).filter((replica) => replicas.validity(replica) === 'valid');
+    return variants.filter((variant) => !valid.some((replica) => replica.variant === variant));
+  }
+
+  #ended(job: Job, again: 'next' | 'last' | undefined): void {
+    if (this.#isClosed) return;
+    if (again === 'next') this.#jobs.push(job);
+    else if (again === 'last') this.#jobs.unshift(job);
+    else this.#finish(job);
+    if (again) this.#deps.replicas.catalogue.worth.warming.queued.add(job.key16);
+    this.#advance();
+  }
+
+  #finish({ order }: Job): void {
+    this.#progress = withDone(this.#progress, order);
+  }
+}

@@ -1,0 +1,108 @@
+import type { Site } from '../../protocol/charter/charter.ts';
+import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
+import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
+import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
+import type { Log } from '../../protocol/ports/log.ts';
+import type { Peers } from '../../protocol/ports/peers.ts';
+import type { Streams } from '../../protocol/ports/streams.ts';
+import type { Replica } from '../../protocol/replica.ts';
+import type { Pull } from '../replication/puller.ts';
+import type { ReplicaStore } from '../storage/replicas.ts';
+import type { CopyQueue, CopyResult, Pace } from './copy-queue.ts';
+
+/** How the origin has responded to a copy. */
+export interface OriginReply {
+  readonly status: number;
+  readonly firstByteMs: number;
+  /** From `Retry-After`; 0 without one. */
+  readonly retryAfterMs: number;
+}
+
+/** Where warming gets responses. */
+export interface WarmingSources {
+  /** Copies a variant from a peer or the origin. Returns `undefined` unless the response can be reused. */
+  copy(
+    site: Site,
+    name: Pick<Replica, 'key' | 'key16'>,
+    options: {
+      source: 'plan';
+      pace: Pace;
+      bytes: number;
+      variant: string;
+      responded(reply: OriginReply): void;
+    },
+  ): Promise<Replica | undefined>;
+  /** Copies a replica from its holders into the store, and never asks the origin. */
+  pull(request: Pull, holders: readonly PopId[]): Promise<Replica | undefined>;
+  /** Returns the lifetime of a response, ms, or 0 if only a client may request it again. */
+  repeatableMs(site: Site, replica: Replica): number;
+}
+
+/** What the warming after a purge and that of a new PoP need. */
+export interface WarmingDeps {
+  readonly clock: Clock;
+  readonly demand: DemandClock;
+  readonly log: Log;
+  readonly peers: Peers;
+  readonly streams: Streams;
+  readonly replicas: ReplicaStore;
+  readonly queue: Pick<CopyQueue, 'run'>;
+  /** Resolves when the copier has closed the orders that have ended. Until then, none of them can be repeated. */
+  settled(): Promise<void>;
+  readonly copying: WarmingSources;
+  sites(): readonly Site[];
+  /** Returns a site, unless it has switched warming off or this PoP gets none of its clients. */
+  warmedSite(id: SiteId): Site | undefined;
+  /** Whether this PoP has all purges of at least one peer. */
+  isReconciled(): boolean;
+}
+
+/** The progress of a warming. */
+export interface Progress {
+  /** Resources that were chosen, and those of them whose turn is over. */
+  readonly files: number;
+  readonly doneFiles: number;
+  readonly bytes: number;
+  readonly doneBytes: number;
+}
+
+export const NO_PROGRESS: Progress = { files: 0, doneFiles: 0, bytes: 0, doneBytes: 0 };
+
+export const withChosen = (progress: Progress, orders: readonly WarmOrder[]): Progress => ({
+  ...progress,
+  files: progress.files + orders.length,
+  bytes: orders.reduce((sum, { size }) => sum + size, progress.bytes),
+});
+
+export const withDone = (progress: Progress, { size }: WarmOrder): Progress => ({
+  ...progress,
+  doneFiles: progress.doneFiles + 1,
+  doneBytes: progress.doneBytes + size,
+});
+
+export const holdersOf = ({ replicas, peers }: WarmingDeps, key16: Key16) =>
+  replicas.holders(key16, peers.connected());
+
+/** Makes the copy of an order with `fetch`, unless another copy of the resource is on its way. */
+export async function copyWith(
+  { replicas, queue, demand, settled }: WarmingDeps,
+  order: WarmOrder,
+  fetch: Parameters<CopyQueue['run']>[1],
+): Promise<CopyResult> {
+  const request = replicas.catalogue.worth.warm(order, demand.now());
+  if (!request) return 'left-to-client';
+  const result = await queue.run(request, fetch);
+  await settled();
+  return result;
+}
+
+/** Copies a resource from the PoPs that store it, and never from the origin. */
+export const copyFromPeers = (deps: WarmingDeps, order: WarmOrder, variant?: string): Promise<CopyResult> =>
+  copyWith(deps, order, async (pace) => {
+    const { key16 } = order;
+    const pull = { key16, source: 'plan', pace, ...(variant !== undefined && { variant }) } as const;
+    return (await deps.copying.pull(pull, holdersOf(deps, key16))) ?? 'failed';
+  });
+
+export const sleep = (clock: Clock, ms: number): Promise<void> =>
+  new Promise((resolve) => void clock.after(ms, resolve));

@@ -1,0 +1,79 @@
+import type { ClientHold } from '../../actors/placement/join-warming.ts';
+import type { Actors } from '../../actors/supervision/actors.ts';
+import type { Acknowledged } from '../../protocol/notices/acknowledgments.ts';
+import type { Peers } from '../../protocol/ports/peers.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import type { Drain, Drains } from '../../protocol/routing/drains.ts';
+
+/** Longest wait until a notice is on disk, real ms. */
+const WRITE_MS = 4_000;
+/** The reason in the notice of a new PoP. Its state is `stopping`, because the DNS of all releases avoids that. */
+export const WARMING = 'warming';
+
+interface Announcer {
+  readonly drains: Drains;
+  readonly actors: Pick<Actors, 'notices'>;
+  readonly peers: Pick<Peers, 'self'>;
+}
+
+/** Makes the DNS of all PoPs avoid this new one while it warms, but at most for `limitMs` after its start. */
+export class WarmingHold implements ClientHold {
+  readonly #pop: Announcer;
+  readonly #world: World;
+  /** Unix ms. */
+  #limit: number;
+  #isHeld = false;
+  #announced = Promise.resolve();
+
+  constructor(pop: Announcer, limitMs: number, world: World) {
+    this.#pop = pop;
+    this.#world = world;
+    this.#limit = Math.floor(world.clock.now() + limitMs);
+  }
+
+  get until(): number | undefined {
+    return this.#isHeld && this.#world.clock.now() < this.#limit ? this.#limit : undefined;
+  }
+
+  begin(): void {
+    this.#isHeld = true;
+    if (this.until !== undefined) this.#announce({ state: 'stopping', until: this.#limit, reason: WARMING });
+  }
+
+  end(): void {
+    if (this.until !== undefined) this.#announce({ state: 'serving' });
+    this.#isHeld = false;
+  }
+
+  /** Ends the hold without a notice, which would replace that of the shutdown. */
+  abandon(): Promise<void> {
+    this.#limit = 0;
+    return this.#announced;
+  }
+
+  #announce(change: Change): void {
+    const { drains, peers } = this.#pop;
+    this.#announced = this.#announced.then(async () => {
+      // A drain by the operator lasts until the operator ends it.
+      if (!drains.of(peers.self)) await announce(this.#pop, change, this.#world);
+    });
+  }
+}
+
+type Change = Pick<Drain, 'state'> & Partial<Pick<Drain, 'until' | 'reason'>>;
+
+/** Issues a notice about this PoP itself. Never rejects. */
+export async function announce(
+  { drains, actors, peers }: Announcer,
+  change: Change,
+  { clock, log }: World,
+): Promise<void> {
+  const { state } = change;
+  // This version replaces the known notices, but not a drain that this PoP has not received yet.
+  const version = (drains.notices.latest(peers.self)?.body.version ?? 0) + 1;
+  const body = { ...drains.notices.next(peers.self, state, clock.now()), ...change, version };
+  const request = { kind: drains.notices.name, bodies: [body], wait: false };
+  await actors.notices
+    .ask<Acknowledged>((reply) => ({ type: 'issue', request, reply }), WRITE_MS)
+    .catch((error: unknown) => log.warn('the state of this PoP could not be announced', { state, error }));
+}

@@ -1,0 +1,112 @@
+import type { Key16, SiteId } from '../ids.ts';
+import type { WarmKind } from './copies.ts';
+import { SPEEDS } from './decaying-counts.ts';
+import { type CountedDemand, TRANSFERRED_MAX } from './demand-transfer.ts';
+import type { CopyOrder } from './worth.ts';
+import type { WorthState } from './worth-snapshot.ts';
+
+/** Time after a purge in which summaries and forecasts still show the requests before it, ms. */
+const AFTER_PURGE_MS = 120_000;
+
+/** A copy that warming has chosen. It counts as a copy only once it begins, which may be much later. */
+export interface WarmOrder extends Pick<CopyOrder, 'chance'> {
+  readonly key16: Key16;
+  readonly kind: WarmKind;
+  /** Includes the slices that are copied with a head. */
+  readonly size: number;
+}
+
+interface WarmingState extends WorthState {
+  readonly sites: readonly (SiteId | undefined)[];
+  /** Tracks a resource, and returns its number. */
+  use(key16: Key16, size: number): number;
+}
+
+/** The part of `ReplicaWorth` that serves warming, after a purge and at a new PoP. Times are demand time, ms. */
+export class ReplicaWarming {
+  /** Resources that wait for their turn. A copy for demand would take their place, and cost trust. */
+  readonly queued = new Set<Key16>();
+  readonly #state: WarmingState;
+  readonly #sitesPurgedAt = new Map<SiteId, number>();
+
+  constructor(state: WarmingState) {
+    this.#state = state;
+  }
+
+  /** Records that a purge has removed a replica, or made it stale. Returns whether its demand is known. */
+  purged(key16: Key16, now: number): boolean {
+    const resource = this.#state.numbers.find(key16);
+    if (resource !== undefined) this.#state.worth.purged(resource, now / 1000);
+    return resource !== undefined;
+  }
+
+  /** Records a purge by prefix or surrogate key. It may match resources that this PoP has never stored. */
+  purgedMany(site: SiteId, now: number): void {
+    this.#sitesPurgedAt.set(site, now);
+  }
+
+  isJustPurged(site: SiteId | undefined, now: number): boolean {
+    const purgedAt = site && this.#sitesPurgedAt.get(site);
+    return typeof purgedAt === 'number' && now < purgedAt + AFTER_PURGE_MS;
+  }
+
+  isLikely(key16: Key16, now: number): boolean {
+    const resource = this.#state.numbers.find(key16);
+    return resource !== undefined && this.#state.worth.isWorthWarming(resource, now / 1000);
+  }
+
+  /** Returns the resources whose demand is counted. */
+  tracked(): Key16[] {
+    return Array.from(this.#state.numbers, ([key16]) => key16);
+  }
+
+  /** See `Worth.warm`. `candidates`: the size of each copy, or 0 for that of the response. */
+  choose(kind: WarmKind, candidates: ReadonlyMap<Key16, number>, now: number): WarmOrder[] {
+    const { numbers, sizes, worth } = this.#state;
+    const keyOf = (resource: number) => numbers.keyOf(resource)!;
+    const sizeOf = (resource: number) => candidates.get(keyOf(resource)) || (sizes[resource] ?? 0);
+    const resources = [...candidates.keys()].flatMap((key16) => numbers.find(key16) ?? []);
+    return worth
+      .warm(kind, resources, now / 1000, sizeOf)
+      .map(({ resource, chance }) => ({ key16: keyOf(resource), kind, chance, size: sizeOf(resource) }));
+  }
+
+  /** Returns the most requested resources, for a new PoP. */
+  demand(isAllowed: (site: SiteId) => boolean, nowMs: number): CountedDemand[] {
+    const { numbers, sizes, sites, cluster, worth } = this.#state;
+    const now = nowMs / 1000;
+    const [all, own] = [new Float64Array(SPEEDS), new Float64Array(SPEEDS)];
+    const ranked = [...numbers].flatMap(([key16, resource]) => {
+      const site = sites[resource];
+      cluster.counts.read(resource, now, all);
+      worth.counts.read(resource, now, own);
+      const [inCluster = 0, here = 0] = [all.at(-1), own.at(-1)];
+      const requests = Math.max(inCluster, here);
+      if (requests === 0 || (site !== undefined && !isAllowed(site))) return [];
+      // The counts of the cluster lack the requests of the current epoch.
+      return { key16, resource, requests, counts: here > inCluster ? worth.counts : cluster.counts };
+    });
+    const fields = new Float32Array(1 + SPEEDS);
+    return ranked
+      .sort((a, b) => b.requests - a.requests)
+      .slice(0, TRANSFERRED_MAX)
+      .map(({ key16, resource, counts }) => {
+        counts.save(resource, now, fields, 0);
+        return {
+          key16,
+          size: sizes[resource] ?? 0,
+          silence: fields[0] ?? 0,
+          counts: [...fields.subarray(1)],
+        };
+      });
+  }
+
+  /** Takes over the demand that a cluster of `pops` had before this PoP joined. */
+  learn(demand: readonly CountedDemand[], pops: number, now: number): void {
+    const { cluster, use } = this.#state;
+    cluster.pops = pops;
+    // If there are more resources than this PoP can track, the last ones stay.
+    for (const { key16, size, silence, counts } of demand.toReversed())
+      cluster.counts.restore(use(key16, size), now / 1000, Float32Array.of(silence, ...counts), 0);
+  }
+}
