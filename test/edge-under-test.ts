@@ -5,7 +5,7 @@ import type { EdgeDependencies, EdgeOptions, PeerFill } from '../node/http/cache
 import type { ServedRequest } from '../node/http/cache/observation.ts';
 import { Edge } from '../node/http/edge.ts';
 import { createOrigin, type OriginDeps } from '../node/http/origins/client.ts';
-import type { OriginOptions } from '../node/http/origins/connections.ts';
+import type { OriginOptions } from '../node/http/origins/options.ts';
 import { openBlobs } from '../node/storage/blobs/store.ts';
 import type { Site } from '../protocol/charter/charter.ts';
 import type { RegionId, SiteId } from '../protocol/ids.ts';

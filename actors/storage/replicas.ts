@@ -9,7 +9,7 @@ import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { WorthExplanation } from '../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../protocol/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
-import type { Entries, Entry, EntryPolicy } from '../../protocol/ports/entries.ts';
+import type { Entries, Entry, EntryLocation, EntryPolicy } from '../../protocol/ports/entries.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { Trust } from '../../protocol/provenance/trust.ts';
 import type {
@@ -246,6 +246,14 @@ export class ReplicaStore implements ReplicaIndex {
         const replica = replicaOf(entry, this.#blobs);
         if (replica) yield { replica: this.catalogue.describe(replica), place: entry.place };
       }
+  }
+
+  /** Returns the place of a replica's entry, unless the replica has been replaced or is encrypted. */
+  locate(replica: Replica): EntryLocation | undefined {
+    const isCurrent = replica instanceof HeldReplica && this.catalogue.inventory.find(replica.id) === replica;
+    return isCurrent && this.#options.ruleOf(replica.site) === 'plain'
+      ? this.#entries.locate(replica.id)
+      : undefined;
   }
 
   validity(replica: Replica): Validity {

@@ -1,10 +1,12 @@
 import { availableParallelism } from 'node:os';
 import type { Log } from '../../protocol/ports/log.ts';
+import type { Replica } from '../../protocol/replica.ts';
 import type { Config } from '../config/config.ts';
 import { defaultHttpThreads } from '../config/memory.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { invalidationsOf } from '../storage/invalidations.ts';
+import { shelfPaths } from '../storage/storage.ts';
 import type { Pop } from './pop.ts';
 
 /** Share of `memory.total` for the unsent responses of all threads, and at most the same for their copies. */
@@ -31,8 +33,9 @@ export async function startHttpThreads({ config, edge, store, memory, log, metri
   const wantedBytes = Math.max(COPIES.leastBytes, Math.ceil(COPIES.share * config.storage.memory));
   const copyBytes = Math.min(wantedBytes, COPIES.mostBytes, unsentBytes);
   const keepsHeads = config.accessLog.format !== 'off' || config.traces.endpoint !== undefined;
+  const shelf = { paths: shelfPaths(config), locate: (replica: Replica) => store.replicas.locate(replica) };
   const started = await HttpThreads.start(
-    { threads, keepsHeads, copyBytes, unsentBytes },
+    { threads, keepsHeads, copyBytes, unsentBytes, shelf },
     edge.core,
     invalidationsOf(store),
   );

@@ -448,11 +448,9 @@ function createEdge(
       pop.traffic.count(served, now);
       pop.waits.count(served.site.id, served.count ?? 1, now);
       // A new replica without its first request would seem worthless, and a copy unused.
-      const weight =
-        served.hit === 'miss' || served.hit === 'peer' || served.mirrored ? 1 : sampler.weigh(now);
-      if (weight === 0) return;
-      const count = weight * (served.count ?? 1);
-      pop.observations.merge(demandOfEdge(weight === 1 ? served : { ...served, count }, names));
+      const isNeeded = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
+      const count = served.weight ?? (isNeeded ? 1 : sampler.weigh(now));
+      if (count > 0) pop.observations.merge(demandOfEdge({ ...served, count }, names));
     },
     hasPeers: () => peers.connected().length > 0,
     waits: pop.waits,

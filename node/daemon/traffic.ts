@@ -40,8 +40,8 @@ export class Traffic {
     const isHit = hit === 'hit' || hit === 'stale' || hit === 'revalidated';
     if (isHit) this.hits += count;
     else if (hit === 'peer') this.peerFills += 1;
-    else this.originFills += 1;
-    if (mirrored || !isHit) this.plainOriginBytes += bytes;
+    else this.originFills += count;
+    if (mirrored || !isHit) this.plainOriginBytes += count * bytes;
     if (mirrored && hit === 'hit') {
       this.mirroredHits += 1;
       const missMs = this.#worth.missMs(key16, site.id);

@@ -9,8 +9,7 @@ import type { EdgeTls } from '../tls/certificates.ts';
 import type { ChallengeResponse } from './admission/acme-challenge.ts';
 import { Admission, type Purger } from './admission/admission.ts';
 import { Clients } from './admission/client.ts';
-import type { Admitted } from './admission/exchange.ts';
-import type { Requester } from './admission/quotas.ts';
+import type { Quotas, Requester } from './admission/quotas.ts';
 import type { Resolved } from './admission/request.ts';
 import { Resolver } from './admission/resolver.ts';
 import { Copying } from './ahead/copying.ts';
@@ -35,7 +34,7 @@ import type { HttpRequest, HttpResponse } from './messages/messages.ts';
 import { Authorizer } from './proxy/authorizer.ts';
 import { OriginProxy } from './proxy/proxy.ts';
 import { type Listening, Reports } from './reports.ts';
-import { handle, type Parts, receive } from './request-path.ts';
+import { handle, type OnAdmitted, type Parts, receive } from './request-path.ts';
 
 /** Maximum number of aborted responses that are named in the log. */
 const CUT_LOGGED_MAX = 20;
@@ -46,6 +45,7 @@ export interface EdgeCore {
   readonly resolver: Resolver;
   readonly lookup: Lookup;
   readonly clients: Clients;
+  readonly quotas: Quotas;
   readonly encoded: FindEncoded;
   readonly handle: Edge['handle'];
   readonly observe: OnServed;
@@ -122,7 +122,16 @@ export class Edge {
       reports,
     };
     this.#parts = parts;
-    this.core = { context, resolver, lookup, clients, encoded, handle: this.handle, observe: reports.served };
+    this.core = {
+      context,
+      resolver,
+      lookup,
+      clients,
+      quotas: parts.exchanges.quotas,
+      encoded,
+      handle: this.handle,
+      observe: reports.served,
+    };
     this.listeners = new Listeners(options, {
       clock,
       metrics,
@@ -138,12 +147,9 @@ export class Edge {
     this.#parts.reports.recorder = recorder;
   }
 
-  /** Serves one request from any kind of connection. Calls `onHit` before it sends a response from memory. */
-  readonly handle = (
-    message: HttpRequest,
-    response: HttpResponse,
-    onHit?: (admitted: Admitted) => void,
-  ): void => handle(this.#parts, { message, response }, onHit);
+  /** Serves one request from any kind of connection. */
+  readonly handle = (message: HttpRequest, response: HttpResponse, onAdmitted?: OnAdmitted): void =>
+    handle(this.#parts, { message, response }, onAdmitted);
 
   /** Adds one TCP listener. `tls` replaces the certificates of all listeners. Port 0 selects a free port. */
   async listen(host: string, port: number, tls?: EdgeTls): Promise<Endpoint> {

@@ -4,7 +4,7 @@ import { mayAct } from '../../protocol/sites/actions.ts';
 import type { Refusal } from './admission/admission.ts';
 import type { Clients } from './admission/client.ts';
 import type { Admitted, Exchange } from './admission/exchange.ts';
-import { Quotas } from './admission/quotas.ts';
+import { type QuotaDeps, Quotas } from './admission/quotas.ts';
 import { isPrivate } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { Loan } from './cache/lender.ts';
@@ -29,18 +29,24 @@ function sharedKey({ request, resolved }: Admitted): Key16 | undefined {
   return mayAct(ruling) || ruling.settings.responseHeaders?.vary !== undefined ? undefined : key16;
 }
 
+/** The part of the context that exchanges need. Each HTTP thread has its own. */
+export interface ExchangeContext extends Pick<EdgeContext, 'options'> {
+  readonly limits: Pick<EdgeContext['limits'], 'head'>;
+  readonly deps: QuotaDeps & Pick<EdgeContext['deps'], 'demand' | 'lender'>;
+}
+
 /** The requests that were not served from memory, from their turn until their response has ended. */
 export class Exchanges {
   readonly inProgress = new Set<OpenExchange>();
-  readonly #context: EdgeContext;
+  readonly quotas: Quotas;
+  readonly #context: ExchangeContext;
   readonly #clients: Clients;
-  readonly #quotas: Quotas;
 
-  constructor(context: EdgeContext, clients: Clients) {
+  constructor(context: ExchangeContext, clients: Clients) {
     const { options, deps } = context;
     this.#context = context;
     this.#clients = clients;
-    this.#quotas = new Quotas(options.quotas, deps);
+    this.quotas = new Quotas(options.quotas, deps);
     const { memory } = deps;
     memory?.onExhausted(() => abortStalled(this.inProgress, memory.limit));
   }
@@ -49,7 +55,7 @@ export class Exchanges {
   mustWait({ message, response }: Channel): boolean {
     const { originConnections } = this.#context.options;
     return (
-      response.isQueued === true && !this.#quotas.hasRoomAhead(this.#clients.of(message), originConnections)
+      response.isQueued === true && !this.quotas.hasRoomAhead(this.#clients.of(message), originConnections)
     );
   }
 
@@ -74,7 +80,7 @@ export class Exchanges {
       if (!permit.turn || !permit.signal.aborted) await serve(exchange);
     } catch (failure) {
       const error = coded(failure);
-      this.#quotas.refuse(error.code, () => refuse({ kind: 'refused', client, error }, loan, startedAt));
+      this.quotas.refuse(error.code, () => refuse({ kind: 'refused', client, error }, loan, startedAt));
     } finally {
       if (exchange) this.#close(exchange);
       loan?.end();
@@ -98,7 +104,7 @@ export class Exchanges {
       resolved,
       bypass,
       action,
-      permit: this.#quotas.admit(client),
+      permit: this.quotas.admit(client),
       hasBody: hasBody(message),
       pipeBody: (destination) => void message.pipe?.(destination),
       interim: (status, fields) => sendInterim(response, status, fields),

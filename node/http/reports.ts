@@ -50,13 +50,14 @@ export class Reports {
       content: reply.content?.(sent),
       waitMs: headAt === undefined ? undefined : headAt - startedAt,
     });
+    this.#context.threads?.delivered(exchange, reply.source, bytes);
   }
 
   readonly served: OnServed = (client, requested, at, startedAt, served) => {
     const { deps, options } = this.#context;
     const { prefetcher, refresher, scheme } = this.#ahead;
     const { request, resolved } = requested;
-    const { status, bytes, source, count } = served;
+    const { status, bytes, source, count, weight, rule = source.action?.rule.name } = served;
     const { kind, stored } = source;
     const durationMs = deps.clock.monotonic() - startedAt;
     const mirrored = stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfCopy(stored.replica);
@@ -67,7 +68,7 @@ export class Reports {
       status,
       bytes,
       cache: kind,
-      rules: source.action ? [source.action.rule.name] : resolved.ruling.names,
+      rules: rule === undefined ? resolved.ruling.names : [rule],
       durationMs,
       mirrored,
       count,
@@ -97,6 +98,7 @@ export class Reports {
       shareable,
       query: resolved.hasQuery,
       count,
+      weight,
     });
   };
 

@@ -30,32 +30,35 @@ export interface Parts {
   readonly reports: Reports;
 }
 
+/** Called before anything is sent. `isHit` tells whether the response is in memory. */
+export type OnAdmitted = (admitted: Admitted, isHit: boolean) => void;
+
 /** Phases 1 and 2 create no promise, and run in every thread. Connections write a prepared response themselves. */
 export function receive(
   { admission, memory }: Pick<Parts, 'admission' | 'memory'>,
   head: Arrived,
   socket: ClientSocket,
-  onHit?: (admitted: Admitted) => void,
+  onAdmitted?: OnAdmitted,
 ): PreparedResponse | Verdict {
   // 1. Admit: who asks, for which resource, under which rules?
   const verdict = admission.admit(head, socket);
   if (verdict.kind !== 'admitted') return verdict;
   // 2. Answer from memory.
   const hit = memory.hit(verdict);
-  if (hit) onHit?.(verdict);
+  onAdmitted?.(verdict, hit !== undefined);
   return hit ?? verdict;
 }
 
 /** Serves a request from any kind of connection, in the main thread. */
-export function handle(parts: Parts, channel: Channel, onHit?: (admitted: Admitted) => void): void {
+export function handle(parts: Parts, channel: Channel, onAdmitted?: OnAdmitted): void {
   const { exchanges, delivery, reports } = parts;
   const { message, response } = channel;
   if (exchanges.mustWait(channel)) {
-    response.once('drain', () => handle(parts, channel, onHit));
+    response.once('drain', () => handle(parts, channel, onAdmitted));
     return;
   }
   const received =
-    (message.received as Verdict | undefined) ?? receive(parts, message, message.socket, onHit);
+    (message.received as Verdict | undefined) ?? receive(parts, message, message.socket, onAdmitted);
   const refuse = async (refusal: Refusal, loan?: Loan, startedAt?: number) =>
     reports.refused(refusal, message, await delivery.refuse(refusal.error, channel, loan), startedAt);
   if (received instanceof PreparedResponse) sendPrepared(received, response);

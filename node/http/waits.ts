@@ -1,11 +1,13 @@
 import { createHash } from 'node:crypto';
 import { type Fingerprint, UNCHANGED } from '../../protocol/advice/evidence.ts';
+import type { Entry, Wait, WaitLedger } from '../../protocol/advice/ledger.ts';
 import type { Reason } from '../../protocol/advice/reasons.ts';
+import type { Resolved } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { BodySource, Reply } from './cache/reply.ts';
 import { ruleOf } from './cache/stored-response.ts';
 import type { OpenExchange } from './exchanges.ts';
-import { firstOf } from './semantics/fields.ts';
+import { type Fields, firstOf } from './semantics/fields.ts';
 import { policyOf } from './semantics/policy.ts';
 import { termsOf } from './semantics/terms.ts';
 
@@ -15,22 +17,10 @@ const HASHED_MAX = 8 * 1024 * 1024;
 /** Returns a reply that enters itself in the ledger of `presage advise`, if its client has waited for the origin. */
 export function withWaitRecorded(context: EdgeContext, exchange: OpenExchange, reply: Reply): Reply {
   const { waits, clock } = context.deps;
-  const { status, fields, source, body } = reply;
+  const { source, body } = reply;
   if (!waits || source.why === undefined || source.kind === 'peer' || source.kind === 'none') return reply;
-  const { request, resolved, startedAt } = exchange;
-  const { compare, finish } = waits.open(
-    {
-      site: resolved.site.id,
-      key: resolved.key,
-      reason: reasonOf(context, exchange, reply),
-      status,
-      hasCookie: request.lines('cookie').length > 0,
-      isCollapsed: source.isCollapsed === true,
-      userAgent: request.lines('user-agent')[0] ?? '',
-      field: (name) => firstOf(fields, name),
-    },
-    clock.monotonic(),
-  );
+  const { resolved, startedAt } = exchange;
+  const { compare, finish } = openWait(waits, resolved, waitOf(context, exchange, reply), clock.monotonic());
   const isConfirmed = source.kind === 'revalidated';
   if (isConfirmed) compare?.(UNCHANGED);
   return {
@@ -44,7 +34,34 @@ export function withWaitRecorded(context: EdgeContext, exchange: OpenExchange, r
   };
 }
 
-function reasonOf({ options, deps }: EdgeContext, exchange: OpenExchange, reply: Reply): Reason {
+/** What the ledger needs to know about a request and its response. It can be sent to another thread. */
+export interface PlainWait extends Omit<Wait, 'site' | 'key' | 'field'> {
+  readonly fields: Fields;
+}
+
+type Judging = Pick<EdgeContext, 'options'> & { readonly deps: Pick<EdgeContext['deps'], 'demand'> };
+
+export const waitOf = (context: Judging, exchange: OpenExchange, reply: Reply): PlainWait => ({
+  reason: reasonOf(context, exchange, reply),
+  status: reply.status,
+  hasCookie: exchange.request.lines('cookie').length > 0,
+  isCollapsed: reply.source.isCollapsed === true,
+  userAgent: exchange.request.lines('user-agent')[0] ?? '',
+  fields: reply.fields,
+});
+
+export function openWait(
+  waits: Pick<WaitLedger, 'open'>,
+  { site, key }: Resolved,
+  wait: PlainWait,
+  now: number,
+): Entry {
+  const { reason, status, hasCookie, isCollapsed, userAgent, fields } = wait;
+  const field = (name: string) => firstOf(fields, name);
+  return waits.open({ site: site.id, key, reason, status, hasCookie, isCollapsed, userAgent, field }, now);
+}
+
+function reasonOf({ options, deps }: Judging, exchange: OpenExchange, reply: Reply): Reason {
   const { request, resolved } = exchange;
   const { fields, source } = reply;
   const { why, detail } = source;

@@ -6,6 +6,12 @@ export interface Claim {
   release(): void;
 }
 
+/** Tells how many slots other threads hold, and tells them of those that this one takes or frees. */
+export interface SharedSlots {
+  add(slots: number): void;
+  elsewhere(): number;
+}
+
 interface Entry {
   readonly granted: () => void;
   readonly lines: Set<string>;
@@ -21,13 +27,15 @@ interface Entry {
 export class FairQueue {
   readonly #slots: number;
   readonly #places: number;
+  readonly #shared: SharedSlots | undefined;
   readonly #held = new Map<string, number>();
   /** Waiting entries by network, in the order of their turns. */
   readonly #lines = new Map<string, Set<Entry>>();
   #active = 0;
   #waiting = 0;
 
-  constructor(slots: number, places: number) {
+  constructor(slots: number, places: number, shared?: SharedSlots) {
+    this.#shared = shared;
     this.#slots = slots;
     this.#places = places;
   }
@@ -41,7 +49,9 @@ export class FairQueue {
   }
 
   hasSlotFor(network: string): boolean {
-    return (this.#held.get(network) ?? 0) < this.#slots - this.#active;
+    // Other threads wake no claim of this one, so they must never seem to hold all slots.
+    const elsewhere = Math.min(this.#shared?.elsewhere() ?? 0, this.#slots >> 1);
+    return (this.#held.get(network) ?? 0) < this.#slots - this.#active - elsewhere;
   }
 
   /** Calls `granted` when the claim gets a slot, possibly immediately. Returns `undefined` if it may not wait. */
@@ -106,5 +116,6 @@ export class FairQueue {
     if (held > 0) this.#held.set(network, held);
     else this.#held.delete(network);
     this.#active += slots;
+    this.#shared?.add(slots);
   }
 }

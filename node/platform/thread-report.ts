@@ -1,6 +1,7 @@
 import type { LimitGauge, LimitName } from '../../protocol/ports/limits.ts';
 import type { Fields, Log } from '../../protocol/ports/log.ts';
 import type { CounterName, HistogramName, Labels, Metrics } from '../../protocol/ports/metrics.ts';
+import { Histogram } from './histogram.ts';
 
 /** Maximum number of log lines per report. Further lines are dropped. */
 const LINES_MAX = 256;
@@ -21,12 +22,12 @@ export interface ThreadReport {
 /** Metrics and log of a worker thread, which the main thread collects. */
 export class ThreadRecords {
   readonly #counts = new Map<string, Count>();
-  readonly #observations: Observation[] = [];
+  readonly #durations = new Map<string, { name: HistogramName; labels: Labels; histogram: Histogram }>();
   readonly #limits = new Map<LimitName, LimitGauge>();
   #uses = new Map<LimitName, number>();
   #lines: Line[] = [];
 
-  /** Ignores gauges. Durations are kept one by one, so hot paths should use `RequestCounts`. */
+  /** Ignores gauges. */
   readonly metrics: Metrics = {
     count: (name: CounterName, labels: Labels = {}, by = 1) => {
       const key = `${name} ${Object.values(labels).join(' ')}`;
@@ -37,7 +38,9 @@ export class ThreadRecords {
     recordUse: (name, value) => void this.#uses.set(name, Math.max(value, this.#uses.get(name) ?? 0)),
     gauge: () => undefined,
     observe: (name: HistogramName, seconds: number, labels: Labels = {}, times = 1) => {
-      this.#observations.push([name, seconds, labels, times] as Observation);
+      const key = `${name} ${Object.values(labels).join(' ')}`;
+      if (!this.#durations.has(key)) this.#durations.set(key, { name, labels, histogram: new Histogram() });
+      this.#durations.get(key)?.histogram.add(seconds, times);
     },
   };
 
@@ -55,10 +58,13 @@ export class ThreadRecords {
     const report = {
       uses: this.#uses,
       counts: [...this.#counts.values()],
-      observations: this.#observations.splice(0),
+      observations: [...this.#durations.values()].flatMap(({ name, labels, histogram }) =>
+        histogram.means().map(([seconds, times]) => [name, seconds, labels, times] as Observation),
+      ),
       lines: this.#lines,
     };
     this.#counts.clear();
+    this.#durations.clear();
     this.#uses = new Map();
     this.#lines = [];
     return report;

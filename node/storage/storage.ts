@@ -38,6 +38,7 @@ import { type BlobDependencies, openBlobs } from './blobs/store.ts';
 import { openLevel } from './level.ts';
 import { recordTable } from './record-table.ts';
 import { SegmentStore } from './segments/store.ts';
+import type { ShelfPaths } from './shelf.ts';
 
 /** Demand history, one row per resource. `LEARNED` holds the state derived from it. */
 export const HISTORY: TableSpec<readonly unknown[]> = recordTable('history', v.array(v.unknown()));
@@ -149,11 +150,16 @@ export async function openDatabase(config: Config, deps: { log: Log; metrics: Me
   return openLevel(join(config.dataDir, 'db'), deps);
 }
 
+export const shelfPaths = ({ dataDir }: Pick<Config, 'dataDir'>): ShelfPaths => ({
+  responses: join(dataDir, 'responses'),
+  blobs: join(dataDir, 'blobs'),
+});
+
 export const blobPlace = (
-  { dataDir }: Pick<Config, 'dataDir'>,
+  config: Pick<Config, 'dataDir'>,
   { privateKey }: Pick<Identity, 'privateKey'>,
 ): BlobPlace => ({
-  directory: join(dataDir, 'blobs'),
+  directory: shelfPaths(config).blobs,
   encryptionKey: encryptionKey(privateKey),
 });
 

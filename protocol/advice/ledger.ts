@@ -56,7 +56,8 @@ export interface SiteRecord {
 export interface Entry {
   /** Receives the fingerprint of the whole body. Undefined if it is not needed. */
   readonly compare: ((content: Fingerprint) => void) | undefined;
-  finish(waitMs: number, bytes: number): void;
+  /** `requests` is the number of similar waits for which this one stands; 1 by default. */
+  finish(waitMs: number, bytes: number, requests?: number): void;
 }
 
 /** Records why the requests of each site wait for the origin, in bounded memory and without their URLs. */
@@ -79,12 +80,12 @@ export class WaitLedger {
     const software = status < 300 ? softwareOf(path, field, userAgent) : undefined;
     return {
       compare: isComparable ? group.evidence.sample(`${field('content-encoding')} ${key}`, now) : undefined,
-      finish(waitMs, bytes) {
-        group.requests += 1;
-        group.waitMs += waitMs;
-        group.bytes += bytes;
-        if (hasCookie) group.withCookies += 1;
-        if (software) group.signs.set(software, (group.signs.get(software) ?? 0) + 1);
+      finish(waitMs, bytes, requests = 1) {
+        group.requests += requests;
+        group.waitMs += requests * waitMs;
+        group.bytes += requests * bytes;
+        if (hasCookie) group.withCookies += requests;
+        if (software) group.signs.set(software, (group.signs.get(software) ?? 0) + requests);
       },
     };
   }

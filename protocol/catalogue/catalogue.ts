@@ -3,7 +3,7 @@ import { type BlobHash, type Key16, key16Of, type PopId, type ResourceKey, type 
 import { key16OfPurge, type PurgeNotice } from '../invalidation/purge.ts';
 import type { PurgeSet } from '../invalidation/purge-set.ts';
 import { ReplicaWorth } from '../placement/replica-worth.ts';
-import { type Entries, tagOf } from '../ports/entries.ts';
+import { type Entries, prefixOfTag, tagOf } from '../ports/entries.ts';
 import type { Random } from '../ports/random.ts';
 import { SOURCES_MAX } from '../provenance/signature.ts';
 import type { Trust } from '../provenance/trust.ts';
@@ -80,8 +80,11 @@ export class Catalogue {
   readonly references = new BlobReferences();
   /** Decides which replicas are evicted first and which resources are copied to this PoP. */
   readonly worth: ReplicaWorth;
-  /** Called when a variant of a resource is stored, deleted, outdated or removed from memory. */
-  onChange: (key16: Key16) => void = () => undefined;
+  /**
+   * Called with the key16 of a resource when one of its variants is stored, deleted or may be outdated. The store knows only
+   * the tag of an entry that it has removed, so that comes as `prefixOfTag`.
+   */
+  onChange: (scope: string) => void = () => undefined;
   /** Called when a purge has removed a replica, or made it stale. */
   onPurged: (replica: Replica) => void = () => undefined;
 
@@ -313,6 +316,7 @@ export class Catalogue {
 
   /** Logs a change for the peers after the store has evicted or lost the entry with this tag. */
   removed(tag: number): void {
+    this.onChange(prefixOfTag(tag));
     for (const id of this.log.withTag(tag)) this.log.append(id);
   }
 
@@ -520,7 +524,7 @@ export class Catalogue {
     if (announce) draft.addAnnouncement(id);
     const held = this.inventory.find(id);
     if (held) held.outdated = isOutdated(held, version);
-    if (held?.outdated) this.onChange(held.key16);
+    if (!held || held.outdated) this.onChange(key16OfVariant(id));
   }
 
   #put(held: HeldReplica, demandNow: number, draft: Draft): void {
@@ -604,7 +608,6 @@ export class Catalogue {
       );
       if (!victim) return;
       this.inventory.remove(victim.id);
-      this.onChange(victim.key16);
       if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
       // The store had already evicted the entry, so this PoP no longer holds the replica at all.
       else if (!this.has(victim.key16)) this.log.append(victim.id);

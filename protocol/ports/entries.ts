@@ -32,6 +32,13 @@ export interface EntrySummary {
   readonly uses: number;
 }
 
+/** The number of the file that contains an entry, and its start and length in that file. */
+export interface EntryLocation {
+  readonly segment: number;
+  readonly unit: number;
+  readonly units: number;
+}
+
 /** Callbacks through which the owner of the entries controls eviction. */
 export interface EntryPolicy {
   /** An entry is evicted before all that are worth more. */
@@ -81,6 +88,8 @@ export interface Entries {
   random(): EntrySummary | undefined;
   /** All variants of a resource. Damaged entries are missing. Throws `STORE_IO`. */
   get(key16: Key16): Promise<readonly Entry[]>;
+  /** Tells another thread where to read an entry. It may move at any time, but no other takes its place. */
+  locate(key: EntryKey): EntryLocation | undefined;
   /** Whether no later change has replaced or deleted an entry that `get` or `scan` returned. */
   isCurrent(entry: Entry): boolean;
   /** Resolves when the entry survives the end of the process, and about a second before it survives a power failure. */

@@ -6,7 +6,7 @@ import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import type { Worker } from 'node:worker_threads';
 import type { Client } from 'undici';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { chooseAddresses } from '../../node/http/threads/addresses.ts';
 import { key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import { type EdgeUnderTest, realClock, startEdge } from '../edge-under-test.ts';
@@ -91,6 +91,61 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
     version += 1;
     under.index.purge(key16Of(`127.0.0.1:${under.port}/purged` as ResourceKey, under.site.secret));
     expect(await fromEach('/purged')).toEqual([`${version}`, `${version}`]);
+  });
+
+  it('passes uncacheable requests on by itself, each once, until a response can be stored', async () => {
+    let control = 'private';
+    origin.handler = ({ headers }, response) =>
+      void response.writeHead(200, { 'cache-control': control }).end(headers.cookie ?? 'anybody');
+    let requests = await makePopular('/personal');
+    for (const cookie of ['user=a', 'user=b']) {
+      expect(await fromEach('/personal', { cookie })).toEqual([cookie, cookie]);
+      requests += 2;
+    }
+    const asked = () => origin.seen.filter(({ url }) => url === '/personal').length;
+    expect(asked()).toBe(requests);
+    const passes = () =>
+      under.observations.filter(({ key, hit }) => key.endsWith('/personal') && hit === 'pass');
+    await expect.poll(() => passes().length).toBe(requests);
+    control = 'max-age=3600';
+    const statusOf = async () => (await get(clients[0], '/personal')).headers['cache-status'];
+    await expect.poll(statusOf).toContain('hit');
+  });
+
+  it('counts the uncacheable requests of all threads against one quota', async () => {
+    origin.handler = (_request, response) =>
+      void response.writeHead(200, { 'cache-control': 'no-store' }).end('.');
+    const limited = await startEdge({
+      origin: origin.url,
+      threads: 2,
+      options: { trusted: ['127.0.0.1/32'], quotas: { requests: 8, misses: 1e6, bandwidth: 1e9 } },
+    });
+    const statesOf = async () => (await limited.edge.listeners.threads?.()) ?? [];
+    // The tests below end the threads of the first edge.
+    workers.splice(2);
+    const groups: Client[][] = [];
+    onTestFinished(async () => {
+      await Promise.all(groups.flat().map((client) => client.destroy()));
+      await limited.close();
+    });
+    while (groups.length < 5) groups.push(await connectToEachThread(limited.url, statesOf));
+    const ask = async (client: Client) =>
+      (await get(client, '/limited', { 'x-forwarded-for': '192.0.2.1' })).statusCode;
+    while ((await statesOf()).some(({ hits }) => hits === 0))
+      for (const client of groups[0] ?? []) await ask(client);
+    const held: ServerResponse[] = [];
+    origin.handler = (_request, response) => void held.push(response);
+    const statuses: number[] = [];
+    const answers: Promise<unknown>[] = [];
+    for (const client of groups.flat()) {
+      answers.push(ask(client).then((status) => statuses.push(status)));
+      await expect
+        .poll(() => held.length + statuses.length, { interval: 5, timeout: 10_000 })
+        .toBe(answers.length);
+    }
+    for (const response of held) response.writeHead(200, { 'cache-control': 'no-store' }).end('.');
+    await Promise.all(answers);
+    expect(statuses).toEqual([429, 429, ...Array(8).fill(200)]);
   });
 
   it('selects among the copies of variants', async () => {

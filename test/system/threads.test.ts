@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Client } from 'undici';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/rpc/methods/methods.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
@@ -52,4 +53,45 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
         expect(readFileSync(join(dataDir, 'access.log'), 'utf8').split(PATH)).toHaveLength(requests + 1);
     },
   );
+
+  it('lets them read responses that have left the memory, until these are purged or changed', async () => {
+    const origin = await startOrigin();
+    onTestFinished(() => origin.close());
+    // A body in its entry, and one in a file of its own.
+    origin.sizeOf = (path) => (path.endsWith('large') ? 100_000 : 4_000);
+    const flags = ['--origin', origin.url, '--http-threads', '2', '--storage-memory', '1MiB'];
+    const daemon = await startDaemon(join(directory, 'disk'), flags);
+    const url = daemon.ready.http ?? '';
+    const states = async () => (await daemon.rpc<Result<'status'>>('status')).httpThreads;
+    const [first, second] = (await connectToEachThread(url, states)) as [Client, Client];
+    const read = async (client: Client, path: string) => {
+      const expected = bodyOf(path, origin.versions.get(path) ?? 1, origin.sizeOf(path));
+      expect((await get(client, path)).body.equals(expected), path).toBe(true);
+    };
+    const changes: Record<string, (path: string) => Promise<unknown>> = {
+      url: (path) => daemon.rpc('purge', { url: url + path }),
+      tag: () => daemon.rpc('purge', { tag: 'dir-tag' }),
+      post: async (path) => (await first.request({ method: 'POST', path })).body.dump(),
+      prefix: () => daemon.rpc('purge', { prefix: `${url}/prefix/` }),
+    };
+    const pathsOf = (name: string) => [`/${name}/small`, `/${name}/large`];
+    for (const path of Object.keys(changes).flatMap(pathsOf)) {
+      await read(first, path);
+      await expect.poll(async () => (await get(first, path)).headers['cache-status']).toMatch(/hit; ttl/);
+    }
+    for (let filler = 0; filler < 300; filler += 1) await read(first, `/filler/${filler}`);
+    const relayed = async () => (await states())[1]?.relayed ?? 0;
+    await read(second, '/site');
+    const before = await relayed();
+    for (const path of Object.keys(changes).flatMap(pathsOf)) await read(second, path);
+    // Two resources may share a counter of changes, which costs a request to the main thread.
+    expect((await relayed()) - before).toBeLessThan(3);
+    for (const [name, change] of Object.entries(changes))
+      for (const path of pathsOf(name)) {
+        origin.versions.set(path, 2);
+        await change(path);
+        for (const client of [second, first]) await read(client, path);
+      }
+    expect(await daemon.stop()).toBe(0);
+  });
 });

@@ -56,6 +56,11 @@ export class Clients {
     }
   }
 
+  /** Another thread needs the same key to count a network under the same name. */
+  get key(): Uint8Array {
+    return this.#key.export();
+  }
+
   isFront(address: string): boolean {
     return this.#trusted?.check(address, address.includes(':') ? 'ipv6' : 'ipv4') ?? false;
   }

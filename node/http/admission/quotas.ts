@@ -3,8 +3,9 @@ import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
-import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Memory } from '../../platform/memory.ts';
+import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import type { Client } from './client.ts';
 import { Turns } from './turns.ts';
@@ -64,8 +65,21 @@ export interface Permit extends Required<Requester> {
   release(): void;
 }
 
+export type Bucket = Pick<TokenBucket, 'available' | 'used' | 'take' | 'spend' | 'delayMs'>;
+
+/** The state of the quotas that all threads have in common. */
+export interface SharedQuotas {
+  readonly requests: SharedCounts;
+  bucketOf(name: string, rate: Rate, now: number): Bucket;
+}
+
+const OWN_QUOTAS: SharedQuotas = {
+  requests: UNSHARED,
+  bucketOf: (_name, rate, now) => new TokenBucket(rate, now),
+};
+
 type RateName = 'misses' | 'bandwidth';
-type QuotaDeps = Pick<World, 'clock' | 'metrics'> & {
+export type QuotaDeps = Pick<World, 'clock' | 'metrics'> & {
   readonly memory?: Memory;
   readonly yieldTurn?: () => Promise<void>;
 };
@@ -78,11 +92,10 @@ export class Quotas {
   readonly #deps: QuotaDeps;
   readonly #limits: Readonly<Record<keyof QuotaOptions, Limit>>;
   readonly #inFlight = new Map<string, number>();
-  readonly #buckets = new BoundedMap<string, Readonly<Record<RateName | 'starts', TokenBucket>>>(
-    NETWORKS_MAX,
-  );
+  readonly #buckets = new BoundedMap<string, Readonly<Record<RateName | 'starts', Bucket>>>(NETWORKS_MAX);
   readonly #startsPerSecond: number;
   readonly #turns: Turns | undefined;
+  #shared = OWN_QUOTAS;
   #total = 0;
   #rejections = 0;
 
@@ -106,9 +119,14 @@ export class Quotas {
     };
   }
 
+  /** Counts together with other threads from now on. Call it before the first request. */
+  share(shared: SharedQuotas): void {
+    this.#shared = shared;
+  }
+
   /** Starts a request. Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */
   admit({ prefixHash: network, isExempt }: Client): Permit {
-    const own = this.#inFlight.get(network) ?? 0;
+    const own = this.#inFlightOf(network);
     if (!isExempt && own >= this.#limits.requests.max) {
       this.#limits.requests.reject();
       throw new PresageError('HTTP_LIMITED', 'too many requests of this network are in flight');
@@ -147,10 +165,10 @@ export class Quotas {
     };
   }
 
-  /** Whether a pipelined request may start before its turn. It must leave the earlier ones enough of every quota. */
+  /** Whether a network is far from every quota, so that a further request can neither wait nor make another one wait. */
   hasRoomAhead({ prefixHash: network, isExempt }: Client, originConnections: number): boolean {
     const { clock, memory } = this.#deps;
-    const wanted = (this.#inFlight.get(network) ?? 0) + 1;
+    const wanted = this.#inFlightOf(network) + 1;
     if (wanted > originConnections / 4) return false;
     const needed = Math.max(wanted * REQUEST_BYTES_MAX, this.#total * REQUEST_BYTES_USUAL);
     if (memory && 2 * needed >= memory.spareBytes) return false;
@@ -197,7 +215,12 @@ export class Quotas {
     return delayMs > 0 ? new Promise((resolve) => clock.after(Math.ceil(delayMs), resolve)) : undefined;
   }
 
+  #inFlightOf(network: string): number {
+    return (this.#inFlight.get(network) ?? 0) + this.#shared.requests.elsewhere(network);
+  }
+
   #count(network: string, change: number): void {
+    this.#shared.requests.add(network, change);
     const requests = (this.#inFlight.get(network) ?? 0) + change;
     if (requests > 0) this.#inFlight.set(network, requests);
     else this.#inFlight.delete(network);
@@ -232,12 +255,12 @@ export class Quotas {
   #bucketsOf(network: string, now: number) {
     const known = this.#buckets.get(network);
     if (known) return known;
-    const bucket = ({ max }: Limit) => new TokenBucket({ perSecond: max, burst: max }, now);
-    const starts = new TokenBucket({ perSecond: this.#startsPerSecond, burst: STARTS.burst }, now);
+    const bucket = (name: string, perSecond: number, burst = perSecond) =>
+      this.#shared.bucketOf(network + name, { perSecond, burst }, now);
     const created = {
-      starts,
-      misses: bucket(this.#limits.misses),
-      bandwidth: bucket(this.#limits.bandwidth),
+      starts: bucket('starts', this.#startsPerSecond, STARTS.burst),
+      misses: bucket('misses', this.#limits.misses.max),
+      bandwidth: bucket('bandwidth', this.#limits.bandwidth.max),
     };
     this.#buckets.set(network, created);
     return created;

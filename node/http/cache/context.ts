@@ -19,7 +19,7 @@ import { hostName, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
 import type { QuotaOptions } from '../admission/quotas.ts';
-import type { CountedRequest, Resolved } from '../admission/request.ts';
+import type { CountedRequest, Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { ResolverDeps } from '../admission/resolver.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
@@ -36,6 +36,7 @@ import type { Demand, Served, ServedRequest } from './observation.ts';
 import { PartialResponses } from './partial-responses.ts';
 import { ProxiedStreams } from './proxied-streams.ts';
 import type { Content } from './reply.ts';
+import type { Source } from './source.ts';
 import { ruleOf, type SiteSettings, StoredResponse } from './stored-response.ts';
 
 /** Maximum number of variants per resource, since clients can create them. */
@@ -57,6 +58,8 @@ export class EdgeContext {
     Record<'head' | 'key' | 'variant' | 'variants' | 'ranges' | 'body' | 'progress', Limit>
   >;
   readonly streams: ProxiedStreams;
+  /** Set if HTTP threads serve the connections. */
+  threads: ThreadWatcher | undefined;
   readonly #stored = new WeakMap<Replica, StoredResponse>();
 
   constructor(options: EdgeOptions, deps: EdgeDependencies) {
@@ -120,6 +123,13 @@ export class EdgeContext {
     // If the write fails, the replica is still removed from memory.
     if (!code.startsWith('STORE_')) await this.deps.index.drop(key16, variant).catch(() => undefined);
   }
+}
+
+/** Learns from the main thread which requests the HTTP threads can serve by themselves. */
+export interface ThreadWatcher {
+  /** Called when a response has been stored for a client. */
+  stored(stored: StoredResponse): void;
+  delivered(requested: ResolvedRequest, source: Source, bytes: number): void;
 }
 
 /** The part of the context that hits in memory need. Each HTTP thread has its own. */

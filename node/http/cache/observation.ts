@@ -59,14 +59,18 @@ export interface ServedRequest {
   readonly askedOrigin?: boolean;
   /** Number of equal hits that this report stands for; 1 by default. `mirrored` applies only to the first. */
   readonly count?: number | undefined;
+  /** Set if the request was already sampled: see `Sampler.weigh`. It then replaces `count` as demand. */
+  readonly weight?: number | undefined;
 }
 
 /** The part of a report that counts as demand. */
 export type Demand = Omit<ServedRequest, 'status' | 'hit' | 'mirrored' | 'waitMs'>;
 
 /** The result of serving a request. */
-export interface Served extends Pick<ServedRequest, 'status' | 'bytes' | 'size' | 'count'> {
+export interface Served extends Pick<ServedRequest, 'status' | 'bytes' | 'size' | 'count' | 'weight'> {
   readonly source: Source;
+  /** The rule that has kept the request from the cache, if `source` lacks it. */
+  readonly rule?: string | undefined;
   /** The response, if it came from the origin. */
   readonly content?: Content | undefined;
   /** See `ServedRequest.waitMs`. Absent if head and body were written together. */

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
 import { prefixOf } from '../../platform/address.ts';
 import type { Memory } from '../../platform/memory.ts';
+import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 
 /** One client gets at most an eighth of all connections. */
 const CLIENT_SHARE = 1 / 8;
@@ -9,15 +10,6 @@ const CLIENT_SHARE = 1 / 8;
 const GUARANTEED = 256;
 /** A busy connection is closed only for a client that will have less than half as many. */
 const BUSY_FACTOR = 2;
-
-/** The numbers of connections in all threads. */
-export interface SharedCounts {
-  add(client: string, connections: number): void;
-  /** Returns the connections in other threads: those of one client, or all. */
-  elsewhere(client?: string): number;
-}
-
-const UNSHARED: SharedCounts = { add: () => undefined, elsewhere: () => 0 };
 
 export interface ConnectionsDeps {
   readonly metrics: Metrics;

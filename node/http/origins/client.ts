@@ -1,11 +1,12 @@
 import { NO_TRACER, type Tracer } from '../../../protocol/ports/tracer.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { routed } from './attempt.ts';
-import { ORIGIN_DEFAULTS, type OriginOptions, ServerConnections } from './connections.ts';
+import { ServerConnections } from './connections.ts';
 import { withCredentials } from './credentials.ts';
 import { Failover } from './failover.ts';
 import { OriginHealth } from './health.ts';
 import { withClientLocations } from './locations.ts';
+import { ORIGIN_DEFAULTS, type OriginOptions } from './options.ts';
 import type { OriginClient } from './origin.ts';
 import { Redirects } from './redirects.ts';
 import { resuming } from './resuming.ts';
@@ -33,6 +34,10 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   const fetch = resuming(clock, options.responseTimeoutMs, new Failover(health, deps, followed).fetch);
   return {
     fetch: (request) => fetch(routed(request)),
+    share(counts) {
+      connections.share(counts);
+      return tracer === NO_TRACER ? options : undefined;
+    },
     close: () => connections.close(),
   };
 }

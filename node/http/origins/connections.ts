@@ -5,6 +5,7 @@ import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
+import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { parseContentRange } from '../semantics/ranges.ts';
@@ -13,40 +14,15 @@ import type { RawResponse } from './call.ts';
 import { OriginDialer } from './dialer.ts';
 import { originError } from './failures.ts';
 import { GrpcSessions } from './grpc-sessions.ts';
+import type { OriginOptions } from './options.ts';
 import { type OriginRequest, type OriginResponse, OWN_NETWORK } from './origin.ts';
-import { type Lifetimes, OriginPools } from './pools.ts';
+import { OriginPools } from './pools.ts';
 import { requestUpgrade } from './upgrade.ts';
 
 /** Maximum number of servers with a connection pool. The oldest pool is closed first. */
 const POOLS_MAX = 256;
 
 type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
-
-export interface OriginOptions extends Lifetimes {
-  /** Maximum number of concurrent requests per origin, without tunnels, event streams and gRPC calls. */
-  readonly connections: number;
-  /** Maximum number of queued requests per origin. Further requests throw `ORIGIN_BUSY`. */
-  readonly queue: number;
-  /** Maximum time for DNS, TCP and TLS together, real ms. */
-  readonly connectTimeoutMs: number;
-  /** Maximum wait for a free connection, and again for the response head of a dispensable request, real ms. */
-  readonly responseTimeoutMs: number;
-  /** Maximum wait for the response head of any other request, real ms. */
-  readonly passTimeoutMs: number;
-  /** Maximum pause within a body, real ms. */
-  readonly bodyTimeoutMs: number;
-}
-
-export const ORIGIN_DEFAULTS: OriginOptions = {
-  connections: 256,
-  queue: 4096,
-  connectTimeoutMs: 5_000,
-  responseTimeoutMs: 15_000,
-  passTimeoutMs: 60_000,
-  bodyTimeoutMs: 60_000,
-  keepAliveMs: 60_000,
-  maxAgeMs: 60_000,
-};
 
 interface OriginPool {
   readonly dialer: OriginDialer;
@@ -61,6 +37,7 @@ export class ServerConnections {
   readonly #deps: Deps;
   readonly #pools = new BoundedMap<string, OriginPool>(POOLS_MAX);
   readonly #limits: Readonly<Record<'connections' | 'queue' | 'wait', Limit>>;
+  #shared = UNSHARED;
 
   constructor(options: OriginOptions, deps: Deps) {
     this.#options = options;
@@ -75,6 +52,12 @@ export class ServerConnections {
       queue: declareLimit(deps.metrics, 'origin.queue', { max: options.queue, used: busiest('waiting') }),
       wait: declareLimit(deps.metrics, 'origin.wait', { max: options.responseTimeoutMs }),
     };
+  }
+
+  /** Counts the requests to each server together with those of other threads from now on. */
+  share(counts: SharedCounts): void {
+    this.#shared = counts;
+    for (const [key, { queue }] of this.#pools) counts.add(key, queue.active);
   }
 
   readonly fetch: Send = async (request) => {
@@ -206,7 +189,10 @@ export class ServerConnections {
       dialer,
       pool: new OriginPools(dialer, this.#options, this.#deps.clock),
       grpc: new GrpcSessions(dialer, this.#options),
-      queue: new FairQueue(this.#options.connections, this.#options.queue),
+      queue: new FairQueue(this.#options.connections, this.#options.queue, {
+        add: (slots) => this.#shared.add(key, slots),
+        elsewhere: () => this.#shared.elsewhere(key),
+      }),
     };
     for (const [, { pool }] of this.#pools.set(key, created)) void pool.end('close').catch(ignore);
     return created;

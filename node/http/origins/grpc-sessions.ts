@@ -13,7 +13,7 @@ import { endToEnd, groupByName } from '../semantics/fields.ts';
 import type { OriginCall, RawResponse } from './call.ts';
 import type { OriginDialer } from './dialer.ts';
 import { http2Headers } from './http2-headers.ts';
-import type { Lifetimes } from './pools.ts';
+import type { Lifetimes } from './options.ts';
 
 /** Maximum number of calls on one connection, unless the origin allows fewer. */
 const CALLS_MAX = 100;

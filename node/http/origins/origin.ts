@@ -2,9 +2,11 @@ import type { Readable } from 'node:stream';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import type { Claim } from '../../platform/fair-queue.ts';
+import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { Tunnel } from './call.ts';
+import type { OriginOptions } from './options.ts';
 import type { OriginBody } from './origin-body.ts';
 
 /** The network of requests without a client, such as copies and refreshes. */
@@ -66,5 +68,10 @@ export interface OriginResponse {
  */
 export interface OriginClient {
   fetch(request: OriginRequest): Promise<OriginResponse>;
+  /**
+   * Shares the limit of connections with clients in other threads, and returns their options. Returns `undefined` if all
+   * requests must come from this one, because they are traced.
+   */
+  share?(counts: SharedCounts): OriginOptions | undefined;
   close(): Promise<void>;
 }

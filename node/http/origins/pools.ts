@@ -4,6 +4,7 @@ import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import type { RawResponse } from './call.ts';
 import type { OriginDialer } from './dialer.ts';
 import { dispatch, type PooledCall } from './dispatch.ts';
+import type { Lifetimes } from './options.ts';
 import { failedOnReuse, repairingConnector } from './response-head.ts';
 
 /** Methods that may be sent again (RFC 9110 §9.2.1). */
@@ -12,13 +13,6 @@ const SAFE = new Set(['GET', 'HEAD', 'OPTIONS', 'PROPFIND', 'REPORT', 'SEARCH'])
 const BRIEF_MS = 1_500;
 /** How long requests that cannot be repeated get new connections after one has failed on a used one, real ms. */
 const WARY_MS = 10 * 60_000;
-
-export interface Lifetimes {
-  /** Maximum idle time of a connection, real ms. The origin's Keep-Alive may shorten it. */
-  readonly keepAliveMs: number;
-  /** Age after which a connection gets no further request, real ms. A new one follows DNS. */
-  readonly maxAgeMs: number;
-}
 
 /**
  * The HTTP/1.1 connections to one origin. A request may race with the close of a used connection. If it is safe, it is

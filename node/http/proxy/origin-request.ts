@@ -12,7 +12,7 @@ import { canonicalEncodings } from '../semantics/vary.ts';
  * ranges, and normalizes Accept-Encoding unless a signature may cover it.
  */
 export function forwarded(
-  { via }: EdgeContext,
+  { via }: Pick<EdgeContext, 'via'>,
   { request, resolved }: ResolvedRequest,
   whole: boolean,
 ): Fields {
@@ -58,7 +58,7 @@ export function underRules(
  * `isNeverShared` names the client, because the origin could tailor the response to the address.
  */
 export function originRequest(
-  context: EdgeContext,
+  context: Pick<EdgeContext, 'via'>,
   exchange: Exchange,
   isNeverShared: boolean,
 ): OriginRequest {
@@ -71,9 +71,9 @@ export function originRequest(
     ? [['x-forwarded-for', addressText(senderAddress(client.address))]]
     : [];
   return {
-    ...underRules(resolved, path, [...fields, ...address]),
     method: request.method,
     network: permit.network,
     signal: permit.signal,
+    ...underRules(resolved, path, [...fields, ...address]),
   };
 }

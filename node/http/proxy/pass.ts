@@ -42,7 +42,7 @@ export async function askOrigin(
 
 /** Returns the reply that passes an origin response on as it arrives. Throws `HTTP_OVERLOADED` for too many event streams. */
 export function passedReply(
-  context: EdgeContext,
+  context: Pick<EdgeContext, 'streams'>,
   { request, permit }: Exchange,
   { status, headers, body, length, trailers }: OriginResponse,
   source: Omit<Source, 'kind'>,

@@ -1,7 +1,7 @@
 import { hash32 } from '../../../protocol/math/rendezvous.ts';
 
 /** Scopes share counters by their hash. A collision only makes a thread ask for its copy again. */
-const COUNTERS = 1 << 18;
+const COUNTERS = 1 << 20;
 /** Counts the changes that affect all replicas. */
 const GLOBAL = COUNTERS;
 
@@ -41,7 +41,7 @@ export class ChangeCounters {
   #sum(counters: readonly number[]): number {
     let sum = 0;
     for (const counter of counters) sum += Atomics.load(this.#counts, counter);
-    return sum;
+    return sum >>> 0;
   }
 }
 

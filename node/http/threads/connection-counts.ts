@@ -1,12 +1,12 @@
 import { randomInt } from 'node:crypto';
 import { hash32 } from '../../../protocol/math/rendezvous.ts';
-import type { SharedCounts } from '../listeners/connections.ts';
+import type { SharedCounts } from '../../platform/shared-counts.ts';
 
 /** Clients share counters by their hash. */
 const COUNTERS = 1 << 16;
 const TOTAL = COUNTERS;
 
-/** Open connections in shared memory. Each thread writes its own row, which can be cleared if the thread dies. */
+/** Open connections or requests in shared memory. Each thread writes its own row, which can be cleared if the thread dies. */
 export interface ConnectionTable {
   readonly rows: readonly Int32Array[];
   /** Keeps an attacker from choosing a network that shares the counter of another one. */

@@ -3,14 +3,15 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import type { Replica, Validity } from '../../../protocol/replica.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
 import type { Coding } from '../semantics/codings.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';
 
 /** Maximum number of host names. A site with a wildcard has any number of them. */
-const NAMES_MAX = 16_384;
+export const NAMES_MAX = 16_384;
 /** Approximate memory of a copy without its body and headers, bytes. */
 const OVERHEAD_BYTES = 3_072;
-const NONE: readonly Replica[] = [];
+const NONE: readonly Kept[] = [];
 
 /** A replica that a thread may serve while its snapshot is current. */
 export interface Copy {
@@ -18,57 +19,68 @@ export interface Copy {
   readonly replica: Replica;
   readonly encoded: Partial<Record<Coding, Uint8Array>>;
   readonly snapshot: Snapshot;
-  readonly hostName: string;
-  /** Absent if the thread already has this version of the site. */
-  readonly site: Site | undefined;
 }
 
-/**
- * The popular replicas that a thread serves itself, with their sites. An outdated site does no harm: a new charter
- * invalidates all copies, and each later copy updates the site of its host name.
- */
+/** A copy in memory. A thread has no other replicas. */
+export interface Kept extends Replica, Omit<Copy, 'replica'> {
+  parsed: StoredResponse | undefined;
+}
+
+/** The site of a host name. A new charter outdates the snapshot. */
+export interface NamedSite {
+  readonly hostName: string;
+  /** Only the id if the thread already has this version of the site. */
+  readonly site: Site | SiteId;
+  readonly snapshot: Snapshot;
+}
+
+/** The replicas in the memory of a thread, and the sites that it knows. */
 export class Copies {
   readonly #changes: ChangeCounters;
-  readonly #variants: LRUCache<Key16, readonly Replica[]>;
-  readonly #snapshots = new WeakMap<Replica, Snapshot>();
-  readonly #encoded = new WeakMap<Replica, Copy['encoded']>();
+  readonly #variants: LRUCache<Key16, readonly Kept[]>;
   readonly #sitesById = new Map<SiteId, Site>();
-  readonly #sitesByName = new BoundedMap<string, Site | undefined>(NAMES_MAX);
+  readonly #sitesByName = new BoundedMap<
+    string,
+    { readonly site: Site | undefined; readonly snapshot: Snapshot }
+  >(NAMES_MAX);
 
   constructor(maxBytes: number, changes: ChangeCounters) {
     this.#changes = changes;
     this.#variants = new LRUCache({
       maxSize: maxBytes,
-      sizeCalculation: (replicas) =>
-        replicas.reduce((sum, replica) => sum + sizeOf(replica, this.#encoded.get(replica)), 0),
+      sizeCalculation: (replicas) => replicas.reduce((sum, replica) => sum + sizeOf(replica), 0),
     });
   }
 
-  add({ replica, encoded, snapshot, hostName, site }: Copy): void {
-    if (site) this.#sitesById.set(site.id, site);
-    this.#sitesByName.set(hostName, this.#sitesById.get(replica.site));
+  addSite({ hostName, site, snapshot }: NamedSite): void {
+    if (typeof site !== 'string') this.#sitesById.set(site.id, site);
+    this.#sitesByName.set(hostName, {
+      site: typeof site === 'string' ? this.#sitesById.get(site) : site,
+      snapshot,
+    });
+  }
+
+  add({ replica, encoded, snapshot }: Copy): void {
     const others = this.get(replica.key16).filter(
       (other) => other.variant !== replica.variant && this.validity(other) === 'valid',
     );
-    this.#snapshots.set(replica, snapshot);
-    this.#encoded.set(replica, encoded);
-    this.#variants.set(replica.key16, [...others, replica]);
+    this.#variants.set(replica.key16, [...others, { encoded, snapshot, parsed: undefined, ...replica }]);
   }
 
   siteOf(hostName: string): Site | undefined {
-    return this.#sitesByName.get(hostName);
+    const named = this.#sitesByName.get(hostName);
+    return named && this.#changes.isCurrent(named.snapshot) ? named.site : undefined;
   }
 
-  get(key16: Key16): readonly Replica[] {
+  get(key16: Key16): readonly Kept[] {
     return this.#variants.get(key16) ?? NONE;
   }
 
   readonly encoded = (replica: Replica, coding: Coding): Uint8Array | undefined =>
-    this.#encoded.get(replica)?.[coding];
+    (replica as Kept).encoded[coding];
 
   validity(replica: Replica): Validity {
-    const snapshot = this.#snapshots.get(replica);
-    return snapshot && this.#changes.isCurrent(snapshot) ? 'valid' : 'gone';
+    return this.#changes.isCurrent((replica as Kept).snapshot) ? 'valid' : 'gone';
   }
 
   delete(key16: Key16): void {
@@ -76,8 +88,9 @@ export class Copies {
   }
 }
 
-const sizeOf = ({ key, variant, body, headers }: Replica, encoded: Copy['encoded'] = {}): number =>
-  [key, variant, body ?? '', ...headers.flat(), ...Object.values(encoded)].reduce(
-    (sum, { length }) => sum + length,
-    OVERHEAD_BYTES,
-  );
+function sizeOf({ key, variant, body, headers, encoded }: Kept): number {
+  let size = OVERHEAD_BYTES + key.length + variant.length + (body?.length ?? 0);
+  for (const [name, value] of headers) size += name.length + value.length;
+  for (const bytes of Object.values(encoded)) size += bytes.length;
+  return size;
+}

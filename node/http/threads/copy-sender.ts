@@ -1,15 +1,17 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { plainReplica } from '../../../protocol/catalogue/held-replica.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Invalidations, Replica } from '../../../protocol/replica.ts';
-import type { ResolvedRequest } from '../admission/request.ts';
-import type { StoredResponse } from '../cache/stored-response.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeCore } from '../edge.ts';
+import type { OnAdmitted } from '../request-path.ts';
 import { CODINGS } from '../semantics/codings.ts';
-import type { ChangeCounters } from './change-counters.ts';
-import type { Copy } from './copies.ts';
+import type { ChangeCounters, Snapshot } from './change-counters.ts';
+import { type Copy, NAMES_MAX } from './copies.ts';
 import type { Link } from './link.ts';
+import type { Publisher } from './publisher.ts';
 
 /** A thread gets a copy after two hits within this time, real ms. Rarer hits would only evict other copies. */
 const POPULAR_MS = 10_000;
@@ -19,29 +21,46 @@ const RESEND_MS = 50;
 export interface CopySenderDeps {
   readonly edge: EdgeCore;
   readonly changes: ChangeCounters;
-  readonly invalidations: Invalidations;
+  readonly publisher: Publisher;
 }
 
-/** Sends one thread the replicas that its clients request often. Runs in the main thread. */
+/** Sends one thread the sites of its clients, and the replicas that they request often. Runs in the main thread. */
 export class CopySender {
   readonly #link: Link;
   readonly #deps: CopySenderDeps;
   readonly #times = new WeakMap<Replica, { hitAt: number; sentAt: number }>();
   readonly #sentSites = new Map<SiteId, Site>();
+  readonly #sentNames = new BoundedMap<string, Snapshot>(NAMES_MAX);
 
   constructor(link: Link, deps: CopySenderDeps) {
     this.#link = link;
     this.#deps = deps;
   }
 
-  /** Handles a request of the thread that was a hit in the memory of the main thread. */
-  readonly onHit = ({ request, resolved }: ResolvedRequest): void => {
-    const { edge, changes, invalidations } = this.#deps;
-    const selected = edge.lookup.select(resolved, request.lines);
-    if (selected?.validity !== 'valid') return;
-    const { replica } = selected.stored;
-    const { site, name: hostName } = resolved;
-    if (!this.#isDue(replica) || this.#isShadowed(selected.stored)) return;
+  readonly onAdmitted: OnAdmitted = (admitted, isHit) => {
+    this.#sendSite(admitted.resolved);
+    if (isHit) this.#sendCopy(admitted);
+  };
+
+  #sendSite({ site, name: hostName }: Resolved): void {
+    const { changes } = this.#deps;
+    const sent = this.#sentNames.get(hostName);
+    const isKnown = this.#sentSites.get(site.id) === site;
+    if (isKnown && sent && changes.isCurrent(sent)) return;
+    const snapshot = changes.snapshot([]);
+    this.#link.send(['site', 0, { hostName, site: isKnown ? site.id : site, snapshot }]);
+    this.#sentSites.set(site.id, site);
+    this.#sentNames.set(hostName, snapshot);
+  }
+
+  #sendCopy({ request, resolved }: ResolvedRequest): void {
+    const { edge, publisher } = this.#deps;
+    const stored = edge.lookup.select(resolved, request.lines)?.stored;
+    if (!stored) return;
+    publisher.stored(stored);
+    const { replica } = stored;
+    const snapshot = this.#isDue(replica) && publisher.snapshotOf(stored);
+    if (!snapshot) return;
     const small = (bytes?: Uint8Array) =>
       bytes && bytes.length <= PIECE_BYTES ? this.#link.copy(bytes) : undefined;
     const body = small(replica.body ?? edge.context.deps.blobs.peek(replica.content));
@@ -52,21 +71,9 @@ export class CopySender {
     }
     // The hit was a 304.
     if (!body && Object.keys(encoded).length === 0) return;
-    // No `await` since the check of the validity, or the snapshot could include a purge of this replica.
-    const snapshot = changes.snapshot(invalidations.scopesOf(replica));
-    const copy = {
-      replica: {
-        ...plainReplica(replica),
-        site: site.id,
-        tags: [],
-        provenance: undefined,
-        body,
-      },
-      site: this.#sentSites.get(site.id) === site ? undefined : site,
-    };
-    this.#link.send(['copy', 0, { ...copy, encoded, snapshot, hostName }]);
-    this.#sentSites.set(site.id, site);
-  };
+    const plain = { ...plainReplica(replica), tags: [], provenance: undefined, body };
+    this.#link.send(['copy', 0, { replica: plain, encoded, snapshot }]);
+  }
 
   /** Records a hit, and returns whether a copy should follow it. */
   #isDue(replica: Replica): boolean {
@@ -75,16 +82,5 @@ export class CopySender {
     const isDue = now - hitAt < POPULAR_MS && now - sentAt >= RESEND_MS;
     this.#times.set(replica, { hitAt: now, sentAt: isDue ? now : sentAt });
     return isDue;
-  }
-
-  /** Whether a newer variant with another Vary could match the same requests. The thread would not know of it. */
-  #isShadowed({ replica, names }: StoredResponse): boolean {
-    const { context } = this.#deps.edge;
-    return context.deps.index
-      .get(replica.key16)
-      .some(
-        (other) =>
-          other.receivedAt > replica.receivedAt && String(context.stored(other).names) !== String(names),
-      );
   }
 }

@@ -1,6 +1,6 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import type { RequestHead } from '../messages/messages.ts';
-import type { Copy } from './copies.ts';
+import type { Copy, NamedSite } from './copies.ts';
 
 /** A batch leaves before the end of the turn if it has this many frames or bytes, so that both threads have work. */
 const BATCH_FRAMES = 128;
@@ -24,6 +24,7 @@ export interface RelayedRequest extends Omit<RequestHead, 'socket'> {
 /** A message between threads. A channel is a connection, a response, or the body of a request. */
 export type Frame =
   | readonly [type: 'copy', channel: 0, copy: Copy]
+  | readonly [type: 'site', channel: 0, site: NamedSite]
   | readonly [type: 'connection', channel: number, address: string | undefined, encrypted: boolean]
   | readonly [type: 'request', channel: number, request: RelayedRequest]
   | readonly [type: 'read', channel: number, bodyChannel: number]

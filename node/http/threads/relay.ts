@@ -2,10 +2,10 @@ import { ServerResponse } from 'node:http';
 import { LRUCache } from 'lru-cache';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
-import type { Delivery } from '../delivery/delivery.ts';
+import type { Channel, Delivery } from '../delivery/delivery.ts';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
-import type { Copy } from './copies.ts';
+import type { Copies } from './copies.ts';
 import { type Frame, Link, type LinkEnd } from './link.ts';
 
 const BACKLOG_MAX = 8_192;
@@ -40,27 +40,22 @@ export class Relay {
   readonly #connections = new WeakMap<object, ChannelStream>();
   readonly #pipelined = new Set<HttpResponse>();
   /** Complete HTTP/2 responses that wait for their client. Each has its own bytes, which quotas no longer count. */
-  readonly #unsent: LRUCache<number, HttpResponse>;
+  readonly #unsent: LRUCache<HttpResponse, true>;
   #lastChannel = 0;
 
-  constructor(
-    end: LinkEnd,
-    options: RelayOptions,
-    metrics: Metrics,
-    delivery: Delivery,
-    onCopy: (copy: Copy) => void,
-  ) {
+  constructor(end: LinkEnd, options: RelayOptions, metrics: Metrics, delivery: Delivery, copies: Copies) {
     this.#delivery = delivery;
     this.#metrics = metrics;
     this.#limits = declareRelayLimits(metrics, options);
     this.#link = new Link(end, (frame) => {
-      if (frame[0] === 'copy') onCopy(frame[2]);
+      if (frame[0] === 'copy') copies.add(frame[2]);
+      else if (frame[0] === 'site') copies.addSite(frame[2]);
       // The client has left before its body was needed.
       else if (frame[0] === 'read') this.#link.send(['close', frame[2]]);
     });
     this.#unsent = new LRUCache({
       maxSize: options.unsentBytes,
-      disposeAfter: (response, _channel, reason) => {
+      disposeAfter: (_value, response, reason) => {
         if (reason !== 'evict') return;
         this.#limits.unsent.reject();
         response.destroy();
@@ -73,6 +68,14 @@ export class Relay {
     if (response instanceof ServerResponse && !response.socket) this.#awaitTurn(message, response);
     else if (exceeds(this.#limits.backlog, this.#link.backlog)) this.#refuse(message, response);
     else this.#send({ message, response, connection: this.#connectionOf(message) });
+  }
+
+  /** Counts a complete body until its client has read it. Call this before the response ends. */
+  countUnsent({ message, response }: Channel, size: number): void {
+    if (!message.stream || size === 0 || response.destroyed) return;
+    response.once('close', () => this.#unsent.delete(response));
+    this.#unsent.set(response, true, { size });
+    this.#limits.unsent.record(this.#unsent.calculatedSize);
   }
 
   /** Delays a pipelined request. Otherwise, a client that never reads could get any number of bodies buffered. */
@@ -120,10 +123,7 @@ export class Relay {
         response.destroy();
       }
     });
-    response.once('close', () => {
-      this.#link.close(channel);
-      this.#unsent.delete(channel);
-    });
+    response.once('close', () => this.#link.close(channel));
     const request = {
       method,
       url,
@@ -190,10 +190,7 @@ export class Relay {
 
   #end(channel: number, body: Uint8Array | string | undefined, { message, response }: Relayed): void {
     this.#link.channels.delete(channel);
-    if (message.stream && body?.length) {
-      this.#unsent.set(channel, response, { size: body.length });
-      this.#limits.unsent.record(this.#unsent.calculatedSize);
-    }
+    this.countUnsent({ message, response }, body?.length ?? 0);
     response.end(body);
   }
 }

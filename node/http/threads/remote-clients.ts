@@ -16,7 +16,8 @@ export function serveRemoteClients(end: LinkEnd, deps: CopySenderDeps): void {
       const [, channel, request] = frame;
       const socket = sockets.get(request.connection);
       const response = new RemoteResponse(link, channel, request);
-      if (socket) deps.edge.handle(remoteRequest(link, channel, request, socket), response, copies.onHit);
+      if (socket)
+        deps.edge.handle(remoteRequest(link, channel, request, socket), response, copies.onAdmitted);
       else response.destroy();
     }
   });

@@ -4,9 +4,9 @@ import { publishReport } from '../../platform/thread-report.ts';
 import type { ListenerPlan, ThreadState } from '../listeners/listeners.ts';
 import { totalsOf } from './connection-counts.ts';
 import type { CopySenderDeps } from './copy-sender.ts';
-import { replayHits } from './hit-log.ts';
 import { linkEnds } from './link.ts';
 import { serveRemoteClients } from './remote-clients.ts';
+import { Replay } from './request-log.ts';
 import type { HttpWorker, WorkerData, WorkerReport, WorkerSettings } from './worker.ts';
 
 const HEAP_MB = 1_024;
@@ -24,6 +24,7 @@ export class Supervisor {
   readonly #settings: WorkerSettings;
   readonly #deps: CopySenderDeps;
   readonly #totals = { hits: 0, relayed: 0, restarts: 0, busy: 0 };
+  readonly #replay: Replay;
   #thread: Thread<HttpWorker>;
   #plan: ListenerPlan = { listeners: [], tls: undefined };
   /** The last call of the thread's `apply`, because they must not overlap. Never rejects. */
@@ -37,6 +38,7 @@ export class Supervisor {
     this.#number = number;
     this.#settings = settings;
     this.#deps = deps;
+    this.#replay = new Replay(deps.edge);
     this.#thread = this.#start();
   }
 
@@ -103,7 +105,8 @@ export class Supervisor {
     const { clock, log, metrics } = this.#deps.edge.context.deps;
     this.#isRunning = false;
     this.#cancelTimer?.();
-    this.#settings.connections.rows[this.#number]?.fill(0);
+    const { connections, quotas } = this.#settings;
+    for (const { rows } of [connections, quotas.requests, quotas.fetches]) rows[this.#number]?.fill(0);
     if (this.#isClosing) return;
     metrics.count('errors_total', { code: 'WORKER_FAILED' });
     log.error('HTTP thread died; replacing it', { thread: this.#number, reason: coded(error).message });
@@ -150,9 +153,10 @@ export class Supervisor {
     publishReport({ ...report, uses }, edge.context.deps.metrics, edge.context.deps.log);
     totals.relayed += report.relayed;
     totals.busy = (totals.busy * LOAD_MS + report.busyMs) / (LOAD_MS + report.elapsedMs);
-    for (const row of report.hits) {
+    for (const row of report.served) {
       totals.hits += row.count;
-      replayHits(row, edge);
+      this.#replay.count(row);
     }
+    for (const key16 of report.returned) this.#deps.publisher.takeBack(key16);
   }
 }

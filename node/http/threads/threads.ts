@@ -6,8 +6,11 @@ import type { EdgeCore } from '../edge.ts';
 import type { ListenerGroup, ListenerPlan, ThreadState } from '../listeners/listeners.ts';
 import { type Binding, canSharePorts, chooseAddresses } from './addresses.ts';
 import { ChangeCounters } from './change-counters.ts';
-import { connectionTable, totalsOf } from './connection-counts.ts';
+import { connectionTable, countsOf, totalsOf } from './connection-counts.ts';
+import { Directory, directoryMemory } from './directory.ts';
+import { Publisher, type Shelf } from './publisher.ts';
 import { declareRelayLimits } from './relay.ts';
+import { quotaTables, sharedQuotas } from './shared-quotas.ts';
 import { Supervisor } from './supervisor.ts';
 import type { WorkerSettings } from './worker.ts';
 
@@ -17,11 +20,13 @@ const REPLY_MS = 1_000;
 
 export interface HttpThreadsOptions extends Pick<WorkerSettings, 'keepsHeads' | 'copyBytes' | 'unsentBytes'> {
   readonly threads: number;
+  /** Without it, the main thread reads all responses from the disk. */
+  readonly shelf?: Shelf;
 }
 
 /**
  * Serves the clients of an edge in worker threads, among which the system distributes connections (SO_REUSEPORT). The
- * threads do TLS, HTTP and popular hits. The main thread keeps the cache, so fetches and quotas stay in one place.
+ * threads do TLS, HTTP, hits and uncacheable requests. Only the main thread changes the cache, so fills stay in one place.
  */
 export class HttpThreads implements ListenerGroup {
   readonly #edge: EdgeCore;
@@ -30,12 +35,13 @@ export class HttpThreads implements ListenerGroup {
   #bindings: readonly Binding[] = [];
 
   private constructor(
-    { threads, ...rest }: HttpThreadsOptions,
+    { threads, shelf, ...rest }: HttpThreadsOptions,
     edge: EdgeCore,
     invalidations: Invalidations,
   ) {
     const { options, via, pop, deps } = edge.context;
     const changes = new ChangeCounters();
+    const quotas = quotaTables(threads);
     const settings: WorkerSettings = {
       ...rest,
       options,
@@ -44,8 +50,17 @@ export class HttpThreads implements ListenerGroup {
       demand: { offsetMs: deps.demand.at(0), speed: deps.demand.speed },
       hasLender: deps.lender !== undefined,
       changes: changes.memory,
+      directory: directoryMemory(rest.copyBytes),
       connections: connectionTable(threads),
+      quotas,
+      clientKey: edge.clients.key,
+      shelf: shelf?.paths,
+      origin: deps.origin.share?.(countsOf(quotas.fetches, threads)),
     };
+    edge.quotas.share(sharedQuotas(quotas, threads, deps.clock.monotonic()));
+    const directory = new Directory(settings.directory, changes);
+    const publisher = new Publisher({ context: edge.context, directory, changes, invalidations, shelf });
+    edge.context.threads = publisher;
     invalidations.watch((scope) => changes.increment(scope));
     declareRelayLimits(deps.metrics, settings);
     declareLimit(deps.metrics, 'http.connections', {
@@ -55,7 +70,7 @@ export class HttpThreads implements ListenerGroup {
     this.#edge = edge;
     this.#supervisors = Array.from(
       { length: threads },
-      (_, number) => new Supervisor(number, settings, { edge, changes, invalidations }),
+      (_, number) => new Supervisor(number, settings, { edge, changes, publisher }),
     );
   }
 

@@ -2,12 +2,13 @@ import { performance } from 'node:perf_hooks';
 import { parentPort, workerData } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import type { RegionId } from '../../../protocol/ids.ts';
+import { COUNTED_PER_SECOND, Sampler } from '../../../protocol/demand/sampler.ts';
+import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import { declareLimit } from '../../../protocol/ports/metrics.ts';
-import type { Replica } from '../../../protocol/replica.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { collectGarbage } from '../../platform/memory.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
+import type { ShelfPaths } from '../../storage/shelf.ts';
 import { Admission } from '../admission/admission.ts';
 import { Clients } from '../admission/client.ts';
 import { Resolver } from '../admission/resolver.ts';
@@ -15,18 +16,24 @@ import type { HitContext } from '../cache/context.ts';
 import { EquivalentUrls } from '../cache/equivalent-urls.ts';
 import { Lookup } from '../cache/lookup.ts';
 import { StoredResponse } from '../cache/stored-response.ts';
-import { Delivery, sendPrepared } from '../delivery/delivery.ts';
+import { Delivery } from '../delivery/delivery.ts';
+import { abortStalled } from '../delivery/stalled-responses.ts';
+import { Exchanges } from '../exchanges.ts';
 import { type ListenerPlan, Listeners } from '../listeners/listeners.ts';
 import { MemoryHits } from '../memory-hits.ts';
-import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
-import { PreparedResponse } from '../messages/prepared-response.ts';
-import { type Parts, receive } from '../request-path.ts';
+import { HEADER_BYTES_MAX } from '../messages/messages.ts';
+import type { OriginOptions } from '../origins/options.ts';
+import { receive } from '../request-path.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { type ConnectionTable, countsOf } from './connection-counts.ts';
-import { Copies } from './copies.ts';
-import { HitLog, type HitRow } from './hit-log.ts';
+import { Copies, type Kept } from './copies.ts';
+import { Directory } from './directory.ts';
 import type { LinkEnd } from './link.ts';
+import { Passes } from './passes.ts';
 import { Relay, type RelayOptions } from './relay.ts';
+import { RequestLog, type Row } from './request-log.ts';
+import { type QuotaTables, sharedQuotas } from './shared-quotas.ts';
+import { handleInThread, type ThreadParts } from './thread-path.ts';
 
 /** Maximum share of time for forced garbage collections while memory is short. */
 const COLLECTING_SHARE = 0.02;
@@ -38,12 +45,20 @@ export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'po
   readonly demand: { readonly offsetMs: number; readonly speed: number };
   /** Whether trusted addresses are caches. Only the main thread can lease responses to them. */
   readonly hasLender: boolean;
-  /** See `HitLog`. */
+  /** See `RequestLog`. */
   readonly keepsHeads: boolean;
   /** Memory for `Copies`. */
   readonly copyBytes: number;
   readonly changes: SharedArrayBuffer;
+  readonly directory: SharedArrayBuffer;
   readonly connections: ConnectionTable;
+  readonly quotas: QuotaTables;
+  /** See `Clients.key`. */
+  readonly clientKey: Uint8Array;
+  /** Absent if threads cannot read the store. */
+  readonly shelf: ShelfPaths | undefined;
+  /** Absent if threads must not ask origins. */
+  readonly origin: OriginOptions | undefined;
 }
 
 export interface WorkerData extends WorkerSettings {
@@ -54,45 +69,69 @@ export interface WorkerData extends WorkerSettings {
 
 /** The activity of a thread since its last report. */
 export interface WorkerReport extends ThreadReport {
-  readonly hits: readonly HitRow[];
+  readonly served: readonly Row[];
+  /** See `Passes.returned`. */
+  readonly returned: readonly Key16[];
   readonly relayed: number;
   /** Time in which the event loop was busy, and all time, ms. */
   readonly busyMs: number;
   readonly elapsedMs: number;
 }
 
-/** An HTTP thread. It has its own listeners, answers hits from its copies, and relays all other requests. */
+/** An HTTP thread. This class builds its parts and reports their work. `thread-path.ts` tells how they serve a request. */
 export class HttpWorker {
   readonly #records = new ThreadRecords();
   readonly #memory = {
     spareBytes: 1,
+    // The main thread gets all requests long before, because it paces and refuses them.
+    isExhausted: false,
+    received: () => undefined,
+    onExhausted: () => undefined,
     limit: declareLimit(this.#records.metrics, 'memory.total', { max: 0 }),
   };
-  readonly #log: HitLog;
-  readonly #parts: Pick<Parts, 'admission' | 'memory'>;
-  readonly #relay: Relay;
+  readonly #parts: ThreadParts;
   readonly #listeners: Listeners;
   #loop = performance.eventLoopUtilization();
   #collectAt = 0;
 
   constructor(data: WorkerData) {
-    const { metrics } = this.#records;
-    const copies = new Copies(data.copyBytes, new ChangeCounters(data.changes));
+    const { metrics, log } = this.#records;
+    const { options, via, pop, number, quotas, shelf } = data;
+    const changes = new ChangeCounters(data.changes);
+    const copies = new Copies(data.copyBytes, changes);
     const context = hitContext(data, copies);
-    const clients = new Clients(() => NO_REGION, data.options.trusted);
-    this.#log = new HitLog(data.keepsHeads, clock);
-    const { options, via, pop } = data;
+    const clients = new Clients(() => NO_REGION, options.trusted, data.clientKey);
+    const sampler = new Sampler(COUNTED_PER_SECOND / data.connections.rows.length, Math.random);
+    const requests = new RequestLog(data.keepsHeads, clock, sampler);
     const resolver = new Resolver(context.deps);
-    this.#parts = {
-      // Probes are relayed, like everything else that is not a hit.
+    const delivery = new Delivery({ via, pop, clock, metrics, clientTimeoutMs: options.clientTimeoutMs });
+    // The main thread measures the use of the limits that all threads share.
+    const counts = { ...metrics, track: () => undefined };
+    const limits = { head: declareLimit(counts, 'request.head', { max: HEADER_BYTES_MAX }) };
+    const deps = { clock, metrics: counts, demand: context.deps.demand, memory: this.#memory };
+    const exchanges = new Exchanges({ options, limits, deps }, clients);
+    exchanges.quotas.share(sharedQuotas(quotas, number, clock.monotonic()));
+    const parts: ThreadParts = {
+      context,
+      resolver,
+      // Probes are relayed.
       admission: new Admission(
         { ...options, via },
         { clock, clients, resolver, whyNotReady: () => undefined },
       ),
-      memory: new MemoryHits(context, new Lookup(context), copies.encoded, this.#log.add),
+      memory: new MemoryHits(context, new Lookup(context), copies.encoded, requests.add),
+      exchanges,
+      directory: new Directory(data.directory, changes),
+      copies,
+      shelf,
+      passes:
+        data.origin &&
+        new Passes(data, data.origin, countsOf(quotas.fetches, number), { clock, log, metrics: counts }),
+      delivery,
+      relay: new Relay(data.link, data, metrics, delivery, copies),
+      log: requests,
     };
-    const delivery = new Delivery({ via, pop, clock, metrics, clientTimeoutMs: options.clientTimeoutMs });
-    this.#relay = new Relay(data.link, data, metrics, delivery, (copy) => copies.add(copy));
+    this.#parts = parts;
     this.#listeners = new Listeners(data.options, {
       clock,
       metrics,
@@ -100,8 +139,8 @@ export class HttpWorker {
       shared: countsOf(data.connections, data.number),
       isFront: (address) => clients.isFront(address),
       // With a full log, clients wait for the main thread, so that no hit goes uncounted.
-      receive: (head, socket) => (this.#log.isFull ? undefined : receive(this.#parts, head, socket)),
-      handle: (message, response) => this.#handle(message, response),
+      receive: (head, socket) => (requests.isFull ? undefined : receive(parts, head, socket)),
+      handle: (message, response) => handleInThread(parts, { message, response }),
       refused(code) {
         if (code === 'HTTP_TOO_LARGE') metrics.count('limit_rejected_total', { limit: 'request.head' });
         metrics.count('edge_refused_total', { code });
@@ -129,25 +168,25 @@ export class HttpWorker {
   /** @param spareBytes see `Memory` */
   report(spareBytes: number): WorkerReport {
     this.#memory.spareBytes = spareBytes;
-    if (spareBytes <= 0) this.#collect();
+    const { exchanges, relay, log, passes } = this.#parts;
+    if (spareBytes <= 0) {
+      abortStalled(exchanges.inProgress, this.#memory.limit);
+      this.#collect();
+    }
     const { active, idle } = performance.eventLoopUtilization(this.#loop);
     this.#loop = performance.eventLoopUtilization();
-    const relayed = this.#relay.requests;
-    this.#relay.requests = 0;
+    const relayed = relay.requests;
+    relay.requests = 0;
+    const returned = [...(passes?.returned ?? [])];
+    passes?.returned.clear();
     return {
       ...this.#records.take(),
-      hits: this.#log.take(),
+      served: log.take(),
+      returned,
       relayed,
       busyMs: active,
       elapsedMs: active + idle,
     };
-  }
-
-  #handle(message: HttpRequest, response: HttpResponse): void {
-    // A request without `pipe` comes from the fast path, which has already looked for a hit.
-    const received = message.pipe && !this.#log.isFull && receive(this.#parts, message, message.socket);
-    if (received instanceof PreparedResponse) sendPrepared(received, response);
-    else this.#relay.forward(message, response);
   }
 
   /** The forced collections of the main thread do not reach this heap. */
@@ -161,18 +200,15 @@ export class HttpWorker {
 
 /** Presents the copies as the store of an edge, so that hits follow the same rules as in the main thread. */
 function hitContext({ options, via, pop, demand, hasLender }: WorkerSettings, copies: Copies): HitContext {
-  const parsed = new WeakMap<Replica, StoredResponse>();
   return {
     options,
     via,
     pop,
     equivalentUrls: new EquivalentUrls(),
     stored(replica, site = {}) {
-      const known = parsed.get(replica);
-      if (known?.site === site) return known;
-      const stored = new StoredResponse(replica, options.heuristic, site);
-      parsed.set(replica, stored);
-      return stored;
+      const kept = replica as Kept;
+      if (kept.parsed?.site !== site) kept.parsed = new StoredResponse(replica, options.heuristic, site);
+      return kept.parsed;
     },
     lost: async ({ key16 }) => copies.delete(key16),
     deps: {
@@ -180,7 +216,7 @@ function hitContext({ options, via, pop, demand, hasLender }: WorkerSettings, co
       demand: demandClock(clock, demand),
       lender: hasLender,
       site: (hostName) => copies.siteOf(hostName),
-      // Copies contain their bodies, and `replayHits` counts their uses.
+      // Copies contain their bodies, and `Replay` counts their uses.
       blobs: { peek: () => undefined },
       index: {
         get: (key16) => copies.get(key16),

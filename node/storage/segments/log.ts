@@ -1,6 +1,7 @@
 import { coded, type PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Disk } from '../../../protocol/ports/disk.ts';
+import type { EntryLocation } from '../../../protocol/ports/entries.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import { type KeyHash, UNIT } from './format.ts';
@@ -89,6 +90,11 @@ export class SegmentLog {
       this.#unfinished.push(this.#head);
     }
     return positionOf(this.#head, this.#head.append(entry, hash, size));
+  }
+
+  locate(position: number, units: number): EntryLocation | undefined {
+    const segment = this.#segments.get(Math.floor(position / POSITION_UNITS));
+    return segment && { segment: segment.number, unit: position % POSITION_UNITS, units };
   }
 
   /** Reads `units` at a position. Returns fewer bytes if the segment was deleted or truncated. */

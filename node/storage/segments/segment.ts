@@ -10,7 +10,7 @@ const WINDOW_ENTRIES = 2_048;
 const GAP_UNITS = 512;
 
 /** Names of a segment's files. The index lists the entries of the log. */
-const logName = (number: number): string => `${String(number).padStart(10, '0')}.log`;
+export const logName = (number: number): string => `${String(number).padStart(10, '0')}.log`;
 const indexName = (number: number): string => `${String(number).padStart(10, '0')}.index`;
 
 /** An entry as it is on disk. */

@@ -4,6 +4,7 @@ import {
   type Entries,
   type Entry,
   type EntryKey,
+  type EntryLocation,
   type EntryOptions,
   type EntrySummary,
   MAX_BODY_BYTES,
@@ -134,6 +135,12 @@ export class SegmentStore implements Entries {
       if (isCurrent || reads === READS_MAX)
         return found.flatMap((entry) => (entry?.key.startsWith(key16) ? [entry] : []));
     }
+  }
+
+  locate(key: EntryKey): EntryLocation | undefined {
+    const { tag, mark } = hashOf(key);
+    const place = this.#table.withTag(tag).find((other) => other.mark === mark);
+    return place && this.#log.locate(place.position, place.units);
   }
 
   isCurrent(entry: Entry): boolean {

@@ -17,7 +17,7 @@ const AFTERMATH_MS = 150;
 const PEER_REQUESTS = 1_500;
 
 type Name = keyof typeof CASES;
-const THREADED: readonly Name[] = ['hits', 'catalogue', 'uncacheable', 'misses', 'revalidations'];
+const THREADED: readonly Name[] = ['hits', 'catalogue', 'uncacheable'];
 export const TYPICAL = [...Object.keys(CASES), 'peer', 'shares'];
 
 export interface TypicalOptions {
@@ -62,7 +62,7 @@ export async function measureTypical({ names, rounds, preset, directory }: Typic
     started.push(nginx);
     const daemon = async (threads: number) => {
       const flags = ['--preset', preset, '--http-threads', String(threads)];
-      started.push(await startPresage(directory, url, { name: 'typical', isSecure: true, flags }));
+      started.push(await startPresage(directory, url, { name: `typical-${threads}`, isSecure: true, flags }));
       return started.at(-1)!;
     };
     const single = await daemon(1);
@@ -72,7 +72,6 @@ export async function measureTypical({ names, rounds, preset, directory }: Typic
     const shares = [];
     if (names.includes('shares')) {
       const threaded = await daemon(2);
-      stage.filled.set(threaded, stage.filled.get(single) ?? new Set());
       for (const name of cases) if (THREADED.includes(name)) shares.push(await stage.share(name, threaded));
       await stop(threaded);
     }
@@ -116,7 +115,7 @@ async function throughPeer(
 
 class Stage {
   /** The folders whose objects each server has stored. */
-  readonly filled = new Map<Served, Set<Case['folder']>>();
+  readonly #filled = new Map<Served, Set<Case['folder']>>();
   readonly #origin: Origin;
   readonly #rounds: number;
 
@@ -185,12 +184,12 @@ class Stage {
 
   /** Stores the objects of a case, and returns its clients. */
   async #prepare(server: Served, { folder, protocol }: Case): Promise<Clients> {
-    const filled = this.filled.get(server) ?? new Set();
+    const filled = this.#filled.get(server) ?? new Set();
     if (!filled.has(folder)) {
       const filling = new Clients(server.url, 'http/1.1');
       await filling.load(folder, inTurn(), FOLDERS[folder].stored);
       filling.close();
-      this.filled.set(server, filled.add(folder));
+      this.#filled.set(server, filled.add(folder));
     }
     return new Clients(server.url, protocol);
   }

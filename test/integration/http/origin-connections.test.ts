@@ -11,7 +11,7 @@ import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
 import { createOrigin } from '../../../node/http/origins/client.ts';
-import type { OriginOptions } from '../../../node/http/origins/connections.ts';
+import type { OriginOptions } from '../../../node/http/origins/options.ts';
 import type { OriginRequest } from '../../../node/http/origins/origin.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { realClock, startEdge } from '../../edge-under-test.ts';

@@ -2,8 +2,13 @@ import { once } from 'node:events';
 import { Writable } from 'node:stream';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { defaultHttpThreads } from '../../../node/config/memory.ts';
+import { ChangeCounters } from '../../../node/http/threads/change-counters.ts';
 import { ChannelStream } from '../../../node/http/threads/channel-stream.ts';
+import { Directory, directoryMemory } from '../../../node/http/threads/directory.ts';
 import { Link, linkEnds } from '../../../node/http/threads/link.ts';
+import { quotaTables, sharedQuotas } from '../../../node/http/threads/shared-quotas.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { TokenBucket } from '../../../protocol/token-bucket.ts';
 
 const MIB = 1024 * 1024;
 
@@ -65,4 +70,59 @@ it.each([
     dns: { threads: 1 },
   };
   expect(defaultHttpThreads(sizes, cores, totalMiB * MIB)).toBe(threads);
+});
+
+describe('The directory of the threads', () => {
+  const keyOf = (n: number) => n.toString(16).padStart(32, 'f') as Key16;
+  const noteOf = (unit: number) =>
+    ({ kind: 'shelved', segment: 1, unit, units: 2, receivedAt: 3, content: 2 ** 32 - 1 }) as const;
+
+  function opened() {
+    const [memory, changes] = [directoryMemory(1), new ChangeCounters()];
+    return {
+      changes,
+      main: new Directory(memory, changes),
+      thread: new Directory(memory, new ChangeCounters(changes.memory)),
+    };
+  }
+
+  it.each([
+    ['its resource', keyOf(1)],
+    ['one of its tags', 'tag'],
+    ['everything', undefined],
+  ])('forgets a note after a change of %s', (_name, scope) => {
+    const { changes, main, thread } = opened();
+    main.set(keyOf(1), noteOf(7), changes.snapshot([keyOf(1), 'tag']));
+    changes.increment('other');
+    expect(thread.get(keyOf(1))?.note).toEqual(noteOf(7));
+    changes.increment(scope);
+    expect(thread.get(keyOf(1))).toBeUndefined();
+  });
+
+  it('never returns the note of another resource when it is full', () => {
+    const { changes, main, thread } = opened();
+    const numbers = Array.from({ length: 20 }, (_, n) => n + 16);
+    for (const n of numbers) main.set(keyOf(n), noteOf(n), changes.snapshot([]));
+    const found = numbers.filter((n) => thread.get(keyOf(n)));
+    expect(found).toHaveLength(4);
+    for (const n of found) expect(thread.get(keyOf(n))?.note).toEqual(noteOf(n));
+  });
+
+  it('has no note for a response whose tags it cannot all watch', () => {
+    const { changes, main, thread } = opened();
+    main.set(keyOf(1), noteOf(7), changes.snapshot(Array.from({ length: 20 }, String)));
+    expect(thread.get(keyOf(1))).toBeUndefined();
+  });
+});
+
+it('spends from a bucket in shared memory as from any other', () => {
+  const tables = quotaTables(2);
+  const rate = { perSecond: 10, burst: 5 };
+  const [quotas, alone] = [sharedQuotas(tables, 0, 0), new TokenBucket(rate, 0)];
+  const buckets = [quotas.bucketOf('network', rate, 0), quotas.bucketOf('network', rate, 0)];
+  for (let turn = 0; turn < 100; turn += 1) {
+    const [bucket, now] = [buckets[turn % 2]!, 37.3 * turn + (turn > 50 ? 5_000 : 0)];
+    expect(bucket.take(now)).toBe(alone.take(now));
+    expect(bucket.delayMs(now, 2)).toBeCloseTo(alone.delayMs(now, 2));
+  }
 });

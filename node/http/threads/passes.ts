@@ -1,0 +1,98 @@
+import { coded } from '../../../protocol/errors.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
+import type { World } from '../../../protocol/ports/world.ts';
+import type { SharedCounts } from '../../platform/shared-counts.ts';
+import type { Admitted, Exchange } from '../admission/exchange.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import { ProxiedStreams } from '../cache/proxied-streams.ts';
+import type { Reply } from '../cache/reply.ts';
+import { ruleOf } from '../cache/stored-response.ts';
+import { failureReply } from '../delivery/errors.ts';
+import { createOrigin } from '../origins/client.ts';
+import { OriginHealth } from '../origins/health.ts';
+import type { OriginOptions } from '../origins/options.ts';
+import type { OriginClient } from '../origins/origin.ts';
+import { originRequest } from '../proxy/origin-request.ts';
+import { passedReply } from '../proxy/pass.ts';
+import { isEventStream } from '../semantics/media-types.ts';
+import { termsOf, whyNotStored } from '../semantics/terms.ts';
+import { withRuledVary } from '../semantics/variants.ts';
+
+/** Time after a failure of an origin for which the main thread gets all requests, because it judges origins, real ms. */
+const WARY_MS = 10_000;
+
+type Names = Pick<EdgeContext, 'options' | 'via' | 'pop'>;
+type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
+
+/** Passes requests on to the origin from an HTTP thread, if their responses cannot be stored. */
+export class Passes {
+  /** Resources that the main thread must take back, because a response could have been stored, or was large. */
+  readonly returned = new Set<Key16>();
+  readonly #context: Names & Pick<EdgeContext, 'streams'>;
+  readonly #deps: Deps;
+  readonly #origin: OriginClient;
+  readonly #fetches: SharedCounts;
+  #active = 0;
+  /** Monotonic ms. */
+  #waryUntil = 0;
+
+  constructor({ options, via, pop }: Names, origin: OriginOptions, fetches: SharedCounts, deps: Deps) {
+    const { clock, log, metrics } = deps;
+    this.#context = { options, via, pop, streams: new ProxiedStreams(options.maxConnections, metrics) };
+    this.#deps = deps;
+    this.#fetches = fetches;
+    // The main thread logs each outage once.
+    const health = new OriginHealth({ clock, log: { ...log, info: log.debug, error: log.debug } });
+    this.#origin = createOrigin(origin, { clock, log, metrics, health });
+    this.#origin.share?.(fetches);
+  }
+
+  /** Whether this thread can send a request. The main thread has the credentials, the failover and the queues. */
+  accepts({ request, resolved }: Admitted): boolean {
+    const { origin = [], originAuth, follow } = resolved.ruling.settings;
+    if (origin.length > 1 || originAuth || follow || isEventStream(request.lines('accept')[0])) return false;
+    const hasRoom = this.#active + this.#fetches.elsewhere() < this.#context.options.originConnections / 2;
+    return hasRoom && this.#deps.clock.monotonic() >= this.#waryUntil && !this.returned.has(resolved.key16);
+  }
+
+  /** Throws `HTTP_*` only before the origin has got the request. */
+  async forward(exchange: Exchange): Promise<Reply> {
+    const { request, resolved, permit, action, interim } = exchange;
+    const { options, pop } = this.#context;
+    const why = action ? 'bypass' : 'uri-miss';
+    const delay = permit.beforeFetch();
+    this.#active += 1;
+    try {
+      if (delay) await delay;
+      const asked = originRequest(this.#context, exchange, action !== undefined);
+      const response = await this.#origin.fetch(action ? asked : { interim, ...asked });
+      const { status, length = 0, receivedAt } = response;
+      if (status >= 500) this.#beWary();
+      if (action) return passedReply(this.#context, exchange, response, { why, action });
+      const { site, ruling, key, key16 } = resolved;
+      const detail = whyNotStored(
+        request,
+        termsOf(response, ruleOf(site, ruling, key, options.heuristic), receivedAt),
+      );
+      if (detail === undefined || detail === 'event-stream' || length > PIECE_BYTES) this.returned.add(key16);
+      const headers = withRuledVary(response, ruling.settings.key);
+      return passedReply(
+        this.#context,
+        exchange,
+        { ...response, headers },
+        { why, originStatus: status, detail },
+      );
+    } catch (failure) {
+      const error = coded(failure);
+      if (error.code !== 'CANCELLED') this.#beWary();
+      return failureReply(error, pop, why);
+    } finally {
+      this.#active -= 1;
+    }
+  }
+
+  #beWary(): void {
+    this.#waryUntil = this.#deps.clock.monotonic() + WARY_MS;
+  }
+}

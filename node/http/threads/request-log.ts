@@ -1,0 +1,208 @@
+import type { Sampler } from '../../../protocol/demand/sampler.ts';
+import { codeOf } from '../../../protocol/errors.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import type { Client } from '../admission/client.ts';
+import type { CountedRequest, Resolved } from '../admission/request.ts';
+import type { FinishedRequest, Served } from '../cache/observation.ts';
+import type { CacheResult } from '../cache/source.ts';
+import type { EdgeCore } from '../edge.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { openWait, type PlainWait } from '../waits.ts';
+
+/** Maximum number of rows that wait for the main thread, and the maximum length of their texts. */
+const ROWS_MAX = 8_192;
+const LENGTH_MAX = 8 * 1024 * 1024;
+const ANY_HEAD = { method: 'GET', rawHeaders: [], httpVersionMajor: 1 };
+/** Replicas that the main thread loads for the hits of one thread. A popular one soon has its turn. */
+const LOADS = { perSecond: 20, burst: 100 };
+
+/** A request that a thread has served. */
+export interface Row {
+  readonly method: string;
+  readonly host: string;
+  readonly target: string;
+  readonly secure: boolean;
+  readonly hasAuthorization: boolean;
+  readonly negotiation: Fields;
+  /** Set only for a response that is not reusable. */
+  readonly isIdentified: boolean;
+  readonly kind: CacheResult;
+  readonly rule: string | undefined;
+  readonly variant: string | undefined;
+  readonly address: string;
+  readonly status: number;
+  readonly size: number;
+  readonly isReusable: boolean;
+  /** Demand ms. */
+  readonly at: number;
+  readonly waitMs: number | undefined;
+  readonly wait: PlainWait | undefined;
+  readonly head: FinishedRequest['head'] | undefined;
+  /** See `Sampler.weigh`. With 0, the row sums up requests that the metrics do not tell apart. */
+  readonly weight: number;
+  count: number;
+  /** Sums for all `count` requests. */
+  bytes: number;
+  durationMs: number;
+}
+
+/** Collects the requests that a thread serves. Their totals are exact, but under load only a sample keeps its URL. */
+export class RequestLog {
+  readonly #keepsHeads: boolean;
+  readonly #clock: Clock;
+  readonly #sampler: Sampler;
+  /** The rows with sums, by the names of their rules and by the rest of their labels. */
+  readonly #sums = new Map<readonly string[], Map<string, Row>>();
+  #rows: Row[] = [];
+  #length = 0;
+
+  /** @param keepsHeads whether each request needs its own row with its head, for the access log or traces */
+  constructor(keepsHeads: boolean, clock: Clock, sampler: Sampler) {
+    this.#keepsHeads = keepsHeads;
+    this.#clock = clock;
+    this.#sampler = sampler;
+  }
+
+  get isFull(): boolean {
+    return this.#rows.length >= ROWS_MAX || this.#length >= LENGTH_MAX;
+  }
+
+  /** See `OnServed`. `waitOf` describes a request that has waited for the origin. */
+  readonly add = (
+    { address }: Client,
+    { request, resolved }: CountedRequest,
+    at: number,
+    startedAt: number,
+    { status, bytes, size, source, waitMs }: Served,
+    waitOf?: () => PlainWait,
+  ): void => {
+    const { kind, stored, action, isReusable = false } = source;
+    const now = this.#clock.monotonic();
+    const durationMs = now - startedAt;
+    const weight = this.#sampler.weigh(now);
+    const rule = action?.rule.name;
+    const sums = weight > 0 || this.#keepsHeads ? undefined : this.#sumsOf(resolved);
+    // Durations of another order of magnitude belong to another bucket of the histogram.
+    const labels = sums ? `${resolved.site.id} ${kind} ${status} ${Math.clz32(durationMs)} ${rule}` : '';
+    const sum = sums?.get(labels);
+    if (sum) {
+      sum.count += 1;
+      sum.bytes += bytes;
+      sum.durationMs += durationMs;
+      return;
+    }
+    const { method, host, target, secure, hasAuthorization } = request;
+    const row = {
+      method,
+      host,
+      target,
+      secure,
+      hasAuthorization,
+      negotiation: request.negotiation,
+      isIdentified: !isReusable && request.isIdentified,
+      kind,
+      rule,
+      variant: stored?.replica.variant,
+      address,
+      status,
+      size,
+      isReusable,
+      at,
+      waitMs,
+      wait: weight > 0 ? waitOf?.() : undefined,
+      head: this.#keepsHeads ? request.head : undefined,
+      weight,
+      count: 1,
+      bytes,
+      durationMs,
+    };
+    this.#rows.push(row);
+    sums?.set(labels, row);
+    // Even without `head`, a substring keeps the whole request in memory.
+    this.#length += request.head.rawHeaders.reduce((total, { length }) => total + length, target.length);
+  };
+
+  /** Returns and clears the rows. */
+  take(): Row[] {
+    this.#sums.clear();
+    this.#length = 0;
+    return this.#rows.splice(0);
+  }
+
+  #sumsOf({ ruling: { names } }: Resolved): Map<string, Row> {
+    const known = this.#sums.get(names) ?? new Map<string, Row>();
+    if (known.size === 0) this.#sums.set(names, known);
+    return known;
+  }
+}
+
+/** Counts the rows of a thread in the main thread, as if that had served the requests. */
+export class Replay {
+  readonly #edge: EdgeCore;
+  readonly #loads = new TokenBucket(LOADS, 0);
+
+  constructor(edge: EdgeCore) {
+    this.#edge = edge;
+  }
+
+  count(row: Row): void {
+    const { context, resolver, clients, observe } = this.#edge;
+    const { clock, metrics, waits } = context.deps;
+    const {
+      method,
+      host,
+      target,
+      secure,
+      hasAuthorization,
+      negotiation,
+      isIdentified,
+      head = ANY_HEAD,
+    } = row;
+    const { kind, rule, status, size, isReusable, waitMs, weight, count } = row;
+    let resolved: Resolved;
+    try {
+      resolved = resolver.resolve(host, target, secure);
+    } catch (error) {
+      // The site has left the charter since.
+      metrics.count('errors_total', { code: codeOf(error) });
+      return;
+    }
+    const now = clock.monotonic();
+    if (waits && row.wait)
+      openWait(waits, resolved, row.wait, now).finish(waitMs ?? row.durationMs, row.bytes, weight);
+    const request = { method, host, target, secure, hasAuthorization, head, negotiation, isIdentified };
+    const stored = kind === 'hit' && weight > 0 ? this.#use(resolved, row) : undefined;
+    const source = { kind, stored, isReusable };
+    const report = (times: number, bytes: number) =>
+      observe(clients.ofAddress(row.address), { request, resolved }, row.at, now - row.durationMs / count, {
+        status,
+        bytes,
+        size,
+        source,
+        rule,
+        waitMs,
+        weight,
+        count: times,
+      });
+    // The last request takes the remainder, so that the total is exact.
+    const usual = Math.floor(row.bytes / count);
+    if (count > 1) report(count - 1, usual);
+    report(1, row.bytes - (count - 1) * usual);
+  }
+
+  #use({ key16, site }: Resolved, { variant, at }: Row) {
+    const { context } = this.#edge;
+    const { index, clock } = context.deps;
+    const replica = index.get(key16).find((held) => held.variant === variant);
+    if (!replica) {
+      // Only a replica in this memory is refreshed before it expires, and scanned for parts.
+      if (this.#loads.take(clock.monotonic())) index.load(key16).catch(() => undefined);
+      return undefined;
+    }
+    const stored = context.stored(replica, site);
+    stored.usedAt = Math.max(stored.usedAt, at);
+    index.touch(replica);
+    return stored;
+  }
+}

@@ -1,0 +1,113 @@
+import { tagOf } from '../../../protocol/ports/entries.ts';
+import { readShelved, type ShelfPaths } from '../../storage/shelf.ts';
+import type { Verdict } from '../admission/admission.ts';
+import type { Admitted } from '../admission/exchange.ts';
+import type { Resolver } from '../admission/resolver.ts';
+import type { HitContext } from '../cache/context.ts';
+import { type Channel, sendPrepared } from '../delivery/delivery.ts';
+import type { OpenExchange } from '../exchanges.ts';
+import { PreparedResponse } from '../messages/prepared-response.ts';
+import { type Parts, receive } from '../request-path.ts';
+import { waitOf } from '../waits.ts';
+import type { Snapshot } from './change-counters.ts';
+import type { Copies } from './copies.ts';
+import type { Directory, Shelved } from './directory.ts';
+import type { Passes } from './passes.ts';
+import type { Relay } from './relay.ts';
+import type { RequestLog } from './request-log.ts';
+
+// The part of `request-path.ts` that an HTTP thread runs. It decides nothing about the cache: it does what the directory
+// or a rule allows, and relays every other request.
+
+export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'exchanges' | 'delivery'> {
+  readonly context: HitContext;
+  readonly resolver: Resolver;
+  readonly directory: Directory;
+  readonly copies: Copies;
+  readonly shelf: ShelfPaths | undefined;
+  readonly passes: Passes | undefined;
+  readonly relay: Relay;
+  readonly log: RequestLog;
+}
+
+type Serve = (exchange: OpenExchange) => Promise<void>;
+
+/** Serves a request that its connection has not answered from memory. */
+export function handleInThread(parts: ThreadParts, channel: Channel): void {
+  const { exchanges, relay, log, context } = parts;
+  const { message, response } = channel;
+  // A request without `pipe` comes from the fast path, which has already looked for a hit.
+  const hit = message.pipe && !log.isFull && receive(parts, message, message.socket);
+  if (hit instanceof PreparedResponse) {
+    sendPrepared(hit, response);
+    return;
+  }
+  const forward = () => relay.forward(message, response);
+  const verdict = message.received as Verdict | undefined;
+  const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
+  const serve = admitted && choose(parts, admitted);
+  // Near a quota, requests must wait or be refused in one order, which the main thread keeps.
+  if (serve && exchanges.quotas.hasRoomAhead(admitted.client, context.options.originConnections))
+    void exchanges.run(admitted, channel, serve, forward);
+  else forward();
+}
+
+function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
+  const { context, directory, copies, shelf, passes } = parts;
+  const { request, resolved, bypass, action } = admitted;
+  // Only the main thread asks for consent, and leases responses to a front.
+  if (request.method !== 'GET' || request.needsConsent || (request.isFromFront && context.deps.lender))
+    return undefined;
+  if (request.range !== undefined) return undefined;
+  const passOn = () =>
+    passes?.accepts(admitted) ? (exchange: OpenExchange) => pass(parts, passes, exchange) : undefined;
+  if (bypass) return bypass === 'rule' && action?.kind !== 'respond' ? passOn() : undefined;
+  const { note, snapshot } = directory.get(resolved.key16) ?? {};
+  if (!note || !snapshot || request.directives.has('only-if-cached')) return undefined;
+  if (note.kind === 'passed') return context.deps.clock.now() < 1000 * note.until ? passOn() : undefined;
+  // A copy that has not answered this request would not do so after another read.
+  const isCopied = copies
+    .get(resolved.key16)
+    .some((copy) => isMeant(note, copy) && copies.validity(copy) === 'valid');
+  if (!shelf || isCopied || !request.directives.empty) return undefined;
+  return (exchange) => read(parts, exchange, readShelved(shelf, note), note, snapshot);
+}
+
+/** If a write has failed, the place still has the response that the main thread has replaced in its memory. */
+const isMeant = (note: Shelved, { receivedAt, content }: { receivedAt: number; content: string }): boolean =>
+  receivedAt >>> 0 === note.receivedAt && tagOf(content) === note.content;
+
+/** Brings a response from the disk into memory, where the usual lookup decides whether it answers the request. */
+async function read(
+  { copies, resolver, memory, relay }: ThreadParts,
+  exchange: OpenExchange,
+  reading: ReturnType<typeof readShelved>,
+  note: Shelved,
+  snapshot: Snapshot,
+): Promise<void> {
+  const { resolved, message, response } = exchange;
+  const replica = await reading;
+  if (replica?.key === resolved.key && isMeant(note, replica)) copies.add({ replica, encoded: {}, snapshot });
+  if (response.destroyed) return;
+  const hit = resolver.isCurrent(resolved) && memory.hit(exchange);
+  if (!hit) return relay.forward(message, response);
+  relay.countUnsent(exchange, hit.body?.length ?? 0);
+  sendPrepared(hit, response);
+}
+
+async function pass(
+  { context, delivery, relay, log }: ThreadParts,
+  passes: Passes,
+  exchange: OpenExchange,
+): Promise<void> {
+  const { client, at, startedAt, response } = exchange;
+  const reply = await passes.forward(exchange);
+  relay.countUnsent(exchange, reply.body.whole?.length ?? 0);
+  const sent = await delivery.send(reply, exchange, exchange);
+  // The origin has got the request, so the main thread must not send it again.
+  if ('failure' in sent) return response.destroy();
+  const { status, bytes, headAt } = sent;
+  const waitMs = headAt === undefined ? undefined : headAt - startedAt;
+  const served = { status, bytes, size: bytes, source: reply.source, waitMs };
+  log.add(client, exchange, at, startedAt, served, () => waitOf(context, exchange, reply));
+}
