@@ -309,6 +309,10 @@ export const ERRORS = {
     'A configuration key does not exist.',
     'Check the spelling. `presage start --help` lists all keys.',
   ],
+  RELEASE_UNKNOWN: [
+    'This PoP knows no release with this id.',
+    '`presage release list` shows the ids. Only the PoPs that its site allows know a release.',
+  ],
   RESOURCE_UNKNOWN: [
     'Presage does not know this resource.',
     'Check the spelling, and use the full URL. A PoP knows only resources that were requested or announced.',

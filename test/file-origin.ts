@@ -20,7 +20,7 @@ export class FileOrigin {
   refuse: (headers: IncomingHttpHeaders) => [number, OutgoingHttpHeaders?] | undefined = () => undefined;
   readonly #files = new Map<string, { body: Buffer; etag: string }>();
   #versions = 0;
-  readonly #server = createServer(async ({ url: path = '', headers }, response) => {
+  readonly #server = createServer(async ({ url: path = '', method, headers }, response) => {
     this.requests.push(headers);
     this.onRequest();
     const refusal = this.refuse(headers);
@@ -47,7 +47,7 @@ export class FileOrigin {
     const start = first === '' ? Math.max(0, body.length - Number(last)) : Number(first ?? 0);
     const end = first && last ? Math.min(body.length, Number(last) + 1) : body.length;
     if (range && start >= end) return void send(416, { 'content-range': `bytes */${body.length}` }).end();
-    this.sent.push({ path, start, end });
+    if (method !== 'HEAD') this.sent.push({ path, start, end });
     const place = range && { 'content-range': `bytes ${start}-${end - 1}/${body.length}` };
     send(range ? 206 : 200, { ...place, 'content-length': end - start }).end(body.subarray(start, end));
   });

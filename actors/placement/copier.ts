@@ -51,6 +51,8 @@ export type CopierMessage =
   | { readonly type: 'joined'; readonly hold: ClientHold }
   /** Share of the link that clients use, 0 … 1. */
   | { readonly type: 'client-load'; readonly share: number }
+  /** Takes bandwidth for a release. The reply is 0, or the ms to wait before the next attempt. */
+  | { readonly type: 'take'; readonly bytes: number; readonly reply: Reply<number> }
   /** The copies in progress, and how the last copy of `key16` ended. */
   | { readonly type: 'status'; readonly key16: Key16 | undefined; readonly reply: Reply<CopierStatus> };
 
@@ -185,6 +187,8 @@ class Copier implements Behavior<Message> {
       case 'client-load':
         this.#queue.yieldTo(message.share);
         return;
+      case 'take':
+        return message.reply.ok(this.#queue.take(message.bytes));
       case 'finished':
         this.#finished(message.request, message.replica);
         return;

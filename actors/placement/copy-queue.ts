@@ -107,6 +107,11 @@ export class CopyQueue {
     this.#bandwidth.limitTo(budget, this.#deps.clock.monotonic());
   }
 
+  /** Takes bandwidth for a copy that is not in this queue. See `Bandwidth.take`. */
+  take(bytes: number): number {
+    return this.#bandwidth.take(bytes, this.#deps.clock.monotonic());
+  }
+
   /** Drops the queued requests. Copies in progress continue. */
   clear(): void {
     const waiting = [...this.#waiting.values()];

@@ -141,7 +141,11 @@ export class ReplicaStore implements ReplicaIndex {
     const { blobs, hybrid } = deps;
     const { clock, demand } = world;
     const entries = await deps.openEntries({
-      worthOf: (entry) => index?.catalogue.worth.ofEntry(entry, demand.now()) ?? 0,
+      worthOf: (entry) =>
+        index?.catalogue.kept.hasTag(entry.tag)
+          ? Number.POSITIVE_INFINITY
+          : (index?.catalogue.worth.ofEntry(entry, demand.now()) ?? 0),
+      isKept: (key) => index?.catalogue.kept.has(key) ?? false,
       removed: ({ tag }, reason) => {
         if (index) index.#removed(tag, reason);
       },

@@ -9,6 +9,7 @@ import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
+import { releaseCommand } from './release-command.ts';
 
 /** Exit codes: 0 for success, 1 for failure, 2 for a usage error. */
 export const EXIT = { done: 0, failed: 1, usage: 2 } as const;
@@ -33,6 +34,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   predictCommand(program, io, exit);
   simulateCommand(program, io, exit);
   ingestCommand(program, io, exit);
+  releaseCommand(program, io, exit);
   dashboardCommand(program, io);
   if (!program.commands.some((command) => command.name() === args[0])) {
     const { addRpcCommands } = await import('./rpc-commands.ts');

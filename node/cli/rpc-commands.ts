@@ -45,6 +45,7 @@ export function addRpcCommands(program: Command, io: CommandIo, exit: (code: num
       .helpGroup(DAEMON_COMMANDS)
       .summary(GROUPS[name] ?? '');
   for (const method of Object.keys(METHODS).filter(isMethodName)) {
+    if (!VIEWS[method].command) continue;
     const dot = method.indexOf('.');
     const parent = dot < 0 ? program : groupOf(method.slice(0, dot));
     addCommand(parent, method.slice(dot + 1), method, { io, exit });

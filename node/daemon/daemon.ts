@@ -49,6 +49,7 @@ import { openOrigins } from './origins.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { findProblems, type Phase, storingProblems, whyNotReady } from './readiness.ts';
+import { openReleases } from './releases.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 import { followSites } from './sites.ts';
 import { openSyslog } from './syslog.ts';
@@ -126,6 +127,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     onClose,
     failed,
   });
+  const releases = await openReleases(pop, config, identity, world, onClose);
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
@@ -148,6 +150,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     signals,
     purgeLog,
     certificates,
+    ...releases,
     memory: platform.memory,
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),

@@ -121,6 +121,8 @@ export interface Pop {
   /** Undefined if this PoP makes no requests of its own. */
   readonly watcher: Watcher | undefined;
   readonly puller: Puller;
+  /** Each is called with the purges that have just taken effect. */
+  readonly purgeListeners: Set<PopParts['purged']>;
   nameOf(pop: PopId): string | undefined;
   table(): RoutingTable;
 }
@@ -215,6 +217,7 @@ export async function startPop(
 
   const self = addressesOf(config, identity);
   let table = RoutingTable.empty();
+  const purgeListeners = new Set<PopParts['purged']>();
   const parts: PopParts = {
     self,
     charter: operator.charters,
@@ -228,6 +231,7 @@ export async function startPop(
     purged: (purges) => {
       fronts.own?.purged(purges);
       watcher?.purged(purges);
+      for (const listener of purgeListeners) listener(purges);
     },
     publish: (next) => {
       table = next;
@@ -257,7 +261,19 @@ export async function startPop(
     if (!alone && isNew(store)) actors.copier.tell({ type: 'joined', hold });
   });
 
-  const pop = { ...base, watcher, known, puller, edge, fronts, zones, actors, hold, table: () => table };
+  const pop = {
+    ...base,
+    watcher,
+    known,
+    puller,
+    purgeListeners,
+    edge,
+    fronts,
+    zones,
+    actors,
+    hold,
+    table: () => table,
+  };
   servePeers(pop, puller, fetchers, identity, { ...world, yieldTurn });
   followOperator(pop, world);
   const sample = () => {

@@ -13,6 +13,7 @@ import type { Quotas, Requester } from './admission/quotas.ts';
 import type { Resolved } from './admission/request.ts';
 import { Resolver } from './admission/resolver.ts';
 import { Copying } from './ahead/copying.ts';
+import { ListedFiles } from './ahead/listed-files.ts';
 import { Prefetcher } from './ahead/prefetcher.ts';
 import { Refresher, type VariantName } from './ahead/refresher.ts';
 import { UsualScheme } from './ahead/usual-scheme.ts';
@@ -68,6 +69,7 @@ export class Edge {
   /** Can be replaced by threads before the first address is opened. */
   listeners: ListenerGroup;
   readonly core: EdgeCore;
+  readonly listedFiles: ListedFiles;
   readonly #parts: Parts;
   readonly #fills: Fills;
   readonly #copying: Copying;
@@ -87,6 +89,7 @@ export class Edge {
     this.#fills = fills;
     this.#ahead = { prefetcher, refresher, scheme: new UsualScheme() };
     this.#copying = new Copying(context, { ...this.#ahead, lookup, fills });
+    this.listedFiles = new ListedFiles(context, { lookup, fills, scheme: this.#ahead.scheme });
     const encodings = new Encodings(deps);
     const encoded: FindEncoded = ({ content }, coding) => encodings.get(content, coding);
     const reports = new Reports(context, this.#ahead);

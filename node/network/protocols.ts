@@ -16,6 +16,11 @@ import { DEMAND_PROTOCOL } from '../../protocol/placement/demand-transfer.ts';
 import type { GossipTopic } from '../../protocol/ports/gossip.ts';
 import type { StreamProtocol } from '../../protocol/ports/streams.ts';
 import { commonVersion } from '../../protocol/ports/versions.ts';
+import {
+  RELEASE_FILE_PROTOCOL,
+  RELEASE_PAGE_PROTOCOL,
+  RELEASES_PROTOCOL,
+} from '../../protocol/release/messages.ts';
 import { BURST_TOPIC } from '../../protocol/replication/burst-report.ts';
 import { CLAIM_PROTOCOL } from '../../protocol/replication/claims.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/messages.ts';
@@ -38,6 +43,9 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   PARENT_PROTOCOL,
   PUBLICATION_PROTOCOL,
   PURGE_LOG_PROTOCOL,
+  RELEASES_PROTOCOL,
+  RELEASE_FILE_PROTOCOL,
+  RELEASE_PAGE_PROTOCOL,
   REPLICA_PROTOCOL,
   SHIELD_PROTOCOL,
   WATCH_PROTOCOL,

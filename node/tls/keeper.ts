@@ -14,10 +14,10 @@ import {
 } from '../../protocol/certificates/schedule.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { PopId, SiteId } from '../../protocol/ids.ts';
+import { Recurring } from '../platform/recurring.ts';
 import type { Authority } from './authority.ts';
 import { inspectChain } from './chain.ts';
 import { CertificateExchange, type ExchangeDeps } from './exchange.ts';
-import { Recurring } from './recurring.ts';
 import { RenewalWindows } from './renewal-windows.ts';
 
 /** Intervals at which a PoP compares all certificates with its peers, and those that are due, real ms. */
@@ -68,8 +68,13 @@ export class CertificateKeeper {
   constructor(deps: KeeperDeps) {
     this.#deps = deps;
     this.#windows = new RenewalWindows(deps);
-    this.#rounds = new Recurring(async () => (await this.#round()) - deps.clock.now(), deps);
+    this.#rounds = new Recurring(
+      'the upkeep of certificates',
+      async () => (await this.#round()) - deps.clock.now(),
+      deps,
+    );
     this.#advising = new Recurring(
+      'the upkeep of certificates',
       async () => (await this.#windows.refresh(() => this.#rounds.wake())) - deps.clock.now(),
       deps,
     );

@@ -1,5 +1,5 @@
 import type { BlobHash, Key16, SiteId } from '../ids.ts';
-import { EvictableMap } from '../placement/least-worth.ts';
+import { EvictableMap, leastWorth } from '../placement/least-worth.ts';
 import type { Random } from '../ports/random.ts';
 import type { SlicePlace } from '../slices.ts';
 import type { VariantId } from './versions.ts';
@@ -88,7 +88,17 @@ export class BlobReferences {
     return reference.content;
   }
 
-  leastWorth(random: Random, worthOf: (reference: BlobReference) => number): BlobReference | undefined {
-    return this.#references.leastWorth(random, worthOf);
+  /** Never returns a reference that `isKept`. Searches all references if the sample has no other. */
+  leastWorth(
+    random: Random,
+    worthOf: (reference: BlobReference) => number,
+    isKept: (reference: BlobReference) => boolean,
+  ): BlobReference | undefined {
+    const least = this.#references.leastWorth(random, (one) =>
+      isKept(one) ? Number.POSITIVE_INFINITY : worthOf(one),
+    );
+    if (!least || !isKept(least)) return least;
+    const others = this.#references.values().filter((one) => !isKept(one));
+    return leastWorth(others, random, worthOf);
   }
 }

@@ -14,6 +14,7 @@ import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFen
 import { HeldReplica, plainReplica } from './held-replica.ts';
 import { type Holder, HoldingsLog, PeerHoldings } from './holdings.ts';
 import { Inventory } from './inventory.ts';
+import { KeptReplicas } from './kept.ts';
 import type { CatalogueRow } from './messages.ts';
 import type { ReplicationStatus, ResourceMetadata } from './metadata.ts';
 import {
@@ -80,6 +81,7 @@ export class Catalogue {
   readonly references = new BlobReferences();
   /** Decides which replicas are evicted first and which resources are copied to this PoP. */
   readonly worth: ReplicaWorth;
+  readonly kept: KeptReplicas;
   /**
    * Called with the key16 of a resource when one of its variants is stored, deleted or may be outdated. The store knows only
    * the tag of an entry that it has removed, so that comes as `prefixOfTag`.
@@ -100,6 +102,7 @@ export class Catalogue {
         this.get(key16).some((head) => this.storedSlices(head, bytes).includes(false)),
     };
     this.worth = new ReplicaWorth(self, stored, this.peers, trackedResources);
+    this.kept = new KeptReplicas(budgetBytes, entries.capacity);
     this.versions = new Versions((id) => this.inventory.find(id) !== undefined, options.maxVersions);
     this.log = new HoldingsLog(options.incarnation, (id) => this.#row(id));
   }
@@ -453,9 +456,13 @@ export class Catalogue {
     return this.inventory.find(held.id) ?? held;
   }
 
-  /** Returns the least valuable replica in a random sample of those that have a blob. */
+  /** Returns the least valuable replica in a random sample of those that have a blob and are not kept. */
   leastBlob(demandNow: number): { readonly replica: BlobReference; readonly worth: number } | undefined {
-    const replica = this.references.leastWorth(this.#options.random, (one) => this.worth.of(one, demandNow));
+    const replica = this.references.leastWorth(
+      this.#options.random,
+      (one) => this.worth.of(one, demandNow),
+      ({ id }) => this.kept.has(id),
+    );
     return replica && { replica, worth: this.worth.of(replica, demandNow) };
   }
 

@@ -20,6 +20,9 @@ export const TABLES = {
   certificates: 40,
   watches: 45,
   indexVersions: 46,
+  releases: 50,
+  releasePages: 51,
+  releaseFindings: 52,
   // Only the migration opens these.
   replicas: 1,
   tags: 6,

@@ -43,6 +43,8 @@ export interface EntryLocation {
 export interface EntryPolicy {
   /** An entry is evicted before all that are worth more. */
   worthOf(entry: EntrySummary): number;
+  /** Whether an entry stays however short space is. Its worth must be infinite. */
+  isKept?(key: EntryKey): boolean;
   /** Called after the store has removed an entry by itself: to free space, or because it is damaged. */
   removed(entry: Pick<EntrySummary, 'tag'>, reason: 'evicted' | 'damaged'): void;
   /** Bytes of the budget that are used for other things than entries. */

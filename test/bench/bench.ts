@@ -47,6 +47,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   worth: () => import('./worth.ts'),
   predict: () => import('./predict.ts'),
   prefetch: () => import('./prefetch.ts'),
+  release: () => import('./release.ts'),
   restart: () => import('./restart.ts'),
   provenance: () => import('./provenance.ts'),
   race: () => import('./race/race.ts'),

@@ -5,6 +5,7 @@ import { http2Targets } from './targets/http2.ts';
 import { inputTargets } from './targets/input.ts';
 import { joiningTargets } from './targets/joining.ts';
 import { listenerTargets } from './targets/listeners.ts';
+import { releaseTargets } from './targets/release.ts';
 import { scannerTargets } from './targets/scanners.ts';
 import { servedTargets } from './targets/served.ts';
 import { signalTargets } from './targets/signals.ts';
@@ -26,4 +27,5 @@ export const TARGETS: readonly Target[] = [
   ...scannerTargets,
   ...servedTargets,
   ...certificateTargets,
+  ...releaseTargets,
 ];

@@ -18,6 +18,14 @@ import { peers } from './peers.ts';
 import { plan } from './plan.ts';
 import { purge } from './purge.ts';
 import { purges } from './purges.ts';
+import {
+  releaseCancel,
+  releaseFiles,
+  releaseList,
+  releaseShow,
+  releaseStart,
+  releaseUpload,
+} from './release.ts';
 import { replicas } from './replicas.ts';
 import { signal } from './signal.ts';
 import { spread } from './spread.ts';
@@ -56,6 +64,12 @@ export const METHODS = {
   ingest,
   history,
   spread,
+  'release.start': releaseStart,
+  'release.upload': releaseUpload,
+  'release.list': releaseList,
+  'release.show': releaseShow,
+  'release.files': releaseFiles,
+  'release.cancel': releaseCancel,
   'store.check': storeCheck,
   'dns.set': dnsSet,
   'certificate.list': certificateList,

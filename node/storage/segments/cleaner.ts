@@ -1,7 +1,7 @@
 import { codeOf } from '../../../protocol/errors.ts';
 import type { EntryPolicy, EntrySummary } from '../../../protocol/ports/entries.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
-import { decodeEntry, isMarkedSize, type KeyHash, UNIT } from './format.ts';
+import { decodeEntry, isMarkedSize, type KeyHash, keyAt, UNIT } from './format.ts';
 import type { IndexRow } from './index-file.ts';
 import { positionOf, type SegmentLog } from './log.ts';
 import type { Segment } from './segment.ts';
@@ -142,7 +142,10 @@ export class Cleaner {
         const summary = isHere(row) ? this.#table.summary(row) : undefined;
         if (!summary) continue;
         const room = hasSpace ? keptShare * segment.bytes - keptBytes : 0;
-        const isKept = isMarkedSize(row.size) || this.#isWorthKeeping(summary, floor, room);
+        const isKept =
+          isMarkedSize(row.size) ||
+          this.#options.policy.isKept?.(keyAt(bytes, 0)) ||
+          this.#isWorthKeeping(summary, floor, room);
         if (isKept && decodeEntry(bytes)) {
           keptBytes += bytes.length;
           this.#table.set(row, this.#log.append(bytes, row, row.size), row.size, summary.uses >> 1);

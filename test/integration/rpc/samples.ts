@@ -121,9 +121,59 @@ const delivered = { acknowledged: [{ ...pop, afterMs: 0 }], missing: [], drained
 const token = { name: 'cms', site: 'www', createdAt: T, expiresAt: null };
 const named = { key: HOSTILE, key16: KEY16 };
 
+const release = {
+  id: '0123456789ab',
+  sites: ['www'],
+  files: 2,
+  bytes: 4096,
+  region: null,
+  at: T,
+  until: T,
+  by: 'fra1',
+};
+const notFound = { reason: 'not-found', detail: HOSTILE } as const;
+const releaseProgress: Result<'release.show'> = {
+  ...release,
+  state: 'failed',
+  pops: [
+    {
+      ...pop,
+      site: 'www',
+      state: 'failed',
+      files: 2,
+      held: 1,
+      failed: 1,
+      expiring: 1,
+      bytes: 2048,
+      proof: null,
+    },
+  ],
+  problems: [{ ...notFound, url: HOSTILE, pops: ['fra1'] }],
+};
+
 /** A realistic result for every method. */
 export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   status,
+  'release.upload': { draft: 'a1', files: 2 },
+  'release.start': {
+    ...release,
+    started: true,
+    estimated: 1,
+    pops: [{ ...pop, verdict: 'late', bytes: 4096, roomBytes: 1 << 30, copyingMs: 60_000 }],
+    failing: 1,
+    problems: [{ ...notFound, url: HOSTILE }],
+    skipped: 1,
+  },
+  'release.list': { releases: [{ ...release, state: 'active' }] },
+  'release.show': releaseProgress,
+  'release.cancel': { ...releaseProgress, state: 'cancelled', pops: [], problems: [] },
+  'release.files': {
+    files: [
+      { url: HOSTILE, sha256: HASH, failure: null },
+      { url: HOSTILE, sha256: null, failure: notFound },
+    ],
+    next: null,
+  },
   peers: {
     peers: [
       {

@@ -5,6 +5,7 @@ const RETRY_MS = 60_000;
 
 /** Runs a task again and again, never twice at the same time. Each run returns the delay until the next, real ms. */
 export class Recurring {
+  readonly #name: string;
   readonly #task: () => Promise<number>;
   readonly #world: Pick<World, 'clock' | 'log'>;
   #running: Promise<void> | undefined;
@@ -12,8 +13,9 @@ export class Recurring {
   #isWoken = false;
   #isClosed = false;
 
-  /** The first run starts with `wake`. */
-  constructor(task: () => Promise<number>, world: Pick<World, 'clock' | 'log'>) {
+  /** The first run starts with `wake`. `name` is the subject of the log line for a run that throws. */
+  constructor(name: string, task: () => Promise<number>, world: Pick<World, 'clock' | 'log'>) {
+    this.#name = name;
     this.#task = task;
     this.#world = world;
   }
@@ -47,7 +49,7 @@ export class Recurring {
 
   async #run(): Promise<void> {
     const delayMs = await this.#task().catch((error: unknown) => {
-      this.#world.log.error('the upkeep of certificates failed', { error });
+      this.#world.log.error(`${this.#name} failed`, { error });
       return RETRY_MS;
     });
     this.#running = undefined;

@@ -1,0 +1,231 @@
+import { createHash } from 'node:crypto';
+import { pipeline } from 'node:stream/promises';
+import { createBrotliDecompress, createUnzip } from 'node:zlib';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import { key16Of } from '../../../protocol/ids.ts';
+import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
+import { type Failure, failure } from '../../../protocol/release/progress.ts';
+import { algorithmOf, type ListedFile } from '../../../protocol/release/release.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import { isNeverCached } from '../../../protocol/sites/actions.ts';
+import { needsClient } from '../../../protocol/sites/origins.ts';
+import { HEAD_BYTES, type Slice, sliceKey } from '../../../protocol/slices.ts';
+import type { Requester } from '../admission/quotas.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Lookup, Selected } from '../cache/lookup.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import type { FillRequest, Pace, Uncacheable } from '../fills/fill.ts';
+import type { Fills } from '../fills/fills.ts';
+import { forCopy, forRefresh } from '../fills/purposes.ts';
+import { commonFields, madeUpRequest } from '../fills/requests.ts';
+import { SliceReader } from '../fills/slice-reader.ts';
+import { OWN_NETWORK } from '../origins/origin.ts';
+import { underRules } from '../proxy/origin-request.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
+import { whyNotStored } from '../semantics/terms.ts';
+import type { UsualScheme } from './usual-scheme.ts';
+
+/** The codings that `commonFields` accepts. */
+const DECODERS = new Map([
+  ['gzip', createUnzip],
+  ['br', createBrotliDecompress],
+]);
+
+/** A file of a list, with its site. */
+export interface SiteFile extends ListedFile {
+  readonly site: Site;
+}
+
+/** The SHA-256 of a file, and its hash by the algorithm of the list. */
+export interface Hashes {
+  readonly sha256: string;
+  readonly listed: string;
+}
+
+export interface Fetching {
+  readonly pace: Pace;
+  readonly askPeers: boolean;
+  /** The same for a head and its slices; see `downloader`. */
+  readonly requester: Requester;
+}
+
+/** Returns a requester that owns its response, as a client does: it stays open for the slices until `signal` aborts. */
+export const downloader = (signal: AbortSignal): Requester => ({
+  network: OWN_NETWORK,
+  hasQuotas: false,
+  signal,
+});
+
+/** Finds, fetches and hashes the files that an operator has listed. */
+export class ListedFiles {
+  readonly #context: EdgeContext;
+  readonly #lookup: Lookup;
+  readonly #fills: Fills;
+  readonly #scheme: UsualScheme;
+
+  constructor(context: EdgeContext, deps: { lookup: Lookup; fills: Fills; scheme: UsualScheme }) {
+    this.#context = context;
+    this.#lookup = deps.lookup;
+    this.#fills = deps.fills;
+    this.#scheme = deps.scheme;
+  }
+
+  /** Whether most clients of this PoP use HTTPS. */
+  get isUsuallyHttps(): boolean {
+    return this.#scheme.isHttps;
+  }
+
+  /** Returns why the rules of its site keep a file out of the store, if they do. */
+  forbids(file: SiteFile): Failure | undefined {
+    if (isNeverCached(file.site, file.key))
+      return failure('uncacheable', 'a rule answers or passes on this URL');
+    const { settings } = this.#requestFor(file).resolved.ruling;
+    return needsClient(settings)
+      ? failure('uncacheable', "the origin needs a client's credentials")
+      : undefined;
+  }
+
+  /** Returns the stored response, which is only the head if the file is sliced. */
+  async find(file: SiteFile): Promise<Selected | undefined> {
+    const { resolved, lines } = this.#requestFor(file);
+    return this.#lookup.select(resolved, lines, await this.#context.deps.index.load(resolved.key16));
+  }
+
+  /** Returns a slice that is stored and trusted. */
+  async findSlice({ site }: SiteFile, slice: Slice): Promise<Replica | undefined> {
+    const { index } = this.#context.deps;
+    const replicas = await index.load(key16Of(sliceKey(slice), site.secret));
+    return replicas.find((replica) => index.validity(replica) !== 'gone' && index.isTrusted(replica));
+  }
+
+  /** Fetches a file or its head, or revalidates `held`. Returns why the response is useless. Throws if the origin fails. */
+  async fetch(file: SiteFile, held: StoredResponse | undefined, how: Fetching): Promise<Failure | undefined> {
+    const request = forCopy(this.#requestFor(file), held, { source: 'plan', pace: how.pace });
+    const { fill, leader } = this.#fills.join({ ...request, ...how });
+    const outcome = await fill.outcome;
+    if (outcome.kind === 'failed') throw outcome.error;
+    if (outcome.kind === 'uncacheable') {
+      if (!leader) return failure('unavailable', 'the response to a client could not be stored');
+      outcome.response.body.destroy();
+      return failureOf(outcome.response.status, outcome.why);
+    }
+    if (outcome.kind === 'streaming') outcome.body.hurry();
+    return (await fill.done)
+      ? undefined
+      : failure('unavailable', 'the response broke off, or was not stored');
+  }
+
+  /** Fetches a slice. Throws if it cannot be stored. */
+  async fetchSlice(file: SiteFile, slice: Slice, how: Fetching): Promise<Replica> {
+    const request: FillRequest = { ...this.#requestFor(file), ...how, source: 'plan', isBulk: true };
+    const stored = await new SliceReader(this.#context, this.#fills, slice.file, request).store(slice.index);
+    if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${slice.index} could not be stored`);
+    return stored;
+  }
+
+  /**
+   * Hashes a stored file as a client would save it: without its content coding, unless the coded bytes have the hash in
+   * the list. Many servers label a `.tar.gz` as a coded `.tar`. Throws if the store fails.
+   */
+  async hash(file: SiteFile, stored: StoredResponse, slices: readonly Replica[]): Promise<Hashes> {
+    const { content, size } = stored.replica;
+    const algorithm = file.hash === undefined ? 'sha256' : algorithmOf(file.hash);
+    const read = () => this.#read(stored, slices);
+    // The store has named a blob of one chunk by its SHA-256.
+    const isNamed = !stored.file && size <= CHUNK_BYTES && algorithm === 'sha256';
+    const coded = isNamed ? { sha256: content, listed: content } : await hashesOf(read(), algorithm);
+    const coding = firstOf(stored.headers, 'content-encoding')?.toLowerCase() ?? 'identity';
+    const decoder = DECODERS.get(coding);
+    if (!decoder || coded.listed === file.hash) return coded;
+    return pipeline(read(), decoder(), (decoded) => hashesOf(decoded, algorithm)).catch((error: unknown) => {
+      // Any other error is that of the decoder.
+      if (error instanceof PresageError) throw error;
+      return coded;
+    });
+  }
+
+  async *#read({ replica, file }: StoredResponse, slices: readonly Replica[]): AsyncGenerator<Uint8Array> {
+    yield* this.#context.read(replica, 0, file ? HEAD_BYTES : replica.size);
+    for (const slice of slices) yield* this.#context.read(slice);
+  }
+
+  /** Asks the origin for the size of a file, and whether it can be stored. Throws if the origin fails. */
+  async probe(
+    file: SiteFile,
+    signal: AbortSignal,
+  ): Promise<{ size?: number | undefined; failure?: Failure }> {
+    const request = this.#requestFor(file);
+    const response = await this.#context.deps.origin.fetch({
+      ...underRules(request.resolved, request.path, request.headers),
+      method: 'HEAD',
+      network: OWN_NETWORK,
+      isDispensable: true,
+      signal,
+    });
+    response.body.resume();
+    const { status, length, receivedAt } = response;
+    // Many servers refuse HEAD alone, or leave out fields.
+    if (status === 404 || status === 410) return { size: 0, failure: failureOf(status, 'status') };
+    if (status !== 200) return {};
+    const why = whyNotStored(request, this.#context.termsOf(request.resolved, response, receivedAt));
+    return why ? { size: length, failure: failureOf(status, why) } : { size: length };
+  }
+
+  /** Returns the current content of an index from the origin, and stores it if it can. Throws unless that is a success. */
+  async open(
+    file: SiteFile,
+  ): Promise<{ headers: Fields; body: AsyncIterable<Uint8Array>; isReusable: boolean }> {
+    const held = (await this.find(file))?.stored;
+    const request = { ...this.#requestFor(file), source: 'plan', uncollapsed: true } as const;
+    const { fill } = this.#fills.join(forRefresh(request, held?.status === 200 ? held : undefined, {}));
+    const outcome = await fill.outcome;
+    if (outcome.kind === 'failed') throw outcome.error;
+    if (outcome.kind === 'uncacheable') {
+      const { status, headers, body } = outcome.response;
+      if (status === 200) return { headers, body, isReusable: false };
+      body.destroy();
+      throw new PresageError('INPUT_UNREADABLE', `the origin responds with status ${status}`);
+    }
+    if (outcome.kind === 'streaming') outcome.body.hurry();
+    const replica = await fill.done;
+    if (!replica) throw new PresageError('ORIGIN_UNREACHABLE', 'the response broke off, or was not stored');
+    const stored = this.#context.stored(replica, file.site);
+    return { headers: stored.headers, body: this.#download(request, stored), isReusable: stored.isReusable };
+  }
+
+  async *#download(request: FillRequest, stored: StoredResponse): AsyncGenerator<Uint8Array> {
+    yield* this.#read(stored, []);
+    const { file } = stored;
+    if (file)
+      yield* new SliceReader(this.#context, this.#fills, file, request).read({ start: 0, end: file.size });
+  }
+
+  #requestFor({ site, key, isHttps, accept, acceptEncoding }: SiteFile): FillRequest {
+    const fields = new Map(commonFields(isHttps));
+    if (accept !== undefined) fields.set('accept', accept);
+    if (acceptEncoding !== undefined) fields.set('accept-encoding', acceptEncoding);
+    return madeUpRequest(this.#context.via, site, { key, key16: key16Of(key, site.secret) }, [...fields]);
+  }
+}
+
+async function hashesOf(pieces: AsyncIterable<Uint8Array>, algorithm: string): Promise<Hashes> {
+  const own = createHash('sha256');
+  const other = algorithm === 'sha256' ? undefined : createHash(algorithm);
+  for await (const piece of pieces) {
+    own.update(piece);
+    other?.update(piece);
+  }
+  const sha256 = own.digest('hex');
+  return { sha256, listed: other?.digest('hex') ?? sha256 };
+}
+
+/** Explains a response that was not stored, or that is not the file. */
+export function failureOf(status: number, why: Uncacheable): Failure {
+  if (status === 404 || status === 410) return failure('not-found', `status ${status}`);
+  if (status >= 500 || status === 408 || status === 429) return failure('unavailable', `status ${status}`);
+  if (status !== 200 && status !== 206) return failure('status', `status ${status}`);
+  if (why === 'overload') return failure('unavailable', 'the disk is too slow');
+  if (why === 'size') return failure('too-large');
+  return failure('uncacheable', why === 'freshness' ? 'it has no lifetime' : why);
+}

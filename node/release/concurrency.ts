@@ -1,0 +1,29 @@
+import type { Clock } from '../../protocol/ports/clock.ts';
+
+/** Runs `work` for the items in their order, `limit` at a time. After an error, starts no more, and throws it at the end. */
+export async function forEachOf<T>(
+  items: readonly T[],
+  limit: number,
+  work: (item: T, index: number) => Promise<void>,
+): Promise<void> {
+  const queue = items.entries();
+  const errors: unknown[] = [];
+  const worker = async () => {
+    for (const [index, item] of queue) {
+      await work(item, index).catch((error: unknown) => errors.push(error));
+      if (errors.length > 0) return;
+    }
+  };
+  await Promise.all(Array.from({ length: Math.min(limit, items.length) }, worker));
+  if (errors.length > 0) throw errors[0];
+}
+
+/** Returns the result of `promise`, or undefined if that takes longer than `ms`. */
+export function atMost<T>(clock: Clock, ms: number, promise: Promise<T>): Promise<T | undefined> {
+  const late = Promise.withResolvers<undefined>();
+  const cancel = clock.after(ms, () => late.resolve(undefined));
+  return Promise.race([promise, late.promise]).finally(cancel);
+}
+
+export const pause = (clock: Clock, ms: number): Promise<void> =>
+  new Promise((resolve) => void clock.after(ms, resolve));
