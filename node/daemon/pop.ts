@@ -241,20 +241,19 @@ export async function startPop(
   onClose('actors', () => actors.stop(), 10_000);
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
 
-  if (config.http.ownRequests === 'on') {
-    watcher = await Watcher.open({
-      ...world,
-      ...connections,
-      database,
-      sites,
-      origin,
-      via: edge.core.context.via,
-      isAlone: alone,
-      publish: (publication) =>
-        actors.newFiles.ask<void>((reply) => ({ type: 'publish', publication, reply }), PUBLISH_MS),
-    });
-    onClose('watcher', () => watcher?.close());
-  }
+  watcher = await Watcher.open({
+    ...world,
+    ...connections,
+    database,
+    sites,
+    origin,
+    via: edge.core.context.via,
+    isAlone: alone,
+    makesOwnRequests: config.http.ownRequests === 'on',
+    publish: (publication) =>
+      actors.newFiles.ask<void>((reply) => ({ type: 'publish', publication, reply }), PUBLISH_MS),
+  });
+  onClose('watcher', () => watcher?.close());
 
   const hold = new WarmingHold({ ...connections, actors }, config.mirror.warmUp, world);
   void store.replicas.listed.then(() => {

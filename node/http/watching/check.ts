@@ -258,7 +258,9 @@ export class Check {
 /** Names that cannot be unpacked. */
 const UNREAD = Uint8Array.of(0, 0, 0, 0);
 
-const revisionOf = ({ hash, modified }: Listed): string | undefined => hash?.hex ?? modified;
+/** A date without a time would hide the second change of a day. */
+const revisionOf = ({ hash, modified }: Listed): string | undefined =>
+  hash?.hex ?? (modified?.includes('T') ? modified : undefined);
 
 /** Returns the path of an inner index that does not change with its content. */
 const stablePathOf = ({ url, series }: Listed, outer: string): string =>
@@ -290,10 +292,14 @@ function manifestItself(url: string, { headers }: OriginResponse): Listed[] {
 /** While a mirror is being updated, an index may differ from the one that the outer index names. */
 async function* verified({ body }: OriginResponse, listed: Listed | undefined): AsyncGenerator<Uint8Array> {
   const digest = listed?.hash && createHash(listed.hash.algorithm);
+  // The last piece is held back, because a decoder may finish without asking for more.
+  let last: Uint8Array = new Uint8Array();
   for await (const piece of body as AsyncIterable<Buffer>) {
     digest?.update(piece);
-    yield piece;
+    if (last.length > 0) yield last;
+    last = piece;
   }
   if (digest && digest.digest('hex') !== listed.hash?.hex)
     throw new PresageError('ORIGIN_PROTOCOL', `${listed.url} does not have the hash that its index states`);
+  yield last;
 }

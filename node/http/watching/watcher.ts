@@ -66,6 +66,7 @@ export interface WatcherDeps extends Omit<CheckDeps, 'versions'>, Pick<World, 'l
   readonly peers: Peers;
   /** Whether this PoP starts without peers. */
   readonly isAlone: boolean;
+  readonly makesOwnRequests: boolean;
   nameOf(pop: PopId): string | undefined;
 }
 
@@ -116,6 +117,8 @@ export class Watcher {
   readonly #checks = new Map<SiteId, Promise<void>>();
   readonly #handovers = new Map<PopId, Promise<void>>();
   readonly #retryAt = new Map<PopId, number>();
+  /** Peers that make no requests of their own. */
+  readonly #unwilling = new Set<PopId>();
   readonly #closing = new AbortController();
   readonly #settledAt: number;
   readonly #unwatchPeers: () => void;
@@ -131,11 +134,17 @@ export class Watcher {
       // It may return without its data.
       for (const { told } of this.#entries.values()) told.delete(peer);
       this.#retryAt.delete(peer);
+      this.#unwilling.delete(peer);
       this.review();
     });
   }
 
-  static async open(deps: WatcherDeps): Promise<Watcher> {
+  /** Returns undefined if this PoP makes no requests of its own. The next PoP then checks its indexes. */
+  static async open(deps: WatcherDeps): Promise<Watcher | undefined> {
+    if (!deps.makesOwnRequests) {
+      deps.streams.handle(WATCH_PROTOCOL, () => Promise.reject(new PresageError('PEER_INCOMPATIBLE')));
+      return undefined;
+    }
     const watcher = new Watcher(deps, await IndexVersions.open(deps.database, deps.metrics));
     const stored: Watch[] = [];
     for await (const [, watch] of watcher.#table.entries()) stored.push(watch);
@@ -243,7 +252,9 @@ export class Watcher {
     const { peers, streams } = this.#deps;
     const able = peers
       .connected()
-      .filter((pop) => this.#allows(site, pop) && streams.speaks(pop, WATCH_PROTOCOL));
+      .filter(
+        (pop) => this.#allows(site, pop) && streams.speaks(pop, WATCH_PROTOCOL) && !this.#unwilling.has(pop),
+      );
     return rendezvous(key16Of(key, site.secret), [peers.self, ...able]).slice(0, KEEPERS);
   }
 
@@ -413,6 +424,10 @@ export class Watcher {
         }
         told.add(pop);
       } catch (error) {
+        if (coded(error).data.code === 'PEER_INCOMPATIBLE') {
+          this.#unwilling.add(pop);
+          return this.review();
+        }
         this.#retryAt.set(pop, clock.monotonic() + RETRY_MS);
         // A peer whose charter is behind refuses some indexes, but takes others.
         if (codeOf(error) !== 'PEER_REFUSED') return;

@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { PACKAGES_XZ } from '../../index-samples.ts';
 import { HOST, ORIGIN_MS, Publisher } from './world.ts';
 
 const HITS = new Set(['hit']);
@@ -98,6 +99,14 @@ describe('A watched feed', () => {
     expect(home().certificate.name).toBe(allowed);
   });
 
+  it('is checked by the next PoP if its home makes no requests of its own', async () => {
+    await start(2);
+    const passive = home().index;
+    world.stop();
+    world = await Publisher.start(2, { watch: ['/feed'] }, { '/feed': feed() }, passive);
+    expect(world.seen.map(({ pop }) => pop)).toEqual([1 - passive]);
+  });
+
   it('is watched at the host names that clients use, and at most at eight', async () => {
     await start(1);
     for (let port = 1; port <= 12; port += 1) await world.get(0, '/files/old', { host: `${HOST}:${port}` });
@@ -160,6 +169,15 @@ describe('A watched index of indexes', () => {
     expect(world.fetched(/files|still|unwanted/)).toEqual(['/dists/s/still/Packages', '/files/a_2.deb']);
     const known = world.pops.flatMap(({ running }) => running!.watcher!.list().map(({ watch }) => watch.key));
     expect(new Set(known)).toEqual(new Set([`${HOST}/dists/s/InRelease`]));
+  });
+
+  it('refuses a list in xz that has another hash than InRelease states', async () => {
+    const files = {
+      '/InRelease': { body: `SHA256:\n ${sha256('other')} 1 Packages.xz\n` },
+      '/Packages.xz': { body: PACKAGES_XZ },
+    };
+    world = await Publisher.start(1, { watch: ['/InRelease'] }, files);
+    expect(world.pops[0]!.running!.watcher!.list()[0]?.failure?.message).toContain('does not have the hash');
   });
 
   it('copies all that an upload names, and then checks the tag without pulling it', async () => {

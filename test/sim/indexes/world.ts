@@ -19,7 +19,7 @@ export const HOST = STALE_HOST;
 export const ORIGIN_MS = 200;
 
 interface File {
-  readonly body: string;
+  readonly body: string | Buffer;
   readonly type?: string;
   readonly cacheControl?: string;
 }
@@ -39,7 +39,7 @@ export class Publisher {
   readonly pops: SimulatedPop[];
   readonly #clock = new VirtualClock();
 
-  private constructor(count: number, site: Partial<Site>) {
+  private constructor(count: number, site: Partial<Site>, passive?: number) {
     const clock = this.#clock;
     const draws = new SeededDraws(1);
     const conditions = { loss: 0, duplicates: 0, minMs: 20, maxMs: 40, stragglers: 0 };
@@ -60,7 +60,7 @@ export class Publisher {
         new SimulatedPop({
           index,
           credentials,
-          config,
+          config: index === passive ? { ...config, http: { ...config.http, ownRequests: 'off' } } : config,
           clock,
           network,
           origin: { client: (own) => this.#originOf(index, own) },
@@ -74,12 +74,14 @@ export class Publisher {
     );
   }
 
+  /** The PoP `passive` makes no requests of its own. */
   static async start(
     count: number,
     site: Partial<Site>,
     files: Readonly<Record<string, File>>,
+    passive?: number,
   ): Promise<Publisher> {
-    const publisher = new Publisher(count, site);
+    const publisher = new Publisher(count, site, passive);
     for (const [path, file] of Object.entries(files)) publisher.files.set(path, file);
     for (const pop of publisher.pops) void pop.start();
     await publisher.pass(8);

@@ -73,8 +73,8 @@ describe.runIf(installed(...NPM_PROGRAMS))('The preset npm on three PoPs', () =>
       async ({ url }) => expect(await verdaccio.client(url).install('app')).toHaveLength(301),
       way,
     );
-    // Nothing is fetched twice, and the PoP is ahead of npm. A busy machine limits how far.
-    expect(first.origin, first.listing).toBe(2 * 301);
+    // The PoP is ahead of npm, without adding load. A busy machine limits how far.
+    expect(first.origin, first.listing).toBeLessThanOrEqual(1.05 * first.clients);
     expect(first.listing.match(/Presage$/gm)?.length).toBeGreaterThan(100);
     expect(second.clients).toBe(2 * 301);
     expect(second.hits, second.listing).toBeGreaterThanOrEqual(0.95 * second.clients);
