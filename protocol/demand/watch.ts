@@ -3,7 +3,7 @@ import type { ResourceKey } from '../ids.ts';
 import { streamProtocol } from '../ports/streams.ts';
 import { STORED_KEY_MAX } from '../sites/key.ts';
 import { messageCodec } from '../wire/codec.ts';
-import { bytes, text, uint } from '../wire/schemas.ts';
+import { bytes, rows, text, uint } from '../wire/schemas.ts';
 
 /** An index that the cluster watches. Times are real Unix ms, and 0 for never. */
 export interface Watch {
@@ -14,6 +14,8 @@ export interface Watch {
   readonly usedAt: number;
   /** When a client last uploaded a version. */
   readonly uploadedAt: number;
+  /** The folders of apt's package lists that clients have used, such as `main/binary-amd64/`. Sorted. */
+  readonly lists: readonly string[];
 }
 
 /** What was last read from a watched index, or from one that it names. The next version is compared with it. */
@@ -25,7 +27,10 @@ export interface IndexVersion {
   /** The validators of the response. They are empty if a 304 would hide a change of an inner index. */
   readonly etag: string;
   readonly lastModified: string;
-  /** The hash or the time by which the outer index tells whether this one has changed, if it states one. */
+  /**
+   * The hash or the time by which the outer index tells whether this one has changed, if it states one. For the watched
+   * index itself, the hash of `Watch.lists`.
+   */
   readonly revision: string;
   /** The keys of the files with their series, packed. */
   readonly names: Uint8Array;
@@ -33,6 +38,7 @@ export interface IndexVersion {
 
 /** Maximum size of `IndexVersion.names`, bytes. Debian's 63,000 packages need about a third. */
 export const NAMES_BYTES_MAX = 3 * 1024 * 1024;
+const LISTS_MAX = 64;
 /** Maximum length of a validator, characters. */
 export const VALIDATOR_MAX = 256;
 
@@ -43,10 +49,18 @@ const key = v.pipe(
 const validator = v.pipe(text(VALIDATOR_MAX), v.regex(/^[ -~]*$/, 'field value'));
 
 export const WATCH = v.pipe(
-  v.strictTuple([key, v.boolean(), uint(), uint()]),
-  v.transform(([key, isHttps, usedAt, uploadedAt]): Watch => ({ key, isHttps, usedAt, uploadedAt })),
+  v.strictTuple([key, v.boolean(), uint(), uint(), rows(text(128), LISTS_MAX)]),
+  v.transform(
+    ([key, isHttps, usedAt, uploadedAt, lists]): Watch => ({ key, isHttps, usedAt, uploadedAt, lists }),
+  ),
 );
-export const packWatch = ({ key, isHttps, usedAt, uploadedAt }: Watch) => [key, isHttps, usedAt, uploadedAt];
+export const packWatch = ({ key, isHttps, usedAt, uploadedAt, lists }: Watch) => [
+  key,
+  isHttps,
+  usedAt,
+  uploadedAt,
+  lists,
+];
 
 export const INDEX_VERSION = v.pipe(
   v.strictTuple([text(STORED_KEY_MAX), uint(), validator, validator, text(128), bytes(NAMES_BYTES_MAX)]),
@@ -74,6 +88,7 @@ export const packVersion = ({ inner, readAt, etag, lastModified, revision, names
 export const mergeWatches = (a: Watch, b: Watch): Watch => ({
   ...(b.usedAt > a.usedAt ? b : a),
   uploadedAt: Math.max(a.uploadedAt, b.uploadedAt),
+  lists: [...new Set([...a.lists, ...b.lists])].sort().slice(0, LISTS_MAX),
 });
 
 export interface Handover {

@@ -5,8 +5,8 @@ import { hashOf, type IndexParser, type Listed, listed, sizeOf } from './listing
 const LINE_MAX = 4_096;
 /** Maximum number of package lists in a release. Debian has about a hundred. */
 const LISTS_MAX = 4_096;
-/** The forms of a package list, the preferred one first. Debian names the plain form, but does not ship it. */
-const FORMS = ['.gz', '.xz', '.zst', ''];
+/** The forms of a package list, in the order in which apt prefers them. Debian names the plain form, but does not ship it. */
+const FORMS = ['.xz', '.gz', '.zst', ''];
 const LIST = /^ ([0-9a-f]{64}) +(\d+) +((?:[\w+.~-]+\/)*?)Packages(\.gz|\.xz|\.zst|)$/;
 const FIELD = /^(package|architecture|filename|size|sha256):(.*)/i;
 const AS_APT = [['accept-encoding', 'identity']] as const;

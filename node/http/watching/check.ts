@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { createHash, hash } from 'node:crypto';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Publication, PublishedFile } from '../../../protocol/demand/publication.ts';
 import { type IndexVersion, VALIDATOR_MAX, type Watch } from '../../../protocol/demand/watch.ts';
@@ -6,7 +6,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
-import { isExcepted, pathOf } from '../../../protocol/sites/watching.ts';
+import { isExcepted, isNamedInWatch, pathOf } from '../../../protocol/sites/watching.ts';
 import { keyOf } from '../ahead/reader.ts';
 import { madeUpRequest } from '../fills/requests.ts';
 import { acceptOfIndex, readIndex } from '../formats/indexes.ts';
@@ -22,6 +22,8 @@ import type { IndexVersions } from './versions.ts';
 
 /** Maximum number of indexes that are read for one that names them. */
 const INNER_MAX = 1_024;
+/** Of a suite with more package lists, only those that clients use are read. Debian has ten architectures. */
+const FEW_LISTS = 4;
 /** Maximum number of new files in one version of an index. The first ones count, because feeds begin with the newest. */
 const NEW_MAX = 20_000;
 /** Time after which a check yields to the event loop, ms. */
@@ -93,7 +95,8 @@ export class Check {
     const last = await versions.get(this.#watch.key, inner);
     const stated = listed && revisionOf(listed);
     if (stated && stated === last?.revision) return;
-    const response = await this.#fetchIfChanged(key, stated ? undefined : last);
+    const revision = listed ? (stated ?? '') : hash('sha256', this.#watch.lists.join());
+    const response = await this.#fetchIfChanged(key, revision === last?.revision ? last : undefined);
     if (!response) return;
     const { earlier, names, added, indexes } = await this.#compare(reading, response, last).finally(() =>
       response.body.destroy(),
@@ -113,7 +116,7 @@ export class Check {
       readAt: this.#readAt,
       etag: validator('etag'),
       lastModified: validator('last-modified'),
-      revision: stated ?? '',
+      revision,
       names: names.pack(),
     };
     if (!last || !isSame(last, version) || (inner === '' && this.isChanged)) {
@@ -147,10 +150,18 @@ export class Check {
     };
     if (!listed) for (const file of manifestItself(url, response)) add(file);
     for await (const files of readIndex(url, response.headers, verified(response, listed))) {
-      for (const file of files) add(file);
+      for (const file of this.#withoutUnusedLists(files)) add(file);
       await this.#pause();
     }
     return { earlier, names, added, indexes };
+  }
+
+  /** The parser of a release returns all its lists at once. */
+  #withoutUnusedLists(files: readonly Listed[]): readonly Listed[] {
+    const { key, lists } = this.#watch;
+    if (files.length <= FEW_LISTS || !files.every(isPackageList) || isNamedInWatch(this.#site, key))
+      return files;
+    return files.filter(({ series }) => lists.some((folder) => series === `./${folder}Packages`));
   }
 
   /** Returns the first failure. One index that is missing must not hide the changes of the others. */
@@ -164,17 +175,17 @@ export class Check {
       const { key, series } = listed;
       const inner = series ?? key;
       const host = root.slice(0, root.indexOf('/'));
-      // Each architecture of a distribution has clients of its own.
-      const hasOwnClients = series !== undefined && !isManifest(key);
-      const family = hasOwnClients
-        ? ((host + stablePathOf(listed, `http://${root}`)) as ResourceKey)
-        : outer.family;
+      // Each architecture has clients of its own, and its packages are not new when the first one comes.
+      const isList = isPackageList(listed);
+      const family = isList ? ((host + stablePathOf(listed, `http://${root}`)) as ResourceKey) : outer.family;
       known.add(inner);
       const isAbsent = !stored.has(inner);
-      await this.#read({ key, inner, family, isNew: isNew && isAbsent, listed }).catch((error: unknown) => {
-        failure ??= error;
-        return isAbsent && !isNew ? this.#markUnread(inner) : undefined;
-      });
+      await this.#read({ key, inner, family, isNew: isNew && isAbsent && !isList, listed }).catch(
+        (error: unknown) => {
+          failure ??= error;
+          return isAbsent && !isNew ? this.#markUnread(inner) : undefined;
+        },
+      );
       this.#signal.throwIfAborted();
     }
     await this.#deps.versions.prune(root, known);
@@ -259,12 +270,14 @@ export class Check {
 const UNREAD = Uint8Array.of(0, 0, 0, 0);
 
 /** A date without a time would hide the second change of a day. */
-const revisionOf = ({ hash, modified }: Listed): string | undefined =>
-  hash?.hex ?? (modified?.includes('T') ? modified : undefined);
+const revisionOf = ({ hash: stated, modified }: Listed): string | undefined =>
+  stated?.hex ?? (modified?.includes('T') ? modified : undefined);
+
+const isPackageList = ({ isIndex, series }: Listed): boolean => !!isIndex && !!series?.endsWith('/Packages');
 
 /** Returns the path of an inner index that does not change with its content. */
-const stablePathOf = ({ url, series }: Listed, outer: string): string =>
-  new URL(series?.startsWith('./') ? series : url, outer).pathname;
+const stablePathOf = (file: Listed, outer: string): string =>
+  new URL(isPackageList(file) ? (file.series ?? '') : file.url, outer).pathname;
 
 function validatorOf(headers: Fields, name: string): string {
   const value = firstOf(headers, name) ?? '';
@@ -280,13 +293,13 @@ const isSame = (a: IndexVersion, b: IndexVersion): boolean =>
 /** Docker resolves a tag, and then requests the manifest by its digest. */
 function manifestItself(url: string, { headers }: OriginResponse): Listed[] {
   const [algorithm = '', hex] = firstOf(headers, 'docker-content-digest')?.split(':') ?? [];
-  const hash = isManifest(url) && hashOf(algorithm, hex);
-  if (!hash) return [];
+  const digest = isManifest(url) && hashOf(algorithm, hex);
+  if (!digest) return [];
   const fields: Fields = [
     ['accept', MANIFEST_TYPES],
     ['accept-encoding', 'gzip'],
   ];
-  return [{ url: url.replace(/[^/]+$/, `${algorithm}:${hash.hex}`), series: 'manifest', fields }];
+  return [{ url: url.replace(/[^/]+$/, `${algorithm}:${digest.hex}`), series: 'manifest', fields }];
 }
 
 /** While a mirror is being updated, an index may differ from the one that the outer index names. */

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
 import {
@@ -58,6 +59,8 @@ const MISSING_INTERVALS = 10;
 const CHECK_MS = 600_000;
 const CALL_MS = 30_000;
 const RETRY_MS = 5_000;
+/** The suite and the folder of a package list, of its copy under `by-hash`, or of a patch for it. */
+const APT_LIST = /^(.*\/dists\/[^/]+\/)([\w./-]{1,80}?\/binary-[\w-]{1,32}\/)/;
 
 export interface WatcherDeps extends Omit<CheckDeps, 'versions'>, Pick<World, 'log' | 'metrics'> {
   readonly database: Database;
@@ -179,7 +182,7 @@ export class Watcher {
     }
     for (const site of this.#deps.sites.all)
       for (const [key, isHttps] of watchingOf(site).named)
-        this.#learn({ key, isHttps, usedAt: 0, uploadedAt: 0 });
+        this.#learn({ key, isHttps, usedAt: 0, uploadedAt: 0, lists: [] });
     this.#wake();
   }
 
@@ -191,19 +194,26 @@ export class Watcher {
     if (status >= 300 && status !== 304) return;
     if (request.method === 'PUT') {
       const now = Math.floor(clock.now());
-      this.#learn({ key, isHttps, usedAt: now, uploadedAt: now });
+      this.#learn({ key, isHttps, usedAt: now, uploadedAt: now, lists: [] });
       return;
     }
     const at = clock.monotonic();
     if (source.kind === 'pass' || request.hasAuthorization || at < (this.#seen.get(resolved) ?? 0)) return;
     this.#seen.set(resolved, at + REPORT_MS);
+    const [, suite, list] = APT_LIST.exec(key) ?? [];
+    if (list) {
+      for (const name of ['InRelease', 'Release']) {
+        const release = this.#entries.get((suite + name) as ResourceKey);
+        if (release) this.#learn({ ...release.watch, lists: [list] });
+      }
+    }
     const { paths, named } = watchingOf(site);
     const keys = paths.map((own) => (host + own) as ResourceKey);
     if (named.has(key) || matchesWatch(site, path)) keys.push(key);
     for (const used of keys) {
       if (at < (this.#reported.get(`${isHttps} ${used}`) ?? 0)) continue;
       this.#reported.set(`${isHttps} ${used}`, at + REPORT_MS);
-      this.#learn({ key: used, isHttps, usedAt: Math.floor(clock.now()), uploadedAt: 0 });
+      this.#learn({ key: used, isHttps, usedAt: Math.floor(clock.now()), uploadedAt: 0, lists: [] });
     }
   }
 
@@ -292,10 +302,11 @@ export class Watcher {
     if (!site || this.#closing.signal.aborted) return undefined;
     const known = this.#entries.get(news.key);
     const watch = known ? mergeWatches(known.watch, news) : news;
-    if (known?.watch.usedAt === watch.usedAt && known.watch.uploadedAt === watch.uploadedAt) return known;
+    if (isDeepStrictEqual(known?.watch, watch)) return known;
     if (!known) this.#makeRoom(site, news.key);
     const entry = known ?? this.#entryOf(watch, site);
     if (watch.uploadedAt > (known?.watch.uploadedAt ?? 0)) Object.assign(entry, { dueAt: 0, isUrgent: true });
+    if (watch.lists.length > entry.watch.lists.length) entry.dueAt = 0;
     entry.watch = watch;
     if (isOwn) entry.told = new Set();
     this.#entries.set(watch.key, entry);

@@ -334,7 +334,7 @@ export const wireTargets: readonly Target[] = [
       { inner: '', readAt: START, etag: '"a"', lastModified: '', revision: digest, names: bits },
     ].map((version) =>
       WATCH_PROTOCOL.request.encode({
-        watch: { key, isHttps: true, usedAt: START, uploadedAt: 0 },
+        watch: { key, isHttps: true, usedAt: START, uploadedAt: 0, lists: ['main/binary-all/'] },
         readAt: START,
         version,
       }),

@@ -171,6 +171,27 @@ describe('A watched index of indexes', () => {
     expect(new Set(known)).toEqual(new Set([`${HOST}/dists/s/InRelease`]));
   });
 
+  it('reads only the lists of a large suite that clients use', async () => {
+    const architectures = ['amd64', 'arm64', 'armhf', 'i386', 's390x'];
+    const publish = (version: number) => {
+      const lines = architectures.map((name) => {
+        const body = `Package: a\nFilename: files/a_${version}_${name}.deb\n`;
+        world.files.set(`/dists/s/main/binary-${name}/Packages`, { body });
+        return ` ${sha256(body)} 1 main/binary-${name}/Packages\n`;
+      });
+      world.files.set('/dists/s/InRelease', { body: `SHA256:\n${lines.join('')}` });
+    };
+    world = await Publisher.start(3, { watch: ['*/InRelease'], watchInterval: 10_000 }, {});
+    publish(1);
+    await world.get(0, '/dists/s/InRelease');
+    await world.pass(3);
+    await world.get(0, '/dists/s/main/binary-arm64/Packages');
+    await world.pass(3);
+    publish(2);
+    await world.pass(15);
+    expect(world.fetched(/files|amd64/)).toEqual(['/files/a_2_arm64.deb']);
+  });
+
   it('refuses a list in xz that has another hash than InRelease states', async () => {
     const files = {
       '/InRelease': { body: `SHA256:\n ${sha256('other')} 1 Packages.xz\n` },
