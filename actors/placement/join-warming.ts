@@ -1,8 +1,8 @@
 import { codeOf } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import {
-  type CountedDemand,
   DEMAND_PROTOCOL,
+  type LearnedDemand,
   medianDemand,
 } from '../../protocol/placement/demand-transfer.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
@@ -79,7 +79,7 @@ export class JoinWarming {
     const { warming } = replicas.catalogue.worth;
     // The peers of a new cluster know no demand, and those of an older release cannot tell it.
     const first = await this.#ask();
-    if (this.#isClosed || first.every((reply) => reply.length === 0)) return;
+    if (this.#isClosed || first.every(({ resources }) => resources.length === 0)) return;
     this.#state = 'learning';
     this.#hold.begin();
     await sleep(clock, GATHER_MS);
@@ -87,7 +87,7 @@ export class JoinWarming {
     await this.#catchUp();
     if (this.#isClosed) return;
     warming.learn(wanted, peers.connected().length + 1, demand.now());
-    const offered = wanted.filter(({ key16 }) => holdersOf(this.#deps, key16).length > 0);
+    const offered = wanted.resources.filter(({ key16 }) => holdersOf(this.#deps, key16).length > 0);
     const orders = warming.choose('join', new Map(offered.map(({ key16 }) => [key16, 0])), demand.now());
     this.#state = 'copying';
     this.#progress = withChosen(NO_PROGRESS, orders);
@@ -99,7 +99,7 @@ export class JoinWarming {
   }
 
   /** Asks the nearest peers that have not been asked yet. */
-  #ask(): Promise<(readonly CountedDemand[])[]> {
+  async #ask(): Promise<LearnedDemand[]> {
     const { peers, streams } = this.#deps;
     const roundTripOf = (pop: PopId) => peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER;
     const chosen = peers
@@ -109,9 +109,8 @@ export class JoinWarming {
       .slice(0, ASKED_MAX - this.#asked.size);
     for (const pop of chosen) this.#asked.add(pop);
     const options = { deadlineMs: CALL_DEADLINE_MS };
-    return Promise.all(
-      chosen.map((pop) => streams.call(pop, DEMAND_PROTOCOL, null, options).catch(() => [])),
-    );
+    const calls = chosen.map((pop) => streams.call(pop, DEMAND_PROTOCOL, null, options).catch(() => []));
+    return (await Promise.all(calls)).flat();
   }
 
   /** Waits until this PoP knows who stores what, and the purges without which it would refuse their replicas. */

@@ -91,12 +91,13 @@ export class PresagePolicy implements Policy {
   }
 
   emptied(kind: Disruption['kind'], pop: number, lost: readonly number[], replay: Replay): void {
+    const peers = this.pops.filter((_, other) => other !== pop);
     if (kind === 'new-pop') this.pops[pop] = this.#createWorth[pop]!();
     const worth = this.pops[pop]!;
     if (kind === 'purge') for (const resource of lost) worth.purged(resource, replay.now);
     if (replay.options.warms === false) return;
     if (kind === 'purge') warmAfterPurge(replay, pop, worth, lost);
-    else warmNewPop(replay, pop, worth);
+    else warmNewPop(replay, pop, worth, peers);
   }
 
   advance(now: number, replay: Replay): void {

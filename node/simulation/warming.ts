@@ -1,4 +1,5 @@
 import { concurrencyOf } from '../../protocol/placement/origin-pace.ts';
+import { weightsOf } from '../../protocol/placement/rate-weights.ts';
 import { PULLS_MAX, SETTLE_MS } from '../../protocol/placement/warming.ts';
 import type { CopyOrder, Worth } from '../../protocol/placement/worth.ts';
 import type { Replay } from './replay.ts';
@@ -11,7 +12,9 @@ export function warmAfterPurge(replay: Replay, pop: number, worth: Worth, lost: 
 }
 
 /** Fills a new PoP with what its peers store. */
-export function warmNewPop(replay: Replay, pop: number, worth: Worth): void {
+export function warmNewPop(replay: Replay, pop: number, worth: Worth, peers: readonly Worth[]): void {
+  if (peers.length === 0) return;
+  worth.weights.replace(weightsOf(peers.map(({ weights }) => weights.sums)));
   const offered = new Set(storedAnywhere(replay));
   copyInTurn(replay, pop, worth, worth.warm('join', [...offered], replay.now), PULLS_MAX);
 }

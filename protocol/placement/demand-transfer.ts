@@ -4,10 +4,11 @@ import { streamProtocol } from '../ports/streams.ts';
 import { messageCodec } from '../wire/codec.ts';
 import { key16, rows, uint } from '../wire/schemas.ts';
 import { SPEEDS } from './decaying-counts.ts';
+import { RATES } from './rate-weights.ts';
 
 /** Maximum number of resources in a reply. */
 export const TRANSFERRED_MAX = 32_768;
-/** Counts are sent as integers, in thousandths. */
+/** Counts and weights are sent as integers, in thousandths. */
 const MILLI = 1_000;
 const COUNT_MAX = 1e15;
 const SILENCE_MAX_S = 0xffff_ffff;
@@ -22,6 +23,21 @@ export interface CountedDemand {
   readonly counts: readonly number[];
 }
 
+/** What a PoP has learned about demand. */
+export interface LearnedDemand {
+  /** See `RateWeights`. With the initial weights, a PoP without requests of its own would expect far too few. */
+  readonly weights: readonly number[];
+  readonly resources: readonly CountedDemand[];
+}
+
+const thousandths = (value: number): number => Math.min(COUNT_MAX, Math.round(MILLI * value));
+const decimals = (length: number) =>
+  v.pipe(
+    rows(uint(COUNT_MAX), length),
+    v.length(length),
+    v.transform((values) => values.map((value) => value / MILLI)),
+  );
+
 /** Asks a peer for the resources that the cluster requests most. Like a summary, the reply names no URL. */
 export const DEMAND_PROTOCOL = streamProtocol({
   name: 'demand',
@@ -35,29 +51,23 @@ export const DEMAND_PROTOCOL = streamProtocol({
   ),
   reply: messageCodec(
     'demand reply',
-    rows(
-      v.strictTuple([
-        key16,
-        uint(),
-        uint(SILENCE_MAX_S),
-        v.pipe(rows(uint(COUNT_MAX), SPEEDS), v.length(SPEEDS)),
-      ]),
-      TRANSFERRED_MAX,
-    ),
-    (demand: readonly CountedDemand[]) =>
-      demand.map((one) => [
+    v.strictTuple([
+      decimals(RATES),
+      rows(v.strictTuple([key16, uint(), uint(SILENCE_MAX_S), decimals(SPEEDS)]), TRANSFERRED_MAX),
+    ]),
+    ({ weights, resources }: LearnedDemand) => [
+      weights.map(thousandths),
+      resources.map((one) => [
         idBytes(one.key16),
         Math.ceil(one.size),
         Math.min(SILENCE_MAX_S, Math.round(one.silence)),
-        one.counts.map((count) => Math.min(COUNT_MAX, Math.round(MILLI * count))),
+        one.counts.map(thousandths),
       ]),
-    (listed) =>
-      listed.map(([key, size, silence, counts]) => ({
-        key16: key,
-        size,
-        silence,
-        counts: counts.map((count) => count / MILLI),
-      })),
+    ],
+    ([weights, listed]): LearnedDemand => ({
+      weights,
+      resources: listed.map(([key, size, silence, counts]) => ({ key16: key, size, silence, counts })),
+    }),
   ),
 });
 
@@ -65,20 +75,24 @@ export const DEMAND_PROTOCOL = streamProtocol({
  * Combines the replies of several peers, so that a minority can neither invent demand nor inflate it. A resource that a
  * reply lacks has no requests there. An empty reply is left out, because its PoP may be new too.
  */
-export function medianDemand(replies: readonly (readonly CountedDemand[])[]): CountedDemand[] {
-  const votes = replies.filter((reply) => reply.length > 0);
+export function medianDemand(replies: readonly LearnedDemand[]): LearnedDemand {
+  const votes = replies.filter(({ resources }) => resources.length > 0);
   const majority = Math.floor(votes.length / 2) + 1;
-  const once = votes.flatMap((reply) => [...new Map(reply.map((one) => [one.key16, one])).values()]);
-  return [...Map.groupBy(once, (one) => one.key16)].flatMap(([key, listed]) => {
-    if (listed.length < majority) return [];
-    /** The highest value that a majority reaches. */
-    const reached = (read: (one: CountedDemand) => number) =>
-      listed.map(read).sort((a, b) => b - a)[majority - 1] ?? 0;
-    return {
+  /** Returns the highest value that a majority reaches. */
+  const reached = (values: readonly number[]) => values.toSorted((a, b) => b - a)[majority - 1] ?? 0;
+  const once = votes.flatMap(({ resources }) => [
+    ...new Map(resources.map((one) => [one.key16, one])).values(),
+  ]);
+  const resources = [...Map.groupBy(once, (one) => one.key16)]
+    .filter(([, listed]) => listed.length >= majority)
+    .map(([key, listed]) => ({
       key16: key,
-      size: -reached(({ size }) => -size),
-      silence: -reached(({ silence }) => -silence),
-      counts: Array.from({ length: SPEEDS }, (_, speed) => reached(({ counts }) => counts[speed] ?? 0)),
-    };
-  });
+      size: -reached(listed.map(({ size }) => -size)),
+      silence: -reached(listed.map(({ silence }) => -silence)),
+      counts: Array.from({ length: SPEEDS }, (_, speed) =>
+        reached(listed.map(({ counts }) => counts[speed] ?? 0)),
+      ),
+    }));
+  const weightOf = (rate: number) => reached(votes.map(({ weights }) => weights[rate] ?? 0));
+  return { weights: Array.from({ length: RATES }, (_, rate) => weightOf(rate)), resources };
 }

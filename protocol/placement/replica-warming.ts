@@ -1,7 +1,8 @@
 import type { Key16, SiteId } from '../ids.ts';
 import type { WarmKind } from './copies.ts';
 import { SPEEDS } from './decaying-counts.ts';
-import { type CountedDemand, TRANSFERRED_MAX } from './demand-transfer.ts';
+import { type LearnedDemand, TRANSFERRED_MAX } from './demand-transfer.ts';
+import { weightsOf } from './rate-weights.ts';
 import type { CopyOrder } from './worth.ts';
 import type { WorthState } from './worth-snapshot.ts';
 
@@ -72,7 +73,7 @@ export class ReplicaWarming {
   }
 
   /** Returns the most requested resources, for a new PoP. */
-  demand(isAllowed: (site: SiteId) => boolean, nowMs: number): CountedDemand[] {
+  demand(isAllowed: (site: SiteId) => boolean, nowMs: number): LearnedDemand {
     const { numbers, sizes, sites, cluster, worth } = this.#state;
     const now = nowMs / 1000;
     const [all, own] = [new Float64Array(SPEEDS), new Float64Array(SPEEDS)];
@@ -87,7 +88,7 @@ export class ReplicaWarming {
       return { key16, resource, requests, counts: here > inCluster ? worth.counts : cluster.counts };
     });
     const fields = new Float32Array(1 + SPEEDS);
-    return ranked
+    const resources = ranked
       .sort((a, b) => b.requests - a.requests)
       .slice(0, TRANSFERRED_MAX)
       .map(({ key16, resource, counts }) => {
@@ -99,14 +100,16 @@ export class ReplicaWarming {
           counts: [...fields.subarray(1)],
         };
       });
+    return { weights: [...weightsOf([worth.weights.sums])], resources };
   }
 
   /** Takes over the demand that a cluster of `pops` had before this PoP joined. */
-  learn(demand: readonly CountedDemand[], pops: number, now: number): void {
-    const { cluster, use } = this.#state;
+  learn({ weights, resources }: LearnedDemand, pops: number, now: number): void {
+    const { cluster, worth, use } = this.#state;
+    worth.weights.replace(Float64Array.from(weights));
     cluster.pops = pops;
     // If there are more resources than this PoP can track, the last ones stay.
-    for (const { key16, size, silence, counts } of demand.toReversed())
+    for (const { key16, size, silence, counts } of resources.toReversed())
       cluster.counts.restore(use(key16, size), now / 1000, Float32Array.of(silence, ...counts), 0);
   }
 }

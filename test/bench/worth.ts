@@ -1,18 +1,20 @@
 import { resolve } from 'node:path';
 import { nullLoad } from '../../node/demo/load/null.ts';
 import { readLogFile } from '../../node/ingest/log-reader.ts';
-import { ringLayout } from '../../node/simulation/layout.ts';
+import { table } from '../../node/platform/terminal.ts';
+import type { DisruptionOptions } from '../../node/simulation/disruptions.ts';
+import { type Layout, ringLayout } from '../../node/simulation/layout.ts';
+import { byLongitude } from '../../node/simulation/longitudes.ts';
 import { REACTIVE_POLICIES } from '../../node/simulation/policies.ts';
 import { PresagePolicy } from '../../node/simulation/presage.ts';
-import { type Policy, Replay } from '../../node/simulation/replay.ts';
+import { type Policy, Replay, type ReplayOptions } from '../../node/simulation/replay.ts';
 import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
+import type { BenchOptions, BenchResult } from './bench.ts';
+import { youngForecasts } from './young.ts';
 
-const LOGS = [
-  'nasa-http-1995-08-01.tsv',
-  'wikipedia-top-pages-2012-02.tsv.gz',
-  'cran-downloads-2014-05.tsv.gz',
-];
+const CRAN = 'cran-downloads-2014-05.tsv.gz';
+const LOGS = ['nasa-http-1995-08-01.tsv', 'wikipedia-top-pages-2012-02.tsv.gz', CRAN];
 /** Storage of each PoP as a share of the unique bytes of the log. */
 const SHARES = [0.02, 0.1, 1];
 const POPS = 5;
@@ -48,48 +50,120 @@ function randomRequests(): Trace {
   return builder.finish(POPS, topLevelDomain);
 }
 
-/** Traces by name, one after the other, so that only one is in memory. */
-async function* traces(): AsyncGenerator<[log: string, trace: Trace]> {
-  for (const log of LOGS) yield [log, await readLog(log)];
-  for (const log of LOGS) yield [`${log}, URLs renamed every 12 h`, await readLog(log, renamed)];
-  yield ['random independent requests', randomRequests()];
+/** A figure of Presage (`ours`) and of a reference (`peer`). */
+interface Row extends Readonly<Record<string, string | number>> {
+  readonly ours: number;
+  readonly peer: number;
 }
 
-/**
- * Mean latency under Presage's policy, compared with caches that evict the least recently used and fetch from each
- * other. `ours` and `peer` are the means of the three logs with storage for 10 % of the unique bytes, ms.
- */
-export async function run(_options: { json: boolean }) {
-  const rows = [];
+const optionsOf = (trace: Trace, share: number, layout = ringLayout(POPS)): ReplayOptions => ({
+  ...layout,
+  storage: share * trace.sizes.reduce((sum, size) => sum + size, 0),
+  bandwidth: 50 << 20,
+});
+
+/** Compares the mean latency with that of caches that evict the least recently used and fetch from each other. */
+function* againstCooperative(log: string, trace: Trace, shares = SHARES): Iterable<Row> {
   const cooperative = REACTIVE_POLICIES.find(({ name }) => name === 'cooperative');
   if (!cooperative) throw new Error('no policy is called cooperative');
-  for await (const [log, trace] of traces()) {
-    const unique = trace.sizes.reduce((sum, size) => sum + size, 0);
-    for (const share of SHARES) {
-      const options = { ...ringLayout(POPS), storage: unique * share, bandwidth: 50 << 20 };
-      const play = (policy: Policy) => new Replay(trace, options, policy).run();
-      const [ours, peer] = [play(new PresagePolicy()), play(cooperative)];
-      rows.push({
-        log,
-        storage: share,
-        ours: ours.latencyMs.mean,
-        peer: peer.latencyMs.mean,
-        latency: ours.latencyMs.mean / peer.latencyMs.mean,
-        originBytes: ours.originBytes / peer.originBytes,
-        unused: ours.wastedBytes / Math.max(1, ours.prefetchedBytes),
-        copied: ours.prefetchedBytes / trace.bytes,
-      });
-    }
+  for (const share of shares) {
+    const play = (policy: Policy) => new Replay(trace, optionsOf(trace, share), policy).run();
+    const [ours, peer] = [play(new PresagePolicy()), play(cooperative)];
+    yield {
+      log,
+      storage: share,
+      ours: ours.latencyMs.mean,
+      peer: peer.latencyMs.mean,
+      latency: ours.latencyMs.mean / peer.latencyMs.mean,
+      originBytes: ours.originBytes / peer.originBytes,
+      unused: ours.wastedBytes / Math.max(1, ours.prefetchedBytes),
+      copied: ours.prefetchedBytes / trace.bytes,
+    };
   }
-  const tenth = rows.filter(({ log, storage }) => LOGS.includes(log) && storage === 0.1);
+}
+
+/** PoPs on one continent, 30 or 55 ms from each other, and an origin that takes 200 ms. */
+const CONTINENT: Layout = {
+  ...ringLayout(POPS),
+  distances: [0, 1, 2, 3, 4].map((from) =>
+    [0, 1, 2, 3, 4].map((to) => [0, 27, 52, 52, 27].at(from - to) ?? 0),
+  ),
+  originMs: new Array<number>(POPS).fill(200),
+  thinkMs: 200,
+  fetchRate: 10 << 20,
+};
+
+/** Compares the mean latency in the hour after each disruption with and without warming. `targets`: ms for each log. */
+async function* disrupted(disruption: DisruptionOptions, targets: readonly number[]): AsyncIterable<Row> {
+  for (const [index, log] of LOGS.entries()) {
+    const trace = await readLog(log);
+    const options = { ...optionsOf(trace, 0.1, CONTINENT), ...disruption };
+    const play = (warms: boolean) => new Replay(trace, { ...options, warms }, new PresagePolicy()).run();
+    const [ours, peer] = [play(true), play(false)];
+    yield {
+      log,
+      ours: ours.aftermath?.meanMs ?? 0,
+      peer: peer.aftermath?.meanMs ?? 0,
+      target: targets[index] ?? 0,
+      hits: ours.aftermath?.hitRatio ?? 0,
+      hitsWithout: peer.aftermath?.hitRatio ?? 0,
+      originBytes: ours.originBytes / peer.originBytes,
+    };
+  }
+}
+
+/** Each case holds one trace at a time. */
+const CASES: Readonly<Record<string, () => AsyncIterable<Row> | Iterable<Row>>> = {
+  async *logs() {
+    for (const log of LOGS) yield* againstCooperative(log, await readLog(log));
+  },
+  async *renamed() {
+    for (const log of LOGS)
+      yield* againstCooperative(`${log}, URLs renamed every 12 h`, await readLog(log, renamed));
+  },
+  random: () => againstCooperative('random independent requests', randomRequests()),
+  purge: () => disrupted({ purgeEveryS: 6 * 3_600 }, [26, 55, 60]),
+  'new-pop': () => disrupted({ newPopEveryS: 6 * 3_600 }, [21, 34, 60]),
+  async *longitude() {
+    const trace = await readLog(CRAN, undefined, byLongitude(POPS));
+    for (const row of againstCooperative(`${CRAN}, by longitude`, trace, [0.1]))
+      yield { ...row, target: 0.705 };
+  },
+  young: () =>
+    youngForecasts().map(({ ageS, error, lastWindow, bias }) => ({
+      ageS,
+      ours: error,
+      peer: lastWindow,
+      bias,
+    })),
+};
+
+export const USAGE = `npm run bench -- worth [${Object.keys(CASES).join('|')}…] [--json]`;
+
+/** `ours` and `peer` are the means of the first case; for `logs`, with storage for 10 % of the unique bytes. */
+export async function run({ json, cases }: BenchOptions): Promise<BenchResult> {
+  const rows: Row[] = [];
+  for (const name of cases.length > 0 ? cases : Object.keys(CASES)) {
+    const measure = CASES[name];
+    if (!measure) throw new Error(`no case is called ${name}; usage: ${USAGE}`);
+    const found: Row[] = [];
+    for await (const row of measure()) found.push(row);
+    rows.push(...found.map((row) => ({ case: name, ...row })));
+    const cells = found.map((row) =>
+      Object.values(row).map((cell) => (typeof cell === 'number' ? Number(cell.toFixed(3)) : cell)),
+    );
+    if (!json) process.stdout.write(`${name}\n${table(Object.keys(found[0] ?? {}), cells)}\n\n`);
+  }
+  const first = rows.filter((row) => row.case === rows[0]?.case && (row.storage ?? 0.1) === 0.1);
   const mean = (values: readonly number[]) => values.reduce((sum, value) => sum + value, 0) / values.length;
+  const runs = first.map(({ ours, peer }) => ours / peer);
   return {
     name: 'worth',
-    unit: 'ms mean latency, storage for 10 % of the bytes, three logs',
-    ours: mean(tenth.map(({ ours }) => ours)),
-    peer: mean(tenth.map(({ peer }) => peer)),
-    ratio: mean(tenth.map(({ latency }) => latency)),
-    runs: tenth.map(({ latency }) => latency),
+    unit: `as the mean of the case ${rows[0]?.case}`,
+    ours: mean(first.map(({ ours }) => ours)),
+    peer: mean(first.map(({ peer }) => peer)),
+    ratio: mean(runs),
+    runs,
     rows,
   };
 }

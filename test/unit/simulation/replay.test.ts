@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { ringLayout } from '../../../node/simulation/layout.ts';
+import { byLongitude } from '../../../node/simulation/longitudes.ts';
 import { partsOf } from '../../../node/simulation/parts.ts';
 import { REACTIVE_POLICIES } from '../../../node/simulation/policies.ts';
 import { PresagePolicy } from '../../../node/simulation/presage.ts';
@@ -115,5 +116,33 @@ describe('partsOf', () => {
       [5_000, NEAR, '/lazy', '/page'],
     ]);
     expect(partsOf(trace)).toEqual(new Map([[0, new Set([1])]]));
+  });
+});
+
+describe('A replayed disruption', () => {
+  const rows: Row[] = [
+    [0, NEAR],
+    [1_000, FAR],
+    [40_000, NEAR],
+    [100_000, NEAR],
+  ];
+
+  it.each(REACTIVE_POLICIES.map(({ name }) => name))('purges all that %s has stored', (name) => {
+    expect([lastWait(name, rows), lastWait(name, rows, { purgeEveryS: 60 })]).toEqual([0, 50]);
+  });
+
+  it.each([{ purgeEveryS: 60 }, { newPopEveryS: 60 }])('is repaired by warming: %o', (disruption) => {
+    const aftermath = (warms: boolean) =>
+      new Replay(traceOf(rows), { ...OPTIONS, ...disruption, warms }, new PresagePolicy()).run().aftermath;
+    expect(aftermath(true)).toEqual({ requests: 1, hitRatio: 1, meanMs: 0 });
+    expect(aftermath(false)).toEqual({ requests: 1, hitRatio: 0, meanMs: 50 });
+  });
+});
+
+describe('Grouping by longitude', () => {
+  it('sends countries to the nearest PoP of the ring, and leaves other clients unplaced', () => {
+    const [labelOf] = byLongitude(5, (client) => (client === '192.0.2.1' ? 'JP' : undefined));
+    const clients = ['a.edu', 'a.uk', 'a.in', '192.0.2.1', 'a.com', '192.0.2.2'];
+    expect(clients.map(labelOf)).toEqual(['0', '1', '2', '3', undefined, undefined]);
   });
 });

@@ -1,0 +1,179 @@
+import { describe, expect, it } from 'vitest';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
+import {
+  DEMAND_PROTOCOL,
+  type LearnedDemand,
+  medianDemand,
+} from '../../../protocol/placement/demand-transfer.ts';
+import { concurrencyOf, OriginPace } from '../../../protocol/placement/origin-pace.ts';
+import { PopSizes } from '../../../protocol/placement/pop-sizes.ts';
+import { RATES } from '../../../protocol/placement/rate-weights.ts';
+import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
+
+const START = Date.UTC(2026, 0, 5);
+const HOUR_MS = 3_600_000;
+const SITE = 'www' as SiteId;
+const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
+
+function createWorth(holders: readonly { pop: PopId }[] = []) {
+  const stored = { budgetBytes: 1e6, has: () => false, random: () => undefined };
+  return new ReplicaWorth('self' as PopId, stored, { holders: () => holders }, 100);
+}
+
+function request(worth: ReplicaWorth, n: number, count: number, at = START, size = 1_000): void {
+  const seen = { key16: key(n), site: SITE, region: 'eu' as RegionId, bytes: size, size, at, count };
+  worth.request([{ ...seen, clientPrefix: n, shareable: true }]);
+}
+
+function purge(worth: ReplicaWorth, numbers: readonly number[], at = START + 1) {
+  for (const n of numbers) worth.warming.purged(key(n), at);
+  return worth.warming.choose('purge', new Map(numbers.map((n) => [key(n), 0])), at);
+}
+
+const forecastOf = (n: number) => [{ key16: key(n), site: SITE, size: 1_000, rate: 1 }];
+
+describe('Warming after a purge', () => {
+  it('takes the likely resources, the most valuable first', () => {
+    const worth = createWorth();
+    request(worth, 1, 1, START - 48 * HOUR_MS);
+    request(worth, 2, 3);
+    request(worth, 3, 30);
+    expect(purge(worth, [1, 2, 3, 4]).map(({ key16 }) => key16)).toEqual([key(3), key(2)]);
+  });
+
+  it('leaves a fifth of the storage to the clients', () => {
+    const worth = createWorth();
+    const numbers = [1, 2, 3, 4, 5, 6, 7, 8, 9];
+    for (const n of numbers) request(worth, n, 50, START, 110_000);
+    expect(purge(worth, numbers)).toHaveLength(7);
+  });
+
+  it('obeys the price of the origin', () => {
+    const worth = createWorth();
+    request(worth, 1, 1, START, 100_000);
+    expect(purge(worth, [1])).toHaveLength(1);
+    worth.originPriceOf = () => 60_000;
+    expect(purge(worth, [1])).toEqual([]);
+  });
+
+  it('gives up after three copies in vain until the next request, and changes no trust', () => {
+    const worth = createWorth();
+    request(worth, 1, 30);
+    const trust = () => worth.copies.map((account) => account.trust);
+    const before = trust();
+    const warm = () =>
+      purge(worth, [1]).map((order) => {
+        worth.warm(order, START + 1);
+        return worth.copied(key(1), 1_000, START + 1);
+      }).length;
+    expect([warm(), warm(), warm(), warm(), warm()]).toEqual([1, 1, 1, 0, 0]);
+    request(worth, 1, 1);
+    expect(warm()).toBe(1);
+    expect(trust()).toEqual(before);
+  });
+
+  it('is the only way from the origin: a forecast brings a purged resource back only from a peer', () => {
+    const [alone, withHolder] = [[], [{ pop: 'other' as PopId }]].map((holders) => {
+      const worth = createWorth(holders);
+      request(worth, 1, 30);
+      purge(worth, [1]);
+      return worth.expect(forecastOf(1), START + 1_000);
+    });
+    expect(alone).toEqual([]);
+    expect(withHolder).toMatchObject([{ kind: 'demand' }]);
+  });
+
+  it('keeps demand from before a wide purge away from the origin for a while', () => {
+    const worth = createWorth();
+    worth.warming.purgedMany(SITE, START);
+    expect(worth.expect(forecastOf(1), START + 1_000)).toEqual([]);
+    expect(worth.expect(forecastOf(1), START + HOUR_MS)).toHaveLength(1);
+  });
+});
+
+describe('OriginPace', () => {
+  const atFullPace = () => {
+    const pace = new OriginPace(100);
+    for (let response = 0; response < 20; response += 1) pace.responded(120, 0);
+    return pace;
+  };
+
+  it('starts with one request, and shares a few among the PoPs', () => {
+    expect(new OriginPace(100).concurrency(1)).toBe(1);
+    expect([1, 5, 300].map((pops) => atFullPace().concurrency(pops))).toEqual([4, 2, 1]);
+    expect(concurrencyOf(3)).toBe(3);
+  });
+
+  it('rests for as long as a slow response took', () => {
+    const pace = atFullPace();
+    pace.responded(900, 5_000);
+    expect([pace.concurrency(1), pace.resumesAt]).toEqual([1, 5_900]);
+  });
+
+  it('doubles its pause up to a minute, and counts concurrent failures once', () => {
+    const pace = atFullPace();
+    const pauses = Array.from({ length: 8 }, () => {
+      const now = pace.resumesAt;
+      pace.failed(now);
+      pace.failed(now);
+      return (pace.resumesAt - now) / 1000;
+    });
+    expect(pauses).toEqual([1, 2, 4, 8, 16, 32, 60, 60]);
+    expect(pace.concurrency(1)).toBe(1);
+  });
+
+  it('obeys Retry-After', () => {
+    const pace = atFullPace();
+    pace.failed(0, 20_000);
+    expect(pace.resumesAt).toBe(20_000);
+  });
+});
+
+describe('The demand for a new PoP', () => {
+  const reply = (weight: number, ...counts: (readonly [n: number, count: number])[]): LearnedDemand => ({
+    weights: new Array(RATES).fill(weight),
+    resources: counts.map(([n, count]) => ({
+      key16: key(n),
+      size: 9,
+      silence: 5,
+      counts: [0, 0, count, count],
+    })),
+  });
+
+  it('is the median, whatever a minority invents or repeats', () => {
+    const liar = reply(1e6, [1, 1e9], [2, 1e9], [2, 1e9]);
+    expect(medianDemand([liar, reply(0.1, [1, 5]), reply(0.2, [1, 7])])).toEqual(reply(0.2, [1, 7]));
+    expect(medianDemand([liar, reply(0.1, [1, 5])])).toEqual(reply(0.1, [1, 5]));
+  });
+
+  it('does not count peers that are new too', () => {
+    expect(medianDemand([reply(1), reply(1), reply(0.1, [1, 5])])).toEqual(reply(0.1, [1, 5]));
+  });
+
+  it('crosses the wire, except for sites that do not allow the PoP', () => {
+    const old = createWorth();
+    request(old, 1, 3);
+    request(old, 2, 30);
+    expect(old.warming.demand(() => false, START).resources).toEqual([]);
+    const { encode, decode } = DEMAND_PROTOCOL.reply;
+    const fresh = createWorth([{ pop: 'old' as PopId }]);
+    fresh.warming.learn(decode(encode(old.warming.demand(() => true, START))), 2, START);
+    const orders = fresh.warming.choose('join', new Map([1, 2].map((n) => [key(n), 0])), START);
+    expect(orders).toMatchObject([2, 1].map((n) => ({ key16: key(n), size: 1_000 })));
+  });
+});
+
+describe('PopSizes', () => {
+  it('compares a PoP with the mean of the others, within limits, once it has had clients', () => {
+    const sizes = new PopSizes();
+    for (const [pop, requests] of [4_000, 1_850, 100, 50].entries()) sizes.add(pop, requests, 0);
+    expect([0, 2, 3].map((pop) => sizes.relativeSize(pop, 3))).toEqual([6, 1 / 8, 1]);
+  });
+
+  it('forgets within days', () => {
+    const sizes = new PopSizes();
+    sizes.add(0, 10_000, 0);
+    for (const pop of [0, 1]) sizes.add(pop, 1_000, 7 * 86_400);
+    expect(sizes.relativeSize(0, 1)).toBeCloseTo(1, 1);
+  });
+});
