@@ -1,4 +1,5 @@
 import { extname } from 'node:path';
+import { setFlagsFromString } from 'node:v8';
 import { type Transferable, Worker } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
@@ -6,6 +7,8 @@ import { PresageError } from '../../protocol/errors.ts';
 
 /** Space for new objects. By default, V8 lets it grow to 128 MB of resident memory in every busy thread. */
 const YOUNG_MB = 24;
+/** Least size of each half of it. It cannot grow while that of the main thread is at its limit: see `tuneHeaps`. */
+const SEMI_SPACE_MB = 4;
 
 /** The methods of an object in a worker thread: each returns a promise. */
 export type Remote<T> = {
@@ -54,6 +57,7 @@ export function startThread<T extends object>(
   name: string,
   { heapMb, data, transfer = [] }: ThreadOptions,
 ): Thread<T> {
+  setFlagsFromString(`--min-semi-space-size=${SEMI_SPACE_MB}`);
   const worker = new Worker(new URL(`${name}${extname(caller)}`, caller), {
     resourceLimits: { maxOldGenerationSizeMb: heapMb, maxYoungGenerationSizeMb: YOUNG_MB },
     workerData: data,
