@@ -1,4 +1,4 @@
-import { CATALOGUE_PROTOCOL } from '../protocol/catalogue/messages.ts';
+import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../protocol/catalogue/messages.ts';
 import { DOCUMENT_PROTOCOL } from '../protocol/charter/messages.ts';
 import { SUMMARY_TOPIC } from '../protocol/demand/summary.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../protocol/notices/messages.ts';
@@ -25,4 +25,8 @@ export const RAW_PROTOCOLS = {
   notices: rawProtocol(NOTICES_PROTOCOL),
   replica: rawProtocol(REPLICA_PROTOCOL),
 };
-export const RAW_TOPICS = { notices: rawTopic(NOTICES_TOPIC), summary: rawTopic(SUMMARY_TOPIC) };
+export const RAW_TOPICS = {
+  catalogue: rawTopic(CATALOGUE_TOPIC),
+  notices: rawTopic(NOTICES_TOPIC),
+  summary: rawTopic(SUMMARY_TOPIC),
+};

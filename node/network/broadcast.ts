@@ -3,10 +3,11 @@ import type { GossipTopic } from '../../protocol/ports/gossip.ts';
 import { streamProtocol } from '../../protocol/ports/streams.ts';
 import { versionsOf } from '../../protocol/ports/versions.ts';
 import { opaque } from '../../protocol/wire/codec.ts';
-import { TOPICS } from './protocols.ts';
+import { DIRECT_TOPICS } from './protocols.ts';
 
 const ID_BYTES_MAX = 255;
-const MESSAGE_BYTES_MAX = Math.max(...TOPICS.flatMap(versionsOf).map(({ message }) => message.maxBytes));
+const VERSIONS = new Map(DIRECT_TOPICS.flatMap(versionsOf).map((topic) => [topic.id, topic]));
+const MESSAGE_BYTES_MAX = Math.max(...[...VERSIONS.values()].map(({ message }) => message.maxBytes));
 
 /**
  * Carries a gossip message from its author straight to another PoP, which does not forward it. The connection proves
@@ -19,6 +20,9 @@ export const BROADCAST_PROTOCOL = streamProtocol({
   request: opaque(1 + ID_BYTES_MAX + MESSAGE_BYTES_MAX),
   reply: opaque(0),
 });
+
+/** Returns the version of a topic with this id, if its messages may be broadcast. */
+export const directTopic = (id: string): GossipTopic | undefined => VERSIONS.get(id);
 
 export const packBroadcast = ({ id }: GossipTopic, message: Uint8Array): Uint8Array =>
   Buffer.concat([Buffer.of(id.length), Buffer.from(id, 'latin1'), message]);

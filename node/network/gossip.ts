@@ -8,7 +8,7 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import { versionsOf } from '../../protocol/ports/versions.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
-import { BROADCAST_PROTOCOL, packBroadcast, unpackBroadcast } from './broadcast.ts';
+import { BROADCAST_PROTOCOL, directTopic, packBroadcast, unpackBroadcast } from './broadcast.ts';
 import type { StreamOpener } from './gossip-streams.ts';
 import { TOPICS } from './protocols.ts';
 
@@ -114,8 +114,8 @@ export interface GossipDeps {
 }
 
 /**
- * Sends a message straight to all PoPs while this one has a working connection to each, and over gossipsub otherwise.
- * There, a PoP receives each message from up to twelve neighbors, and checks a signature.
+ * Broadcasts over gossipsub, where a PoP receives each message from up to twelve neighbors, and checks a signature.
+ * Messages of `DIRECT_TOPICS` go straight to all PoPs instead, while this one has a working connection to each.
  */
 export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDeps): ByteGossip {
   const { metrics, log } = deps;
@@ -172,7 +172,7 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
   }
   deps.streams.handle(BROADCAST_PROTOCOL, async (author, request) => {
     const { id, message } = unpackBroadcast(request);
-    const topic = TOPIC_VERSIONS.find((one) => one.id === id);
+    const topic = directTopic(id);
     // A later release may have further topics.
     if (!topic || !receivers.has(id)) return NO_REPLY;
     const verdict = await validate(topic, author, message);
@@ -183,8 +183,7 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
 
   /** Returns the number of recipients. */
   const send = async (topic: GossipTopic, bytes: Uint8Array): Promise<number> => {
-    // Floods are rare and urgent, so they take every way.
-    const reached = topic.flood ? 0 : deps.broadcast(packBroadcast(topic, bytes));
+    const reached = directTopic(topic.id) ? deps.broadcast(packBroadcast(topic, bytes)) : 0;
     if (reached > 0) return reached;
     // Copy the data: gossipsub keeps it for several heartbeats, and the caller may reuse its buffer.
     const data = new Uint8Array(bytes);

@@ -67,6 +67,8 @@ export const TOPICS: readonly GossipTopic[] = [
   SIGNAL_TOPIC,
   SUMMARY_TOPIC,
 ];
+/** Topics with so many messages that they bypass gossipsub while their author is connected to all PoPs. */
+export const DIRECT_TOPICS: readonly GossipTopic[] = [AGREEMENT_TOPIC, CATALOGUE_TOPIC, REPORT_TOPIC];
 
 /**
  * Without one of these, a peer cannot follow the cluster. Callers of the others must work without them: ask

@@ -1,4 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
+import { BROADCAST_PROTOCOL } from '../../../node/network/broadcast.ts';
 import { startNetwork } from '../../../node/network/network.ts';
 import { popIdOf } from '../../../protocol/membership/pop-key.ts';
 import { freePort } from '../../ports.ts';
@@ -54,12 +55,7 @@ describe('Mesh', () => {
   });
 
   it('delivers gossip among fifteen PoPs that share one address', async () => {
-    const all = await cluster(16);
-    // With all PoPs connected, messages would not take gossipsub.
-    const gone = all.pop()!;
-    closing.delete(gone);
-    await gone.close();
-    await until('the loss is known', () => all.every((pop) => !pop.isLinked(gone.self)));
+    const all = await cluster(15);
     const received = new Map<string, Set<string>>();
     for (const pop of all) {
       pop.gossip.subscribe(RAW_TOPICS.summary, (author, bytes) => {
@@ -93,28 +89,38 @@ describe('Mesh', () => {
     expect(toMesh).toBeLessThan(14 * 10_000);
   }, 300_000);
 
-  it('sends gossip straight to all PoPs while all are connected, and ignores an author of invalid messages', async () => {
-    const [author, ...others] = (await cluster(3)) as [TestPop, TestPop, TestPop];
-    const heard = others.map((pop) => {
-      const messages: string[] = [];
-      pop.gossip.subscribe(RAW_TOPICS.summary, (from, bytes) => {
-        messages.push(`${from} ${Buffer.from(bytes)}`);
-        return bytes.length > 0 ? { verdict: 'accept' } : { verdict: 'reject', code: 'WIRE_SCHEMA' };
-      });
-      return messages;
+  it('sends frequent gossip directly while all PoPs are connected, and ignores an author of invalid messages', async () => {
+    const [author, listener, last] = (await cluster(3)) as [TestPop, TestPop, TestPop];
+    const heard: string[] = [];
+    listener.gossip.subscribe(RAW_TOPICS.catalogue, (from, bytes) => {
+      heard.push(`${from} ${Buffer.from(bytes)}`);
+      return bytes.length > 0 ? { verdict: 'accept' } : { verdict: 'reject', code: 'WIRE_SCHEMA' };
     });
-    const isDirect = (pop: TestPop) => pop.metrics.total('peer_calls_total', { protocol: 'broadcast' }) > 0;
-    const repeat = async (text: string, isDone: () => boolean) => {
+    const direct = (pop: TestPop) => pop.metrics.total('peer_calls_total', { protocol: 'broadcast' });
+    const repeat = async (text: string, isDone: () => boolean, from = author) => {
       while (!isDone()) {
-        await author.gossip.publish(RAW_TOPICS.summary, Buffer.from(text));
+        await from.gossip.publish(RAW_TOPICS.catalogue, Buffer.from(text));
         await pause(5);
       }
     };
-    await repeat('hello', () => others.every(isDirect));
-    expect(heard.map((messages) => messages.at(-1))).toEqual(others.map(() => `${author.self} hello`));
+    await repeat('hello', () => direct(listener) > 0 && direct(last) > 0);
+    expect(heard.at(-1)).toBe(`${author.self} hello`);
     expect(author.metrics.total('peer_bytes_total', { protocol: 'broadcast', direction: 'replies' })).toBe(0);
 
-    await repeat('', () => others[0].metrics.total('gossip_received_total', { result: 'PEER_BUSY' }) > 0);
+    await repeat(
+      '',
+      () => listener.metrics.total('gossip_received_total', { result: 'PEER_BUSY' }) > 0,
+      last,
+    );
+
+    closing.delete(last);
+    await last.close();
+    await until('the loss is known', () => !author.isLinked(last.self) && !listener.isLinked(last.self));
+    // An earlier broadcast may still be on its way.
+    await author.streams.call(listener.self, BROADCAST_PROTOCOL, Buffer.of(0), { deadlineMs: 60_000 });
+    const before = direct(listener);
+    await repeat('by gossip', () => heard.includes(`${author.self} by gossip`));
+    expect(direct(listener)).toBe(before);
   });
 
   it('connects when the bootstrap PoP starts last', async () => {
