@@ -37,12 +37,20 @@ export class MemoryTier {
     return this.#blobs.get(hash)?.bytes;
   }
 
-  /** Caches a blob, unless it is too large. */
-  add(hash: BlobHash, bytes: Buffer): void {
+  /**
+   * Caches a blob that was read from disk, unless it would displace a more valuable one. It would soon be evicted itself,
+   * and its buffer would then stay until a full garbage collection.
+   */
+  offer(hash: BlobHash, bytes: Buffer): void {
+    this.add(hash, bytes, this.#worthOf(hash));
+  }
+
+  /** Caches a blob, unless it is too large, or only blobs above `worth` could make room for it. */
+  add(hash: BlobHash, bytes: Buffer, worth = Number.POSITIVE_INFINITY): void {
     if (this.get(hash) || !this.accepts(bytes.length)) return;
     while (this.#usedBytes + bytes.length + ENTRY_BYTES > this.#budgetBytes) {
       const victim = this.#blobs.leastWorth(this.#random, (blob) => this.#worthOf(blob.hash), SAMPLE);
-      if (!victim) return;
+      if (!victim || this.#worthOf(victim.hash) > worth) return;
       this.delete(victim.hash);
     }
     this.#blobs.set(hash, { hash, bytes });

@@ -204,7 +204,7 @@ class FileBlobs implements Blobs {
       const bytes = salt ? new ChunkCipher(this.#encryptionKey, salt).decrypt(0, stored) : stored;
       if (chunkHashOf(bytes) !== hash)
         throw new PresageError('CONTENT_MISMATCH', `chunk 0 of ${hash} is damaged`, { hash, index: 0 });
-      if (this.#index.has(hash)) this.#memory.add(hash, bytes);
+      if (this.#index.has(hash)) this.#memory.offer(hash, bytes);
       return bytes;
     } catch (error) {
       throw await this.#failed(hash, error);

@@ -14,3 +14,16 @@ describe('MemoryTier', () => {
     expect(tier.usedBytes).toBeLessThanOrEqual(100_000);
   });
 });
+
+it('A full memory tier takes a blob from disk only in place of a less valuable one', () => {
+  const blob = (worth: number) => String(worth) as BlobHash;
+  const bytes = Buffer.alloc(1_000);
+  const tier = new MemoryTier(13_000, seededRandom(1), Number);
+  for (let worth = 10; worth < 20; worth += 1) tier.offer(blob(worth), bytes);
+  tier.offer(blob(1), bytes);
+  tier.offer(blob(99), bytes);
+  // The worth of a new blob is not known yet.
+  tier.add(blob(0), bytes);
+  expect([tier.get(blob(1)), tier.get(blob(0))]).toEqual([undefined, bytes]);
+  expect(tier.get(blob(99))).toBe(bytes);
+});
