@@ -8,7 +8,7 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
  */
 const CALLS_BEFORE_TURBOFAN = 12_000;
 /** Size from which the young generation no longer grows. On a large machine, V8 would take 128 MiB. */
-const YOUNG = { shareOfTotal: 1 / 32, bytesMax: 24 * 1024 * 1024 };
+const YOUNG = { shareOfTotal: 1 / 32, bytesMax: 12 * 1024 * 1024 };
 
 /** Sets V8's compilers up for code that runs for months. Call it after the start, whose code runs only once. */
 export function tuneCompilers(): void {
@@ -21,7 +21,7 @@ export function tuneCompilers(): void {
 /** Replaces the limits of V8's heaps that depend on the size of the machine. */
 export function tuneHeaps(totalBytes: number): void {
   // On a large machine, V8 would let the heap grow to four times its live size between collections.
-  setFlagsFromString('--heap-growing-percent=50');
+  setFlagsFromString('--heap-growing-percent=30');
   // Otherwise, new buffers count against a small allowance, and cause a full collection every few seconds.
   if (process.versions.v8.startsWith('13.'))
     setFlagsFromString('--external-memory-accounted-in-global-limit');

@@ -1,5 +1,4 @@
 import { totalmem } from 'node:os';
-import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
@@ -21,10 +20,7 @@ const DOWNLOAD_RATE = { perSpareByte: 2, least: 4 * 1024 * 1024 };
 const HEAP_RESERVE_SHARE = 0.2;
 /** Share of the reserves that is left when memory counts as exhausted. */
 const EXHAUSTED_SHARE = 2 / 3;
-/**
- * Shortest intervals at which free memory is returned to the operating system, real ms: while little is spare, and
- * otherwise, when it is done only after a full collection.
- */
+/** Intervals at which free memory is returned to the operating system, while little is spare and otherwise, real ms. */
 const TRIM_MS = { short: 1_000, usual: 10_000 };
 /** Bodies are outside the JavaScript heap, so requests need at least this many times more memory than heap. */
 const BYTES_PER_HEAP_BYTE = 16;
@@ -60,11 +56,6 @@ export class MemoryMonitor implements Memory {
   #collected = { resident: 0, at: 0, tookMs: 0 };
   readonly #rate = new TokenBucket({ perSecond: DOWNLOAD_RATE.least, burst: 0 }, 0);
   #trimmedAt = 0;
-  /** Whether a full collection has freed buffers since the last trim. */
-  #hasFreed = false;
-  readonly #collections = new PerformanceObserver((list) => {
-    this.#hasFreed ||= list.getEntries().some(isFullCollection);
-  });
   #unmeasuredBytes = 0;
   /** Whether load was shed since the last forced collection. */
   #hasShed = false;
@@ -82,7 +73,6 @@ export class MemoryMonitor implements Memory {
     this.#countPause = limit.reject;
     this.limit = { ...limit, reject };
     this.#clock = clock;
-    this.#collections.observe({ entryTypes: ['gc'] });
     this.#sample();
   }
 
@@ -104,7 +94,6 @@ export class MemoryMonitor implements Memory {
 
   close(): void {
     this.#cancel?.();
-    this.#collections.disconnect();
   }
 
   #sample(): void {
@@ -128,9 +117,8 @@ export class MemoryMonitor implements Memory {
 
   #trimIfDue(now: number): void {
     const isShort = this.spareBytes < reserveOf(this.limit.max);
-    if (!(isShort || this.#hasFreed) || now < this.#trimmedAt + TRIM_MS[isShort ? 'short' : 'usual']) return;
+    if (now < this.#trimmedAt + TRIM_MS[isShort ? 'short' : 'usual']) return;
     this.#trimmedAt = now;
-    this.#hasFreed = false;
     void trimAllocator();
   }
 
@@ -153,9 +141,6 @@ export class MemoryMonitor implements Memory {
     return resident;
   }
 }
-
-const isFullCollection = (entry: object): boolean =>
-  (entry as { detail?: NodeGCPerformanceDetail }).detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
 
 /** Returns `undefined` if the process has no free file descriptor, which Linux needs for the measurement. */
 function residentBytes(): number | undefined {
