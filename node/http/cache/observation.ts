@@ -57,7 +57,7 @@ export interface ServedRequest {
   readonly query: boolean;
   /** Whether the client waited for its own request to the origin, so that no copy saved it anything. */
   readonly askedOrigin?: boolean;
-  /** Number of equal hits that this report stands for; 1 by default. `mirrored` applies only to the first. */
+  /** Number of similar requests that this report stands for; 1 by default. `mirrored` applies only to the first. */
   readonly count?: number | undefined;
   /** Set if the request was already sampled: see `Sampler.weigh`. It then replaces `count` as demand. */
   readonly weight?: number | undefined;

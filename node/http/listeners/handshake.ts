@@ -16,8 +16,8 @@ export function tlsHandshake(tls: EdgeTls, { timeout, established }: HandshakeDe
   const certificates = new Certificates(tls);
   const server = createServer({
     ...contextOptions(tls),
-    // Unknown names get the default certificate.
-    SNICallback: (name, chosen) => chosen(null, certificates.of(name)),
+    // Unknown names get the default certificate. Without others, no handshake needs to pause for the choice.
+    SNICallback: tls.others?.length ? (name, chosen) => chosen(null, certificates.of(name)) : undefined,
     ALPNProtocols: ['h2', 'http/1.1'],
     handshakeTimeout: timeout.max,
     ticketKeys: tls.ticketKeys && Buffer.from(tls.ticketKeys),

@@ -33,6 +33,7 @@ export class Passes {
   readonly #deps: Deps;
   readonly #origin: OriginClient;
   readonly #fetches: SharedCounts;
+  /** Origin connections that this thread occupies. */
   #active = 0;
   /** Monotonic ms. */
   #waryUntil = 0;
@@ -45,7 +46,13 @@ export class Passes {
     // The main thread logs each outage once.
     const health = new OriginHealth({ clock, log: { ...log, info: log.debug, error: log.debug } });
     this.#origin = createOrigin(origin, { clock, log, metrics, health });
-    this.#origin.share?.(fetches);
+    this.#origin.share?.({
+      add: (server, change) => {
+        this.#active += change;
+        fetches.add(server, change);
+      },
+      elsewhere: fetches.elsewhere,
+    });
   }
 
   /** Whether this thread can send a request. The main thread has the credentials, the failover and the queues. */
@@ -62,7 +69,6 @@ export class Passes {
     const { options, pop } = this.#context;
     const why = action ? 'bypass' : 'uri-miss';
     const delay = permit.beforeFetch();
-    this.#active += 1;
     try {
       if (delay) await delay;
       const asked = originRequest(this.#context, exchange, action !== undefined);
@@ -87,8 +93,6 @@ export class Passes {
       const error = coded(failure);
       if (error.code !== 'CANCELLED') this.#beWary();
       return failureReply(error, pop, why);
-    } finally {
-      this.#active -= 1;
     }
   }
 

@@ -55,6 +55,22 @@ describe('TLS listener', () => {
     expect(origin.seen[0]?.headers.host).toBe('www.example');
   });
 
+  it.each([
+    ['X25519:P-256:X448:P-521:P-384', 'X25519'],
+    ['P-256:P-384', 'prime256v1'],
+    ['P-384', 'secp384r1'],
+  ])('takes the first key of a client that offers %s', async (ecdhCurve, name) => {
+    const socket = connectTls({
+      host: '127.0.0.1',
+      port: listener.port,
+      rejectUnauthorized: false,
+      ecdhCurve,
+    });
+    await once(socket, 'secureConnect');
+    expect(socket.getEphemeralKeyInfo()).toMatchObject({ name });
+    socket.destroy();
+  });
+
   it("turns off Nagle's algorithm for HTTP/1.1", async () => {
     const accepted = Promise.withResolvers<{ socket: { server: object } }>();
     const onSocket = accepted.resolve as (message: unknown) => void;

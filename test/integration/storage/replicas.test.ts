@@ -59,6 +59,28 @@ describe('ReplicaStore', () => {
     });
   });
 
+  it('writes the routine revalidations of a response once a minute, and at once after a soft purge', async () => {
+    await withDirectory(async (directory) => {
+      const pop = await open(directory);
+      await pop.fetchedSmall(page, 'text');
+      const isWritten = async (at: number, isRoutine = true) => {
+        const [held] = await pop.replicas.load(page.key16);
+        const before = pop.replicas.usage().diskBytes;
+        const renewed = await pop.replicas.refresh(pop.begin(page), held!, [], at, at, isRoutine);
+        expect(renewed?.receivedAt).toBe(at);
+        return pop.replicas.usage().diskBytes > before;
+      };
+      const minute = 60_000 * Math.ceil(Date.now() / 60_000 + 1);
+      expect(await isWritten(minute)).toBe(true);
+      expect(await isWritten(minute + 1)).toBe(false);
+      expect(await isWritten(minute + 2, false)).toBe(true);
+      await pop.purge(url(page.key), { soft: true });
+      expect(await isWritten(minute + 3)).toBe(true);
+      expect(await isWritten(minute + 60_000)).toBe(true);
+      await pop.close();
+    });
+  });
+
   it('applies purges to small responses that were not in memory', async () => {
     await restarted(
       async (pop) => {
