@@ -28,7 +28,7 @@ export async function run({ cases, flags, json }: BenchOptions): Promise<BenchRe
     scenario,
     way,
     pop,
-    `${hits} of ${requests}`,
+    way === 'directly' ? null : `${hits} of ${requests}`,
     ms,
   ]);
   if (!json) process.stdout.write(`${table(['scenario', 'way', 'client at', 'hits', 'ms'], cells)}\n`);

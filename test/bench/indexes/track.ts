@@ -123,7 +123,8 @@ async function measure({ world, scenarios: names }: Errand): Promise<Row[]> {
         placed = pop;
         await time(way, pop, await prepare());
       }
-      if (!isCold || way === 'without') continue;
+      // Between the other two, so that the PoPs have finished the copies that the first one has caused.
+      if (!isCold || way === 'with') continue;
       const origin = `${addressOf(ORIGIN)}:${originPort}`;
       const client = await (
         await publish({ site: id, host: origin, url: `http://${origin}`, pops, isWatching: false })
