@@ -277,7 +277,9 @@ export async function startPop(
   followOperator(pop, world);
   const sample = () => {
     capacity.sample();
-    actors.copier.tell({ type: 'client-load', share: capacity.clientShare });
+    // Copies keep a PoP busy too. Without clients, they would only slow themselves down.
+    const share = traffic.rate(clock.monotonic()) > 0 ? capacity.clientShare : 0;
+    actors.copier.tell({ type: 'client-load', share });
   };
   onClose('sampling', sampling(clock, sample));
   return pop;
