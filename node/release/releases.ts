@@ -1,3 +1,4 @@
+import type { VariantId } from '../../protocol/catalogue/versions.ts';
 import { siteAllows } from '../../protocol/charter/charter.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
@@ -104,6 +105,12 @@ export class Releases {
 
   all(): Release[] {
     return [...this.#entries.values()].map(({ release }) => release);
+  }
+
+  /** Returns the releases that keep a replica. */
+  keeping(id: VariantId): Release[] {
+    const owners = this.parts.store.replicas.catalogue.kept.ownersOf(id);
+    return owners.flatMap((name) => this.#entries.get(name)?.release ?? []);
   }
 
   /** Starts a release, or changes the one with the same id. Resolves when it is on the disk of this PoP. */

@@ -33,6 +33,10 @@ export class KeptReplicas {
     return this.#tags.has(tag);
   }
 
+  ownersOf(id: VariantId): readonly string[] {
+    return this.#replicas.get(id)?.owners ?? [];
+  }
+
   bytesOf(owner: string): number {
     return this.#ownedBytes.get(owner) ?? 0;
   }

@@ -21,6 +21,7 @@ import {
   instant as formatInstant,
   printable,
 } from '../../platform/terminal.ts';
+import type { Releases } from '../../release/releases.ts';
 import { boolean, choice, instant, list, named, nullable, resource, text } from '../results/fields.ts';
 import { keysOf, type Naming, popName, resourceOf, splitUrl, stampText } from '../results/names.ts';
 import { newFileStory } from '../results/new-files.ts';
@@ -55,6 +56,7 @@ type Step = v.InferOutput<typeof step>;
 interface Needs extends Naming {
   readonly actors: Pick<Actors, 'forecaster' | 'copier'>;
   readonly edge: Pick<Edge, 'whyUncacheable'>;
+  readonly releases: Pick<Releases, 'keeping'>;
   readonly identity: Identity;
   readonly demand: DemandClock;
 }
@@ -83,22 +85,29 @@ export const explain = method({
       actors.copier.ask<CopierStatus>((reply) => ({ type: 'status', key16, reply }), ASK_MS),
     ]);
     const nameOf = (pop: PopId) => popName(daemon, pop);
-    const [held] = await store.replicas.load(key16);
+    const replicas = await store.replicas.load(key16);
+    const [held] = replicas;
+    const [release] = replicas
+      .flatMap(({ id }) => daemon.releases.keeping(id))
+      .sort((a, b) => b.until - a.until);
     const standing = held ? store.replicas.validity(held) : 'gone';
     const newFile = store.replicas.catalogue.worth.families.explain(key16);
     const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);
     return {
       ...keysOf(daemon, key16),
       here: standing !== 'gone',
-      answer: reasonOf({
-        ...explanation,
-        source: standing === 'gone' ? undefined : held?.source,
-        result,
-        index: newFile?.rates && newFile.index,
-        action: rules?.action,
-        uncacheable: daemon.edge.whyUncacheable(key16),
-        hasQuery: keysOf(daemon, key16).key.includes('?'),
-      }),
+      answer:
+        release && standing !== 'gone'
+          ? `the release ${release.id} keeps it until ${formatInstant(release.until)}`
+          : reasonOf({
+              ...explanation,
+              source: standing === 'gone' ? undefined : held?.source,
+              result,
+              index: newFile?.rates && newFile.index,
+              action: rules?.action,
+              uncacheable: daemon.edge.whyUncacheable(key16),
+              hasQuery: keysOf(daemon, key16).key.includes('?'),
+            }),
       steps: [
         ...(rules ? [rulesStep(rules)] : []),
         demandStep(explanation.demand, nameOf),
