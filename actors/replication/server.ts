@@ -152,7 +152,9 @@ async function offerReplica(
   if (!replica) return undefined;
   allowedSite(deps, from, replica.site);
   if (!isShareable(replica.headers)) return undefined;
-  const chunks = replica.body ? [replica.content] : await deps.blobs.chunkHashes(replica.content);
+  // An empty body has no chunk. The peer would take an offer with one for a faulty message.
+  const inline = replica.size > 0 ? [replica.content] : [];
+  const chunks = replica.body ? inline : await deps.blobs.chunkHashes(replica.content);
   if (replica.size > inlineBytes) {
     if (request.purpose === 'copy') await deps.receivers.turn(replica, from);
     return offerContent(deps, from, { replica, chunks });

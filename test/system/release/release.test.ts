@@ -108,7 +108,7 @@ describe('presage release', { timeout: 180_000 }, () => {
   });
 
   it('names the files that fail, asks the origin once for each, and replaces an old version when it is repeated', async () => {
-    const [good, changed, missing] = publish(origin, [1_000, 2 * MIB, 3_000], 'faulty') as [
+    const [good, changed, missing] = publish(origin, [0, 2 * MIB, 3_000], 'faulty') as [
       Published,
       Published,
       Published,
