@@ -28,10 +28,13 @@ import { type Finding, pageKey, pageOfKey, pagesOf, type ReleaseTables } from '.
 export const CONCURRENT_FILES = 32;
 /** Interval at which a page is checked without a cause, real ms. It finds files that a newer version has outdated. */
 const CHECK_MS = 10 * 60_000;
-/** First pause after a page with failures, real ms. It doubles up to `CHECK_MS`, or up to a minute before the deadline. */
+/**
+ * Pause while the list is missing, and first pause after a page with failures, real ms.
+ * The latter doubles up to `CHECK_MS`, or up to a minute before the deadline.
+ */
 const RETRY_MS = 2_000;
 const RETRY_BEFORE_DEADLINE_MS = 60_000;
-/** Pause while the list or the other PoPs are missing, and shortest pause between two rounds, real ms. */
+/** Pause while the other PoPs are missing, and shortest pause between two rounds, real ms. */
 const PAUSE_MS = 500;
 
 /** The other PoPs, as one release needs them. */
@@ -179,7 +182,7 @@ export class Holder {
     // The whole list comes first, so that the release soon survives the loss of its issuer.
     while (!signal.aborted && this.#listed < pages && (await this.#list.obtain(this.#listed, sources)))
       this.#listed += 1;
-    if (this.#listed < pages) return PAUSE_MS;
+    if (this.#listed < pages) return RETRY_MS;
     let dueAt = parts.clock.now() + CHECK_MS;
     for (let page = 0; page < pages && !signal.aborted; page += 1) {
       const site = this.#site;

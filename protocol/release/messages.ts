@@ -8,7 +8,7 @@ import { bytes, popId, regionId, rows, sha256, siteId, text, uint } from '../wir
 import { DETAIL_MAX, EXAMPLES_MAX, type Failure, isFailureReason, type Report } from './progress.ts';
 import { HASH, type ListedFile, PAGE_FILES, RELEASE_ID, RELEASES_MAX, type Release } from './release.ts';
 
-/** Maximum number of files in a release. A PoP needs a byte of memory for each, before it has seen the list. */
+/** Maximum number of files of one site in a release. */
 export const FILES_MAX = 2 ** 24;
 /** Maximum size of an exchange, bytes. Only one for a single id has examples. */
 const EXCHANGE_BYTES = 1 << 20;

@@ -203,7 +203,7 @@ describe('presage release', { timeout: 180_000 }, () => {
   });
 
   it('revalidates its files before they expire, without a new download, until it ends', async () => {
-    origin.fields = { 'cache-control': 'max-age=6' };
+    origin.fields = { 'cache-control': 'max-age=8' };
     const files = publish(origin, [100], 'brief');
     const before = origin.requests.length;
     await releaseSums(files);
