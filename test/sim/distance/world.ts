@@ -50,7 +50,7 @@ export class DistantCluster {
   readonly #clock = new VirtualClock();
   readonly #pops: SimulatedPop[];
 
-  private constructor(site: Partial<Site>) {
+  private constructor(site: Partial<Site>, ownRequests: 'on' | 'off') {
     const clock = this.#clock;
     const draws = new SeededDraws(1);
     const conditions = { loss: 0, duplicates: 0, minMs: 0, maxMs: 0, stragglers: 0 };
@@ -64,7 +64,7 @@ export class DistantCluster {
     const config = {
       ...base,
       p2p: { ...base.p2p, bootstrap: ['simulated'] },
-      http: { ...base.http, ownRequests: 'off' as const },
+      http: { ...base.http, ownRequests },
       storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
       cluster: { ...base.cluster, audit: 0 },
       memory: { ...base.memory, history: 8 << 20 },
@@ -95,12 +95,22 @@ export class DistantCluster {
     );
   }
 
-  static async start(site: Partial<Site> = {}): Promise<DistantCluster> {
-    const cluster = new DistantCluster(site);
+  static async start(site: Partial<Site> = {}, ownRequests: 'on' | 'off' = 'off'): Promise<DistantCluster> {
+    const cluster = new DistantCluster(site, ownRequests);
     const started = Promise.all(cluster.#pops.map((pop) => pop.start()));
     await cluster.#clock.runSettled(5_000);
     await started;
     return cluster;
+  }
+
+  pop(index: number): SimulatedPop {
+    return this.#pops[index]!;
+  }
+
+  /** Lets virtual time pass, and returns the result of work that needs no more of it. */
+  async pass<T>(ms: number, work?: Promise<T>): Promise<T | undefined> {
+    await this.#clock.runSettled(ms);
+    return work;
   }
 
   /** Lets each PoP fetch a few small files of its own from a folder. */
