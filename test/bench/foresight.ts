@@ -11,14 +11,15 @@ const USUAL = { seed: 1, families: 20, filesPerDay: 12, abroad: 0.05 };
 
 const SITES: Readonly<Record<string, Publisher>> = {
   editions: USUAL,
-  mixed: { ...USUAL, seed: 2, abroad: 0.25 },
+  touring: { ...USUAL, seed: 2, movesAfterHours: 72 },
   rare: { ...USUAL, seed: 3, filesPerDay: 2 },
-  flood: { ...USUAL, seed: 4, filesPerDay: 48 },
+  flood: { ...USUAL, seed: 4, families: 10, filesPerDay: 48 },
+  mixed: { ...USUAL, seed: 5, abroad: 0.25 },
 };
 
 export const USAGE = `npm run bench -- foresight [${Object.keys(SITES).join('|')}…] [--json]`;
 
-/** Presage without forecasts, which copies each new file to every PoP, and keeps it as it keeps any merely new one. */
+/** Presage without forecasts, which copies each new file to every PoP, and keeps it as long as its family's record suggests. */
 class Everywhere extends PresagePolicy {
   readonly #published: NonNullable<Trace['published']>;
   #isStarted = false;

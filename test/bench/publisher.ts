@@ -19,6 +19,8 @@ export interface Publisher {
   readonly filesPerDay: number;
   /** Share of a family's requests that come from all over the world. */
   readonly abroad: number;
+  /** If set, each family passes to the next country after this many hours, as the reports of a tour do. */
+  readonly movesAfterHours?: number;
 }
 
 /** The real downloads of CRAN: for each country its PoP and its requests in each hour of the week, and the sizes. */
@@ -84,7 +86,7 @@ export function publishingSite({ countries, sizes, start, pops }: Audience, site
   const end = start + 2 * WEEK_HOURS * HOUR_S;
   const everyone = countries.reduce((sum, { total }) => sum + total, 0);
   const builder = new TraceBuilder();
-  const listed = countries.slice(0, site.families).flatMap((home, family) => {
+  const listed = countries.slice(0, site.families).flatMap((first, family) => {
     const files: (Listed & { readonly appeal: number })[] = [];
     for (let at = start; at < end; at += (exponential(random) * 24 * HOUR_S) / site.filesPerDay) {
       const bytes = sizes[Math.floor(random.float() * sizes.length)] ?? 1;
@@ -93,6 +95,8 @@ export function publishingSite({ countries, sizes, start, pops }: Audience, site
     }
     const halfLifeS = HOUR_S * (HALF_LIVES[family % HALF_LIVES.length] ?? 1);
     for (let hour = 0; hour < 2 * WEEK_HOURS; hour += 1) {
+      const moves = Math.floor(hour / (site.movesAfterHours ?? Number.POSITIVE_INFINITY));
+      const home = countries[(family + moves) % site.families] ?? first;
       const rateOf = (country: typeof home) =>
         (country.hours[hour % WEEK_HOURS] ?? 0) *
         ((country === home ? 1 - site.abroad : 0) + (site.abroad * home.total) / everyone);
