@@ -311,7 +311,7 @@ export class Worth {
 
   /** Returns an order if a resource that a page or playlist of `site` names should be copied. */
   part(resource: number, kind: PartKind, site: number): CopyOrder | undefined {
-    return this.#named({ resource, kind, reporter: site, chance: 1 });
+    return this.#named({ resource, kind, reporter: site }, (trust) => trust);
   }
 
   /** Sets the demand for a new file of the family `reporter`. Returns an order if it should be copied now. */
@@ -324,7 +324,8 @@ export class Worth {
     if (!mayOrder) return undefined;
     // A copy that the next busy hours will need is cheaper now.
     const requests = (this.isOffPeak ? dailyRate : rate) * Math.min(FRESH_S, this.stay || FRESH_S);
-    return this.#named({ resource, kind: 'published', reporter, chance: 1 - Math.exp(-requests) });
+    // Trust scales the requests and not the chance, so that a strong forecast counts after many unused copies.
+    return this.#named({ resource, kind: 'published', reporter }, (trust) => 1 - Math.exp(-trust * requests));
   }
 
   /** Records that a file is no longer new. In a store with room, its unused copy would block later ones forever. */
@@ -421,11 +422,11 @@ export class Worth {
     );
   }
 
-  /** Discounts the order for a resource that content names by the trust in its reporter. Returns it if it passes. */
-  #named(named: CopyOrder): CopyOrder | undefined {
-    const order = { ...named, chance: named.chance * this.copies.trustIn(named.kind, named.reporter) };
+  /** Returns the order for a resource that content names, if it passes with the trust in its reporter. */
+  #named(named: Omit<CopyOrder, 'chance'>, chanceWith: (trust: number) => number): CopyOrder | undefined {
+    const order = { ...named, chance: chanceWith(this.copies.trustIn(named.kind, named.reporter)) };
     const refusal = this.#refusal(order);
-    if (refusal && !this.#refusal(named)) this.#doubted.set(order.resource, order);
+    if (refusal && !this.#refusal({ ...named, chance: chanceWith(1) })) this.#doubted.set(order.resource, order);
     return refusal ? undefined : order;
   }
 
