@@ -1,5 +1,10 @@
 import { EXPECTED_MIN, type VectorRegion } from '../../protocol/decision/demand-vector.ts';
-import { History, type HistoryRow, type RegionDemand } from '../../protocol/demand/history.ts';
+import {
+  History,
+  type HistoryRow,
+  type RegionDemand,
+  type ResourceDemand,
+} from '../../protocol/demand/history.ts';
 import { isFamily } from '../../protocol/demand/publication.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
@@ -83,21 +88,13 @@ export class Outlook {
 
   /**
    * Returns the requests that are expected from a region without a forecast of its own, given the `forecasts` of the
-   * others, in thousandths. Fewer than `least` count as 0.
+   * others, in thousandths. Too few for the agreed forecast count as 0.
    */
-  borrowed(
-    key16: Key16,
-    region: RegionId,
-    forecasts: readonly VectorRegion[],
-    now: number,
-    least = EXPECTED_MIN,
-  ): number {
+  borrowed(key16: Key16, region: RegionId, forecasts: readonly VectorRegion[], now: number): number {
     const resource = this.history.get(key16);
-    if (!resource || isFamily(key16) || forecasts.length === 0) return 0;
-    const others = forecasts.map((one) => one.region);
-    const sum = forecasts.reduce((all, { expected }) => all + expected, 0);
-    const expected = Math.round(sum * this.#shares.ratio(resource, region, others, now));
-    return expected >= least ? expected : 0;
+    // Each PoP learns by itself what to expect of a family that its region has not requested.
+    const expected = resource && !isFamily(key16) ? this.#borrow(resource, region, forecasts, now) : 0;
+    return expected >= EXPECTED_MIN ? expected : 0;
   }
 
   /**
@@ -123,7 +120,19 @@ export class Outlook {
     const others = regions.filter((region) => !known.some((one) => one.region === region));
     return [
       ...own,
-      ...others.map((region) => ({ region, expected: this.borrowed(key16, region, known, now, 0) })),
+      ...others.map((region) => ({ region, expected: this.#borrow(resource, region, known, now) })),
     ];
+  }
+
+  #borrow(
+    resource: ResourceDemand,
+    region: RegionId,
+    forecasts: readonly VectorRegion[],
+    now: number,
+  ): number {
+    if (forecasts.length === 0) return 0;
+    const others = forecasts.map((one) => one.region);
+    const sum = forecasts.reduce((all, { expected }) => all + expected, 0);
+    return Math.round(sum * this.#shares.ratio(resource, region, others, now));
   }
 }

@@ -101,15 +101,16 @@ function estimate(model: string, { region, expected }: VectorRegion): Forecasts[
 async function familyForecasts(daemon: Needs, key16: Key16): Promise<Forecasts> {
   const file = daemon.store.replicas.catalogue.worth.families.explain(key16);
   if (!file) return [];
-  const { forecasts } = await explanationOf(daemon, file.family);
+  const { forecasts, borrowed } = await explanationOf(daemon, file.family);
   const { regions, horizonMs } = daemon.operator.charters.current();
+  const family = [...forecasts.map(({ region, mean }) => ({ region, expected: mean })), ...borrowed];
   // A rate per second times ms gives thousandths.
   const novelty = (file.rates?.novelty ?? 0) * horizonMs;
   return regions.map((region) => {
-    const family = forecasts.find((one) => one.region === region)?.mean ?? 0;
+    const known = family.find((one) => one.region === region);
     return estimate('family', {
       region,
-      expected: Math.round(forecasts.length > 0 ? file.share * family : novelty),
+      expected: Math.round(known ? file.share * known.expected : novelty),
     });
   });
 }
