@@ -43,6 +43,8 @@ const JOBS: readonly (readonly string[])[] = [
   ['reactive-lru'],
 ];
 
+/** Most requests for which Presage is replayed a second time, without forecasts. Beyond that, it would take minutes. */
+const TWICE_MAX = 1_000_000;
 /** Heap limit of a thread, MiB. The trace and most replay state are typed arrays outside the heap. */
 const HEAP_MB = 1_024;
 const PROGRESS_MS = 200;
@@ -54,7 +56,8 @@ export async function comparePolicies(
   options: Omit<ReplayOptions, 'storage'>,
   report: (done: number) => void = () => undefined,
 ): Promise<Outcome[]> {
-  const jobs = storages.flatMap((storage) => JOBS.map((policies) => ({ storage, policies })));
+  const groups = JOBS.filter(([first]) => first !== WITHOUT_FORECASTS || trace.requests <= TWICE_MAX);
+  const jobs = storages.flatMap((storage) => groups.map((policies) => ({ storage, policies })));
   const total = jobs.length;
   const outcomes: Outcome[] = [];
   const running = new Set<Float64Array>();

@@ -3,6 +3,7 @@ import { REPLICA_RECORD, VERSIONS } from '../../../actors/storage/tables.ts';
 import { CALL, frameReader, REPLY } from '../../../node/network/frames.ts';
 import { decodeFrame, encodeFrame } from '../../../node/storage/blobs/format.ts';
 import { recordTable } from '../../../node/storage/record-table.ts';
+import { NEW_FILES } from '../../../node/storage/storage.ts';
 import type { TableSpec } from '../../../protocol/ports/database.ts';
 import { manifestOf } from '../../contract/storage/blobs/contract.ts';
 import { founder, START } from '../../property/decision/cluster.ts';
@@ -75,6 +76,19 @@ const replicas: Target = {
 /** Records on disk, and stream frames. */
 export const storedTargets: readonly Target[] = [
   replicas,
+  table(NEW_FILES, [
+    {
+      isOwn: true,
+      listing: {
+        index: replica.key,
+        key: replica.key,
+        at: 1,
+        size: 9,
+        predecessor: replica.key,
+        fields: [['accept', '*/*']],
+      },
+    },
+  ]),
   table(VERSIONS, [
     { content: replica.content, size: 4, validator: '', stamp: replica.version },
     { content: replica.content, size: 4, validator: '11'.repeat(8), stamp: { time: START, counter: 0, pop } },
