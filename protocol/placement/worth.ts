@@ -426,7 +426,8 @@ export class Worth {
   #named(named: Omit<CopyOrder, 'chance'>, chanceWith: (trust: number) => number): CopyOrder | undefined {
     const order = { ...named, chance: chanceWith(this.copies.trustIn(named.kind, named.reporter)) };
     const refusal = this.#refusal(order);
-    if (refusal && !this.#refusal({ ...named, chance: chanceWith(1) })) this.#doubted.set(order.resource, order);
+    if (refusal && !this.#refusal({ ...named, chance: chanceWith(1) }))
+      this.#doubted.set(order.resource, order);
     return refusal ? undefined : order;
   }
 
