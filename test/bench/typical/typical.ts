@@ -100,7 +100,8 @@ async function throughPeer(
     // A long epoch prevents copies because of demand.
     epoch: '10m',
     founders: false,
-    site: 'shield = "home"',
+    // The holder fetches each file itself. The price makes it the better source, although the origin is just as near.
+    site: 'shield = "off"\noriginPrice = "60s"',
     flags: () => ['--http-tls-certificate', certificate, '--http-tls-key', key, '--http-threads', '1'],
   });
   try {
