@@ -1,8 +1,9 @@
 import { createCipheriv, hash } from 'node:crypto';
+import { Pool } from 'undici';
 import { forEachOf } from '../../../node/release/concurrency.ts';
 import type { Result } from '../../../node/rpc/methods/methods.ts';
 import { presage } from '../../command.ts';
-import { type Daemon, http } from '../../e2e/daemon.ts';
+import type { Daemon } from '../../e2e/daemon.ts';
 import { type FileOrigin, MIB } from '../../file-origin.ts';
 
 export const HOST = 'cdn.test';
@@ -61,11 +62,17 @@ export async function progressOn(pop: Daemon): Promise<Result<'release.show'> | 
 
 /** Requests files from a PoP, and returns the names of those that were not hits with the right bytes. */
 export async function missesOn(pop: Daemon, files: readonly Published[]): Promise<string[]> {
+  const pool = new Pool(String(pop.ready.http));
   const misses: string[] = [];
   await forEachOf(files, 8, async ({ name, body }) => {
-    const response = await http({ url: `${pop.ready.http}/v1/${name}`, headers: { host: HOST } });
-    if (!/; hit/.test(String(response.headers['cache-status'])) || !response.body.equals(body))
-      misses.push(name);
-  });
+    const response = await pool.request({ method: 'GET', path: `/v1/${name}`, headers: { host: HOST } });
+    let isRight = /; hit/.test(String(response.headers['cache-status']));
+    let length = 0;
+    for await (const piece of response.body) {
+      isRight &&= body.subarray(length, length + piece.length).equals(piece);
+      length += piece.length;
+    }
+    if (!isRight || length !== body.length) misses.push(name);
+  }).finally(() => pool.close());
   return misses;
 }
