@@ -26,6 +26,9 @@ const GATHER_MS = 1_000;
 /** Longest wait for the purges and the catalogues of the peers, and the interval of its checks, real ms. */
 const CATCH_UP_MS = 15_000;
 const CHECK_MS = 100;
+/** Attempts for a copy, and the pause between them, real ms. A busy peer may be skipped for a while. */
+const ROUNDS_MAX = 3;
+const RETRY_MS = 3_000;
 
 /** Keeps the clients of DNS away from this PoP. */
 export interface ClientHold {
@@ -93,8 +96,13 @@ export class JoinWarming {
     this.#progress = withChosen(NO_PROGRESS, orders);
     log.info('warming this new PoP from its peers', { files: orders.length, bytes: this.#progress.bytes });
     for (const { key16 } of orders) warming.queued.add(key16);
-    const waiting = orders.values();
-    await Promise.all(Array.from({ length: PULLS_MAX }, () => this.#copy(waiting)));
+    let left = orders;
+    for (let round = 1; left.length > 0; round += 1) {
+      if (round > 1 && !this.#isClosed) await sleep(clock, RETRY_MS);
+      const waiting = left.values();
+      const copies = Array.from({ length: PULLS_MAX }, () => this.#copy(waiting, round < ROUNDS_MAX));
+      left = (await Promise.all(copies)).flat();
+    }
     if (!this.#isClosed) log.info('this new PoP is warm');
   }
 
@@ -122,14 +130,17 @@ export class JoinWarming {
     while (!this.#isClosed && !isCaughtUp() && clock.monotonic() < until) await sleep(clock, CHECK_MS);
   }
 
-  /** Takes one order after the other from `waiting`, which several calls share. */
-  async #copy(waiting: Iterable<WarmOrder>): Promise<void> {
+  /** Takes one order after the other from `waiting`, which several calls share. Returns those to repeat. */
+  async #copy(waiting: Iterable<WarmOrder>, mayRepeat: boolean): Promise<WarmOrder[]> {
+    const failed: WarmOrder[] = [];
     const { catalogue } = this.#deps.replicas;
     for (const order of waiting) {
       catalogue.worth.warming.queued.delete(order.key16);
       if (this.#isClosed) continue;
-      if (!catalogue.has(order.key16)) await copyFromPeers(this.#deps, order);
-      this.#progress = withDone(this.#progress, order);
+      const result = catalogue.has(order.key16) ? undefined : await copyFromPeers(this.#deps, order);
+      if (result === 'failed' && mayRepeat) failed.push(order);
+      else this.#progress = withDone(this.#progress, order);
     }
+    return failed;
   }
 }

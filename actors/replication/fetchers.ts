@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { Key16, PopId } from '../../protocol/ids.ts';
+import { key16OfPurge, type PurgeNotice } from '../../protocol/invalidation/purge.ts';
 import { rendezvous } from '../../protocol/math/rendezvous.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
@@ -66,6 +67,11 @@ export class Fetchers {
     // The home PoP's reply may reach another PoP first.
     if (this.#pending.has(key16)) return true;
     return this.#within(key16, 2 * CLAIM_MS)?.includes(this.#deps.self) ?? false;
+  }
+
+  /** See `Claims.purged`. */
+  purged(purges: readonly PurgeNotice[]): void {
+    for (const { body } of purges) this.#claims.purged(key16OfPurge(body), this.#deps.clock.monotonic());
   }
 
   async #claim(claim: Claim, peers: readonly PopId[], waiter: Waiter): Promise<readonly PopId[]> {

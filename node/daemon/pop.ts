@@ -230,6 +230,7 @@ export async function startPop(
     capacities: () => capacity.report(),
     purged: (purges) => {
       fronts.own?.purged(purges);
+      fetchers.purged(purges);
       watcher?.purged(purges);
       for (const listener of purgeListeners) listener(purges);
     },

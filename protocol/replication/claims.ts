@@ -42,6 +42,7 @@ export const CLAIM_PROTOCOL = streamProtocol({
 /** The fetchers of the files whose home is this PoP: the first PoPs to claim them. Times are monotonic ms. */
 export class Claims {
   readonly #fetchers = new BoundedMap<Key16, ReadonlyMap<PopId, number>>(CLAIMS_MAX);
+  #clearedAt = Number.NEGATIVE_INFINITY;
 
   /** Returns the fetchers of a file, after `from` has claimed it. */
   grant(from: PopId, { key16: key, needed, failed }: Claim, now: number): PopId[] {
@@ -50,5 +51,18 @@ export class Claims {
     if (fetchers.has(from) || fetchers.size < needed) fetchers.set(from, now + CLAIM_MS);
     this.#fetchers.set(key, fetchers);
     return [...fetchers.keys()];
+  }
+
+  /**
+   * Forgets the claim of a purged file, or all claims if the purge names none. PoPs that all miss the file at once would
+   * otherwise ask its former fetcher in vain, and replace it just as it begins again.
+   */
+  purged(key: Key16 | undefined, now: number): void {
+    if (key) this.#fetchers.delete(key);
+    // Some sites purge every few seconds. Their downloads in progress must keep their fetchers most of the time.
+    else if (now >= this.#clearedAt + CLAIM_MS) {
+      this.#fetchers.clear();
+      this.#clearedAt = now;
+    }
   }
 }

@@ -1,10 +1,12 @@
 import { Readable } from 'node:stream';
-import { loadConfig } from '../../../node/config/config.ts';
+import { type Config, loadConfig } from '../../../node/config/config.ts';
+import type { Pop } from '../../../node/daemon/pop.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import type { Fields } from '../../../node/http/semantics/fields.ts';
 import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
+import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { addressIn, charterOf, credentialsOf, readRevocations, STALE_HOST } from '../cluster/operator.ts';
@@ -31,6 +33,12 @@ const FIRST_WINDOW_BYTES = 14_480;
 /** Returns the body for a path that ends in `~SIZE`. */
 const bodyAt = (path: string): Buffer => bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, 1);
 
+export interface Options {
+  readonly mirror?: Partial<Config['mirror']>;
+  /** Number of PoPs that start at once. */
+  readonly running?: number;
+}
+
 /** Three PoPs and an origin at fixed distances, on virtual time. */
 export class DistantCluster {
   /** What the origin does, and has done. It sends a body only as far as it is read. */
@@ -50,7 +58,7 @@ export class DistantCluster {
   readonly #clock = new VirtualClock();
   readonly #pops: SimulatedPop[];
 
-  private constructor(site: Partial<Site>, ownRequests: 'on' | 'off') {
+  private constructor(site: Partial<Site>, ownRequests: 'on' | 'off', { mirror }: Options) {
     const clock = this.#clock;
     const draws = new SeededDraws(1);
     const conditions = { loss: 0, duplicates: 0, minMs: 0, maxMs: 0, stragglers: 0 };
@@ -65,6 +73,7 @@ export class DistantCluster {
       ...base,
       p2p: { ...base.p2p, bootstrap: ['simulated'] },
       http: { ...base.http, ownRequests },
+      mirror: { ...base.mirror, ...mirror },
       storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
       cluster: { ...base.cluster, audit: 0 },
       memory: { ...base.memory, history: 8 << 20 },
@@ -95,9 +104,13 @@ export class DistantCluster {
     );
   }
 
-  static async start(site: Partial<Site> = {}, ownRequests: 'on' | 'off' = 'off'): Promise<DistantCluster> {
-    const cluster = new DistantCluster(site, ownRequests);
-    const started = Promise.all(cluster.#pops.map((pop) => pop.start()));
+  static async start(
+    site: Partial<Site> = {},
+    ownRequests: 'on' | 'off' = 'off',
+    options: Options = {},
+  ): Promise<DistantCluster> {
+    const cluster = new DistantCluster(site, ownRequests, options);
+    const started = Promise.all(cluster.#pops.slice(0, options.running).map((pop) => pop.start()));
     await cluster.#clock.runSettled(5_000);
     await started;
     return cluster;
@@ -147,6 +160,33 @@ export class DistantCluster {
     await clock.runSettled(60_000, () => hasEnded);
     await clock.runSettled(1_000);
     return responses;
+  }
+
+  running(index: number): Pop {
+    return this.#pops[index]!.running!;
+  }
+
+  /** Starts a PoP, and lets `ms` pass. */
+  async add(index: number, ms: number): Promise<void> {
+    await Promise.all([this.#pops[index]!.start(), this.wait(ms)]);
+  }
+
+  /** Purges the site at the first PoP, and lets `ms` pass. The counts start anew. */
+  async purge(ms: number): Promise<void> {
+    const { store, sites, actors } = this.running(NEAR);
+    const bodies = store.purges.purgesFor(
+      sites.ofHost(STALE_HOST)!.id,
+      { kind: 'prefix', prefix: '' },
+      false,
+    );
+    const request = { kind: store.purges.name, bodies, wait: false };
+    Object.assign(this.origin, { requests: 0, bytes: 0 });
+    const issued = actors.notices.ask<Acknowledged>((reply) => ({ type: 'issue', request, reply }), ms);
+    await Promise.all([issued, this.wait(ms)]);
+  }
+
+  async wait(ms: number): Promise<void> {
+    await this.#clock.runSettled(ms);
   }
 
   /** Ends a PoP without notice, now or after some ms. */
