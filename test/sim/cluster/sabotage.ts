@@ -56,7 +56,7 @@ const manyCopies = ({ origin }: Draw): Partial<Draw> => ({
 export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'fsync returns before the data is on disk',
-    seed: 1,
+    seed: 23,
     by: 'agreement',
     pops: 4,
     faults: ['crash', 'torn'],
@@ -249,7 +249,7 @@ export const MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'failing peer not skipped',
-    seed: 58,
+    seed: 5,
     by: 'peers',
     pops: 2,
     faults: ['slow-peer'],

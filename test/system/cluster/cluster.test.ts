@@ -12,10 +12,11 @@ const cleanups: (() => void)[] = [];
 
 beforeAll(async () => {
   origin = await startOrigin();
+  // With "auto", a busy machine would make the PoPs look distant, and each would ask the origin.
   cluster = await startCluster(
     scratch((fn) => cleanups.push(fn)),
     3,
-    { origin: origin.url, site: 'warm = false' },
+    { origin: origin.url, site: 'warm = false\nshield = "home"' },
   );
   await cluster.meshed();
 });
