@@ -9,7 +9,7 @@ const HOLDER = 1;
 /** One PoP is beside the origin, and four are near each other, but so far away that a busy machine changes no choice. */
 const WORLD: World = {
   pops: ['beside', 'holder', 'a', 'b', 'c'],
-  between: ALL_POPS.map((from) => ALL_POPS.map((to) => (from === to ? 0 : from * to === 0 ? 700 : 30))),
+  between: ALL_POPS.map((from) => ALL_POPS.map((to) => (from === to ? 0 : from * to === 0 ? 1_100 : 30))),
   origin: [20, 500, 500, 500, 500],
 };
 const WARM_UP_MS = 13_000;

@@ -27,8 +27,11 @@ import { fetchThrough } from './shielded-response.ts';
 
 /** Round trip of an origin below which no shield can pay for its work, ms. */
 const DISTANT_MS = 40;
-/** Interval at which PoPs are asked for their time to an origin, real ms. A shield that fails is skipped until then. */
-const SURVEY_MS = 30_000;
+/**
+ * Interval at which PoPs are asked for their time to an origin, real ms. It starts short and doubles, because the first
+ * times include handshakes. A shield that fails is skipped until the next survey.
+ */
+const SURVEY_MS = { first: 2_000, most: 30_000 };
 const ASKED_MAX = 6;
 /** Time that a call may take in addition to its round trips and the wait for the origin, real ms. */
 const GRACE_MS = 2_000;
@@ -55,6 +58,7 @@ export interface ShieldsDeps extends Pick<World, 'clock' | 'metrics' | 'random'>
 interface Survey {
   /** Monotonic ms. */
   readonly until: number;
+  readonly intervalMs: number;
   readonly times: Map<PopId, OriginTime>;
 }
 
@@ -72,10 +76,13 @@ export class Shields implements ShieldFinder {
   }
 
   wayFor(resolved: Resolved, headers: Fields): ShieldedWay | undefined {
-    const { fetchTimes, sizeGuesses, sizeAtHolders } = this.#deps;
+    const { fetchTimes, sizeGuesses, sizeAtHolders, clock } = this.#deps;
     const { site, key, key16 } = resolved;
     if (!usesShields(site) || (fetchTimes.of(site.id).roundTripMs ?? 0) < DISTANT_MS) return undefined;
-    const { times } = this.#surveyOf(site);
+    const survey = this.#surveys.get(site.id);
+    // This request then goes directly, or the PoP would never learn that its own way has become faster.
+    if (!survey || clock.monotonic() >= survey.until) return void this.#survey(site, survey);
+    const { times } = survey;
     const known = sizeAtHolders(key16);
     const sizes = known === undefined ? sizeGuesses.recent(key) : [known];
     if (known === STORED_HEAD_BYTES || (known === undefined && sizes.length < SIMILAR_MIN)) return undefined;
@@ -129,11 +136,9 @@ export class Shields implements ShieldFinder {
     return peers.connected().includes(pop) && !isAvoided(pop) && siteAllows(site, nameOf(pop) ?? '');
   }
 
-  /** Returns what is known, and asks again in the background if that is old. */
-  #surveyOf(site: Site): Survey {
+  /** Asks the likely shields in the background. */
+  #survey(site: Site, last: Survey | undefined): void {
     const { clock, peers, streams, fetchTimes } = this.#deps;
-    const last = this.#surveys.get(site.id);
-    if (last && clock.monotonic() < last.until) return last;
     const { firstByteMs, roundTripMs } = fetchTimes.origin(site.id);
     // A PoP beside the origin is about as far away as the origin.
     const offsetOf = (pop: PopId) => Math.abs(fetchTimes.peer(pop).roundTripMs - roundTripMs);
@@ -150,8 +155,7 @@ export class Shields implements ShieldFinder {
         .call(pop, ORIGIN_TIME_PROTOCOL, site.id, { deadlineMs: GRACE_MS })
         .catch(() => undefined)
         .then((time) => (time ? times.set(pop, time) : times.delete(pop)));
-    const survey = { until: clock.monotonic() + SURVEY_MS, times };
-    this.#surveys.set(site.id, survey);
-    return survey;
+    const intervalMs = last ? Math.min(SURVEY_MS.most, 2 * last.intervalMs) : SURVEY_MS.first;
+    this.#surveys.set(site.id, { until: clock.monotonic() + intervalMs, intervalMs, times });
   }
 }

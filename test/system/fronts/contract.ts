@@ -66,8 +66,12 @@ function testCaching(kind: FrontKind): void {
       { 'cache-control': 'max-age=60', 'set-cookie': 'a=b' },
       { 'cache-control': 'private', 'x-accel-expires': '60', 'presage-lease': '60s' },
     ];
-    for (const page of [large, ...personal.map((headers) => rig.site.add({ headers }))])
-      for (let round = 0; round < 4; round++) expect(await front.isHit(page)).toBe(false);
+    for (const page of [large, ...personal.map((headers) => rig.site.add({ headers }))]) {
+      const before = await front.metric('http_requests_total');
+      for (let round = 0; round < 4; round++) await front.get(page);
+      // The PoP counts a request when it has sent the response, which the client may have by then.
+      await expect.poll(() => front.metric('http_requests_total')).toBeGreaterThanOrEqual(before + 4);
+    }
     const withCookie = rig.site.add({ headers: { 'set-cookie': 'a=b' } });
     expect((await front.get(withCookie)).headers['set-cookie']).toBeDefined();
     for (let round = 0; round < 4; round++)
