@@ -4,6 +4,8 @@ import type { DemandHistory, Ring } from '../demand/history.ts';
 /** For how long the rings have too few complete minutes for the models, ms. */
 const YOUNG_MS = 180_000;
 const HALF_LIFE_MS = 120_000;
+/** Shortest time from which a rate is derived, ms. The first window of a PoP may be an instant with one request. */
+const RATED_MS_MIN = 5_000;
 /** Maximum number of series that are counted meanwhile. */
 const SERIES_MAX = 65_536;
 /** A first step of which less was observed is left out, because scaling would turn single requests into many. */
@@ -47,7 +49,8 @@ export class YoungDemand {
     const since = this.#since;
     if (since === undefined) return history;
     const count = this.#counts.get(history.id);
-    if (count !== undefined) return { ...history, rate: count / this.#weightedMs(since, this.#until) };
+    if (count !== undefined)
+      return { ...history, rate: count / Math.max(RATED_MS_MIN, this.#weightedMs(since, this.#until)) };
     const { minute, ten, hour } = history;
     if (hour.start >= since) return history;
     return { ...history, minute: scaled(minute, since), ten: scaled(ten, since), hour: scaled(hour, since) };

@@ -16,6 +16,7 @@ const PINNED = [1, 4, 11, 31, 112, 120, 237, 239, 243, 909, 1000, 1055, 1252, 15
 const PINNED_SIZES = [
   [23100334, 2],
   [25000031, 3],
+  [1269625, 2],
 ] as const;
 
 /** Number of seeds within which a mutation must be detected. Any change of the daemon gives a seed another history. */
