@@ -24,7 +24,7 @@ export interface FetchersDeps {
 
 /**
  * Lets one PoP request a file from the origin for the whole cluster. The home PoP of the file only says which: the first
- * that wants it. A client's request thus goes from its own PoP to the origin, or nowhere.
+ * that wants it. So no PoP repeats the request of another one's client.
  */
 export class Fetchers {
   readonly #deps: FetchersDeps;

@@ -257,6 +257,8 @@ export interface PeerFill {
       readonly isImminent?: boolean;
       /** Whether this slice is part of the open response to the client's own request. */
       readonly isArriving?: boolean;
+      /** Called if that response is no longer needed, because another PoP fetches the file. */
+      readonly superseded?: () => void;
       /** Called if PoPs store the resource, but the origin is expected to be faster. */
       readonly passedOver?: (reserve: Reserve) => void;
       /** The client's network, if quotas apply to it. */

@@ -55,6 +55,9 @@ const UNKNOWN_BYTES = 256 * 1024;
 /** Pause after which the source of a file's slices is chosen again, real ms. */
 const ROUTE_MS = 10_000;
 const ROUTES_MAX = 4_096;
+/** Interval and number of the checks whether a fetcher has announced the head of a file, real ms. */
+const SUPERSEDE_MS = 50;
+const SUPERSEDE_CHECKS = 40;
 
 type Options = Parameters<PeerFill['fill']>[1];
 type Filled = ReturnType<PeerFill['fill']>;
@@ -179,7 +182,19 @@ export class PeerSources implements PeerFill {
     const cancel = clock.after(allowanceMs(miss.origin, file.size), () => late.resolve(undefined));
     const claimed = fetchers.recent(miss.claim.key16) ?? this.#claimAhead(miss);
     const chosen = await Promise.race([claimed, late.promise]).finally(cancel);
-    return chosen !== undefined && !chosen.includes(peers.self);
+    const isFollower = chosen !== undefined && !chosen.includes(peers.self);
+    if (isFollower) this.#supersede(miss, chosen, SUPERSEDE_CHECKS);
+    return isFollower;
+  }
+
+  /**
+   * Ends this PoP's own response, of which a paused socket would still take many MiB. That is safe once a fetcher stores
+   * the head, because the origin has then served the URL twice.
+   */
+  #supersede(miss: Miss, fetchers: readonly PopId[], checksLeft: number): void {
+    const { replicas, clock } = this.#deps;
+    if (replicas.holders(miss.claim.key16, fetchers).length > 0) miss.options.superseded?.();
+    else if (checksLeft > 0) clock.after(SUPERSEDE_MS, () => this.#supersede(miss, fetchers, checksLeft - 1));
   }
 
   /** Claims a file without the signal of the miss, because its slices need the reply. */

@@ -84,6 +84,11 @@ export class Slicer {
     return owned && owned.id === idOf(file) ? owned.download : undefined;
   }
 
+  /** Ends the response that the origin is sending for this client's own request. */
+  abandon(requester: Requester): void {
+    this.#owned.get(requester)?.download.fetched.response.body.destroy();
+  }
+
   /** Whether the file of which a response is a part may be stored. */
   isStorable(request: FillRequest, response: OriginResponse): boolean {
     const whole = { ...response, status: 200 };

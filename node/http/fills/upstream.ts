@@ -298,6 +298,7 @@ export class Upstream {
         isBulk,
         isImminent,
         isArriving,
+        superseded: () => this.#slicer.abandon(requester),
         passedOver,
         holdersOnly:
           uncollapsed ||

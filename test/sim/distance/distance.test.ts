@@ -79,7 +79,13 @@ describe('A large file', () => {
     'with a crowd leaves the origin about once if its URL looks like a small one: %i',
     async (file) => {
       await startWarm();
+      let open = 0;
+      cluster.after(900, () => {
+        open = cluster.origin.open;
+      });
       await crowd(`/a/${file}~${LARGE_BYTES}`);
+      // A real socket would go on receiving what nobody reads.
+      expect(open).toBeLessThanOrEqual(1);
       expect(cluster.origin.requests).toBeGreaterThan(1);
       expect(cluster.origin.bytes / LARGE_BYTES).toBeLessThan(1.25);
     },

@@ -48,6 +48,8 @@ export class DistantCluster {
     startsSlowly: false,
     requests: 0,
     bytes: 0,
+    /** Responses that are neither read to their end nor closed. */
+    open: 0,
     /** The PoP and the header fields of the last request. */
     last: undefined as { readonly pop: number; readonly headers: Fields } | undefined,
   };
@@ -189,9 +191,13 @@ export class DistantCluster {
     await this.#clock.runSettled(ms);
   }
 
+  after(ms: number, work: () => void): void {
+    this.#clock.after(ms, work);
+  }
+
   /** Ends a PoP without notice, now or after some ms. */
   crash(pop: number, afterMs = 0): void {
-    this.#clock.after(afterMs, () => this.#pops[pop]?.crash());
+    this.after(afterMs, () => this.#pops[pop]?.crash());
   }
 
   stop(): void {
@@ -220,6 +226,10 @@ export class DistantCluster {
       const whole = origin.state === 'failing' ? Buffer.alloc(0) : bodyAt(path);
       const [range] = parseRanges(new Map(headers).get('range') ?? '', whole.length) ?? [];
       const body = whole.subarray(range?.start, range?.end);
+      origin.open += 1;
+      const stream = Readable.from(piecesOf(body), { objectMode: false }).once('close', () => {
+        origin.open -= 1;
+      });
       return {
         status: origin.state === 'failing' ? 503 : range ? 206 : 200,
         headers: [
@@ -233,7 +243,7 @@ export class DistantCluster {
         requestedAt,
         receivedAt: clock.now(),
         framed: true,
-        body: Readable.from(piecesOf(body), { objectMode: false }),
+        body: stream,
         length: body.length,
         trailers: () => [],
       };
