@@ -15,6 +15,7 @@ import { SLICE_BYTES } from '../../protocol/slices.ts';
 import { Cache } from './cache.ts';
 import { LeastRecentlyUsed } from './eviction-order.ts';
 import type { Layout } from './layout.ts';
+import { OriginWindows } from './origin-windows.ts';
 
 /** Mean time until a PoP tells its peers what it has stored, ms: half the interval of its catalogue. */
 const ANNOUNCE_MS = 100;
@@ -74,6 +75,7 @@ export class Sources {
   readonly #ways: readonly (readonly Shield[])[];
   /** The sizes of the last misses. The daemon knows better, because it tells kinds of URLs apart. */
   readonly #sizes: number[] = [];
+  readonly #windows = new OriginWindows();
 
   constructor(options: SourcesOptions, upstream: Upstream, sizes: Float64Array, caches: readonly Cache[]) {
     const { originMs, thinkMs, distances, fetchRate, originPrice = 0, storage } = options;
@@ -119,19 +121,20 @@ export class Sources {
     return this.#upstream === 'peers' ? this.#amongPeers(need) : this.#fromOrigin(need, 0);
   }
 
-  #fromOrigin({ pop, size, at }: Need, delayMs: number): Delivery {
+  #fromOrigin({ pop, size, at }: Need, delayMs: number, way?: Shield): Delivery {
     const expiresAt = at + delayMs / 1000 + (this.#options.lifetimeS ?? Number.POSITIVE_INFINITY);
-    return { ms: delayMs + fetchMs(this.origin(pop), size), asksOrigin: true, isFromCache: false, expiresAt };
+    const ms = way ? shieldedMs(way, size) : this.#windows.fetch(pop, this.origin(pop), size, at);
+    return { ms: delayMs + ms, asksOrigin: true, isFromCache: way !== undefined, expiresAt };
   }
 
   /** Takes the way through another PoP if that is expected to be faster. */
   #forClient(need: Need, delayMs: number, isHeld: boolean): Delivery {
     const { pop, size, isPatient } = need;
-    const direct = this.#fromOrigin(need, delayMs);
-    if (isPatient || size === 0 || (this.#options.shield ?? 'auto') !== 'auto') return direct;
+    const usesShields = (this.#options.shield ?? 'auto') === 'auto';
+    if (isPatient || size === 0 || !usesShields) return this.#fromOrigin(need, delayMs);
     const way = fastestShield(this.#ways[pop] ?? [], this.origin(pop), isHeld ? [size] : this.#sizes);
     if (this.#sizes.push(size) > SIZES_MAX) this.#sizes.shift();
-    return way ? { ...direct, ms: delayMs + shieldedMs(way, size), isFromCache: true } : direct;
+    return this.#fromOrigin(need, delayMs, way);
   }
 
   /** The shield saves the time that the origin takes, but not the way. As with nginx, the lifetime starts again. */

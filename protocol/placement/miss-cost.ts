@@ -4,7 +4,7 @@ import { CHUNK_BYTES } from '../ports/blobs.ts';
  * Bytes that a source sends in its first round trip. After a pause, TCP starts again with ten segments (RFC 6928). The
  * connections between PoPs keep their window.
  */
-const FIRST_WINDOW_BYTES = { origin: 14_480, peer: 128 * 1024 } as const;
+export const FIRST_WINDOW_BYTES = { origin: 14_480, peer: 128 * 1024 } as const;
 /** Time that a PoP needs to read and sign a replica, and the other one to check it, ms. */
 const PEER_WORK_MS = 3;
 /** Round trips before the first chunk begins to arrive from a transfer port: the handshakes and the request. */
@@ -24,6 +24,8 @@ export interface Source {
   readonly roundTripMs: number;
   /** Time that each byte takes at the full rate of the path. */
   readonly byteMs: number;
+  /** Bytes of the first round trip, if the state of the connection is known. */
+  readonly window?: number;
   /** Price of a MiB, for traffic that costs money; see `Site.originPrice`. */
   readonly price?: number;
 }
@@ -38,10 +40,11 @@ export const peerSource = (roundTripMs: number, byteMs: number): Source => ({
 export const isNear = ({ roundTripMs }: Source): boolean => roundTripMs <= NEAR_MS;
 
 /** Returns the time from the first byte of a body to its last one, ms. The window doubles until it fills the path. */
-export function transferMs({ kind, roundTripMs, byteMs }: Omit<Source, 'firstByteMs'>, size: number): number {
+export function transferMs(source: Omit<Source, 'firstByteMs'>, size: number): number {
+  const { kind, roundTripMs, byteMs, window: first = FIRST_WINDOW_BYTES[kind] } = source;
   let ms = 0;
   let left = size;
-  for (let window = FIRST_WINDOW_BYTES[kind]; window < left && window * byteMs < roundTripMs; window *= 2) {
+  for (let window = first; window < left && window * byteMs < roundTripMs; window *= 2) {
     ms += roundTripMs;
     left -= window;
   }
