@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync, writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
@@ -146,8 +147,10 @@ export async function startVarnish(directory: string, origin: string): Promise<S
 
 export async function certificates(directory: string): Promise<{ certificate: string; key: string }> {
   const at = { certificate: join(directory, 'certificate.pem'), key: join(directory, 'key.pem') };
-  await writeFile(at.certificate, ONE.certificate);
-  await writeFile(at.key, ONE.key, { mode: 0o600 });
+  // Servers start together, and one may be reading the files already.
+  if (existsSync(at.key)) return at;
+  writeFileSync(at.certificate, ONE.certificate);
+  writeFileSync(at.key, ONE.key, { mode: 0o600 });
   return at;
 }
 
