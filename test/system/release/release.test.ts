@@ -165,7 +165,9 @@ describe('presage release', { timeout: 180_000 }, () => {
       code: 0,
       out: expect.stringMatching(/^3 files.*skipped 1 URL of other hosts/s),
     });
-    expect(['sitemap.xml', 'pages.xml', page.name].map(sentOf)).toEqual([1, 1, 1]);
+    expect(sentOf(page.name)).toBe(1);
+    // The PoP that fetches an index for the release may not know yet that the first one has just read it.
+    for (const index of ['sitemap.xml', 'pages.xml']) expect([1, 2]).toContain(sentOf(index));
 
     origin.fields = { 'content-encoding': 'gzip' };
     origin.put(`/v1/${other.name}`, gzipSync(other.body));
