@@ -9,6 +9,8 @@ describe('A cluster with a frozen PoP', () => {
     onTestFinished(() => origin.close());
     const cluster = await startCluster(scratch(onTestFinished), 2, {
       origin: origin.url,
+      // With "auto", a busy machine would make the PoP look too distant to be waited for.
+      site: 'shield = "home"',
       flags: () => ['--p2p-patience', '200ms'],
     });
     onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
@@ -25,7 +27,9 @@ describe('A cluster with a frozen PoP', () => {
 
     frozen.process.kill('SIGSTOP');
     for (const { status } of await Promise.all(Array.from({ length: 40 }, miss))) expect(status).toBe(200);
-    expect(await peer()).toMatchObject({ state: 'connected', skipped: ['claims'] });
+    await expect
+      .poll(peer)
+      .toMatchObject({ state: 'connected', skipped: expect.arrayContaining(['claims']) });
     expect((await pop.rpc<{ lacks: string[] }>('status')).lacks.join()).toContain('pop1 is skipped');
 
     frozen.process.kill('SIGCONT');

@@ -180,6 +180,8 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
         });
       const digest = (await head()).headers['docker-content-digest'];
       expect(image.hashes).toContain(digest?.replace('sha256:', ''));
+      // The response to HEAD leaves before the manifest is stored.
+      await expect.poll(async () => (await head()).headers['cache-status']).toContain('; hit');
       const before = withTokens.requests.length;
       expect((await head()).headers).toMatchObject({
         'docker-content-digest': digest,
