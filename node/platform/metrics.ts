@@ -66,7 +66,9 @@ export class MetricsRegistry implements Metrics {
   }
 
   count(name: CounterName, labels: Labels = NO_LABELS, by = 1): void {
-    if (Number.isFinite(by) && by >= 0) this.#tableOf(name).of(labels).value += by;
+    if (!Number.isFinite(by) || by < 0) return;
+    const series = this.#tableOf(name).of(labels);
+    series.value = Math.min(Number.MAX_VALUE, series.value + by);
   }
 
   gauge(name: GaugeName, value: number, labels: Labels = NO_LABELS): void {

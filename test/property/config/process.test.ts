@@ -176,6 +176,12 @@ describe('Output of untrusted text', () => {
     );
   });
 
+  it('keeps a counter finite if its sum overflows', async () => {
+    const metrics = new MetricsRegistry({ process: false });
+    for (const by of [Number.MAX_VALUE, Number.MAX_VALUE]) metrics.count('errors_total', { code: 'a' }, by);
+    expect(await metrics.text()).toContain(`presage_errors_total{code="a"} ${Number.MAX_VALUE}`);
+  });
+
   it('keeps metrics bounded and well-formed whatever the labels', async () => {
     const metrics = new MetricsRegistry({ process: false });
     for (let id = 0; id < 2000; id += 1) metrics.count('errors_total', { code: `"${id}\n\\` });
