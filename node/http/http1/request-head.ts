@@ -1,5 +1,6 @@
 import { escapeBytes } from '../../../protocol/sites/key.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
+import { trimmedValue } from '../semantics/fields.ts';
 
 const FRAMING = new Set([
   'content-length',
@@ -45,7 +46,7 @@ export function readHead(bytes: Buffer): Head | undefined {
     const colon = text.indexOf(':', at);
     const stop = text.indexOf('\r', colon);
     const name = text.slice(at, colon);
-    const value = text.slice(afterSpace(text, colon + 1), beforeSpace(text, colon, stop));
+    const value = trimmedValue(text, colon + 1, stop);
     if (framing(name, value)) return undefined;
     raw.push(name, value);
     at = stop + 2;
@@ -65,18 +66,4 @@ function framing(name: string, value: string): boolean {
   if (!FRAMING_LENGTHS.has(name.length)) return false;
   const lower = name.toLowerCase();
   return FRAMING.has(lower) || (lower === 'connection' && value.toLowerCase() !== 'keep-alive');
-}
-
-const blank = (code: number): boolean => code === 0x20 || code === 0x09;
-
-function afterSpace(text: string, from: number): number {
-  let at = from;
-  while (blank(text.charCodeAt(at))) at++;
-  return at;
-}
-
-function beforeSpace(text: string, colon: number, stop: number): number {
-  let at = stop;
-  while (at > colon + 1 && blank(text.charCodeAt(at - 1))) at--;
-  return at;
 }

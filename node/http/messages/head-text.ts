@@ -1,5 +1,8 @@
-import { STATUS_CODES, validateHeaderName, validateHeaderValue } from 'node:http';
+import { STATUS_CODES } from 'node:http';
+import { FIELD_VALUE } from '../../../protocol/wire/http-metadata.ts';
 import { forEachLine } from '../semantics/fields.ts';
+
+const TOKEN = /^[\w!#$%&'*+.^`|~-]+$/;
 
 /** Serializes a response head without the final empty line. Throws if a header name or value is invalid. */
 export function headText(status: number, fields: readonly string[], persistence: string): string {
@@ -9,8 +12,8 @@ export function headText(status: number, fields: readonly string[], persistence:
 export function fieldLines(fields: readonly string[]): string {
   let text = '';
   forEachLine(fields, (name, value) => {
-    validateHeaderName(name);
-    validateHeaderValue(name, value);
+    if (!TOKEN.test(name) || !FIELD_VALUE.test(value))
+      throw new TypeError(`invalid character in the header ${JSON.stringify(name)}`);
     text += `${name}: ${value}\r\n`;
   });
   return text;

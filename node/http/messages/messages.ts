@@ -41,6 +41,16 @@ export interface HttpRequest extends RequestHead {
   readonly received?: object | undefined;
 }
 
+/** Methods that change nothing, and may be sent again (RFC 9110 §9.2.1). */
+export const SAFE_METHODS: ReadonlySet<string> = new Set([
+  'GET',
+  'HEAD',
+  'OPTIONS',
+  'PROPFIND',
+  'REPORT',
+  'SEARCH',
+]);
+
 /** A short response that the PoP makes itself. */
 export interface OwnResponse {
   readonly status: number;

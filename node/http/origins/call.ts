@@ -3,7 +3,7 @@ import type { Readable } from 'node:stream';
 import type { Signal } from '../messages/cancellation.ts';
 import type { WholeBody } from './origin-body.ts';
 
-/** A request as it is sent to an origin, in the form that undici takes. */
+/** A request as it is sent to an origin. */
 export interface OriginCall {
   readonly method: string;
   readonly path: string;

@@ -14,9 +14,9 @@ import type { RawResponse } from './call.ts';
 import { OriginDialer } from './dialer.ts';
 import { originError } from './failures.ts';
 import { GrpcSessions } from './grpc-sessions.ts';
+import { Http1Pool } from './http1/pool.ts';
 import type { OriginOptions } from './options.ts';
 import { type OriginRequest, type OriginResponse, OWN_NETWORK } from './origin.ts';
-import { OriginPools } from './pools.ts';
 import { requestUpgrade } from './upgrade.ts';
 
 /** Maximum number of servers with a connection pool. The oldest pool is closed first. */
@@ -26,12 +26,12 @@ type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
 
 interface OriginPool {
   readonly dialer: OriginDialer;
-  readonly pool: OriginPools;
+  readonly pool: Http1Pool;
   readonly grpc: GrpcSessions;
   readonly queue: FairQueue;
 }
 
-/** Sends requests over persistent connections. The only retry is that of `OriginPools`. */
+/** Sends requests over persistent connections. The only retry is that of `Http1Pool`. */
 export class ServerConnections {
   readonly #options: OriginOptions;
   readonly #deps: Deps;
@@ -117,8 +117,10 @@ export class ServerConnections {
   async close(): Promise<void> {
     const pools = [...this.#pools.values()];
     this.#pools.clear();
-    for (const { grpc } of pools) grpc.destroy();
-    await Promise.all(pools.map(({ pool }) => pool.end('destroy')));
+    for (const { grpc, pool } of pools) {
+      grpc.destroy();
+      pool.destroy();
+    }
   }
 
   async #attempt(pool: OriginPool, request: Attempt): Promise<OriginResponse> {
@@ -126,7 +128,7 @@ export class ServerConnections {
     const { responseTimeoutMs, passTimeoutMs } = this.#options;
     const requestedAt = clock.now();
     const flat: string[] = ['host', request.host];
-    for (const [name, value] of request.headers) flat.push(name, value);
+    for (const field of request.headers) flat.push(field[0], field[1]);
     const call = {
       method: request.method,
       path: request.path,
@@ -135,8 +137,6 @@ export class ServerConnections {
       signal: request.signal ?? null,
       headersTimeout:
         request.settings.originTimeout ?? (request.isDispensable ? responseTimeoutMs : passTimeoutMs),
-      // The dialer chooses the name for TLS. Without a constant here, undici would reconnect for each other Host.
-      servername: pool.dialer.url.hostname,
       onInfo: request.interim && forwardInterim(request.interim),
     };
     try {
@@ -187,14 +187,14 @@ export class ServerConnections {
     const dialer = new OriginDialer(server, this.#options.connectTimeoutMs);
     const created: OriginPool = {
       dialer,
-      pool: new OriginPools(dialer, this.#options, this.#deps.clock),
+      pool: new Http1Pool(dialer, this.#options, this.#deps.clock),
       grpc: new GrpcSessions(dialer, this.#options),
       queue: new FairQueue(this.#options.connections, this.#options.queue, {
         add: (slots) => this.#shared.add(key, slots),
         elsewhere: () => this.#shared.elsewhere(key),
       }),
     };
-    for (const [, { pool }] of this.#pools.set(key, created)) void pool.end('close').catch(ignore);
+    for (const [, { pool }] of this.#pools.set(key, created)) pool.close();
     return created;
   }
 }

@@ -11,7 +11,7 @@ const DEFAULT_REGION = 'us-east-1';
 /** Adds the credentials of `originAuth`. It comes last, because a signature covers the host, path and time of one attempt. */
 export function withCredentials(secrets: Secrets, clock: Clock, send: Send): Send {
   const registries = new Registries(secrets, clock, send);
-  return async (attempt) => {
+  const signed: Send = async (attempt) => {
     const { originAuth: auth, authorize } = attempt.settings;
     // If the origin judges clients, no request that is passed on may get the rights of this PoP.
     if (!auth?.kind || (authorize && !(attempt.fills && auth.secret))) return send(attempt);
@@ -20,6 +20,7 @@ export function withCredentials(secrets: Secrets, clock: Clock, send: Send): Sen
     if (kind === 's3') return fetchObject(readOnly(attempt), { region, secret }, { secrets, clock, send });
     return send(secret && name ? withField(attempt, name, secrets.valueOf({ kind, secret })) : attempt);
   };
+  return (attempt) => (attempt.settings.originAuth?.kind ? signed(attempt) : send(attempt));
 }
 
 /** Any client could otherwise write with the rights of the secret. */

@@ -136,7 +136,7 @@ export class Failover {
 const versionOf = ({ host, path }: Routed, validator: string): string =>
   hash('sha256', `${host}${path} ${validator}`);
 
-/** undici destroys the body of a request that it could not send. The next origin still needs it. */
+/** The body of a request that could not be sent is destroyed. The next origin still needs it. */
 function withLazyBody(request: Routed): Routed {
   const { body, isGrpc } = request;
   if (!body || isGrpc) return request;

@@ -1,12 +1,8 @@
 import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
 
-/** Maps undici and system error codes to a Presage code and a Proxy-Status error type (RFC 9209 §2.3). */
+/** Maps system error codes to a Presage code and a Proxy-Status error type (RFC 9209 §2.3). */
 const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: string]>> = {
-  UND_ERR_HEADERS_TIMEOUT: ['ORIGIN_TIMEOUT', 'http_response_timeout'],
   ERR_HTTP2_ERROR: ['ORIGIN_PROTOCOL', 'http_protocol_error'],
-  UND_ERR_HEADERS_OVERFLOW: ['ORIGIN_PROTOCOL', 'http_response_header_section_size'],
-  UND_ERR_RES_CONTENT_LENGTH_MISMATCH: ['ORIGIN_PROTOCOL', 'http_response_incomplete'],
-  UND_ERR_SOCKET: ['ORIGIN_UNREACHABLE', 'connection_terminated'],
   ECONNRESET: ['ORIGIN_UNREACHABLE', 'connection_terminated'],
   EPIPE: ['ORIGIN_UNREACHABLE', 'connection_terminated'],
   ECONNREFUSED: ['ORIGIN_UNREACHABLE', 'connection_refused'],

@@ -6,7 +6,7 @@ import { upgradeFields } from '../messages/upgrade.ts';
 import type { OriginCall, RawResponse } from './call.ts';
 import type { OriginDialer } from './dialer.ts';
 
-/** Sends a handshake on a connection of its own. undici would discard any response other than 101. */
+/** Sends a handshake on a connection of its own, which may become a tunnel. */
 export async function requestUpgrade(
   dialer: OriginDialer,
   { method, path, headers, signal }: OriginCall,

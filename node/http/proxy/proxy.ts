@@ -8,6 +8,7 @@ import type { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Fetched } from '../cache/stored-response.ts';
+import { SAFE_METHODS } from '../messages/messages.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { whyNotStored } from '../semantics/terms.ts';
@@ -16,8 +17,6 @@ import { originRequest } from './origin-request.ts';
 import { askOrigin, passedReply, type Tap } from './pass.ts';
 import { openTunnel } from './tunnels.ts';
 
-/** Safe methods (RFC 9110 §9.2.1). */
-const SAFE = new Set(['GET', 'HEAD', 'OPTIONS', 'PROPFIND', 'REPORT', 'SEARCH']);
 /** Maximum write backlog of a POST response, bytes. Beyond it, the response is not stored. */
 const WAITING_MAX = 4 * 1024 * 1024;
 
@@ -61,7 +60,7 @@ export class OriginProxy {
    * host in Location and Content-Location (RFC 9111 §4.4).
    */
   async #invalidate({ request, resolved }: Exchange, { status, headers }: OriginResponse): Promise<void> {
-    if (SAFE.has(request.method) || status >= 400) return;
+    if (SAFE_METHODS.has(request.method) || status >= 400) return;
     const { deps, equivalentUrls } = this.#context;
     const keys = new Set([resolved.key16]);
     for (const name of ['location', 'content-location']) {

@@ -8,6 +8,17 @@ export function forEachLine(raw: readonly string[], visit: (name: string, value:
   for (let at = 0; at + 1 < raw.length; at += 2) visit(raw[at]!, raw[at + 1]!);
 }
 
+const isBlank = (code: number): boolean => code === 0x20 || code === 0x09;
+
+/** Returns the field value between two offsets of a head, without the blanks around it. */
+export function trimmedValue(head: string, from: number, to: number): string {
+  let start = from;
+  let end = to;
+  while (start < end && isBlank(head.charCodeAt(start))) start++;
+  while (end > start && isBlank(head.charCodeAt(end - 1))) end--;
+  return head.slice(start, end);
+}
+
 /** Converts fields to a header object for Node. Repeated fields become arrays. */
 export function groupByName(fields: Fields): Record<string, string | string[]> {
   const grouped: Record<string, string | string[]> = Object.create(null);

@@ -6,7 +6,6 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
@@ -72,10 +71,7 @@ function clientOf(origin: string, options: Partial<OriginOptions> = {}) {
         headers: [],
         ...more,
       });
-      const body = await text(response.body);
-      // undici frees a connection in the next turn.
-      await sleep(5);
-      return body;
+      return await text(response.body);
     } catch (error) {
       return (error as { code: string }).code;
     }

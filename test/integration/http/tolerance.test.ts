@@ -3,7 +3,6 @@ import { createSecureServer } from 'node:http2';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { HeadRepair } from '../../../node/http/origins/response-head.ts';
 import { type EdgeSetting, startEdge } from '../../edge-under-test.ts';
 import { ONE } from './certificates.ts';
 import { rawExchange } from './origin.ts';
@@ -116,14 +115,6 @@ describe('Responses of origins', () => {
     const { stored, seen } = await start([response]);
     for (const target of ['/1', '/2']) await stored(target);
     expect(seen).toHaveLength(2);
-  });
-
-  it('are repaired only in their head, however it is split', () => {
-    const body = 'HTTP/1.1 200 OK\na : b\n\n';
-    const repair = new HeadRepair();
-    repair.expect();
-    const pieces = [...`HTTP/1.1 103 E\n\n${body}${body}`].map((char) => repair.take(Buffer.from(char)));
-    expect(pieces.join('')).toBe(crlf('HTTP/1.1 103 E\n\nHTTP/1.1 200 OK\na: b\n\n') + body);
   });
 
   it('are refused if their lengths conflict', async () => {

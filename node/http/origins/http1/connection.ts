@@ -1,0 +1,163 @@
+import type { Socket } from 'node:net';
+import { PresageError } from '../../../../protocol/errors.ts';
+import { readIntoSharedBuffer } from '../../messages/shared-buffer.ts';
+import type { PendingCall } from './pending-call.ts';
+import { type Serialized, writeBody } from './request-writer.ts';
+import type { ResponseHead } from './response-head.ts';
+import { ResponseParser, type ResponseSink } from './response-parser.ts';
+
+/** Codes with which a connection fails when the other side has closed it. */
+const CLOSED = new Set(['ECONNRESET', 'EPIPE', 'ECONNABORTED', 'ETIMEDOUT']);
+
+/** The pool of a connection. */
+export interface ConnectionOwner {
+  /** The connection may serve another request. */
+  released(connection: OriginConnection): void;
+  closed(connection: OriginConnection): void;
+}
+
+/** An HTTP/1.1 connection to an origin. It serves one request at a time, and closes at any doubt about its state. */
+export class OriginConnection implements ResponseSink {
+  /** Times of `performance.now`. */
+  readonly openedAt = performance.now();
+  releasedAt = this.openedAt;
+  /** Idle time that the origin has last stated, ms. */
+  statedIdleMs: number | undefined;
+  readonly #socket: Socket;
+  readonly #owner: ConnectionOwner;
+  #call: PendingCall | undefined;
+  #parser: ResponseParser | undefined;
+  #requests = 0;
+  #isAnswered = false;
+  #persists = true;
+  /** Set while the body of the request is being written. */
+  #stopUpload: (() => void) | undefined;
+  /** Runs out if the head is late. Between requests, it runs out without effect. */
+  #timer: { readonly ms: number; readonly timeout: NodeJS.Timeout } | undefined;
+  #awaitsHead = false;
+
+  constructor(socket: Socket, owner: ConnectionOwner) {
+    this.#socket = socket;
+    this.#owner = owner;
+    readIntoSharedBuffer(socket, (inbox, length) => this.#received(inbox.subarray(0, length)));
+    socket.on('error', (error) => this.#lost(error));
+    socket.on('end', () => this.#lost(undefined));
+    socket.on('close', () => this.#lost(undefined));
+    socket.resume();
+  }
+
+  get isClosed(): boolean {
+    return this.#socket.destroyed;
+  }
+
+  send(call: PendingCall, { head, length, persists }: Serialized): void {
+    const { method, body, headersTimeout } = call.request;
+    const socket = this.#socket;
+    this.#call = call;
+    this.#parser = new ResponseParser(method === 'HEAD', this);
+    this.#requests += 1;
+    this.#isAnswered = false;
+    this.#persists = persists;
+    this.#awaitHead(headersTimeout);
+    call.connection = this;
+    socket.ref().write(head, 'latin1');
+    if (!body) return;
+    let isWriting = true;
+    const stop = writeBody(socket, body, length, {
+      progressed: () => this.#timer?.timeout.refresh(),
+      finished: () => {
+        isWriting = false;
+        this.#stopUpload = undefined;
+        this.#timer?.timeout.refresh();
+      },
+      failed: (error) => this.destroy(error),
+    });
+    if (isWriting) this.#stopUpload = stop;
+  }
+
+  head(head: ResponseHead): void {
+    if (head.status >= 200) {
+      this.#awaitsHead = false;
+      this.#persists &&= head.persists;
+      this.statedIdleMs = head.idleMs;
+    }
+    this.#call?.head(head);
+  }
+
+  data(piece: Buffer): void {
+    // The next read of any connection overwrites the piece.
+    if (this.#call?.data(Buffer.from(piece)) === false) this.#socket.pause();
+  }
+
+  end(trailers: readonly string[]): void {
+    const call = this.#call;
+    this.#call = undefined;
+    this.#parser = undefined;
+    // The origin has answered without reading all of the request.
+    if (this.#stopUpload) call?.request.body?.destroy();
+    this.#persists &&= !this.#stopUpload;
+    call?.end(trailers);
+  }
+
+  /** Continues after a reader that was behind has caught up. */
+  resume(): void {
+    this.#socket.resume();
+  }
+
+  /** Closes the connection. Its request fails with `error`. */
+  destroy(error?: unknown, isReuseFailure = false): void {
+    const call = this.#call;
+    this.#call = undefined;
+    this.#parser = undefined;
+    this.#stopUpload?.();
+    clearTimeout(this.#timer?.timeout);
+    this.#socket.destroy();
+    this.#owner.closed(this);
+    call?.fail(error ?? terminated(), isReuseFailure);
+  }
+
+  #received(bytes: Buffer): void {
+    this.#isAnswered = true;
+    try {
+      // Bytes beyond the response would be taken for the next one, which another client gets.
+      if ((this.#parser?.push(bytes) ?? 0) < bytes.length) this.#persists = false;
+    } catch (error) {
+      this.destroy(error);
+    }
+    if (this.#call) return;
+    if (!this.#persists || this.isClosed) this.destroy();
+    else {
+      this.releasedAt = performance.now();
+      this.#socket.unref().resume();
+      this.#owner.released(this);
+    }
+  }
+
+  #lost(error: NodeJS.ErrnoException | undefined): void {
+    // A server that closes with unread input resets the connection.
+    if (!error || error.code === 'ECONNRESET') this.#parser?.close();
+    const isClosedByPeer = !error || CLOSED.has(error.code ?? '');
+    this.destroy(error, isClosedByPeer && this.#requests > 1 && !this.#isAnswered);
+  }
+
+  #awaitHead(ms: number): void {
+    this.#awaitsHead = true;
+    if (this.#timer?.ms === ms) this.#timer.timeout.refresh();
+    else {
+      clearTimeout(this.#timer?.timeout);
+      this.#timer = { ms, timeout: setTimeout(this.#timedOut, ms).unref() };
+    }
+  }
+
+  readonly #timedOut = (): void => {
+    // A pause in the client's upload is not the origin's fault. Its next piece starts the timer again.
+    if (!this.#awaitsHead || (this.#stopUpload && !this.#socket.writableNeedDrain)) return;
+    const proxyStatus = 'http_response_timeout';
+    this.destroy(new PresageError('ORIGIN_TIMEOUT', `${proxyStatus}: no response in time`, { proxyStatus }));
+  };
+}
+
+function terminated(): PresageError {
+  const proxyStatus = 'connection_terminated';
+  return new PresageError('ORIGIN_UNREACHABLE', `${proxyStatus}: other side closed`, { proxyStatus });
+}

@@ -1,0 +1,120 @@
+import { Readable } from 'node:stream';
+import { PresageError } from '../../../../protocol/errors.ts';
+import { forEachLine } from '../../semantics/fields.ts';
+import type { OriginCall, RawResponse } from '../call.ts';
+import { WholeBody } from '../origin-body.ts';
+import type { ResponseHead } from './response-head.ts';
+
+/** Shared reason for aborts, which saves a stack trace for each. */
+const UNWANTED = new PresageError('CANCELLED', 'nobody reads the response');
+const NO_BYTES = Buffer.alloc(0);
+
+export interface PooledCall extends OriginCall {
+  /** Maximum wait for the head, real ms. */
+  readonly headersTimeout: number;
+  /** Receives interim responses. */
+  readonly onInfo: ((status: number, headers: string[]) => void) | undefined;
+}
+
+export interface CallResult {
+  resolve(response: RawResponse): void;
+  /** `isReuseFailure`: the origin closed a used connection, before it sent a byte for this request. */
+  reject(error: unknown, isReuseFailure: boolean): void;
+}
+
+/** A request and its response. The result has the head, and as much of the body as has arrived with it. */
+export class PendingCall {
+  readonly request: PooledCall;
+  /** Set while a connection serves the call. */
+  connection: { resume(): void; destroy(error: unknown): void } | undefined;
+  readonly #result: CallResult;
+  readonly #trailers: RawResponse['trailers'] = Object.create(null);
+  #hasHead = false;
+  /** The pieces that have arrived with the head. Later ones go to the stream. */
+  readonly #pieces: Buffer[] = [];
+  #stream: Readable | undefined;
+  #isComplete = false;
+  #failure: Error | undefined;
+
+  constructor(request: PooledCall, result: CallResult) {
+    this.request = request;
+    this.#result = result;
+    request.body?.on('error', ignore);
+    request.signal?.addEventListener('abort', this.#abort);
+  }
+
+  get hasFailed(): boolean {
+    return this.#failure !== undefined;
+  }
+
+  head({ status: statusCode, fields: headers }: ResponseHead): void {
+    if (statusCode < 200) {
+      this.request.onInfo?.(statusCode, headers);
+      return;
+    }
+    this.#hasHead = true;
+    // By then, the parser has passed on everything that it has received.
+    void Promise.resolve().then(() =>
+      this.#result.resolve({ statusCode, headers, body: this.#body(), trailers: this.#trailers }),
+    );
+  }
+
+  /** Returns false if the reader is behind. */
+  data(piece: Buffer): boolean {
+    if (this.#stream) return this.#stream.push(piece);
+    this.#pieces.push(piece);
+    return true;
+  }
+
+  end(trailers: readonly string[]): void {
+    this.connection = undefined;
+    this.#isComplete = true;
+    forEachLine(trailers, (name, value) => {
+      this.#trailers[name] = [this.#trailers[name] ?? [], value].flat();
+    });
+    this.#stream?.push(null);
+  }
+
+  fail(error: unknown, isReuseFailure = false): void {
+    this.connection = undefined;
+    if (this.#failure) return;
+    this.#failure = error instanceof Error ? error : UNWANTED;
+    this.#unlink();
+    this.request.body?.destroy(this.#failure);
+    if (this.#hasHead) this.#stream?.destroy(this.#failure);
+    else this.#result.reject(this.#failure, isReuseFailure);
+  }
+
+  #body(): RawResponse['body'] {
+    const pieces = this.#pieces;
+    if (this.#isComplete) {
+      this.#unlink();
+      return new WholeBody(pieces.length > 1 ? Buffer.concat(pieces) : (pieces[0] ?? NO_BYTES));
+    }
+    const stream = new Readable({
+      read: () => this.connection?.resume(),
+      destroy: (error, done) => {
+        this.#unlink();
+        this.connection?.destroy(error ?? UNWANTED);
+        done(error);
+      },
+    }).on('error', ignore);
+    this.#stream = stream;
+    for (const piece of pieces.splice(0)) stream.push(piece);
+    return this.#failure ? stream.destroy(this.#failure) : stream;
+  }
+
+  readonly #abort = (): void => {
+    const { reason } = this.request.signal ?? {};
+    const error = reason instanceof Error ? reason : UNWANTED;
+    if (this.#stream) this.#stream.destroy(error);
+    else if (this.connection) this.connection.destroy(error);
+    else if (!this.#isComplete) this.fail(error);
+  };
+
+  #unlink(): void {
+    this.request.signal?.removeEventListener('abort', this.#abort);
+  }
+}
+
+const ignore = (): void => undefined;

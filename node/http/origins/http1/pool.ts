@@ -1,0 +1,145 @@
+import { PresageError } from '../../../../protocol/errors.ts';
+import type { Clock } from '../../../../protocol/ports/clock.ts';
+import { SAFE_METHODS } from '../../messages/messages.ts';
+import type { RawResponse } from '../call.ts';
+import type { OriginDialer } from '../dialer.ts';
+import type { Lifetimes } from '../options.ts';
+import { type ConnectionOwner, OriginConnection } from './connection.ts';
+import { PendingCall, type PooledCall } from './pending-call.ts';
+import { type Serialized, serialize } from './request-writer.ts';
+
+/** Idle time that an origin is trusted to allow if it states none, real ms. gunicorn closes after 2 s. */
+const BRIEF_MS = 1_500;
+/** Part of a stated idle time that is left unused, real ms. The origin began to count earlier. */
+const MARGIN_MS = 2_000;
+/** How long requests that cannot be repeated get new connections after one has failed on a used one, real ms. */
+const WARY_MS = 10 * 60_000;
+/** Interval at which expired connections are closed, real ms. */
+const SWEEP_MS = 1_000;
+
+/** A call that waits for a connection, which must not have been idle for `idleMs`, unless the origin allows it. */
+interface Queued {
+  readonly call: PendingCall;
+  readonly serialized: Serialized;
+  readonly idleMs: number;
+}
+
+/**
+ * The HTTP/1.1 connections to one origin. A request may race with the close of a used connection. If it is safe, it is
+ * then repeated on a new one (RFC 9112 §9.3.1). Any other avoids connections that have been idle for long.
+ */
+export class Http1Pool implements ConnectionOwner {
+  readonly #dialer: OriginDialer;
+  readonly #lifetimes: Lifetimes;
+  readonly #clock: Clock;
+  readonly #open = new Set<OriginConnection>();
+  readonly #dialing = new Set<PendingCall>();
+  /** The last one to be released is the first to be used, so that surplus ones expire. */
+  readonly #idle: OriginConnection[] = [];
+  readonly #queued: Queued[] = [];
+  #sweep: NodeJS.Timeout | undefined;
+  /** Monotonic ms. */
+  #waryUntil = Number.NEGATIVE_INFINITY;
+  #isClosing = false;
+
+  constructor(dialer: OriginDialer, lifetimes: Lifetimes, clock: Clock) {
+    this.#dialer = dialer;
+    this.#lifetimes = lifetimes;
+    this.#clock = clock;
+  }
+
+  request(request: PooledCall): Promise<RawResponse> {
+    const isRepeatable = SAFE_METHODS.has(request.method) && !request.body;
+    return new Promise((resolve, reject) => {
+      request.signal?.throwIfAborted();
+      const onNewConnection = (): void => {
+        const serialized = serialize(request, false);
+        this.#dial(new PendingCall(request, { resolve, reject }), serialized);
+      };
+      if (!isRepeatable && this.#clock.monotonic() < this.#waryUntil) return onNewConnection();
+      const serialized = serialize(request, true);
+      const call = new PendingCall(request, {
+        resolve,
+        reject: (error, isReuseFailure) => {
+          if (isReuseFailure && isRepeatable) return onNewConnection();
+          if (isReuseFailure) this.#waryUntil = this.#clock.monotonic() + WARY_MS;
+          reject(error);
+        },
+      });
+      const idleMs = isRepeatable ? this.#lifetimes.keepAliveMs : BRIEF_MS;
+      // First, the event loop reads what has arrived on idle connections: their end, or bytes that must not be there.
+      if (this.#queued.push({ call, serialized, idleMs }) === 1) setImmediate(this.#sendQueued);
+    });
+  }
+
+  released(connection: OriginConnection): void {
+    if (this.#isClosing || this.#hasExpired(connection, connection.releasedAt)) connection.destroy();
+    else this.#idle.push(connection);
+    this.#sweep ??= setTimeout(this.#closeExpired, SWEEP_MS).unref();
+  }
+
+  closed(connection: OriginConnection): void {
+    if (!this.#open.delete(connection)) return;
+    const at = this.#idle.indexOf(connection);
+    if (at >= 0) this.#idle.splice(at, 1);
+  }
+
+  /** Lets the requests in progress finish. */
+  close(): void {
+    this.#isClosing = true;
+    for (const connection of [...this.#idle]) connection.destroy();
+  }
+
+  destroy(): void {
+    this.close();
+    const error = new PresageError('ORIGIN_UNREACHABLE', 'the connections to the origin were closed');
+    for (const call of [...this.#queued.map(({ call }) => call), ...this.#dialing]) call.fail(error);
+    for (const connection of this.#open) connection.destroy(error);
+  }
+
+  readonly #sendQueued = (): void => {
+    const now = performance.now();
+    for (const { call, serialized, idleMs } of this.#queued.splice(0)) {
+      if (call.hasFailed) continue;
+      const connection = this.#takeIdle(now, idleMs);
+      if (connection) connection.send(call, serialized);
+      else this.#dial(call, serialized);
+    }
+  };
+
+  #takeIdle(now: number, idleMs: number): OriginConnection | undefined {
+    for (let last = this.#idle.at(-1); last; last = this.#idle.at(-1)) {
+      if (this.#hasExpired(last, now)) last.destroy();
+      else return this.#hasExpired(last, now, idleMs) ? undefined : this.#idle.pop();
+    }
+    return undefined;
+  }
+
+  #hasExpired(connection: OriginConnection, now: number, usualMs = this.#lifetimes.keepAliveMs): boolean {
+    const { statedIdleMs, releasedAt, openedAt, isClosed } = connection;
+    const { keepAliveMs, maxAgeMs } = this.#lifetimes;
+    const idleMs = Math.min(keepAliveMs, statedIdleMs === undefined ? usualMs : statedIdleMs - MARGIN_MS);
+    return isClosed || now - releasedAt >= idleMs || now - openedAt >= maxAgeMs;
+  }
+
+  readonly #closeExpired = (): void => {
+    const now = performance.now();
+    for (const connection of this.#idle.filter((one) => this.#hasExpired(one, now))) connection.destroy();
+    if (this.#idle.length > 0) this.#sweep?.refresh();
+    else this.#sweep = undefined;
+  };
+
+  #dial(call: PendingCall, serialized: Serialized): void {
+    this.#dialing.add(call);
+    void this.#dialer
+      .dial('http/1.1')
+      .then((socket) => {
+        const connection = new OriginConnection(socket, this);
+        this.#open.add(connection);
+        if (call.hasFailed) connection.destroy();
+        else connection.send(call, serialized);
+      })
+      .catch((error) => call.fail(error))
+      .finally(() => this.#dialing.delete(call));
+  }
+}

@@ -1,0 +1,91 @@
+import { PresageError } from '../../../../protocol/errors.ts';
+import { membersOf, trimmedValue } from '../../semantics/fields.ts';
+
+const STATUS_LINE = /HTTP\/1\.[01] [1-9]\d\d(?: [^\r\n]*)?\r\n/y;
+/** Matches field lines up to the end of the text, starting at `lastIndex`. */
+const FIELD_LINES = /(?:[\w!#$%&'*+.^`|~-]+:[\t\x20-\x7e\x80-\xff]*\r\n)*$/y;
+const LENGTH = /^\d{1,15}$/;
+
+export interface ResponseHead {
+  readonly status: number;
+  /** `[name, value, …]`, names in lower case. */
+  readonly fields: string[];
+  /** Content-Length. Never set together with `isChunked`. */
+  readonly length: number | undefined;
+  readonly isChunked: boolean;
+  /** Whether the server keeps the connection open, and the idle time that it states, ms. */
+  readonly persists: boolean;
+  readonly idleMs: number | undefined;
+}
+
+export const malformed = (reason: string, proxyStatus = 'http_protocol_error'): PresageError =>
+  new PresageError('ORIGIN_PROTOCOL', `${proxyStatus}: ${reason}`, { proxyStatus });
+
+/** Parses a head without its empty line. Throws `ORIGIN_PROTOCOL`, also if the length of the body is ambiguous. */
+export function parseHead(text: string): ResponseHead {
+  const head = strictHead(text) ?? strictHead(repaired(text));
+  if (!head) throw malformed('invalid response head');
+  return head;
+}
+
+/** Parses the field lines of a trailer section. Throws `ORIGIN_PROTOCOL`. */
+export function parseTrailers(text: string): string[] {
+  const fields = strictFields(text, 0);
+  if (!fields) throw malformed('invalid trailer');
+  return fields;
+}
+
+/** Corrects what RFC 9112 asks a proxy to: folded lines (§5.2), blanks before a colon (§5.1), line ends without CR (§2.2). */
+const repaired = (head: string): string =>
+  head
+    .replace(/\r?\n[ \t]+/g, ' ')
+    .replace(/(\n[^\s:]+)[ \t]+:/g, '$1:')
+    .replace(/\r?\n/g, '\r\n');
+
+function strictHead(text: string): ResponseHead | undefined {
+  STATUS_LINE.lastIndex = 0;
+  const fields = STATUS_LINE.test(text) && strictFields(text, STATUS_LINE.lastIndex);
+  if (!fields) return undefined;
+  const isOld = text['HTTP/1.'.length] === '0';
+  let length: number | undefined;
+  let isChunked = false;
+  let options = '';
+  let idleMs: number | undefined;
+  for (let at = 0; at < fields.length; at += 2) {
+    const name = fields[at];
+    const value = fields[at + 1] ?? '';
+    if (name === 'content-length') {
+      if (length !== undefined || !LENGTH.test(value)) throw malformed('invalid or repeated Content-Length');
+      length = Number(value);
+    } else if (name === 'transfer-encoding') {
+      // No request offers another coding (RFC 9112 §7.4).
+      if (isChunked || value.toLowerCase() !== 'chunked') throw malformed('unsupported Transfer-Encoding');
+      isChunked = true;
+    } else if (name === 'connection') options += `,${value}`;
+    else if (name === 'keep-alive') idleMs = idleMsIn(value);
+  }
+  if (isChunked && length !== undefined) throw malformed('both Content-Length and Transfer-Encoding');
+  const named = options === '' ? [] : membersOf([options.toLowerCase()]);
+  // HTTP/1.0 has no chunks, so the framing of such a response is in doubt (RFC 9112 §6.1).
+  const persists = !named.includes('close') && (!isOld || (named.includes('keep-alive') && !isChunked));
+  const status = Number(text.slice('HTTP/1.1 '.length, 'HTTP/1.1 200'.length));
+  return { status, fields, length, isChunked, persists, idleMs };
+}
+
+function strictFields(text: string, from: number): string[] | undefined {
+  FIELD_LINES.lastIndex = from;
+  if (!FIELD_LINES.test(text)) return undefined;
+  const fields: string[] = [];
+  for (let at = from; at < text.length; ) {
+    const colon = text.indexOf(':', at);
+    const end = text.indexOf('\r', colon);
+    fields.push(text.slice(at, colon).toLowerCase(), trimmedValue(text, colon + 1, end));
+    at = end + 2;
+  }
+  return fields;
+}
+
+function idleMsIn(keepAlive: string): number | undefined {
+  const seconds = /\btimeout=(\d{1,9})/i.exec(keepAlive)?.[1];
+  return seconds === undefined ? undefined : 1000 * Number(seconds);
+}

@@ -1,0 +1,127 @@
+import { FIELDS_BYTES_MAX } from '../../../../protocol/wire/http-metadata.ts';
+import { bodiless } from '../../messages/messages.ts';
+import { malformed, parseHead, parseTrailers, type ResponseHead } from './response-head.ts';
+
+const LF = 0x0a;
+const CR = 0x0d;
+const CHUNK_SIZE = /^0*([\da-f]{1,13})[ \t]*(?:;[\t\x20-\x7e\x80-\xff]*)?\r\n$/i;
+
+/** Receives the parts of one response, in this order. */
+export interface ResponseSink {
+  /** Called for each interim head, and then for the final one. */
+  head(head: ResponseHead): void;
+  /** The piece is a view of the parser's input. */
+  data(piece: Buffer): void;
+  /** `trailers` are `[name, value, …]`. */
+  end(trailers: readonly string[]): void;
+}
+
+type Expected = 'head' | 'body' | 'chunk-size' | 'chunk' | 'chunk-end' | 'trailers' | 'nothing';
+
+/** Parses the response to one request, however its bytes are split (RFC 9112). It refuses any doubtful framing. */
+export class ResponseParser {
+  readonly #isForHead: boolean;
+  readonly #sink: ResponseSink;
+  #expected: Expected = 'head';
+  /** The part of a head, of the trailers or of a chunk's line that has arrived. */
+  #text = '';
+  /** Length of the unfinished line at the end of `#text`, and whether its last byte is CR. */
+  #lineLength = 0;
+  #endsInCr = false;
+  /** Remaining bytes of the body or chunk. Infinite if the end of the connection delimits the body. */
+  #left = 0;
+
+  constructor(isForHead: boolean, sink: ResponseSink) {
+    this.#isForHead = isForHead;
+    this.#sink = sink;
+  }
+
+  /** Returns the number of bytes that belong to the response. Throws `ORIGIN_PROTOCOL`. */
+  push(bytes: Buffer): number {
+    let at = 0;
+    while (at < bytes.length && this.#expected !== 'nothing') {
+      const isData = this.#expected === 'body' || this.#expected === 'chunk';
+      at = isData ? this.#readData(bytes, at) : this.#readText(bytes, at);
+    }
+    return at;
+  }
+
+  /** Reports the end of the connection. Returns whether the response is complete. */
+  close(): boolean {
+    if (this.#expected === 'body' && this.#left === Number.POSITIVE_INFINITY) this.#end([]);
+    return this.#expected === 'nothing';
+  }
+
+  #readData(bytes: Buffer, from: number): number {
+    const to = Math.min(bytes.length, from + this.#left);
+    this.#left -= to - from;
+    this.#sink.data(bytes.subarray(from, to));
+    if (this.#left > 0) return to;
+    if (this.#expected === 'chunk') this.#expected = 'chunk-end';
+    else this.#end([]);
+    return to;
+  }
+
+  #readText(bytes: Buffer, from: number): number {
+    const to = this.#endOfText(bytes, from);
+    const text = this.#text + bytes.toString('latin1', from, to);
+    if (text.length > FIELDS_BYTES_MAX)
+      throw malformed('the header section is too large', 'http_response_header_section_size');
+    this.#text = to === undefined ? text : '';
+    if (to !== undefined) this.#take(text);
+    // Another protocol may never send an empty line.
+    else if (this.#expected === 'head' && !/^(?:\r?\n)*(?:\r|H(?:TT?)?|HTTP)?$|^\s*HTTP\//.test(text))
+      throw malformed('the response is not HTTP');
+    return to ?? bytes.length;
+  }
+
+  /** Returns the offset after the line, or after the empty line that ends a section, if that has arrived. */
+  #endOfText(bytes: Buffer, from: number): number | undefined {
+    const isSection = this.#expected === 'head' || this.#expected === 'trailers';
+    for (let at = from; at < bytes.length; at++) {
+      const byte = bytes[at];
+      const isEmpty = this.#lineLength === (this.#endsInCr ? 1 : 0);
+      this.#endsInCr = byte === CR;
+      this.#lineLength = byte === LF ? 0 : this.#lineLength + 1;
+      if (byte === LF && (isEmpty || !isSection)) return at + 1;
+    }
+    return undefined;
+  }
+
+  #take(text: string): void {
+    if (this.#expected === 'chunk-size') this.#beginChunk(text);
+    else if (this.#expected === 'chunk-end') {
+      if (text !== '\r\n') throw malformed('a chunk is longer than its size');
+      this.#expected = 'chunk-size';
+    } else {
+      const lines = text.slice(0, text.endsWith('\r\n') ? -2 : -1);
+      if (this.#expected === 'trailers') this.#end(parseTrailers(lines));
+      // Some servers send an empty line after a body.
+      else if (lines !== '') this.#beginBody(parseHead(lines));
+    }
+  }
+
+  #beginBody(head: ResponseHead): void {
+    const { status, length = Number.POSITIVE_INFINITY, isChunked } = head;
+    if (status === 101) throw malformed('the origin switched to a protocol that was not offered');
+    this.#sink.head(head);
+    if (status < 200) return;
+    if (this.#isForHead || bodiless(status) || length === 0) this.#end([]);
+    else {
+      this.#expected = isChunked ? 'chunk-size' : 'body';
+      this.#left = length;
+    }
+  }
+
+  #beginChunk(line: string): void {
+    const size = CHUNK_SIZE.exec(line)?.[1];
+    if (size === undefined) throw malformed('invalid chunk size');
+    this.#left = Number.parseInt(size, 16);
+    this.#expected = this.#left > 0 ? 'chunk' : 'trailers';
+  }
+
+  #end(trailers: readonly string[]): void {
+    this.#expected = 'nothing';
+    this.#sink.end(trailers);
+  }
+}
