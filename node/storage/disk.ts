@@ -2,6 +2,7 @@ import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promise
 import { join } from 'node:path';
 import type { Disk, DiskFile } from '../../protocol/ports/disk.ts';
 import { diskError, writeExactly } from './blobs/files.ts';
+import { readIfCached } from './page-cache.ts';
 
 /** Opens a directory, creating it if necessary. */
 export async function openDirectory(path: string): Promise<Disk> {
@@ -70,6 +71,7 @@ class File implements DiskFile {
   }
 
   read(bytes: Uint8Array, position: number): Promise<number> {
+    if (readIfCached(this.#file.fd, bytes, position)) return Promise.resolve(bytes.length);
     return inDirectory(this.#path, async () => {
       const { bytesRead } = await this.#file.read(bytes, 0, bytes.length, position);
       return bytesRead;
