@@ -5,6 +5,7 @@
 export class BoundedMap<K, V> {
   readonly #entries = new Map<K, V>();
   readonly #max: number;
+  #newest: K | undefined;
 
   constructor(max: number) {
     this.#max = max;
@@ -24,7 +25,9 @@ export class BoundedMap<K, V> {
 
   /** Sets an entry and makes it the newest. Returns the evicted entries. */
   set(key: K, value: V): readonly (readonly [K, V])[] {
-    this.#entries.delete(key);
+    // A deleted entry stays in V8's table, where it slows down each look-up of the same key.
+    if (key !== this.#newest) this.#entries.delete(key);
+    this.#newest = key;
     this.#entries.set(key, value);
     if (this.#entries.size <= this.#max) return NONE;
     const kept = this.#max - (this.#max >> 6);

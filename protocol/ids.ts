@@ -44,10 +44,10 @@ const SLICE_MARK = '511ce511';
 
 /** The anonymous name of a resource in messages and decisions. */
 export function key16Of(key: ResourceKey, siteSecret: Uint8Array): Key16 {
-  const digest = createHmac('sha256', secretKeyOf(siteSecret)).update(key).digest('hex');
-  return (
-    key.includes('#') ? digest.slice(0, 32 - SLICE_MARK.length) + SLICE_MARK : digest.slice(0, 32)
-  ) as Key16;
+  const digest = createHmac('sha256', secretKeyOf(siteSecret)).update(key).digest();
+  if (key.includes('#')) digest.write(SLICE_MARK, 16 - SLICE_MARK.length / 2, 'hex');
+  // A slice of a longer text would keep that in memory, and be slower as the key of a map.
+  return digest.toString('hex', 0, 16) as Key16;
 }
 
 /** Whether a resource is a slice of a file. This needs no key, which most PoPs do not know. */

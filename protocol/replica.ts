@@ -158,8 +158,11 @@ export interface Invalidations {
 export interface ReplicaIndex {
   /** Variants of a resource that are in memory. */
   get(key16: Key16): readonly Replica[];
-  /** Loads all stored variants of a resource. Never rejects; unreadable variants count as missing. */
-  load(key16: Key16): Promise<readonly Replica[]>;
+  /**
+   * Loads all stored variants of a resource. Never rejects; unreadable variants count as missing. If the result
+   * `isForOneUse`, it stays in memory only in place of less valuable replicas.
+   */
+  load(key16: Key16, isForOneUse?: boolean): Promise<readonly Replica[]>;
   validity(replica: Replica): Validity;
   /** Whether enough credible PoPs vouch for a replica. If not, it is stale, and a 304 cannot confirm it. */
   isTrusted(replica: Replica): boolean;

@@ -1,3 +1,4 @@
+import { BriefMap } from '../../protocol/brief-map.ts';
 import { Catalogue } from '../../protocol/catalogue/catalogue.ts';
 import type { CatalogueChange, Moment } from '../../protocol/catalogue/change.ts';
 import { HeldReplica } from '../../protocol/catalogue/held-replica.ts';
@@ -76,7 +77,7 @@ export class ReplicaStore implements ReplicaIndex {
   readonly #entries: Entries;
   readonly #tables: CatalogueTables;
   readonly #worth: WorthArchive;
-  readonly #loads = new Map<Key16, Promise<readonly HeldReplica[]>>();
+  readonly #loads = new BriefMap<Key16, Promise<readonly HeldReplica[]>>();
   /** Blobs to be deleted, by the real time when they are due. */
   readonly #unused = new Map<BlobHash, number>();
   /** The reason why the last response could not be written, if any. */
@@ -195,34 +196,34 @@ export class ReplicaStore implements ReplicaIndex {
     return this.catalogue.get(key16);
   }
 
-  async load(key16: Key16): Promise<readonly HeldReplica[]> {
+  async load(key16: Key16, isForOneUse = false): Promise<readonly HeldReplica[]> {
     const held = this.catalogue.get(key16);
     if (this.#entries.countOf(key16) <= held.length) return held;
     let load = this.#loads.get(key16);
     if (!load) {
-      load = this.#load(key16).finally(() => this.#loads.delete(key16));
+      load = this.#load(key16, isForOneUse).finally(() => this.#loads.delete(key16));
       this.#loads.set(key16, load);
     }
     return load;
   }
 
-  async #load(key16: Key16): Promise<readonly HeldReplica[]> {
+  async #load(key16: Key16, isForOneUse: boolean): Promise<readonly HeldReplica[]> {
     let entries: readonly Entry[] = [];
     try {
       entries = await this.#entries.get(key16);
     } catch (error) {
       this.#world.metrics.count('errors_total', { code: codeOf(error, 'STORE_IO') });
     }
-    const restored = entries.flatMap((entry) => this.#restore(entry) ?? []);
+    const restored = entries.flatMap((entry) => this.#restore(entry, isForOneUse) ?? []);
     return [...new Set([...restored, ...this.catalogue.get(key16)])];
   }
 
   /** Brings an entry into memory, unless it has changed since it was read or its content is lost. */
-  #restore(entry: Entry): HeldReplica | undefined {
+  #restore(entry: Entry, isForOneUse = false): HeldReplica | undefined {
     if (!this.#entries.isCurrent(entry)) return undefined;
     const replica = replicaOf(entry, this.#blobs, false);
     if (replica) {
-      const held = this.catalogue.restoreReplica(replica, this.#world.demand.now());
+      const held = this.catalogue.restoreReplica(replica, this.#world.demand.now(), isForOneUse);
       // The blob of a purged replica may be deleted. Its record would then look damaged.
       if (!held && !replica.body) this.commit(this.catalogue.drop(entry.key)).catch(() => undefined);
       this.onAnnounce();

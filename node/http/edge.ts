@@ -183,10 +183,10 @@ export class Edge {
   /** Stops listening. Aborts and logs the responses that do not finish within `graceMs`. */
   async close(graceMs = 0): Promise<void> {
     const { log } = this.core.context.deps;
-    const { inProgress } = this.#parts.exchanges;
+    const { exchanges } = this.#parts;
     const onCut = (connections: number) => {
       // Queries may contain personal data.
-      const resources = [...inProgress]
+      const resources = exchanges.inProgress
         .slice(0, CUT_LOGGED_MAX)
         .map(({ resolved }) => resolved.key.split('?', 1)[0]);
       log.warn('responses were cut at shutdown: raise http.grace, or drain first', {
@@ -194,8 +194,8 @@ export class Edge {
         resources,
       });
     };
-    if (inProgress.size > 0)
-      log.info('waiting for responses to finish', { responses: inProgress.size, graceMs });
+    const responses = exchanges.inProgress.length;
+    if (responses > 0) log.info('waiting for responses to finish', { responses, graceMs });
     this.#ahead.refresher.close();
     this.#ahead.prefetcher.close();
     await this.listeners.close(graceMs, onCut);

@@ -1,3 +1,4 @@
+import { BriefMap } from '../../protocol/brief-map.ts';
 import { coded } from '../../protocol/errors.ts';
 import type { Key16 } from '../../protocol/ids.ts';
 import { mayAct } from '../../protocol/sites/actions.ts';
@@ -37,10 +38,11 @@ export interface ExchangeContext extends Pick<EdgeContext, 'options'> {
 
 /** The requests that were not served from memory, from their turn until their response has ended. */
 export class Exchanges {
-  readonly inProgress = new Set<OpenExchange>();
   readonly quotas: Quotas;
   readonly #context: ExchangeContext;
   readonly #clients: Clients;
+  readonly #open = new BriefMap<number, OpenExchange>();
+  #serial = 0;
 
   constructor(context: ExchangeContext, clients: Clients) {
     const { options, deps } = context;
@@ -49,6 +51,10 @@ export class Exchanges {
     this.quotas = new Quotas(options.quotas, deps);
     const { memory } = deps;
     memory?.onExhausted(() => abortStalled(this.inProgress, memory.limit));
+  }
+
+  get inProgress(): readonly OpenExchange[] {
+    return this.#open.values();
   }
 
   /** Whether a pipelined request must wait for the earlier ones, because it would take their share of a quota. */
@@ -72,9 +78,11 @@ export class Exchanges {
     const loan = request.isFromFront
       ? lender?.lend(channel.message, channel.response, sharedKey(admitted))
       : undefined;
+    const serial = this.#serial++;
     let exchange: OpenExchange | undefined;
     try {
-      exchange = this.#open(admitted, channel, loan, startedAt);
+      exchange = this.#begin(admitted, channel, loan, startedAt);
+      this.#open.set(serial, exchange);
       const { permit } = exchange;
       if (permit.turn) await permit.turn;
       if (!permit.turn || !permit.signal.aborted) await serve(exchange);
@@ -82,13 +90,14 @@ export class Exchanges {
       const error = coded(failure);
       this.quotas.refuse(error.code, () => refuse({ kind: 'refused', client, error }, loan, startedAt));
     } finally {
-      if (exchange) this.#close(exchange);
+      this.#open.delete(serial);
+      if (exchange) this.#end(exchange);
       loan?.end();
     }
   }
 
   /** Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */
-  #open(
+  #begin(
     admitted: Admitted,
     { message, response }: Channel,
     loan: Loan | undefined,
@@ -115,12 +124,10 @@ export class Exchanges {
       startedAt,
     };
     response.on('close', exchange.permit.abandon);
-    this.inProgress.add(exchange);
     return exchange;
   }
 
-  #close(exchange: OpenExchange): void {
-    this.inProgress.delete(exchange);
+  #end(exchange: OpenExchange): void {
     exchange.response.off('close', exchange.permit.abandon);
     exchange.permit.release();
   }

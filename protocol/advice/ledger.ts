@@ -72,8 +72,8 @@ export class WaitLedger {
   }
 
   open({ site, key, reason, status, hasCookie, isCollapsed, userAgent, field }: Wait, now: number): Entry {
-    const [url = ''] = key.split('?', 1);
-    const path = url.slice(url.indexOf('/'));
+    const mark = key.indexOf('?');
+    const path = key.slice(key.indexOf('/'), mark < 0 ? key.length : mark);
     const group = this.#groupOf(this.#recordOf(site, now), reason, path);
     const isComparable =
       reason === 'no-lifetime' && status === 200 && !hasCookie && !isCollapsed && group.pattern;
@@ -119,8 +119,8 @@ export class WaitLedger {
     const wanted = isAvoidable(reason) ? patternOf(path) : undefined;
     const idOf = (pattern: PathPattern | undefined) => `${reason} ${pattern && printPattern(pattern)}`;
     const hasRoom = groups.size < SITE_GROUPS_MAX && this.#groups < GROUPS_MAX;
-    const pattern = hasRoom || groups.has(idOf(wanted)) ? wanted : undefined;
-    const known = groups.get(idOf(pattern));
+    const pattern = hasRoom ? wanted : undefined;
+    const known = groups.get(idOf(wanted)) ?? groups.get(idOf(pattern));
     if (known) return known;
     const group = {
       reason,

@@ -430,8 +430,11 @@ export class Catalogue {
     this.log.include(id);
   }
 
-  /** Loads a stored replica into memory. Returns undefined if a hard purge matches it. */
-  restoreReplica(replica: Replica, demandNow: number): HeldReplica | undefined {
+  /**
+   * Loads a stored replica into memory. Returns undefined if a hard purge matches it. If it `isForOneUse`, it does not
+   * displace a more valuable one, and is as if it had been unloaded at once.
+   */
+  restoreReplica(replica: Replica, demandNow: number, isForOneUse = false): HeldReplica | undefined {
     const held = new HeldReplica(replica, this.#purges.handle(replica));
     const known = this.inventory.find(held.id);
     if (known) return known;
@@ -440,8 +443,8 @@ export class Catalogue {
     const isUnannounced = held.body !== undefined && !this.versions.get(held.id);
     const isNewer = !isUnannounced && this.versions.merge(held.id, versionOf(replica));
     held.outdated = isOutdated(held, this.versions.get(held.id));
-    const announced = this.#row(held.id).held;
-    this.#load(held, demandNow);
+    const announced = isUnannounced ? undefined : this.#row(held.id).held;
+    this.#load(held, demandNow, isForOneUse ? this.worth.of(held, demandNow) : undefined);
     if (isUnannounced) return held;
     this.log.include(held.id);
     // Announce the replica again only if `#holding` guessed wrong, or if a crash lost its version.
@@ -551,9 +554,8 @@ export class Catalogue {
     draft.addAnnouncement(held.id);
   }
 
-  #load(held: HeldReplica, demandNow: number): void {
-    this.#freeMemory(demandNow);
-    this.inventory.add(held);
+  #load(held: HeldReplica, demandNow: number, worth = Number.POSITIVE_INFINITY): void {
+    if (this.#freeMemory(demandNow, worth)) this.inventory.add(held);
     if (!held.body) this.references.add(held);
   }
 
@@ -607,18 +609,20 @@ export class Catalogue {
     this.#delete(victim.id, draft);
   }
 
-  /** Unloads replicas until memory use is within its budget. They stay on disk. */
-  #freeMemory(demandNow: number): void {
+  /** Unloads replicas until memory use is within its budget. They stay on disk. Returns false at one above `worth`. */
+  #freeMemory(demandNow: number, worth: number): boolean {
     while (this.inventory.memoryBytes > this.#options.memoryBytes) {
       const victim = this.inventory.leastWorth(this.#options.random, (held) =>
         this.worth.of(held, demandNow),
       );
-      if (!victim) return;
+      if (!victim) break;
+      if (this.worth.of(victim, demandNow) > worth) return false;
       this.inventory.remove(victim.id);
       if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
       // The store had already evicted the entry, so this PoP no longer holds the replica at all.
       else if (!this.has(victim.key16)) this.log.append(victim.id);
     }
+    return true;
   }
 
   #trim(scan: number, draft: Draft): void {

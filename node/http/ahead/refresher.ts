@@ -9,7 +9,7 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import type { FillRequest } from '../fills/fill.ts';
 import type { Fills } from '../fills/fills.ts';
 import { forRefresh } from '../fills/purposes.ts';
-import { fieldsSelecting, madeUpRequest } from '../fills/requests.ts';
+import { fieldsSelecting, isSelectable, madeUpRequest } from '../fills/requests.ts';
 import { Calendar } from './calendar.ts';
 
 /** How long before expiry a refresh starts: a share of the time for which the response is fresh, within real ms. */
@@ -159,7 +159,7 @@ export class Refresher {
   #leadMs(stored: StoredResponse): number | undefined {
     const { speed } = this.#context.deps.demand;
     const freshMs = freshOnArrivalMs(stored) / speed;
-    if (freshMs < FRESH_MIN_MS || stored.setsCookie || !fieldsSelecting(stored.replica.variant))
+    if (freshMs < FRESH_MIN_MS || stored.setsCookie || !isSelectable(stored.replica.variant))
       return undefined;
     return speed * Math.min(LEAD_MAX_MS, Math.max(LEAD_MIN_MS, LEAD_SHARE * freshMs));
   }

@@ -32,7 +32,7 @@ export class Cache {
     const { request, resolved } = requested;
     // `parseRanges` enforces this limit.
     if (request.range) exceeds(limits.ranges, request.range.split(',').length);
-    const replicas = await deps.index.load(resolved.key16);
+    const replicas = await deps.index.load(resolved.key16, true);
     const now = deps.demand.now();
     const why = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
     let selected = this.#lookup.select(resolved, request.lines, replicas);

@@ -62,7 +62,7 @@ export class Cacheability {
   reusable(asked: Asked): void {
     this.#last.delete(idOf(asked));
     this.#last.delete(asked.resolved.key16 + ANY_HEADERS);
-    this.#streaks.set(patternOf(asked.resolved.key), { site: asked.resolved.site.id, length: CREDIT });
+    this.#setStreak(asked.resolved, CREDIT);
   }
 
   /** Records a response that the origin does not let others reuse. Its effect is limited to requests like `asked`. */
@@ -80,8 +80,7 @@ export class Cacheability {
 
   /** Counts a response against the pattern of its URL. */
   refused(resolved: Asked['resolved']): void {
-    const length = Math.min(STREAK.noCollapsing, this.#streakOf(resolved) + 1);
-    this.#streaks.set(patternOf(resolved.key), { site: resolved.site.id, length });
+    this.#setStreak(resolved, Math.min(STREAK.noCollapsing, this.#streakOf(resolved) + 1));
   }
 
   /** Whether a recent response to such a request could not be reused (hit-for-miss in Varnish). */
@@ -114,6 +113,10 @@ export class Cacheability {
     return (this.#last.get(id)?.until ?? 0) > this.#clock.monotonic();
   }
 
+  #setStreak({ key, site }: Asked['resolved'], length: number): void {
+    this.#streaks.set(patternOf(key), { site: site.id, length });
+  }
+
   #streakOf({ key }: Resource): number {
     return this.#streaks.get(patternOf(key))?.length ?? 0;
   }
@@ -128,7 +131,11 @@ const idOf = ({ resolved, lines }: Asked): string => resolved.key16 + unknownPar
 const patternOf = memoized((key): number => {
   const mark = key.indexOf('?');
   if (mark >= 0) return hash32(key.slice(0, mark + 1));
-  const [host, ...folders] = key.replace(/\/$/, '').split('/');
-  const extension = /\.\w{1,8}$/.exec(folders.pop() ?? '')?.[0] ?? '';
-  return hash32([host, ...folders.map((folder) => (/\d/.test(folder) ? '' : folder)), extension].join('/'));
+  const path = key.endsWith('/') ? key.slice(0, -1) : key;
+  const nameAt = path.lastIndexOf('/') + 1;
+  const foldersAt = path.indexOf('/');
+  if (nameAt === 0) return hash32(`${path}/`);
+  const folders = path.slice(foldersAt, nameAt).replace(/\/[^/\d]*\d[^/]*/g, '/');
+  const extension = /\.\w{1,8}$/.exec(path.slice(nameAt))?.[0] ?? '';
+  return hash32(path.slice(0, foldersAt) + folders + extension);
 });

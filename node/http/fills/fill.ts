@@ -21,7 +21,7 @@ import type { Waiters } from './waiters.ts';
 export class Fill {
   readonly key16: Key16;
   /** Keys under which other requests can find this fill. */
-  readonly names = new Set<string>();
+  names: readonly string[] = [];
   readonly waiters: Waiters;
   readonly outcome: Promise<Outcome>;
   /** The replica, once it is stored. Never rejects. */

@@ -1,4 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { BriefMap } from '../../../protocol/brief-map.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import { isDistress } from '../../../protocol/placement/origin-pace.ts';
@@ -39,8 +40,8 @@ export class Fills {
   readonly #context: EdgeContext;
   readonly #upstream: Upstream;
   readonly #writer: FillWriter;
-  readonly #running = new Map<string, Fill>();
-  readonly #all = new Set<Fill>();
+  readonly #running = new BriefMap<string, Fill>();
+  readonly #all = new BriefMap<Key16, readonly Fill[]>();
   readonly #varyNames = new BoundedMap<Key16, readonly string[]>(REMEMBERED_MAX);
 
   constructor(context: EdgeContext) {
@@ -65,7 +66,7 @@ export class Fills {
 
   /** Whether a request would probably join a fill instead of starting one. */
   isRunning(request: FillRequest): boolean {
-    return !request.uncollapsed && this.#running.has(this.#nameOf(request));
+    return !request.uncollapsed && this.#running.get(this.#nameOf(request)) !== undefined;
   }
 
   #nameOf({ resolved: { key16 }, lines, stored }: FillRequest): string {
@@ -109,9 +110,7 @@ export class Fills {
 
   /** Waits for a peer until the fills of a resource that others may share have ended. */
   async finish(key16: Key16, peer: Requester): Promise<void> {
-    const running = [...this.#all].filter(
-      (fill) => fill.key16 === key16 && (fill.names.size > 0 || fill.ending),
-    );
+    const running = this.#of(key16).filter((fill) => fill.names.length > 0 || fill.ending);
     await Promise.all(
       running.map(async (fill) => {
         fill.waiters.add(peer);
@@ -136,8 +135,7 @@ export class Fills {
   /** Marks the fills of a changed resource as outdated. They still serve their waiting clients, but store nothing. */
   invalidate(key16: Key16): void {
     this.#context.partials.invalidate(key16);
-    for (const fill of this.#all) {
-      if (fill.key16 !== key16) continue;
+    for (const fill of this.#of(key16)) {
       fill.invalidated = true;
       this.withdraw(fill);
     }
@@ -145,24 +143,28 @@ export class Fills {
 
   /** Returns a fill of this resource whose complete response is being written to disk, if any. */
   ending(key16: Key16): Fill | undefined {
-    for (const fill of this.#all) if (fill.ending && fill.key16 === key16) return fill;
-    return undefined;
+    return this.#of(key16).find(({ ending }) => ending);
   }
 
   /** Waits until all complete responses are written to disk, so that they survive a restart. */
   async written(): Promise<void> {
-    await Promise.allSettled([...this.#all].filter(({ ending }) => ending).map(({ done }) => done));
+    const all = this.#all.values().flat();
+    await Promise.allSettled(all.filter(({ ending }) => ending).map(({ done }) => done));
+  }
+
+  #of(key16: Key16): readonly Fill[] {
+    return this.#all.get(key16) ?? [];
   }
 
   #publish(fill: Fill, name: string): void {
-    fill.names.add(name);
+    fill.names = [...fill.names, name];
     this.#running.set(name, fill);
   }
 
   /** Prevents further requests from joining a fill. */
   withdraw(fill: Fill): void {
     for (const name of fill.names) if (this.#running.get(name) === fill) this.#running.delete(name);
-    fill.names.clear();
+    fill.names = [];
   }
 
   #begin(
@@ -177,10 +179,12 @@ export class Fills {
       run,
       pace,
     );
-    this.#all.add(fill);
+    this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
     void fill.done.then(() => {
       fill.waiters.retain();
-      this.#all.delete(fill);
+      const others = this.#of(fill.key16).filter((other) => other !== fill);
+      if (others.length > 0) this.#all.set(fill.key16, others);
+      else this.#all.delete(fill.key16);
       this.withdraw(fill);
     });
     return fill;
@@ -264,7 +268,7 @@ export class Fills {
       this.withdraw(fill);
     } else {
       if (!isSlice) cacheability.reusable(request);
-      if (fill.names.size > 0) this.#publish(fill, this.#nameOf({ ...request, stored: undefined }));
+      if (fill.names.length > 0) this.#publish(fill, this.#nameOf({ ...request, stored: undefined }));
     }
     this.#context.partials.drop(key16);
     return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {

@@ -1,4 +1,5 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
+import { memoized } from '../../../protocol/memoized.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { hostName, isSigned } from '../../../protocol/sites/key.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
@@ -28,9 +29,12 @@ const NEGOTIATED = /(accept|accept-encoding|accept-language|origin|x-forwarded-p
 /** Unless its purpose says otherwise, a fill asks only the origin, and has nothing to revalidate. */
 const PLAIN = { stored: undefined, staleIfError: false, source: 'client', askPeers: false } as const;
 
+/** Whether a request without a client can select a variant. */
+export const isSelectable = memoized((variant) => variant.replace(NEGOTIATED, '') === '');
+
 /** Returns request fields that select a variant, or `undefined` if it depends on a field such as Cookie. */
 export function fieldsSelecting(variant: string): Fields | undefined {
-  if (variant.replace(NEGOTIATED, '') !== '') return undefined;
+  if (!isSelectable(variant)) return undefined;
   // Without Accept-Encoding, the origin sends a body that suits the same clients as a stored one without Vary.
   const fields = new Map(commonFields(false).filter(([name]) => name !== 'accept-encoding'));
   for (const [, name = '', value] of variant.matchAll(NEGOTIATED)) {

@@ -36,6 +36,7 @@ export interface FastConnectionDeps {
 export class FastConnection implements ResponseHost, ServedConnection {
   readonly socket: Socket;
   persistence: string;
+  listening: FastResponse | undefined;
   readonly #deps: FastConnectionDeps;
   readonly #stopReading: () => void;
   /** Set once the connection is handed over. */
@@ -61,7 +62,8 @@ export class FastConnection implements ResponseHost, ServedConnection {
     socket.allowHalfOpen = true;
     socket.setTimeout(deps.timeouts.head.max);
     socket.on('end', this.#ended);
-    socket.on('drain', this.#resume);
+    socket.on('drain', this.#drained);
+    socket.on('close', () => this.listening?.emit('close'));
     socket.on('timeout', this.#timedOut);
     socket.on('error', this.#failed);
     socket.resume();
@@ -103,10 +105,16 @@ export class FastConnection implements ResponseHost, ServedConnection {
     if (this.#rest && this.#rest.length > HEADER_BYTES_MAX) this.socket.pause();
   };
 
-  readonly #resume = (): void => {
+  readonly #drained = (): void => {
+    const { listening } = this;
+    this.#resume();
+    listening?.emit('drain');
+  };
+
+  #resume(): void {
     if (this.#rest || this.#pipeline) this.#read();
     if (!this.#rest && !this.#successor && this.socket.isPaused()) this.socket.resume();
-  };
+  }
 
   /** Serves buffered requests until a response has to wait or Node's server takes over. */
   #read(): void {
@@ -189,7 +197,7 @@ export class FastConnection implements ResponseHost, ServedConnection {
     this.#rest = undefined;
     this.#stopReading();
     socket.off('end', this.#ended);
-    socket.off('drain', this.#resume);
+    socket.off('drain', this.#drained);
     socket.off('timeout', this.#timedOut);
     socket.resume();
     const isRetired = this.persistence === CLOSE;

@@ -1,4 +1,3 @@
-import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { fieldLines, flat, headText } from '../messages/head-text.ts';
 import { bodiless, type HttpResponse } from '../messages/messages.ts';
@@ -13,8 +12,18 @@ export interface ResponseHost {
   readonly socket: Socket;
   /** The serialized Connection and Keep-Alive headers. */
   readonly persistence: string;
+  /** The response that gets the events of the socket. Only the one whose turn it is listens to them. */
+  listening: FastResponse | undefined;
   /** Marks the response as complete. The connection then reads the next request, or closes. */
   finished(keepAlive: boolean): void;
+}
+
+type ResponseEvent = 'drain' | 'close';
+
+interface Listening {
+  readonly event: ResponseEvent;
+  readonly listener: () => void;
+  readonly isOnce: boolean;
 }
 
 /** A response on a `FastConnection`. The body is chunked unless Content-Length is given (RFC 9112 §6). */
@@ -32,7 +41,8 @@ export class FastResponse implements HttpResponse {
   #trailers = '';
   /** Remaining bytes of Content-Length. */
   #left: number | undefined;
-  #events: EventEmitter | undefined;
+  /** An `EventEmitter` would cost as much as the rest of this response. */
+  #listeners: readonly Listening[] = [];
 
   constructor(host: ResponseHost, isHead: boolean) {
     this.#host = host;
@@ -134,32 +144,30 @@ export class FastResponse implements HttpResponse {
     this.#host.socket.write(`${headText(103, flat(hints), '')}\r\n`, 'latin1');
   }
 
-  on(event: 'drain' | 'close', listener: () => void): this {
-    this.#emitter().on(event, listener);
-    return this;
+  on(event: ResponseEvent, listener: () => void): void {
+    this.#listen({ event, listener, isOnce: false });
   }
-  once(event: 'drain' | 'close', listener: () => void): this {
-    this.#emitter().once(event, listener);
-    return this;
+  once(event: ResponseEvent, listener: () => void): void {
+    this.#listen({ event, listener, isOnce: true });
   }
-  off(event: 'drain' | 'close', listener: () => void): this {
-    this.#events?.off(event, listener);
-    return this;
+  off(event: ResponseEvent, listener: () => void): void {
+    this.#listeners = this.#listeners.filter((one) => one.event !== event || one.listener !== listener);
   }
 
-  /** Returns an emitter that repeats the events of the socket until the response is complete. */
-  #emitter(): EventEmitter {
-    if (this.#events) return this.#events;
-    this.#events = new EventEmitter();
-    if (!this.writableFinished) this.#host.socket.on('drain', this.#drained).on('close', this.#closed);
-    return this.#events;
+  /** Repeats an event of the socket. */
+  emit(event: ResponseEvent): void {
+    const called = this.#listeners.filter((one) => one.event === event);
+    this.#listeners = this.#listeners.filter((one) => one.event !== event || !one.isOnce);
+    for (const { listener } of called) listener();
   }
 
-  readonly #drained = () => this.#events?.emit('drain');
-  readonly #closed = () => this.#events?.emit('close');
+  #listen(listening: Listening): void {
+    this.#listeners = [...this.#listeners, listening];
+    if (!this.writableFinished) this.#host.listening = this;
+  }
 
   #finish(): void {
-    this.#host.socket.off('drain', this.#drained).off('close', this.#closed);
+    this.#host.listening = undefined;
     this.#host.finished(this.shouldKeepAlive);
   }
 

@@ -1,3 +1,4 @@
+import { BriefMap } from '../../../protocol/brief-map.ts';
 import type { Disk, DiskFile } from '../../../protocol/ports/disk.ts';
 import { decodeEntry, hashOf, type KeyHash, sizeOf, statedUnits, UNIT, unitsOfSize } from './format.ts';
 import { type IndexRow, IndexRows, readIndex } from './index-file.ts';
@@ -31,7 +32,7 @@ export class Segment {
   /** Rows of the index until it is written. */
   #rows: IndexRows | undefined;
   /** Entries that are not written yet, by their unit. */
-  readonly #unwritten = new Map<number, Buffer>();
+  readonly #unwritten = new BriefMap<number, Buffer>();
   unwrittenBytes = 0;
   #readers = 0;
   #isRemoved = false;
@@ -76,13 +77,14 @@ export class Segment {
   async write(isSynced: boolean): Promise<void> {
     if (this.units === 0) return;
     this.#file ??= await this.#disk.open(logName(this.number));
-    const batch = [...this.#unwritten];
-    const [first] = batch;
-    if (first) await this.#file.write(Buffer.concat(batch.map(([, entry]) => entry)), first[0] * UNIT);
+    const batch = this.#unwritten.values();
+    let unit = this.units - this.unwrittenBytes / UNIT;
+    if (batch.length > 0) await this.#file.write(Buffer.concat(batch), unit * UNIT);
     if (isSynced) await this.#file.sync();
-    for (const [unit, entry] of batch) {
+    for (const { length } of batch) {
       this.#unwritten.delete(unit);
-      this.unwrittenBytes -= entry.length;
+      this.unwrittenBytes -= length;
+      unit += length / UNIT;
     }
   }
 
