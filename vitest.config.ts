@@ -7,6 +7,7 @@ const project = (name: string, testTimeout: number, isolate = true) => ({
     include: [`test/${name}/**/*.test.ts`],
     testTimeout,
     isolate,
+    setupFiles: ['unit', 'property', 'integration'].includes(name) ? ['test/property-seed.ts'] : [],
     hookTimeout: testTimeout,
     expect: { poll: { timeout: 20_000 } },
     pool: 'forks' as const,

@@ -179,7 +179,7 @@ export interface ReplicaIndex {
   adopt(replica: Replica): Promise<Replica | undefined>;
   /**
    * Updates the header fields after a 304 (RFC 9111 §4.3.4), and advances the purge fence to the ticket. An update that
-   * `isRoutine` changes only the times of a response without a lifetime, and need not reach the disk at once.
+   * `isRoutine` changes only the times of a response, and need not reach the disk at once.
    */
   refresh(
     ticket: FetchTicket,

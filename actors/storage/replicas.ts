@@ -27,7 +27,7 @@ import { WorthArchive } from './worth-archive.ts';
 
 /** How long an unreferenced blob is kept, real ms. Readers can finish, and a new replica can reuse the blob. */
 const UNUSED_MS = 30_000;
-/** Interval at which routine revalidations are written, demand ms. After a restart, `stale-if-error` may end this early. */
+/** Interval at which routine revalidations are written, demand ms. A response from disk may seem this much older. */
 const ROUTINE_MS = 60_000;
 
 type StoreWorld = Omit<World, 'events'>;

@@ -20,21 +20,9 @@ export interface DemandParts {
   readonly names: Names;
 }
 
-/** Memoizes `classify`, which would otherwise scan the key for every hit. */
-const classes = new BoundedMap<Key16, { readonly kind: number; readonly group: number }>(4_096);
-
-function classify({ key16, key }: Demand) {
-  const known = classes.get(key16);
-  if (known) return known;
-  const found = { kind: kindOfPath(fileKeyOf(key)), group: groupOfKey(key) };
-  classes.set(key16, found);
-  return found;
-}
-
 /** Converts a request that the edge served into an observation of demand, and records its key in `names` if peers may know it. */
 export function demandOfEdge(seen: Demand, names: Names): Observation {
   if (seen.shareable) names.learn(seen.key16, { key: seen.key, site: seen.site.id });
-  const { kind, group } = classify(seen);
   return {
     key16: seen.key16,
     site: seen.site.id,
@@ -46,8 +34,8 @@ export function demandOfEdge(seen: Demand, names: Names): Observation {
     shareable: seen.shareable,
     askedOrigin: seen.askedOrigin ?? false,
     query: seen.query,
-    kind,
-    group,
+    kind: kindOfPath(fileKeyOf(seen.key)),
+    group: groupOfKey(seen.key),
     count: seen.count ?? 1,
   };
 }

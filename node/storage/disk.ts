@@ -1,8 +1,8 @@
 import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Disk, DiskFile } from '../../protocol/ports/disk.ts';
+import { readIfCached } from '../platform/page-cache.ts';
 import { diskError, writeExactly } from './blobs/files.ts';
-import { readIfCached } from './page-cache.ts';
 
 /** Opens a directory, creating it if necessary. */
 export async function openDirectory(path: string): Promise<Disk> {

@@ -1,4 +1,4 @@
-import type { HybridClock } from '../hybrid-clock.ts';
+import { compareStamps, type HybridClock } from '../hybrid-clock.ts';
 import { type BlobHash, type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../ids.ts';
 import { key16OfPurge, type PurgeNotice } from '../invalidation/purge.ts';
 import type { PurgeSet } from '../invalidation/purge-set.ts';
@@ -440,8 +440,10 @@ export class Catalogue {
     if (known) return known;
     if (this.#purged(held) === 'gone') return undefined;
     // There are too many small responses to track a version for each.
-    const isUnannounced = held.body !== undefined && !this.versions.get(held.id);
-    const isNewer = !isUnannounced && this.versions.merge(held.id, versionOf(replica));
+    const newest = this.versions.get(held.id);
+    const isUnannounced = held.body !== undefined && !newest;
+    const isKnown = newest?.content === held.content && compareStamps(newest.stamp, held.version) >= 0;
+    const isNewer = !isUnannounced && !isKnown && this.versions.merge(held.id, versionOf(replica));
     held.outdated = isOutdated(held, this.versions.get(held.id));
     const announced = isUnannounced ? undefined : this.#row(held.id).held;
     this.#load(held, demandNow, isForOneUse ? this.worth.of(held, demandNow) : undefined);
@@ -612,11 +614,10 @@ export class Catalogue {
   /** Unloads replicas until memory use is within its budget. They stay on disk. Returns false at one above `worth`. */
   #freeMemory(demandNow: number, worth: number): boolean {
     while (this.inventory.memoryBytes > this.#options.memoryBytes) {
-      const victim = this.inventory.leastWorth(this.#options.random, (held) =>
+      const victim = this.inventory.displacedBy(worth, this.#options.random, (held) =>
         this.worth.of(held, demandNow),
       );
-      if (!victim) break;
-      if (this.worth.of(victim, demandNow) > worth) return false;
+      if (!victim) return false;
       this.inventory.remove(victim.id);
       if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
       // The store had already evicted the entry, so this PoP no longer holds the replica at all.

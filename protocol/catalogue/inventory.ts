@@ -67,7 +67,12 @@ export class Inventory {
     return variants.length >= MAX_VARIANTS ? variants[0] : undefined;
   }
 
-  leastWorth(random: Random, worthOf: (replica: HeldReplica) => number): HeldReplica | undefined {
-    return this.#replicas.leastWorth(random, worthOf, SAMPLE);
+  /** See `EvictableMap.displacedBy`. */
+  displacedBy(
+    worth: number,
+    random: Random,
+    worthOf: (replica: HeldReplica) => number,
+  ): HeldReplica | undefined {
+    return this.#replicas.displacedBy(worth, random, worthOf, SAMPLE);
   }
 }

@@ -2,6 +2,8 @@ import type { Random } from '../ports/random.ts';
 
 /** Number of items compared per eviction. A larger sample gains almost nothing. */
 const SAMPLE = 64;
+/** Newcomers that are compared with the result of one sample, if they are worth less. */
+const REFUSALS_PER_SAMPLE = 8;
 
 /**
  * The item with the least worth in a random sample. Worth changes all the time, so keeping all items in order would
@@ -28,6 +30,8 @@ export class EvictableMap<Key, Value> {
   readonly #slots = new Map<Key, Slot<Value>>();
   /** In no particular order, for random samples. */
   readonly #list: Slot<Value>[] = [];
+  /** The least worth in the last sample that has refused a newcomer, and how many more it may refuse. */
+  #bar = { worth: 0, refusals: 0 };
 
   get size(): number {
     return this.#list.length;
@@ -63,6 +67,22 @@ export class EvictableMap<Key, Value> {
 
   leastWorth(random: Random, worthOf: (value: Value) => number, sample?: number): Value | undefined {
     return leastWorth(this.#list, random, ({ value }) => worthOf(value), sample)?.value;
+  }
+
+  /** Returns the value that must make room for a newcomer of this worth, unless it is worth more. */
+  displacedBy(
+    worth: number,
+    random: Random,
+    worthOf: (value: Value) => number,
+    sample: number,
+  ): Value | undefined {
+    if (worth < this.#bar.worth && this.#bar.refusals-- > 0) return undefined;
+    const least = this.leastWorth(random, worthOf, sample);
+    if (least === undefined || worth === Number.POSITIVE_INFINITY) return least;
+    const its = worthOf(least);
+    if (its <= worth) return least;
+    this.#bar = { worth: its, refusals: REFUSALS_PER_SAMPLE };
+    return undefined;
   }
 }
 

@@ -171,6 +171,7 @@ export function canonicalPrefix(host: string, text: string, rule: Keying): strin
 }
 
 function canonicalPath(path: string): string {
+  if (!/[%\\]|\/\./.test(path)) return path;
   if (path.includes('\\')) refuse('The path has a backslash');
   if (/%(?![0-9a-f]{2})/i.test(path)) refuse('The path has an invalid percent-encoding');
   const segments: string[] = [];

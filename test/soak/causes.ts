@@ -54,6 +54,8 @@ const EFFECTS: readonly Effect[] = [
   },
   // Until PoPs have compared their purges and versions, an offer may name one that its receiver has missed.
   { source: 'metric', kind: /^pull_failures CONTENT_PROVENANCE/, of: PEER_LOSS },
+  // PoPs notice a loss at different times, and so disagree on which of them fetches a key.
+  { source: 'metric', kind: /^pull_failures CONTENT_FORBIDDEN/, of: PEER_LOSS },
 ];
 
 /** Failures inside the daemons that the load itself causes. */

@@ -32,7 +32,8 @@ export class Cache {
     const { request, resolved } = requested;
     // `parseRanges` enforces this limit.
     if (request.range) exceeds(limits.ranges, request.range.split(',').length);
-    const replicas = await deps.index.load(resolved.key16, true);
+    // Threads learn where a response is on disk only from a replica that stays in memory.
+    const replicas = await deps.index.load(resolved.key16, !this.#context.threads);
     const now = deps.demand.now();
     const why = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
     let selected = this.#lookup.select(resolved, request.lines, replicas);

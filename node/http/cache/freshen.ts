@@ -41,9 +41,7 @@ export async function freshen(
   const shared = headers.filter(([name]) => !terms.omit.includes(name));
   const known = new Set(surrogateKeysOf(stored.headers));
   if (surrogateKeysOf(update).some((key) => !known.has(key)) || !areStorable(shared)) return undefined;
-  // Without a lifetime, the next request revalidates the response again, whether or not the disk knows of this time.
-  const isRoutine =
-    terms.lifetimeMs === 0 && stored.lifetimeMs === 0 && differOnlyInTime(shared, stored.headers);
+  const isRoutine = differOnlyInTime(shared, stored.headers);
   const { index } = context.deps;
   const replica = await index.refresh(ticket, stored.replica, shared, requestedAt, receivedAt, isRoutine);
   if (replica)

@@ -3,7 +3,7 @@ import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Body } from '../formats/text.ts';
 import type { OwnResponse } from '../messages/messages.ts';
-import type { Tunnel } from '../origins/call.ts';
+import type { Tunnel } from '../messages/origin-call.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { ProxiedStream } from './proxied-streams.ts';
 import type { Source } from './source.ts';

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { createServer } from 'node:tls';
 import type { Limit } from '../../../protocol/ports/metrics.ts';
 import { Certificates, contextOptions, type EdgeTls } from '../../tls/certificates.ts';
+import { keepWritesShort } from './short-writes.ts';
 
 /** Starts TLS on an accepted connection, and closes the connection if that fails. */
 export type Handshake = (accepted: Socket) => void;
@@ -22,7 +23,11 @@ export function tlsHandshake(tls: EdgeTls, { timeout, established }: HandshakeDe
     handshakeTimeout: timeout.max,
     ticketKeys: tls.ticketKeys && Buffer.from(tls.ticketKeys),
   });
-  server.on('secureConnection', (socket) => established(socket, underlying(socket)));
+  server.on('secureConnection', (socket) => {
+    // HTTP/2 limits its writes by itself.
+    if (socket.alpnProtocol !== 'h2') keepWritesShort(socket);
+    established(socket, underlying(socket));
+  });
   server.on('tlsClientError', ({ code }: NodeJS.ErrnoException, socket) => {
     if (code === 'ERR_TLS_HANDSHAKE_TIMEOUT') timeout.reject();
     socket.destroy();

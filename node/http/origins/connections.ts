@@ -6,11 +6,11 @@ import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
+import type { RawResponse } from '../messages/origin-call.ts';
 import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { parseContentRange } from '../semantics/ranges.ts';
 import type { Attempt, Send, Server } from './attempt.ts';
-import type { RawResponse } from './call.ts';
 import { OriginDialer } from './dialer.ts';
 import { originError } from './failures.ts';
 import { GrpcSessions } from './grpc-sessions.ts';
@@ -187,7 +187,7 @@ export class ServerConnections {
     const dialer = new OriginDialer(server, this.#options.connectTimeoutMs);
     const created: OriginPool = {
       dialer,
-      pool: new Http1Pool(dialer, this.#options, this.#deps.clock),
+      pool: new Http1Pool(() => dialer.dial('http/1.1'), this.#options, this.#deps.clock),
       grpc: new GrpcSessions(dialer, this.#options),
       queue: new FairQueue(this.#options.connections, this.#options.queue, {
         add: (slots) => this.#shared.add(key, slots),

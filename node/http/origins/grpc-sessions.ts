@@ -9,11 +9,11 @@ import { PassThrough } from 'node:stream';
 import { PresageError } from '../../../protocol/errors.ts';
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import { nativeSignal } from '../messages/cancellation.ts';
+import type { OriginCall, RawResponse } from '../messages/origin-call.ts';
 import { endToEnd, groupByName } from '../semantics/fields.ts';
-import type { OriginCall, RawResponse } from './call.ts';
 import type { OriginDialer } from './dialer.ts';
+import type { Lifetimes } from './http1/pool.ts';
 import { http2Headers } from './http2-headers.ts';
-import type { Lifetimes } from './options.ts';
 
 /** Maximum number of calls on one connection, unless the origin allows fewer. */
 const CALLS_MAX = 100;

@@ -1,9 +1,4 @@
-export interface Lifetimes {
-  /** Maximum idle time of a connection, real ms. The origin's Keep-Alive may shorten it. */
-  readonly keepAliveMs: number;
-  /** Age after which a connection gets no further request, real ms. A new one follows DNS. */
-  readonly maxAgeMs: number;
-}
+import type { Lifetimes } from './http1/pool.ts';
 
 export interface OriginOptions extends Lifetimes {
   /** Maximum number of concurrent requests per origin, without tunnels, event streams and gRPC calls. */

@@ -4,10 +4,10 @@ import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import type { Claim } from '../../platform/fair-queue.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Signal } from '../messages/cancellation.ts';
+import type { OriginBody } from '../messages/origin-body.ts';
+import type { Tunnel } from '../messages/origin-call.ts';
 import type { Fields } from '../semantics/fields.ts';
-import type { Tunnel } from './call.ts';
 import type { OriginOptions } from './options.ts';
-import type { OriginBody } from './origin-body.ts';
 
 /** The network of requests without a client, such as copies and refreshes. */
 export const OWN_NETWORK = 'self';

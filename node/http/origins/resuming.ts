@@ -1,6 +1,7 @@
 import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { OriginBody } from '../messages/origin-body.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { policyOf } from '../semantics/policy.ts';
 import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
@@ -8,7 +9,6 @@ import { NARROWING } from '../semantics/request-fields.ts';
 import { ifRangeMatches } from '../semantics/validators.ts';
 import type { Routed, Send } from './attempt.ts';
 import type { OriginResponse } from './origin.ts';
-import type { OriginBody } from './origin-body.ts';
 
 /**
  * Completes a body that breaks off or stalls, if its URL has several origins and one of them has the same version.

@@ -2,8 +2,8 @@ import { request as httpRequest } from 'node:http';
 import type { Socket } from 'node:net';
 import { Readable } from 'node:stream';
 import { PresageError } from '../../../protocol/errors.ts';
+import type { OriginCall, RawResponse } from '../messages/origin-call.ts';
 import { upgradeFields } from '../messages/upgrade.ts';
-import type { OriginCall, RawResponse } from './call.ts';
 import type { OriginDialer } from './dialer.ts';
 
 /** Sends a handshake on a connection of its own, which may become a tunnel. */

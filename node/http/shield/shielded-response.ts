@@ -8,8 +8,8 @@ import {
   type ShieldedRequest,
 } from '../../../protocol/replication/shield.ts';
 import type { Signal } from '../messages/cancellation.ts';
+import { WholeBody } from '../messages/origin-body.ts';
 import type { OriginResponse } from '../origins/origin.ts';
-import { WholeBody } from '../origins/origin-body.ts';
 import type { Fields } from '../semantics/fields.ts';
 
 /** One request at a shield. */

@@ -49,8 +49,8 @@ export class MemoryTier {
   add(hash: BlobHash, bytes: Buffer, worth = Number.POSITIVE_INFINITY): void {
     if (this.get(hash) || !this.accepts(bytes.length)) return;
     while (this.#usedBytes + bytes.length + ENTRY_BYTES > this.#budgetBytes) {
-      const victim = this.#blobs.leastWorth(this.#random, (blob) => this.#worthOf(blob.hash), SAMPLE);
-      if (!victim || this.#worthOf(victim.hash) > worth) return;
+      const victim = this.#blobs.displacedBy(worth, this.#random, (blob) => this.#worthOf(blob.hash), SAMPLE);
+      if (!victim) return;
       this.delete(victim.hash);
     }
     this.#blobs.set(hash, { hash, bytes });

@@ -1,5 +1,5 @@
 import { close, open, read } from 'node:fs';
-import { readPathIfCached } from '../page-cache.ts';
+import { readPathIfCached } from '../../platform/page-cache.ts';
 
 /** Returns `length` bytes of a file, or fewer if it ends before. Costs half as much as a `FileHandle`. Throws the system's error. */
 export function readPart(path: string, position: number, length: number): Promise<Buffer> {

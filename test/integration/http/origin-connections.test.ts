@@ -5,6 +5,7 @@ import { connect as connectH2, createServer as createH2cServer, createSecureServ
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { afterEach, describe, expect, it, vi } from 'vitest';
@@ -95,6 +96,57 @@ const serverFor = (kind: object, body: string) =>
   'isGrpc' in kind
     ? createH2cServer((_request, response) => response.end(body))
     : rawServer((socket) => socket.write(ok(body)));
+
+describe('A connection to the origin', () => {
+  /** Returns the number of each of two requests within its connection. */
+  async function twice(response: string, first: Partial<OriginRequest> = {}) {
+    const seen: number[] = [];
+    const server = rawServer((socket, nth) => socket.write(seen.push(nth) === 1 ? response : ok('own')));
+    const request = clientOf(`http://127.0.0.1:${await listen(server)}`);
+    await request(first);
+    expect(await request()).toBe('own');
+    return seen;
+  }
+  const withField = (field: string) => ok('a').replace('\r\n', `\r\n${field}\r\n`);
+
+  it('serves the next request', async () => {
+    expect(await twice(withField('Keep-Alive: timeout=60'))).toEqual([1, 2]);
+  });
+
+  it.each([
+    ['a second response', ok('a') + ok('for another client'), {}],
+    ['a 304 with a body', ok('a').replace('200', '304'), {}],
+    ['Connection: close', withField('Connection: close'), {}],
+    ['a short Keep-Alive', withField('Keep-Alive: timeout=1'), {}],
+    ['HEAD', ok(''), { method: 'HEAD' }],
+    ['a response before the end of the upload', ok('a'), { method: 'PUT', body: new PassThrough() }],
+  ])('is not used again after %s', async (_what, response, first) => {
+    expect(await twice(response, first)).toEqual([1, 1]);
+  });
+
+  it('does not blame the origin for a request that a shutdown ends', async () => {
+    const client = createOrigin({}, { clock: realClock, log: silentLog, metrics: new CountingMetrics() });
+    const port = await listen(rawServer(() => client.close()));
+    const site = { id: 'test', origin: `http://127.0.0.1:${port}` } as Site;
+    const sent = client.fetch({ site, method: 'GET', path: '/', host: 'a.test', headers: [] });
+    await expect(sent).rejects.toMatchObject({ code: 'CANCELLED' });
+  });
+
+  it.each(['3', '5'])('does not carry four bytes as a body of length %s', async (length) => {
+    let received = '';
+    const closed = Promise.withResolvers();
+    const server = createServer((socket) => {
+      socket.on('data', (bytes) => (received += bytes)).on('close', closed.resolve);
+    });
+    const request = clientOf(`http://127.0.0.1:${await listen(server)}`);
+    const body = Readable.from([Buffer.from('body')]);
+    expect(await request({ method: 'PUT', headers: [['content-length', length]], body })).toBe(
+      'HTTP_MALFORMED',
+    );
+    await closed.promise;
+    expect(received.split('\r\n\r\n')[1]?.length ?? 0).toBeLessThan(Number(length));
+  });
+});
 
 describe('An origin that closes used connections', () => {
   async function begin(close: (socket: Socket) => unknown) {

@@ -3,7 +3,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
+import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
 import { resource, tag, url } from '../../unit/invalidation/pops.ts';
 import { openPop, type Pop, withDirectory } from '../invalidation/pop.ts';
@@ -55,6 +55,22 @@ describe('ReplicaStore', () => {
       for (const { key, key16 } of pages)
         expect(await textsOf(pop, key16)).toEqual([key.padEnd(20_000, '.')]);
       expect(pop.replicas.catalogue.inventory.memoryBytes).toBeLessThan(1_100_000);
+      await pop.close();
+    });
+  });
+
+  it('serves a response for one use without unloading more valuable ones', async () => {
+    await withDirectory(async (directory) => {
+      const pop = await open(directory);
+      const { inventory, worth } = pop.replicas.catalogue;
+      const pages = Array.from({ length: 100 }, (_, n) => resource(`a.example/${n}`));
+      for (const { key, key16, site, tags } of pages)
+        await pop.fetchedSmall({ key, key16, site, tags }, key.padEnd(20_000, '.'));
+      const loaded = [...inventory];
+      const seen = { region: 'eu' as RegionId, bytes: 1, size: 20_000, clientPrefix: 1, shareable: true };
+      worth.request(loaded.map(({ key16, site }) => ({ ...seen, key16, site, at: Date.now(), count: 100 })));
+      for (const { key16 } of pages) expect(await pop.replicas.load(key16, true)).toHaveLength(1);
+      expect([...inventory]).toEqual(loaded);
       await pop.close();
     });
   });

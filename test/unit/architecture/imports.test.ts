@@ -58,6 +58,7 @@ const FOLDERS = [
   'node/http/http1',
   'node/http/http2',
   'node/http/listeners',
+  'node/http/origins/http1',
   'node/http/origins',
   'node/http/admission',
   'node/http/cache',

@@ -39,7 +39,8 @@ export class OriginConnection implements ResponseSink {
   constructor(socket: Socket, owner: ConnectionOwner) {
     this.#socket = socket;
     this.#owner = owner;
-    readIntoSharedBuffer(socket, (inbox, length) => this.#received(inbox.subarray(0, length)));
+    // The next read of any connection overwrites the inbox.
+    readIntoSharedBuffer(socket, (inbox, length) => this.#received(Buffer.from(inbox.subarray(0, length))));
     socket.on('error', (error) => this.#lost(error));
     socket.on('end', () => this.#lost(undefined));
     socket.on('close', () => this.#lost(undefined));
@@ -85,8 +86,7 @@ export class OriginConnection implements ResponseSink {
   }
 
   data(piece: Buffer): void {
-    // The next read of any connection overwrites the piece.
-    if (this.#call?.data(Buffer.from(piece)) === false) this.#socket.pause();
+    if (this.#call?.data(piece) === false) this.#socket.pause();
   }
 
   end(trailers: readonly string[]): void {

@@ -1,8 +1,8 @@
 import { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/errors.ts';
+import { WholeBody } from '../../messages/origin-body.ts';
+import type { OriginCall, RawResponse } from '../../messages/origin-call.ts';
 import { forEachLine } from '../../semantics/fields.ts';
-import type { OriginCall, RawResponse } from '../call.ts';
-import { WholeBody } from '../origin-body.ts';
 import type { ResponseHead } from './response-head.ts';
 
 /** Shared reason for aborts, which saves a stack trace for each. */

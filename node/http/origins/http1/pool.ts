@@ -1,9 +1,8 @@
+import type { Socket } from 'node:net';
 import { PresageError } from '../../../../protocol/errors.ts';
 import type { Clock } from '../../../../protocol/ports/clock.ts';
 import { SAFE_METHODS } from '../../messages/messages.ts';
-import type { RawResponse } from '../call.ts';
-import type { OriginDialer } from '../dialer.ts';
-import type { Lifetimes } from '../options.ts';
+import type { RawResponse } from '../../messages/origin-call.ts';
 import { type ConnectionOwner, OriginConnection } from './connection.ts';
 import { PendingCall, type PooledCall } from './pending-call.ts';
 import { type Serialized, serialize } from './request-writer.ts';
@@ -17,6 +16,13 @@ const WARY_MS = 10 * 60_000;
 /** Interval at which expired connections are closed, real ms. */
 const SWEEP_MS = 1_000;
 
+export interface Lifetimes {
+  /** Maximum idle time of a connection, real ms. The origin's Keep-Alive may shorten it. */
+  readonly keepAliveMs: number;
+  /** Age after which a connection gets no further request, real ms. A new one follows DNS. */
+  readonly maxAgeMs: number;
+}
+
 /** A call that waits for a connection, which must not have been idle for `idleMs`, unless the origin allows it. */
 interface Queued {
   readonly call: PendingCall;
@@ -29,7 +35,7 @@ interface Queued {
  * then repeated on a new one (RFC 9112 §9.3.1). Any other avoids connections that have been idle for long.
  */
 export class Http1Pool implements ConnectionOwner {
-  readonly #dialer: OriginDialer;
+  readonly #connect: () => Promise<Socket>;
   readonly #lifetimes: Lifetimes;
   readonly #clock: Clock;
   readonly #open = new Set<OriginConnection>();
@@ -42,8 +48,8 @@ export class Http1Pool implements ConnectionOwner {
   #waryUntil = Number.NEGATIVE_INFINITY;
   #isClosing = false;
 
-  constructor(dialer: OriginDialer, lifetimes: Lifetimes, clock: Clock) {
-    this.#dialer = dialer;
+  constructor(connect: () => Promise<Socket>, lifetimes: Lifetimes, clock: Clock) {
+    this.#connect = connect;
     this.#lifetimes = lifetimes;
     this.#clock = clock;
   }
@@ -92,7 +98,7 @@ export class Http1Pool implements ConnectionOwner {
 
   destroy(): void {
     this.close();
-    const error = new PresageError('ORIGIN_UNREACHABLE', 'the connections to the origin were closed');
+    const error = new PresageError('CANCELLED', 'this PoP is stopping');
     for (const call of [...this.#queued.map(({ call }) => call), ...this.#dialing]) call.fail(error);
     for (const connection of this.#open) connection.destroy(error);
   }
@@ -131,8 +137,7 @@ export class Http1Pool implements ConnectionOwner {
 
   #dial(call: PendingCall, serialized: Serialized): void {
     this.#dialing.add(call);
-    void this.#dialer
-      .dial('http/1.1')
+    void this.#connect()
       .then((socket) => {
         const connection = new OriginConnection(socket, this);
         this.#open.add(connection);

@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/errors.ts';
 import { fieldLines } from '../../messages/head-text.ts';
-import type { OriginCall } from '../call.ts';
+import type { OriginCall } from '../../messages/origin-call.ts';
 
 /** Methods whose requests state a length even without a body (RFC 9110 §8.6). */
 const WITH_CONTENT = new Set(['POST', 'PUT', 'PATCH', 'QUERY', 'PROPFIND', 'PROPPATCH']);

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
-import type { Signal } from '../messages/cancellation.ts';
+import type { Signal } from './cancellation.ts';
 import type { WholeBody } from './origin-body.ts';
 
 /** A request as it is sent to an origin. */

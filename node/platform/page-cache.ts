@@ -1,6 +1,6 @@
 // Reads that Linux answers from memory, or not at all. They cannot stall a thread, and save the way through the thread
 // pool, which costs more than a small read. Elsewhere, and for any failure, callers take that way.
-import { type LibcFunction, libcFunction } from '../platform/libc.ts';
+import { type LibcFunction, libcFunction } from './libc.ts';
 
 /** Maximum length of such a read, bytes. Copying more would delay other clients. */
 const BYTES_MAX = 512 * 1024;
