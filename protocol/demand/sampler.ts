@@ -2,7 +2,7 @@ import { TokenBucket } from '../token-bucket.ts';
 
 /** Requests per second that a PoP counts one by one, and the seconds for which it saves up that allowance. */
 export const COUNTED_PER_SECOND = 250;
-const BURST_SECONDS = 16;
+const BURST_SECONDS = 8;
 /** Each time the allowance is overdrawn by this many further seconds, the sample gets half as dense. */
 const HALVING_SECONDS = 0.1;
 

@@ -27,7 +27,7 @@ budget = "500GiB"
 \`\`\`
 
 Every key is also a flag and an environment variable. A flag takes precedence over a variable, and a variable over the file.
-Variables have the name of the key in capitals: \`storage.maxObject\` is \`PRESAGE_STORAGE_MAX_OBJECT\`.
+A variable is \`PRESAGE_\` and the key, in capitals and with underscores: \`storage.maxObject\` is \`PRESAGE_STORAGE_MAX_OBJECT\`.
 \`presage config\` prints each effective value and its source.
 
 | value | examples |

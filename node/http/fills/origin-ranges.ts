@@ -4,7 +4,7 @@ import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Fragment } from '../cache/partial-responses.ts';
 import type { Fetched } from '../cache/stored-response.ts';
 import type { OriginResponse } from '../origins/origin.ts';
-import { parseDate } from '../semantics/date.ts';
+import { retryDelayMs } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { type ByteRange, OF_MESSAGE, rangeIn } from '../semantics/ranges.ts';
 import { freshenedFields, ifRangeMatches } from '../semantics/validators.ts';
@@ -21,8 +21,7 @@ export const rangeField = ({ start, end }: ByteRange): Fields[number] => [
 export function refusalOf({ status, headers, receivedAt }: OriginResponse): PresageError {
   const stated = firstOf(headers, 'retry-after');
   const isLimit = status === 429 || (status >= 400 && stated !== undefined);
-  const date = parseDate(stated ?? '', receivedAt) ?? receivedAt;
-  const retryAfterMs = /^\d+$/.test(stated ?? '') ? 1000 * Number(stated) : date - receivedAt;
+  const retryAfterMs = retryDelayMs(stated, receivedAt);
   const message = `the origin responded with status ${status} in place of a slice`;
   const data = { refusal: status, ...(isLimit && { retryAfterMs }) };
   return new PresageError(status >= 500 || isLimit ? 'ORIGIN_UNREACHABLE' : 'ORIGIN_CHANGED', message, data);

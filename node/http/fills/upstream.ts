@@ -11,6 +11,7 @@ import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { resumable } from '../origins/resuming.ts';
 import { underRules } from '../proxy/origin-request.ts';
+import { retryDelayMs } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
@@ -32,12 +33,6 @@ const STALL_MS = 3_000;
 const TIMEOUTS_MAX = 2;
 /** Origin statuses that count as errors for stale-if-error (RFC 5861 §4). */
 export const FAILURES = new Set([500, 502, 503, 504]);
-
-/** Returns the delay that `Retry-After` asks for, ms, or 0. */
-function retryAfterMs(headers: Fields, now: number): number {
-  const value = firstOf(headers, 'retry-after') ?? '';
-  return (/^\d+$/.test(value) ? 1000 * Number(value) : Date.parse(value) - now) || 0;
-}
 
 /** A replica, or an origin response. A `replaced` one has the body of an older replica, and must not be stored. */
 type Obtained =
@@ -259,7 +254,7 @@ export class Upstream {
     request.responded?.({
       status: response.status,
       firstByteMs: clock.monotonic() - startedAt,
-      retryAfterMs: retryAfterMs(response.headers, clock.now()),
+      retryAfterMs: retryDelayMs(firstOf(response.headers, 'retry-after'), clock.now()),
     });
     return { ticket, response: keyed(request, response), requestedAt, receivedAt: demand.now() };
   }

@@ -44,3 +44,7 @@ function fullYear(twoDigits: number, now: number): number {
 
 /** Formats Unix ms as IMF-fixdate. */
 export const formatDate = (ms: number): string => new Date(ms).toUTCString();
+
+/** Returns the delay that a value of Retry-After asks for, ms, or 0 (RFC 9110 §10.2.3). `now` is Unix ms. */
+export const retryDelayMs = (value: string | undefined, now: number): number =>
+  /^\d+$/.test(value ?? '') ? 1000 * Number(value) : (parseDate(value ?? '', now) ?? now) - now;

@@ -2,6 +2,8 @@ import { FIELDS_BYTES_MAX } from '../../../../protocol/wire/http-metadata.ts';
 import { bodiless } from '../../messages/messages.ts';
 import { malformed, parseHead, parseTrailers, type ResponseHead } from './response-head.ts';
 
+/** Maximum size of a head, bytes: its names and values, and room for the status line and the separators. */
+const TEXT_MAX = FIELDS_BYTES_MAX + 4_096;
 const LF = 0x0a;
 const CR = 0x0d;
 const CHUNK_SIZE = /^0*([\da-f]{1,13})[ \t]*(?:;[\t\x20-\x7e\x80-\xff]*)?\r\n$/i;
@@ -65,7 +67,7 @@ export class ResponseParser {
   #readText(bytes: Buffer, from: number): number {
     const to = this.#endOfText(bytes, from);
     const text = this.#text + bytes.toString('latin1', from, to);
-    if (text.length > FIELDS_BYTES_MAX)
+    if (text.length > TEXT_MAX)
       throw malformed('the header section is too large', 'http_response_header_section_size');
     this.#text = to === undefined ? text : '';
     if (to !== undefined) this.#take(text);
