@@ -299,11 +299,12 @@ export class ReplicaStore implements ReplicaIndex {
       isRoutine &&
       Math.floor(receivedAt / ROUTINE_MS) === Math.floor(replica.receivedAt / ROUTINE_MS) &&
       this.validity(replica) === 'valid';
+    const wasLoaded = this.get(replica.key16).some(({ variant }) => variant === replica.variant);
     const change = this.catalogue.refresh(ticket, replica, headers, requestedAt, receivedAt, this.#moment());
     // An entry contains its body, which would be written again with every request.
-    return isRecorded && change?.writes.length === 1 && change.unused.length === 0
-      ? change.replica
-      : this.#finish(change);
+    if (!isRecorded || change?.writes.length !== 1 || change.unused.length > 0) return this.#finish(change);
+    // Peers may have been told a guess about a replica that was only on disk.
+    return wasLoaded ? change.replica : this.#finish({ ...change, writes: [] });
   }
 
   async drop(key16: Key16, variant: string): Promise<void> {

@@ -451,7 +451,8 @@ export class Catalogue {
     this.log.include(held.id);
     // Announce the replica again only if `#holding` guessed wrong, or if a crash lost its version.
     const isMisstated = announced?.content !== held.content || held.fence.size > 0 || !this.#isOffered(held);
-    if (isNewer || isMisstated) this.log.append(held.id);
+    // The row of a replica that has not stayed in memory would be another guess.
+    if (isNewer || (isMisstated && this.inventory.find(held.id))) this.log.append(held.id);
     return held;
   }
 
