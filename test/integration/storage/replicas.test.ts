@@ -59,18 +59,22 @@ describe('ReplicaStore', () => {
     });
   });
 
-  it('serves a response for one use without unloading more valuable ones', async () => {
+  it('serves a response for one use without unloading more valuable ones, or announcing it again', async () => {
     await withDirectory(async (directory) => {
       const pop = await open(directory);
-      const { inventory, worth } = pop.replicas.catalogue;
-      const pages = Array.from({ length: 100 }, (_, n) => resource(`a.example/${n}`));
+      const { inventory, worth, log } = pop.replicas.catalogue;
+      const pages = Array.from({ length: 100 }, (_, n) => resource(`a.example/${n}`, ['news']));
+      // Peers could not guess the fence that the responses get.
+      await pop.purge(tag('news'));
       for (const { key, key16, site, tags } of pages)
         await pop.fetchedSmall({ key, key16, site, tags }, key.padEnd(20_000, '.'));
       const loaded = [...inventory];
+      const { position } = log;
       const seen = { region: 'eu' as RegionId, bytes: 1, size: 20_000, clientPrefix: 1, shareable: true };
       worth.request(loaded.map(({ key16, site }) => ({ ...seen, key16, site, at: Date.now(), count: 100 })));
       for (const { key16 } of pages) expect(await pop.replicas.load(key16, true)).toHaveLength(1);
       expect([...inventory]).toEqual(loaded);
+      expect(log.position).toBe(position);
       await pop.close();
     });
   });
