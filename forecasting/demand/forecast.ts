@@ -1,4 +1,5 @@
 import { countQuantile } from '../series/count-quantile.ts';
+import type { CurveMemo } from './curves.ts';
 import {
   count,
   type DemandForecast,
@@ -9,7 +10,7 @@ import {
   type Ring,
   trimmed,
 } from './history.ts';
-import { type SeasonalMemo, seasonalForecast } from './seasonal.ts';
+import { seasonalForecast } from './seasonal.ts';
 import { shortTermForecast, UNPROVEN } from './short-term.ts';
 
 const MILLI = 1000;
@@ -26,12 +27,12 @@ const DEVIATION_KEPT = 0.7;
 
 /**
  * Forecasts one series: with seasonal models if it is long enough, otherwise with short-term ones. `memo` caches
- * results for series whose hourly counts have not changed.
+ * results for series whose counts have not changed.
  */
 export function forecastDemand(
   history: DemandHistory,
   request: DemandRequest,
-  memo?: SeasonalMemo,
+  memo?: CurveMemo,
 ): DemandForecast {
   const horizon =
     history.rate === undefined ? modelled(history, request, memo) : steady(history.rate, request);
@@ -47,10 +48,10 @@ export function forecastDemand(
   };
 }
 
-function modelled(history: DemandHistory, request: DemandRequest, memo?: SeasonalMemo): HorizonForecast {
+function modelled(history: DemandHistory, request: DemandRequest, memo?: CurveMemo): HorizonForecast {
   const first = history.first ?? firstRequest(history);
   const seasonal = seasonalForecast(history.id, trimmed(history.hour, first), request, memo);
-  const short = (burst = false): HorizonForecast => shortTermForecast(history, request, first, burst);
+  const short = (burst = false): HorizonForecast => shortTermForecast(history, request, first, burst, memo);
   return seasonal === undefined
     ? withPrior(short(), history, request, first)
     : adjust(seasonal, history, request, short);

@@ -2,13 +2,13 @@ import { BURST_MODELS } from '../models/candidates.ts';
 import { type Combination, combine } from '../series/combination.ts';
 import { select } from '../series/selection.ts';
 import { cleaned } from '../series/series.ts';
+import { type CurveMemo, type Fitted, forecastFrom, signatureOf } from './curves.ts';
 import {
   count,
   type DemandClass,
   type DemandHistory,
   type DemandRequest,
   type HorizonForecast,
-  integral,
   type Ring,
   trimmed,
 } from './history.ts';
@@ -41,33 +41,42 @@ export function shortTermForecast(
   request: DemandRequest,
   first: number,
   burst: boolean,
+  memo?: CurveMemo,
 ): HorizonForecast {
   const minute = trimmed(history.minute, first);
   const coarser = [history.ten, history.hour].map((ring) => trimmed(ring, first));
+  const rings = [minute, ...coarser];
+  const compute = () => fittedCurve(minute, coarser, request, burst);
+  const signature = () => signatureOf(rings, [Number(burst), ...rings.map((ring) => stepsTo(ring, request))]);
+  const fitted = memo ? memo.of('short', history.id, signature(), compute) : compute();
+  if (fitted) return forecastFrom(fitted, request);
+  return { model: 'none', class: 'quiet', next: 0, mean: 0, relativeVariance: UNPROVEN };
+}
+
+/** Returns `undefined` for a series without requests. */
+function fittedCurve(
+  minute: Ring,
+  coarser: readonly Ring[],
+  request: DemandRequest,
+  burst: boolean,
+): Fitted | undefined {
   const fine = cleaned(minute.values, 0, minute.values.length);
   const followed = () =>
-    horizonForecast(
-      bursting(fine, Math.min(MINUTES_MAX, stepsTo(minute, request))),
-      'burst',
-      minute,
-      request,
-    );
+    fittedOf(bursting(fine, Math.min(MINUTES_MAX, stepsTo(minute, request))), 'burst', minute);
   if (burst && fine.length > 0) return followed();
   const ring = chosen(minute, coarser, request);
   const values = ring === minute ? fine : cleaned(ring.values, 0, ring.values.length);
   const horizon = stepsTo(ring, request);
   const selection = select(values, [], horizon, { holdouts: HOLDOUTS, shortSeries: true });
-  if (selection.class === 'empty')
-    return { model: 'none', class: 'quiet', next: 0, mean: 0, relativeVariance: UNPROVEN };
+  if (selection.class === 'empty') return undefined;
   const usual = combine(values, selection.models, horizon, [], selection.options);
   // The hold-outs are older than a burst or its end, so their errors cannot choose the models for it. A burst may also
   // be too recent for the newest step of a coarse ring.
   const [next = 0] = usual.mean;
-  if (hasChanged(values, next, BREAK_STEPS))
-    return horizonForecast(bursting(values, horizon), 'burst', ring, request);
+  if (hasChanged(values, next, BREAK_STEPS)) return fittedOf(bursting(values, horizon), 'burst', ring);
   const perMinute = (next * minute.stepMs) / ring.stepMs;
   if (ring !== minute && fine.length > 0 && hasChanged(fine, perMinute, BREAK_MINUTES)) return followed();
-  return horizonForecast(usual, selection.class === 'counts' ? 'counts' : 'short', ring, request);
+  return fittedOf(usual, selection.class === 'counts' ? 'counts' : 'short', ring);
 }
 
 /** The finest ring that has enough requests and is not too fine for the horizon, else the one with most requests. */
@@ -102,21 +111,9 @@ const bursting = (values: Float64Array, horizon: number): Combination =>
     metric: 'absolute',
   });
 
-function horizonForecast(
-  { model, mean, residuals, fitted }: Combination,
-  kind: DemandClass,
-  ring: Ring,
-  request: DemandRequest,
-): HorizonForecast {
+function fittedOf({ model, mean, residuals, fitted }: Combination, kind: DemandClass, ring: Ring): Fitted {
   const curve = { start: ring.start + ring.values.length * ring.stepMs, stepMs: ring.stepMs, values: mean };
-  return {
-    model,
-    class: kind,
-    next: integral(curve, request.now, request.now + request.windowMs),
-    mean: integral(curve, request.now, request.now + request.horizonMs),
-    relativeVariance: relativeVariance(residuals, fitted),
-    curve,
-  };
+  return { model, class: kind, relativeVariance: relativeVariance(residuals, fitted), curve };
 }
 
 /** Whether the newest steps differ so much from the forecast that demand must have changed. */

@@ -11,6 +11,7 @@ import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
 import { ShortSeries } from '../cold-start/class-profiles.ts';
 import { RegionShares } from '../cold-start/region-shares.ts';
 import { YoungDemand } from '../cold-start/young-demand.ts';
+import { CurveMemo } from '../demand/curves.ts';
 import { forecastDemand } from '../demand/forecast.ts';
 import {
   type DemandForecast,
@@ -18,7 +19,6 @@ import {
   type DemandRequest,
   demandHistory,
 } from '../demand/history.ts';
-import { SeasonalMemo } from '../demand/seasonal.ts';
 
 /** Level of the upper quantile of forecasts. */
 export const LEVEL = 0.9;
@@ -33,7 +33,7 @@ export const pairOf = (id: string) => ({ key16: id.slice(0, 32) as Key16, region
 /** The demand of a cluster, and what follows from it for each resource and region. Times are demand time, ms. */
 export class Outlook {
   readonly history: History;
-  readonly #memo = new SeasonalMemo();
+  readonly #memo = new CurveMemo();
   readonly #young = new YoungDemand();
   readonly #shares = new RegionShares();
   readonly #shortSeries: ShortSeries;

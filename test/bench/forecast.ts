@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { cpus } from 'node:os';
 import { initSync, MSTL } from '@bsull/augurs/mstl';
+import { CurveMemo } from '../../forecasting/demand/curves.ts';
 import { forecastDemand } from '../../forecasting/demand/forecast.ts';
 import type { DemandHistory } from '../../forecasting/demand/history.ts';
-import { SeasonalMemo } from '../../forecasting/demand/seasonal.ts';
 import { RING_BYTES } from '../../protocol/demand/rings.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 import { absent, m4Hourly } from './forecast-data.ts';
@@ -135,7 +135,7 @@ function epochOf(count: number) {
   const histories = epochHistories(count, now);
   const request = { now, windowMs: 30_000, horizonMs: 600_000, level: 0.9 };
   for (const history of histories.slice(0, 200)) forecastDemand(history, request);
-  const memo = new SeasonalMemo();
+  const memo = new CurveMemo();
   const before = process.memoryUsage.rss();
   const [coldMs = 0, warmMs = 0] = [0, 30_000].map((later) => {
     const started = process.cpuUsage();

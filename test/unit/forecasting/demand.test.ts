@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { CurveMemo } from '../../../forecasting/demand/curves.ts';
 import { forecastDemand } from '../../../forecasting/demand/forecast.ts';
 import type { DemandHistory } from '../../../forecasting/demand/history.ts';
 import { integral } from '../../../forecasting/demand/history.ts';
-import { SeasonalMemo } from '../../../forecasting/demand/seasonal.ts';
 import { countQuantile } from '../../../forecasting/series/count-quantile.ts';
 
 const HOUR = 3_600_000;
@@ -86,8 +86,19 @@ describe('forecastDemand', () => {
     expect(unseen).toMatchObject({ model: 'borrowed', mean: 1000, next: 50 });
   });
 
+  it('follows the time, the horizon and the counts of a short series in spite of a memo', () => {
+    const memo = new CurveMemo();
+    for (const rate of [600, 600, 6_000])
+      for (const horizonMs of [600_000, 7_200_000])
+        for (const later of [0, 10_000, 20_000]) {
+          const series = history((ms) => rate + ((ms - NOW) / HOUR) * 20, 24);
+          const request = { ...REQUEST, now: NOW + later, horizonMs };
+          expect(forecastDemand(series, request, memo)).toEqual(forecastDemand(series, request));
+        }
+  });
+
   it('returns the same result with and without a memo', () => {
-    const memo = new SeasonalMemo();
+    const memo = new CurveMemo();
     const series = history((ms) => 500 + (Math.floor(ms / HOUR) % 24) * 40);
     const plain = forecastDemand(series, REQUEST);
     expect(forecastDemand(series, REQUEST, memo)).toEqual(plain);
