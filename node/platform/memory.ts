@@ -5,7 +5,7 @@ import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
 import { reserveOf } from '../config/memory.ts';
-import { libcFunction } from './libc.ts';
+import { trimAllocator } from './allocator.ts';
 
 /** Interval between measurements: the time in which clients could take all spare memory, within bounds. */
 const SAMPLE = { leastMs: 100, mostMs: 1_000, bytesPerMs: 4 * 1024 * 1024 };
@@ -149,14 +149,6 @@ function residentBytes(): number | undefined {
   } catch {
     return undefined;
   }
-}
-
-let mallocTrim: ReturnType<typeof libcFunction> | undefined;
-
-/** Returns the memory of freed buffers. glibc would keep the peak for ever, and add to it as its free lists fragment. */
-async function trimAllocator(): Promise<void> {
-  mallocTrim ??= libcFunction('int malloc_trim(size_t)');
-  (await mallocTrim)?.(0);
 }
 
 let collect: ((options: { type: 'major'; flavor: 'last-resort' }) => void) | undefined;
