@@ -112,7 +112,11 @@ export class Copies {
     const { files, demand } = this.#parts;
     const found = await files.find(file);
     if (found?.validity !== 'valid') {
-      const refusal = await files.fetch(file, found?.stored, how);
+      const refusal = await files.fetch(file, found?.stored, how).catch((error) => {
+        // A peer may remember a failure that the operator has mended since.
+        if (coded(error).code !== 'CONTENT_UNCACHEABLE') throw error;
+        return files.fetch(file, found?.stored, { ...how, askPeers: false });
+      });
       if (refusal) return failed(refusal);
     }
     const stored = await this.#valid(file);

@@ -126,7 +126,8 @@ describe('presage release', { timeout: 180_000 }, () => {
 
     origin.put(`/v1/${changed.name}`, changed.body);
     origin.put('/v1/missing.bin', missing.body);
-    expect((await releaseSums(files, '--wait')).code).toBe(0);
+    const repeated = await releaseSums(files, '--wait');
+    expect(repeated.code, repeated.out).toBe(0);
     expect(files.map(({ name }) => sentOf(name))).toEqual([1, 2, 1]);
     for (const one of cluster.pops) expect(await missesOn(one, files)).toEqual([]);
 
@@ -137,6 +138,15 @@ describe('presage release', { timeout: 180_000 }, () => {
       out: expect.stringContaining('pop2: the response cannot be stored (no-store)'),
     });
     expect(sentOf('personal-0.bin')).toBe(1);
+  });
+
+  it('does not take over what a peer remembers of files that it could not store for its clients', async () => {
+    const files = publish(origin, [1, 2, 3, 4, 5, 6, 7, 8], 'late');
+    origin.fields = { 'cache-control': 'no-store' };
+    for (const { name } of files) await get(0, name);
+    origin.fields = {};
+    const released = await releaseSums(files, '--wait');
+    expect(released.code, released.out).toBe(0);
   });
 
   it('withdraws its proof after a purge, and proves the new version', async () => {
