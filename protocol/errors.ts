@@ -218,7 +218,7 @@ export const ERRORS = {
   ],
   HTTP_UNKNOWN_SITE: [
     'No site has this host name.',
-    'Add the host name to a site in the charter, sign a new version with `presage keys charter`, copy it to one PoP and send SIGHUP.',
+    'Add the host name to a site in the charter, sign a new version with `presage keys charter`, copy it to one PoP and send SIGHUP. A standalone PoP has its sites in its configuration file.',
   ],
   HTTP_TOO_LARGE: [
     'A request is larger than its limit.',

@@ -32,10 +32,10 @@ const regionForecast = v.object({
   start: instant('Start of the first step, demand time'),
   stepMs: count('Length of a step, ms of demand time'),
   mean: list(v.number(), 'Expected requests in each step'),
-  lower: list(v.number(), 'Lower quantile in each step'),
+  lower: list(v.number(), 'Lower bound in each step; always 0'),
   upper: list(v.number(), 'Upper quantile in each step'),
   recent: list(v.number(), 'Past requests, oldest step first'),
-  error: nullable(number('Mean absolute scaled error of the model on this series')),
+  error: nullable(number('Always null; `accuracy` has the errors of the models')),
 });
 type RegionForecast = v.InferOutput<typeof regionForecast>;
 type Forecasts = ForecastExplanation['forecasts'];

@@ -84,7 +84,7 @@ const result = v.object({
     before: text('The last outage or the start, in a sentence'),
   }),
   problems: list(problem, 'One row per cause, the most serious first'),
-  pops: list(pop, 'All PoPs, by region and name'),
+  pops: list(pop, 'All PoPs, by name'),
   upcoming: list(dated, 'Announced demand, disks that fill up and certificates that expire, earliest first'),
   begun: list(dated, 'Announced demand that has just begun'),
   unusedShare: nullable(number('Share of the copied bytes of all PoPs that no client has requested so far')),

@@ -31,7 +31,7 @@ const row = v.object({
   target: text('Canonical key, surrogate key, prefix or site; empty if the site does not allow this PoP'),
   site: nullable(text('Site; null for a surrogate key of several sites')),
   soft: boolean('Whether content became stale instead of being deleted'),
-  by: text('`operator`, or `token` and its name'),
+  by: text('`operator`, `token` and its name, or `address` and the sender in `purge.networks`'),
   acknowledged: list(
     v.object({
       ...popFields,
@@ -55,7 +55,9 @@ export const purges = method({
   params: v.strictObject({
     limit: v.optional(integer(1, MAX_LISTED, 'Maximum number of rows'), 20),
     site: v.optional(text('Only purges of this site')),
-    before: v.optional(v.pipe(instant('Only purges before this time'), v.minValue(0))),
+    before: v.optional(
+      v.pipe(instant('Time'), v.minValue(0), v.description('Only purges before this time, Unix ms')),
+    ),
   }),
   result: v.object({
     purges: list(row, 'Purges of all PoPs, newest first'),

@@ -27,8 +27,9 @@ export const REQUEST_PARAMS = {
   ),
   from: v.optional(
     v.pipe(
-      text('Address of the client'),
+      text('Address'),
       v.check((address) => addressBytes(address).length > 0, 'expected an IP address'),
+      v.description('Address of the client'),
     ),
   ),
 };
