@@ -166,7 +166,12 @@ describe.runIf(installed('pebble', 'openssl'))('Automatic certificates', () => {
       'the second certificate is revoked',
       async () => (await pebble.statusOf(second)) === 'Revoked',
     );
-    await expect(pebble.handshake(httpsOf(leaves), 'plain.example.test')).rejects.toThrow();
+    await until('the excluded PoP no longer proves the name', () =>
+      pebble.handshake(httpsOf(leaves), 'plain.example.test').then(
+        () => false,
+        () => true,
+      ),
+    );
     expect(await pebble.statusOf(third)).toBe('Valid');
     expect(pebble.orders()).toBe(3);
     for (const pop of [stays, leaves, outside]) await expectSecrecy(pop);

@@ -28,15 +28,20 @@ describe('Short-lived TXT records', () => {
     const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];
     const set = (pop: Daemon, value: string, over: object = {}) =>
       pop.rpc<Set>('dns.set', { name: NAME, value, wait: true, ...over });
+    const expectServed = async (values: string[]) => {
+      for (const pop of [first, third]) expect(await textsAt(pop, NAME)).toEqual(values);
+      // A PoP acknowledges a record without waiting for its DNS threads.
+      await expect.poll(() => textsAt(second, NAME)).toEqual(values);
+    };
 
     const result = await set(first, 'one');
     expect(result).toMatchObject({ complete: true, missing: [] });
     expect(names(result.acknowledged)).toEqual(['pop0', 'pop1', 'pop2']);
-    for (const pop of cluster.pops) expect(await textsAt(pop, NAME)).toEqual(['one']);
+    await expectServed(['one']);
 
     // Validating a wildcard needs a second value under the same name.
     expect(await set(second, 'two')).toMatchObject({ complete: true });
-    for (const pop of cluster.pops) expect(await textsAt(pop, NAME)).toEqual(['one', 'two']);
+    await expectServed(['one', 'two']);
     await expect(first.rpc('dns.set', { name: 'other.example', value: 'x' })).rejects.toThrow(
       /not in a DNS zone/,
     );
@@ -50,7 +55,8 @@ describe('Short-lived TXT records', () => {
     });
     const without = await set(first, 'three', { ttlSeconds: 600 });
     expect(without).toMatchObject({ complete: true, missing: [{ name: 'pop2', code: 'PEER_UNKNOWN' }] });
-    expect(await set(second, 'brief', { ttlSeconds: 2 })).toMatchObject({ complete: true });
+    // A PoP refuses a record that expires before it arrives.
+    expect(await set(second, 'brief', { ttlSeconds: 10 })).toMatchObject({ complete: true });
     const back = await cluster.restart(2);
     // Records on disk are served immediately. Missed ones arrive later.
     expect(await textsAt(back, NAME)).toEqual(expect.arrayContaining(['one', 'two']));

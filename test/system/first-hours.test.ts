@@ -21,7 +21,8 @@ beforeAll(async () => {
   // If this fails, another program has the port, which serves the test just as well.
   await once(multicastDns.bind(5353, '127.0.0.1'), 'listening').catch(() => undefined);
   vi.stubEnv('PRESAGE_DNS_LISTEN', '');
-  daemon = await startDaemon(directory, ['--origin', `http://${address}`]);
+  // Warming would bring a purged response back.
+  daemon = await startDaemon(directory, ['--origin', `http://${address}`, '--http-warm', 'off']);
 });
 afterAll(async () => {
   await daemon.stop('SIGKILL');

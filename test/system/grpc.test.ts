@@ -112,8 +112,10 @@ describe.each(['http', 'https'])('gRPC with a client and an origin on %s', (sche
       hasHead: false,
     });
     expect((await unary('/t/Missing')).code).toBe(grpc.status.UNIMPLEMENTED);
-    const { text } = await http({ socketPath: join(daemon.dataDir, 'rpc.sock'), path: '/metrics' });
-    expect(text).toContain('presage_grpc_calls_total{status="5"} 1');
+    const metrics = async () =>
+      (await http({ socketPath: join(daemon.dataDir, 'rpc.sock'), path: '/metrics' })).text;
+    // A call is counted after its response has been sent.
+    await expect.poll(metrics).toContain('presage_grpc_calls_total{status="5"} 1');
   });
 
   it('passes bidirectional calls up to its own limit, beyond those of the origin', async () => {

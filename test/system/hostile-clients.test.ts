@@ -10,6 +10,8 @@ import { type Daemon, http, scratch, until } from '../e2e/daemon.ts';
 import { type OriginUnderTest, startOrigin } from '../integration/http/origin.ts';
 
 const HOSTILE = '127.0.66.1';
+/** Several times the burst of the bandwidth quota, which refills while a busy machine delays the pieces of a body. */
+const FILE_BYTES = 400_000;
 const directory = scratch(afterAll);
 let origin: OriginUnderTest;
 let cluster: TestCluster;
@@ -22,7 +24,7 @@ beforeAll(async () => {
     open += 1;
     response.once('close', () => open--);
     if (url?.startsWith('/file'))
-      response.writeHead(200, { 'cache-control': 'max-age=600' }).end(url.padEnd(110_000));
+      response.writeHead(200, { 'cache-control': 'max-age=600' }).end(url.padEnd(FILE_BYTES));
     else if (!url?.startsWith('/slow'))
       response.writeHead(200, { 'cache-control': 'max-age=600' }).end('fast');
   });
@@ -36,7 +38,8 @@ beforeAll(async () => {
     '--http-client-bandwidth',
     '100KiB/s',
   ];
-  cluster = await startCluster(directory, 2, { origin: origin.url, flags });
+  // With "auto", a busy machine would make the other PoP look too distant to be called.
+  cluster = await startCluster(directory, 2, { origin: origin.url, site: 'shield = "home"', flags });
   pop = cluster.pops[0]!;
   await cluster.meshed();
 });

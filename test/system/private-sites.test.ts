@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Signed } from '../../node/cli/sign.ts';
+import type { Result } from '../../node/rpc/methods/methods.ts';
 import { signatureQuery } from '../../protocol/sites/signed-url.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../e2e/daemon.ts';
@@ -26,7 +27,8 @@ beforeAll(async () => {
   directory = scratch((fn) => cleanups.push(fn));
   cluster = await startCluster(directory, 3, {
     origin: origin.url,
-    site: 'private = true\naccessKeys = ["old"]\nallow = ["pop0", "pop1"]',
+    // With "auto", a busy machine would make the holder look slower than the origin.
+    site: 'shield = "home"\nprivate = true\naccessKeys = ["old"]\nallow = ["pop0", "pop1"]',
   });
   await cluster.meshed();
 });
@@ -51,6 +53,7 @@ const get = (pop: Daemon, path: string, headers: Record<string, string> = {}) =>
 const statuses = (path: string, headers = {}) =>
   Promise.all(cluster.pops.map(async (pop) => (await get(pop, path, headers)).status));
 const pops = () => cluster.pops as [Daemon, Daemon, Daemon];
+const tagOf = (pop: Daemon, path: string) => pop.rpc<Result<'tag'>>('tag', { resource: HOST + path });
 
 describe('A private site in a cluster', () => {
   it('serves only authorized clients, and only from allowed PoPs', async () => {
@@ -64,6 +67,7 @@ describe('A private site in a cluster', () => {
         /; hit/.test((await get(first, signed)).headers['cache-status'] ?? ''),
       );
       expect((await get(second, signed)).body.equals(body)).toBe(true);
+      await until('the second has stored it', async () => (await tagOf(second, path)).tier !== null);
       expect(origin.asked.get(path)).toBe(1);
       expect((await get(excluded, signed)).status).toBe(421);
       // Cache hits need credentials too.

@@ -31,10 +31,15 @@ it('shares responses under a rule, and takes them back with it from peers, threa
   const status = async (index: number, path?: string) =>
     (await get(index, path)).headers['cache-status'] ?? '';
 
-  for (const index of [0, 1]) for (let round = 0; round < 20; round++) await get(index);
-  expect([await status(0), await status(1)]).toEqual(
-    [0, 1].map(() => expect.stringContaining('; hit; detail=pages')),
-  );
+  const requests = [0, 0];
+  for (const index of [0, 1]) {
+    let sent = 0;
+    // While the response is being stored, the detail does not name the rule.
+    await until('the rule serves hits', async () => {
+      requests[index] = ++sent;
+      return (await status(index)).includes('; hit; detail=pages') && sent > 20;
+    });
+  }
   expect((await get(1, '/', 'user=ann')).headers['cache-status']).toContain('fwd=bypass; detail=session');
   const { dataDir } = cluster.pops[1]!;
   const explained = await presage([
@@ -47,7 +52,9 @@ it('shares responses under a rule, and takes them back with it from peers, threa
   ]);
   expect(explained.out).toContain('rules: passed to the origin\n    bypass: true (session: cookie user)');
   const metrics = async () => (await http({ socketPath: join(dataDir, 'rpc.sock'), path: '/metrics' })).text;
-  await expect.poll(metrics).toMatch(/^presage_rule_requests_total\{.*rule="pages".*\} 21$/m);
+  await expect
+    .poll(metrics)
+    .toMatch(new RegExp(`^presage_rule_requests_total\\{.*rule="pages".*\\} ${requests[1]}$`, 'm'));
   expect(await metrics()).toMatch(/^presage_rule_requests_total\{.*rule="session".*\} 1$/m);
 
   await until('a page that no client requests again is stored', async () =>

@@ -8,8 +8,11 @@ import { MIB } from '../file-origin.ts';
 const CLOSED_SITE =
   '[[sites]]\nid = "closed"\nhosts = ["closed.example"]\norigin = "http://127.0.0.1:1"\nallow = ["pop1"]';
 
+/** With `shield = "auto"`, a busy machine would make the holders look slower than the origin. */
+const SITE = `warm = false\nshield = "home"\n${CLOSED_SITE}`;
+
 it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000 }, () =>
-  withCluster(3, { epoch: '1s', site: `warm = false\n${CLOSED_SITE}` }, async ({ origin, pops, newPath }) => {
+  withCluster(3, { epoch: '1s', site: SITE }, async ({ origin, pops, newPath }) => {
     const [, pop] = pops;
     const path = newPath();
     const url = HOST + path;
@@ -30,6 +33,7 @@ it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000
 
     // After a soft purge, slices stay valid, also for other PoPs.
     await download(pops[0], path, film);
+    await untilStored([pops[0]], path, 10);
     await pop.rpc('purge', { url, soft: true, wait: true });
     await download(pop, path, film);
     expect(origin.sentBytes).toBe(film.length + repeated);

@@ -12,6 +12,8 @@ const IS_FULL = process.env.TEST_ORIGINS === 'full';
 /** How long the load continues once the origin is skipped, ms. At full size, that includes three trials. */
 const SKIPPED_MS = IS_FULL ? 35_000 : 1_000;
 const CLIENTS = IS_FULL ? 32 : 8;
+/** It also applies to the second origin, which a busy machine may stall for seconds. */
+const ORIGIN_TIMEOUT = IS_FULL ? '2s' : '10s';
 const FILES = { small: randomBytes(4_000), large: randomBytes(1_000_000) };
 
 /** A standalone PoP in front of two nginx with the same files. Each names its worker in a header. */
@@ -23,7 +25,7 @@ async function start(stage: Stage) {
     (port) => `http://127.0.0.1:${port}`,
   );
   const directory = stage.folder('pop');
-  const site = `id = "main"\nhosts = ["*"]\norigin = ${JSON.stringify(origins)}\noriginTimeout = "2s"`;
+  const site = `id = "main"\nhosts = ["*"]\norigin = ${JSON.stringify(origins)}\noriginTimeout = "${ORIGIN_TIMEOUT}"`;
   writeFiles(directory, { 'presage.toml': `[[sites]]\n${site}\n` });
   const pop = await startDaemon(join(directory, 'data'), ['--config', join(directory, 'presage.toml')]);
   stage.defer(() => pop.stop('SIGKILL'));
@@ -69,13 +71,13 @@ describe.runIf(installed('nginx'))('Two origins under load', () => {
       );
       const skippedAt = performance.now();
       await sleep(SKIPPED_MS);
+      await until('a later request is served', () => served.some(({ startedAt }) => startedAt > skippedAt));
       const later = served.filter(({ startedAt }) => startedAt > skippedAt);
       if (IS_FULL && thaw()) await until('the origin is used again', () => served.at(-1)?.by === worker);
       isOver = true;
       await Promise.all(clients);
 
       expect(served.filter(({ isRight }) => !isRight)).toEqual([]);
-      expect(later.length).toBeGreaterThan(0);
       const slowest = (list: typeof served) =>
         Math.round(list.reduce((max, { tookMs }) => Math.max(max, tookMs), 0));
       process.stdout.write(

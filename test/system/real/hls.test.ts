@@ -1,4 +1,4 @@
-import { mkdirSync, rmSync } from 'node:fs';
+import { mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http, until } from '../../e2e/daemon.ts';
@@ -67,8 +67,10 @@ describe.runIf(installed('ffmpeg', 'nginx'))('HLS from stock nginx on three PoPs
     expect(before).toEqual(POPS.map(() => ({ red: 3 * FRAMES_PER_SECOND })));
 
     // The first restart uses the same names again. The second one continues the playlist, while the viewers stay.
+    const names = readdirSync(folder);
     rmSync(folder, { recursive: true });
-    for (const visitor of visitors) await awaitStatus(visitor, 'index0.ts', 404);
+    // Each file expires at its own time.
+    for (const name of names) for (const visitor of visitors) await awaitStatus(visitor, name, 404);
     mkdirSync(folder);
     const restarts = async () => {
       await broadcast(stage, folder, { color: 'blue', seconds: 4 }, 'omit_endlist');

@@ -69,17 +69,8 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
       const writable = await startRegistry(stage, { auth: { htpasswd: { realm: 'registry', path: users } } });
       const rules = `rules = [{ path = ["/v2/disk/*"], origin = "http://127.0.0.1:${writable}", originHost = "$origin" }]`;
       const toml = `${preset}\nauthorize = "origin"\n${rules}\n[[sites]]\n${mirror}\n${preset}`;
-      const flags = [
-        '--secrets-directory',
-        secrets,
-        '--http-threads',
-        '2',
-        '--log-level',
-        'debug',
-        '--p2p-patience',
-        '10s',
-      ];
-      site = await Site.start(stage, { port, pops: 3, toml, flags });
+      const flags = ['--secrets-directory', secrets, '--http-threads', '2', '--log-level', 'debug'];
+      site = await Site.start(stage, { port, pops: 3, toml, flags, prefersPeers: true });
     }, 180_000);
     afterAll(() => stage.close());
 
