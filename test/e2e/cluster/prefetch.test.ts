@@ -90,7 +90,8 @@ describe('Prefetching', () => {
 
   it('fetches a new live segment to both PoPs before any client has seen it in the playlist', async () => {
     const headers = { 'cache-control': 'max-age=1' };
-    const playlist = '#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\nold.ts\n';
+    // A PoP follows a playlist for three target durations after the last request.
+    const playlist = '#EXTM3U\n#EXT-X-TARGETDURATION:20\n#EXTINF:4,\nold.ts\n';
     files.set('/live/index.m3u8', [headers, playlist]);
     await Promise.all([first, second].map((pop) => get(pop, '/live/index.m3u8')));
     files.set('/live/index.m3u8', [headers, `${playlist}#EXTINF:4,\nnew.ts\n`]);

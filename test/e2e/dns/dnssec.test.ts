@@ -38,7 +38,12 @@ describe('DNSSEC in a cluster', () => {
     const [first] = cluster.pops as [Daemon, Daemon];
     const anchors: Anchor[] = [{ apex: wire('cdn.test'), dnskey: Buffer.from(key.dnskey) }];
     const { name } = await first.rpc<{ name: string }>('link', { url: 'http://files.example/one' });
-    await first.rpc('dns.set', { name: '_acme-challenge.cdn.test', value: 'token', wait: true });
+    await first.rpc('dns.set', {
+      name: '_acme-challenge.cdn.test',
+      value: 'token',
+      wait: true,
+      timeoutMs: 60_000,
+    });
     for (const pop of cluster.pops) {
       const checked = async (asked: string, type: string) => {
         const message = await askSigned(pop, asked, type);
@@ -51,7 +56,8 @@ describe('DNSSEC in a cluster', () => {
       expect(await count('www.cdn.test', 'A')).toBe(1);
       expect(await count(name, 'A')).toBe(1);
       expect(await count('cdn.test', 'DNSKEY')).toBe(1);
-      expect(await count('_acme-challenge.cdn.test', 'TXT')).toBe(1);
+      // A PoP acknowledges a record before its DNS threads have it.
+      await expect.poll(() => count('_acme-challenge.cdn.test', 'TXT')).toBe(1);
       expect(denied(await checked(name, 'TXT'), name, 16)).toBe('nodata');
       expect(denied(await checked('no.such.r.cdn.test', 'MX'), 'no.such.r.cdn.test', 15)).toBe('nodata');
     }

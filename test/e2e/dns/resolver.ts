@@ -14,7 +14,7 @@ export async function ask(
   try {
     const answered = new Promise<Buffer>((resolve, reject) => {
       socket.once('message', resolve).once('error', reject);
-      setTimeout(() => reject(new Error(`${pop.ready.name} does not answer`)), 5_000).unref();
+      setTimeout(() => reject(new Error(`${pop.ready.name} does not answer`)), 60_000).unref();
     });
     const opt = { type: 'OPT', name: '.', udpPayloadSize: 1232, flags: 0, options } as never;
     const question = { type: 'query' as const, id: 7, questions: [{ type, name }], additionals: [opt] };

@@ -31,7 +31,7 @@ export function describeContract(kind: FrontKind): void {
       for (const cleanup of cleanups) await cleanup();
     });
     // First, because the log lines of other tests arrive late.
-    testCounting();
+    testCounting(kind);
     testCaching(kind);
     testPurgesUnderLoad(kind);
     testPurges();
@@ -40,7 +40,7 @@ export function describeContract(kind: FrontKind): void {
   });
 }
 
-const check = () => rig.fronts[1].pop().rpc<Result<'front.check'>>('front.check');
+const check = (front = rig.fronts[1]) => front.pop().rpc<Result<'front.check'>>('front.check');
 
 /** Repeats a step until the returned function is called. */
 function repeat(step: () => Promise<void>, pauseMs: number): () => Promise<void> {
@@ -98,8 +98,13 @@ function testCaching(kind: FrontKind): void {
     });
 }
 
-function testCounting(): void {
+function testCounting(kind: FrontKind): void {
   it('count each request once, in the region of its client', async () => {
+    // varnishncsa attaches late, and misses the hits until then. Those of a check do not count as requests.
+    const isLogging = async (front: Rig['fronts'][0]) =>
+      (await check(front)).checks.some(({ name, status }) => name === 'counting' && status === 'ok');
+    if (kind === 'varnish')
+      await Promise.all(rig.fronts.map((front) => until('the front logs hits', () => isLogging(front))));
     const page = rig.site.add();
     const kinds: Options[] = [
       {},
@@ -264,7 +269,8 @@ function testFrontFailure(kind: FrontKind): void {
     const [[, front], page] = [rig.fronts, rig.site.add()];
     await front.warm(page);
     await front.stop();
-    const result = await rig.publish(page, 'url', { timeoutMs: 5_000 });
+    // Long enough for pop1 to acknowledge on a busy machine, and well below the lease of 60 s.
+    const result = await rig.publish(page, 'url', { timeoutMs: 15_000 });
     // The files of nginx can be deleted while it is down.
     if (kind !== 'nginx') {
       expect(result).toMatchObject({

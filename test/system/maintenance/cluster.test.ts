@@ -116,12 +116,15 @@ describe('Remote purges', () => {
   );
 
   it('lists purges on every PoP, but hides targets from other sites and from PoPs that are not allowed', async () => {
-    expect(await lastPurge(1)).toMatchObject({
-      by: 'token cms',
-      kind: 'site',
-      issuerName: 'pop0',
-      missing: [],
-    });
+    // After a 202, pop1 may apply the purge before pop0 has its acknowledgment.
+    await expect
+      .poll(() => lastPurge(1))
+      .toMatchObject({
+        by: 'token cms',
+        kind: 'site',
+        issuerName: 'pop0',
+        missing: [],
+      });
     await presage(pop(1), `purge http://${SHOP}/secret`);
     await expect
       .poll(() => lastPurge(0))

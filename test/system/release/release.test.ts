@@ -215,7 +215,8 @@ describe('presage release', { timeout: 180_000 }, () => {
   });
 
   it('revalidates its files before they expire, without a new download, until it ends', async () => {
-    origin.fields = { 'cache-control': 'max-age=8' };
+    // A response that arrives with less than 4 s of freshness is never renewed.
+    origin.fields = { 'cache-control': 'max-age=20' };
     const files = publish(origin, [100], 'brief');
     const before = origin.requests.length;
     await releaseSums(files);
