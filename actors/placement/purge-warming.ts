@@ -66,6 +66,7 @@ export class PurgeWarming {
     this.#isClosed = true;
     this.#deps.replicas.catalogue.onPurged = () => undefined;
     this.#cancelChoice?.();
+    this.#takeLosses();
     for (const site of this.#sites.values()) site.close();
   }
 
@@ -111,20 +112,27 @@ export class PurgeWarming {
     const lifetimeMs = status === 200 || file ? copying.repeatableMs(site, replica) : 0;
     if (lifetimeMs === 0) return;
     if (lifetimeMs < SHORT_LIFETIME_MS && !worth.isExpectedWithin(key16, lifetimeMs, demand.now())) return;
-    const variants = [...new Set([...(this.#losses.get(key16)?.variants ?? []), variant])];
+    const earlier = this.#losses.get(key16);
+    if (!earlier && worth.warming.queued.has(key16)) return;
+    const variants = [...new Set([...(earlier?.variants ?? []), variant])];
     this.#losses.set(key16, { key, key16, site: site.id, variants, file });
+    worth.warming.queued.add(key16);
     this.#cancelChoice ??= clock.after(SETTLE_MS, () => this.#choose());
+  }
+
+  #takeLosses(): Map<Key16, Loss> {
+    const losses = this.#losses;
+    this.#losses = new Map();
+    for (const key16 of losses.keys()) this.#deps.replicas.catalogue.worth.warming.queued.delete(key16);
+    return losses;
   }
 
   #choose(): void {
     const { demand, replicas } = this.#deps;
     const { warming } = replicas.catalogue.worth;
-    const losses = this.#losses;
-    this.#losses = new Map();
+    const losses = this.#takeLosses();
     this.#cancelChoice = undefined;
-    const candidates = [...losses.values()]
-      .filter(({ key16 }) => !warming.queued.has(key16))
-      .map((loss) => [loss.key16, this.#extentOf(loss)] as const);
+    const candidates = [...losses.values()].map((loss) => [loss.key16, this.#extentOf(loss)] as const);
     const chosen = warming
       .choose('purge', new Map(candidates), demand.now())
       .slice(0, Math.max(0, WAITING_MAX - warming.queued.size))

@@ -25,7 +25,7 @@ interface WarmingState extends WorthState {
 
 /** The part of `ReplicaWorth` that serves warming, after a purge and at a new PoP. Times are demand time, ms. */
 export class ReplicaWarming {
-  /** Resources that wait for their turn. A copy for demand would take their place, and cost trust. */
+  /** Resources that wait for the choice or their turn. A copy for demand would take their place, and cost trust. */
   readonly queued = new Set<Key16>();
   readonly #state: WarmingState;
   readonly #sitesPurgedAt = new Map<SiteId, number>();

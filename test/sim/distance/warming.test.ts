@@ -42,6 +42,18 @@ describe('After a purge', () => {
     expect(ALL.map(storedAt)).toEqual(ALL.map(() => FILES.length));
   });
 
+  it('no copy for demand takes the place of warming, although a peer has the file back first', async () => {
+    await startWithDemand();
+    await cluster.waitUntilSummaries(1_000);
+    await cluster.purge(200);
+    await cluster.get(FILES[0]!, NEAR);
+    await cluster.wait(20_000);
+    const copies = cluster
+      .running(FAR)
+      .store.replicas.catalogue.worth.copies.filter(({ copies }) => copies > 0);
+    expect(copies).toMatchObject([{ kind: 'purge', copies: FILES.length }]);
+  });
+
   it('a slow origin gets one request of each PoP at a time, and a rest after it', async () => {
     await startWithDemand();
     cluster.origin.state = 'slow';

@@ -10,7 +10,7 @@ import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts'
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { addressIn, charterOf, credentialsOf, readRevocations, STALE_HOST } from '../cluster/operator.ts';
-import { CoalescingClock, VirtualClock } from '../world/clock.ts';
+import { CoalescingClock, EPOCH_MS, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
 import { ClusterNetwork } from '../world/network.ts';
 import { bodyOf } from '../world/origin.ts';
@@ -29,6 +29,7 @@ const PIECE_MS = 10;
 /** Part of the time to the first byte that the origin takes itself, ms. */
 const THINK_MS = 30;
 const FIRST_WINDOW_BYTES = 14_480;
+const SUMMARY_MS = 30_000;
 
 /** Returns the body for a path that ends in `~SIZE`. */
 const bodyAt = (path: string): Buffer => bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, 1);
@@ -85,7 +86,7 @@ export class DistantCluster {
       return bytes;
     };
     const work = new SharedWork();
-    const charter = charterOf(30_000, 1, { shield: 'auto', ...site });
+    const charter = charterOf(SUMMARY_MS, 1, { shield: 'auto', ...site });
     this.#pops = credentialsOf(ORIGIN_MS.length, ORIGIN_MS.length, charter).map(
       (credentials, index) =>
         new SimulatedPop({
@@ -189,6 +190,11 @@ export class DistantCluster {
 
   async wait(ms: number): Promise<void> {
     await this.#clock.runSettled(ms);
+  }
+
+  /** Waits until the next summaries are `aheadMs` away. */
+  async waitUntilSummaries(aheadMs: number): Promise<void> {
+    await this.wait(SUMMARY_MS - ((EPOCH_MS + this.#clock.now + aheadMs) % SUMMARY_MS));
   }
 
   after(ms: number, work: () => void): void {

@@ -138,7 +138,7 @@ export class CoalescingClock {
 }
 
 /** Unix time at virtual time 0: 14 November 2023, 22:13:20 UTC. */
-const EPOCH_MS = 1_700_000_000_000;
+export const EPOCH_MS = 1_700_000_000_000;
 
 /**
  * One run of a simulated PoP, from its start to its exit or crash. Afterwards its timers do not fire, and its pending

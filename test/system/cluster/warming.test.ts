@@ -66,10 +66,18 @@ async function expectHits(pop: Daemon, paths: readonly string[], version: number
   }
 }
 
-const warmed = (pop: Daemon, copies: number) =>
+async function verdictsOf(pop: Daemon, path: string): Promise<string> {
+  const { steps } = await pop.rpc<Result<'explain'>>('explain', { resource: `http://${HOST}${path}` });
+  return steps.map(({ verdict }) => verdict).join('\n');
+}
+
+/** Does not count the copies, because a PoP may have stored a file for its peer before its own turn. */
+const warmed = (pop: Daemon, paths: readonly string[]) =>
   until('the purged files are back', async () => {
-    const hasBegun = (await copiesOf(pop, 'purge')).copies >= copies;
-    return hasBegun && (await statusOf(pop)).warming.purges.length === 0;
+    if ((await copiesOf(pop, 'purge')).copies === 0) return false;
+    for (const path of paths)
+      if (!/^served from this PoP(;|$)/m.test(await verdictsOf(pop, path))) return false;
+    return (await statusOf(pop)).warming.purges.length === 0;
   });
 
 describe('Warming', () => {
@@ -90,7 +98,7 @@ describe('Warming', () => {
 
     Object.assign(origin, { version: 2, failures: 2, madeUp: [] });
     await old[0].rpc('purge', { tag: 'all', wait: true });
-    for (const pop of old) await warmed(pop, kept.length);
+    for (const pop of old) await warmed(pop, kept);
     const sent = origin.madeUp.filter(({ path, status }) => status === 200 && path !== LARGE);
     // A PoP that is too slow for its peer is bypassed, so only the simulation can demand one request for each file.
     expect(new Set(sent.map(({ path }) => path))).toEqual(new Set([...FILES, VARIED]));
@@ -141,11 +149,11 @@ describe('Warming', () => {
 
     const pop = await start();
     await pop.rpc('purge', { tag: 'all', soft: true });
-    await warmed(pop, FILES.length);
+    await until('each file is copied', async () => (await copiesOf(pop, 'purge')).copies >= FILES.length);
+    await warmed(pop, FILES);
     expect(origin.madeUp).toHaveLength(FILES.length);
     expect(origin.madeUp).toEqual(expect.arrayContaining(FILES.map((path) => ({ path, status: 304 }))));
-    const { steps } = await pop.rpc<Result<'explain'>>('explain', { resource: `http://${HOST}${FILES[0]}` });
-    expect(steps.map(({ verdict }) => verdict).join('\n')).toMatch(/copied because of a purge/);
+    expect(await verdictsOf(pop, FILES[0]!)).toMatch(/copied because of a purge/);
     await expectHits(pop, FILES, 1);
   });
 });
