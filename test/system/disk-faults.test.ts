@@ -57,7 +57,8 @@ describe('Daemon on a faulty disk', () => {
     const second = await start(dataDir, server);
     expect((await status(second)).lacks.join()).toContain('purges were lost');
     await get(second, '/page');
-    expect(server.asked.get('/page')).toBe(2);
+    // The repair is another purge, which may cause another revalidation.
+    expect(server.asked.get('/page')).toBeGreaterThan(1);
     await until('it is a hit again', async () =>
       /; hit/.test(String((await get(second, '/page')).headers['cache-status'])),
     );
