@@ -9,8 +9,6 @@ import type { PeerWatchdog, Waiter } from './watchdog.ts';
 
 /** Home PoPs that are asked in turn, before a PoP fetches without a claim. */
 const HOME_ATTEMPTS = 2;
-/** Deadline of a claim for which no client waits, real ms. */
-const DEADLINE_MS = 3_000;
 /** How long the slices of a file use one reply, real ms. */
 const REUSE_MS = CLAIM_MS / 3;
 const REPLIES_MAX = 16_384;
@@ -19,7 +17,7 @@ export interface FetchersDeps {
   readonly self: PopId;
   readonly streams: Streams;
   readonly clock: Clock;
-  readonly watchdog: Pick<PeerWatchdog, 'skips' | 'reply'>;
+  readonly watchdog: Pick<PeerWatchdog, 'skips' | 'reply' | 'deadlineMs'>;
 }
 
 /**
@@ -97,7 +95,7 @@ export class Fetchers {
     if (!streams.speaks(home, CLAIM_PROTOCOL)) return [home];
     const { signal } = waiter;
     const call = streams.call(home, CLAIM_PROTOCOL, claim, {
-      deadlineMs: DEADLINE_MS,
+      deadlineMs: watchdog.deadlineMs,
       ...(signal && { signal }),
     });
     return watchdog.reply(home, 'claims', call, waiter).catch(() => undefined);

@@ -30,7 +30,7 @@ import { ContentTransfer, type OfferedContent, type TransferProgress } from './c
 import type { OfferValidator } from './offer-validator.ts';
 import { ReplicaRequests } from './replica-requests.ts';
 import { TransferTokens } from './tokens.ts';
-import { PeerWatchdog, type Waiter } from './watchdog.ts';
+import { callDeadlineMs, PeerWatchdog, type Waiter } from './watchdog.ts';
 
 export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics' | 'tracer'> {
   readonly index: ReplicaIndex;
@@ -107,6 +107,7 @@ export class Puller {
     this.#requests = new ReplicaRequests(
       deps.streams,
       deps.clock,
+      callDeadlineMs(deps.patienceMs),
       (holder, ms) => deps.fetchTimes.firstByte(holder, ms),
       deps.tracer,
     );

@@ -13,8 +13,6 @@ import {
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
 
-/** Deadline of a call to a holder, real ms. */
-const DEADLINE_MS = 3_000;
 /** Deadline of a call to a home PoP, which may have to wait for the origin, real ms. */
 const OBTAIN_DEADLINE_MS = 20_000;
 /** Maximum concurrent batches per PoP. More than one hides the round trip. */
@@ -42,21 +40,24 @@ interface Holder {
 export class ReplicaRequests {
   readonly #streams: Streams;
   readonly #clock: Clock;
+  readonly #deadlineMs: number;
   readonly #replied: (holder: PopId, ms: number) => void;
   readonly #tracer: Tracer;
   readonly #holders = new Map<PopId, Holder>();
   readonly #fetches = new Map<PopId, { running: number; readonly queued: Set<() => void> }>();
 
-  /** `replied` receives how long a PoP took to reply from its own store, ms. */
+  /** `deadlineMs` limits a call to a holder. `replied` receives how long a PoP took to reply from its own store, ms. */
   constructor(
     streams: Streams,
     clock: Clock,
+    deadlineMs: number,
     replied: (holder: PopId, ms: number) => void,
     tracer = NO_TRACER,
   ) {
     this.#tracer = tracer;
     this.#streams = streams;
     this.#clock = clock;
+    this.#deadlineMs = deadlineMs;
     this.#replied = replied;
   }
 
@@ -117,7 +118,7 @@ export class ReplicaRequests {
       try {
         const requests = batch.map(({ request }) => request);
         const replies = await this.#streams.call(pop, REPLICA_PROTOCOL, requests, {
-          deadlineMs: DEADLINE_MS,
+          deadlineMs: this.#deadlineMs,
         });
         if (replies.length === 0) throw new PresageError('WIRE_SCHEMA', 'no reply to any request');
         if ((requests[0]?.inlineBytes ?? 0) <= INLINE_BYTES)

@@ -18,6 +18,11 @@ const WORK_MS = 2_500;
 /** Extra wait after a deadline, ms. If this PoP's event loop was blocked, the reply may have arrived unread. */
 const READ_MS = 10;
 const PEERS_MAX = 4_096;
+/** Shortest deadline of a call that a peer answers from its own state, ms. */
+const CALL_MS = 3_000;
+
+/** Returns the deadline of such a call, ms. It must not end the call before the patience does. */
+export const callDeadlineMs = (patienceMs: number): number => Math.max(CALL_MS, patienceMs + USUAL_MAX_MS);
 
 export interface WatchdogDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   readonly peers: Pick<Peers, 'roundTripMs'>;
@@ -43,6 +48,8 @@ type Offer = Promise<OfferedReplica | undefined>;
  * client waits. A copy in the background has only those of its calls.
  */
 export class PeerWatchdog {
+  /** See `callDeadlineMs`. */
+  readonly deadlineMs: number;
   readonly #requests: Pick<ReplicaRequests, 'send'>;
   readonly #inline: InlineBodies;
   readonly #deps: WatchdogDeps;
@@ -54,6 +61,7 @@ export class PeerWatchdog {
     this.#inline = inline;
     this.#requests = requests;
     this.#deps = deps;
+    this.deadlineMs = callDeadlineMs(deps.patienceMs);
   }
 
   skips(peer: PopId, service: PeerService): boolean {

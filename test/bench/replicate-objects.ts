@@ -154,7 +154,7 @@ export class ObjectPeer {
   async fetch(count: number): Promise<void> {
     const store = await this.#open();
     const { streams, peers } = this.#network!;
-    const requests = new ReplicaRequests(streams, realClock, () => undefined);
+    const requests = new ReplicaRequests(streams, realClock, 3_000, () => undefined);
     const [holder] = peers.connected() as [PopId];
     const signatures = new SignatureVerifier();
     let next = 0;

@@ -30,7 +30,7 @@ beforeEach(() => {
       }),
     handle: () => undefined,
   });
-  requests = new ReplicaRequests(streams, new StepClock(), () => undefined);
+  requests = new ReplicaRequests(streams, new StepClock(), 3_000, () => undefined);
 });
 
 const offerOf = (key: Key16): Uint8Array =>

@@ -33,7 +33,9 @@ let called: PopId[];
 /** Runs concurrent misses. Returns the longest virtual time until one of them went to the origin, ms. */
 let miss: (count?: number, signal?: AbortSignal) => Promise<number>;
 
-beforeEach(() => {
+beforeEach(() => start(200));
+
+function start(patienceMs: number) {
   fetcher = SELF;
   [clock, holders, called, delays] = [new StepClock(), [], [], { offers: NEVER, fetches: NEVER }];
   const streams = typedStreams({
@@ -68,7 +70,7 @@ beforeEach(() => {
     ...shared,
     streams,
     log: silentLog,
-    patienceMs: 200,
+    patienceMs,
     offers: { begin: () => undefined },
   } as unknown as PullerDeps);
   const sources = new PeerSources({
@@ -96,7 +98,7 @@ beforeEach(() => {
     await misses;
     return endedAt - startedAt;
   };
-});
+}
 
 describe('Peer fill with a slow peer', () => {
   it('asks the next home PoP within half a second if the first is silent', async () => {
@@ -108,6 +110,12 @@ describe('Peer fill with a slow peer', () => {
     holders = [SLOW, NEXT];
     expect(await miss()).toBeLessThan(250);
     expect(called).toEqual([SLOW, NEXT, NEXT]);
+  });
+
+  it.each([[[]], [[SLOW]]])('keeps to a patience of many seconds, with the holders %j', async (known) => {
+    start(8_000);
+    holders = known;
+    expect(await miss()).toBeGreaterThanOrEqual(8_000);
   });
 
   it('skips a peer after three failures', async () => {
