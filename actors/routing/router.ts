@@ -5,7 +5,7 @@ import type { Certificate } from '../../protocol/membership/certificate.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import { Hysteresis } from '../../protocol/routing/health.ts';
 import { type RoutingPop, RoutingTable } from '../../protocol/routing/table.ts';
-import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
+import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 
 /** The fields of a PoP's certificate that routing needs. */
 export type PopAddresses = Pick<Certificate, 'pop' | 'name' | 'region' | 'addressesV4' | 'addressesV6'>;
@@ -19,7 +19,8 @@ export type RouterMessage =
   | { readonly type: 'preferred'; readonly preferred: ReadonlyMap<string, PopId> }
   /** A drain has begun or ended. */
   | { readonly type: 'drains' }
-  | { readonly type: 'rebuild' };
+  /** The reply follows the new table. */
+  | { readonly type: 'rebuild'; readonly reply?: Reply<void> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
@@ -127,6 +128,7 @@ class Router implements Behavior<Message> {
       case 'rebuild':
         this.#gathering = false;
         this.#rebuild();
+        message.reply?.ok();
     }
   }
 

@@ -17,6 +17,8 @@ const FIRST_CHECKS_MS = 5_000;
 
 /** Longest wait for the first peer, real ms. After that, the server starts without one. */
 const FIRST_PEER_MS = 2_000;
+/** Longest wait for the router at the start, real ms. */
+const FIRST_TABLE_MS = 60_000;
 /** Interval at which a changed routing table is sent to the threads, ms. */
 const TABLE_MS = 500;
 
@@ -97,6 +99,9 @@ async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServe
   });
   await waitForPeer(daemon);
   await startChecks(daemon, onClose);
+  // The first answer must already know the peers and their health.
+  await daemon.actors.router.ask<void>((reply) => ({ type: 'rebuild', reply }), FIRST_TABLE_MS);
+  if (server instanceof DnsThreads) server.swap(daemon.table());
   return server;
 }
 
