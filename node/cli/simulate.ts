@@ -86,8 +86,8 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   );
   progress('');
   const subject =
-    `${trace.requests} requests for ${trace.sizes.length} resources of ${bytes(unique)} in total, ` +
-    `${layout.names.length} PoPs. ${describeLayout(layout)}`;
+    `${counted(trace.requests, 'request')} for ${counted(trace.sizes.length, 'resource')} of ${bytes(unique)} in total, ` +
+    `${counted(layout.names.length, 'PoP')}. ${describeLayout(layout)}`;
   if (options.html !== undefined) await writeHtml(options.html, htmlReport(subject, policies));
   if (options.json === true) {
     const { requests, pops, sizes } = trace;

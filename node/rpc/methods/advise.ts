@@ -7,7 +7,7 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
-import { percent, printable, span, table } from '../../platform/terminal.ts';
+import { counted, percent, printable, span, table } from '../../platform/terminal.ts';
 import { choice, count, limit, list, nullable, number, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
@@ -132,7 +132,7 @@ function describe(proposal: Proposal): Pick<SiteAdvice['proposals'][number], 'pr
 }
 
 function printSite({ site, periodMs, requests, waited, groups, proposals }: SiteAdvice): string {
-  const headline = `${printable(site)}: ${waited} of ${requests} requests waited for the origin in the last ${span(periodMs)}`;
+  const headline = `${printable(site)}: ${waited.toLocaleString('en')} of ${counted(requests, 'request')} waited for the origin in the last ${span(periodMs)}`;
   if (groups.length === 0) return headline;
   const rows = groups.map((group) => [
     group.reason,
