@@ -26,7 +26,7 @@ export function originError(error: unknown, aborted: boolean): PresageError {
   const cause = raw.code === undefined ? undefined : CAUSES[raw.code];
   if (cause)
     return new PresageError(cause[0], `${cause[1]}: ${raw.message}`, { proxyStatus: cause[1] }, error);
-  const parser = raw.name === 'HTTPParserError' || raw.code?.startsWith('HPE_') === true;
+  const parser = raw.code?.startsWith('HPE_') === true;
   const proxyStatus = parser ? 'http_protocol_error' : 'destination_unavailable';
   return new PresageError(
     parser ? 'ORIGIN_PROTOCOL' : 'ORIGIN_UNREACHABLE',
