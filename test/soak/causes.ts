@@ -54,8 +54,6 @@ const EFFECTS: readonly Effect[] = [
   },
   // Until PoPs have compared their purges and versions, an offer may name one that its receiver has missed.
   { source: 'metric', kind: /^pull_failures CONTENT_PROVENANCE/, of: PEER_LOSS },
-  // PoPs notice a loss at different times, and so disagree on which of them fetches a key.
-  { source: 'metric', kind: /^pull_failures CONTENT_FORBIDDEN/, of: PEER_LOSS },
 ];
 
 /** Failures inside the daemons that the load itself causes. */
@@ -71,6 +69,8 @@ const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
     /^(pull_failures|chunk_failures|warn: a peer keeps failing.*) PEER_(TIMEOUT|BUSY)/,
     'slow peer was bypassed',
   ],
+  // The home PoP then names a fetcher that does not know it, and refuses. The next attempt gets another one.
+  [/^pull_failures CONTENT_FORBIDDEN/, 'claim was granted after its PoP had stopped waiting'],
   // A file that is really lost also counts as `blobs_lost`.
   [/^edge_lost_content CONTENT_MISSING/, 'evicted between look-up and read'],
   [/^warn: identities revoked/, 'revocation list of the test cluster'],
