@@ -91,7 +91,7 @@ test('simulate prints one JSON object with all keys and policies', async () => {
 
 test('simulate prints a table without --json', async () => {
   expect(await run({ json: false })).toMatch(
-    /clients would wait \d+ % less.*1500 requests.*1 malformed line\..*presage/s,
+    /clients would wait \d+ % less.*1,500 requests.*1 malformed line\..*presage/s,
   );
 });
 
