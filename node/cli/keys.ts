@@ -1,4 +1,4 @@
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import type { Command } from 'commander';
 import { openCharter } from '../../protocol/charter/document.ts';
 import { PresageError } from '../../protocol/errors.ts';
@@ -120,7 +120,7 @@ function charterCommand(command: Command, print: Print, io: CommandIo): void {
     .action(async (file: string, options: Common & DaemonOptions & { out?: string }) => {
       const operator = await openOperator(options.dir);
       const made = await createCharter(operator, await readText(file, 'the charter'), {
-        directory: dirname(file),
+        file,
         force: options.force ?? false,
         ...(options.out !== undefined && { path: options.out }),
       });

@@ -11,7 +11,7 @@ import { charterFromTable } from '../cluster/charter-toml.ts';
 import { readText } from '../cluster/files.ts';
 import { presetNames, presetText } from '../cluster/presets.ts';
 import { previewCharter, standaloneGenesis } from '../cluster/standalone.ts';
-import { inlineToml } from '../cluster/toml-issues.ts';
+import { inFile, inlineToml } from '../cluster/toml-issues.ts';
 import { loadConfig } from '../config/config.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { splitUrl } from '../rpc/results/names.ts';
@@ -87,7 +87,8 @@ async function sitesIn(file: string): Promise<readonly Site[]> {
   } catch (error) {
     throw new PresageError('CONFIG_INVALID', `${file}: ${coded(error).message}`, { file }, error);
   }
-  if ('version' in table || 'regions' in table) return unsignedSites(table, dirname(file));
+  if ('version' in table || 'regions' in table)
+    return inFile(file, () => unsignedSites(table, dirname(file)));
   const config = loadConfig({ file });
   if (config.cluster.charter !== undefined)
     throw new PresageError(

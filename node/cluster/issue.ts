@@ -1,7 +1,7 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { isIP, isIPv4, isIPv6 } from 'node:net';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import { encodeCharter } from '../../protocol/charter/document.ts';
 import { featuresOf } from '../../protocol/charter/features.ts';
@@ -40,6 +40,7 @@ import {
   writePrivateKey,
 } from './files.ts';
 import { secretWarnings } from './origin-toml.ts';
+import { inFile } from './toml-issues.ts';
 
 /** Names of the files in an operator's directory. */
 export const OPERATOR_KEY = 'operator.key';
@@ -249,26 +250,23 @@ export interface CharterFile {
 }
 
 /**
- * Signs a charter written in TOML. Without `force`, throws `CONFIG_INVALID` unless the version is higher than that of
- * the existing file: a cluster accepts only one charter per version.
+ * Signs a charter written in TOML, which was read from `file`, and writes it to `path`. Without `force`, throws
+ * `CONFIG_INVALID` unless the version is higher than the one there: a cluster accepts only one charter per version.
  */
 export async function createCharter(
   operator: OperatorFiles,
   toml: string,
-  options: { readonly path?: string; readonly directory?: string; readonly force?: boolean } = {},
+  options: { readonly path?: string; readonly file?: string; readonly force?: boolean } = {},
 ): Promise<CharterFile> {
   const usual = join(operator.directory, CHARTER_FILE);
   const path = options.path ?? usual;
   const previous = await newestCharter(operator, [path, usual]);
-  const charter = charterFromToml(
-    toml,
-    operator.cluster.name,
-    operator.genesis,
-    operator.key,
-    previous,
-    options.directory,
+  const { cluster, genesis, key } = operator;
+  const { file } = options;
+  const charter = inFile(file, () =>
+    charterFromToml(toml, cluster.name, genesis, key, previous, file && dirname(file)),
   );
-  const document = encodeCharter(charter, operator.genesis, operator.key);
+  const document = inFile(file, () => encodeCharter(charter, genesis, key));
   if (!options.force && (await exists(path))) {
     const there = await loadCharter(path, operator);
     if (there.terms.version >= charter.version) {

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { PresageError } from '../../protocol/errors.ts';
+import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
 import { nearest } from '../config/spelling.ts';
 
 /** Maximum length of a value in a message, characters. */
@@ -68,6 +68,17 @@ export function readTable<S extends v.GenericSchema>(schema: S, raw: unknown, wh
 /** Returns the error for a problem at a place such as `site blog`, which may be empty. */
 export const invalid = (where: string, problem: string): PresageError =>
   new PresageError('CHARTER_INVALID', where === '' ? problem : `${where}: ${problem}`);
+
+/** Calls `read`, and adds the name of the file to its `CHARTER_INVALID`. */
+export function inFile<T>(file: string | undefined, read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    if (file === undefined || codeOf(error) !== 'CHARTER_INVALID') throw error;
+    const { message, data } = coded(error);
+    throw new PresageError('CHARTER_INVALID', `${file}: ${message}`, { ...data, file }, error);
+  }
+}
 
 const isUnknownKey = (issue: Issue): boolean => issue.type === 'strict_object' && issue.expected === 'never';
 

@@ -38,6 +38,16 @@ describe('presage keys', () => {
     expect(await keys('pop', '--name', 'a', '--region', 'ue', '--force')).toMatch(/region +ue/);
   });
 
+  it.each([
+    ['version = = 1', 'Invalid TOML'],
+    ['version = 1\nregions = ["eu"]\nepoch = "soon"', 'epoch = "soon"'],
+    ['version = 1\nregions = ["eu"]\n[countries]\nDE = "us"', 'us'],
+  ])('names the file of an invalid charter: %j', async (toml, problem) => {
+    await keys('cluster', '--name', 'demo');
+    await writeFile(at('wrong.toml'), toml);
+    await expect(keys('charter', at('wrong.toml'))).rejects.toThrow(new RegExp(`wrong\\.toml: .*${problem}`));
+  });
+
   it('gives a remedy that fits a missing key or an old version', async () => {
     await writeFile(at('charter.toml'), CHARTER);
     const sign = () => keys('charter', at('charter.toml'));

@@ -72,7 +72,7 @@ describe('presage rules', () => {
   });
 
   it.each([
-    [['wrong.toml'], 1, 'site shop, rule pages: lifetime = "soon": expected a duration'],
+    [['wrong.toml'], 1, 'wrong.toml: site shop, rule pages: lifetime = "soon": expected a duration'],
     [['charter.toml', 'http://other.example/'], 1, 'the hosts are: shop.example'],
     [['charter.toml', 'shop.example/', '--from', 'me'], 1, '"me": expected an IP address'],
     [['--preset', 'joomla'], 2, 'wordpress'],
