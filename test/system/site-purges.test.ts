@@ -80,5 +80,12 @@ describe.runIf(installed('curl')).each(['1', '2'])(
       ]);
       expect(await isHit('/d/1')).toBe(false);
     });
+
+    it('logs only some of many refusals', async () => {
+      for (let round = 0; round < 30; round++) await send('BAN /e/*', ...VISITOR);
+      const logged = () => pop.log().split('"path":"/e/*"').length - 1;
+      await expect.poll(logged).toBeGreaterThan(0);
+      expect(logged()).toBeLessThan(30);
+    });
   },
 );
