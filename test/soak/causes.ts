@@ -90,7 +90,9 @@ export function causeOf(
 ): string | undefined {
   if (kind.includes('INTERNAL')) return undefined;
   const isInside = source === 'log' || source === 'metric';
-  if (isInside && since === 0 && /PEER_|ADMIT_TIMEOUT/.test(kind)) return 'start of the cluster';
+  // The load begins before all PoPs have met, and a transfer port accepts only those that its PoP has met.
+  const isStart = isInside && since === 0;
+  if (isStart && /PEER_|ADMIT_TIMEOUT|TRANSFER_UNREACHABLE/.test(kind)) return 'start of the cluster';
   const effects = EFFECTS.filter((effect) => effect.source === source && effect.kind.test(kind));
   const disruption = disruptions.findLast(
     (one) =>
