@@ -4,6 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 export const MIB = 1 << 20;
+const PIECE_BYTES = 64 << 10;
 
 /** An origin that serves files with ranges and conditions, as a web server does. */
 export class FileOrigin {
@@ -15,6 +16,8 @@ export class FileOrigin {
   /** Replaces response headers. `undefined` removes one. */
   fields: OutgoingHttpHeaders = {};
   delayMs = 0;
+  /** Whether bodies are written as the connection takes them, so that `sent` ends where it closed. */
+  isStreaming = false;
   onRequest: () => void = () => undefined;
   /** May return the status and headers with which a request is refused. */
   refuse: (headers: IncomingHttpHeaders) => [number, OutgoingHttpHeaders?] | undefined = () => undefined;
@@ -47,9 +50,18 @@ export class FileOrigin {
     const start = first === '' ? Math.max(0, body.length - Number(last)) : Number(first ?? 0);
     const end = first && last ? Math.min(body.length, Number(last) + 1) : body.length;
     if (range && start >= end) return void send(416, { 'content-range': `bytes */${body.length}` }).end();
-    if (method !== 'HEAD') this.sent.push({ path, start, end });
     const place = range && { 'content-range': `bytes ${start}-${end - 1}/${body.length}` };
-    send(range ? 206 : 200, { ...place, 'content-length': end - start }).end(body.subarray(start, end));
+    send(range ? 206 : 200, { ...place, 'content-length': end - start });
+    if (method === 'HEAD') return void response.end();
+    const sent = { path, start, end: this.isStreaming ? start : end };
+    this.sent.push(sent);
+    if (!this.isStreaming) return void response.end(body.subarray(start, end));
+    while (sent.end < end && !response.destroyed) {
+      const piece = body.subarray(sent.end, Math.min(end, sent.end + PIECE_BYTES));
+      sent.end += piece.length;
+      await new Promise((written) => response.write(piece, written));
+    }
+    response.end();
   });
 
   /** Returns the URL of the origin. */

@@ -128,6 +128,7 @@ async function mirroredStart({ origin, pops, newPath }: VideoCluster): Promise<n
 /** Scripted players on five PoPs. */
 export const player = () =>
   withCluster(5, {}, async (cluster) => {
+    cluster.origin.isStreaming = true;
     return {
       unit: 'MiB per opening beyond what was played',
       ours: await excessOf(cluster, progressive(cluster)),

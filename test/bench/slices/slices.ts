@@ -14,11 +14,13 @@ const ORIGIN_MS = Number(process.env.BENCH_ORIGIN_MS ?? 50);
 const ROUNDS = Number(process.env.BENCH_ROUNDS ?? 7);
 
 /** Overwrites 1 % of a file in a number of places. Returns the MiB that a PoP and rsync transfer for the new version. */
-async function change({ origin, pops: [, pop], directory, newPath }: VideoCluster, places: number) {
+async function change({ origin, pops: [home, pop], directory, newPath }: VideoCluster, places: number) {
   const path = newPath();
   const fetch = async (body: Buffer) => {
     const before = await pulledBytes(pop);
-    await download(pop, path, origin.put(path, body));
+    await download(home, path, origin.put(path, body));
+    await untilStored([home], path, 64);
+    await download(pop, path, body);
     await untilStored([pop], path, 64);
     return (await pulledBytes(pop)) - before;
   };
@@ -43,8 +45,9 @@ async function change({ origin, pops: [, pop], directory, newPath }: VideoCluste
   return { ours: moved / MIB, peer: (Number(sent) + Number(received)) / MIB };
 }
 
+// By default, a miss would go to the origin, which is as near as the other PoP.
 const delta = () =>
-  withCluster(2, {}, async (cluster) => ({
+  withCluster(2, { site: 'shield = "home"' }, async (cluster) => ({
     unit: 'MiB between PoPs for a change of 1 % in 64 MiB',
     ...(await change(cluster, 1)),
     inTenPlaces: await change(cluster, 10),
