@@ -6,8 +6,11 @@ export interface Fitted extends Pick<HorizonForecast, 'model' | 'class' | 'relat
   readonly curve: Ring;
 }
 
-/** Maximum number of series in the cache: some 20 MB of six-hour curves, and 3 MB of the others. */
-const ENTRIES = { seasonal: 50_000, short: 4_096 };
+/**
+ * Maximum number of series in the cache: some 20 MB of six-hour curves, and 15 MB of the others. Each epoch reads its
+ * series in the same order, so a cache with less room than they need would evict every curve before it is used.
+ */
+const ENTRIES = { seasonal: 50_000, short: 20_000 };
 
 interface Entry {
   readonly signature: number;
@@ -20,6 +23,13 @@ export class CurveMemo {
     seasonal: new BoundedMap<string, Entry>(ENTRIES.seasonal),
     short: new BoundedMap<string, Entry>(ENTRIES.short),
   };
+  #minute = 0;
+
+  /** Forgets the short-term curves of another minute. Their series have grown by a step, or are no longer forecast. */
+  enter(minute: number): void {
+    if (minute !== this.#minute) this.#entries.short.clear();
+    this.#minute = minute;
+  }
 
   /** `signature` must cover everything that `compute` depends on. */
   of(

@@ -48,6 +48,7 @@ export function shortTermForecast(
   const rings = [minute, ...coarser];
   const compute = () => fittedCurve(minute, coarser, request, burst);
   const signature = () => signatureOf(rings, [Number(burst), ...rings.map((ring) => stepsTo(ring, request))]);
+  memo?.enter(Math.floor(request.now / minute.stepMs));
   const fitted = memo ? memo.of('short', history.id, signature(), compute) : compute();
   if (fitted) return forecastFrom(fitted, request);
   return { model: 'none', class: 'quiet', next: 0, mean: 0, relativeVariance: UNPROVEN };

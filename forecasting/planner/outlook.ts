@@ -23,7 +23,7 @@ import {
 /** Level of the upper quantile of forecasts. */
 export const LEVEL = 0.9;
 /** Maximum number of series that are forecast in one epoch, oldest first. */
-const SERIES_MAX = 10_000;
+export const SERIES_MAX = 10_000;
 /** Maximum number of short series among them, those with the most recent requests first. They take some 0.1 s. */
 const SHORT_SERIES_MAX = 1_000;
 

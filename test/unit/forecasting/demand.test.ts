@@ -3,6 +3,7 @@ import { CurveMemo } from '../../../forecasting/demand/curves.ts';
 import { forecastDemand } from '../../../forecasting/demand/forecast.ts';
 import type { DemandHistory } from '../../../forecasting/demand/history.ts';
 import { integral } from '../../../forecasting/demand/history.ts';
+import { SERIES_MAX } from '../../../forecasting/planner/outlook.ts';
 import { countQuantile } from '../../../forecasting/series/count-quantile.ts';
 
 const HOUR = 3_600_000;
@@ -95,6 +96,22 @@ describe('forecastDemand', () => {
           const request = { ...REQUEST, now: NOW + later, horizonMs };
           expect(forecastDemand(series, request, memo)).toEqual(forecastDemand(series, request));
         }
+  });
+
+  it('fits each series once a minute, also with as many as an epoch can have', () => {
+    const memo = new CurveMemo();
+    const curve = { start: 0, stepMs: 60_000, values: [1] };
+    const fitsOfEpoch = (minute: number) => {
+      let fits = 0;
+      memo.enter(minute);
+      for (let id = 0; id < SERIES_MAX; id++)
+        memo.of('short', String(id), 1, () => {
+          fits += 1;
+          return { model: 'naive', class: 'short', relativeVariance: 1, curve };
+        });
+      return fits;
+    };
+    expect([1, 1, 2, 2].map(fitsOfEpoch)).toEqual([SERIES_MAX, 0, SERIES_MAX, 0]);
   });
 
   it('returns the same result with and without a memo', () => {
