@@ -1,5 +1,6 @@
-import { execFileSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -123,8 +124,12 @@ async function measure(count: number, work: () => Promise<unknown>): Promise<Mea
 
 /** Removes the files of a directory from the page cache. */
 async function makeCold(directory: string): Promise<void> {
-  for (const name of await readdir(directory))
-    execFileSync('dd', [`if=${join(directory, name)}`, 'iflag=nocache', 'count=0', 'status=none']);
+  for (const name of await readdir(directory)) {
+    const file = join(directory, name);
+    const { status } = spawnSync('dd', [`if=${file}`, 'iflag=nocache', 'count=0', 'status=none']);
+    // The cleaner of an open store may have deleted the file.
+    if (status !== 0 && existsSync(file)) throw new Error(`dd cannot remove ${file} from the page cache`);
+  }
 }
 
 /** Measures the reference: stores per second with LevelDB. */
