@@ -4,7 +4,10 @@ import type { DemandHistory, Ring } from '../demand/history.ts';
 /** For how long the rings have too few complete minutes for the models, ms. */
 const YOUNG_MS = 180_000;
 const HALF_LIFE_MS = 120_000;
-/** Shortest time from which a rate is derived, ms. The first window of a PoP may be an instant with one request. */
+/**
+ * Shortest time from which a rate is derived, ms, unless a whole window is longer. The first window of a PoP may be an
+ * instant with a few requests.
+ */
 const RATED_MS_MIN = 5_000;
 /** Maximum number of series that are counted meanwhile. */
 const SERIES_MAX = 65_536;
@@ -45,12 +48,14 @@ export class YoungDemand {
   }
 
   /** Adds the recent rate of a series in the first minutes. Later, scales the steps that were observed only in part. */
-  repaired(history: DemandHistory): DemandHistory {
+  repaired(history: DemandHistory, windowMs: number): DemandHistory {
     const since = this.#since;
     if (since === undefined) return history;
     const count = this.#counts.get(history.id);
-    if (count !== undefined)
-      return { ...history, rate: count / Math.max(RATED_MS_MIN, this.#weightedMs(since, this.#until)) };
+    if (count !== undefined) {
+      const observedMs = Math.max(RATED_MS_MIN, windowMs, this.#weightedMs(since, this.#until));
+      return { ...history, rate: count / observedMs };
+    }
     const { minute, ten, hour } = history;
     if (hour.start >= since) return history;
     return { ...history, minute: scaled(minute, since), ten: scaled(ten, since), hour: scaled(hour, since) };

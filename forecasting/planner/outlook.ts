@@ -83,7 +83,7 @@ export class Outlook {
   }
 
   forecast(series: DemandHistory, request: DemandRequest): DemandForecast {
-    return forecastDemand(this.#young.repaired(series), request, this.#memo);
+    return forecastDemand(this.#young.repaired(series, request.windowMs), request, this.#memo);
   }
 
   /**

@@ -50,9 +50,9 @@ class Driver {
   #sequence = 0;
 
   /** Ends a window with the given request counts. */
-  window(asked: readonly (readonly [n: number, region: RegionId, count: number])[]) {
+  window(asked: readonly (readonly [n: number, region: RegionId, count: number])[], lengthMs = WINDOW) {
     const from = this.now;
-    this.now += WINDOW;
+    this.now += lengthMs;
     for (const { id, region } of members) {
       this.#sequence += 1;
       const rows = asked.filter(([, where]) => where === region);
@@ -224,6 +224,15 @@ describe('Planner', () => {
       expect(error).toBeLessThan(lastWindow);
       expect(Math.abs(bias - 1)).toBeLessThan(0.05);
     }
+  });
+
+  it('does not take the requests of a first instant for a rate', async () => {
+    const driver = new Driver();
+    driver.window([[1, eu, 20]], 10);
+    await driver.planner.forecast({ now: driver.now, windowMs: WINDOW });
+    driver.window([], 10);
+    const [forecast] = driver.planner.explain(key(1), driver.now).forecasts;
+    expect(forecast!.next / 1_000).toBeCloseTo(20, 1);
   });
 
   it('explains the targets of a resource', async () => {
