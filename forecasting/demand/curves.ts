@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
-import { type DemandRequest, type HorizonForecast, integral, type Ring } from './history.ts';
+import { type DemandRequest, endOf, type HorizonForecast, integral, type Ring } from './history.ts';
 
 /** The result of fitting models to a series. It holds until another step of the series is complete. */
 export interface Fitted extends Pick<HorizonForecast, 'model' | 'class' | 'relativeVariance'> {
@@ -7,42 +7,51 @@ export interface Fitted extends Pick<HorizonForecast, 'model' | 'class' | 'relat
 }
 
 /**
- * Maximum number of series in the cache: some 20 MB of six-hour curves, and 15 MB of the others. Each epoch reads its
- * series in the same order, so a cache with less room than they need would evict every curve before it is used.
+ * Maximum number of curves of one kind and step: some 20 MB of six-hour curves, and 15 MB of others. Each epoch reads
+ * its series in the same order, so a cache with less room than they need would evict every curve before it is used.
  */
-const ENTRIES = { seasonal: 50_000, short: 20_000 };
+const ENTRIES = { seasonal: 50_000, short: 20_000, burst: 20_000 };
+export type CurveKind = keyof typeof ENTRIES;
 
-interface Entry {
-  readonly signature: number;
-  readonly fitted: Fitted;
+/** The curves that begin at the same time. */
+interface Shelf {
+  readonly start: number;
+  readonly entries: BoundedMap<string, { readonly signature: number; readonly fitted: Fitted }>;
 }
 
-/** Caches the curve of each series until its counts change, so that all epochs of an hour, or of a minute, share it. */
+/** Caches the curve of a series until the ring to which it was fitted changes: usually, when a step is complete. */
 export class CurveMemo {
-  readonly #entries = {
-    seasonal: new BoundedMap<string, Entry>(ENTRIES.seasonal),
-    short: new BoundedMap<string, Entry>(ENTRIES.short),
+  /** By kind, and by the length of a step. */
+  readonly #shelves: Record<CurveKind, Map<number, Shelf>> = {
+    seasonal: new Map(),
+    short: new Map(),
+    burst: new Map(),
   };
-  #minute = 0;
 
-  /** Forgets the short-term curves of another minute. Their series have grown by a step, or are no longer forecast. */
-  enter(minute: number): void {
-    if (minute !== this.#minute) this.#entries.short.clear();
-    this.#minute = minute;
-  }
-
-  /** `signature` must cover everything that `compute` depends on. */
+  /** `compute` must depend on nothing but the ring and the integers in `settings`. */
   of(
-    kind: keyof typeof ENTRIES,
+    kind: CurveKind,
     id: string,
-    signature: number,
+    ring: Ring,
+    settings: readonly number[],
     compute: () => Fitted | undefined,
   ): Fitted | undefined {
-    const known = this.#entries[kind].get(id);
+    const { entries } = this.#shelfOf(kind, ring);
+    const signature = signatureOf(ring, settings);
+    const known = entries.get(id);
     if (known?.signature === signature) return known.fitted;
     const fitted = compute();
-    if (fitted) this.#entries[kind].set(id, { signature, fitted });
+    if (fitted) entries.set(id, { signature, fitted });
     return fitted;
+  }
+
+  /** Forgets the curves of another step. Their series have grown, or are no longer forecast. */
+  #shelfOf(kind: CurveKind, ring: Ring): Shelf {
+    const known = this.#shelves[kind].get(ring.stepMs);
+    if (known?.start === endOf(ring)) return known;
+    const shelf: Shelf = { start: endOf(ring), entries: new BoundedMap(ENTRIES[kind]) };
+    this.#shelves[kind].set(ring.stepMs, shelf);
+    return shelf;
   }
 }
 
@@ -60,19 +69,16 @@ export function forecastFrom(fitted: Fitted, { now, windowMs, horizonMs }: Deman
   };
 }
 
-/** Returns the FNV-1a hash of some rings and integers. */
-export function signatureOf(rings: readonly Ring[], integers: readonly number[]): number {
+/** Returns the FNV-1a hash of a ring and some integers. */
+function signatureOf({ values }: Ring, integers: readonly number[]): number {
   let hash = 0x811c9dc5;
   const mix = (value: number) => {
     hash = Math.imul(hash ^ (value >>> 0), 0x01000193);
     hash = Math.imul(hash ^ Math.floor(value / 0x1_0000_0000), 0x01000193);
   };
   for (const value of integers) mix(value);
-  for (const { start, values } of rings) {
-    mix(start);
-    mix(values.length);
-    // The first steps of a young cluster are estimates with fractions.
-    for (const value of values) mix(1_001 * value);
-  }
-  return hash >>> 0;
+  mix(values.length);
+  // The first steps of a young cluster are estimates with fractions.
+  for (const value of values) mix(1_001 * value);
+  return hash | 0;
 }

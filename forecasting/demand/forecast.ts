@@ -5,6 +5,7 @@ import {
   type DemandForecast,
   type DemandHistory,
   type DemandRequest,
+  endOf,
   type HorizonForecast,
   integral,
   type Ring,
@@ -75,7 +76,7 @@ function adjust(
   const { curve } = seasonal;
   if (curve === undefined) return seasonal;
   const { minute } = history;
-  const end = minute.start + minute.values.length * minute.stepMs;
+  const end = endOf(minute);
   if (bursting(curve, minute, end)) {
     const burst = short(true);
     if (burst.mean > seasonal.mean) return { ...burst, model: `burst:${burst.model}` };

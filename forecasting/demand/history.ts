@@ -96,6 +96,9 @@ export function integral({ start, stepMs, values }: Ring, from: number, to: numb
   return sum;
 }
 
+/** The time at which the last step of a ring ends. */
+export const endOf = ({ start, stepMs, values }: Ring): number => start + values.length * stepMs;
+
 /** The ring without the steps before the one that contains `first`. */
 export function trimmed(ring: Ring, first: number): Ring {
   const skip = Math.floor((first - ring.start) / ring.stepMs);

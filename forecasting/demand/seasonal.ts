@@ -4,8 +4,8 @@ import { imputeOutages } from '../series/outages.ts';
 import { select } from '../series/selection.ts';
 import { cleaned } from '../series/series.ts';
 import { currentStretch } from '../series/stretch.ts';
-import { type CurveMemo, type Fitted, forecastFrom, signatureOf } from './curves.ts';
-import type { DemandRequest, HorizonForecast, Ring } from './history.ts';
+import { type CurveMemo, type Fitted, forecastFrom } from './curves.ts';
+import { type DemandRequest, endOf, type HorizonForecast, type Ring } from './history.ts';
 
 /** Season lengths, hours: a day and a week. */
 const SEASONS = [24, 168] as const;
@@ -36,7 +36,7 @@ export function seasonalForecast(
   memo?: CurveMemo,
 ): HorizonForecast | undefined {
   if (hours.values.length < HOURS_LEAST) return undefined;
-  const start = hours.start + hours.values.length * hours.stepMs;
+  const start = endOf(hours);
   const reach = Math.ceil((request.now + request.horizonMs - start) / hours.stepMs);
   const steps = Math.min(CURVES_MAX, Math.max(CURVE_HOURS, reach));
   const { network } = request;
@@ -44,9 +44,7 @@ export function seasonalForecast(
     Math.round(one * 2 ** 31),
   );
   const compute = () => fittedCurve(hours, start, steps, network);
-  const fitted = memo
-    ? memo.of('seasonal', id, signatureOf([hours], [steps, ...signed]), compute)
-    : compute();
+  const fitted = memo ? memo.of('seasonal', id, hours, [steps, ...signed], compute) : compute();
   return fitted && forecastFrom(fitted, request);
 }
 

@@ -2,12 +2,13 @@ import { BURST_MODELS } from '../models/candidates.ts';
 import { type Combination, combine } from '../series/combination.ts';
 import { select } from '../series/selection.ts';
 import { cleaned } from '../series/series.ts';
-import { type CurveMemo, type Fitted, forecastFrom, signatureOf } from './curves.ts';
+import { type CurveKind, type CurveMemo, type Fitted, forecastFrom } from './curves.ts';
 import {
   count,
   type DemandClass,
   type DemandHistory,
   type DemandRequest,
+  endOf,
   type HorizonForecast,
   type Ring,
   trimmed,
@@ -15,7 +16,7 @@ import {
 
 /** Relative variance of a forecast without any hold-outs. */
 export const UNPROVEN = 1;
-/** Number of hold-outs. Fewer than in `predictSeries`, because these forecasts are repeated in every epoch. */
+/** Number of hold-outs. Fewer than in `predictSeries`, because these forecasts are repeated with every step. */
 const HOLDOUTS = 6;
 /** Maximum number of steps to the end of the horizon. For a longer horizon, a coarser ring is used. */
 const STEPS_MAX = 30;
@@ -44,40 +45,47 @@ export function shortTermForecast(
   memo?: CurveMemo,
 ): HorizonForecast {
   const minute = trimmed(history.minute, first);
-  const coarser = [history.ten, history.hour].map((ring) => trimmed(ring, first));
-  const rings = [minute, ...coarser];
-  const compute = () => fittedCurve(minute, coarser, request, burst);
-  const signature = () => signatureOf(rings, [Number(burst), ...rings.map((ring) => stepsTo(ring, request))]);
-  memo?.enter(Math.floor(request.now / minute.stepMs));
-  const fitted = memo ? memo.of('short', history.id, signature(), compute) : compute();
+  const curveOf = (kind: CurveKind, ring: Ring, steps: number, model: typeof usualCurve) =>
+    memo ? memo.of(kind, history.id, ring, [steps], () => model(ring, steps)) : model(ring, steps);
+  const followed = () =>
+    curveOf('burst', minute, Math.min(MINUTES_MAX, stepsTo(minute, request)), burstCurve);
+  const usual = () => {
+    const ring = chosen(minute, [trimmed(history.ten, first), trimmed(history.hour, first)], request);
+    const fitted = curveOf('short', ring, stepsTo(ring, request), usualCurve);
+    return fitted && ring !== minute && isOvertaken(fitted, minute) ? followed() : fitted;
+  };
+  const fitted = burst && minute.values.length > 0 ? followed() : usual();
   if (fitted) return forecastFrom(fitted, request);
   return { model: 'none', class: 'quiet', next: 0, mean: 0, relativeVariance: UNPROVEN };
 }
 
-/** Returns `undefined` for a series without requests. */
-function fittedCurve(
-  minute: Ring,
-  coarser: readonly Ring[],
-  request: DemandRequest,
-  burst: boolean,
-): Fitted | undefined {
-  const fine = cleaned(minute.values, 0, minute.values.length);
-  const followed = () =>
-    fittedOf(bursting(fine, Math.min(MINUTES_MAX, stepsTo(minute, request))), 'burst', minute);
-  if (burst && fine.length > 0) return followed();
-  const ring = chosen(minute, coarser, request);
-  const values = ring === minute ? fine : cleaned(ring.values, 0, ring.values.length);
-  const horizon = stepsTo(ring, request);
-  const selection = select(values, [], horizon, { holdouts: HOLDOUTS, shortSeries: true });
+/** Returns `undefined` for a ring without requests. */
+function usualCurve(ring: Ring, steps: number): Fitted | undefined {
+  const values = cleaned(ring.values, 0, ring.values.length);
+  const selection = select(values, [], steps, { holdouts: HOLDOUTS, shortSeries: true });
   if (selection.class === 'empty') return undefined;
-  const usual = combine(values, selection.models, horizon, [], selection.options);
-  // The hold-outs are older than a burst or its end, so their errors cannot choose the models for it. A burst may also
-  // be too recent for the newest step of a coarse ring.
-  const [next = 0] = usual.mean;
-  if (hasChanged(values, next, BREAK_STEPS)) return fittedOf(bursting(values, horizon), 'burst', ring);
-  const perMinute = (next * minute.stepMs) / ring.stepMs;
-  if (ring !== minute && fine.length > 0 && hasChanged(fine, perMinute, BREAK_MINUTES)) return followed();
+  const usual = combine(values, selection.models, steps, [], selection.options);
+  // The hold-outs are older than a burst or its end, so their errors cannot choose the models for it.
+  if (hasChanged(values, usual.mean[0] ?? 0, BREAK_STEPS)) return burstCurve(ring, steps);
   return fittedOf(usual, selection.class === 'counts' ? 'counts' : 'short', ring);
+}
+
+function burstCurve(ring: Ring, steps: number): Fitted {
+  const values = cleaned(ring.values, 0, ring.values.length);
+  const combination = combine(values, BURST_MODELS, steps, [], {
+    holdouts: HOLDOUTS,
+    spacing: Math.max(1, Math.floor(values.length / (2 * HOLDOUTS))),
+    power: 0,
+    blocks: 1,
+    metric: 'absolute',
+  });
+  return fittedOf(combination, 'burst', ring);
+}
+
+/** Whether the minutes show a burst, or its end, that is too recent for the newest step of a coarser ring. */
+function isOvertaken({ class: kind, curve }: Fitted, minute: Ring): boolean {
+  const perMinute = ((curve.values[0] ?? 0) * minute.stepMs) / curve.stepMs;
+  return kind !== 'burst' && hasChanged(minute.values, perMinute, BREAK_MINUTES);
 }
 
 /** The finest ring that has enough requests and is not too fine for the horizon, else the one with most requests. */
@@ -97,30 +105,18 @@ function chosen(minute: Ring, coarser: readonly Ring[], request: DemandRequest):
   return best;
 }
 
-const stepsTo = ({ start, stepMs, values }: Ring, { now, horizonMs }: DemandRequest): number =>
-  Math.min(
-    STEPS_HARD_MAX,
-    Math.max(1, Math.ceil((now + horizonMs - start - values.length * stepMs) / stepMs)),
-  );
-
-const bursting = (values: Float64Array, horizon: number): Combination =>
-  combine(values, BURST_MODELS, horizon, [], {
-    holdouts: HOLDOUTS,
-    spacing: Math.max(1, Math.floor(values.length / (2 * HOLDOUTS))),
-    power: 0,
-    blocks: 1,
-    metric: 'absolute',
-  });
+const stepsTo = (ring: Ring, { now, horizonMs }: DemandRequest): number =>
+  Math.min(STEPS_HARD_MAX, Math.max(1, Math.ceil((now + horizonMs - endOf(ring)) / ring.stepMs)));
 
 function fittedOf({ model, mean, residuals, fitted }: Combination, kind: DemandClass, ring: Ring): Fitted {
-  const curve = { start: ring.start + ring.values.length * ring.stepMs, stepMs: ring.stepMs, values: mean };
+  const curve = { start: endOf(ring), stepMs: ring.stepMs, values: mean };
   return { model, class: kind, relativeVariance: relativeVariance(residuals, fitted), curve };
 }
 
 /** Whether the newest steps differ so much from the forecast that demand must have changed. */
-function hasChanged(values: Float64Array, forecast: number, newest: number): boolean {
+function hasChanged(values: Ring['values'], forecast: number, newest: number): boolean {
   let seen = 0;
-  for (const value of values.subarray(-newest)) seen += value;
+  for (const value of values.slice(-newest)) seen += count(value);
   const expected = forecast * Math.min(newest, values.length);
   const apart = seen > BREAK_RATIO * expected || expected > BREAK_RATIO * seen;
   return apart && Math.abs(seen - expected) > BREAK_DEVIATIONS * Math.sqrt(Math.max(seen, expected) + 1);

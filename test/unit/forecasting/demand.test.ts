@@ -3,6 +3,7 @@ import { CurveMemo } from '../../../forecasting/demand/curves.ts';
 import { forecastDemand } from '../../../forecasting/demand/forecast.ts';
 import type { DemandHistory } from '../../../forecasting/demand/history.ts';
 import { integral } from '../../../forecasting/demand/history.ts';
+import { shortTermForecast } from '../../../forecasting/demand/short-term.ts';
 import { SERIES_MAX } from '../../../forecasting/planner/outlook.ts';
 import { countQuantile } from '../../../forecasting/series/count-quantile.ts';
 
@@ -98,20 +99,32 @@ describe('forecastDemand', () => {
         }
   });
 
-  it('fits each series once a minute, also with as many as an epoch can have', () => {
+  it('fits each series once a step, also with as many as an epoch can have', () => {
     const memo = new CurveMemo();
     const curve = { start: 0, stepMs: 60_000, values: [1] };
     const fitsOfEpoch = (minute: number) => {
       let fits = 0;
-      memo.enter(minute);
       for (let id = 0; id < SERIES_MAX; id++)
-        memo.of('short', String(id), 1, () => {
+        memo.of('short', String(id), { ...curve, start: minute * 60_000 }, [], () => {
           fits += 1;
           return { model: 'naive', class: 'short', relativeVariance: 1, curve };
         });
       return fits;
     };
     expect([1, 1, 2, 2].map(fitsOfEpoch)).toEqual([SERIES_MAX, 0, SERIES_MAX, 0]);
+  });
+
+  it('keeps the curve of a coarse ring from minute to minute, until a burst overtakes it', () => {
+    const memo = new CurveMemo();
+    const series = history(() => 600, 24);
+    const followedBy = (...counts: number[]) => {
+      const minute = { ...series.minute, values: [...series.minute.values, ...counts] };
+      const request = { ...REQUEST, now: NOW + counts.length * 60_000, horizonMs: 2 * HOUR };
+      return shortTermForecast({ ...series, minute }, request, 0, false, memo);
+    };
+    const { curve } = followedBy();
+    expect(followedBy(12, 9).curve).toBe(curve);
+    expect(followedBy(12, 9, 400).class).toBe('burst');
   });
 
   it('returns the same result with and without a memo', () => {
