@@ -17,13 +17,14 @@ export interface Counts {
 const CELLS = 60 + 144 + 336;
 /** Number of slots that are allocated together, so that an empty history takes little memory. */
 const CHUNK_SLOTS = 512;
-/** Size of one series, bytes. */
+/** Largest size of one series, bytes. */
 export const RING_BYTES = CELLS * 4 + 8;
 const COUNT_MAX = 0xffff_ffff;
 
-/** The cells of `CHUNK_SLOTS` series. */
+/** The cells of `CHUNK_SLOTS` series. They are as narrow as their counts allow, because most series have few requests. */
 class Chunk {
-  readonly #cells = new Uint32Array(CHUNK_SLOTS * CELLS);
+  #cells: Uint8Array | Uint16Array | Uint32Array = new Uint8Array(CHUNK_SLOTS * CELLS);
+  #countMax = 0xff;
   /** Time of the newest count in each slot, ms; 0 if empty. */
   readonly #heads = new Float64Array(CHUNK_SLOTS);
 
@@ -32,6 +33,7 @@ class Chunk {
   }
 
   set(slot: number, cell: number, count: number): void {
+    if (count > this.#countMax) this.#widen(count);
     this.#cells[(slot % CHUNK_SLOTS) * CELLS + cell] = count;
   }
 
@@ -48,10 +50,16 @@ class Chunk {
     this.#cells.fill(0, start, start + CELLS);
     this.setHead(slot, 0);
   }
+
+  #widen(count: number): void {
+    const isShort = count <= 0xffff;
+    this.#cells = isShort ? new Uint16Array(this.#cells) : new Uint32Array(this.#cells);
+    this.#countMax = isShort ? 0xffff : Number.POSITIVE_INFINITY;
+  }
 }
 
 /**
- * Request counts of many series at three resolutions. A series is a slot of 540 unsigned 32-bit counters in three ring
+ * Request counts of many series at three resolutions. A series is a slot of 540 counters of up to 32 bits in three ring
  * buffers, addressed by its number. Buckets are aligned to Unix time.
  */
 export class Rings {
