@@ -33,22 +33,26 @@ const SCHEDULED_MAX = 32_768;
 const ACTIVE_MAX = 24;
 /** Minimum time between two schedulings of a response, real ms. The hits in between cost one comparison. */
 const RESCHEDULE_MS = 1_000;
+/** How long before its start a refresh gets a timer, real ms. A timer takes several times the memory of its entry. */
+const TIMER_AHEAD_MS = 30_000;
 
 /** Names a stored response without keeping its body in memory. */
 export type VariantName = Pick<Replica, 'key' | 'key16' | 'variant'>;
-
-interface Scheduled {
-  /** Demand ms. */
-  readonly dueAt: number;
-  /** The time in the calendar, which runs at the speed of real time. */
-  readonly bookedAt: number;
-  readonly cancelTimer: () => void;
-}
 
 interface Due {
   readonly name: VariantName;
   /** Time by which the refresh is ahead of the usual lead, demand ms. */
   readonly earlyMs: number;
+}
+
+interface Scheduled extends Due {
+  /** Demand ms. */
+  readonly dueAt: number;
+  readonly lifetimeMs: number;
+  /** The time in the calendar, which runs at the speed of real time. */
+  readonly bookedAt: number;
+  readonly rechecks: number;
+  cancelTimer: (() => void) | undefined;
 }
 
 const freshOnArrivalMs = (stored: StoredResponse): number => -stored.stalenessMs(stored.replica.receivedAt);
@@ -67,6 +71,7 @@ export class Refresher {
   readonly #due = new BoundedMap<string, Due>(SCHEDULED_MAX);
   #active = 0;
   #isClosed = false;
+  #cancelSweep: (() => void) | undefined;
 
   constructor(context: EdgeContext, fills: Fills) {
     this.#context = context;
@@ -91,7 +96,8 @@ export class Refresher {
 
   close(): void {
     this.#isClosed = true;
-    for (const { cancelTimer } of this.#scheduled.values()) cancelTimer();
+    this.#cancelSweep?.();
+    for (const { cancelTimer } of this.#scheduled.values()) cancelTimer?.();
     this.#due.clear();
   }
 
@@ -127,7 +133,7 @@ export class Refresher {
     rechecks: number,
     mayAdvanceMs = 0,
   ): void {
-    const { clock, demand, isExpectedWithin } = this.#context.deps;
+    const { demand } = this.#context.deps;
     const id = name.key16 + name.variant;
     this.#cancel(this.#scheduled.get(id));
     const now = demand.now();
@@ -135,23 +141,42 @@ export class Refresher {
     const earlier = (dueAt - mayAdvanceMs) / demand.speed;
     const bookedAt = this.#calendar.book(wanted, dueAt - mayAdvanceMs > now ? earlier : wanted);
     const earlyMs = bookedAt === wanted ? 0 : mayAdvanceMs;
-    const cancelTimer = clock.after(Math.ceil((dueAt - earlyMs - now) / demand.speed), () => {
-      this.#scheduled.delete(id);
-      this.#calendar.release(bookedAt);
-      if (isExpectedWithin?.(name.key16, lifetimeMs)) {
-        this.#due.set(id, { name, earlyMs });
-        if (this.#active < ACTIVE_MAX) void this.#work();
-      } else if (earlyMs > 0) this.#awaitDemand(name, lifetimeMs, dueAt, rechecks);
-      else if (rechecks > 0)
-        this.#awaitDemand(name, lifetimeMs, demand.now() + RECHECK_SHARE * lifetimeMs, rechecks - 1);
-    });
-    for (const [, evicted] of this.#scheduled.set(id, { dueAt, bookedAt, cancelTimer }))
-      this.#cancel(evicted);
+    const scheduled = { name, earlyMs, dueAt, lifetimeMs, bookedAt, rechecks, cancelTimer: undefined };
+    for (const [, evicted] of this.#scheduled.set(id, scheduled)) this.#cancel(evicted);
+    this.#setTimer(id, scheduled, now);
+  }
+
+  /** Leaves a distant refresh to a later sweep. */
+  #setTimer(id: string, scheduled: Scheduled, now: number): void {
+    const { clock, demand } = this.#context.deps;
+    const delayMs = Math.ceil((scheduled.dueAt - scheduled.earlyMs - now) / demand.speed);
+    if (delayMs > TIMER_AHEAD_MS) this.#cancelSweep ??= clock.after(TIMER_AHEAD_MS, this.#sweep);
+    else scheduled.cancelTimer = clock.after(Math.max(0, delayMs), () => this.#queue(id, scheduled));
+  }
+
+  readonly #sweep = (): void => {
+    this.#cancelSweep = undefined;
+    const now = this.#context.deps.demand.now();
+    for (const [id, scheduled] of this.#scheduled)
+      if (!scheduled.cancelTimer) this.#setTimer(id, scheduled, now);
+  };
+
+  #queue(id: string, scheduled: Scheduled): void {
+    const { demand, isExpectedWithin } = this.#context.deps;
+    const { name, earlyMs, dueAt, lifetimeMs, bookedAt, rechecks } = scheduled;
+    this.#scheduled.delete(id);
+    this.#calendar.release(bookedAt);
+    if (isExpectedWithin?.(name.key16, lifetimeMs)) {
+      this.#due.set(id, scheduled);
+      if (this.#active < ACTIVE_MAX) void this.#work();
+    } else if (earlyMs > 0) this.#awaitDemand(name, lifetimeMs, dueAt, rechecks);
+    else if (rechecks > 0)
+      this.#awaitDemand(name, lifetimeMs, demand.now() + RECHECK_SHARE * lifetimeMs, rechecks - 1);
   }
 
   #cancel(scheduled: Scheduled | undefined): void {
     if (!scheduled) return;
-    scheduled.cancelTimer();
+    scheduled.cancelTimer?.();
     this.#calendar.release(scheduled.bookedAt);
   }
 
