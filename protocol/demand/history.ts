@@ -79,9 +79,10 @@ export interface ResourceDemand {
   last: number;
   recent: number;
   slot: number;
-  readonly regions: RegionDemand[];
+  /** Both lists are replaced when they grow, because `push` would reserve room for 16 more. */
+  regions: readonly RegionDemand[];
   /** PoPs with the most recent requests, at most `POPS_MAX`. */
-  readonly pops: PopDemand[];
+  pops: readonly PopDemand[];
 }
 
 /** A record for the database. */
@@ -210,7 +211,8 @@ export class History {
     return invalid;
   }
 
-  #addPop({ pops }: ResourceDemand, { pop, to }: Summary, count: number): void {
+  #addPop(resource: ResourceDemand, { pop, to }: Pick<Summary, 'pop' | 'to'>, count: number): void {
+    const { pops } = resource;
     const known = pops.find((one) => one.pop === pop);
     if (known !== undefined) {
       known.last = Math.max(known.last, to);
@@ -219,12 +221,15 @@ export class History {
     }
     const added = { pop, last: to, total: count };
     if (pops.length < POPS_MAX) {
-      pops.push(added);
+      resource.pops = pops.concat(added);
       this.#recordBytes += POP_BYTES;
       return;
     }
     const oldest = Math.min(...pops.map(({ last }) => last));
-    pops[pops.findIndex(({ last }) => last === oldest)] = added;
+    resource.pops = pops.with(
+      pops.findIndex(({ last }) => last === oldest),
+      added,
+    );
   }
 
   #resource(key16: Key16, at: number): ResourceDemand {
@@ -256,7 +261,7 @@ export class History {
     let known = resource.regions.find((one) => one.region === region);
     if (known === undefined) {
       known = { region, total: 0, first: at, last: at, recent: 0, slot: -1 };
-      resource.regions.push(known);
+      resource.regions = resource.regions.concat(known);
       this.#recordBytes += REGION_BYTES;
     }
     return known;
@@ -385,8 +390,7 @@ export class History {
       const [pop, ...numbers] = one as [PopId, ...unknown[]];
       if (typeof pop !== 'string' || !isNumbers(numbers, 2)) continue;
       const [last = 0, total = 0] = numbers;
-      resource.pops.push({ pop, last, total });
-      this.#recordBytes += POP_BYTES;
+      this.#addPop(resource, { pop, to: last }, total);
     }
     return true;
   }
