@@ -20,8 +20,10 @@ const DOWNLOAD_RATE = { perSpareByte: 2, least: 4 * 1024 * 1024 };
 const HEAP_RESERVE_SHARE = 0.2;
 /** Share of the reserves that is left when memory counts as exhausted. */
 const EXHAUSTED_SHARE = 2 / 3;
-/** Intervals at which free memory is returned to the operating system, while little is spare and otherwise, real ms. */
-const TRIM_MS = { short: 1_000, usual: 10_000 };
+/** Intervals at which free memory is returned to the operating system, while that is urgent and otherwise, real ms. */
+const TRIM_MS = { urgent: 1_000, usual: 10_000 };
+/** Growth since the lowest measurement after the last return that makes the next one urgent. */
+const TRIM_GROWTH_BYTES = 16 * 1024 * 1024;
 /** Bodies are outside the JavaScript heap, so requests need at least this many times more memory than heap. */
 const BYTES_PER_HEAP_BYTE = 16;
 /** Maximum share of time for forced garbage collections. */
@@ -55,7 +57,7 @@ export class MemoryMonitor implements Memory {
   readonly #clock: World['clock'];
   #collected = { resident: 0, at: 0, tookMs: 0 };
   readonly #rate = new TokenBucket({ perSecond: DOWNLOAD_RATE.least, burst: 0 }, 0);
-  #trimmedAt = 0;
+  #trimmed = { at: 0, lowest: 0 };
   #unmeasuredBytes = 0;
   /** Whether load was shed since the last forced collection. */
   #hasShed = false;
@@ -102,7 +104,7 @@ export class MemoryMonitor implements Memory {
     this.#cancel = this.#clock.after(delayMs, () => this.#sample());
     if (this.isExhausted) this.#shed?.();
     const startedAt = this.#clock.monotonic();
-    this.#trimIfDue(startedAt);
+    this.#trimIfDue(startedAt, resident);
     const last = this.#collected;
     const nextAt = last.at + last.tookMs / COLLECTING_SHARE[this.isExhausted ? 'exhausted' : 'short'];
     const hasGrown = resident > last.resident + GROWTH_SHARE * this.limit.max;
@@ -115,10 +117,13 @@ export class MemoryMonitor implements Memory {
     this.#collected = { resident: this.#measure(), at: startedAt, tookMs };
   }
 
-  #trimIfDue(now: number): void {
-    const isShort = this.spareBytes < reserveOf(this.limit.max);
-    if (now < this.#trimmedAt + TRIM_MS[isShort ? 'short' : 'usual']) return;
-    this.#trimmedAt = now;
+  #trimIfDue(now: number, resident: number): void {
+    const last = this.#trimmed;
+    last.lowest = Math.min(last.lowest, resident);
+    const isUrgent =
+      this.spareBytes < reserveOf(this.limit.max) || resident > last.lowest + TRIM_GROWTH_BYTES;
+    if (now < last.at + TRIM_MS[isUrgent ? 'urgent' : 'usual']) return;
+    this.#trimmed = { at: now, lowest: resident };
     void trimAllocator();
   }
 
