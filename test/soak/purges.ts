@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Delivery } from '../../node/rpc/results/delivery.ts';
 import type { Journal } from './journal.ts';
 import { POPS, type Pops } from './pops.ts';
 import { FOLDERS, HOST, pathOf, popularId, RESOURCES, type Site, TAGS } from './site.ts';
@@ -56,17 +57,21 @@ export class Purges {
     for (const each of ids) versions[each] = (versions[each] ?? 0) + 1;
     const params = { ...scope, soft: randomInt(4) === 0, wait: true, timeoutMs: 45_000 };
     const daemon = this.#pops.at(issuer);
-    const { acknowledged, tookMs } = await daemon.rpc<{ acknowledged: { name: string }[]; tookMs: number }>(
-      'purge',
-      params,
-    );
+    const { acknowledged, missing, tookMs } = await daemon.rpc<Delivery>('purge', params);
     const names = acknowledged.map(({ name }) => name);
     for (const [pop, oldest] of this.#oldest.entries()) {
       if (names.includes(`pop${pop}`)) for (const each of ids) oldest[each] = versions[each] ?? 0;
       else {
         // An issuer that shuts down stops waiting.
         const absent = this.#pops.isRunning(issuer) ? pop : issuer;
-        this.#journal.fail({ source: 'operator', kind: 'purge not acknowledged', pop: absent, since });
+        const detail = JSON.stringify(missing);
+        this.#journal.fail({
+          source: 'operator',
+          kind: 'purge not acknowledged',
+          pop: absent,
+          since,
+          detail,
+        });
       }
     }
     this.count += 1;
