@@ -38,9 +38,9 @@ interface Holder {
  * reduces the overhead for small responses.
  */
 export class ReplicaRequests {
+  readonly deadlineMs: number;
   readonly #streams: Streams;
   readonly #clock: Clock;
-  readonly #deadlineMs: number;
   readonly #replied: (holder: PopId, ms: number) => void;
   readonly #tracer: Tracer;
   readonly #holders = new Map<PopId, Holder>();
@@ -57,7 +57,7 @@ export class ReplicaRequests {
     this.#tracer = tracer;
     this.#streams = streams;
     this.#clock = clock;
-    this.#deadlineMs = deadlineMs;
+    this.deadlineMs = deadlineMs;
     this.#replied = replied;
   }
 
@@ -118,7 +118,7 @@ export class ReplicaRequests {
       try {
         const requests = batch.map(({ request }) => request);
         const replies = await this.#streams.call(pop, REPLICA_PROTOCOL, requests, {
-          deadlineMs: this.#deadlineMs,
+          deadlineMs: this.deadlineMs,
         });
         if (replies.length === 0) throw new PresageError('WIRE_SCHEMA', 'no reply to any request');
         if ((requests[0]?.inlineBytes ?? 0) <= INLINE_BYTES)

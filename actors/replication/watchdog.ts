@@ -48,20 +48,26 @@ type Offer = Promise<OfferedReplica | undefined>;
  * client waits. A copy in the background has only those of its calls.
  */
 export class PeerWatchdog {
-  /** See `callDeadlineMs`. */
-  readonly deadlineMs: number;
-  readonly #requests: Pick<ReplicaRequests, 'send'>;
+  readonly #requests: Pick<ReplicaRequests, 'send' | 'deadlineMs'>;
   readonly #inline: InlineBodies;
   readonly #deps: WatchdogDeps;
   readonly #breakers = new Breakers();
   /** Duration of each peer's last fetch of a large body, ms. It replies only when it has the whole body. */
   readonly #largeFetchMs = new BoundedMap<PopId, number>(PEERS_MAX);
 
-  constructor(requests: Pick<ReplicaRequests, 'send'>, inline: InlineBodies, deps: WatchdogDeps) {
+  constructor(
+    requests: Pick<ReplicaRequests, 'send' | 'deadlineMs'>,
+    inline: InlineBodies,
+    deps: WatchdogDeps,
+  ) {
     this.#inline = inline;
     this.#requests = requests;
     this.#deps = deps;
-    this.deadlineMs = callDeadlineMs(deps.patienceMs);
+  }
+
+  /** See `callDeadlineMs`. */
+  get deadlineMs(): number {
+    return this.#requests.deadlineMs;
   }
 
   skips(peer: PopId, service: PeerService): boolean {
