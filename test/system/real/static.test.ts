@@ -12,9 +12,9 @@ const HOST = 'manual.test';
 const PATHS = ['/', '/guide/', '/guide/more.html'];
 
 const fileOf = (path: string) => readFileSync(new URL(`../../../${path}`, import.meta.url));
-const pageOf = (title: string) => `<!doctype html><title>${title}</title><link rel="icon" href="/icon.svg">
+const pageOf = (title: string) => `<!doctype html><title>${title}</title>
   <link rel="stylesheet" href="/assets/page.css"><script src="/assets/visit.js"></script>
-  <img src="/assets/picture.png"><pre>${fileOf('LICENSE')}</pre>`;
+  <img src="/icon.svg"><img src="/assets/picture.png"><pre>${fileOf('LICENSE')}</pre>`;
 
 describe.runIf(installed('nginx', 'chromium'))('A static site from stock nginx on three PoPs', () => {
   const stage = new Stage();

@@ -69,13 +69,9 @@ describe.runIf(installed(...WORDPRESS_PROGRAMS, 'chromium'))('The preset wordpre
 
   it('serves Chromium at least 95 % hits, and no more bytes than nginx with gzip', async () => {
     const { second, elsewhere } = await site.runs('WordPress, preset', read);
-    // Chromium follows the redirect of the icon when it is idle, so any run may be the first to request the logo.
-    const withoutLogo = (listing: string) => listing.replace(/^GET \S*\/w-logo\S* .*$/m, '').trim();
-    const logos = Number(withoutLogo(second.listing) !== second.listing.trim());
     expect(second.clients).toBeGreaterThan(3);
-    expect(second.hits, second.listing).toBeGreaterThanOrEqual(0.95 * (second.clients - logos));
-    // Only the redirect of the icon does not come from a peer.
-    expect(withoutLogo(elsewhere.listing)).toMatch(/^(GET \/favicon\.ico .*)?$/);
+    expect(second.hits, second.listing).toBeGreaterThanOrEqual(0.95 * second.clients);
+    expect(elsewhere.listing).toBe('');
 
     const direct = await Relay.start(stage, { port: wordpress.port });
     await read(direct);

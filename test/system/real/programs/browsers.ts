@@ -10,6 +10,10 @@ export async function openChromium(stage: Stage, host: string, visitor: Relay): 
   stage.defer(() => browser.close());
   const page = await browser.newPage({ baseURL: `http://${host}` });
   page.setDefaultTimeout(90_000);
+  // Chromium requests the icon of a page when it is idle, so some visits would have one request more than others.
+  const protocol = await page.context().newCDPSession(page);
+  await protocol.send('Network.enable');
+  await protocol.send('Network.setBlockedURLs', { urls: ['*/favicon.ico'] });
   return page;
 }
 
