@@ -251,8 +251,11 @@ describe('Timeouts towards the origin', () => {
   });
 
   it('may exceed the idle timeout of clients', async () => {
-    const origin = await startOrigin((_request, response) => void setTimeout(() => response.end('ok'), 900));
-    const under = await startEdge({ origin: origin.url, options: { clientTimeoutMs: 400 } });
+    const origin = await startOrigin(
+      (_request, response) => void setTimeout(() => response.end('ok'), 4_500),
+    );
+    // It also limits the TLS handshake, which is slow on a busy machine.
+    const under = await startEdge({ origin: origin.url, options: { clientTimeoutMs: 2_000 } });
     closers.push(origin.close, under.close);
     const session = connectH2(`https://127.0.0.1:${(await under.edge.listen('127.0.0.1', 0, ONE)).port}`, {
       rejectUnauthorized: false,

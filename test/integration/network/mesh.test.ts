@@ -29,18 +29,18 @@ const start = async (...args: Parameters<typeof startPop>): Promise<TestPop> => 
   closing.add(pop);
   return pop;
 };
-const cluster = async (count: number): Promise<TestPop[]> => {
+/** Starts `atOnce` PoPs at a time. They share one event loop, in which too many handshakes would all miss their deadline. */
+const cluster = async (count: number, atOnce = count): Promise<TestPop[]> => {
   const operator = createOperator();
   const first = await start(operator);
-  const rest = await Promise.all(
-    Array.from({ length: count - 1 }, () => start(operator, { bootstrap: first.addresses() })),
-  );
-  const all = [first, ...rest];
-  await until(
-    `a full mesh of ${count}`,
-    () => all.every((pop) => pop.peers.connected().length === count - 1),
-    100_000,
-  );
+  const all = [first];
+  while (all.length < count) {
+    const length = Math.min(atOnce, count - all.length);
+    const starts = Array.from({ length }, () => start(operator, { bootstrap: first.addresses() }));
+    all.push(...(await Promise.all(starts)));
+    const isMeshed = () => all.every((pop) => pop.peers.connected().length === all.length - 1);
+    await until(`a full mesh of ${all.length}`, isMeshed, 100_000);
+  }
   return all;
 };
 
@@ -55,7 +55,7 @@ describe('Mesh', () => {
   });
 
   it('delivers gossip among fifteen PoPs that share one address', async () => {
-    const all = await cluster(15);
+    const all = await cluster(15, 2);
     const received = new Map<string, Set<string>>();
     for (const pop of all) {
       pop.gossip.subscribe(RAW_TOPICS.summary, (author, bytes) => {
