@@ -387,6 +387,9 @@ const CLUSTER_ROWS = new Set(['mode', 'agreement', 'peers']);
 
 type Row = [name: string, value: Cell];
 
+const isBeforeFirstDecision = ({ agreement: state }: Status): boolean =>
+  state?.height === 0 && !state.degraded;
+
 function identityRows(found: Status): Row[] {
   const { addresses: opened, epoch, peers } = found;
   const row =
@@ -396,7 +399,7 @@ function identityRows(found: Status): Row[] {
     ['PoP', `${found.name} (${found.pop})`],
     ['region', found.region],
     ['cluster', found.cluster ?? 'none: standalone PoP'],
-    ['mode', found.mode],
+    ['mode', isBeforeFirstDecision(found) ? `${found.mode} until the first decision` : found.mode],
     ['ready', found.ready],
     ...drainLines([found]).map(row('drain')),
     ...warmingRows(found.warming, found.now),

@@ -31,6 +31,16 @@ describe('Output for people', () => {
     expect(METHODS.status.print!(status, true)).toContain('idle.limit');
   });
 
+  it('tells a new cluster from one that cannot decide', () => {
+    const printed = (degraded: boolean) =>
+      METHODS.status.print!({
+        ...SAMPLES.status,
+        agreement: { ...SAMPLES.status.agreement!, height: 0, degraded },
+      });
+    expect(printed(false)).toMatch(/^mode +degraded until the first decision$/m);
+    expect(printed(true)).toMatch(/^mode +degraded$/m);
+  });
+
   it('shows the figures of an explanation on request, and rounds them', () => {
     const step = {
       step: 'proposals' as const,
