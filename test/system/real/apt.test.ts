@@ -43,7 +43,7 @@ describe.runIf(installed(...APT_PROGRAMS)).each([
 
 describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () => {
   const POPS = [0, 1, 2];
-  const UPDATES = 20;
+  const UPDATES = process.env.TEST_ORIGINS === 'full' ? 20 : 6;
   const stage = new Stage();
   let repository: AptRepository;
   let site: Site;
@@ -103,7 +103,7 @@ describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () =>
     expect(fetched).toHaveLength(updated.length);
   });
 
-  it('serves all packages as hits, with matching indexes, while the repository is updated 20 times', async () => {
+  it('serves all packages as hits, with matching indexes, while the repository is updated again and again', async () => {
     const first = 10;
     await repository.publish(['news'], first, { byHash: true });
     const regular = repository.client(way.url);

@@ -41,13 +41,15 @@ describe.runIf(installed(...NPM_PROGRAMS))('npm with verdaccio', () => {
 
 describe.runIf(installed(...NPM_PROGRAMS))('The preset npm on three PoPs', () => {
   const POPS = [0, 1, 2];
+  /** Three installs must end before the PoPs refresh the documents, which have a lifetime of five minutes. */
+  const PACKAGES = process.env.TEST_ORIGINS === 'full' ? 301 : 85;
   const stage = new Stage();
   let verdaccio: Verdaccio;
   let site: Site;
   /** All clients use it, because the port is a part of the host name. */
   let way: Relay;
   beforeAll(async () => {
-    verdaccio = await startVerdaccio(stage, 301);
+    verdaccio = await startVerdaccio(stage, PACKAGES);
     site = await Site.start(stage, {
       port: verdaccio.port,
       pops: POPS.length,
@@ -67,16 +69,16 @@ describe.runIf(installed(...NPM_PROGRAMS))('The preset npm on three PoPs', () =>
     return results;
   }
 
-  it('installs 301 packages with at least 95 % hits, and fetches them once for the cluster', async () => {
+  it('installs with at least 95 % hits, and fetches each package once for the cluster', async () => {
     const { first, second, elsewhere } = await site.runs(
       'npm, preset',
-      async ({ url }) => expect(await verdaccio.client(url).install('app')).toHaveLength(301),
+      async ({ url }) => expect(await verdaccio.client(url).install('app')).toHaveLength(PACKAGES),
       way,
     );
     // The PoP is ahead of npm, without adding load. A busy machine limits how far.
     expect(first.origin, first.listing).toBeLessThanOrEqual(1.05 * first.clients);
-    expect(first.listing.match(/Presage$/gm)?.length).toBeGreaterThan(100);
-    expect(second.clients).toBe(2 * 301);
+    expect(first.listing.match(/Presage$/gm)?.length).toBeGreaterThan(PACKAGES / 3);
+    expect(second.clients).toBe(2 * PACKAGES);
     expect(second.hits, second.listing).toBeGreaterThanOrEqual(0.95 * second.clients);
     expect(elsewhere.origin, elsewhere.listing).toBeLessThanOrEqual(0.05 * elsewhere.clients);
   });
