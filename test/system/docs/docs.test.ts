@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { chmodSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { scratch } from '../../e2e/daemon.ts';
 import { freePort } from '../../ports.ts';
-import { scratch } from '../daemon.ts';
 import { scriptOf } from './page.ts';
 
 const root = resolve(import.meta.dirname, '../../..');
