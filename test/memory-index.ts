@@ -77,6 +77,7 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
       key: ticket.key,
       key16: ticket.key16,
       site: ticket.site,
+      recipe: ticket.recipe || undefined,
       fence: new Map([[this.#pop, ticket.ordinal]]),
       version: { time: response.receivedAt, counter: this.#counter++, pop: this.#pop },
       group: 0,

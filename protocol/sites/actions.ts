@@ -1,13 +1,8 @@
 import { isNamed, type RuledRequest } from './conditions.ts';
+import { isCanonicalKey } from './key.ts';
+import { type KeyedSite, keyingOf } from './keying.ts';
 import { actsInOwnName } from './origins.ts';
-import {
-  type CompiledRule,
-  filledIn,
-  type RuledSite,
-  type Ruling,
-  rulingOfKey,
-  withoutQuery,
-} from './ruling.ts';
+import { type CompiledRule, filledIn, type Ruling, rulingOfKey, withoutQuery } from './ruling.ts';
 
 /** What a rule does with a request instead of using the cache. */
 export type Action =
@@ -81,6 +76,11 @@ export function locationOf(rule: CompiledRule, target: string, query: string): s
   return `${url}${url.includes('?') ? '&' : '?'}${query}${fragment}`;
 }
 
-/** Whether the rules keep every GET of a resource from the cache, so that a copy or refresh would be in vain. */
-export const isNeverCached = (site: RuledSite, key: string): boolean =>
-  alwaysActs(rulingOfKey(site, key), key.replace(/#.*/s, ''));
+/**
+ * Whether the rules keep every GET of a resource from the cache, or give it another key than they did before. A copy or
+ * refresh would be in vain.
+ */
+export function isNeverCached(site: KeyedSite, key: string): boolean {
+  const url = key.replace(/#.*/s, '');
+  return alwaysActs(rulingOfKey(site, key), url) || !isCanonicalKey(url, keyingOf(site));
+}

@@ -4,7 +4,7 @@ import type { Keying } from './key.ts';
 import { covers, listed, patternOf, urlPatternOf } from './patterns.ts';
 import { type RuledSite, rulesOf, rulingOf } from './ruling.ts';
 
-type KeyedSite = RuledSite & Pick<Site, 'normalise'>;
+export type KeyedSite = RuledSite & Pick<Site, 'normalise'>;
 
 const keyings = new WeakMap<KeyedSite, Keying>();
 

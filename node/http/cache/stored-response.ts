@@ -66,6 +66,8 @@ export class StoredResponse {
   /** Time before which hits cause no prefetches. */
   prefetchAt = 0;
   #isCompressible: boolean | undefined;
+  /** Whether it was fetched as the rules of `site` would. A request that waits during a change still has the old ones. */
+  readonly #fitsRules: boolean;
 
   constructor(replica: Replica, heuristic: Heuristic | undefined, site: SiteSettings) {
     this.replica = replica;
@@ -74,6 +76,7 @@ export class StoredResponse {
     this.isParticular = isParticular(replica.variant);
     const { headers } = replica;
     const ruling = rulingOfKey(site, replica.key);
+    this.#fitsRules = ruling.recipe === (replica.recipe ?? '');
     const terms = termsOf(this, ruleOf(site, ruling, replica.key, heuristic), replica.receivedAt);
     this.names = terms.names;
     this.lifetimeMs = terms.lifetimeMs;
@@ -96,6 +99,7 @@ export class StoredResponse {
    * in the client's preferred language, which the origin would also choose.
    */
   selectedBy(lines: RequestLines): boolean {
+    if (!this.#fitsRules) return false;
     if (this.isParticular) return variantFor(lines, this, this.names) === this.replica.variant;
     return this.#matches(lines) && suits(lines, this, this.names);
   }

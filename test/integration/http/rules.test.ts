@@ -1,6 +1,6 @@
 import { parse } from 'smol-toml';
 import { Client } from 'undici';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import type { FinishedRequest } from '../../../node/http/cache/observation.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
@@ -178,6 +178,25 @@ describe('Personal pages under rules', () => {
       .toHaveLength(2)
       .finally(late.resolve);
     expect([(await before).body, (await after).body]).toEqual(['for user=ann', 'for guests']);
+  });
+
+  it('do not get a lifetime from a rule that is taken back while a request waits for the store', async () => {
+    await begin('', sends({ etag: '"a"' }));
+    await send('/', { cookie: 'user=ann' });
+    activate(MINUTE);
+    vi.spyOn(under.index, 'load').mockImplementationOnce(async (key16) => {
+      activate('');
+      return under.index.get(key16);
+    });
+    expect((await send('/')).body).toBe('for guests');
+  });
+
+  it('are not requested under a key that a new rule has ended', async () => {
+    await begin(`${MINUTE}\nkey.query = ["v"]`, sends());
+    expect(await copy('/?v=1')).toBeDefined();
+    activate(`${MINUTE}\nkey.query = []`);
+    expect(await copy('/?v=2')).toBeUndefined();
+    expect(origin.seen).toHaveLength(1);
   });
 
   it('differ by the cookies and headers of the key, and by no others', async () => {

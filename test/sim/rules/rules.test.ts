@@ -9,6 +9,11 @@ describe('The five rules', () => {
     expect(reportOf({ seed }, await runScenario({ seed }))).toBe('');
   });
 
+  // A client's request outlasts a change of rules in the first, and a stored key does in the second.
+  it.each([1798420039, 1798420008])('hold for seed %i, which once failed', async (seed) => {
+    expect(reportOf({ seed }, await runScenario({ seed }))).toBe('');
+  });
+
   it('hold under rules that change, and that share responses', async () => {
     const options = Array.from({ length: 15 }, (_, at) => ({ seed: 101 + at, kinds: ['ruled'] }));
     const outcomes: Outcome[] = [];
