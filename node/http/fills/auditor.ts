@@ -17,6 +17,8 @@ import { fieldsSelecting, madeUpRequest, withoutPurpose } from './requests.ts';
 const ACTIVE_MAX = 64;
 /** Statuses that result from the range, the conditions or the rate of requests, and say nothing about the resource. */
 const INCONCLUSIVE = new Set([206, 304, 412, 416, 429]);
+/** The part of a variant key for guests, which any request without a client selects. */
+const WITHOUT_COOKIES = /(?<=^|\n)cookie\n-\n/;
 
 /**
  * Compares replicas from peers with the origin. A conditional request cannot do that: a forged body with the true ETag
@@ -91,7 +93,7 @@ export class Auditor {
     const isSelected = this.#selects(request, replica);
     // Only the request for a slice has the range and the variant of its file.
     if (isSelected && (request.isMadeUp || sliceOf(replica.key))) return withoutPurpose(request);
-    const fields = fieldsSelecting(replica.variant);
+    const fields = fieldsSelecting(replica.variant.replace(WITHOUT_COOKIES, ''));
     if (fields) return madeUpRequest(this.#context.via, request.resolved.site, replica, fields);
     return isSelected ? withoutPurpose(request) : undefined;
   }
