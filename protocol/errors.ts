@@ -139,7 +139,7 @@ export const ERRORS = {
     'Raise `storage.maxObject` to store larger responses.',
   ],
   CONTENT_FENCED: [
-    'The content was requested before a purge that covers it.',
+    'The content was requested before a purge that covers it, or before a change of its rules.',
     'No action needed; the content is fetched again.',
   ],
   CONTENT_PROVENANCE: [

@@ -285,7 +285,7 @@ export class Outcomes {
 
   #ofFailure({ stale, why }: Miss, { wanted }: Joined, { error }: Of<'failed'>): Reply | undefined {
     // The request has joined a copy that gave up without asking the origin.
-    if (error.code === 'CONTENT_UNCACHEABLE') return undefined;
+    if (error.code === 'CONTENT_UNCACHEABLE' || error.code === 'CONTENT_FENCED') return undefined;
     const { deps, pop } = this.#context;
     // A purge may have arrived during the failed request.
     if (!wanted.staleIfError || !stale || deps.index.validity(stale.stored.replica) !== 'valid')

@@ -3,6 +3,7 @@ import { coded, codeOf, PresageError } from '../../../protocol/errors.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import { arrived, type FetchTicket } from '../../../protocol/replica.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
+import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext, PeerFill, Reserve, ShieldedWay } from '../cache/context.ts';
@@ -223,6 +224,8 @@ export class Upstream {
     // An audit would take the origin's refusal for proof that a replica is wrong.
     if (isMadeUp && !mayBePublic && needsClient(ruling.settings))
       throw new PresageError('CONTENT_UNCACHEABLE');
+    if (isMadeUp && this.#hasOldRules(resolved))
+      throw new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned');
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();
     const ruled = underRules(resolved, path, fields.length > 0 ? [...headers, ...fields] : headers);
@@ -257,6 +260,11 @@ export class Upstream {
       retryAfterMs: retryDelayMs(firstOf(response.headers, 'retry-after'), clock.now()),
     });
     return { ticket, response: keyed(request, response), requestedAt, receivedAt: demand.now() };
+  }
+
+  #hasOldRules({ name, key, ruling }: Resolved): boolean {
+    const site = this.#context.deps.site(name);
+    return site !== undefined && rulingOfKey(site, key).recipe !== ruling.recipe;
   }
 
   async #askPeers(

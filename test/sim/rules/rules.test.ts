@@ -9,8 +9,12 @@ describe('The five rules', () => {
     expect(reportOf({ seed }, await runScenario({ seed }))).toBe('');
   });
 
-  // A client's request outlasts a change of rules in the first, and a stored key does in the second.
-  it.each([1798420039, 1798420008])('hold for seed %i, which once failed', async (seed) => {
+  it.each([
+    [1798420039, "a client's request outlasts a change of rules"],
+    [1798420008, 'a stored key outlasts a change of rules'],
+    [10165, 'a copy of slices outlasts a change of rules'],
+    [20106, 'a page for guests is audited'],
+  ])('hold for seed %i, in which %s', async (seed) => {
     expect(reportOf({ seed }, await runScenario({ seed }))).toBe('');
   });
 
