@@ -37,6 +37,8 @@ export interface Report {
 export interface FuzzOptions {
   readonly inputs: number;
   readonly seed: number;
+  /** Whether slow inputs count as findings. A busy machine makes any input slow. Default: true. */
+  readonly isTimed?: boolean;
   /** Called with each input before it is decoded, to identify one that makes the decoder hang. */
   readonly begin?: (input: Uint8Array) => void;
 }
@@ -131,7 +133,10 @@ export async function fuzz(target: Target, options: FuzzOptions): Promise<Report
       outcomes.add(signature);
       mutation.keep(input);
     }
-    const timeLimit = TIME_MS + (TIME_MS_PER_KIB * input.length) / 1024;
+    const timeLimit =
+      options.isTimed === false
+        ? Number.POSITIVE_INFINITY
+        : TIME_MS + (TIME_MS_PER_KIB * input.length) / 1024;
     const heapLimit = HEAP_BYTES + HEAP_BYTES_PER_BYTE * input.length;
     if (tookMs > timeLimit || heapGrew > heapLimit) {
       const least = await measure(target, input);

@@ -7,7 +7,7 @@ import { mustHold, type Target } from '../../fuzz/target.ts';
 import { TARGETS } from '../../fuzz/targets.ts';
 import { key16 } from '../decision/cluster.ts';
 
-/** Fixed, so that only a code change can make this test fail. `npm run fuzz` tries other seeds. */
+/** Fixed, so that only a code change can make this test fail. `npm run fuzz` tries other seeds, and finds slow inputs. */
 const SEED = 20261123;
 const INPUTS = 200;
 const EXCHANGES = 30;
@@ -17,7 +17,11 @@ describe('Decoders of untrusted input', () => {
     '%s survives fuzzing',
     async (_, target) => {
       const wanted = target.name.startsWith('served-') ? EXCHANGES : INPUTS;
-      const { findings, accepted, inputs } = await fuzz(target, { inputs: wanted, seed: SEED });
+      const { findings, accepted, inputs } = await fuzz(target, {
+        inputs: wanted,
+        seed: SEED,
+        isTimed: false,
+      });
       expect(findings).toEqual([]);
       expect(inputs).toBe(wanted);
       // Some inputs must be accepted, or the fuzzer would test only the first check.
@@ -81,7 +85,11 @@ describe('Fuzzer', () => {
       if (input.length % 3 === 1) throw new PresageError('WIRE_SCHEMA', `of ${input[0]}`);
     };
     const run = async () => {
-      const { slowestMs: _, ...report } = await fuzz(target(refuse), { inputs: 1_000, seed: 5 });
+      const { slowestMs: _, ...report } = await fuzz(target(refuse), {
+        inputs: 1_000,
+        seed: 5,
+        isTimed: false,
+      });
       return report;
     };
     const report = await run();
