@@ -79,7 +79,11 @@ function whyNotShared(
   if (received?.headers.has('set-cookie')) return 'a client got a cookie that was not meant for it';
   // An unknown header of the client, unlike one of the rules, need not change a success.
   const isForged = wanted.headers['x-tenant'] === 'forged' && fetched.headers['x-tenant'] === undefined;
-  if (fetched.method === 'POST' || fetched.target !== wanted.target || (differs('x-tenant') && !isForged))
+  if (
+    fetched.method === 'POST' ||
+    fetched.target !== ruling.keyedTarget ||
+    (differs('x-tenant') && !isForged)
+  )
     return 'a client got a response to another request than the rules would send';
   if (ruling.key.headers?.some(differs)) return 'a client got the variant for other headers';
   const lifetimeMs = ruling.lifetimeMs(source.response!);

@@ -109,6 +109,13 @@ export class Ruling {
     };
   }
 
+  /** The target whose stored response the request may get. With credentials, `forwarded` has a longer query. */
+  get keyedTarget(): string {
+    const { forwarded, key } = this;
+    const parameters = parametersOf(forwarded).filter((one) => !key.query || fits(key.query, nameOf(one)));
+    return pathOf(forwarded.target) + (parameters.length > 0 ? `?${parameters.join('&')}` : '');
+  }
+
   /** Returns how long a response may be given to other requests, ms, or undefined if it must not be stored. */
   lifetimeMs(response: Response): number | undefined {
     const has = (name: string) => directiveOf(response, name) !== undefined;
