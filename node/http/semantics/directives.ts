@@ -8,7 +8,8 @@ export const INVALID = Symbol('invalid');
 
 /**
  * The directives of a Cache-Control field (RFC 9111 §5.2). Names are case-insensitive, and malformed members are
- * ignored. The first of repeated directives wins, except for `private` and `no-cache`, which are merged.
+ * ignored unless they say `private`. The first of repeated directives wins, except for `private` and `no-cache`, which are
+ * merged.
  */
 export class Directives {
   readonly #values = new Map<string, string | undefined>();
@@ -16,10 +17,11 @@ export class Directives {
 
   constructor(lines: readonly string[]) {
     for (const member of membersOf(lines)) {
-      const [, rawName, token, quoted] = DIRECTIVE.exec(member) ?? [];
+      const [, rawName, token, quoted] = DIRECTIVE.exec(member) ?? MISSPELLED_PRIVATE.exec(member) ?? [];
       if (rawName === undefined) continue;
       const name = rawName.toLowerCase();
-      const value = token ?? quoted?.replace(/\\(.)/gs, '$1');
+      const argument = token ?? quoted?.replace(/\\(.)/gs, '$1');
+      const value = QUALIFIED.has(name) && !argument?.trim() ? undefined : argument;
       const known = this.#values.has(name);
       // An unqualified `private` or `no-cache` overrides a qualified one, in either order.
       if (!known || (value === undefined && this.#values.get(name) !== undefined && QUALIFIED.has(name)))
@@ -64,5 +66,7 @@ export class Directives {
 
 const DIRECTIVE =
   /^([!#$%&'*+.^_`|~0-9A-Za-z-]+)(?:=(?:([!#$%&'*+.^_`|~0-9A-Za-z-]+)|"((?:[^"\\]|\\.)*)"))?$/s;
+/** Finds `private` in a member such as `private; max-age=0`. */
+const MISSPELLED_PRIVATE = /(?<![\w-])(private)(?![\w-])/i;
 const DIGITS = /^\d+$/;
 const QUALIFIED = new Set(['private', 'no-cache']);

@@ -7,11 +7,14 @@ import { type Fields, linesOf, membersOf } from './fields.ts';
 const SECONDS = new Set(['max-age', 's-maxage', 'stale-while-revalidate', 'stale-if-error']);
 /** The members of Surrogate-Control that concern caching, unless they name one device after a semicolon. */
 const SURROGATE =
-  /^(?:(no-store)(?:-remote)?|((?:max-age|stale-while-revalidate|stale-if-error)=\d+)(?:\+\d+)?)$/i;
+  /^(?:(private|no-store)(?:-remote)?|((?:max-age|stale-while-revalidate|stale-if-error)=\d+)(?:\+\d+)?)$/i;
 /** Fields that could override Cache-Control in a downstream cache. */
 export const OTHER_CACHE_CONTROL = /^(?:.+-)?cache-control$|^surrogate-control$/;
 
-/** The caching directives of a response. A valid targeted field overrides Cache-Control and Expires (RFC 9213 §2.1). */
+/**
+ * The caching directives of a response. A valid targeted field overrides Cache-Control and Expires (RFC 9213 §2.1), except
+ * for `private`: a web server often adds the field to all responses, and only the application knows which are personal.
+ */
 export interface Policy {
   readonly directives: Directives;
   /** Whether the directives come from a targeted field. */
@@ -19,15 +22,15 @@ export interface Policy {
 }
 
 export function policyOf(headers: Fields): Policy {
-  const directives =
-    targetedDirectives(linesOf(headers, 'cdn-cache-control')) ??
-    surrogateDirectives(linesOf(headers, 'surrogate-control'));
-  if (directives) return { directives, targeted: true };
   const lines = linesOf(headers, 'cache-control');
-  return {
-    directives: lines.length > 1 ? new Directives(lines) : directivesIn(lines[0] ?? ''),
-    targeted: false,
-  };
+  const general = lines.length > 1 ? new Directives(lines) : directivesIn(lines[0] ?? '');
+  const targeted =
+    targetedMembers(linesOf(headers, 'cdn-cache-control')) ??
+    surrogateMembers(linesOf(headers, 'surrogate-control'));
+  if (!targeted) return { directives: general, targeted: false };
+  if (general.has('private'))
+    targeted.push(`private="${general.fieldsOf('private').join().replace(/["\\]/g, '')}"`);
+  return { directives: new Directives(targeted), targeted: true };
 }
 
 const directivesIn = memoized((line) => new Directives([line]));
@@ -50,7 +53,7 @@ export function markPrivate(fields: Fields): Fields {
  * Parses a targeted field, which is a structured dictionary. Returns `undefined` if it is empty, malformed, or has a
  * duration that is not an integer (RFC 9213 §2.1).
  */
-function targetedDirectives(lines: readonly string[]): Directives | undefined {
+function targetedMembers(lines: readonly string[]): string[] | undefined {
   if (lines.length === 0) return undefined;
   let dictionary: ReturnType<typeof parseDictionary>;
   try {
@@ -68,16 +71,16 @@ function targetedDirectives(lines: readonly string[]): Directives | undefined {
     else if (typeof value === 'string' && (name === 'private' || name === 'no-cache'))
       members.push(`${name}="${value.replace(/["\\]/g, '')}"`);
   }
-  return new Directives(members);
+  return members;
 }
 
 /** Parses Surrogate-Control (W3C Edge Architecture 1.0). Returns `undefined` if it says nothing about caching. */
-function surrogateDirectives(lines: readonly string[]): Directives | undefined {
+function surrogateMembers(lines: readonly string[]): string[] | undefined {
   if (lines.length === 0) return undefined;
   const members = membersOf(lines).flatMap((member) => {
     const [, flag, duration] = SURROGATE.exec(member) ?? [];
     return flag ?? duration ?? [];
   });
-  // Without a lifetime or a prohibition, it must not cancel `Cache-Control: private`.
-  return members.some((member) => !/^stale-/i.test(member)) ? new Directives(members) : undefined;
+  // Without a lifetime or a prohibition, it must not cancel `Cache-Control: no-store`.
+  return members.some((member) => !/^stale-/i.test(member)) ? members : undefined;
 }
