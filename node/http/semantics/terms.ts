@@ -12,7 +12,7 @@ import {
 import { hasEvents } from './media-types.ts';
 import { policyOf } from './policy.ts';
 import type { ResponseHead } from './variants.ts';
-import { varyNames } from './vary.ts';
+import { type RequestLines, varyNames } from './vary.ts';
 
 /** Statuses that this cache may store under `must-understand` (RFC 9111 §5.2.2.3). */
 const UNDERSTOOD = new Set([
@@ -57,6 +57,8 @@ export interface Terms {
   readonly omit: readonly string[];
   /** Whether the response may be stored if its request had Authorization (RFC 9111 §3.5). */
   readonly allowsAuthorization: boolean;
+  /** Whether the response sets a cookie, and no setting says that it may be shared all the same. */
+  readonly mayRenewSession: boolean;
   /** Why the response cannot be stored, whatever its request was. */
   readonly refusal: NotStored | undefined;
 }
@@ -65,6 +67,7 @@ export interface Terms {
 export interface StoringRequest {
   readonly hasAuthorization: boolean;
   readonly directives: Directives;
+  readonly lines: RequestLines;
 }
 
 /** Judges a response, wherever it comes from (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date. */
@@ -84,8 +87,8 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
   const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
   // `max-age` is written for browsers, and is no consent to share a page that starts a session.
   const isPublic = directives.has('public') || directives.has('s-maxage');
-  const isSession =
-    !isPublic && !ignoresCookie && has(headers, 'set-cookie') && !named.includes('set-cookie');
+  const setsCookie = !ignoresCookie && has(headers, 'set-cookie');
+  const isSession = setsCookie && !isPublic && !named.includes('set-cookie');
   const canRevalidate =
     (has(headers, 'etag') || has(headers, 'last-modified')) &&
     ((explicit ?? ruledMs) !== undefined || status === 200);
@@ -101,6 +104,7 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
     allowsAuthorization: isPublic || directives.has('must-revalidate'),
+    mayRenewSession: setsCookie && !rule.sharesCookies,
     refusal,
   };
 }
@@ -111,9 +115,12 @@ export const bornAtOf = ({ isRuled }: Terms, stored: Fields, receivedAt: number)
 
 /** Returns why the response to a request may not be stored, or `undefined` if it may. */
 export function whyNotStored(request: StoringRequest, terms: Terms): NotStored | undefined {
-  if (request.directives.has('no-store')) return terms.refusal ?? 'no-store';
-  const isPersonal = request.hasAuthorization && !terms.allowsAuthorization;
-  return terms.refusal ?? (isPersonal ? 'authorization' : undefined);
+  if (terms.refusal) return terms.refusal;
+  if (request.directives.has('no-store')) return 'no-store';
+  if (request.hasAuthorization && !terms.allowsAuthorization) return 'authorization';
+  // Middleware that guards a page renews the session of a member, and leaves the `s-maxage` of the page as it is.
+  const isMember = terms.mayRenewSession && (request.hasAuthorization || request.lines('cookie').length > 0);
+  return isMember ? 'set-cookie' : undefined;
 }
 
 function prohibitionOf({ status, headers }: ResponseHead, directives: Directives): NotStored | undefined {

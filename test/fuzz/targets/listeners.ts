@@ -125,7 +125,7 @@ async function requestRead(input: Uint8Array): Promise<string> {
 /** Runs every parser that the edge applies to the head of an origin response, and serves it from the store. */
 async function responseRead(input: Uint8Array): Promise<string> {
   const headers = lowered(linesIn(input));
-  const request = { hasAuthorization: false, directives: Directives.NONE };
+  const request = { hasAuthorization: false, directives: Directives.NONE, lines: () => [] };
   const heuristic = { fraction: 0.1, maxSeconds: 3_600 };
   const terms = termsOf({ status: 200, headers }, { heuristic, sharesCookies: false }, NOW);
   if (!whyNotStored(request, terms))

@@ -56,3 +56,43 @@ describe('A private page', () => {
     expect(replicas()[0]?.headers.map(([name]) => name)).not.toContain('x-user');
   });
 });
+
+/** A static page behind middleware, which renews the session of members and sends guests away. */
+const guarded =
+  (control: string): Handler =>
+  ({ headers }, response) => {
+    if (!headers.cookie) return void response.writeHead(307, { location: '/login' }).end('sign in');
+    const fields = { 'cache-control': control, 'set-cookie': 'session=2', etag: '"a"' };
+    response.writeHead(headers['if-none-match'] ? 304 : 200, fields).end('members');
+  };
+
+describe('A page that renews a session', () => {
+  it.each(['s-maxage=31536000', 'public, max-age=600', 'max-age=600, no-cache="set-cookie"'])(
+    'is not shared with %s',
+    async (control) => {
+      await begin(guarded(control));
+      expect([await visit('session=1'), await visit()]).toEqual(['200 members', '307 sign in']);
+    },
+  );
+
+  it('is not renewed for all by the revalidation of a member', async () => {
+    await begin((_, response) => {
+      response.writeHead(200, { 'cache-control': 's-maxage=60', etag: '"a"' }).end('members');
+    });
+    await visit();
+    await stored();
+    under.demand.push(61_000);
+    origin.handler = guarded('s-maxage=60');
+    expect([await visit('session=1'), await visit()]).toEqual(['200 members', '307 sign in']);
+  });
+
+  it('is shared if its request had no cookie', async () => {
+    await begin((_, response) => {
+      response.writeHead(200, { 'cache-control': 's-maxage=60', 'set-cookie': 'visitor=1' }).end('all');
+    });
+    await visit();
+    await stored();
+    expect(await visit('visitor=1')).toBe('200 all');
+    expect(origin.seen).toHaveLength(1);
+  });
+});

@@ -175,7 +175,7 @@ describe('storability', () => {
     } = {},
   ) => {
     const terms = termsOf({ status, headers }, { heuristic: undefined, sharesCookies: true }, NOW);
-    const why = whyNotStored({ hasAuthorization, directives }, terms);
+    const why = whyNotStored({ hasAuthorization, directives, lines: () => [] }, terms);
     return why ? { store: false, why } : { store: true, lifetime: terms.lifetimeMs / 1000, omit: terms.omit };
   };
   const control = (line: string): Fields => [['cache-control', line]];
