@@ -90,9 +90,12 @@ export interface Replica {
   readonly source: ReplicaSource;
   /** Reserved: the group of companions that are replicated together. */
   readonly group: number;
-  /** Reserved: the rules under which it was placed. */
+  /** The `SHARING_RULES` under which it was last judged. */
   readonly rules: number;
 }
+
+/** Edition of the rules by which this release decides what may be shared. Releases up to 0.2.0 have written 0. */
+export const SHARING_RULES = 1;
 
 /**
  * Why a replica was stored: a client requested it, another PoP reported a burst (`speculative`), or it was copied for

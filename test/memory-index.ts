@@ -1,11 +1,12 @@
 import type { Key16, PopId, ResourceKey, SiteId } from '../protocol/ids.ts';
-import type {
-  FetchedResponse,
-  FetchTicket,
-  Invalidations,
-  Replica,
-  ReplicaIndex,
-  Validity,
+import {
+  type FetchedResponse,
+  type FetchTicket,
+  type Invalidations,
+  type Replica,
+  type ReplicaIndex,
+  SHARING_RULES,
+  type Validity,
 } from '../protocol/replica.ts';
 
 /**
@@ -81,7 +82,7 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
       fence: new Map([[this.#pop, ticket.ordinal]]),
       version: { time: response.receivedAt, counter: this.#counter++, pop: this.#pop },
       group: 0,
-      rules: 0,
+      rules: SHARING_RULES,
     });
   }
 
@@ -97,7 +98,7 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     receivedAt: number,
   ): Promise<Replica | undefined> {
     if (this.purgedSince(ticket) || !this.get(replica.key16).includes(replica)) return undefined;
-    return this.#put({ ...replica, headers, requestedAt, receivedAt });
+    return this.#put({ ...replica, headers, requestedAt, receivedAt, rules: SHARING_RULES });
   }
 
   async drop(key16: Key16, variant: string): Promise<void> {

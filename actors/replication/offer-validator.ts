@@ -5,16 +5,18 @@ import { compareStamps, MAX_DRIFT_MS } from '../../protocol/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, SiteId } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import { type Blobs, blobHashOf } from '../../protocol/ports/blobs.ts';
+import type { Streams } from '../../protocol/ports/streams.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { isSameResponse, statedDigest } from '../../protocol/provenance/comparison.ts';
 import type { SignatureVerifier } from '../../protocol/provenance/signature.ts';
-import type { NamedPop, Provenance, Replica } from '../../protocol/replica.ts';
-import type { OfferedReplica } from '../../protocol/replication/messages.ts';
+import { type NamedPop, type Provenance, type Replica, SHARING_RULES } from '../../protocol/replica.ts';
+import { type OfferedReplica, REPLICA_PROTOCOL_9 } from '../../protocol/replication/messages.ts';
 import { rulingOfKey } from '../../protocol/sites/ruling.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 
 export interface OfferValidatorDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
   readonly sites: Sites;
+  readonly streams: Pick<Streams, 'speaks'>;
   readonly purges: Pick<PurgeSet, 'covers' | 'wasIssued'>;
   readonly versions: Pick<Versions, 'get'>;
   readonly blobs: Pick<Blobs, 'has'>;
@@ -42,14 +44,15 @@ export class OfferValidator {
 
   /** Starts to evaluate the offers for one resource. Their times must be those of this PoP's clock. */
   begin(key16: Key16): AcceptOffer {
-    const { clock, metrics, log } = this.#deps;
+    const { clock, metrics, log, streams } = this.#deps;
     const earlier: Vouched[] = [];
     return (holder, offered) => {
       const startedAt = clock.monotonic();
       try {
         const site = this.#siteOf(offered);
         this.#allowed(site, holder);
-        const replica = this.#vouched(key16, site, offered);
+        const rules = streams.speaks(holder, REPLICA_PROTOCOL_9) ? SHARING_RULES : 0;
+        const replica = { ...this.#vouched(key16, site, offered), rules };
         this.#checkClaims(replica);
         this.#checkPossession(replica, offered);
         // Without a digest, the body must come from the origin anyway.

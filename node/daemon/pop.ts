@@ -326,6 +326,7 @@ function createPuller(
   const { purges, signatures } = store;
   const offers = new OfferValidator({
     sites,
+    streams,
     purges,
     blobs,
     signatures,
@@ -585,6 +586,7 @@ function servePeers(
       edge.sliceOnBehalf(site, slice, { network: from, signal }, isCopy),
     refresh: (site, name) => edge.refreshOnBehalf(site, name),
     fetched: (key16, { from, signal }) => edge.finishFills(key16, { network: from, signal }),
+    isDoubted: (replica) => edge.parse(replica).doubt !== undefined,
     isUncacheable: (key16) => !BY_CHANCE.has(edge.whyUncacheable(key16) ?? 'partial'),
   });
 }

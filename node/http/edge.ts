@@ -25,6 +25,7 @@ import type { StoredResponse } from './cache/stored-response.ts';
 import { Delivery } from './delivery/delivery.ts';
 import { Encodings } from './delivery/encodings.ts';
 import { Exchanges } from './exchanges.ts';
+import { DoubtedResponses } from './fills/doubted-responses.ts';
 import type { Uncacheable } from './fills/fill.ts';
 import { Fills } from './fills/fills.ts';
 import { Misses } from './fills/misses.ts';
@@ -112,6 +113,7 @@ export class Edge {
       authorizer: new Authorizer(context),
       proxy: new OriginProxy(context, resolver, fills),
       cache,
+      doubted: new DoubtedResponses(context, cache),
       misses: new Misses(context, cache, lookup, fills),
       slices: new Slices(context, fills),
       delivery: new Delivery({

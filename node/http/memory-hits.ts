@@ -46,7 +46,7 @@ export class MemoryHits {
     const stored = this.#select(requested, now);
     const verdict =
       stored && requested.request.conditional ? this.#verdict(requested.request, stored) : 'proceed';
-    if (!stored || stored.file || verdict === 'failed') return undefined;
+    if (!stored || stored.file || stored.doubt || verdict === 'failed') return undefined;
     const { replica } = stored;
     const short = verdict === 'not-modified';
     const coding = codingOf(requested, stored);

@@ -6,6 +6,7 @@ import { orElse, ownReply, type Reply, type Sent } from './cache/reply.ts';
 import { type Channel, type Delivery, sendPrepared, type Unsent } from './delivery/delivery.ts';
 import { fixedReply } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
+import type { DoubtedResponses } from './fills/doubted-responses.ts';
 import type { Misses } from './fills/misses.ts';
 import type { Slices } from './fills/slices.ts';
 import type { MemoryHits } from './memory-hits.ts';
@@ -24,6 +25,7 @@ export interface Parts {
   readonly proxy: OriginProxy;
   readonly authorizer: Authorizer;
   readonly cache: Cache;
+  readonly doubted: DoubtedResponses;
   readonly misses: Misses;
   readonly slices: Slices;
   readonly delivery: Delivery;
@@ -91,13 +93,17 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   }
 }
 
-async function choose({ proxy, authorizer, cache, misses }: Parts, exchange: Exchange): Promise<Reply> {
+async function choose(
+  { proxy, authorizer, cache, doubted, misses }: Parts,
+  exchange: Exchange,
+): Promise<Reply> {
   if (exchange.action?.kind === 'respond') return fixedReply(exchange.resolved, exchange.action);
   if (exchange.bypass) return proxy.forward(exchange);
   const refusal = exchange.request.needsConsent && (await authorizer.refusalOf(exchange));
   if (refusal) return refusal;
   // 4. Look up.
-  const found = await cache.lookUp(exchange);
+  let found = await cache.lookUp(exchange);
+  if (found.stale?.stored.doubt) found = await doubted.resolve(exchange, found.stale);
   // 5. Fetch: now, in the background, or if the stored body turns out to be lost.
   if (!found.reply) return misses.fetch(exchange, found);
   if (found.stale) void misses.revalidate(exchange, found.stale);

@@ -7,7 +7,14 @@ import { type Entries, prefixOfTag, tagOf } from '../ports/entries.ts';
 import type { Random } from '../ports/random.ts';
 import { SOURCES_MAX } from '../provenance/signature.ts';
 import type { Trust } from '../provenance/trust.ts';
-import type { FetchedResponse, FetchTicket, PurgeFence, Replica, Validity } from '../replica.ts';
+import {
+  type FetchedResponse,
+  type FetchTicket,
+  type PurgeFence,
+  type Replica,
+  SHARING_RULES,
+  type Validity,
+} from '../replica.ts';
 import { fileOfHead, sliceCount, sliceKey } from '../slices.ts';
 import { type BlobReference, BlobReferences } from './blob-references.ts';
 import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFences } from './change.ts';
@@ -216,7 +223,7 @@ export class Catalogue {
       recipe: ticket.recipe || undefined,
       source,
       group: 0,
-      rules: 0,
+      rules: SHARING_RULES,
     };
     this.#put(new HeldReplica(replica, handle), now.demand, draft);
     this.#trim(2, draft);
@@ -294,6 +301,7 @@ export class Catalogue {
         receivedAt,
         version: version.stamp,
         provenance,
+        rules: SHARING_RULES,
         // Otherwise each revalidation would be followed by another first use of the copy.
         source: existing.uses > 0 ? 'client' : existing.source,
       },

@@ -274,14 +274,20 @@ const repliesCodec = ({ maxBytes }: Codec<unknown>): Codec<readonly ReplicaReply
   );
 export type ReplicaReply = Uint8Array | string;
 
-/** Metadata of replicas, and their bodies or how to fetch them. */
-export const REPLICA_PROTOCOL = streamProtocol({
+/** Has the messages of version 8. A PoP that speaks it offers only replicas that satisfy `SHARING_RULES`. */
+export const REPLICA_PROTOCOL_9 = streamProtocol({
   name: 'replica',
-  id: '/presage/replica/8',
+  id: '/presage/replica/9',
   concurrency: 48,
   request: requestsCodec(requestSchema, (request) => [...packRequest(request), request.inlineBytes ?? null]),
   reply: repliesCodec(REPLICA_OFFER),
+});
+
+/** Metadata of replicas, and their bodies or how to fetch them. */
+export const REPLICA_PROTOCOL = streamProtocol({
+  ...REPLICA_PROTOCOL_9,
   older: [
+    { ...REPLICA_PROTOCOL_9, id: '/presage/replica/8' },
     {
       name: 'replica',
       id: '/presage/replica/7',

@@ -117,6 +117,7 @@ export class ObjectPeer {
       fetchSlice: async () => undefined,
       refresh: async () => undefined,
       fetched: async () => undefined,
+      isDoubted: () => false,
       isUncacheable: () => false,
     });
   }

@@ -44,7 +44,8 @@ export class Cache {
     if (!selected) return { why, reply: this.partialReply(requested, { kind: 'hit' }) };
     const { stored } = selected;
     const reuse = reuseOf(selected, request, now);
-    if (reuse === 'revalidate') return { why: stored.fresh(now) ? 'request' : 'stale', stale: selected };
+    if (reuse === 'revalidate' || stored.doubt)
+      return { why: stored.fresh(now) ? 'request' : 'stale', stale: selected };
     return {
       why,
       reply: this.storedReply(

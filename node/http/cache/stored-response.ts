@@ -6,6 +6,7 @@ import { fileOfHead, type SlicedFile } from '../../../protocol/slices.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { isCompressible } from '../semantics/codings.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
+import { type Doubt, doubtOf } from '../semantics/doubts.ts';
 import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
 import { type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
 import { type SearchVariance, searchVariance } from '../semantics/search-variance.ts';
@@ -59,6 +60,8 @@ export class StoredResponse {
   readonly fields: Fields;
   /** See `isReusable`. */
   readonly isReusable: boolean;
+  /** Set if an older release has stored the response, and it may be personal. */
+  readonly doubt: Doubt | undefined;
   /** Time of the last use on this PoP; 0 before the first. */
   usedAt = 0;
   /** Time until which uses do not schedule a refresh. */
@@ -92,6 +95,7 @@ export class StoredResponse {
     const isOmitted = ([name]: Fields[number]) => terms.omit.includes(name);
     this.fields = headers.some(isOmitted) ? headers.filter((field) => !isOmitted(field)) : headers;
     this.isReusable = isReusable(terms, replica.variant, this.fields);
+    this.doubt = doubtOf(replica, terms, (this.file ?? replica).size);
   }
 
   /**
@@ -99,7 +103,7 @@ export class StoredResponse {
    * in the client's preferred language, which the origin would also choose.
    */
   selectedBy(lines: RequestLines): boolean {
-    if (!this.#fitsRules) return false;
+    if (!this.#fitsRules || this.doubt === 'personal') return false;
     if (this.isParticular) return variantFor(lines, this, this.names) === this.replica.variant;
     return this.#matches(lines) && suits(lines, this, this.names);
   }
@@ -148,6 +152,7 @@ export class StoredResponse {
 
   /** Whether the response may be served while the origin fails (RFC 5861 §4, RFC 9111 §4.2.4). */
   allowsStaleIfError(now: number, defaultSeconds: number): boolean {
+    if (this.doubt === 'page') return false;
     const { forbidden, ifError } = this.limits;
     const seconds = ifError ?? (forbidden ? undefined : defaultSeconds);
     return seconds !== undefined && this.stalenessMs(now) <= seconds * 1000;

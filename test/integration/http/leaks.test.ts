@@ -96,3 +96,63 @@ describe('A page that renews a session', () => {
     expect(origin.seen).toHaveLength(1);
   });
 });
+
+describe.each([0, 1])('A response that an older release stored, with %i threads', (threads) => {
+  const HTML = { 'content-type': 'text/html' };
+  const FRESH = { 'cache-control': 'max-age=600' };
+  const status =
+    (code: number): Handler =>
+    (_, response) =>
+      void response.writeHead(code).end('new');
+
+  async function upgradeWith(fields: Record<string, string>, today: Handler) {
+    await begin((_, response) => void response.writeHead(200, FRESH).end('old'), { threads });
+    await visit();
+    await stored();
+    for (const replica of replicas())
+      await under.index.adopt({ ...replica, headers: Object.entries(fields), rules: 0 });
+    origin.handler = today;
+    origin.seen.length = 0;
+  }
+  const asked = () => origin.seen.map(({ method, headers }) => `${method} ${headers['user-agent']}`);
+
+  it.each([
+    { 'cache-control': 'private', 'surrogate-control': 'max-age=600' },
+    { 'cache-control': 's-maxage=600' },
+    { 'cache-control': 'max-age=600, no-cache="set-cookie"' },
+  ])('is fetched again with %j', async (fields) => {
+    await upgradeWith(fields, status(200));
+    expect(await visit()).toBe('200 new');
+    expect(asked()).toEqual(['GET node']);
+  });
+
+  it.each([
+    [401, FRESH],
+    [307, { ...HTML, 'cache-control': 'public, max-age=600' }],
+  ])('is dropped if the origin gives guests a %i', async (code, fields) => {
+    await upgradeWith(fields, status(code));
+    expect(await visit()).toBe(`${code} new`);
+    expect(replicas()).toEqual([]);
+  });
+
+  it('costs one HEAD if the origin gives it to guests', async () => {
+    await upgradeWith({ ...HTML, ...FRESH }, status(200));
+    expect(await Promise.all([visit(), visit('a=1')])).toEqual(['200 old', '200 old']);
+    expect(await visit()).toBe('200 old');
+    expect(asked()).toEqual(['HEAD Presage']);
+  });
+
+  it('costs no request if it is a public file', async () => {
+    await upgradeWith({ 'cache-control': 'public, max-age=600' }, status(200));
+    expect(await visit()).toBe('200 old');
+    expect(asked()).toEqual([]);
+  });
+
+  it.each([
+    ['text/html', '503 new'],
+    ['image/png', '200 old'],
+  ])('with the type %s gives %s while the origin fails', async (type, expected) => {
+    await upgradeWith({ ...FRESH, 'content-type': type }, status(503));
+    expect(await visit()).toBe(expected);
+  });
+});

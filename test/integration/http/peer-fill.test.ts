@@ -4,7 +4,13 @@ import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import type { PopId } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import { arrived, type FetchedResponse, type FetchTicket, type Replica } from '../../../protocol/replica.ts';
+import {
+  arrived,
+  type FetchedResponse,
+  type FetchTicket,
+  type Replica,
+  SHARING_RULES,
+} from '../../../protocol/replica.ts';
 import { chunkOf, manifestOf } from '../../contract/storage/blobs/contract.ts';
 import type { MemoryIndex } from '../../memory-index.ts';
 import { writeChunk } from '../../write-chunk.ts';
@@ -46,7 +52,7 @@ describe('Peer fill', () => {
             content: manifest.hash,
             size: bytes.length,
             group: 0,
-            rules: 0,
+            rules: SHARING_RULES,
             fence: new Map(),
             requestedAt: Date.now(),
             receivedAt: Date.now(),

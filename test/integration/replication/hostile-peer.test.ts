@@ -119,6 +119,7 @@ beforeAll(async () => {
       maxObjectBytes: 1_000_000,
       offers: new OfferValidator({
         ...shared,
+        streams,
         sites: new Sites({ sites: [site] }),
         name: 'victim',
         nameOf: () => 'hostile',

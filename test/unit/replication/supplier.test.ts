@@ -131,6 +131,7 @@ beforeEach(async () => {
     isFetcher: () => false,
     fetchSlice: async () => undefined,
     fetched: async () => undefined,
+    isDoubted: () => false,
     isUncacheable: () => false,
     refresh: async (_site, { key }) => {
       obtained.push(key);
