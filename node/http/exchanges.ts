@@ -103,7 +103,7 @@ export class Exchanges {
     loan: Loan | undefined,
     startedAt: number,
   ): OpenExchange {
-    const { kind, client, request, resolved, bypass, action } = admitted;
+    const { kind, client, request, resolved, bypass, action, signIn } = admitted;
     const { limits, deps } = this.#context;
     limits.head.record(request.raw.reduce((sum, { length }) => sum + length, request.target.length));
     const exchange: OpenExchange = {
@@ -113,6 +113,7 @@ export class Exchanges {
       resolved,
       bypass,
       action,
+      signIn,
       permit: this.quotas.admit(client),
       hasBody: hasBody(message),
       pipeBody: (destination) => void message.pipe?.(destination),

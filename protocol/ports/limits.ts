@@ -133,6 +133,11 @@ export const LIMITS = {
     'Queued requests for one origin, shared like its connections. Networks take turns. Further requests get 503.',
   ),
   'origin.wait': limit('ms', '`http.originTimeout`', 'Time in that queue. The request then gets 503.'),
+  'origin.bound': limit(
+    'count',
+    'half of `http.originConnections`',
+    'Idle connections to one origin that belong to clients with NTLM or Negotiate. The network with the most loses its oldest, whose client signs in again.',
+  ),
   'origin.paused': limit(
     'count',
     'a quarter of `http.originConnections`',

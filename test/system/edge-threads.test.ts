@@ -12,6 +12,7 @@ import { key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import { type EdgeUnderTest, realClock, startEdge } from '../edge-under-test.ts';
 import { ONE } from '../integration/http/certificates.ts';
 import { type OriginUnderTest, startOrigin } from '../integration/http/origin.ts';
+import { ntlmOrigin, visitor } from '../integration/http/origins/ntlm.ts';
 import { connectToEachThread, get } from '../thread-clients.ts';
 
 const PER_CLIENT = 64;
@@ -74,6 +75,20 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
     (await fetched).writeHead(200, FRESH).end('once');
     expect(await bodies).toEqual(['once', 'once']);
     expect(origin.seen.filter(({ url }) => url === '/collapsed')).toHaveLength(1);
+  });
+
+  it('serves no copy to a client that has signed in with NTLM', async () => {
+    const { handler, users } = ntlmOrigin();
+    origin.handler = handler;
+    await makePopular('/open');
+    const [alice, guest] = [visitor(clients[0]), visitor(clients[1])];
+    // The thread does not know this host yet, and relays the handshake without admitting it.
+    expect(await alice.signIn('alice', { headers: { host: 'new.test' } })).toBe('alice');
+    expect([await alice.ask('/open'), await guest.ask('/open')]).toEqual(['alice', 'guest']);
+    expect(await alice.ask('/inbox', { method: 'POST', body: 'form' })).toBe('alice');
+    expect(await guest.ask('/inbox')).toBe(401);
+    await alice.leave();
+    await expect.poll(() => users.size).toBe(0);
   });
 
   it('counts the hits of the threads', async () => {

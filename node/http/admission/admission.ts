@@ -15,6 +15,7 @@ import { requireHttps } from './https-redirect.ts';
 import { answerProbe, HEALTH_PATH } from './probes.ts';
 import { EdgeRequest, type Resolved } from './request.ts';
 import type { Resolver } from './resolver.ts';
+import { signInOf } from './sign-ins.ts';
 
 /** Methods that clients must not use, because they echo requests, open tunnels or purge. */
 const REFUSED_METHODS = new Set(['TRACE', 'TRACK', 'CONNECT', ...PURGE_METHODS]);
@@ -114,8 +115,18 @@ export class Admission {
         status: 508,
       });
     request.resolved = resolved;
-    const bypass = this.#whyBypassed(head, resolved);
-    const admitted: Admitted = { kind: 'admitted', client, request, resolved, bypass, action: undefined };
+    const signIn = signInOf({ request, resolved }, socket, client);
+    if (signIn) request.hasAuthorization = true;
+    const bypass = this.#whyBypassed(head, resolved) ?? (signIn && 'signed-in');
+    const admitted: Admitted = {
+      kind: 'admitted',
+      client,
+      request,
+      resolved,
+      bypass,
+      action: undefined,
+      signIn,
+    };
     requireHttps(admitted);
     if (resolved.site.private) admitPrivate(admitted, this.#name, this.#deps.clock.now());
     return resolved.ruling === NO_RULING ? admitted : withRules(admitted);
@@ -132,7 +143,7 @@ export class Admission {
 }
 
 /** Evaluates the request conditions, and then removes from the request what the origin must not get. */
-function withRules({ kind, client, request, resolved, bypass: usual }: Admitted): Admitted {
+function withRules({ kind, client, request, resolved, bypass: usual, signIn }: Admitted): Admitted {
   const { ruling } = resolved;
   const { method, raw } = request;
   const action = actionOf(ruling, {
@@ -145,5 +156,5 @@ function withRules({ kind, client, request, resolved, bypass: usual }: Admitted)
   // The origin would allow, and send, something else than the resource, such as its `?acl`.
   if (ruling.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';
   request.shape(ruling.settings, bypass === undefined);
-  return { kind, client, request, resolved, bypass, action };
+  return { kind, client, request, resolved, bypass, action, signIn };
 }

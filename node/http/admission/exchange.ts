@@ -1,12 +1,13 @@
 import type { Writable } from 'node:stream';
 import type { Action } from '../../../protocol/sites/actions.ts';
+import type { SignIn } from '../messages/sign-in.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { Client } from './client.ts';
 import type { Permit } from './quotas.ts';
 import type { ResolvedRequest } from './request.ts';
 
 /** The reason why a request passes by the cache. */
-export type Bypass = 'method' | 'upgrade' | 'body' | 'not-allowed' | 'rule' | 'authorize';
+export type Bypass = 'method' | 'upgrade' | 'body' | 'not-allowed' | 'signed-in' | 'rule' | 'authorize';
 
 /** A request that the edge serves: who asks, and for which resource. */
 export interface Admitted extends ResolvedRequest {
@@ -15,6 +16,8 @@ export interface Admitted extends ResolvedRequest {
   readonly bypass: Bypass | undefined;
   /** What a rule does with the request. It implies `bypass`. */
   readonly action: Action | undefined;
+  /** Set if the origin may know the client by its connection. It implies `bypass`. */
+  readonly signIn: SignIn | undefined;
 }
 
 /** An admitted request whose turn has come. It gives no access to the client's connection. */

@@ -5,6 +5,7 @@ import { HEADER_BYTES_MAX } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import type { ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { readIntoSharedBuffer } from '../messages/shared-buffer.ts';
+import { signInOn } from '../messages/sign-in.ts';
 import type { Timeouts } from '../messages/timeouts.ts';
 import { writeJoined } from '../messages/write-buffers.ts';
 import { CLOSE, FastResponse, type ResponseHost } from './fast-response.ts';
@@ -149,7 +150,8 @@ export class FastConnection implements ResponseHost, ServedConnection {
     const { socket } = this;
     while (this.#rest && this.persistence !== CLOSE && current.response.shouldKeepAlive && socket.writable) {
       const head = readHead(this.#rest);
-      if (!head || head.target === current.target) return;
+      // The requests of a sign-in share one connection to the origin.
+      if (!head || head.target === current.target || signInOn(socket)) return;
       this.#pipeline ??= this.#deps.pipelineOf(socket);
       const response = this.#pipeline.add(head.target, new FastResponse(this, head.method === 'HEAD'));
       if (!response) return;

@@ -15,7 +15,7 @@ import {
 } from '../messages/messages.ts';
 import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { declareTimeouts, HEADERS_TIMEOUT_MS, type Timeouts } from '../messages/timeouts.ts';
-import { closeWithConnection } from './pipelining.ts';
+import { closeWithConnection, startInTurn } from './pipelining.ts';
 import { feed, restoreMethod } from './purge-methods.ts';
 import { withEscapedTarget } from './request-head.ts';
 import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
@@ -81,7 +81,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
     if (retired.has(message.socket)) response.shouldKeepAlive = false;
     restoreMethod(message, response);
     closeWithConnection(response);
-    deps.handle(message, response);
+    startInTurn(response, () => deps.handle(message, response));
   });
   server.setTimeout(timeouts.idle.max, (socket) => {
     const response = responseOn(socket);

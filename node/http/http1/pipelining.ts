@@ -2,6 +2,7 @@ import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { FairQueue } from '../../platform/fair-queue.ts';
 import type { HttpResponse } from '../messages/messages.ts';
+import { signInOn } from '../messages/sign-in.ts';
 import { QueuedResponse } from './queued-response.ts';
 
 /** Maximum number of requests that are served before their turn, on one connection and in one thread. */
@@ -68,4 +69,13 @@ export function closeWithConnection(response: ServerResponse): void {
   }
   queue.add(response);
   response.once('socket', () => queue.delete(response));
+}
+
+/** Calls `start` for a request in Node's server. Those of a sign-in take turns, because they share an origin connection. */
+export function startInTurn(response: ServerResponse, start: () => void): void {
+  const { socket } = response.req;
+  const waits =
+    !response.socket && signInOn(socket) && (queues.get(socket)?.size ?? 0) <= AHEAD_MAX.connection;
+  if (waits) response.once('socket', () => process.nextTick(start));
+  else start();
 }

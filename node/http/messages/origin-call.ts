@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
 import type { Signal } from './cancellation.ts';
 import type { WholeBody } from './origin-body.ts';
+import type { SignIn } from './sign-in.ts';
 
 /** A request as it is sent to an origin. */
 export interface OriginCall {
@@ -11,6 +12,7 @@ export interface OriginCall {
   readonly headers: readonly string[];
   readonly body: Readable | null;
   readonly signal: Signal | null;
+  readonly signIn?: SignIn | undefined;
 }
 
 /** A connection that has switched to another protocol. */

@@ -36,7 +36,7 @@ export class ServerConnections {
   readonly #options: OriginOptions;
   readonly #deps: Deps;
   readonly #pools = new BoundedMap<string, OriginPool>(POOLS_MAX);
-  readonly #limits: Readonly<Record<'connections' | 'queue' | 'wait', Limit>>;
+  readonly #limits: Readonly<Record<'connections' | 'queue' | 'wait' | 'bound', Limit>>;
   #shared = UNSHARED;
 
   constructor(options: OriginOptions, deps: Deps) {
@@ -51,6 +51,10 @@ export class ServerConnections {
       }),
       queue: declareLimit(deps.metrics, 'origin.queue', { max: options.queue, used: busiest('waiting') }),
       wait: declareLimit(deps.metrics, 'origin.wait', { max: options.responseTimeoutMs }),
+      bound: declareLimit(deps.metrics, 'origin.bound', {
+        max: Math.ceil(options.connections / 2),
+        used: () => highest(this.#pools.values(), ({ pool }) => pool.bound.size),
+      }),
     };
   }
 
@@ -135,6 +139,7 @@ export class ServerConnections {
       headers: flat,
       body: request.body ?? null,
       signal: request.signal ?? null,
+      signIn: request.signIn,
       headersTimeout:
         request.settings.originTimeout ?? (request.isDispensable ? responseTimeoutMs : passTimeoutMs),
       onInfo: request.interim && forwardInterim(request.interim),
@@ -187,7 +192,7 @@ export class ServerConnections {
     const dialer = new OriginDialer(server, this.#options.connectTimeoutMs);
     const created: OriginPool = {
       dialer,
-      pool: new Http1Pool(() => dialer.dial('http/1.1'), this.#options, this.#deps.clock),
+      pool: new Http1Pool(() => dialer.dial('http/1.1'), this.#options, this.#deps.clock, this.#limits.bound),
       grpc: new GrpcSessions(dialer, this.#options),
       queue: new FairQueue(this.#options.connections, this.#options.queue, {
         add: (slots) => this.#shared.add(key, slots),

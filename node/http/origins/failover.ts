@@ -12,7 +12,7 @@ import type { OriginResponse } from './origin.ts';
 
 /** How much longer than usual a client waits if its request is the trial of an origin that hung, real ms. */
 const TRIAL_MS = 250;
-/** Maximum number of versions of files whose origin is remembered. */
+/** Maximum number of versions of files, and of sign-ins, whose origin is remembered. */
 const SOURCES_MAX = 4_096;
 
 /** Sends each request to the first of its origins that works. */
@@ -22,6 +22,8 @@ export class Failover {
   readonly #send: Send;
   /** The origin that has sent a version of a file, unless it was the first. Others may have different validators. */
   readonly #sources = new BoundedMap<string, string>(SOURCES_MAX);
+  /** The origin that last responded to a sign-in. No other knows its client. */
+  readonly #signedIn = new BoundedMap<string, string>(SOURCES_MAX);
 
   constructor(health: OriginHealth, deps: Pick<World, 'clock' | 'metrics'>, send: Send) {
     this.#health = health;
@@ -117,9 +119,11 @@ export class Failover {
   }
 
   #preferredFor(request: Routed): readonly string[] {
-    const { origins } = request;
+    const { origins, signIn } = request;
     const validator = firstOf(request.headers, 'if-range');
-    const source = validator && this.#sources.get(versionOf(request, validator));
+    const source = signIn
+      ? this.#signedIn.get(signIn.id)
+      : validator && this.#sources.get(versionOf(request, validator));
     return source && origins.includes(source)
       ? [source, ...origins.filter((one) => one !== source)]
       : origins;
@@ -127,7 +131,8 @@ export class Failover {
 
   #remember(origin: string, request: Routed, response: OriginResponse): OriginResponse {
     const validator = firstOf(response.headers, 'etag') ?? firstOf(response.headers, 'last-modified');
-    if (validator !== undefined && origin !== request.origins[0])
+    if (request.signIn) this.#signedIn.set(request.signIn.id, origin);
+    else if (validator !== undefined && origin !== request.origins[0])
       this.#sources.set(versionOf(request, validator), origin);
     return response;
   }

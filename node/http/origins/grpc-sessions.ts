@@ -10,6 +10,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import { nativeSignal } from '../messages/cancellation.ts';
 import type { OriginCall, RawResponse } from '../messages/origin-call.ts';
+import { hasConnectionToken } from '../messages/sign-in.ts';
 import { endToEnd, groupByName } from '../semantics/fields.ts';
 import type { OriginDialer } from './dialer.ts';
 import type { Lifetimes } from './http1/pool.ts';
@@ -56,7 +57,7 @@ export class GrpcSessions {
   async request({ method, path, headers, body, signal }: OriginCall): Promise<RawResponse> {
     const { host, ...fields } = http2Headers(headers);
     const head = { ':method': method, ':path': path, ':authority': String(host), ...fields, te: 'trailers' };
-    const connection = await this.#reserve();
+    const connection = hasConnectionToken(headers) ? this.#connectForOne() : await this.#reserve();
     try {
       const stream = (await connection.ready).request(head, {
         endStream: !body,
@@ -70,6 +71,7 @@ export class GrpcSessions {
       return responseOf(stream);
     } catch (error) {
       connection.calls--;
+      closeIfDone(connection);
       throw error;
     }
   }
@@ -90,6 +92,11 @@ export class GrpcSessions {
       if (position <= this.#callsMax) return connection;
       connection.calls--;
     }
+  }
+
+  /** An origin may grant the rights of the call's token to all later calls on the connection. */
+  #connectForOne(): Connection {
+    return Object.assign(this.#connect(), { calls: 1, isOld: true });
   }
 
   #connect(): Connection {

@@ -6,6 +6,7 @@ import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import type { OriginBody } from '../messages/origin-body.ts';
 import type { Tunnel } from '../messages/origin-call.ts';
+import type { SignIn } from '../messages/sign-in.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { OriginOptions } from './options.ts';
 
@@ -32,6 +33,8 @@ export interface OriginRequest {
   /** Set if the response is meant for the store. The caller checks the version of a slice. */
   readonly fills?: 'resource' | 'slice';
   readonly signal?: Signal;
+  /** Set if the request must use a connection that belongs to its client. */
+  readonly signIn?: SignIn | undefined;
   /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
   readonly network?: string;
   /** Called if the request has to wait for a connection. */

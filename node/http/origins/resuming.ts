@@ -17,8 +17,8 @@ import type { OriginResponse } from './origin.ts';
 export const resuming =
   (clock: Clock, pauseMs: number, send: Send<Routed>): Send<Routed> =>
   (request) => {
-    const { origins, method, body, headers, settings } = request;
-    if (origins.length <= 1 || method !== 'GET' || body) return send(request);
+    const { origins, method, body, headers, settings, signIn } = request;
+    if (origins.length <= 1 || method !== 'GET' || body || signIn) return send(request);
     const whole = headers.filter(([name]) => !NARROWING.has(name));
     return send(request).then((response) =>
       resumable(response, {

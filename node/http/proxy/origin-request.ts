@@ -74,6 +74,7 @@ export function originRequest(
     method: request.method,
     network: permit.network,
     signal: permit.signal,
+    signIn: exchange.signIn,
     ...underRules(resolved, path, [...fields, ...address]),
   };
 }

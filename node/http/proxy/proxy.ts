@@ -77,8 +77,8 @@ export class OriginProxy {
   }
 
   /** Whether later GET requests may reuse the response to a POST (RFC 9110 §9.3.3). */
-  #isForGet({ request, resolved, action }: Exchange, response: OriginResponse): boolean {
-    if (request.method !== 'POST' || response.status !== 200) return false;
+  #isForGet({ request, resolved, action, signIn }: Exchange, response: OriginResponse): boolean {
+    if (request.method !== 'POST' || response.status !== 200 || signIn) return false;
     // A POST keeps all its cookies, so its response is not the one that the rules would fetch.
     if (action || resolved.ruling.recipe !== '') return false;
     const target = this.#keyOf(firstOf(response.headers, 'content-location') || undefined, resolved);

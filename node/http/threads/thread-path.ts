@@ -7,6 +7,7 @@ import type { HitContext } from '../cache/context.ts';
 import { type Channel, sendPrepared } from '../delivery/delivery.ts';
 import type { OpenExchange } from '../exchanges.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
+import { hasConnectionToken, markSignedIn } from '../messages/sign-in.ts';
 import { type Parts, receive } from '../request-path.ts';
 import { waitOf } from '../waits.ts';
 import type { Snapshot } from './change-counters.ts';
@@ -44,6 +45,8 @@ export function handleInThread(parts: ThreadParts, channel: Channel): void {
   }
   const forward = () => relay.forward(message, response);
   const verdict = message.received as Verdict | undefined;
+  // The main thread may admit a request that this thread has not. Its client must then get no more hits here.
+  if (verdict?.kind !== 'admitted' && hasConnectionToken(message.rawHeaders)) markSignedIn(message.socket);
   const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
   const serve = admitted && choose(parts, admitted);
   // Near a quota, requests must wait or be refused in one order, which the main thread keeps.

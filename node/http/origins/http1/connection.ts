@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import { PresageError } from '../../../../protocol/errors.ts';
 import { readIntoSharedBuffer } from '../../messages/shared-buffer.ts';
+import { hasConnectionToken, type SignIn } from '../../messages/sign-in.ts';
 import type { PendingCall } from './pending-call.ts';
 import { type Serialized, writeBody } from './request-writer.ts';
 import type { ResponseHead } from './response-head.ts';
@@ -23,6 +24,8 @@ export class OriginConnection implements ResponseSink {
   releasedAt = this.openedAt;
   /** Idle time that the origin has last stated, ms. */
   statedIdleMs: number | undefined;
+  /** The only sign-in whose requests the connection may carry. */
+  readonly signIn: SignIn | undefined;
   readonly #socket: Socket;
   readonly #owner: ConnectionOwner;
   #call: PendingCall | undefined;
@@ -32,11 +35,16 @@ export class OriginConnection implements ResponseSink {
   #persists = true;
   /** Set while the body of the request is being written. */
   #stopUpload: (() => void) | undefined;
+  /** Whether the response asks a sign-in for its next leg. */
+  #isChallenged = false;
+  /** The trailers of a challenge that has overtaken the upload. It ends with the upload, to save the connection. */
+  #heldEnd: readonly string[] | undefined;
   /** Runs out if the head is late. Between requests, it runs out without effect. */
   #timer: { readonly ms: number; readonly timeout: NodeJS.Timeout } | undefined;
   #awaitsHead = false;
 
-  constructor(socket: Socket, owner: ConnectionOwner) {
+  constructor(socket: Socket, owner: ConnectionOwner, signIn: SignIn | undefined) {
+    this.signIn = signIn;
     this.#socket = socket;
     this.#owner = owner;
     // The next read of any connection overwrites the inbox.
@@ -70,6 +78,9 @@ export class OriginConnection implements ResponseSink {
         isWriting = false;
         this.#stopUpload = undefined;
         this.#timer?.timeout.refresh();
+        if (!this.#heldEnd) return;
+        this.end(this.#heldEnd);
+        this.#release();
       },
       failed: (error) => this.destroy(error),
     });
@@ -79,7 +90,11 @@ export class OriginConnection implements ResponseSink {
   head(head: ResponseHead): void {
     if (head.status >= 200) {
       this.#awaitsHead = false;
-      this.#persists &&= head.persists;
+      this.#isChallenged =
+        this.signIn !== undefined &&
+        head.status === 401 &&
+        hasConnectionToken(head.fields, 'www-authenticate');
+      this.#persists &&= head.persists && (this.signIn?.lasts !== false || this.#isChallenged);
       this.statedIdleMs = head.idleMs;
     }
     this.#call?.head(head);
@@ -91,8 +106,10 @@ export class OriginConnection implements ResponseSink {
 
   end(trailers: readonly string[]): void {
     const call = this.#call;
-    this.#call = undefined;
     this.#parser = undefined;
+    this.#heldEnd = this.#isChallenged && this.#persists && this.#stopUpload ? trailers : undefined;
+    if (this.#heldEnd) return;
+    this.#call = undefined;
     // The origin has answered without reading all of the request.
     if (this.#stopUpload) call?.request.body?.destroy();
     this.#persists &&= !this.#stopUpload;
@@ -106,6 +123,8 @@ export class OriginConnection implements ResponseSink {
 
   /** Closes the connection. Its request fails with `error`. */
   destroy(error?: unknown, isReuseFailure = false): void {
+    this.#persists = false;
+    if (this.#heldEnd) this.end(this.#heldEnd);
     const call = this.#call;
     this.#call = undefined;
     this.#parser = undefined;
@@ -124,7 +143,10 @@ export class OriginConnection implements ResponseSink {
     } catch (error) {
       this.destroy(error);
     }
-    if (this.#call) return;
+    if (!this.#call) this.#release();
+  }
+
+  #release(): void {
     if (!this.#persists || this.isClosed) this.destroy();
     else {
       this.releasedAt = performance.now();

@@ -1,8 +1,11 @@
 import type { Socket } from 'node:net';
 import { PresageError } from '../../../../protocol/errors.ts';
 import type { Clock } from '../../../../protocol/ports/clock.ts';
+import type { Limit } from '../../../../protocol/ports/metrics.ts';
 import { SAFE_METHODS } from '../../messages/messages.ts';
 import type { RawResponse } from '../../messages/origin-call.ts';
+import { hasConnectionToken } from '../../messages/sign-in.ts';
+import { BoundConnections } from './bound-connections.ts';
 import { type ConnectionOwner, OriginConnection } from './connection.ts';
 import { PendingCall, type PooledCall } from './pending-call.ts';
 import { type Serialized, serialize } from './request-writer.ts';
@@ -35,6 +38,7 @@ interface Queued {
  * then repeated on a new one (RFC 9112 §9.3.1). Any other avoids connections that have been idle for long.
  */
 export class Http1Pool implements ConnectionOwner {
+  readonly bound: BoundConnections;
   readonly #connect: () => Promise<Socket>;
   readonly #lifetimes: Lifetimes;
   readonly #clock: Clock;
@@ -48,27 +52,31 @@ export class Http1Pool implements ConnectionOwner {
   #waryUntil = Number.NEGATIVE_INFINITY;
   #isClosing = false;
 
-  constructor(connect: () => Promise<Socket>, lifetimes: Lifetimes, clock: Clock) {
+  constructor(connect: () => Promise<Socket>, lifetimes: Lifetimes, clock: Clock, bound: Limit) {
+    this.bound = new BoundConnections(bound);
     this.#connect = connect;
     this.#lifetimes = lifetimes;
     this.#clock = clock;
   }
 
   request(request: PooledCall): Promise<RawResponse> {
+    const { signIn } = request;
     const isRepeatable = SAFE_METHODS.has(request.method) && !request.body;
     return new Promise((resolve, reject) => {
       request.signal?.throwIfAborted();
       const onNewConnection = (): void => {
-        const serialized = serialize(request, false);
+        const serialized = serialize(request, signIn !== undefined);
         this.#dial(new PendingCall(request, { resolve, reject }), serialized);
       };
-      if (!isRepeatable && this.#clock.monotonic() < this.#waryUntil) return onNewConnection();
+      const isWary = !isRepeatable && this.#clock.monotonic() < this.#waryUntil;
+      // A token from a rule or a secret authenticates the connection too.
+      if (!signIn && (isWary || hasConnectionToken(request.headers))) return onNewConnection();
       const serialized = serialize(request, true);
       const call = new PendingCall(request, {
         resolve,
         reject: (error, isReuseFailure) => {
           if (isReuseFailure && isRepeatable) return onNewConnection();
-          if (isReuseFailure) this.#waryUntil = this.#clock.monotonic() + WARY_MS;
+          if (isReuseFailure && !signIn) this.#waryUntil = this.#clock.monotonic() + WARY_MS;
           reject(error);
         },
       });
@@ -79,13 +87,16 @@ export class Http1Pool implements ConnectionOwner {
   }
 
   released(connection: OriginConnection): void {
-    if (this.#isClosing || this.#hasExpired(connection, connection.releasedAt)) connection.destroy();
+    if (this.#isClosing) connection.destroy();
+    else if (connection.signIn) this.bound.keep(connection, connection.signIn);
+    else if (this.#hasExpired(connection, connection.releasedAt)) connection.destroy();
     else this.#idle.push(connection);
     this.#sweep ??= setTimeout(this.#closeExpired, SWEEP_MS).unref();
   }
 
   closed(connection: OriginConnection): void {
     if (!this.#open.delete(connection)) return;
+    this.bound.forget(connection);
     const at = this.#idle.indexOf(connection);
     if (at >= 0) this.#idle.splice(at, 1);
   }
@@ -93,6 +104,7 @@ export class Http1Pool implements ConnectionOwner {
   /** Lets the requests in progress finish. */
   close(): void {
     this.#isClosing = true;
+    this.bound.close();
     for (const connection of [...this.#idle]) connection.destroy();
   }
 
@@ -107,7 +119,8 @@ export class Http1Pool implements ConnectionOwner {
     const now = performance.now();
     for (const { call, serialized, idleMs } of this.#queued.splice(0)) {
       if (call.hasFailed) continue;
-      const connection = this.#takeIdle(now, idleMs);
+      const { signIn } = call.request;
+      const connection = signIn ? this.bound.take(signIn) : this.#takeIdle(now, idleMs);
       if (connection) connection.send(call, serialized);
       else this.#dial(call, serialized);
     }
@@ -139,7 +152,7 @@ export class Http1Pool implements ConnectionOwner {
     this.#dialing.add(call);
     void this.#connect()
       .then((socket) => {
-        const connection = new OriginConnection(socket, this);
+        const connection = new OriginConnection(socket, this, call.request.signIn);
         this.#open.add(connection);
         if (call.hasFailed) connection.destroy();
         else connection.send(call, serialized);

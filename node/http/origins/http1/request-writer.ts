@@ -18,7 +18,10 @@ export interface Serialized {
 }
 
 /** Serializes the head of a request, with exactly one statement of its length. Throws if it has invalid characters. */
-export function serialize({ method, path, headers, body }: OriginCall, mayPersist: boolean): Serialized {
+export function serialize(
+  { method, path, headers, body, signIn }: OriginCall,
+  mayPersist: boolean,
+): Serialized {
   const line = `${method} ${path}`;
   if (!REQUEST_LINE.test(line)) throw new TypeError('invalid method or path');
   const at = headers.findIndex((text, index) => index % 2 === 0 && text === 'content-length');
@@ -30,8 +33,10 @@ export function serialize({ method, path, headers, body }: OriginCall, mayPersis
   let framing = '';
   if (length === undefined) framing = 'transfer-encoding: chunked\r\n';
   else if (length > 0 || hasContent) framing = `content-length: ${length}\r\n`;
-  // A server may answer HEAD with a body, or take an unexpected body for the next request.
-  const persists = mayPersist && method !== 'HEAD' && (length === 0 || hasContent);
+  // A server may answer HEAD with a body, or take an unexpected body for the next request. A sign-in needs its
+  // connection all the same, and no other client would suffer.
+  const isPlain = (method !== 'HEAD' || signIn !== undefined) && (length === 0 || hasContent);
+  const persists = mayPersist && (isPlain || signIn?.lasts === true);
   const fields = fieldLines(at < 0 ? headers : headers.toSpliced(at, 2));
   const connection = persists ? 'keep-alive' : 'close';
   return {

@@ -1,0 +1,33 @@
+import { actsInOwnName } from '../../../protocol/sites/origins.ts';
+import { type ClientSocket, headerOf } from '../messages/messages.ts';
+import { hasConnectionToken, markSignedIn, type SignIn, signInOn } from '../messages/sign-in.ts';
+import type { Client } from './client.ts';
+import type { ResolvedRequest } from './request.ts';
+
+/** Headers that reveal a proxy, even if `http.trusted` does not name it. */
+const OF_PROXIES = ['via', 'forwarded', 'x-forwarded-for', 'x-real-ip'];
+
+/**
+ * Returns the sign-in that a request begins or continues. A connection of a proxy or of HTTP/2 may carry the requests of
+ * several people, so there a sign-in covers only the legs of one handshake, which all have a token and the same URL.
+ */
+export function signInOf(
+  { request, resolved }: ResolvedRequest,
+  socket: ClientSocket,
+  client: Client,
+): SignIn | undefined {
+  const { head, isFromFront } = request;
+  const hasToken = request.hasAuthorization && hasConnectionToken(head.rawHeaders);
+  if (hasToken) markSignedIn(socket);
+  const mark = signInOn(socket);
+  if (!mark) return undefined;
+  const { settings } = resolved.ruling;
+  // The origin never sees the client's credentials.
+  if (actsInOwnName(settings) || settings.requestHeaders?.authorization !== undefined) return undefined;
+  const network = client.prefixHash;
+  const isShared =
+    isFromFront || head.httpVersionMajor > 1 || OF_PROXIES.some((name) => headerOf(head, name) !== undefined);
+  if (!isShared) return { ...mark, network, lasts: true };
+  const id = `${mark.id} ${client.address} ${resolved.key16}`;
+  return hasToken ? { ...mark, id, network, lasts: false } : undefined;
+}
