@@ -2,6 +2,7 @@ import { whyLittleIsStored } from '../../protocol/advice/advice.ts';
 import { REASONS } from '../../protocol/advice/reasons.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Identity } from '../cluster/identity.ts';
+import { presetProblems } from '../cluster/outdated-presets.ts';
 import type { Config } from '../config/config.ts';
 import { CANNOT_FOLLOW, incompatibilityOf } from '../network/incompatibility.ts';
 import type { Memory } from '../platform/memory.ts';
@@ -67,6 +68,7 @@ export function findProblems(pop: Checked, now: number): string[] {
     ...diskProblems(pop),
     ...problems,
     ...releaseProblems(pop),
+    ...presetProblems(operator.charters.current().sites),
     ...frontProblems(pop),
     ...peerProblems(pop, now),
   ];

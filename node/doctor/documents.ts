@@ -3,12 +3,13 @@ import type { Charter } from '../../protocol/charter/charter.ts';
 import { coded } from '../../protocol/errors.ts';
 import type { Certificate } from '../../protocol/membership/certificate.ts';
 import { loadIdentity } from '../cluster/identity.ts';
+import { presetProblems } from '../cluster/outdated-presets.ts';
 import { type Config, isLoopback } from '../config/config.ts';
 import { tcpListeners } from '../config/listeners.ts';
 import { instant, span } from '../platform/terminal.ts';
 import { readTls } from '../tls/certificates.ts';
 import type { DaemonReport } from './daemon.ts';
-import { type Finding, failure, ok, warning } from './finding.ts';
+import { type Finding, failure, findingOf, ok, warning } from './finding.ts';
 
 /** Remaining validity below which a certificate gets a warning, ms. */
 const RENEW_MS = 14 * 86_400_000;
@@ -91,6 +92,8 @@ export async function checkCharter(
   if (Object.keys(countries).length > 0 && config.geo.database === undefined) {
     warn('its countries have no effect', 'Set geo.database to a GeoIP country database.');
   }
+  // A running daemon reports them itself.
+  if (!daemon) findings.push(...[...presetProblems(sites)].map(findingOf));
   const decided = daemon?.status.agreement?.charterVersion || version;
   if (decided < version)
     warn(`the cluster still uses version ${decided}`, 'Send SIGHUP to the daemon, and wait a few epochs.');

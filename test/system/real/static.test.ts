@@ -29,7 +29,7 @@ describe.runIf(installed('nginx', 'chromium'))('A static site from stock nginx o
       'icon.svg': fileOf('node/dashboard/static/icon.svg'),
       'assets/page.css': fileOf('node/dashboard/static/page.css'),
       'assets/picture.png': fileOf('docs/images/purges-phone-light.png'),
-      'assets/visit.js': 'document.cookie = "visitor=" + Math.random() + "; path=/";',
+      'assets/visit.js': 'document.cookie = "_ga=" + Math.random() + "; path=/";',
     });
     const port = await startNginx(stage, `root ${root};`);
     site = await Site.start(stage, { port, pops: POPS.length, epoch: '2s', prefersPeers: true });

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { presetProblems } from '../../../node/cluster/outdated-presets.ts';
 import { presetNames } from '../../../node/cluster/presets.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { printDuration } from '../../../node/config/units.ts';
@@ -37,6 +38,22 @@ describe('Presets', () => {
     ['static', '/v1.2/', '1m'],
     ['static', '/feed.xml', '1m'],
     ['static', '/assets/app.js?v=2', '1h'],
+    ['static', '/docs/1.2/install', '1m'],
+    ['static', '/docs/1.2/index.html', '1m'],
+    ['static', '/docs/1.2/page.css', '1h'],
+    ['static', '/sw.js', '0ms'],
+    ['static', '/site.webmanifest', '0ms'],
+    ['static', '/9.4/repodata/repomd.xml', '0ms'],
+    ['static', '/9.4/repodata/repomd.xml.asc', '0ms'],
+    ['static', '/a/1.0/a-1.0.jar', '0ms'],
+    ['static', '/a/1.0/a-1.0.jar.sha1', '0ms'],
+    ['static', '/app.js.br', '0ms'],
+    ['static', '/firmware.unknown', '0ms'],
+    ['static', '/SHA256SUMS', '0ms'],
+    ['s3', '/repodata/repomd.xml', '0ms'],
+    ['s3', '/repodata/repomd.xml.asc', '0ms'],
+    ['s3', '/a.zip', '1h'],
+    ['apt', '/debian/pool/main/', '0ms'],
     ['apt', '/debian/dists/stable/InRelease', '0ms'],
     ['apt', '/debian/dists/stable/main/binary-amd64/by-hash/SHA256/ab', '30d'],
     ['apt', '/pool/main/a/app_1_amd64.deb', '30d'],
@@ -55,6 +72,8 @@ describe('Presets', () => {
   it.each([
     ['wordpress_logged_in_ab', 'bypass'],
     ['wp-postpass_ab', 'bypass'],
+    ['wp-resetpass-ab', 'bypass'],
+    ['wp-activate-ab', 'bypass'],
     ['comment_author_email_ab', 'bypass'],
     ['woocommerce_items_in_cart', 'bypass'],
     ['wp_woocommerce_session_ab', 'bypass'],
@@ -62,6 +81,27 @@ describe('Presets', () => {
   ])('wordpress treats a page for the cookie %s with %s, and shares files', (name, treatment) => {
     expect(treatmentOf('wordpress', '/hello/', `_ga=1; ${name}=1`)).toBe(treatment);
     expect(treatmentOf('wordpress', '/wp-includes/a.js', `${name}=1`)).toBe('1d');
+  });
+
+  it('static passes on pages for any cookie that could be a login', () => {
+    expect(treatmentOf('static', '/account', '_ga=1; who=ann')).toBe('bypass');
+    expect(treatmentOf('static', '/account', '_ga=1; _ga_X=2')).toBe('1m');
+    expect(treatmentOf('static', '/a.css', 'who=ann')).toBe('1h');
+  });
+
+  it.each(['/account', '/live/chat', '/live.html'])('hls leaves the page %s alone', (path) => {
+    expect(rulingOf(siteWith('hls'), 'h', path).settings).toEqual({});
+  });
+
+  it('are named if a charter has other rules for them than this release', () => {
+    const current = siteWith('static');
+    const signed = (name: string) => ({
+      ...current,
+      preset: { name, rules: [{ name: 'a', lifetime: '1h' }] },
+    });
+    expect([...presetProblems([current, signed('later'), signed('static')])]).toEqual([
+      expect.stringContaining('the preset static has been corrected'),
+    ]);
   });
 
   it.each(presetNames())('%s is valid', (name) => {
