@@ -1,13 +1,14 @@
 import { createHash } from 'node:crypto';
-import { type Fingerprint, UNCHANGED } from '../../protocol/advice/evidence.ts';
+import { type Fingerprint, NO_COOKIES, UNCHANGED } from '../../protocol/advice/evidence.ts';
 import type { Entry, Wait, WaitLedger } from '../../protocol/advice/ledger.ts';
 import type { Reason } from '../../protocol/advice/reasons.ts';
+import { hash32 } from '../../protocol/math/rendezvous.ts';
 import type { Resolved } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { BodySource, Reply } from './cache/reply.ts';
 import { ruleOf } from './cache/stored-response.ts';
 import type { OpenExchange } from './exchanges.ts';
-import { type Fields, firstOf } from './semantics/fields.ts';
+import { type Fields, linesOf } from './semantics/fields.ts';
 import { policyOf } from './semantics/policy.ts';
 import { termsOf } from './semantics/terms.ts';
 
@@ -41,14 +42,20 @@ export interface PlainWait extends Omit<Wait, 'site' | 'key' | 'field'> {
 
 type Judging = Pick<EdgeContext, 'options'> & { readonly deps: Pick<EdgeContext['deps'], 'demand'> };
 
-export const waitOf = (context: Judging, exchange: OpenExchange, reply: Reply): PlainWait => ({
-  reason: reasonOf(context, exchange, reply),
-  status: reply.status,
-  hasCookie: exchange.request.lines('cookie').length > 0,
-  isCollapsed: reply.source.isCollapsed === true,
-  userAgent: exchange.request.lines('user-agent')[0] ?? '',
-  fields: reply.fields,
-});
+export function waitOf(context: Judging, exchange: OpenExchange, reply: Reply): PlainWait {
+  const { method, hasAuthorization, lines } = exchange.request;
+  const cookies = lines('cookie');
+  return {
+    reason: reasonOf(context, exchange, reply),
+    method,
+    status: reply.status,
+    hasAuthorization,
+    cookies: cookies.length === 0 ? NO_COOKIES : hash32(cookies.join('; ')),
+    isCollapsed: reply.source.isCollapsed === true,
+    userAgent: lines('user-agent')[0] ?? '',
+    fields: reply.fields,
+  };
+}
 
 export function openWait(
   waits: Pick<WaitLedger, 'open'>,
@@ -56,9 +63,12 @@ export function openWait(
   wait: PlainWait,
   now: number,
 ): Entry {
-  const { reason, status, hasCookie, isCollapsed, userAgent, fields } = wait;
-  const field = (name: string) => firstOf(fields, name);
-  return waits.open({ site: site.id, key, reason, status, hasCookie, isCollapsed, userAgent, field }, now);
+  const { reason, method, status, hasAuthorization, cookies, isCollapsed, userAgent, fields } = wait;
+  const field = (name: string) => linesOf(fields, name).join('\n') || undefined;
+  return waits.open(
+    { site: site.id, key, reason, method, status, hasAuthorization, cookies, isCollapsed, userAgent, field },
+    now,
+  );
 }
 
 function reasonOf({ options, deps }: Judging, exchange: OpenExchange, reply: Reply): Reason {

@@ -1,12 +1,25 @@
 import type { Cost, Group, SiteRecord } from './ledger.ts';
-import { covers, type PathPattern, printPattern } from './path-pattern.ts';
+import { patternsFor } from './path-pattern.ts';
 import { isAvoidable, type Reason } from './reasons.ts';
-import type { Software } from './software.ts';
+import { type Kind, type Software, TRAIT_NAMES, type Trait } from './software.ts';
 
 /** Number of requests below which a site is not called a problem. */
 const REQUESTS_MIN = 20;
-/** Share of the avoidable waits that must reveal a software. Many programs serve static files among other things. */
-const SIGNS_MIN = { static: 0.9, other: 0.5 };
+/**
+ * For each preset, the share of the avoidable waits that must reveal its software, and the traits of sites that it could
+ * break. `npm` and `static` give a lifetime to every path, so the site must have little else.
+ */
+const PRESETS: Record<Software, { readonly share: number; readonly unless: readonly Trait[] }> = {
+  wordpress: { share: 0.5, unless: [] },
+  apt: { share: 0.5, unless: ['sessions'] },
+  npm: { share: 0.9, unless: ['sessions', 'repository'] },
+  hls: { share: 0.5, unless: ['sessions'] },
+  static: { share: 0.9, unless: TRAIT_NAMES },
+};
+/** Cookies of WordPress and WooCommerce themselves. The preset knows which of them matter. */
+const WORDPRESS_COOKIE = /^(wordpress_|wp-|wp_lang$|comment_author_)|woocommerce_/;
+/** Lifetime of a package. A longer one would save little, and keep a withdrawn package available. */
+const PACKAGE_LIFETIME = '1h';
 /** Lifetimes that are proposed, longest first, each with the time for which content must have stayed equal, ms. */
 const LIFETIMES = [
   ['10m', 600_000],
@@ -16,10 +29,16 @@ const LIFETIMES = [
 
 /** A change of a site, with the waits that it concerns. */
 export type Proposal = { readonly cost: Cost } & (
-  | { readonly kind: 'preset'; readonly preset: Software }
+  | {
+      readonly kind: 'preset';
+      readonly preset: Software;
+      /** Cookies that the origin sets, and that the preset would remove. */
+      readonly cookies: readonly string[];
+    }
   | { readonly kind: 'reload'; readonly path: readonly string[] }
   | {
       readonly kind: 'lifetime';
+      readonly content: Kind;
       readonly path: readonly string[];
       readonly lifetime: string;
       readonly group: Group;
@@ -49,49 +68,76 @@ export function whyLittleIsStored(record: SiteRecord): Reason | undefined {
 
 /**
  * Returns the changes that would save most, in the order of their waiting time. No proposed rule overrules the origin:
- * equal responses to guests do not show that a private page may be shared.
+ * equal responses to guests do not show that a private page may be shared. Nor does one remove cookies: the login that
+ * needs them may happen at another PoP, or tomorrow.
  */
 export function propose(record: SiteRecord, site: { readonly hasPreset: boolean }): Proposal[] {
   const groups = avoidableOf(record);
-  const preset = site.hasPreset ? undefined : recognise(groups);
+  const preset = site.hasPreset ? undefined : recognise(groups, record.traits);
   const covered = groups.filter((group) => preset && isHelpedByPreset(group) && group.signs.has(preset));
-  const rules = groups.filter((group) => !covered.includes(group)).flatMap((group) => ruleFor(group, groups));
-  const presets =
-    preset && covered.length > 0 ? [{ kind: 'preset', preset, cost: costOf(covered) } as const] : [];
-  return [...presets, ...rules].sort((a, b) => b.cost.waitMs - a.cost.waitMs);
+  const proposals = groups.flatMap((group) =>
+    covered.includes(group) ? [] : rulesFor(group, record.traits),
+  );
+  if (preset && covered.length > 0) {
+    const isLost = (name: string) => preset === 'wordpress' && !WORDPRESS_COOKIE.test(name);
+    proposals.unshift({
+      kind: 'preset',
+      preset,
+      cookies: [...record.cookies].filter(isLost),
+      cost: costOf(covered),
+    });
+  }
+  return proposals.sort((a, b) => b.cost.waitMs - a.cost.waitMs);
 }
 
 const isHelpedByPreset = ({ reason }: Group): boolean => ['no-lifetime', 'reload', 'cookie'].includes(reason);
 
-function recognise(groups: readonly Group[]): Software | undefined {
+function recognise(groups: readonly Group[], traits: ReadonlySet<Trait>): Software | undefined {
   const signs = new Map<Software, number>();
   for (const [software, count] of groups.flatMap((group) => [...group.signs]))
     signs.set(software, (signs.get(software) ?? 0) + count);
   const [software, count = 0] = [...signs].sort(([, a], [, b]) => b - a)[0] ?? [];
-  const share = count / costOf(groups).requests;
-  if (software !== 'static') return share >= SIGNS_MIN.other ? software : undefined;
-  // Validators alone do not prove that content lasts.
-  const lasts = groups.some(isStable) && groups.every(({ evidence }) => evidence.changed === 0);
-  return share >= SIGNS_MIN.static && lasts ? software : undefined;
-}
-
-const isStable = ({ evidence }: Group): boolean => evidence.equal > 0 && evidence.changed === 0;
-
-function ruleFor(group: Group, all: readonly Group[]): Proposal[] {
-  const { reason, pattern, evidence } = group;
-  if (!pattern) return [];
-  const cost = costOf([group]);
-  if (reason === 'reload') return [{ kind: 'reload', path: [printPattern(pattern)], cost }];
-  if (reason !== 'no-lifetime' || !isStable(group)) return [];
-  const [lifetime] = LIFETIMES.find(([, stableMs]) => evidence.stableMs >= stableMs) ?? LIFETIMES[2];
-  const path = [printPattern(pattern), ...exceptionsOf(pattern, all)];
-  return [{ kind: 'lifetime', path, lifetime, group, cost }];
-}
-
-/** Returns exceptions for the paths that a pattern also matches, but whose content has not proved stable. */
-const exceptionsOf = (outer: PathPattern, all: readonly Group[]): string[] =>
-  all.flatMap((group) =>
-    group.reason === 'no-lifetime' && group.pattern && covers(outer, group.pattern) && !isStable(group)
-      ? `!${printPattern(group.pattern)}`
-      : [],
+  if (!software) return undefined;
+  const { share, unless } = PRESETS[software];
+  if (count < share * costOf(groups).requests || unless.some((trait) => traits.has(trait))) return undefined;
+  // These remove the cookies of files, so the origin must be known to serve them without any.
+  const hasGuests = groups.some((group) => group.signs.has(software) && group.withCookies < group.requests);
+  if (software !== 'static') return software !== 'hls' || hasGuests ? software : undefined;
+  // Validators alone do not prove that content lasts, or that it is for browsers.
+  const isWebsite = groups.some(
+    (group) => pathsOf(group, 'asset').length + pathsOf(group, 'page').length > 0,
   );
+  const lasts = groups.every(({ evidence }) => evidence.changed === 0);
+  return hasGuests && isWebsite && lasts ? software : undefined;
+}
+
+/** Returns the paths with one kind of content that has proved to last. A package lasts by its name. */
+function pathsOf({ evidence: { findings } }: Group, kind: Kind): string[] {
+  const changed = findings.flatMap(({ subject, hasChanged }) => (hasChanged ? (subject?.path ?? []) : []));
+  const lasting = findings.flatMap(({ subject, isRepeated }) =>
+    subject?.kind === kind && (isRepeated || kind === 'package') ? subject.path : [],
+  );
+  return [...new Set(lasting)].filter((path) => !changed.includes(path));
+}
+
+function rulesFor(group: Group, traits: ReadonlySet<Trait>): Proposal[] {
+  const { reason, pattern, evidence } = group;
+  const cost = costOf([group]);
+  // A page may show the effect of a write to another URL, or be the index of a repository.
+  const hasPages = reason === 'no-lifetime' && !traits.has('writes') && !traits.has('repository');
+  const kinds: Kind[] = hasPages ? ['asset', 'package', 'page'] : ['asset', 'package'];
+  return kinds.flatMap((content): Proposal[] => {
+    const paths = pathsOf(group, content);
+    if (!pattern || paths.length === 0) return [];
+    // Files that lie together are alike, unless one has differed. One page says nothing about the next.
+    const isUniform =
+      evidence.changed === 0 && evidence.findings.every(({ subject }) => subject?.kind === content);
+    const path = isUniform && content !== 'page' ? patternsFor(paths, pattern.ending) : paths;
+    // Maven replaces a snapshot under its name.
+    if (['.jar', '.pom'].includes(pattern.ending)) path.push('!*SNAPSHOT*');
+    if (reason === 'reload') return [{ kind: 'reload', path, cost }];
+    const [observed] = LIFETIMES.find(([, stableMs]) => evidence.stableMs >= stableMs) ?? LIFETIMES[2];
+    const lifetime = content === 'package' ? PACKAGE_LIFETIME : observed;
+    return [{ kind: 'lifetime', content, path, lifetime, group, cost }];
+  });
+}

@@ -1,8 +1,16 @@
 import type { SiteId } from '../ids.ts';
-import { Evidence, type Fingerprint } from './evidence.ts';
-import { type PathPattern, patternOf, printPattern } from './path-pattern.ts';
+import { Evidence, type Fingerprint, NO_COOKIES } from './evidence.ts';
+import { isPlain, type PathPattern, patternOf, printPattern } from './path-pattern.ts';
 import { isAvoidable, type Reason } from './reasons.ts';
-import { type FieldReader, type Software, softwareOf } from './software.ts';
+import {
+  kindOf,
+  reveals,
+  type Seen,
+  type Software,
+  softwareOf,
+  TRAIT_NAMES,
+  type Trait,
+} from './software.ts';
 
 /** Time after which the record of a site starts again, and for which the previous one is still shown, ms. */
 const RECORD_MS = 3_600_000;
@@ -10,19 +18,21 @@ const OVERLAP_MS = 600_000;
 /** Maximum number of groups with a pattern, of one site and of all. Further waits share one group for each reason. */
 const SITE_GROUPS_MAX = 128;
 const GROUPS_MAX = 1_024;
+/** Maximum number of names of cookies that the record of a site keeps. */
+const COOKIES_MAX = 32;
+/** The name in a line of Set-Cookie, if it stands only for itself in a rule. */
+const COOKIE_NAME = /^[\w.-]{1,64}(?==)/gm;
 
 /** A request that waits for the origin, at the time when the head of its response is known. */
-export interface Wait {
+export interface Wait extends Omit<Seen, 'path'> {
   readonly site: SiteId;
   /** Canonical key: `host/path?query`. */
   readonly key: string;
   readonly reason: Reason;
-  readonly status: number;
-  readonly hasCookie: boolean;
+  /** Hash of the request's cookies, or `NO_COOKIES`. */
+  readonly cookies: number;
   /** Whether it shares the fetch of another request, which is then no repeated fetch. */
   readonly isCollapsed: boolean;
-  readonly userAgent: string;
-  readonly field: FieldReader;
 }
 
 export interface Cost {
@@ -50,6 +60,10 @@ export interface SiteRecord {
   /** All requests, hits included. */
   requests: number;
   readonly groups: Map<string, Group>;
+  /** These two also cover the time before `since`, because a login or a write can be rare. */
+  readonly traits: Set<Trait>;
+  /** Names of the cookies that the origin has set. */
+  readonly cookies: Set<string>;
 }
 
 /** The entry of one wait. */
@@ -60,7 +74,7 @@ export interface Entry {
   finish(waitMs: number, bytes: number, requests?: number): void;
 }
 
-/** Records why the requests of each site wait for the origin, in bounded memory and without their URLs. */
+/** Records why the requests of each site wait for the origin, in bounded memory and without their queries. */
 export class WaitLedger {
   readonly #current = new Map<SiteId, SiteRecord>();
   readonly #previous = new Map<SiteId, SiteRecord>();
@@ -71,15 +85,18 @@ export class WaitLedger {
     this.#recordOf(site, now).requests += requests;
   }
 
-  open({ site, key, reason, status, hasCookie, isCollapsed, userAgent, field }: Wait, now: number): Entry {
+  open(wait: Wait, now: number): Entry {
+    const { key, reason, method, status, hasAuthorization, cookies, userAgent, field } = wait;
     const mark = key.indexOf('?');
     const path = key.slice(key.indexOf('/'), mark < 0 ? key.length : mark);
-    const group = this.#groupOf(this.#recordOf(site, now), reason, path);
-    const isComparable =
-      reason === 'no-lifetime' && status === 200 && !hasCookie && !isCollapsed && group.pattern;
-    const software = status < 300 ? softwareOf(path, field, userAgent) : undefined;
+    const seen = { path, method, status, hasAuthorization, userAgent, field };
+    const record = this.#recordOf(wait.site, now);
+    learn(record, seen);
+    const group = this.#groupOf(record, reason, path);
+    const software = status < 300 && group.pattern ? softwareOf(seen) : undefined;
+    const hasCookie = cookies !== NO_COOKIES;
     return {
-      compare: isComparable ? group.evidence.sample(`${field('content-encoding')} ${key}`, now) : undefined,
+      compare: sample(group, wait, seen, now),
       finish(waitMs, bytes, requests = 1) {
         group.requests += requests;
         group.waitMs += requests * waitMs;
@@ -109,7 +126,8 @@ export class WaitLedger {
     if (known && now < known.since + RECORD_MS) return known;
     this.forget(site);
     if (known && now < known.since + RECORD_MS + OVERLAP_MS) this.#previous.set(site, known);
-    const record = { since: now, requests: 0, groups: new Map() };
+    const { traits = new Set<Trait>(), cookies = new Set<string>() } = known ?? {};
+    const record = { since: now, requests: 0, groups: new Map(), traits, cookies };
     this.#current.set(site, record);
     return record;
   }
@@ -136,4 +154,23 @@ export class WaitLedger {
     this.#groups += 1;
     return group;
   }
+}
+
+function learn({ traits, cookies }: SiteRecord, seen: Seen): void {
+  for (const trait of TRAIT_NAMES) if (!traits.has(trait) && reveals(seen, trait)) traits.add(trait);
+  for (const name of seen.field('set-cookie')?.match(COOKIE_NAME) ?? [])
+    if (cookies.size < COOKIES_MAX) cookies.add(name);
+}
+
+function sample({ pattern, evidence }: Group, wait: Wait, seen: Seen, now: number): Entry['compare'] {
+  const { key, reason, status, cookies, isCollapsed, field } = wait;
+  if ((reason !== 'no-lifetime' && reason !== 'reload') || status !== 200 || isCollapsed || !pattern)
+    return undefined;
+  const { path } = seen;
+  const kind = kindOf(seen);
+  // The pages of users differ from those of guests, who can still share theirs.
+  if (cookies !== NO_COOKIES && kind !== 'asset') return undefined;
+  const isNamed = kind && isPlain(path) && !(kind === 'page' && key.includes('?'));
+  const subject = isNamed ? { path, kind } : undefined;
+  return evidence.sample({ id: `${field('content-encoding')} ${key}`, subject, cookies }, now);
 }

@@ -1,24 +1,36 @@
-/** Returns the first value of a response header, by its name in lower case. */
+/** Returns the lines of a response header, joined by line feeds. Its name is in lower case. */
 export type FieldReader = (name: string) => string | undefined;
 
-type Sign = (path: string, field: FieldReader, userAgent: string) => boolean;
+/** The parts of a request and its response that reveal the software of a site. */
+export interface Seen {
+  /** Without the query. */
+  readonly path: string;
+  readonly method: string;
+  readonly status: number;
+  readonly hasAuthorization: boolean;
+  readonly userAgent: string;
+  readonly field: FieldReader;
+}
+
+type Sign = (seen: Seen) => boolean;
 
 const isType = (field: FieldReader, type: RegExp): boolean => type.test(field('content-type') ?? '');
 /** Some sites answer every path with their page, also those that scanners try. */
 const isPage = (field: FieldReader): boolean => isType(field, /^text\/html/i);
+const variesByCookie = (field: FieldReader): boolean => /\bcookie\b/i.test(field('vary') ?? '');
 
 /** How a successful response reveals the software for which a preset is made. The first match counts. */
 const SIGNS = {
-  wordpress: (path, field) =>
+  wordpress: ({ path, field }) =>
     isPage(field) ? (field('link') ?? '').includes('api.w.org') : /\/wp-(content|includes)\//.test(path),
-  apt: (path, field) =>
+  apt: ({ path, field }) =>
     !isPage(field) &&
     (/\.u?deb$|\/by-hash\//.test(path) || (path.includes('/dists/') && /Release|Packages/.test(path))),
-  npm: (path, field, agent) =>
+  npm: ({ path, field, userAgent }) =>
     (path.includes('/-/') && path.endsWith('.tgz')) ||
-    (/^(p?npm|yarn)\//.test(agent) && isType(field, /json/)),
-  hls: (path, field) => /\.(m3u8|mpd|m4s)$/.test(path) || isType(field, /^video\/mp2t/i),
-  static: (_path, field) => field('last-modified') !== undefined && field('set-cookie') === undefined,
+    (/^(p?npm|yarn)\//.test(userAgent) && isType(field, /json/)),
+  hls: ({ path, field }) => /\.(m3u8|mpd|m4s)$/.test(path) || isType(field, /^video\/mp2t/i),
+  static: ({ field }) => field('last-modified') !== undefined,
 } as const satisfies Record<string, Sign>;
 
 /** The name of a preset. */
@@ -26,5 +38,54 @@ export type Software = keyof typeof SIGNS;
 
 const SOFTWARE = Object.keys(SIGNS) as Software[];
 
-export const softwareOf = (path: string, field: FieldReader, userAgent: string): Software | undefined =>
-  SOFTWARE.find((name) => SIGNS[name](path, field, userAgent));
+export const softwareOf = (seen: Seen): Software | undefined => SOFTWARE.find((name) => SIGNS[name](seen));
+
+/** Files that a browser loads for a page. */
+const ASSET = /\.(css|m?js|wasm|woff2?|[to]tf|eot|png|jpe?g|gif|webp|avif|svg|ico|mp[34]|webm|ogg)$/i;
+const SERVICE_WORKER = /(\bsw(\.min)?|worker)\.js$/i;
+/** Files of pip, conda, cargo, dnf, Go and Maven that have their version in their name, and never change under it. */
+const PACKAGES = [
+  /-\d[^/]*\.(whl|conda|crate|rpm)$/,
+  /\/@v\/v\d[^/]*\.(zip|mod)$/,
+  /\/([^/]+)\/(\d[^/]*)(?<!SNAPSHOT)\/\1-\2[^/]*\.(jar|pom)$/,
+];
+const INDEX = /\/(repomd\.xml|maven-metadata\.xml|APKINDEX|@v\/|@latest$)|repodata\.json/;
+const PACKAGE_CLIENT = /^(pip|uv|poetry|conda|(micro)?mamba|apache-maven|gradle|cargo|libdnf|helm)\b/i;
+/** Length of a path that is searched for a package, so that no path makes that slow. */
+const SEARCHED_MAX = 256;
+
+const isPackage = (path: string): boolean =>
+  path.length <= SEARCHED_MAX && PACKAGES.some((pattern) => pattern.test(path));
+
+/** A kind of content for which a rule can be safe. Data that programs read is none: it may have to match other data. */
+export type Kind = 'asset' | 'package' | 'page';
+
+export function kindOf({ path, field }: Seen): Kind | undefined {
+  if (variesByCookie(field)) return undefined;
+  if (ASSET.test(path)) return isPage(field) || SERVICE_WORKER.test(path) ? undefined : 'asset';
+  if (isPage(field)) return 'page';
+  return isPackage(path) ? 'package' : undefined;
+}
+
+const READS = new Set(['GET', 'HEAD', 'OPTIONS']);
+/** Statuses with which a web server refuses the writes of scanners. */
+const UNSUPPORTED = new Set([404, 405, 501]);
+
+/** How a single response shows that a site is more than files for browsers. */
+const TRAITS = {
+  sessions: ({ field }) => field('set-cookie') !== undefined || variesByCookie(field),
+  secrets: ({ field, status, hasAuthorization }) =>
+    hasAuthorization || status === 401 || /private|no-store/i.test(field('cache-control') ?? ''),
+  writes: ({ method, status }) => !READS.has(method) && !UNSUPPORTED.has(status),
+  generated: ({ field, status }) =>
+    status === 200 && isPage(field) && (field('last-modified') ?? field('etag')) === undefined,
+  /** A repository for which there is no preset. */
+  repository: ({ path, status, userAgent }) =>
+    status < 400 && (PACKAGE_CLIENT.test(userAgent) || INDEX.test(path) || isPackage(path)),
+} as const satisfies Record<string, Sign>;
+
+export type Trait = keyof typeof TRAITS;
+
+export const TRAIT_NAMES = Object.keys(TRAITS) as readonly Trait[];
+
+export const reveals = (seen: Seen, trait: Trait): boolean => TRAITS[trait](seen);

@@ -11,7 +11,10 @@ const PROBLEM = 'most requests for the site shop wait for the origin, because th
 
 it('names a site that stores nothing, and prints rules that store only what stays equal', async () => {
   const origin = await startOrigin(
-    ({ url = '' }, response) => void response.end(url.includes('api') ? randomUUID() : url),
+    ({ url = '' }, response) =>
+      void response
+        .setHeader('content-type', url.includes('.png') ? 'image/png' : 'text/html')
+        .end(url.includes('api') ? randomUUID() : url),
   );
   onTestFinished(() => origin.close());
   const directory = scratch(onTestFinished);
@@ -37,6 +40,9 @@ it('names a site that stores nothing, and prints rules that store only what stay
   appendFileSync(file, rules);
   pop.process.kill('SIGHUP');
   await expect.poll(() => Promise.all(paths.map(isHit))).toEqual([true, true, false]);
+  for (const path of ['/token', '/token', '/about?a', '/about?a']) expect(await isHit(path)).toBe(false);
+  const member = await http({ url: `${pop.ready.http}/about`, headers: { cookie: 'who=ann' } });
+  expect(member.headers['cache-status']).toContain('fwd=bypass');
   expect(await run('status')).not.toContain(PROBLEM);
   await expect(pop.rpc('advise', { site: 'blog' })).rejects.toThrow('no site blog; expected one of shop');
 });

@@ -6,6 +6,7 @@ import { REASONS, type Reason, specOfReason } from '../../../protocol/advice/rea
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { rulesOf } from '../../../protocol/sites/ruling.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import { counted, percent, printable, span, table } from '../../platform/terminal.ts';
 import { choice, count, limit, list, nullable, number, text } from '../results/fields.ts';
@@ -30,8 +31,8 @@ const siteAdvice = v.object({
       reason: choice(REASON_NAMES, 'Why the requests waited'),
       path: nullable(text('Pattern of their paths; null for any')),
       ...shares,
-      equal: count('Repeated fetches without cookies that had the same content as before'),
-      changed: count('Repeated fetches without cookies that had other content'),
+      equal: count('Compared fetches that had the same content as before'),
+      changed: count('Compared fetches that had other content'),
     }),
     'Waits by reason and path, the longest first',
   ),
@@ -104,31 +105,74 @@ function adviceFor(site: Site, record: SiteRecord, rows: number, now: number): S
       })),
     proposals: propose(record, { hasPreset: site.preset !== undefined })
       .slice(0, rows)
-      .map((proposal) => ({ ...describe(proposal), ...sharesOf(proposal.cost) })),
+      .map((proposal) => ({ ...describe(proposal, site), ...sharesOf(proposal.cost) })),
   };
 }
 
-function describe(proposal: Proposal): Pick<SiteAdvice['proposals'][number], 'preset' | 'toml' | 'notes'> {
-  if (proposal.kind === 'preset') {
-    const { preset } = proposal;
+type Description = Pick<SiteAdvice['proposals'][number], 'preset' | 'toml' | 'notes'>;
+
+/** Returns a rule in TOML. JSON has the same form for plain texts. */
+const ruleToml = (keys: Readonly<Record<string, string | boolean | readonly string[]>>): string =>
+  [
+    '[[sites.rules]]',
+    ...Object.entries(keys).map(
+      ([key, value]) => `${key} = ${JSON.stringify(value).replaceAll('","', '", "')}`,
+    ),
+  ].join('\n');
+
+function describe(proposal: Proposal, site: Site): Description {
+  if (proposal.kind === 'preset') return describePreset(proposal, site);
+  const { path } = proposal;
+  if (proposal.kind === 'reload')
+    return { preset: null, toml: ruleToml({ path, ignore: ['reload'] }), notes: [] };
+  const { content, lifetime, group } = proposal;
+  if (content === 'package') {
     const notes = [
-      `\`presage rules --preset ${preset}\` prints its rules. With --origin, add --preset ${preset}.`,
+      'These packages have their version in their name. Their indexes are still revalidated each time.',
     ];
-    return { preset, toml: `preset = "${preset}"`, notes };
+    return { preset: null, toml: ruleToml({ path, lifetime, ignore: ['reload'] }), notes };
   }
-  const head = `[[sites.rules]]\npath = [${proposal.path.map((path) => `"${path}"`).join(', ')}]`;
-  if (proposal.kind === 'reload') return { preset: null, toml: `${head}\nignore = ["reload"]`, notes: [] };
-  const { evidence, withCookies } = proposal.group;
+  const rules = [ruleToml({ path, lifetime })];
   const notes = [
-    `Repeated fetches with equal content: ${evidence.equal}, within ${span(evidence.stableMs)}. ` +
+    `Repeated fetches with equal content: ${group.evidence.equal}, within ${span(group.evidence.stableMs)}. ` +
       'Raise the lifetime if the content lasts longer.',
   ];
-  if (withCookies > 0)
-    notes.push(
-      `Requests with cookies: ${withCookies}. Name your session cookies in a rule with \`bypass = true\`, ` +
-        'or their users get the page of guests.',
+  if (content === 'page') {
+    rules.push(
+      ruleToml({ path, cookie: ['*'], bypass: true }),
+      ruleToml({ path, query: ['*'], bypass: true }),
     );
-  return { preset: null, toml: `${head}\nlifetime = "${proposal.lifetime}"`, notes };
+    notes.push(
+      'Only requests without cookies and parameters were compared. Narrow the stars to those that matter.',
+    );
+  } else if (group.withCookies > 0)
+    notes.push(
+      `Requests with cookies: ${group.withCookies}. If none of these files needs a login, add \`key.cookies = []\`, ` +
+        'so that they are shared from the first request on.',
+    );
+  return { preset: null, toml: rules.join('\n'), notes };
+}
+
+function describePreset({ preset, cookies }: Proposal & { kind: 'preset' }, site: Site): Description {
+  const lines = [`preset = "${preset}"`];
+  const notes = [
+    `\`presage rules --preset ${preset}\` prints its rules. With --origin, add --preset ${preset}.`,
+  ];
+  if (
+    preset === 'apt' &&
+    site.originHost === undefined &&
+    !rulesOf(site).some((rule) => 'originHost' in rule)
+  )
+    notes.push(
+      'The origin then gets its own name in Host. If it needs that of the site, also set `originHost`.',
+    );
+  if (cookies.length > 0) {
+    lines.push(ruleToml({ path: ['!*/wp-content/*', '!*/wp-includes/*'], cookie: cookies, bypass: true }));
+    notes.push(
+      'The origin sets cookies that the preset would remove. Delete those on which no page depends.',
+    );
+  }
+  return { preset, toml: lines.join('\n'), notes };
 }
 
 function printSite({ site, periodMs, requests, waited, groups, proposals }: SiteAdvice): string {

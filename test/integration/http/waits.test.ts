@@ -85,6 +85,18 @@ describe('The reason for a wait', () => {
   });
 });
 
+describe('The traits of a site', () => {
+  it.each<[Case, string[]]>([
+    [{ fields: FRESH }, []],
+    [{ method: 'PUT' }, ['writes']],
+    [{ status: 403, fields: { 'set-cookie': 'a=1' } }, ['sessions']],
+    [{ folder: '/admin', headers: { authorization: 'Basic a' } }, ['secrets']],
+  ])('follow from %j', async (given, traits) => {
+    await twice(given);
+    expect([...(waits.read(under.site.id, performance.now())?.traits ?? [])]).toEqual(traits);
+  });
+});
+
 describe('The content of repeated fetches', () => {
   it.each<[string, Case, object]>([
     ['is equal if it is passed on', {}, { evidence: { equal: 1, changed: 0 }, bytes: 8 }],

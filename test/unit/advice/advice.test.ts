@@ -1,13 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { propose, whyLittleIsStored } from '../../../protocol/advice/advice.ts';
-import { type Fingerprint, UNCHANGED } from '../../../protocol/advice/evidence.ts';
+import { type Fingerprint, NO_COOKIES, UNCHANGED } from '../../../protocol/advice/evidence.ts';
 import { type Wait, WaitLedger } from '../../../protocol/advice/ledger.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
 
 const SITE = 'www' as SiteId;
 const HOUR_MS = 3_600_000;
+const PAGE = { 'content-type': 'text/html; charset=UTF-8' };
+const FILE = { 'last-modified': 'Thu, 01 Jan 2026 00:00:00 GMT' };
 
 interface Fetch extends Partial<Omit<Wait, 'key' | 'field'>> {
   readonly content?: Fingerprint;
@@ -27,7 +29,9 @@ class Visits {
       site: SITE,
       reason: 'no-lifetime',
       status: 200,
-      hasCookie: false,
+      method: 'GET',
+      hasAuthorization: false,
+      cookies: NO_COOKIES,
       isCollapsed: false,
       userAgent: '',
       ...given,
@@ -51,6 +55,17 @@ class Visits {
   get proposals() {
     return propose(this.record, { hasPreset: false });
   }
+
+  /** The proposed presets and patterns. */
+  get proposed(): string[] {
+    return this.proposals.flatMap((one) => (one.kind === 'preset' ? one.preset : one.path)).sort();
+  }
+
+  /** Fetches each path twice. */
+  repeat(paths: string, fetch?: Fetch): this {
+    for (const path of paths.split(' ')) this.fetch(path, fetch, 2);
+    return this;
+  }
 }
 
 describe('A lifetime', () => {
@@ -61,12 +76,8 @@ describe('A lifetime', () => {
     ['one fetch for two clients', [{}, { isCollapsed: true }], false],
     ['content that changes', [{}, {}, { content: 'new' }], false],
     ['content that changes after a confirmation', [{ content: UNCHANGED }, { content: 'new' }], false],
-    ['equal content for clients with cookies', [{ hasCookie: true }, { hasCookie: true }], false],
-    [
-      'content that changes only for clients with cookies',
-      [{}, { hasCookie: true, content: 'own' }, {}],
-      true,
-    ],
+    ['equal content for clients with cookies', [{ cookies: 1 }, { cookies: 2 }], false],
+    ['content that changes only for clients with cookies', [{}, { cookies: 1, content: 'own' }, {}], true],
     [
       'equal content in two codings',
       [{}, { content: 'zipped', fields: { 'content-encoding': 'gzip' } }, {}],
@@ -80,8 +91,9 @@ describe('A lifetime', () => {
     ['equal redirects', [{ status: 302 }, { status: 302 }], false],
   ])('is proposed only if due, after %s', (_, fetches, isProposed) => {
     const visits = new Visits();
-    for (const fetch of fetches) visits.fetch('/news/a.html', fetch);
-    expect(visits.proposals).toMatchObject(isProposed ? [{ kind: 'lifetime', path: ['/news/*.html'] }] : []);
+    for (const fetch of fetches)
+      visits.fetch('/news/a.html', { ...fetch, fields: { ...PAGE, ...fetch.fields } });
+    expect(visits.proposed).toEqual(isProposed ? ['/news/a.html'] : []);
   });
 
   it('grows with the time for which the content stayed equal', () => {
@@ -93,26 +105,130 @@ describe('A lifetime', () => {
     expect(lifetimes).toEqual(['10s', '1m', '1m', '10m']);
   });
 
-  it('applies, as a rule, to no observed path whose content changed or was seen once', () => {
-    const stable = ['/about', '/blog/first/', '/2024/05/a.png', '/api/logo.svg'];
-    const others = ['/api/time', '/blog/feed.xml', '/v2/once/', '/img/captcha.png'];
+  it('applies, as a rule, to no path whose content changed, was seen once, or is unlike the observed ones', () => {
+    const stable = [
+      '/about',
+      '/blog/first/',
+      '/blog/next/',
+      '/2024/05/a.png',
+      '/a.css',
+      '/b.css',
+      '/img/a.png',
+      '/img/b.png',
+    ];
+    const changing = ['/time', '/blog/new/', '/img/captcha.png'];
+    const unseen = ['/token', '/blog/draft/', '/2024/05/b.png', '/user/theme.css', '/img/c.png'];
     const visits = new Visits();
-    for (const path of stable) visits.fetch(path, {}, 2);
-    for (const path of others) visits.fetch(path);
-    for (const path of others.filter((one) => !one.includes('once'))) visits.fetch(path, { content: 'new' });
+    const fieldsOf = (path: string) => (path.includes('.') ? {} : PAGE);
+    for (const path of stable) visits.fetch(path, { fields: fieldsOf(path) }, 2);
+    for (const path of [...changing, '/once']) visits.fetch(path, { fields: fieldsOf(path) });
+    for (const path of changing) visits.fetch(path, { fields: fieldsOf(path), content: 'new' });
     const rules = visits.proposals.flatMap((one) =>
       one.kind === 'lifetime' ? { path: one.path, lifetime: one.lifetime } : [],
     );
     const site = readSite({ id: SITE, hosts: ['h'], origin: 'http://o', rules });
-    expect([...stable, ...others].filter((path) => rulingOf(site, 'h', path).settings.lifetime)).toEqual(
-      stable,
+    const paths = [...stable, ...changing, '/once', ...unseen];
+    expect(paths.filter((path) => rulingOf(site, 'h', path).settings.lifetime)).toEqual(stable);
+  });
+
+  it('covers the deepest folder that several assets share', () => {
+    const visits = new Visits().repeat('/static/app/a/1.css /static/app/b/2.css /static/app.js');
+    expect(visits.proposed).toEqual(['/static/app.js', '/static/app/*.css']);
+  });
+
+  it.each<[string, Fetch[], boolean]>([
+    ['different cookies', [{ cookies: 1 }, { cookies: 2 }], true],
+    ['a second cookie after many requests', [...Array(9).fill({ cookies: 1 }), { cookies: 2 }], true],
+    ['one cookie', [{ cookies: 1 }, { cookies: 1 }], false],
+    ['different cookies with different content', [{}, {}, { cookies: 2, content: 'own' }], false],
+    ['Vary: Cookie', [{}, {}, { fields: { vary: 'Accept\nCookie' } }], false],
+    ['a page in its place', [{ fields: PAGE }, { fields: PAGE }], false],
+  ])('for an asset is proposed only if due, after %s', (_, fetches, isProposed) => {
+    const visits = new Visits();
+    for (const fetch of fetches) visits.fetch('/static/a.png', fetch);
+    expect(visits.proposed).toEqual(isProposed ? ['/static/a.png'] : []);
+  });
+
+  it('is not proposed for data, service workers, queries of pages, or pages beside writes', () => {
+    expect(new Visits().repeat('/api/poll /a.json /sw.js').repeat('/a?b', { fields: PAGE }).proposed).toEqual(
+      [],
     );
+    const visits = new Visits().repeat('/list', { fields: PAGE });
+    expect(visits.fetch('/add', { method: 'POST', reason: 'method' }).proposed).toEqual([]);
+  });
+});
+
+describe('A repository', () => {
+  it.each([
+    [
+      '/simple/a/index.html',
+      '/packages/a-1.0-py3-none-any.whl /packages/b-2-py3-none-any.whl',
+      '/packages/*.whl',
+    ],
+    ['/noarch/repodata.json.zst', '/noarch/a-1-0.conda /noarch/b-1-0.conda', '/noarch/*.conda'],
+    [
+      '/org/a/maven-metadata.xml /org/a/1/a-1.jar.sha1',
+      '/org/a/1/a-1.jar /org/b/2/b-2.jar',
+      '!*SNAPSHOT* /org/*.jar',
+    ],
+    ['/org/a/1-SNAPSHOT/a-1-SNAPSHOT.jar', '/org/a/maven-metadata.xml', ''],
+    ['/config.json /se/rd/serde', '/crates/a/a-1.0.0.crate /crates/b/b-1.0.0.crate', '/crates/*.crate'],
+    [
+      '/m.test/a/@latest /m.test/a/@v/list /m.test/a/@v/main.info',
+      '/m.test/a/@v/v1.0.0.zip',
+      '/m.test/a/@v/v1.0.0.zip',
+    ],
+    [
+      '/repodata/repomd.xml /repodata/repomd.xml.asc /p/latest.rpm',
+      '/p/a-1-1.noarch.rpm /p/b-1-1.noarch.rpm',
+      '/p/a-1-1.noarch.rpm /p/b-1-1.noarch.rpm',
+    ],
+    ['/unknown/index /unknown/index.sig', '/unknown/a.pkg', ''],
+  ])('with %s gets rules only for its packages', (indexes, packages, proposed) => {
+    for (const reason of ['no-lifetime', 'reload'] as const) {
+      const fields = indexes.includes('.html') ? { ...FILE, ...PAGE } : FILE;
+      const visits = new Visits()
+        .repeat(indexes, { fields, reason })
+        .repeat(packages, { fields: FILE, reason });
+      expect(visits.proposed.join(' ')).toBe(proposed);
+    }
   });
 });
 
 describe('propose', () => {
-  const PAGE = { 'content-type': 'text/html; charset=UTF-8' };
-  const FILE = { 'last-modified': 'Thu, 01 Jan 2026 00:00:00 GMT' };
+  const IMAGES = Array.from({ length: 20 }, (_, index) => `/static/img/${index}.png`).join(' ');
+
+  it.each<[string, Fetch]>([
+    ['Set-Cookie', { reason: 'error', status: 403, fields: { 'set-cookie': 'a=1' } }],
+    ['private', { reason: 'no-store', fields: { 'cache-control': 'max-age=0\nprivate' } }],
+    ['no-store', { reason: 'no-store', fields: { 'cache-control': 'no-store' } }],
+    ['Vary: Cookie', { reason: 'first', fields: { vary: 'Cookie' } }],
+    ['a write', { reason: 'method', method: 'PROPFIND', status: 207 }],
+    ['a challenge', { reason: 'error', status: 401 }],
+    ['a generated page', { fields: PAGE }],
+  ])('proposes the folder of the assets instead of static, even hours after %s', (_, fetch) => {
+    const visits = new Visits().fetch('/admin/', fetch);
+    visits.now = 3 * HOUR_MS;
+    expect(visits.repeat(IMAGES, { fields: FILE }).proposed).toEqual(['/static/img/*.png']);
+  });
+
+  it('proposes static although scanners try to write', () => {
+    const visits = new Visits().fetch('/xmlrpc.php', { reason: 'error', method: 'POST', status: 405 });
+    expect(visits.repeat(IMAGES, { fields: FILE }).proposed).toEqual(['static']);
+  });
+
+  it('proposes no preset that removes cookies if no guest has got a file', () => {
+    const visits = new Visits();
+    for (const cookies of [1, 2]) visits.fetch('/a.css', { fields: FILE, cookies });
+    expect(visits.proposed).toEqual(['/a.css']);
+    expect(new Visits().repeat('/a.m3u8', { cookies: 1 }).proposed).toEqual([]);
+  });
+
+  it('keeps the cookies of plugins that wordpress would remove', () => {
+    const fields = { 'set-cookie': 'wordpress_test_cookie=1\nmember=1; Path=/' };
+    const visits = new Visits().repeat('/wp-content/a.css').fetch('/join', { reason: 'method', fields });
+    expect(visits.proposals).toMatchObject([{ preset: 'wordpress', cookies: ['member'] }]);
+  });
 
   it.each<[string, Record<string, string>, string | undefined]>([
     ['/hello/', { ...PAGE, link: '<http://h/wp-json/>; rel="https://api.w.org/"' }, 'wordpress'],
@@ -132,17 +248,19 @@ describe('propose', () => {
   it('proposes no preset for a few signs, for changing files, or if the site has one', () => {
     const kinds = (visits: Visits, hasPreset = false) =>
       propose(visits.record, { hasPreset }).map(({ kind }) => kind);
-    expect(kinds(new Visits().fetch('/a.deb').fetch('/page', {}, 9))).toEqual(['lifetime']);
+    expect(kinds(new Visits().fetch('/a.deb').fetch('/page', { fields: PAGE }, 9))).toEqual(['lifetime']);
     const changing = new Visits().fetch('/a.css', { fields: FILE }, 2).fetch('/b.json', { fields: FILE });
     expect(kinds(changing.fetch('/b.json', { fields: FILE, content: 'new' }))).toEqual(['lifetime']);
-    expect(kinds(new Visits().fetch('/a.deb', {}, 2), true)).toEqual(['lifetime']);
+    expect(kinds(new Visits().fetch('/a.css', { fields: FILE }, 2), true)).toEqual(['lifetime']);
   });
 
   it('orders by waiting time', () => {
-    const visits = new Visits().fetch('/a.css', {}, 9).fetch('/slow/a', { reason: 'reload', waitMs: 500 });
+    const visits = new Visits()
+      .fetch('/a.css', {}, 9)
+      .fetch('/slow/a.js', { reason: 'reload', waitMs: 500, content: UNCHANGED });
     expect(visits.proposals).toMatchObject([
-      { kind: 'reload', path: ['/slow/*'], cost: { requests: 1, waitMs: 500, bytes: 100 } },
-      { kind: 'lifetime', path: ['*.css'], cost: { requests: 9, waitMs: 90, bytes: 900 } },
+      { kind: 'reload', path: ['/slow/a.js'], cost: { requests: 1, waitMs: 500, bytes: 100 } },
+      { kind: 'lifetime', path: ['/a.css'], cost: { requests: 9, waitMs: 90, bytes: 900 } },
     ]);
   });
 });
@@ -182,10 +300,11 @@ describe('WaitLedger', () => {
     expect(visits.compared).toBe(16 * 4);
   });
 
-  it('keeps no query, token or character that means something in a rule', () => {
+  it('proposes no query, and no character that means something in a rule', () => {
     const visits = new Visits();
-    for (const path of ['/a1b2c3/x?secret=1', '/*"\u001b/x', '/!/x."']) visits.fetch(path, {}, 2);
-    expect(visits.proposals).toMatchObject([{ path: ['/*'] }]);
+    for (const path of ['/a1b2c3/x?secret=1', '/*"\u001b/x', '/!/x."'])
+      visits.fetch(path, { fields: PAGE }, 2);
+    expect(visits.proposals).toEqual([]);
   });
 
   it('starts again after an hour, and shows the previous record for ten more minutes', () => {
