@@ -9,6 +9,7 @@ import { hitOn } from './cache/source.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { codingOf } from './delivery/compression.ts';
 import { PreparedResponses } from './delivery/prepared-responses.ts';
+import { lacksParameters } from './delivery/redirected-query.ts';
 import type { PreparedResponse } from './messages/prepared-response.ts';
 import type { Coding } from './semantics/codings.ts';
 import { evaluate, type Precondition } from './semantics/validators.ts';
@@ -48,6 +49,7 @@ export class MemoryHits {
       stored && requested.request.conditional ? this.#verdict(requested.request, stored) : 'proceed';
     if (!stored || stored.file || stored.doubt || verdict === 'failed') return undefined;
     const { replica } = stored;
+    if (lacksParameters(replica.status, requested.request)) return undefined;
     const short = verdict === 'not-modified';
     const coding = codingOf(requested, stored);
     const body = short ? undefined : this.#bodyOf(replica, coding);

@@ -16,7 +16,7 @@ import { SIGNING_FIELDS, signsNarrowing } from '../semantics/signatures.ts';
 import type { Conditions } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { canonicalEncodings, preferredCoding, SCHEME_FIELD } from '../semantics/vary.ts';
-import { withKeyedCookies, withoutReplaced } from './shaping.ts';
+import { cookieNames, parametersOf, withKeyedCookies, withoutReplaced } from './shaping.ts';
 
 /** Maximum number of header lines per request. */
 const LINES_MAX = 128;
@@ -82,6 +82,9 @@ export class EdgeRequest {
   /** The resource, once the request is admitted. */
   resolved: Resolved | undefined;
   readonly #harmless: RegExp;
+  /** The header lines before `key.cookies` was applied. */
+  #withAllCookies: readonly string[] | undefined;
+  #isRestored = false;
   #coding: Coding | 'identity' | undefined;
   #unknown: readonly string[] | undefined;
   #crossOrigin: readonly string[] | undefined;
@@ -142,9 +145,38 @@ export class EdgeRequest {
     if (requestHeaders) this.raw = withoutReplaced(this.raw, requestHeaders);
     if (requestHeaders?.authorization !== undefined) this.hasAuthorization = false;
     if (!usesCache) return;
-    if (key?.cookies) this.raw = withKeyedCookies(this.raw, key.cookies);
+    if (key?.cookies) [this.#withAllCookies, this.raw] = [this.raw, withKeyedCookies(this.raw, key.cookies)];
     if (ignore?.includes('reload')) this.directives = Directives.NONE;
     if (authorize) [this.needsConsent, this.hasAuthorization] = [true, false];
+  }
+
+  /** Names of the cookies that `key.cookies` keeps from the origin. */
+  get removedCookies(): readonly string[] {
+    if (!this.#withAllCookies) return NO_LINES;
+    const kept = new Set(cookieNames(this.raw));
+    return cookieNames(this.#withAllCookies).filter((name) => !kept.has(name));
+  }
+
+  /** The parameters that `key.query` and `normalise` keep from the origin, as they were spelled. */
+  get removedParameters(): readonly string[] {
+    const { resolved } = this;
+    if (!resolved || resolved.spelled === resolved.verbatim || this.isVerbatim) return NO_LINES;
+    const kept = new Set(parametersOf(resolved.spelled));
+    return parametersOf(resolved.verbatim).filter((parameter) => !kept.has(parameter));
+  }
+
+  /** Whether the origin would miss cookies or parameters that `restore` can bring back. */
+  get isReduced(): boolean {
+    return (
+      this.removedCookies.length > 0 || (!this.resolved?.site.private && this.removedParameters.length > 0)
+    );
+  }
+
+  /** Takes back the changes that were made for the sake of sharing. The response must then not be stored. */
+  restore(): void {
+    this.raw = this.#withAllCookies ?? this.raw;
+    this.#withAllCookies = undefined;
+    this.#isRestored = true;
   }
 
   /** Whether the request is valid only with its range and conditions, so that it cannot fetch anything else. */
@@ -152,10 +184,11 @@ export class EdgeRequest {
     return this.needsConsent && signsNarrowing(this.target, this.#value('authorization'));
   }
 
-  /** Whether the origin gets the request as it came, because a signature may cover it or because it is not a read. */
+  /** Whether the origin gets the request as it came, because it is restored, may be signed, or is not a read. */
   get isVerbatim(): boolean {
     return (
       (this.method !== 'GET' && this.method !== 'HEAD') ||
+      this.#isRestored ||
       this.hasAuthorization ||
       this.needsConsent ||
       !!this.resolved?.signed

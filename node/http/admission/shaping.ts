@@ -1,5 +1,5 @@
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
-import { isNamed } from '../../../protocol/sites/conditions.ts';
+import { isNamed, pairOf } from '../../../protocol/sites/conditions.ts';
 import { keptCookies } from '../../../protocol/sites/keying.ts';
 
 /** Returns header lines without those that `requestHeaders` replaces or removes. They must not select a variant. */
@@ -13,6 +13,20 @@ export function withoutReplaced(
     return !Object.hasOwn(changes, name) && !Object.hasOwn(changes, name.replaceAll('_', '-'));
   });
 }
+
+/** Returns the names of the cookies in header lines. */
+export const cookieNames = (raw: readonly string[]): string[] =>
+  raw
+    .filter((_, at) => at % 2 === 1 && isNamed(raw[at - 1] ?? '', 'cookie'))
+    .flatMap((line) => line.split(';').map((cookie) => pairOf(cookie)[0]))
+    .filter((name) => name !== '');
+
+/** Returns the parameters of a target, each as `name=value`. */
+export const parametersOf = (target: string): string[] =>
+  target
+    .replace(/^[^?]*\??/, '')
+    .split('&')
+    .filter((parameter) => parameter !== '');
 
 /** Returns header lines with only the cookies that `key.cookies` names, in one line. */
 export function withKeyedCookies(raw: readonly string[], names: readonly string[]): readonly string[] {

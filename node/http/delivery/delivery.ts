@@ -22,6 +22,7 @@ import type { Encodings } from './encodings.ts';
 import { refusalReply } from './errors.ts';
 import { headOf, type PopNames, type Recipient } from './head.ts';
 import { narrowed } from './narrowing.ts';
+import { withRemovedParameters } from './redirected-query.ts';
 
 /** Maximum size of a body that is sent in one write, bytes. Sending larger ones in pieces detects stalled clients. */
 const WHOLE_MAX = PIECE_BYTES;
@@ -121,11 +122,8 @@ export class Delivery {
   #shaped(reply: Reply, { request, resolved }: Recipient): Reply {
     const { clock, encodings } = this.#deps;
     if (!request || !resolved) return reply;
-    return narrowed(
-      encodings ? compressed(reply, { request, resolved }, encodings) : reply,
-      request,
-      clock.now(),
-    );
+    const coded = encodings ? compressed(reply, { request, resolved }, encodings) : reply;
+    return narrowed(withRemovedParameters(coded, request, resolved), request, clock.now());
   }
 
   /** Sends the error with which the PoP refuses a request. Returns `undefined` if it could only abort the response. */

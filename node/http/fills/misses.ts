@@ -17,12 +17,14 @@ import type { Fills } from './fills.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
 import { forClient, forFirstRange, forRevalidation } from './purposes.ts';
 import { clientRequest } from './requests.ts';
+import { UnsharedReads } from './unshared-reads.ts';
 
 /** Maximum number of fills that a request tries before it is proxied. */
 const ATTEMPTS_MAX = 3;
 
 /** Finds the reply to a GET or HEAD that the store cannot answer: from peers or the origin, shared with other requests. */
 export class Misses {
+  readonly unshared: UnsharedReads;
   readonly #context: EdgeContext;
   readonly #cache: Cache;
   readonly #lookup: Lookup;
@@ -36,6 +38,7 @@ export class Misses {
     this.#cache = cache;
     this.#lookup = lookup;
     this.#fills = fills;
+    this.unshared = new UnsharedReads(context, fills.cacheability);
     this.#outcomes = new Outcomes(context, cache, fills);
   }
 
@@ -51,6 +54,7 @@ export class Misses {
     }
     if (stale && this.#fills.hangs(resolved.site.id) && this.#allowsStale(stale))
       return orElse(this.#whileOriginHangs(exchange, stale), () => this.fetch(exchange, { why }, isDelayed));
+    if (this.unshared.applies(exchange, stale !== undefined)) return this.unshared.forward(exchange, why);
     if (!canFill(request, stale)) return forwardRead(this.#context, exchange, { why }, stale?.stored);
     return this.#try({ exchange, why, stale, isDelayed, attempts: 0, askPeers: true, uncollapsed: false });
   }
@@ -117,6 +121,9 @@ export class Misses {
   async #attempt(miss: Miss): Promise<Reply | undefined> {
     const { exchange, why } = miss;
     const { request, resolved, permit } = exchange;
+    // The fill that this request has waited for may have shown that its URL is not shareable.
+    if (miss.attempts > 0 && this.unshared.applies(exchange, true))
+      return this.unshared.forward(exchange, why);
     const isPassed = this.#fills.cacheability.isPassed({ resolved, lines: request.lines });
     const isNarrowed = request.conditional || request.range !== undefined;
     if ((isPassed && isNarrowed && !miss.stale) || miss.attempts >= ATTEMPTS_MAX)

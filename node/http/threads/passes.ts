@@ -71,6 +71,7 @@ export class Passes {
     const delay = permit.beforeFetch();
     try {
       if (delay) await delay;
+      if (request.isReduced && !action) request.restore();
       const asked = originRequest(this.#context, exchange, action !== undefined);
       const response = await this.#origin.fetch(action ? asked : { interim, ...asked });
       const { status, length = 0, receivedAt } = response;

@@ -1,0 +1,83 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { pairOf } from '../../../protocol/sites/conditions.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Reply } from '../cache/reply.ts';
+import type { Forwarded } from '../cache/source.ts';
+import { originRequest } from '../proxy/origin-request.ts';
+import { askOrigin, passedReply } from '../proxy/pass.ts';
+import { type Fields, linesOf } from '../semantics/fields.ts';
+import { whyNotStored } from '../semantics/terms.ts';
+import { varyNames } from '../semantics/vary.ts';
+import type { Cacheability } from './cacheability.ts';
+
+/** Maximum number of cookie names, and of resources, that are remembered. */
+const REMEMBERED_MAX = 16_384;
+const NAME_LENGTH_MAX = 128;
+/** A path with an extension that programs do not use for their pages. */
+const FILE = /\.(?!(?:x?html?|php|aspx?|jsp|cgi|do|json)$)[a-z][a-z\d]{0,7}$/i;
+
+/**
+ * Passes requests on as they came if their responses would not be shared. Rules remove cookies and parameters so that
+ * clients can share a response. Without that gain, the removal only breaks logins and counters.
+ */
+export class UnsharedReads {
+  readonly #context: EdgeContext;
+  readonly #cacheability: Cacheability;
+  /** The cookies that the origins have set, by site and name. Those of analytics scripts are not among them. */
+  readonly #cookies = new BoundedMap<string, true>(REMEMBERED_MAX);
+  /** Resources whose last response to an unchanged request showed nothing personal. */
+  readonly #harmless = new BoundedMap<Key16, true>(REMEMBERED_MAX);
+
+  constructor(context: EdgeContext, cacheability: Cacheability) {
+    this.#context = context;
+    this.#cacheability = cacheability;
+  }
+
+  /** Learns the cookies of a response from the origin. */
+  observe({ site }: Resolved, fields: Fields): void {
+    if (!site.rules && !site.preset) return;
+    for (const line of linesOf(fields, 'set-cookie')) {
+      const [name] = pairOf(line);
+      if (name.length <= NAME_LENGTH_MAX) this.#cookies.set(`${site.id} ${name}`, true);
+    }
+  }
+
+  /** Whether a miss should take this way. `isStored` tells whether an older response for it is stored. */
+  applies({ request, resolved }: Exchange, isStored: boolean): boolean {
+    if (!request.isReduced) return false;
+    if (this.#cacheability.isUnshareable({ resolved, lines: request.lines })) return true;
+    if (isStored || this.#harmless.has(resolved.key16)) return false;
+    // A first request cannot be repeated, so it stays unchanged if there is reason to expect a personal page.
+    if (this.#cacheability.resemblesUnshareable(resolved)) return true;
+    const isOwn = (name: string) => this.#cookies.has(`${resolved.site.id} ${name}`);
+    return request.removedCookies.some(isOwn) && !FILE.test(resolved.path.replace(/\?.*/s, ''));
+  }
+
+  /** Stores nothing, because the response may depend on the restored parts. Throws `HTTP_*` or `ORIGIN_*`. */
+  async forward(exchange: Exchange, why: Forwarded): Promise<Reply> {
+    const context = this.#context;
+    const { request, resolved, interim } = exchange;
+    const asked = { resolved, lines: request.lines };
+    const hadCookies = request.removedCookies.length > 0;
+    request.restore();
+    const { response } = await askOrigin(context, exchange, {
+      ...originRequest(context, exchange, false),
+      interim,
+    });
+    const { status, headers, receivedAt } = response;
+    const whole = { status: status === 206 || status === 304 ? 200 : status, headers };
+    const refusal = whyNotStored(request, context.termsOf(resolved, whole, receivedAt));
+    // With its cookies, a response can look shareable although one without them would set them again.
+    if (refusal || hadCookies) this.#cacheability.stillUnshareable(asked);
+    if (refusal || varyNames(headers).includes('cookie')) this.#harmless.delete(resolved.key16);
+    else this.#harmless.set(resolved.key16, true);
+    return passedReply(context, exchange, response, {
+      why,
+      originStatus: status,
+      detail: refusal ?? 'unchanged',
+    });
+  }
+}
