@@ -30,3 +30,6 @@ export function available(what: string, isThere: boolean): boolean {
 /** Whether all these programs are installed; see `available`. */
 export const installed = (...names: readonly string[]): boolean =>
   names.every((name) => available(name, findProgram(name) !== undefined));
+
+/** Whether the tests run that take too long for `.ci/run`. `.ci/install --long` installs their programs. */
+export const IS_LONG = process.env.TEST_LONG === '1';

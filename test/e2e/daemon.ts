@@ -145,6 +145,7 @@ export function http(options: {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
+  readonly localAddress?: string | undefined;
   /** Maximum time without data. Default: 60 s. */
   readonly timeoutMs?: number;
 }): Promise<HttpResponse> {
@@ -156,6 +157,7 @@ export function http(options: {
         method,
         headers: { ...headers },
         agent: false,
+        localAddress: options.localAddress,
         timeout: timeoutMs,
         ...(socketPath === undefined ? {} : { socketPath }),
         ...(target

@@ -1,15 +1,8 @@
 import { once } from 'node:events';
-import { createServer as createParser, type IncomingHttpHeaders } from 'node:http';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import { Duplex } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Stage } from './stage.ts';
-
-export interface SeenRequest {
-  readonly method: string;
-  readonly target: string;
-  readonly headers: IncomingHttpHeaders;
-}
+import { type SeenRequest, Tap } from './tap.ts';
 
 /** Whether a request is the check of a watched index. */
 export const isCheck = ({ headers }: SeenRequest): boolean =>
@@ -24,29 +17,27 @@ export interface Route {
   readonly roundTripMs?: number;
 }
 
-/** A TCP relay that records the HTTP/1.1 requests that pass. It changes no byte, so pipelines and signatures survive. */
+export type Relayed = SeenRequest & { readonly route: Route };
+
+/** A TCP relay that records HTTP/1.1 requests and responses. It changes no byte, so pipelines and signatures survive. */
 export class Relay {
-  readonly requests: SeenRequest[] = [];
+  readonly requests: Relayed[] = [];
   /** Bytes from the server, with headers. */
   received = 0;
   /** Applies to new connections. */
   route: Route;
+  /** Exceptions from `route`, by the address that a connection comes from. */
+  readonly routes = new Map<string | undefined, Route>();
   readonly #sockets = new Set<Socket>();
   readonly #server = createServer({ allowHalfOpen: true, noDelay: true }, (client) => this.#join(client));
-  /** Never listens; it reads a copy of what clients send. */
-  readonly #parser = createParser({ keepAliveTimeout: 0 }, (request, response) => {
-    const { method = '', url = '', headers } = request;
-    this.requests.push({ method, target: url, headers });
-    request.resume().on('end', () => response.setHeader('content-length', 0).end());
-  });
 
   private constructor(route: Route) {
     this.route = route;
   }
 
-  static async start(stage: Stage, route: Route): Promise<Relay> {
+  static async start(stage: Stage, route: Route, address = '127.0.0.1'): Promise<Relay> {
     const relay = new Relay(route);
-    await once(relay.#server.listen(0, '127.0.0.1'), 'listening');
+    await once(relay.#server.listen(0, address), 'listening');
     stage.defer(() => {
       relay.#server.close();
       for (const socket of relay.#sockets) socket.destroy();
@@ -55,7 +46,8 @@ export class Relay {
   }
 
   get host(): string {
-    return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+    const { address, port } = this.#server.address() as AddressInfo;
+    return `${address}:${port}`;
   }
 
   get url(): string {
@@ -63,7 +55,8 @@ export class Relay {
   }
 
   #join(client: Socket): void {
-    const { port, from = '127.0.0.1', roundTripMs = 0 } = this.route;
+    const route = this.routes.get(client.remoteAddress) ?? this.route;
+    const { port, from = '127.0.0.1', roundTripMs = 0 } = route;
     const server = connect({
       port,
       host: '127.0.0.1',
@@ -71,11 +64,12 @@ export class Relay {
       allowHalfOpen: true,
       noDelay: true,
     });
-    const copy = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
-    this.#parser.emit('connection', copy);
-    client.on('data', (bytes) => copy.push(bytes)).on('close', () => copy.push(null));
-    server.on('data', ({ length }) => {
-      this.received += length;
+    const tap = new Tap((request) => this.requests.push(Object.assign(request, { route })));
+    client.on('data', (bytes: Buffer) => tap.fromClient(bytes));
+    server.on('end', () => tap.fromServer(null));
+    server.on('data', (bytes: Buffer) => {
+      this.received += bytes.length;
+      tap.fromServer(bytes);
     });
     const connectedAt = performance.now() + roundTripMs;
     this.#forward(client, server, roundTripMs / 2, connectedAt);

@@ -50,6 +50,13 @@ export async function hitsOf(pops: readonly Daemon[]): Promise<number> {
     .reduce((sum, [, count]) => sum + count, 0);
 }
 
+/** Waits until all PoPs have activated a version of the charter. It needs a short epoch. */
+export const untilActivated = (pops: readonly Daemon[], version: number): Promise<void> =>
+  until('all PoPs have activated the charter', async () => {
+    const texts = await Promise.all(pops.map(scrape));
+    return texts.every((text) => parseMetrics(text).get('charter_version') === version);
+  });
+
 /** Waits until a PoP has read the first version of a watched index. */
 export const untilWatched = (pops: readonly Daemon[], url: string): Promise<void> =>
   until(`${url} is watched`, async () => {
@@ -161,10 +168,7 @@ export class Site {
   /** Adds a preset and further keys to the site in a new charter, and waits until all PoPs follow it. It needs a short epoch. */
   async adopt(preset: string, keys = ''): Promise<void> {
     await this.cluster.updateCharter(0, (toml) => `${toml}preset = "${preset}"\n${keys}\n`);
-    await until('all PoPs have activated the charter', async () => {
-      const texts = await Promise.all(this.cluster.pops.map(scrape));
-      return texts.every((text) => parseMetrics(text).get('charter_version') === 2);
-    });
+    await untilActivated(this.cluster.pops, 2);
   }
 
   /**

@@ -1,11 +1,13 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import type { Server } from 'node:http';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { until } from '../../e2e/daemon.ts';
+import { freePort } from '../../ports.ts';
 import { PATH } from '../../programs.ts';
 
 /** Running servers. SIGTERM lets them end their own workers. */
@@ -56,6 +58,14 @@ export class Stage {
     this.defer(() => child.kill() && exited);
     await until(`${program} listens`, () => !running.has(child) || accepts(port));
     if (!running.has(child)) throw new Error(`${program} has ended\n${output}`);
+  }
+
+  /** Lets a server of this process listen, and returns its port. */
+  async listen(server: Server): Promise<number> {
+    const port = await freePort();
+    await once(server.listen(port, '127.0.0.1'), 'listening');
+    this.defer(() => server.close().closeAllConnections());
+    return port;
   }
 
   /** Registers work for `close`, which does the latest first. */

@@ -22,25 +22,33 @@ export class Reader {
   readonly cookies = new Map<string, string>();
   readonly way: Relay;
   readonly #host: string;
+  readonly #address: string | undefined;
 
-  constructor(host: string, way: Relay) {
+  constructor(host: string, way: Relay, address?: string) {
     this.#host = host;
+    this.#address = address;
     this.way = way;
   }
 
   get(target: string): Promise<HttpResponse> {
-    return this.#send('GET', target, {}, '');
+    return this.send('GET', target);
   }
 
   submit(target: string, form: Readonly<Record<string, string>>): Promise<HttpResponse> {
     const type = { 'content-type': 'application/x-www-form-urlencoded' };
-    return this.#send('POST', target, type, String(new URLSearchParams(form)));
+    return this.send('POST', target, type, String(new URLSearchParams(form)));
   }
 
-  async #send(method: string, target: string, fields: object, body: string): Promise<HttpResponse> {
+  async send(method: string, target: string, fields: object = {}, body = ''): Promise<HttpResponse> {
     const cookie = [...this.cookies].map((pair) => pair.join('=')).join('; ');
     const headers = { host: this.#host, accept: 'text/html', ...(cookie && { cookie }), ...fields };
-    const response = await http({ url: this.way.url + target, method, headers, body });
+    const response = await http({
+      url: this.way.url + target,
+      method,
+      headers,
+      body,
+      localAddress: this.#address,
+    });
     // `http` joins the lines with a comma. The comma in a date is followed by a blank.
     for (const [, name = '', value = ''] of response.headers['set-cookie']?.matchAll(
       /(?:^|,)([^ =]+)=([^;,]*)/g,

@@ -1,0 +1,172 @@
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import type { Result } from '../../../../node/rpc/methods/methods.ts';
+import { startCluster, type TestCluster } from '../../../e2e/cluster.ts';
+import { IS_LONG, installed } from '../../../programs.ts';
+import { Relay } from '../relay.ts';
+import { httpPortOf, untilActivated } from '../site.ts';
+import { Stage } from '../stage.ts';
+import { Oracle } from './oracle.ts';
+import type { Program } from './program.ts';
+import { Run } from './run.ts';
+
+/** Returns the keys of the site in each mode that a program has. The advice is known only after the default run. */
+const modesOf = ({ preset, rules }: Program): Record<string, string> => ({
+  default: '',
+  ...(preset && { preset: `preset = "${preset}"` }),
+  ...(rules && { rules }),
+  advised: '',
+});
+
+/** A site for one run. Its host is a loopback address, so clients need no name server. */
+interface Site {
+  readonly id: string;
+  readonly address: string;
+  readonly origin: Relay;
+  /** Its lines in the charter, beyond its id, host and origin. */
+  toml: string;
+}
+
+/** One cluster, with a site for each program and mode. */
+class Sites {
+  readonly #cluster: TestCluster;
+  readonly #sites: ReadonlyMap<string, Site>;
+  #version = 1;
+
+  private constructor(cluster: TestCluster, sites: ReadonlyMap<string, Site>) {
+    this.#cluster = cluster;
+    this.#sites = sites;
+  }
+
+  static async start(stage: Stage, programs: readonly Program[]): Promise<Sites> {
+    const sites = new Map<string, Site>();
+    for (const program of programs)
+      for (const [mode, toml] of Object.entries(modesOf(program))) {
+        const number = sites.size + 1;
+        sites.set(`${program.name} ${mode}`, {
+          id: `${mode}${number}`,
+          address: `127.2.${number}.1`,
+          origin: await Relay.start(stage, { port: 0 }),
+          toml,
+        });
+      }
+    const cluster = await startCluster(stage.folder('cluster'), 3, {
+      origin: '',
+      epoch: '2s',
+      charter: (text) => withSites(text, sites.values()),
+    });
+    stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
+    await cluster.meshed();
+    return new Sites(cluster, sites);
+  }
+
+  of({ name }: Program, mode: string): Site {
+    const site = this.#sites.get(`${name} ${mode}`);
+    if (!site) throw new Error(`${name} has no ${mode} site`);
+    return site;
+  }
+
+  /** Returns what any PoP proposes for a site, as an operator would paste it. */
+  async advice({ id }: Site): Promise<string> {
+    const results = await Promise.all(
+      this.#cluster.pops.map((pop) => pop.rpc<Result<'advise'>>('advise', { site: id })),
+    );
+    const proposals = results.flatMap(({ sites }) => sites.flatMap((site) => site.proposals));
+    const parts = [...new Set(proposals.map(({ toml }) => toml))];
+    // A key of the site must precede its rules, and may occur only once.
+    const keys = Map.groupBy(
+      parts.filter((part) => !part.startsWith('[')),
+      (part) => part.split(' ')[0],
+    );
+    return [
+      ...[...keys.values()].map(([first]) => first),
+      ...parts.filter((part) => part.startsWith('[')),
+    ].join('\n');
+  }
+
+  async change(site: Site, toml: string): Promise<void> {
+    site.toml = toml;
+    await this.#cluster.updateCharter(0, (text) => withSites(text, this.#sites.values()));
+    await untilActivated(this.#cluster.pops, ++this.#version);
+  }
+
+  /** Runs a scenario with a fresh origin: directly, or at a site and compared with the direct run. */
+  async run(program: Program, built: unknown, through?: { site: Site; direct: Run }): Promise<Run> {
+    const { pops } = this.#cluster;
+    const stage = new Stage();
+    try {
+      const door = await Relay.start(stage, { port: 0 }, through?.site.address ?? '127.2.0.1');
+      const origin = await program.start({ stage, url: door.url, built });
+      let run: Run;
+      if (through) {
+        const { site, direct } = through;
+        site.origin.route = { port: origin.port };
+        run = new Run(stage, door, (pop) => httpPortOf(pops[pop]), {
+          direct: direct.sights,
+          oracle: new Oracle(door, site.origin, site.toml !== ''),
+          origin: site.origin,
+          purge: async () => pops[0]?.rpc('purge', { all: true, site: site.id, soft: true, wait: true }),
+        });
+      } else run = new Run(stage, door, () => origin.port);
+      await program.scenario(run, origin).catch((error: unknown) => {
+        if (!through) throw error;
+        run.faults.push(String(error));
+      });
+      await run.finish();
+      return run;
+    } finally {
+      await stage.close();
+    }
+  }
+}
+
+function withSites(charter: string, sites: Iterable<Site>): string {
+  const tables = [...sites].map(
+    ({ id, address, origin, toml }) =>
+      `[[sites]]\nid = "${id}"\nhosts = ["${address}"]\norigin = "${origin.url}"\n${toml}\n`,
+  );
+  return charter.slice(0, charter.indexOf('[[sites]]')) + tables.join('');
+}
+
+/** Declares a test for each program: its scenario must go the same way through a cluster as directly, in every mode. */
+export function compare(all: readonly Program[]): void {
+  const programs = all.filter(({ long }) => IS_LONG || !long);
+  describe.runIf(programs.length > 0)('Through three PoPs as directly', () => {
+    const shared = new Stage();
+    let starting: Promise<Sites>;
+    beforeAll(() => {
+      // The first program is built meanwhile.
+      starting = Sites.start(shared, programs);
+    });
+    afterAll(() => starting.finally(() => shared.close()));
+
+    for (const program of programs)
+      it.runIf(installed(...program.needs))(program.name, { timeout: 600_000 }, async () => {
+        const stage = new Stage();
+        onTestFinished(() => stage.close());
+        const [sites, built] = await Promise.all([starting, program.build?.(stage)]);
+        const direct = await sites.run(program, built);
+        const cells: string[] = [];
+        const runIn = async (mode: string) => {
+          const site = sites.of(program, mode);
+          const { faults, repeated } = await sites.run(program, built, { site, direct });
+          expect
+            .soft(faults.length, [`${mode} ${site.toml}`, ...faults.slice(0, 20), 'faults'].join('\n'))
+            .toBe(0);
+          cells.push(
+            `${mode} ${repeated.origin}/${repeated.clients}, ${Math.round(repeated.bytes / 1000)} kB`,
+          );
+        };
+
+        await runIn('default');
+        const advice = await sites.advice(sites.of(program, 'default'));
+        const isNew = !Object.values(modesOf(program)).includes(advice);
+        const given = async () => {
+          for (const [mode, toml] of Object.entries(modesOf(program))) if (toml) await runIn(mode);
+        };
+        await Promise.all([given(), isNew && sites.change(sites.of(program, 'advised'), advice)]);
+        if (isNew) await runIn('advised');
+        cells.push(`advice: ${advice.replaceAll('\n', ' ') || 'none'}`);
+        process.stdout.write(`origin/client requests | ${program.name} | ${cells.join(' | ')}\n`);
+      });
+  });
+}
