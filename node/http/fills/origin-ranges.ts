@@ -72,7 +72,7 @@ function combined({ range, headers, body }: Fragment, rest: OriginResponse): Ori
 
 /** Whether a response has bytes of this version. Some origins ignore If-Range, so its status alone proves nothing. */
 export function isVersion(
-  response: OriginResponse,
+  response: Pick<OriginResponse, 'status' | 'headers' | 'length'>,
   { size, validator, coding }: Pick<SlicedFile, 'size' | 'validator' | 'coding'>,
 ): boolean {
   const field = (name: string) => firstOf(response.headers, name);

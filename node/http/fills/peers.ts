@@ -119,6 +119,11 @@ export class PeerSources implements PeerFill {
     return slice ? this.#slice(miss, slice.file) : this.#whole(miss);
   }
 
+  isHeld(key16: Key16): boolean {
+    const { replicas, peers } = this.#deps;
+    return replicas.holders(key16, peers.connected()).length > 0;
+  }
+
   async #whole(miss: Miss): Filled {
     const { replicas } = this.#deps;
     const holders = replicas.holders(miss.request.key16, miss.reachable());

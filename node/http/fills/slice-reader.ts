@@ -1,6 +1,6 @@
 import { buffer } from 'node:stream/consumers';
 import { coded, PresageError } from '../../../protocol/errors.ts';
-import { key16Of } from '../../../protocol/ids.ts';
+import { type Key16, key16Of } from '../../../protocol/ids.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import {
   HEAD_BYTES,
@@ -46,6 +46,8 @@ interface SliceWindow extends Iterable<[index: number, opening: Promise<OpenSlic
 export interface SliceClient {
   /** See `Permit.beforeFetch`. */
   beforeFetch(): Promise<void> | undefined;
+  /** Whether to fetch a slice of which the response to the client's own `range` has only a part. */
+  completes(slice: Resolved, range: ByteRange): boolean;
   /** Called when the client begins to receive a slice. */
   used(slice: Resolved, size: number): void;
 }
@@ -83,6 +85,23 @@ export class SliceReader {
       if (!held || !this.#context.deps.index.isTrusted(held)) return index;
     }
     return undefined;
+  }
+
+  /** Returns the slices of some ranges that no PoP is known to store. */
+  async lacking(ranges: readonly ByteRange[]): Promise<Key16[]> {
+    const lacking = new Set<Key16>();
+    for (const { first, last } of ranges.map(indexesOf))
+      for (let index = first; index <= last; index++) {
+        const slice = this.#resolve(index);
+        if (!(await this.#load(slice)) && !this.#context.deps.fill.isHeld?.(slice.key16))
+          lacking.add(slice.key16);
+      }
+    return [...lacking];
+  }
+
+  /** Whether the response to the client's own request has a range. */
+  isArriving({ start, end }: ByteRange): boolean {
+    return this.#own?.contains({ start: Math.max(start, HEAD_BYTES), end }) === true;
   }
 
   /** Yields the bytes of a range, except those in the head. Throws `ORIGIN_CHANGED`, or the error of a fill. */
@@ -185,20 +204,23 @@ export class SliceReader {
     if (!own.reaches(part)) return this.#open(index);
     const content = new StreamingBody(this.#context.deps.blobs);
     void pump(own.cut(part, requester), content, requester);
+    const resolved = this.#resolve(index);
     let stored: OpenSlice['stored'] = Promise.resolve(undefined);
+    this.fetched = 'miss';
     try {
-      await this.#client?.beforeFetch();
-      stored = this.#open(index, 1, true).then(
-        (whole) => whole.stored,
-        () => undefined,
-      );
-      // The fill must have started before the client leaves.
-      await this.#load(this.#resolve(index));
+      if (this.#client?.completes(resolved, range) !== false) {
+        await this.#client?.beforeFetch();
+        stored = this.#open(index, 1, true).then(
+          (whole) => whole.stored,
+          () => undefined,
+        );
+        // The fill must have started before the client leaves.
+        await this.#load(resolved);
+      }
     } catch {
       // The client does not depend on the whole slice.
     }
-    this.fetched = 'miss';
-    return { resolved: this.#resolve(index), content, offset: part.start - slice.start, stored };
+    return { resolved, content, offset: part.start - slice.start, stored };
   }
 
   get #own(): Download | undefined {
@@ -209,7 +231,7 @@ export class SliceReader {
     const resolved = this.#resolve(index);
     let held = await this.#load(resolved);
     const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
-    const isArriving = this.#own?.contains(rangeOfSlice({ file: this.#file, index })) === true;
+    const isArriving = this.isArriving(rangeOfSlice({ file: this.#file, index }));
     const delay = isUsable(held) || isArriving || isCounted ? undefined : this.#client?.beforeFetch();
     if (delay) held = await delay.then(() => this.#load(resolved));
     // The last attempt depends on neither the disk nor other PoPs or clients.

@@ -145,6 +145,10 @@ export class Slicer {
     return (this.#retired.get(idOf(file)) ?? 0) > this.#context.deps.clock.monotonic();
   }
 
+  retire(file: SlicedFile): void {
+    this.#retired.set(idOf(file), this.#context.deps.clock.monotonic() + RETIRED_MS);
+  }
+
   /** Requests the start of a file. A small file is returned as a complete response. */
   async fetchHead(request: FillRequest, send: Send): Promise<Fetched> {
     const fetched = await send([rangeField(HEAD_RANGE)]);
@@ -213,8 +217,7 @@ export class Slicer {
     const range = isVersion(response, file) ? rangeIn(response) : undefined;
     if (range?.start === wanted.start && range.end === wanted.end)
       return { ...fetched, response: asSlice(sized(response, range)) };
-    if (CONCLUSIVE.has(status))
-      this.#retired.set(idOf(file), this.#context.deps.clock.monotonic() + RETIRED_MS);
+    if (CONCLUSIVE.has(status)) this.retire(file);
     // The origin has ignored the range. Responses in progress can still be completed.
     if (range && status === 200)
       return cutSlice(this.#open(file, fetched, fill.waiters.leader, wanted.start), wanted, fill);

@@ -1,4 +1,6 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/errors.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
 import { isParticular } from '../../../protocol/replica.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import { HEAD_BYTES, SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
@@ -8,21 +10,30 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { BodySource, Reply } from '../cache/reply.ts';
 import { failureReply } from '../delivery/errors.ts';
 import { forwardRead } from '../proxy/reads.ts';
-import type { ByteRange } from '../semantics/ranges.ts';
+import { firstOf } from '../semantics/fields.ts';
+import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
 import { withoutUnkeyed } from './fill.ts';
 import type { Fills } from './fills.ts';
+import { isVersion } from './origin-ranges.ts';
 import { Fingerprint, Remainder } from './remainder.ts';
 import { clientRequest } from './requests.ts';
 import { SliceReader } from './slice-reader.ts';
 
 /** Part of a range that must be stored for `hit` in Cache-Status, bytes. Checking all would delay a long video. */
 const CHECKED_BYTES = 64 * SLICE_BYTES;
+/** Size above which the reads of a file may be far apart, as in an archive of map tiles or a table, bytes. */
+const HUGE_BYTES = 16 * SLICE_BYTES;
+/** Size up to which a read of such a file is not worth a slice by itself, bytes. */
+const SMALL_BYTES = SLICE_BYTES / 4;
+const WANTED_MAX = 16_384;
 
 /** Serves large files from their head and their slices. Versions never mix. */
 export class Slices {
   readonly #context: EdgeContext;
   readonly #fills: Fills;
+  /** The slices of which a client has got a part, without their being fetched. */
+  readonly #wanted = new BoundedMap<Key16, true>(WANTED_MAX);
 
   constructor(context: EdgeContext, fills: Fills) {
     this.#context = context;
@@ -48,7 +59,14 @@ export class Slices {
     const reader = this.#readerFor(exchange, head, file);
     const isFromStore = source.kind === 'hit' || source.kind === 'stale';
     const mayFetch = !request.directives.has('only-if-cached');
-    const ranges = isFromStore ? rangesToSend(request, head.fields, file.size, context.deps.clock.now()) : [];
+    const wanted = rangesToSend(request, head.fields, file.size, context.deps.clock.now());
+    const ranges = isFromStore ? wanted : [];
+    const isSmall = wanted.reduce((sum, { start, end }) => sum + end - start, 0) <= SMALL_BYTES;
+    if (isSmall && mayFetch && !wanted.every((range) => reader.isArriving(range))) {
+      const lacking = file.size > HUGE_BYTES ? await reader.lacking(wanted) : [];
+      if (lacking.filter((slice) => this.#isFirstWish(slice)).length > 0)
+        return this.#passSmall(exchange, head, file);
+    }
     // A token for the origin may expire before a slow client needs the last slice.
     const mayExpire = resolved.signed || needsClient(resolved.ruling.settings);
     let missing: number | undefined;
@@ -118,6 +136,27 @@ export class Slices {
     };
   }
 
+  #isFirstWish(slice: Key16): boolean {
+    const isFirst = !this.#wanted.has(slice);
+    this.#wanted.set(slice, true);
+    return isFirst;
+  }
+
+  /** Passes a range on. Like a slice, its response may show that the file has changed. */
+  async #passSmall(exchange: Exchange, head: Reply, file: SlicedFile): Promise<Reply> {
+    const { isReusable = false } = head.source;
+    const reply = await forwardRead(this.#context, exchange, {
+      why: 'partial',
+      detail: 'small-range',
+      isReusable,
+    });
+    const response = { status: reply.status, headers: reply.fields, length: undefined };
+    const coding = firstOf(reply.fields, 'content-encoding') ?? file.coding;
+    if (rangeIn(response) && coding === file.coding && !isVersion(response, file))
+      this.#fills.slicer.retire(file);
+    return { ...reply, size: () => STORED_HEAD_BYTES };
+  }
+
   #readerFor(exchange: Exchange, head: Reply, file: SlicedFile): SliceReader {
     const { demand, observeSlice } = this.#context.deps;
     const { request, client, permit } = exchange;
@@ -142,6 +181,11 @@ export class Slices {
     const reading = { ...wanted, isBulk: !request.range };
     return new SliceReader(this.#context, this.#fills, file, reading, {
       beforeFetch: permit.beforeFetch,
+      // The reader of a segment goes on with the rest of the slice. One that has sought a position does not go back.
+      completes: ({ key16 }, { start, end }) =>
+        file.size <= HUGE_BYTES ||
+        (end - start > SMALL_BYTES && end < file.size) ||
+        !this.#isFirstWish(key16),
       used,
     });
   }
