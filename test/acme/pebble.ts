@@ -34,13 +34,16 @@ export async function startPebble(
   options: {
     readonly dns: string;
     readonly httpPort?: number;
+    /** Port of its directory; by default a free one. */
+    readonly port?: number;
     readonly validitySeconds?: number;
     /** Share of valid nonces that it rejects, percent. */
     readonly badNonces?: number;
   },
 ): Promise<Pebble> {
   const { certificate, key } = selfSigned(folder);
-  const [listen, management] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+  const listen = `127.0.0.1:${options.port ?? (await freePort())}`;
+  const management = `127.0.0.1:${await freePort()}`;
   const config = {
     listenAddress: listen,
     managementListenAddress: management,

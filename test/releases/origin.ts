@@ -14,15 +14,24 @@ export const bodyOf = (path: string, version: Version, language = ''): Buffer =>
 
 const nameOf = (path: string): string => path.split('/').at(-1) ?? '';
 
+/** A sitemap that gains a page with each version. */
+const feedOf = (version: Version): string => {
+  const pages = [1, 2]
+    .slice(0, version)
+    .map((n) => `<url><loc>http://ruled.example.net/posts/${n}</loc></url>`);
+  return `<?xml version="1.0"?><urlset xmlns="http://www.sitemaps.org/schemas/sitemap/0.9">${pages.join('')}</urlset>`;
+};
+
 /** Starts the origin on the port that a signed charter names. Returns the function that closes it. */
 export async function openOrigin(port: number, version: Version): Promise<() => void> {
   const server = createServer(({ url = '', headers }, response) => {
     const [path = ''] = url.split('?');
+    if (path === '/feed.xml') return void response.end(feedOf(version));
     const language = nameOf(path) === 'varied' ? String(headers['accept-language']) : '';
     const body = bodyOf(path, version, language);
     const etag = `"${version}${language}"`;
     response.setHeader('etag', etag);
-    response.setHeader('cache-control', 'public, max-age=2000000000');
+    if (!path.startsWith('/plain/')) response.setHeader('cache-control', 'public, max-age=2000000000');
     response.setHeader('content-type', 'application/octet-stream');
     response.setHeader('accept-ranges', 'bytes');
     response.setHeader('surrogate-key', nameOf(path));

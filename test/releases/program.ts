@@ -20,7 +20,8 @@ export interface Program {
 }
 
 /** An old release would refuse variables that it does not know. */
-const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('PRESAGE_')));
+const environment = () =>
+  Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('PRESAGE_')));
 
 export function programIn(root: string): Program {
   const main = join(root, 'node/presage.ts');
@@ -28,7 +29,7 @@ export function programIn(root: string): Program {
     root,
     run: (args, input = '') =>
       new Promise((settle) => {
-        const child = execFile(process.execPath, [main, ...args], { env }, (error, out, err) =>
+        const child = execFile(process.execPath, [main, ...args], { env: environment() }, (error, out, err) =>
           settle({ code: error ? Number(error.code ?? 1) : 0, out, err }),
         );
         child.stdin?.on('error', () => undefined).end(input);
@@ -37,7 +38,7 @@ export function programIn(root: string): Program {
       const clock = now === undefined ? [] : ['--import', join(import.meta.dirname, 'shifted-clock.ts')];
       const child = spawn(process.execPath, [...clock, main, 'start', '--data-dir', dataDir, ...flags], {
         stdio: ['ignore', 'pipe', 'pipe'],
-        env: { ...env, TEST_CLOCK_SHIFT: String(now === undefined ? 0 : now - Date.now()) },
+        env: { ...environment(), TEST_CLOCK_SHIFT: String(now === undefined ? 0 : now - Date.now()) },
       });
       return awaitReady(child, dataDir);
     },

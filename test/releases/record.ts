@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Daemon } from '../e2e/daemon.ts';
 import { execute, ROOT } from '../package.ts';
+import { hasFeatures, openAuthority } from './features.ts';
 import { pathOf, RELEASES } from './fixtures.ts';
 import { openOrigin } from './origin.ts';
 import { jsonOf, type Program, programIn } from './program.ts';
@@ -21,7 +22,7 @@ import { addCommands, addDaemon, addDeclared, addEvents, addMetrics, Surface } f
 const USAGE = `Usage: npm run release:record -- COMMIT
 
 Installs the commit in a temporary directory, runs it, and writes what it offers and stores to
-test/releases/fixtures/COMMIT/. Needs git, tar and the npm registry, and takes about three minutes.
+test/releases/fixtures/COMMIT/. Needs git, tar, pebble and the npm registry, and takes about three minutes.
 `;
 
 /** Each release gets ten ports above this one. Linux and the other tests choose lower ones. */
@@ -42,6 +43,7 @@ async function recordState(
   directory: string,
   port: number,
   surface: Surface,
+  authority: Awaited<ReturnType<typeof openAuthority>> | undefined,
 ): Promise<State> {
   const operator = join(directory, 'operator');
   report('reading commands and creating keys');
@@ -55,11 +57,15 @@ async function recordState(
   report('running three PoPs');
   const { out: help } = await program.run(['start', '--help']);
   const pops = {} as Record<PopName, Daemon>;
-  for (const name of POPS)
+  for (const name of POPS) {
     pops[name] = await program.start(join(directory, name), flagsOf(name, directory, port, help));
+    authority?.delegateTo(pops.fra1);
+  }
   const events = Promise.all(Object.values(pops).map((pop) => addEvents(surface, pop)));
   await addDaemon(surface, program, pops.standalone);
-  const records = await writeRecords(pops, signed, (pop) => addMetrics(surface, pop));
+  const records = await writeRecords(pops, signed, authority !== undefined, (pop) =>
+    addMetrics(surface, pop),
+  );
   await events;
   const documents = Object.fromEntries(
     DOCUMENTS.map((file) => [file, printed[`keys show ${file}`] as object]),
@@ -86,7 +92,11 @@ async function record(release: string, work: string): Promise<void> {
   const surface = new Surface();
   addDeclared(surface, program);
   const closeOrigin = await openOrigin(port, 1);
-  const state = await recordState(program, directory, port, surface).finally(closeOrigin);
+  const authority = (await hasFeatures(program)) ? await openAuthority(work, port) : undefined;
+  const state = await recordState(program, directory, port, surface, authority).finally(() => {
+    closeOrigin();
+    return authority?.close();
+  });
   writeFileSync(join(result, 'surface.txt'), String(surface));
   writeFileSync(join(result, 'state.json'), `${JSON.stringify(state, undefined, 2)}\n`);
   await execute('tar', ['--create', '--gzip', '--file', join(result, 'state.tar.gz'), 'operator', ...POPS], {

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { openToken } from '../../protocol/joining/invitation.ts';
 import { type Daemon, http, scratch } from '../e2e/daemon.ts';
 import { execute } from '../package.ts';
+import { certificateAt, proofOf, watchedAt } from './features.ts';
 import { pathOf, RELEASES, readFixture } from './fixtures.ts';
 import { bodyOf, openOrigin, type Version } from './origin.ts';
 import { jsonOf, TODAY } from './program.ts';
@@ -13,6 +14,7 @@ import {
   flagsOf,
   get,
   isHit,
+  MEMBERS,
   POPS,
   type PopName,
   type Request,
@@ -135,6 +137,21 @@ describe.each(RELEASES)('What %s stored', (release) => {
 
     it.runIf(state.drainReason)('the drain continues', () => {
       expect(first.standalone.drain?.reason).toBe(state.drainReason);
+    });
+
+    it.runIf(state.features).each(MEMBERS)('%s has the automatic certificate', async (name) => {
+      expect(await certificateAt(pops[name])).toBe(state.features?.certificate);
+    });
+
+    it.runIf(state.features)('the release has the same proof', async () => {
+      const { id = '', proof } = state.features?.release ?? {};
+      await expect.poll(() => proofOf(pops.fra1, id)).toBe(proof);
+    });
+
+    it.runIf(state.features)('the page that the watched index has gained is new', async () => {
+      const newFiles = () =>
+        Promise.all(MEMBERS.map(async (name) => (await watchedAt(pops[name]))?.newFiles));
+      await expect.poll(newFiles).toContain(1);
     });
 
     it('the RPC token is valid', async () => {

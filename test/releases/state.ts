@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Daemon, type HttpResponse, http, until } from '../e2e/daemon.ts';
+import { type Features, featuresToml, hasFeatures, RULED, writeFeatures, ZONE } from './features.ts';
 import { jsonOf, type Program } from './program.ts';
 
 /** Lets a release write keys, documents and data directories, and notes what they must contain. */
@@ -43,6 +44,7 @@ export interface State {
   readonly drainReason?: string | undefined;
   /** Targets that the method `purges` lists. */
   readonly purgeLog?: readonly string[] | undefined;
+  readonly features?: Features | undefined;
 }
 
 export interface Status {
@@ -55,7 +57,6 @@ export interface Status {
 }
 
 const WWW = 'http://www.example.net';
-const ZONE = 'cdn.example.net';
 const FOREVER = ['--expires', '2126-01-01T00:00:00Z'];
 export const DOCUMENTS = [
   'cluster.pem',
@@ -100,7 +101,8 @@ export async function createOperator(
   const pop = (name: string, region: string) =>
     keys('pop', '--name', name, '--region', region, '--address', '127.0.0.1', '--days', '36500');
   await keys('cluster', '--name', 'example');
-  writeFileSync(join(directory, 'charter.toml'), charterOf(port));
+  const features = (await hasFeatures(program)) ? featuresToml(port) : '';
+  writeFileSync(join(directory, 'charter.toml'), charterOf(port) + features);
   await keys('charter', join(directory, 'charter.toml'));
   await pop('fra1', 'eu');
   await pop('nyc1', 'us');
@@ -207,12 +209,14 @@ async function fill(pop: Daemon, more: readonly Request[]): Promise<Pick<PopStat
 export async function writeRecords(
   pops: Readonly<Record<PopName, Daemon>>,
   signed: readonly Request[],
+  withFeatures: boolean,
   beforeStop: (pop: Daemon) => Promise<void>,
 ): Promise<Omit<State, 'recordedAt' | 'port' | 'documents' | 'signed'>> {
   const { fra1, nyc1, standalone } = pops;
   await decideTogether([fra1, nyc1]);
+  const features = withFeatures ? await writeFeatures(fra1, nyc1) : undefined;
   const filled = {
-    fra1: await fill(fra1, signed),
+    fra1: await fill(fra1, [...signed, ...(withFeatures ? RULED : [])]),
     nyc1: await fill(nyc1, []),
     standalone: await fill(standalone, []),
   };
@@ -243,6 +247,7 @@ export async function writeRecords(
     pops: { fra1: await stop('fra1'), nyc1: absent, standalone: await stop('standalone') },
     announced,
     textRecord,
+    features,
     purgeToken: token?.token,
     drainReason: drain?.drain?.reason,
     purgeLog: log?.purges.map(({ target }) => target),

@@ -11,9 +11,10 @@ import { rollingUpgrade } from './rolling.ts';
 
 /** The first release that works in one cluster with later ones. */
 const FIRST_COMPATIBLE = 'a4e6b54';
+const LATEST = '27ecf3a2';
 const USAGE = `Usage: npm run test:upgrade -- [COMMIT]
 
-Upgrades five PoPs from COMMIT [${FIRST_COMPATIBLE}] to this checkout, one at a time, under load with purges. For a commit
+Upgrades five PoPs from COMMIT [${LATEST}] to this checkout, one at a time, under load with purges. For a commit
 before ${FIRST_COMPATIBLE}, checks that the cluster reports a PoP of it instead. Needs Linux, git, tar and the npm registry.`;
 
 const execute = promisify(execFile);
@@ -24,7 +25,7 @@ const succeeds = (running: Promise<unknown>) =>
     () => false,
   );
 
-const [commit = FIRST_COMPATIBLE, ...surplus] = process.argv.slice(2);
+const [commit = LATEST, ...surplus] = process.argv.slice(2);
 if (commit.startsWith('-') || surplus.length > 0) {
   console.log(USAGE);
   process.exit(commit === '--help' ? 0 : 2);

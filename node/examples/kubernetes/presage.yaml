@@ -32,7 +32,7 @@ spec:
             matchLabels: { app: presage }
       containers:
         - name: presage
-          image: registry.example.net/presage:0.2.0
+          image: registry.example.net/presage:0.3.0
           # Not an init container: `kubectl port-forward` reaches only running pods.
           command:
             - sh
