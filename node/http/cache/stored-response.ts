@@ -27,7 +27,7 @@ export function ruleOf(
   const sharesCookies = site.shareCookies === true;
   if ((heuristic || settings.lifetime || settings.ignore) && isSigned(key))
     return { heuristic: undefined, sharesCookies };
-  return { heuristic, sharesCookies, lifetime: settings.lifetime, ignore: settings.ignore };
+  return { key, heuristic, sharesCookies, lifetime: settings.lifetime, ignore: settings.ignore };
 }
 
 /** Returns the name of the rule from which a response has its lifetime, if any. */

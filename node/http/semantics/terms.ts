@@ -9,7 +9,7 @@ import {
   type StaleLimits,
   staleLimits,
 } from './freshness.ts';
-import { hasEvents } from './media-types.ts';
+import { hasEvents, isFallback } from './media-types.ts';
 import { policyOf } from './policy.ts';
 import type { ResponseHead } from './variants.ts';
 import { type RequestLines, varyNames } from './vary.ts';
@@ -21,6 +21,8 @@ const UNDERSTOOD = new Set([
 ]);
 /** Statuses that do not carry a complete representation. */
 const PARTIAL = new Set([206, 304]);
+/** Longest lifetime that Presage itself gives to a page in place of a file, ms. The file may exist at any moment. */
+const FALLBACK_MS = 60_000;
 
 export type NotStored =
   | 'status'
@@ -36,6 +38,8 @@ export type NotStored =
 
 /** The operator's settings for the responses of one URL. */
 export interface Rule {
+  /** Key of the resource. */
+  readonly key?: string;
   readonly lifetime?: Settings['lifetime'];
   readonly ignore?: Settings['ignore'];
   readonly heuristic: Heuristic | undefined;
@@ -82,8 +86,10 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
   const explicit = ignoresLifetime ? undefined : explicitLifetime(policy, headers, now);
   const isNoCache = !ignoresLifetime && directives.unqualified('no-cache');
   const ruledMs = explicit === undefined && !isNoCache ? rule.lifetime?.[status] : undefined;
-  const lifetimeMs =
+  let lifetimeMs =
     ruledMs ?? 1000 * (explicit ?? heuristicLifetime(status, policy, headers, rule.heuristic, now));
+  if (explicit === undefined && lifetimeMs > FALLBACK_MS && status === 200 && isFallback(rule.key, headers))
+    lifetimeMs = FALLBACK_MS;
   const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
   // `max-age` is written for browsers, and is no consent to share a page that starts a session.
   const isPublic = directives.has('public') || directives.has('s-maxage');
