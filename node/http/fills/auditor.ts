@@ -1,14 +1,15 @@
 import { createHash } from 'node:crypto';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import { statedDigest, verdictOn } from '../../../protocol/provenance/comparison.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import { commonVariant, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Fetched, storedFields } from '../cache/stored-response.ts';
+import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
-import { variantFor } from '../semantics/variants.ts';
+import { FACTS, variantFor } from '../semantics/variants.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
 import { forAudit } from './purposes.ts';
 import { fieldsSelecting, madeUpRequest, withoutPurpose } from './requests.ts';
@@ -86,15 +87,21 @@ export class Auditor {
   }
 
   /**
-   * Returns a request for the variant of a replica. A client's request, which a peer has answered, is used only if nothing
-   * else can select the variant.
+   * Returns a request for the variant of a replica. A client's request is used only if nothing else
+   * can select the variant.
    */
   #requestFor(request: FillRequest, replica: Replica): FillRequest | undefined {
     const isSelected = this.#selects(request, replica);
     // Only the request for a slice has the range and the variant of its file.
     if (isSelected && (request.isMadeUp || sliceOf(replica.key))) return withoutPurpose(request);
-    const fields = fieldsSelecting(replica.variant.replace(WITHOUT_COOKIES, ''));
-    if (fields) return madeUpRequest(this.#context.via, request.resolved.site, replica, fields);
+    const common = commonVariant(replica.variant);
+    const fields = fieldsSelecting(common.replace(WITHOUT_COOKIES, ''));
+    const madeUp = (own: Fields) => madeUpRequest(this.#context.via, request.resolved.site, replica, own);
+    if (fields && common === replica.variant) return madeUp(fields);
+    // A response that does not allow CORS is particular to the Origin of its request, which identifies no client.
+    const origins: Fields = request.lines(FACTS.crossOrigin).map((origin) => ['origin', origin]);
+    const crossOrigin = fields && madeUp([...fields, ...origins]);
+    if (crossOrigin && this.#selects(crossOrigin, replica)) return crossOrigin;
     return isSelected ? withoutPurpose(request) : undefined;
   }
 

@@ -238,6 +238,8 @@ export class Fills {
     const framed = response.framed || bodiless(status);
     const why =
       whyNotStored(request, terms) ??
+      // An audit must not repeat a request that may be valid only once, and a 304 would confirm a forged body.
+      (fetched.shield && terms.lifetimeMs === 0 ? 'freshness' : undefined) ??
       (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
     if (why) {
       // A client must not be able to disable collapsing for other clients with its own request headers.

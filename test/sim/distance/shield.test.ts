@@ -8,8 +8,8 @@ let cluster: DistantCluster;
 afterEach(() => cluster.stop());
 
 /** Lets the distant PoPs learn that files like these are slow, and that another PoP is beside the origin. */
-async function start(site: Partial<Site> = {}): Promise<void> {
-  cluster = await DistantCluster.start(site);
+async function start(site: Partial<Site> = {}, audit = 0): Promise<void> {
+  cluster = await DistantCluster.start(site, 'off', { audit });
   cluster.origin.startsSlowly = true;
   await cluster.warm('a', SIZE);
   await cluster.get(`/a/third~${SIZE}`, FAR);
@@ -42,6 +42,36 @@ describe('A shield', () => {
     expect(await cluster.get(`/a/once~${size}`, FAR)).toMatchObject([{ isWhole: true, cookie: 'id=1' }]);
     expect(cluster.origin).toMatchObject({ requests: 1, last: { pop: NEAR } });
   });
+
+  it('leaves no replica without a lifetime, which no audit could check', async () => {
+    await start();
+    cluster.origin.cacheControl = 'no-cache';
+    const seen = [];
+    for (let request = 0; request < 3; request++) {
+      await cluster.get(`/a/unaudited~${SIZE}`, FAR);
+      seen.push([cluster.origin.last?.pop, new Map(cluster.origin.last?.headers).has('if-none-match')]);
+    }
+    expect(seen).toEqual([
+      [NEAR, false],
+      [FAR, false],
+      [FAR, true],
+    ]);
+  });
+
+  it.each([
+    ['another origin', {}, 'max-age=60', ['origin', 'https://other.example']],
+    ['guests', { rules: [{ name: 'pages', lifetime: '10m' }] }, 'public', []],
+  ])(
+    "is audited without repeating the client's request, for a response to %s",
+    async (_, site, control, headers) => {
+      await start(site, 1);
+      cluster.origin.cacheControl = control;
+      cluster.headers = headers;
+      await cluster.get(`/a/audited~${SIZE}`, FAR);
+      expect([cluster.calls.get('shield'), cluster.origin.requests]).toEqual([1, 2]);
+      expect(cluster.origin.last?.headers).toContainEqual(['user-agent', 'Presage']);
+    },
+  );
 
   it('waits for a slow origin, without a second request', async () => {
     await start();

@@ -36,6 +36,7 @@ const bodyAt = (path: string): Buffer => bodyOf({ key: path, size: Number(/~(\d+
 
 export interface Options {
   readonly mirror?: Partial<Config['mirror']>;
+  readonly audit?: number;
   /** Number of PoPs that start at once. */
   readonly running?: number;
 }
@@ -45,6 +46,7 @@ export class DistantCluster {
   /** What the origin does, and has done. It sends a body only as far as it is read. */
   readonly origin = {
     state: 'up' as 'up' | 'down' | 'failing' | 'slow' | 'personal',
+    cacheControl: 'max-age=3600',
     /** Whether a body takes a round trip for each doubling of its size. */
     startsSlowly: false,
     requests: 0,
@@ -61,7 +63,7 @@ export class DistantCluster {
   readonly #clock = new VirtualClock();
   readonly #pops: SimulatedPop[];
 
-  private constructor(site: Partial<Site>, ownRequests: 'on' | 'off', { mirror }: Options) {
+  private constructor(site: Partial<Site>, ownRequests: 'on' | 'off', { mirror, audit = 0 }: Options) {
     const clock = this.#clock;
     const draws = new SeededDraws(1);
     const conditions = { loss: 0, duplicates: 0, minMs: 0, maxMs: 0, stragglers: 0 };
@@ -78,7 +80,7 @@ export class DistantCluster {
       http: { ...base.http, ownRequests },
       mirror: { ...base.mirror, ...mirror },
       storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
-      cluster: { ...base.cluster, audit: 0 },
+      cluster: { ...base.cluster, audit },
       memory: { ...base.memory, history: 8 << 20 },
     };
     const count = (protocol: string, bytes: Uint8Array) => {
@@ -241,7 +243,10 @@ export class DistantCluster {
         headers: [
           ['etag', '"1"'],
           ['accept-ranges', 'bytes'],
-          ['cache-control', ['failing', 'personal'].includes(origin.state) ? 'no-store' : 'max-age=3600'],
+          [
+            'cache-control',
+            ['failing', 'personal'].includes(origin.state) ? 'no-store' : origin.cacheControl,
+          ],
           ...(origin.state === 'personal' ? [['set-cookie', 'id=1'] as const] : []),
           ['content-length', String(body.length)],
           ...(range ? [['content-range', contentRange(range, whole.length)] as const] : []),
