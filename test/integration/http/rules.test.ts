@@ -180,6 +180,14 @@ describe('Personal pages under rules', () => {
     expect([(await before).body, (await after).body]).toEqual(['for user=ann', 'for guests']);
   });
 
+  it('are not copied under a rule that was taken back since the copy was planned', async () => {
+    await begin(`${MINUTE}\nrequestHeaders.cookie = "user=ann"`, sends());
+    const copied = copy('/');
+    activate(MINUTE);
+    await copied.catch(() => undefined);
+    expect(origin.seen).toEqual([]);
+  });
+
   it('do not get a lifetime from a rule that is taken back while a request waits for the store', async () => {
     await begin('', sends({ etag: '"a"' }));
     await send('/', { cookie: 'user=ann' });

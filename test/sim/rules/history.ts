@@ -16,6 +16,8 @@ export interface Request {
   readonly target: string;
   readonly headers: Headers;
   readonly body: string;
+  /** The user who has signed in on the connection, with this request or an earlier one. */
+  readonly login?: string | undefined;
 }
 
 /** A complete response of an application. The origin's server applies ranges, conditions and HEAD to it. */
@@ -23,8 +25,10 @@ export interface Response {
   readonly status: number;
   readonly headers: Headers;
   readonly body: Buffer;
-  /** The resources that a browser or player loads because of this response. */
+  /** The resources that a browser or player loads because of this response, or the public files of an index. */
   readonly names?: readonly Resource[];
+  /** The indexes that this one lists. */
+  readonly indexes?: readonly Resource[];
 }
 
 /** All that a response may depend on besides its request. */
@@ -68,7 +72,10 @@ export interface Exchange {
 /** A request as the origin has received it. Times are virtual ms. */
 export interface Arrival {
   readonly id: string;
+  /** The PoP that Via names. */
   readonly pop: number;
+  /** The PoP that has sent the request, if that is another one. */
+  readonly shield: number | undefined;
   /** Undefined for a URL that the site does not have. */
   readonly resource: Resource | undefined;
   readonly request: Request;
@@ -110,5 +117,9 @@ export const TOKEN_PREFIX = 'zqxjk';
 const TOKEN = new RegExp(`${TOKEN_PREFIX}[a-z]{8}`, 'g');
 
 export const tokensIn = (text: string): string[] => text.match(TOKEN) ?? [];
+
+/** Returns the user that a request signs in on its connection. */
+export const loginOf = (headers: Headers): string | undefined =>
+  /^(?:NTLM|Negotiate) (.+)/.exec(headers.authorization ?? '')?.[1];
 
 export const pathOf = (target: string): string => target.replace(/\?.*/s, '');

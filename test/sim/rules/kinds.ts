@@ -1,31 +1,13 @@
 import { gzipSync } from 'node:zlib';
-import type { SeededDraws } from '../world/random.ts';
-import { EXCHANGE_ID, type Headers, type Request, type Resource, type Response } from './history.ts';
+import { EXCHANGE_ID, type Headers, type Request, type Response } from './history.ts';
+import { MEDIA } from './kinds/media.ts';
+import { MEMBERS } from './kinds/members.ts';
+import { browse, echo, lifetime, session, times, unstorable } from './kinds/parts.ts';
+import { PUBLISHING } from './kinds/publishing.ts';
 import { edition, file, LONG_AGO, MIB, ok, once, page, playlist, status, withHeaders } from './responses.ts';
 import { RULED_SITE } from './ruled-site.ts';
 import { NORMALIZED_HOST } from './settings.ts';
-import type { Kind, RequestOptions, Visitor } from './traffic.ts';
-
-/** Lifetimes that are short enough for refreshes within a run, and one that outlasts it. */
-const lifetime = (draws: SeededDraws): string => `max-age=${draws.pick([3, 6, 600])}`;
-const unstorable = (draws: SeededDraws): string => draws.pick(['no-store', 'private', 'private, max-age=60']);
-const session = ({ name }: Visitor): Headers => ({ cookie: `session=${name}` });
-const times = <T>(length: number, make: (at: number) => T): T[] =>
-  Array.from({ length }, (_, at) => make(at));
-/** Returns a response that shows what the application has understood. */
-const echo = (control: string, ...understood: readonly unknown[]): Response =>
-  status(200, control, JSON.stringify(understood));
-
-async function browse(
-  visitor: Visitor,
-  resources: readonly Resource[],
-  headers: Headers = {},
-): Promise<void> {
-  for (const resource of resources) {
-    await visitor.send(resource, { headers });
-    await visitor.wait(400);
-  }
-}
+import type { Kind, RequestOptions } from './traffic.ts';
 
 /** The kinds of resources that the sites consist of. */
 export const KINDS: Readonly<Record<string, Kind>> = {
@@ -372,6 +354,26 @@ export const KINDS: Readonly<Record<string, Kind>> = {
     },
   },
 
+  /** Links of a campaign, to a folder without its slash and to a private page. Both need the removed parameters. */
+  campaign: {
+    visits: 10,
+    open({ draws, add }) {
+      const control = draws.pick(['', 'max-age=600']);
+      const moved = ({ target }: Request) =>
+        status(301, control, '', { location: target.replace('sale', 'sale/') });
+      const pages = [
+        add('/sale', moved, { host: NORMALIZED_HOST }),
+        add('/coupon', ({ target }) => echo('private', target), { host: NORMALIZED_HOST }),
+      ];
+      return async (visitor) => {
+        for (const landing of pages) {
+          const query = draws.pick(['', '?ref=mail', `?utm_source=${visitor.name}&ref=mail`]);
+          await visitor.send(landing, { target: landing.target + query });
+        }
+      };
+    },
+  },
+
   /** Images that count the views of a page, with a constant URL or a new one for each view. */
   counters: {
     visits: 24,
@@ -505,5 +507,8 @@ export const KINDS: Readonly<Record<string, Kind>> = {
       },
   },
 
+  ...MEDIA,
+  ...MEMBERS,
+  ...PUBLISHING,
   ruled: RULED_SITE,
 };

@@ -10,16 +10,20 @@ import {
   ARRIVAL_ID,
   type Arrival,
   type History,
+  loginOf,
   pathOf,
   type Request,
   type Resource,
   type Response,
 } from './history.ts';
 import { narrowed } from './oracle/http.ts';
+import { OCEAN_MS } from './settings.ts';
 
 /** A body arrives in pieces of this size, one every `PIECE_MS`. */
 const PIECE_BYTES = 256 * 1024;
 const PIECE_MS = 10;
+/** Bytes in the first round trip of TCP's slow start. It is simulated only across the ocean. */
+const FIRST_WINDOW_BYTES = 14_480;
 const RATE_WINDOW_MS = 2_000;
 
 const refusal = (status: number, headers = {}): Response => ({
@@ -33,6 +37,8 @@ export class RecordingOrigin {
   readonly #history: History;
   readonly #draws: SeededDraws;
   readonly #resources = new Map<string, Resource>();
+  /** The users of connections. Each PoP has one for all requests that do not ask for their own. */
+  readonly #logins = new Map<string, string | undefined>();
 
   constructor(history: History, draws: SeededDraws) {
     this.#history = history;
@@ -48,15 +54,22 @@ export class RecordingOrigin {
     return { fetch: (request) => this.#fetch(pop, clock, request), close: async () => undefined };
   }
 
-  async #fetch(pop: number, clock: Clock, sent: OriginRequest): Promise<OriginResponse> {
+  async #fetch(sender: number, clock: Clock, sent: OriginRequest): Promise<OriginResponse> {
     const { method, host, path: target, signal } = sent;
     if (signal?.aborted) throw new PresageError('CANCELLED');
     const [requestedAt, sentAt] = [clock.now(), clock.monotonic()];
-    const delayMs = this.#draws.between(5, this.#history.settings.originMs);
+    const { originMs, hasOcean } = this.#history.settings;
+    const oceanMs = hasOcean && sender > 0 ? OCEAN_MS.origin : 0;
+    const delayMs = oceanMs + this.#draws.between(5, originMs);
     const headers: Record<string, string> = {};
     for (const [name, value] of sent.headers)
       headers[name] = name in headers ? `${headers[name]}, ${value}` : value;
-    const request = { method, host, target, headers, body: sent.body ? await text(sent.body) : '' };
+    const connection = `${sender} ${host} ${sent.signIn?.id}`;
+    const login = loginOf(headers) ?? this.#logins.get(connection);
+    this.#logins.set(connection, login);
+    const request = { method, host, target, headers, login, body: sent.body ? await text(sent.body) : '' };
+    const pop = Number(/pop-(\d+)$/.exec(headers.via ?? '')?.[1] ?? sender);
+    const shield = pop === sender ? undefined : sender;
     // A request that has left the PoP arrives even if it is cancelled.
     await pause(clock, delayMs);
     const resource =
@@ -64,15 +77,15 @@ export class RecordingOrigin {
       this.#resources.get(host + decodeURI(pathOf(target)).replace(`${REWRITTEN_PREFIX}/`, '/'));
     const at = clock.monotonic();
     const id = `a${this.#history.arrivals.length}`;
-    const response = resource ? this.#respond(pop, resource, request, at) : refusal(404);
+    const response = resource ? this.#respond(sender, resource, request, at) : refusal(404);
     const answeredAt = at + (resource?.thinkMs ?? 0) + delayMs;
-    const arrival: Arrival = { id, pop, resource, request, sentAt, at, response, answeredAt };
+    const arrival: Arrival = { id, pop, shield, resource, request, sentAt, at, response, answeredAt };
     this.#history.arrivals.push(arrival);
     await pause(clock, answeredAt - at, signal);
     if (!response) throw new PresageError('ORIGIN_UNREACHABLE');
     const { status, headers: fields, body } = narrowed(response, request);
     const length = status === 304 ? undefined : body.length;
-    const stream = Readable.from(piecesOf(method === 'HEAD' ? Buffer.alloc(0) : body, clock), {
+    const stream = Readable.from(piecesOf(method === 'HEAD' ? Buffer.alloc(0) : body, 2 * oceanMs, clock), {
       objectMode: false,
     });
     // The real client ignores errors of a body that nobody reads.
@@ -95,11 +108,12 @@ export class RecordingOrigin {
     };
   }
 
-  #respond(pop: number, resource: Resource, request: Request, now: number): Response | undefined {
+  #respond(sender: number, resource: Resource, request: Request, now: number): Response | undefined {
     const earlier = this.#history.arrivals.filter((arrival) => arrival.resource === resource);
     if (resource.resets && earlier.length === 0) return undefined;
     const recent = earlier.filter(
-      (one) => one.pop === pop && now - one.at < RATE_WINDOW_MS && one.response?.status !== 429,
+      (one) =>
+        (one.shield ?? one.pop) === sender && now - one.at < RATE_WINDOW_MS && one.response?.status !== 429,
     );
     if (recent.length >= (resource.rateLimit ?? Number.POSITIVE_INFINITY))
       return refusal(429, { 'retry-after': String(RATE_WINDOW_MS / 1000) });
@@ -107,10 +121,11 @@ export class RecordingOrigin {
   }
 }
 
-async function* piecesOf(body: Buffer, clock: Clock): AsyncGenerator<Buffer> {
-  for (let at = 0; at < body.length; at += PIECE_BYTES) {
-    if (at > 0) await pause(clock, PIECE_MS);
-    yield body.subarray(at, at + PIECE_BYTES);
+async function* piecesOf(body: Buffer, roundTripMs: number, clock: Clock): AsyncGenerator<Buffer> {
+  let bytes = roundTripMs > 0 ? FIRST_WINDOW_BYTES : PIECE_BYTES;
+  for (let at = 0; at < body.length; at += bytes, bytes = Math.min(2 * bytes, PIECE_BYTES)) {
+    if (at > 0) await pause(clock, bytes < PIECE_BYTES ? roundTripMs : PIECE_MS);
+    yield body.subarray(at, at + bytes);
   }
 }
 

@@ -53,6 +53,28 @@ export function playlist(control: string, segments: readonly Resource[], sequenc
   };
 }
 
+const urlOf = ({ host, target }: Resource): string => `http://${host}${target}`;
+
+/** Returns an RSS feed. A cache must not request the `secrets` in it. */
+export function feed(
+  control: string,
+  posts: readonly Resource[],
+  secrets: readonly Resource[] = [],
+): Response {
+  const items = [...posts, ...secrets].map((post) => `<item><link>${urlOf(post)}</link></item>`);
+  return { ...ok(control, `<rss><channel>${items.join('')}</channel></rss>`), names: posts };
+}
+
+export function sitemap(control: string, pages: readonly Resource[]): Response {
+  const entries = pages.map((one) => `<url><loc>${urlOf(one)}</loc></url>`);
+  return { ...ok(control, `<urlset>${entries.join('')}</urlset>`), names: pages };
+}
+
+export function sitemapIndex(control: string, indexes: readonly Resource[]): Response {
+  const entries = indexes.map((one) => `<sitemap><loc>${urlOf(one)}</loc></sitemap>`);
+  return { ...ok(control, `<sitemapindex>${entries.join('')}</sitemapindex>`), indexes };
+}
+
 /** Returns a file whose server supports ranges. Its pattern has an odd length, so that a misplaced slice shows. */
 export function file(control: string, name: string, size: number, headers: Headers = {}): Response {
   const pattern = hash('sha512', name, 'buffer').subarray(0, 61);

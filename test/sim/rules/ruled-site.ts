@@ -39,6 +39,10 @@ export const RULED_SITE: Kind = {
         ? ok('private, max-age=600', `sent by ${shown(request)}`, { 'content-location': '/app/page/form' })
         : ok('', shown(request)),
     );
+    // A PoP learns from bodies of this size how far away the origin is.
+    const photos = [0, 1, 2, 3, 4, 5].map((at) =>
+      add(`photo/${at}`, (request) => file('', shown(request), 40_000)),
+    );
     const film = add('film.bin', (request) => file('', shown(request), 2 * MIB + 5));
 
     return async (visitor) => {
@@ -48,6 +52,7 @@ export const RULED_SITE: Kind = {
         {},
         { cookie: `_ga=${visitor.name}` },
         { cookie: lang },
+        { cookie: `visit=${visitor.name}` },
         { cookie: `session=${visitor.name}` },
         { cookie: `session=${visitor.name}; ${lang}; _ga=${visitor.name}` },
         { authorization: `Bearer ${visitor.name}` },
@@ -55,6 +60,7 @@ export const RULED_SITE: Kind = {
       ]);
       if (draws.chance(0.1)) await visitor.send(film, { headers: { ...headers, range: 'bytes=1000000-' } });
       if (draws.chance(0.15)) await visitor.send(form, { method: 'POST', headers, body: 'comment' });
+      if (draws.chance(0.4)) await visitor.send(draws.pick(photos));
       let resource = form;
       for (let click = 0; click < 4; click++) {
         if (click === 0 || draws.chance(0.7))

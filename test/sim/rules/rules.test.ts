@@ -3,19 +3,28 @@ import { reportOf } from './run.ts';
 import { type Outcome, runScenario } from './scenario.ts';
 
 const SEEDS = Array.from({ length: 20 }, (_, at) => at + 1);
+const FEATURES = [
+  'shielded requests',
+  'shielded personal responses',
+  'checks of indexes',
+  'copies (published)',
+];
+
+const totalOf = (name: string, outcomes: readonly Outcome[]): number =>
+  outcomes.reduce((sum, { counts }) => sum + (counts[name] ?? 0), 0);
 
 describe('The five rules', () => {
+  const ofSeeds: Outcome[] = [];
+
   it.each(SEEDS)('hold for seed %i', async (seed) => {
-    expect(reportOf({ seed }, await runScenario({ seed }))).toBe('');
+    const outcome = await runScenario({ seed });
+    ofSeeds.push(outcome);
+    expect(reportOf({ seed }, outcome)).toBe('');
   });
 
-  it.each([
-    [1798420039, "a client's request outlasts a change of rules"],
-    [1798420008, 'a stored key outlasts a change of rules'],
-    [10165, 'a copy of slices outlasts a change of rules'],
-    [20106, 'a page for guests is audited'],
-  ])('hold for seed %i, in which %s', async (seed) => {
-    expect(reportOf({ seed }, await runScenario({ seed }))).toBe('');
+  // A cluster that never used these features would keep the rules, too.
+  it.each(FEATURES)('have met %s in these seeds', (name) => {
+    expect(totalOf(name, ofSeeds)).toBeGreaterThan(10);
   });
 
   it('hold under rules that change, and that share responses', async () => {
@@ -23,9 +32,8 @@ describe('The five rules', () => {
     const outcomes: Outcome[] = [];
     for (const one of options) outcomes.push(await runScenario(one));
     expect(outcomes.map((outcome, at) => reportOf(options[at]!, outcome)).join('')).toBe('');
-    const total = (name: string) => outcomes.reduce((sum, { counts }) => sum + (counts[name] ?? 0), 0);
-    expect(total('changes of rules')).toBeGreaterThan(options.length);
-    expect(total('hits by a rule')).toBeGreaterThan(100);
+    expect(totalOf('changes of rules', outcomes)).toBeGreaterThan(options.length);
+    expect(totalOf('hits by a rule', outcomes)).toBeGreaterThan(100);
   });
 
   it('are judged on the same history for the same seed', async () => {

@@ -8,9 +8,10 @@ import { SimulatedPop } from '../world/pop.ts';
 import { SeededDraws } from '../world/random.ts';
 import { type History, TOKEN_PREFIX, tokensIn } from './history.ts';
 import { KINDS } from './kinds.ts';
+import { isStorable } from './oracle/http.ts';
 import { judge, type Violation } from './oracle/judge.ts';
 import { RecordingOrigin } from './origin.ts';
-import { charterFor, drawSettings, type Settings } from './settings.ts';
+import { charterFor, drawSettings, OCEAN_MS, type Settings } from './settings.ts';
 import { Traffic } from './traffic.ts';
 
 /** Time in which the PoPs start and connect, virtual ms. */
@@ -24,8 +25,8 @@ const VISIT_MS = 90_000;
 /** Number of epochs after the last visit, in which the cluster may still make up requests. */
 const IDLE_EPOCHS = 3;
 /** Probability that a run has a kind. In a smaller mix, one kind has more influence on what the PoPs learn. */
-const KIND_CHANCE = 0.6;
-const LINKS = { loss: 0, duplicates: 0, minMs: 5, maxMs: 60, stragglers: 0 };
+const KIND_CHANCE = 0.45;
+const LINKS = { loss: 0, duplicates: 0, minMs: 5, stragglers: 0 };
 
 export interface ScenarioOptions {
   readonly seed: number;
@@ -51,16 +52,17 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
   const clock = new VirtualClock();
   const origin = new RecordingOrigin(history, draws.apart());
   const pops = buildCluster(history, clock, origin, draws.apart());
+  const traffic = new Traffic({ history, clock, origin, pops });
+  const plays = Object.entries(KINDS).flatMap(([name, kind]) => {
+    const own = draws.apart();
+    const isDrawn = own.chance(KIND_CHANCE) || kind.isNeeded?.(settings);
+    return (kinds?.includes(name) ?? isDrawn) ? [traffic.open(name, kind, own)] : [];
+  });
   const started = Promise.all(pops.map((pop) => pop.start()));
   await clock.runSettled(START_MS);
   await started;
 
-  const traffic = new Traffic({ history, clock, origin, pops });
-  const visits = Object.entries(KINDS).map(([name, kind]) => {
-    const own = draws.apart();
-    const isDrawn = own.chance(KIND_CHANCE);
-    return (kinds?.includes(name) ?? isDrawn) ? traffic.play(name, kind, own, TRAFFIC_MS) : undefined;
-  });
+  const visits = plays.map((play) => play(TRAFFIC_MS));
   changeRules(history, clock, pops, draws.apart());
   let hasEnded = false;
   const ended = Promise.all(visits).finally(() => {
@@ -109,6 +111,11 @@ function countsOf(
     'hits by a rule': exchanges.filter(({ received }) =>
       /; hit; detail=rule/.test(received?.headers.get('cache-status') ?? ''),
     ).length,
+    'shielded requests': arrivals.filter(({ shield }) => shield !== undefined).length,
+    'shielded personal responses': arrivals.filter(
+      ({ shield, request, response }) => shield !== undefined && !isStorable(request, response),
+    ).length,
+    'checks of indexes': sum('index_checks_total'),
     refreshes: sum('edge_refreshes_total'),
     audits: sum('audits_total'),
     slices: arrivals.filter(({ request }) => 'if-range' in request.headers).length,
@@ -126,8 +133,15 @@ function buildCluster(
   origin: RecordingOrigin,
   draws: SeededDraws,
 ): SimulatedPop[] {
-  const { pops, heuristic, audit } = history.settings;
-  const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, LINKS);
+  const { pops, heuristic, audit, hasOcean } = history.settings;
+  const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, {
+    ...LINKS,
+    maxMs: hasOcean ? 15 : 60,
+  });
+  for (let far = 1; hasOcean && far < pops; far++) {
+    links.slow(0, far, OCEAN_MS.pops);
+    links.slow(far, 0, OCEAN_MS.pops);
+  }
   const network = new ClusterNetwork(links, {
     clock,
     random: draws.apart().random,

@@ -11,6 +11,9 @@ export const NORMALIZED_HOST = 'normalized.example';
 /** A site with the rules `Settings.editions`. */
 export const RULED_HOST = 'ruled.example';
 
+/** One-way delay across the ocean, ms. The public route to the origin is slower than the one between the PoPs. */
+export const OCEAN_MS = { pops: 60, origin: 110 };
+
 /** What the operator has configured, and how far away the origin is. */
 export interface Settings {
   readonly pops: number;
@@ -23,8 +26,12 @@ export interface Settings {
   readonly heuristic: number;
   /** `cluster.audit`. */
   readonly audit: number;
-  /** Maximum one-way delay to the origin, ms. */
+  /** Maximum one-way delay to the origin, without the ocean, ms. */
   readonly originMs: number;
+  /** Whether an ocean lies between PoP 0, which is beside the origin, and the others. Shields then pay. */
+  readonly hasOcean: boolean;
+  /** `watch` of the site without rules. */
+  readonly watch: readonly string[];
   /** The rules in each version of the charter. */
   readonly editions: readonly Edition[];
 }
@@ -32,6 +39,7 @@ export interface Settings {
 const NO_RULE: Normalization = { dropParameters: [], sortParameters: false, ignoreQuery: false };
 
 export function drawSettings(draws: SeededDraws): Settings {
+  const hasOcean = draws.chance(0.4);
   return {
     pops: draws.pick([1, 2, 3, 3, 4, 5]),
     epochMs: draws.pick([3_000, 5_000]),
@@ -44,20 +52,27 @@ export function drawSettings(draws: SeededDraws): Settings {
     ]),
     heuristic: draws.pick([0, 0.1]),
     audit: draws.pick([0.01, 0.5, 1]),
-    originMs: draws.pick([20, 60, 200]),
+    originMs: hasOcean ? 10 : draws.pick([20, 60, 200]),
+    hasOcean,
+    watch: draws.chance(0.7) ? ['/feed.xml', '/sitemap.xml', '/lists/*'] : [],
     editions: drawEditions(draws),
   };
 }
 
 export function charterFor(
-  { epochMs, shield, verify, prefetch, normalise, editions }: Settings,
+  { epochMs, shield, verify, prefetch, normalise, editions, watch }: Settings,
   edition = 0,
 ): Charter {
   const charter = charterOf(epochMs, 1);
   const [first, second] = charter.sites as [Site, Site];
   const rules = editions[edition] ?? [];
   const sites = [
-    { ...first, hosts: [PLAIN_HOST], normalise: NO_RULE },
+    {
+      ...first,
+      hosts: [PLAIN_HOST],
+      normalise: NO_RULE,
+      ...(watch.length > 0 && { watch, watchInterval: 4_000 }),
+    },
     { ...second, hosts: [NORMALIZED_HOST], normalise },
     {
       ...first,

@@ -7,16 +7,19 @@ import {
   type Exchange,
   type Headers,
   type History,
+  loginOf,
   type Resource,
   TOKEN_PREFIX,
 } from './history.ts';
 import type { RecordingOrigin } from './origin.ts';
-import { PLAIN_HOST } from './settings.ts';
+import { PLAIN_HOST, type Settings } from './settings.ts';
 
 /** A part of a site, and what its visitors do. */
 export interface Kind {
   /** Number of visits in a run. */
   readonly visits: number;
+  /** Whether the kind must be in a run, because its settings have no effect otherwise. */
+  readonly isNeeded?: (settings: Settings) => boolean;
   /** Adds the resources that all visitors share, and returns what one visitor does. */
   readonly open: (site: SiteBuilder) => (visitor: Visitor) => Promise<unknown>;
 }
@@ -72,6 +75,14 @@ const PROGRAMS: readonly Headers[] = [
   { 'user-agent': 'App', 'accept-encoding': 'gzip', 'x-app-version': '7' },
 ];
 
+/** Each visitor keeps one connection to one PoP. */
+interface Connection {
+  readonly name: string;
+  readonly pop: SimulatedPop;
+  readonly address: string;
+  login?: string | undefined;
+}
+
 interface Stage {
   readonly history: History;
   readonly clock: VirtualClock;
@@ -88,8 +99,8 @@ export class Traffic {
     this.#stage = stage;
   }
 
-  /** Spreads the visits of a kind over the next `ms`. Resolves when all have ended. */
-  async play(name: string, kind: Kind, draws: SeededDraws, ms: number): Promise<void> {
+  /** Adds a kind to the origin. The result spreads its visits over the next `ms`, and resolves when all have ended. */
+  open(name: string, kind: Kind, draws: SeededDraws): (ms: number) => Promise<unknown> {
     const visit = kind.open({
       draws,
       token: () =>
@@ -100,36 +111,35 @@ export class Traffic {
         return resource;
       },
     });
-    const visits: Promise<unknown>[] = [];
-    for (let at = 0; visits.length < kind.visits; ) {
-      // Some visitors arrive together, so that their requests collapse.
-      at = visits.length > 0 && draws.chance(0.25) ? at + draws.between(0, 30) : draws.between(0, ms);
-      visits.push(this.#wait(at).then(() => visit(this.#visitor(draws))));
-    }
-    await Promise.all(visits);
+    return (ms) => {
+      const visits: Promise<unknown>[] = [];
+      for (let at = 0; visits.length < kind.visits; ) {
+        // Some visitors arrive together, so that their requests collapse.
+        at = visits.length > 0 && draws.chance(0.25) ? at + draws.between(0, 30) : draws.between(0, ms);
+        visits.push(this.#wait(at).then(() => visit(this.#visitor(draws))));
+      }
+      return Promise.all(visits);
+    };
   }
 
   #visitor(draws: SeededDraws): Visitor {
     const number = this.#visitors++;
     const pop = draws.pick(this.#stage.pops);
-    const address = addressIn(pop.index, number);
+    const name = `visitor${number}`;
+    const connection: Connection = { name, pop, address: addressIn(pop.index, number) };
     const program = draws.pick(PROGRAMS);
     return {
-      name: `visitor${number}`,
+      name,
       send: (resource, options) =>
-        this.#send(pop, address, resource, { ...options, headers: { ...program, ...options?.headers } }),
+        this.#send(connection, resource, { ...options, headers: { ...program, ...options?.headers } }),
       wait: (ms) => this.#wait(ms),
       now: () => this.#stage.clock.now,
     };
   }
 
-  async #send(
-    pop: SimulatedPop,
-    address: string,
-    resource: Resource,
-    options: RequestOptions,
-  ): Promise<Exchange> {
+  async #send(connection: Connection, resource: Resource, options: RequestOptions): Promise<Exchange> {
     const { history, clock } = this.#stage;
+    const { name, pop, address } = connection;
     const { host } = resource;
     const { method = 'GET', target = resource.target, forged = {}, body, pauseMs } = options;
     const id = `e${history.exchanges.length}`;
@@ -138,12 +148,13 @@ export class Traffic {
       ...(body !== undefined && { 'content-length': String(Buffer.byteLength(body)) }),
       [EXCHANGE_ID]: id,
     };
+    connection.login = loginOf(headers) ?? connection.login;
     const exchange: Exchange = {
       id,
       pop: pop.index,
       address,
       resource,
-      request: { method, host, target, headers, body: body ?? '' },
+      request: { method, host, target, headers, body: body ?? '', login: connection.login },
       forged,
       startedAt: clock.now,
       endedAt: Number.POSITIVE_INFINITY,
@@ -154,6 +165,7 @@ export class Traffic {
       path: target,
       method,
       address,
+      connection: name,
       headers: Object.entries({ ...headers, ...forged }).flat(),
       body,
       pause: pauseMs ? { afterBytes: 1 << 20, wait: () => this.#wait(pauseMs) } : undefined,

@@ -16,6 +16,8 @@ export interface ClientRequest {
   /** Raw headers other than Host, as `[name, value, …]`. */
   readonly headers?: readonly string[];
   readonly address: string;
+  /** Requests with the same name share a connection. By default, those from one address do. */
+  readonly connection?: string;
   /** `headers` must state its length. */
   readonly body?: string | undefined;
   /** Makes the client stop reading after `afterBytes`, until the promise of `wait` resolves. */
@@ -116,14 +118,14 @@ class Sink extends EventEmitter {
   }
 }
 
-/** Fake sockets by client address. They are reused, because the edge looks a client up once per connection. */
+/** Fake sockets by the name of their connection. They are reused, because the edge looks a client up once per connection. */
 export type Connections = Map<string, { readonly remoteAddress: string }>;
 
 /** Sends a request directly to the edge of a simulated PoP, without a socket or parser. */
 export function ask(edge: Edge, request: ClientRequest, connections: Connections): Promise<ClientResponse> {
-  const { address } = request;
-  const socket = connections.get(address) ?? { remoteAddress: address };
-  connections.set(address, socket);
+  const { address, connection = address } = request;
+  const socket = connections.get(connection) ?? Object.assign(new EventEmitter(), { remoteAddress: address });
+  connections.set(connection, socket);
   const body = request.body === undefined ? undefined : Readable.from([Buffer.from(request.body)]);
   return new Promise((resolve) => {
     const message = {

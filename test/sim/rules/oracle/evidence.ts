@@ -9,7 +9,7 @@ import {
   type Response,
 } from '../history.ts';
 import { NORMALIZED_HOST } from '../settings.ts';
-import { isPlain, lifetimeMs, normalized } from './http.ts';
+import { isPlain, lifetimeMs, normalized, unknownHeadersOf } from './http.ts';
 
 /** Upper bound on the time in which a request or its cancellation travels through the cluster, virtual ms. */
 export const TRAVEL_MS = 1_000;
@@ -78,17 +78,35 @@ export class Evidence {
     return lifetimeMs(request, response, this.history.settings);
   }
 
-  /** Returns the request of a client without what the operator has told Presage to remove. */
-  intended({ request }: Exchange): Request {
+  /** Returns the request of a client without what the operator has told Presage to remove, unless the origin got that. */
+  intended(exchange: Exchange): Request {
+    const { request } = exchange;
     if (request.host !== NORMALIZED_HOST || !isPlain(request)) return request;
+    if (this.arrivalsOf(exchange).some((one) => one.request.target === request.target)) return request;
     return { ...request, target: normalized(request.target, this.history.settings) };
   }
 
   /** Returns what the origin would have given a client at a time, had it seen only the requests of clients. */
   expected(exchange: Exchange, now: number): Response {
-    const request = this.intended(exchange);
+    const { request, resource } = exchange;
     const headers = { ...request.headers, 'x-forwarded-host': request.host };
-    const uses = this.exchangesFor(exchange.resource).indexOf(exchange);
-    return exchange.resource.respond({ ...request, headers }, { now, uses });
+    const moment = { now, uses: this.exchangesFor(resource).indexOf(exchange) };
+    const respond = ({ target }: Request) => resource.respond({ ...request, target, headers }, moment);
+    const response = respond(this.intended(exchange));
+    // A redirect must keep the parameters that were removed.
+    return response.status === 301 ? respond(request) : response;
+  }
+
+  /** Returns the requests of other clients that have shown the PoP of an exchange a response for its resource. */
+  lessonsFor({ resource, pop, startedAt }: Exchange): Exchange[] {
+    return this.exchangesFor(resource).filter(
+      (one) =>
+        one.pop === pop &&
+        one.endedAt < startedAt &&
+        one.request.method === 'GET' &&
+        isPlain(one.request) &&
+        unknownHeadersOf(one.request).length === 0 &&
+        this.arrivalsOf(one).length > 0,
+    );
   }
 }

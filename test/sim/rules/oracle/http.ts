@@ -1,6 +1,6 @@
 /** The part of RFC 9110 and RFC 9111 that the traffic needs. It shares no code with the product. */
 import { gunzipSync } from 'node:zlib';
-import type { Request, Response } from '../history.ts';
+import { EXCHANGE_ID, type Request, type Response } from '../history.ts';
 import type { Settings } from '../settings.ts';
 
 const DAY_MS = 86_400_000;
@@ -9,14 +9,18 @@ export const isSafe = ({ method }: Request): boolean => method === 'GET' || meth
 
 /** Whether a cache may answer a request without the origin, or fetch a response for others with it. */
 export const isPlain = (request: Request): boolean =>
-  isSafe(request) && request.body === '' && request.headers.authorization === undefined;
+  isSafe(request) && request.body === '' && (request.headers.authorization ?? request.login) === undefined;
 
 /** Whether a URL grants access in a way that Presage knows. */
 export const hasCredential = ({ target }: Request): boolean =>
   /[?&](token|signature|x-amz-signature)=/i.test(target);
 
+/** A field for CDNs replaces Cache-Control, but cannot take back its `private`. */
 export function directiveOf({ headers }: Response, name: string): number | undefined {
-  const found = new RegExp(`(?:^|, )${name}(?:=(\\d+))?(?:,|$)`).exec(headers['cache-control'] ?? '');
+  const general = headers['cache-control'] ?? '';
+  const targeted = headers['cdn-cache-control'] ?? headers['surrogate-control'] ?? general;
+  const control = name === 'private' ? `${general}, ${targeted}` : targeted;
+  const found = new RegExp(`(?:^|, )${name}(?:=(\\d+))?(?:,|$)`).exec(control);
   return found ? Number(found[1] ?? 0) : undefined;
 }
 
@@ -25,6 +29,8 @@ export function isStorable(request: Request, response: Response | undefined): re
   if (!response || !isPlain(request)) return false;
   const has = (name: string) => directiveOf(response, name) !== undefined;
   if (has('no-store') || has('private')) return false;
+  // The response may renew the session of a member, whom middleware has let pass.
+  if ('set-cookie' in response.headers && 'cookie' in request.headers) return false;
   return has('max-age') || has('s-maxage') || 'etag' in response.headers;
 }
 
@@ -82,3 +88,6 @@ export function normalized(target: string, { normalise }: Settings): string {
   if (normalise.sortParameters) kept.sort();
   return kept.length > 0 ? `${path}?${kept.join('&')}` : path;
 }
+
+export const unknownHeadersOf = ({ headers }: Request): string[] =>
+  Object.keys(headers).filter((name) => name.startsWith('x-') && name !== EXCHANGE_ID);

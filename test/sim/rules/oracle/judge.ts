@@ -104,8 +104,8 @@ function exchangeLines({
   ];
 }
 
-const arrivalLines = ({ id, at, answeredAt, pop, request, response }: Arrival): string[] => [
-  `${timeOf(at)} ${id}: PoP ${pop} to the origin: ${requestText(request)}`,
+const arrivalLines = ({ id, at, answeredAt, pop, shield, request, response }: Arrival): string[] => [
+  `${timeOf(at)} ${id}: PoP ${pop}${shield === undefined ? '' : ` through PoP ${shield}`} to the origin: ${requestText(request)}`,
   `${timeOf(answeredAt)}   ${response ? responseText(response) : 'connection reset'}`,
 ];
 

@@ -1,6 +1,7 @@
-import { type Arrival, pathOf, type Resource, tokensIn } from '../history.ts';
+import { type Arrival, pathOf, type Request, type Resource, tokensIn } from '../history.ts';
+import { PLAIN_HOST } from '../settings.ts';
 import { type Evidence, type Finding, isMarked, type Rule, TRAVEL_MS } from './evidence.ts';
-import { isPlain, isSafe, isStorable } from './http.ts';
+import { hasCredential, isPlain, isSafe, isStorable } from './http.ts';
 
 /** Number of useless responses for a pattern of URLs after which a PoP must have stopped prefetching it. */
 const PROOFS_MAX = 8;
@@ -8,6 +9,7 @@ const PROOFS_MAX = 8;
 /** A client's request reaches the origin at most once, and Presage requests only what it can store. */
 export const once: Rule = function* (evidence) {
   yield* repeatedRequests(evidence);
+  yield* forbiddenShields(evidence);
   for (const arrival of evidence.history.arrivals) {
     const what = evidence.causeOf(arrival)
       ? undefined
@@ -32,11 +34,42 @@ export function* repeatedRequests(evidence: Evidence): Iterable<Finding> {
   }
 }
 
+/** A shield gets no request with credentials, and none unless the site allows it. */
+export function* forbiddenShields({ history }: Evidence): Iterable<Finding> {
+  const isAllowed = history.settings.shield === 'auto' && history.settings.verify === 'none';
+  for (const arrival of history.arrivals) {
+    const { shield, request } = arrival;
+    const isPersonal = !isPlain(request) || hasCredential(request) || 'cookie' in request.headers;
+    if (shield !== undefined && (isPersonal || !isAllowed))
+      yield { what: 'a request went through a shield that must not see it', arrival };
+  }
+}
+
+/** Whether `watch` names a URL, or an index that lists it. A pattern needs a client's upload or a public response. */
+function isWatched(
+  { host, target }: Pick<Request, 'host' | 'target'>,
+  before: number,
+  evidence: Evidence,
+): boolean {
+  const { settings, arrivals } = evidence.history;
+  if (host !== PLAIN_HOST) return false;
+  if (settings.watch.includes(target)) return true;
+  const fits = settings.watch.some((entry) => entry.endsWith('*') && target.startsWith(entry.slice(0, -1)));
+  return arrivals.some(({ at, request, response }) => {
+    if (at >= before) return false;
+    if (request.target === target) return fits && (request.method === 'PUT' || isStorable(request, response));
+    return (
+      response?.indexes?.some((index) => index.target === target) && isWatched(request, before, evidence)
+    );
+  });
+}
+
 /** Checks that Presage had a reason to make up a request, and had not learned better. */
 function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined {
   const { resource, pop, sentAt } = arrival;
   if (!isSafe(arrival.request)) return 'Presage made up an unsafe request';
   const isGuess = continuesSequence(arrival, evidence);
+  if (isWatched(arrival.request, sentAt, evidence)) return undefined;
   if (!resource) return isGuess ? undefined : 'Presage requested a URL that the site does not have';
   const earlier = evidence.arrivalsFor(resource).filter(({ answeredAt }) => answeredAt <= sentAt);
   const isPart = 'range' in arrival.request.headers && isAwaited(arrival, evidence);
@@ -102,12 +135,18 @@ const isAwaited = ({ resource, sentAt }: Arrival, evidence: Evidence): boolean =
 function* leakedUrls(evidence: Evidence): Iterable<Finding> {
   const { exchanges, arrivals, mentions } = evidence.history;
   const named = new Set(arrivals.flatMap(({ response }) => response?.names ?? []));
+  const isInPublicText = (token: string) =>
+    arrivals.some(
+      ({ request, response }) =>
+        isStorable(request, response) && response.names && response.body.includes(token),
+    );
   const byToken = Map.groupBy(mentions, ({ token }) => token);
   const requested = Map.groupBy(exchanges, ({ request }) => tokensIn(request.target)[0] ?? '');
   for (const [token, requests] of requested) {
     const isPublic = requests.some(
       ({ resource }) =>
         named.has(resource) ||
+        isWatched(resource, Number.POSITIVE_INFINITY, evidence) ||
         evidence.arrivalsFor(resource).some((one) => isStorable(one.request, one.response)),
     );
     if (isPublic) continue;
@@ -117,7 +156,7 @@ function* leakedUrls(evidence: Evidence): Iterable<Finding> {
     );
     const allowed = [...new Set(carriers.map(({ to }) => to))].slice(0, requests.length);
     const leak = told.find(({ to }) => !allowed.includes(to));
-    if (leak)
+    if (leak && !isInPublicText(token))
       yield {
         what: `the URL of an unstorable response reached a further PoP over ${leak.protocol}`,
         exchange: requests[0],

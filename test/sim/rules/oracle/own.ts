@@ -1,7 +1,16 @@
 import type { ClientResponse } from '../../world/client.ts';
-import { type Arrival, EXCHANGE_ID, type Exchange, type Request, type Response } from '../history.ts';
+import type { Arrival, Exchange, Request, Response } from '../history.ts';
 import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
-import { accepts, decoded, graceMs, isPlain, isStorable, narrowed, varyOf } from './http.ts';
+import {
+  accepts,
+  decoded,
+  graceMs,
+  isPlain,
+  isStorable,
+  narrowed,
+  unknownHeadersOf,
+  varyOf,
+} from './http.ts';
 
 /** Fields without which a client cannot use a response. */
 const ESSENTIAL = ['access-control-allow-origin', 'content-type', 'location'];
@@ -42,7 +51,9 @@ function whyWrongContent(
       !differenceFrom(response, request, received)
     );
   });
-  return isShared ? undefined : `a client got another ${difference} than the origin would have given it`;
+  return isShared && difference !== 'location'
+    ? undefined
+    : `a client got another ${difference} than the origin would have given it`;
 }
 
 /** Returns the part in which a client's response differs from a complete one of the origin. */
@@ -73,9 +84,6 @@ function mayShare(first: Request, response: Response, second: Request): boolean 
   const reflected = response.headers['access-control-allow-origin'] === undefined ? [] : ['origin'];
   return [...varyOf(response), ...unknown, ...reflected].every(agrees);
 }
-
-const unknownHeadersOf = ({ headers }: Request): string[] =>
-  Object.keys(headers).filter((name) => name.startsWith('x-') && name !== EXCHANGE_ID);
 
 function whyWrongCookie(received: ClientResponse, expected: Response, isOwn: boolean): string | undefined {
   const cookie = received.headers.get('set-cookie');

@@ -3,7 +3,7 @@ import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
 import type { Arrival, Exchange, History, Request } from '../history.ts';
 import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
 import { narrowed } from './http.ts';
-import { repeatedRequests } from './once.ts';
+import { forbiddenShields, repeatedRequests } from './once.ts';
 import { Ruling } from './ruling.ts';
 
 /** Time for which a request that Presage makes up may follow the rules under which it was planned, virtual ms. */
@@ -108,9 +108,32 @@ export const unchangedUnderRules = forEachExchange((exchange, ruling, evidence) 
     return 'the origin got the wrong address';
   // The slices of a common file are requested without the headers that Presage does not know.
   const isSlice = 'if-range' in first.request.headers;
-  const changed = isSlice ? undefined : changedPart(first.request, ruling.forwarded);
-  return changed && `the origin did not get the ${changed} that the rules demand`;
+  const removed = isSlice ? undefined : changedPart(first.request, ruling.unreduced);
+  if (!removed) return undefined;
+  const changed = changedPart(first.request, ruling.forwarded);
+  if (changed) return `the origin did not get the ${changed} that the rules demand`;
+  return isKnownUnshareable(exchange, ruling, evidence)
+    ? `the origin did not get the client's ${removed}, although the URL is known to be unshareable`
+    : undefined;
 });
+
+/** Whether the PoP has tried under the active rules to store a response for the URL, and all have been private. */
+function isKnownUnshareable(exchange: Exchange, ruling: Ruling, evidence: Evidence): boolean {
+  const { history } = evidence;
+  const { pop, resource, endedAt } = exchange;
+  const isStorable = ({ response }: Arrival) => response && ruling.lifetimeMs(response) !== undefined;
+  if (evidence.arrivalsFor(resource).some(isStorable)) return false;
+  const edition = editionAt(history, pop, endedAt);
+  return evidence.lessonsFor(exchange).some((one) => {
+    const earlier = new Ruling(history.settings.editions[edition] ?? [], one.request, one.address);
+    return (
+      editionAt(history, pop, one.startedAt - TRAVEL_MS) === edition &&
+      !earlier.isBypassed &&
+      earlier.keyedTarget === ruling.keyedTarget &&
+      evidence.arrivalsOf(one).every(({ request }) => !changedPart(request, earlier.forwarded))
+    );
+  });
+}
 
 /** Whether a request met a POST, or the purge for a new `key.query`. Both make a PoP repeat a storable request. */
 function metPurge({ startedAt, endedAt, resource, request }: Exchange, evidence: Evidence): boolean {
@@ -135,6 +158,7 @@ function metPurge({ startedAt, endedAt, resource, request }: Exchange, evidence:
 /** Presage makes up only requests that follow the rules, for URLs whose responses clients could use. */
 export const onceUnderRules: Rule = function* (evidence) {
   for (const finding of repeatedRequests(evidence)) if (!metPurge(finding.exchange!, evidence)) yield finding;
+  yield* forbiddenShields(evidence);
   for (const arrival of evidence.history.arrivals) {
     if (evidence.causeOf(arrival)) continue;
     const { request, pop, sentAt } = arrival;

@@ -82,10 +82,18 @@ export class Ruling {
     );
   }
 
-  /** The request that the origin must get. */
+  /** The request that the origin must get while its response may be shared. */
   get forwarded(): Request {
+    return this.#reducedBy(this.isBypassed ? {} : this.key);
+  }
+
+  /** The request with all its cookies and parameters. */
+  get unreduced(): Request {
+    return this.#reducedBy({});
+  }
+
+  #reducedBy({ cookies, query }: Ruling['key']): Request {
     const request = this.#request;
-    const { cookies, query } = this.isBypassed ? { cookies: undefined, query: undefined } : this.key;
     const rewriter = this.#rules.find((rule) => 'rewrite' in rule);
     const path = pathOf(request.target);
     const rewritten = rewriter ? path.replace(regexOf(rewriter.path![0]!), String(rewriter.rewrite)) : path;

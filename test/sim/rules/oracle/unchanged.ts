@@ -24,7 +24,11 @@ function changedPart(
 ): string | undefined {
   const sent = exchange.request;
   if (arrived.method !== sent.method) return 'method';
-  if (arrived.target !== sent.target && arrived.target !== evidence.intended(exchange).target)
+  // Parameters are removed only in the hope of a response that can be shared.
+  const isHopeless = evidence
+    .lessonsFor(exchange)
+    .some((one) => evidence.intended(one).target === arrived.target);
+  if (arrived.target !== sent.target && (isHopeless || arrived.target !== evidence.intended(exchange).target))
     return 'target';
   if (arrived.body !== sent.body) return 'body';
   const free = isPlain(sent) ? [...OF_PROXY, ...OF_CACHE] : OF_PROXY;

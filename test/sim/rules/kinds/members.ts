@@ -1,0 +1,60 @@
+import type { Headers } from '../history.ts';
+import { ok, status } from '../responses.ts';
+import type { Kind } from '../traffic.ts';
+import { browse, session, times } from './parts.ts';
+
+/** Personal content that looks as if it could be shared. */
+export const MEMBERS: Readonly<Record<string, Kind>> = {
+  /** An intranet that authenticates connections, as with NTLM. Requests after the first have no credentials. */
+  intranet: {
+    visits: 8,
+    open({ draws, add }) {
+      const pages = ['max-age=600', 'public, max-age=3', 'private'].map((control, at) =>
+        add(`/inbox/${at}`, ({ login }) =>
+          login
+            ? ok(control, `inbox ${at} of ${login}`)
+            : status(401, '', '', { 'www-authenticate': 'NTLM' }),
+        ),
+      );
+      return async (visitor) => {
+        const authorization = `${draws.pick(['NTLM', 'Negotiate'])} ${visitor.name}`;
+        if (draws.chance(0.6)) await visitor.send(draws.pick(pages), { headers: { authorization } });
+        await browse(visitor, draws.shuffled(pages));
+      };
+    },
+  },
+
+  /** Static pages behind middleware, which renews the session of a member and sends guests away. */
+  guarded: {
+    visits: 12,
+    open({ draws, add }) {
+      const pages = times(2, (at) => {
+        const control = draws.pick(['s-maxage=31536000', 'public, max-age=600', 'public, max-age=3']);
+        const refusal = draws.pick([status(307, '', '', { location: '/in' }), ok('max-age=3', 'teaser')]);
+        return add(`/members/${at}`, ({ headers: { cookie } }) =>
+          cookie ? ok(control, `members ${at}`, { 'set-cookie': `${cookie}; Max-Age=600` }) : refusal,
+        );
+      });
+      return (visitor) => browse(visitor, draws.shuffled(pages), draws.chance(0.6) ? session(visitor) : {});
+    },
+  },
+
+  /** A web server that adds a lifetime for CDNs to all responses. Only the application knows which are personal. */
+  targeted: {
+    visits: 12,
+    open({ draws, add }) {
+      const pages = times(3, (at) => {
+        const forCdn: Headers = {
+          [draws.pick(['surrogate-control', 'cdn-cache-control'])]: `max-age=${draws.pick([4, 600])}`,
+        };
+        const ofUsers = draws.pick(['private', 'private, max-age=0', 'no-cache, private']);
+        const ofGuests = draws.pick(['private', 'no-cache', 'no-store', 'max-age=0']);
+        return add(`/profile/${at}`, ({ headers: { cookie } }) =>
+          ok(cookie ? ofUsers : ofGuests, `profile ${at} of ${cookie ?? 'nobody'}`, forCdn),
+        );
+      });
+      return (visitor) =>
+        browse(visitor, draws.shuffled(pages).slice(1), draws.chance(0.6) ? session(visitor) : {});
+    },
+  },
+};
