@@ -11,6 +11,7 @@ import {
   SITE_RULE,
 } from '../../protocol/charter/rule.ts';
 import {
+  clientAddress,
   duration,
   listOf,
   SETTING_ENTRIES,
@@ -98,7 +99,7 @@ const FIELDS = {
   verify: v.exactOptional(v.picklist(VERIFY_RULES)),
   ...certificateKeys,
   httpsRedirect: v.exactOptional(v.boolean()),
-  clientAddress: v.exactOptional(v.boolean()),
+  clientAddress: v.exactOptional(clientAddress),
   shareCookies: v.exactOptional(v.boolean()),
   warm: v.exactOptional(v.boolean()),
   private: v.optional(v.boolean(), false),
@@ -126,6 +127,7 @@ export function readSite(table: Table, position = 0, directory = '.'): WrittenSi
   const normalise = { ...(defaults.normalise as Table), ...(table.normalise as Table) };
   const {
     originHost,
+    clientAddress: address,
     watch = [],
     ...fields
   } = readTable(v.object(FIELDS), { ...defaults, ...table, normalise }, where);
@@ -135,11 +137,13 @@ export function readSite(table: Table, position = 0, directory = '.'): WrittenSi
   const isHostRuled = isList || preset !== undefined || originHost === OWN_HOST;
   if (isList) onSite.push('origin');
   if (isHostRuled) onSite.push('originHost');
+  if (address === 'passed') onSite.push('clientAddress');
   const rules = rulesIn(table, onSite, where).map((own) => withAuthorities(own, directory, where));
   const site = {
     ...fields,
     id: fields.id as SiteId,
     ...(originHost !== undefined && !isHostRuled && { originHost }),
+    ...(typeof address === 'boolean' && { clientAddress: address }),
     ...(watch.length > 0 && { watch }),
     ...(rules.length > 0 && { rules }),
     ...(preset && { preset }),

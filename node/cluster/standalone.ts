@@ -67,6 +67,7 @@ function siteTables({ origin, preset, http, tables }: Config, key: KeyObject): u
     ...(http.warm === 'off' && { warm: false }),
     ...(http.httpsRedirect === 'on' && { httpsRedirect: true }),
     ...(http.clientAddress === 'off' && { clientAddress: false }),
+    ...(http.clientAddress === 'passed' && { clientAddress: 'passed' }),
     ...(http.shareCookies === 'on' && { shareCookies: true }),
   };
   const catchAll =

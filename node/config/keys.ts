@@ -97,9 +97,9 @@ export const KEYS = {
     'How long a stale response may be served while the origin fails, unless the response sets its own limit or forbids it.',
   ),
   'http.clientAddress': key(
-    KINDS.toggle,
+    KINDS.clientAddress,
     'on',
-    'Whether the origin gets X-Forwarded-For with requests whose response is never shared. Only without a charter.',
+    'Whether the origin gets the address of each client in X-Forwarded-For. `passed` states it only in requests that pass by the cache. Only without a charter.',
   ),
   'http.shareCookies': key(
     KINDS.toggle,

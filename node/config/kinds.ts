@@ -192,5 +192,6 @@ export const KINDS = {
   level: oneOf('debug', 'info', 'warn', 'error'),
   front: oneOf(...FRONT_KINDS),
   toggle: oneOf('on', 'off'),
+  clientAddress: oneOf('on', 'passed', 'off'),
   check: oneOf('off', 'tcp', 'http', 'https'),
 } as const;

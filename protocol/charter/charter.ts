@@ -71,7 +71,7 @@ export interface Site {
   readonly certificateNames?: readonly string[];
   /** Whether requests without TLS are redirected to HTTPS. */
   readonly httpsRedirect?: boolean;
-  /** Whether requests whose response is never shared carry `X-Forwarded-For` to the origin. Default: true. */
+  /** Whether requests carry `X-Forwarded-For` to the origin. Default: true. */
   readonly clientAddress?: boolean;
   /** Whether a stored response keeps its `Set-Cookie` for all clients. Default: false. */
   readonly shareCookies?: boolean;

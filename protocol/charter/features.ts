@@ -100,12 +100,13 @@ function rulesFeature(key: 'rules' | 'preset', schema: v.GenericSchema): Charter
   };
 }
 
-/** Marks that a rule has a setting, so that a release without the setting can name it. */
-const settingFeature = (setting: SettingName): CharterFeature => ({
-  name: `rules.${setting}`,
+/** Marks that a rule has a setting, or a newer `value` of it, so that a release that cannot read this can name it. */
+const settingFeature = (setting: SettingName, value?: string): CharterFeature => ({
+  name: value === undefined ? `rules.${setting}` : `rules.${setting}.${value}`,
   encode({ sites }) {
     const rules = sites.flatMap(({ rules = [], preset }) => [...rules, ...(preset?.rules ?? [])]);
-    return rules.some((rule) => setting in rule) ? encode(true) : undefined;
+    const isUsed = rules.some((rule) => setting in rule && (value === undefined || rule[setting] === value));
+    return isUsed ? encode(true) : undefined;
   },
   apply: (charter) => charter,
 });
@@ -128,10 +129,11 @@ const FEATURES: readonly CharterFeature[] = [
   siteFeature('certificateNames', nameList, (names) => (names.length > 0 ? names : undefined)),
   rulesFeature('rules', rulesSchema),
   rulesFeature('preset', presetSchema),
-  ...SETTING_NAMES.map(settingFeature),
+  ...SETTING_NAMES.map((setting) => settingFeature(setting)),
   siteFeature('watch', watchList, (entries) => entries),
   siteFeature('watchInterval', watchIntervalMs, (ms) => ms),
   siteFlag('warm', true),
+  settingFeature('clientAddress', 'passed'),
 ];
 
 /** Names of the features that this release can read. */

@@ -135,6 +135,9 @@ const rewrite = textLike(
   'a percent-encoded path without a query, such as "/v2/$1"',
 );
 
+/** `passed` states the address only in requests that pass by the cache. */
+export const clientAddress = v.union([v.boolean(), v.literal('passed')], 'expected true, false or "passed"');
+
 const setting = <T>(
   schema: v.GenericSchema<unknown, T>,
   traits: Omit<Setting<T>, 'schema'> = {},
@@ -167,7 +170,7 @@ export const SETTINGS = {
   location: setting(location, { isPerRequest: true, belongsTo: 'respond' }),
   rewrite: setting(rewrite),
   compress: setting(v.boolean()),
-  clientAddress: setting(v.boolean()),
+  clientAddress: setting(clientAddress),
   origin: setting<readonly string[]>(origins, { recipe: sorted }),
   originHost: setting(originHost, { belongsTo: 'origin', recipe: (host) => host }),
   originTls: setting(originTls, { belongsTo: 'origin', isTable: true }),

@@ -106,7 +106,7 @@ export class Admission {
   #check(head: Arrived, socket: ClientSocket, sender: Client, client: Client): Admitted {
     const { method, url, rawHeaders, httpVersion, httpVersionMajor } = head;
     const message = { method, url, rawHeaders, httpVersion, httpVersionMajor, socket };
-    const request = new EdgeRequest(message, sender.isFront, this.#harmless);
+    const request = new EdgeRequest(message, sender.isFront, this.#harmless, client.address);
     if (REFUSED_METHODS.has(request.method))
       throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
     const resolved = this.#deps.resolver.resolve(request.host, request.target, request.secure);

@@ -16,7 +16,7 @@ const WITH_PORT = /^\[(.*)\](?::\d+)?$|^([\d.]+):\d+$/;
 
 /** The sender of a request. */
 export interface Client {
-  /** Only for the access log. It never leaves the PoP. */
+  /** For the origin, rules and the access log. Demand is counted without it. */
   readonly address: string;
   readonly region: RegionId;
   /** Hash of the client network, a /24 or /48. */

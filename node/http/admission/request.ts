@@ -6,12 +6,19 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
 import type { Ruling } from '../../../protocol/sites/ruling.ts';
+import { addressText, senderAddress } from '../../platform/address.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import { headerOf } from '../messages/messages.ts';
 import { CODINGS, type Coding } from '../semantics/codings.ts';
 import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields } from '../semantics/fields.ts';
-import { harmlessHeaders, isDropped, isSuspicious, withoutOptions } from '../semantics/request-fields.ts';
+import {
+  ADDRESS_FIELD,
+  harmlessHeaders,
+  isDropped,
+  isSuspicious,
+  withoutOptions,
+} from '../semantics/request-fields.ts';
 import { SIGNING_FIELDS, signsNarrowing } from '../semantics/signatures.ts';
 import type { Conditions } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
@@ -82,6 +89,7 @@ export class EdgeRequest {
   /** The resource, once the request is admitted. */
   resolved: Resolved | undefined;
   readonly #harmless: RegExp;
+  readonly #address: string;
   /** The header lines before `key.cookies` was applied. */
   #withAllCookies: readonly string[] | undefined;
   #isRestored = false;
@@ -89,7 +97,7 @@ export class EdgeRequest {
   #unknown: readonly string[] | undefined;
   #crossOrigin: readonly string[] | undefined;
 
-  constructor(message: RequestHead, isFromFront = false, harmless = HARMLESS) {
+  constructor(message: RequestHead, isFromFront = false, harmless = HARMLESS, address = '') {
     const raw = message.rawHeaders;
     if (raw.length > 2 * LINES_MAX) throw new PresageError('HTTP_TOO_LARGE', 'too many header lines');
     const { method, url, httpVersion, httpVersionMajor } = message;
@@ -97,6 +105,7 @@ export class EdgeRequest {
     this.raw = raw;
     this.method = message.method ?? '';
     this.#harmless = harmless;
+    this.#address = address;
     this.isFromFront = isFromFront;
     // A front that appends to the header writes the last member.
     const stated = isFromFront
@@ -229,11 +238,20 @@ export class EdgeRequest {
     ];
   }
 
-  /** Returns all values of a header, the actual scheme for `SCHEME_FIELD`, and `FACTS`. `name` must be in lower case. */
+  /** Returns the client's address as the origin gets it, or nothing, as `clientAddress` says. */
+  statedAddress(isNeverShared = false): readonly string[] {
+    const { clientAddress = true } = this.resolved?.ruling.settings ?? {};
+    const isStated = clientAddress === 'passed' ? isNeverShared || this.#isRestored : clientAddress;
+    return isStated && this.#address !== '' ? [addressText(senderAddress(this.#address))] : NO_LINES;
+  }
+
+  /** Returns all values of a header, the actual scheme and address, and `FACTS`. `name` must be in lower case. */
   lines = (name: string): readonly string[] => {
     switch (name) {
       case SCHEME_FIELD:
         return this.secure ? HTTPS : HTTP;
+      case ADDRESS_FIELD:
+        return this.statedAddress();
       case FACTS.unknown:
         this.#unknown ??= this.#unknownLines();
         return this.#unknown;

@@ -1,10 +1,9 @@
-import { addressText, senderAddress } from '../../platform/address.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { OriginRequest } from '../origins/origin.ts';
 import { endToEnd, type Fields, withChanges } from '../semantics/fields.ts';
-import { isDropped, NARROWING } from '../semantics/request-fields.ts';
+import { ADDRESS_FIELD, isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { canonicalEncodings } from '../semantics/vary.ts';
 
 /**
@@ -15,6 +14,7 @@ export function forwarded(
   { via }: Pick<EdgeContext, 'via'>,
   { request, resolved }: ResolvedRequest,
   whole: boolean,
+  isNeverShared = false,
 ): Fields {
   const { isVerbatim } = request;
   const fields: [string, string][] = [];
@@ -34,6 +34,7 @@ export function forwarded(
   if (accepted.length > 0) fields.push(['accept-encoding', canonicalEncodings(accepted) || 'identity']);
   fields.push(['via', request.via === undefined ? via : `${request.via}, ${via}`]);
   fields.push(['x-forwarded-host', resolved.host], ['x-forwarded-proto', request.secure ? 'https' : 'http']);
+  for (const address of request.statedAddress(isNeverShared)) fields.push([ADDRESS_FIELD, address]);
   return fields;
 }
 
@@ -53,28 +54,19 @@ export function underRules(
   };
 }
 
-/**
- * Returns the origin request for a client's request that is proxied, without its body. Only a request whose response
- * `isNeverShared` names the client, because the origin could tailor the response to the address.
- */
+/** Returns the origin request for a client's request that is proxied, without its body. */
 export function originRequest(
   context: Pick<EdgeContext, 'via'>,
   exchange: Exchange,
   isNeverShared: boolean,
 ): OriginRequest {
-  const { request, resolved, client, permit } = exchange;
-  const { site, ruling } = resolved;
-  const fields = forwarded(context, exchange, false);
-  const namesClient = isNeverShared && ruling.settings.clientAddress !== false && client.address !== '';
-  const path = isNeverShared && !site.private ? resolved.verbatim : request.path;
-  const address: Fields = namesClient
-    ? [['x-forwarded-for', addressText(senderAddress(client.address))]]
-    : [];
+  const { request, resolved, permit } = exchange;
+  const path = isNeverShared && !resolved.site.private ? resolved.verbatim : request.path;
   return {
     method: request.method,
     network: permit.network,
     signal: permit.signal,
     signIn: exchange.signIn,
-    ...underRules(resolved, path, [...fields, ...address]),
+    ...underRules(resolved, path, forwarded(context, exchange, false, isNeverShared)),
   };
 }

@@ -21,6 +21,8 @@ const ORIGINAL_URL = [
   'x-rewrite-url',
   'x-url-scheme',
 ];
+/** The header in which this PoP states the client's address. */
+export const ADDRESS_FIELD = 'x-forwarded-for';
 /** Headers in which proxies state the client's address. A client could write any address there. */
 const CLIENT_ADDRESS = [
   'cf-connecting-ip',
@@ -33,7 +35,7 @@ const CLIENT_ADDRESS = [
   'x-client-ip',
   'x-cluster-client-ip',
   'x-forwarded',
-  'x-forwarded-for',
+  ADDRESS_FIELD,
   'x-original-forwarded-for',
   'x-originating-ip',
   'x-real-ip',

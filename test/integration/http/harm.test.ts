@@ -321,11 +321,25 @@ describe('Unchanged', () => {
   it.each([
     ['POST', true, '127.0.0.1'],
     ['POST', false, undefined],
-    ['GET', true, undefined],
+    ['POST', 'passed', '127.0.0.1'],
+    ['GET', true, '127.0.0.1'],
+    ['HEAD', true, '127.0.0.1'],
+    ['GET', 'passed', undefined],
+    ['GET', false, undefined],
   ])('names the client of a %s (clientAddress: %s) as %s', async (method, clientAddress, address) => {
-    await begin(sends({}), { site: { clientAddress } });
+    await begin(sends({}), { site: { rules: [{ name: 'all', clientAddress }] } });
     await send(`${method} /a`, ['X-Forwarded-For: 192.0.2.66']);
     expect(origin.seen[0]?.headers['x-forwarded-for']).toBe(address);
+  });
+
+  it('selects by the true address if a response varies by X-Forwarded-For', async () => {
+    const fields = { ...FRESH, vary: 'X-Forwarded-For' };
+    await begin(
+      ({ headers }, response) => void response.writeHead(200, fields).end(headers['x-forwarded-for']),
+    );
+    await get('/a', 'X-Forwarded-For: 192.0.2.66');
+    await stored(1);
+    expect(variants()[0]?.variant).toContain('127.0.0.1');
   });
 });
 

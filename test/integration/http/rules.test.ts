@@ -244,7 +244,7 @@ describe('Requests under rules', () => {
     const { body, cache } = await send('/?a=1', { cookie: 'other=1; user=ann' });
     expect([body, cache]).toEqual(['for other=1; user=ann', '"pop-1"; fwd=bypass; detail=session']);
     expect(origin.seen.map(({ url, headers }) => [url, headers['x-forwarded-for']])).toEqual([
-      ['/', undefined],
+      ['/', '127.0.0.1'],
       ['/?a=1', '127.0.0.1'],
     ]);
     expect((await send('/?b=2')).body).toBe('for guests');

@@ -44,6 +44,7 @@ describe('Features of the charter', () => {
 
   it.each([
     ['clientAddress = false', ['sites.clientAddress']],
+    ['clientAddress = "passed"', ['sites.rules', 'rules.clientAddress', 'rules.clientAddress.passed']],
     ['shareCookies = true', ['sites.shareCookies']],
     ['shareCookies = true\nclientAddress = false', ['sites.clientAddress', 'sites.shareCookies']],
   ])('survive signing in format 5: %s', (keys, names) => {

@@ -104,8 +104,7 @@ export const unchangedUnderRules = forEachExchange((exchange, ruling, evidence) 
   if (!first) return undefined;
   if (ruling.status !== undefined) return 'a request with a fixed response reached the origin';
   const address = first.request.headers['x-forwarded-for'];
-  if (address !== (ruling.isBypassed ? exchange.address : undefined))
-    return 'the origin got the wrong address';
+  if (address !== exchange.address) return 'the origin got the wrong address';
   // The slices of a common file are requested without the headers that Presage does not know.
   const isSlice = 'if-range' in first.request.headers;
   const removed = isSlice ? undefined : changedPart(first.request, ruling.unreduced);

@@ -1,6 +1,6 @@
 import type { Arrival, Exchange } from '../history.ts';
 import type { Evidence, Rule } from './evidence.ts';
-import { accepts, isPlain, isSafe, isStorable } from './http.ts';
+import { accepts, isPlain, isStorable } from './http.ts';
 
 /** Headers that a proxy adds. */
 const OF_PROXY = ['via', 'cdn-loop', 'x-forwarded-for', 'x-forwarded-host', 'x-forwarded-proto'];
@@ -39,5 +39,5 @@ function changedPart(
   if (['gzip', 'br'].some((coding) => accepts(arrived, coding) && !accepts(sent, coding)))
     return 'accept-encoding';
   const address = arrived.headers['x-forwarded-for'];
-  return address !== exchange.address && (address !== undefined || !isSafe(sent)) ? 'address' : undefined;
+  return address !== exchange.address ? 'address' : undefined;
 }
