@@ -16,7 +16,6 @@ import {
 } from '../cluster/files.ts';
 import {
   CLUSTER_FILE,
-  checkRegion,
   createCharter,
   createFounders,
   createOperator,
@@ -25,6 +24,7 @@ import {
   type OperatorFiles,
   openOperator,
   popIdFrom,
+  regionWarnings,
   revoke,
   saveCertificate,
 } from '../cluster/issue.ts';
@@ -52,8 +52,8 @@ interface Common {
   readonly force?: boolean;
 }
 
-/** Prints a result as JSON, or `text`. */
-type Print = (options: Common, result: object, text: string) => void;
+/** Prints a result as JSON, or `text`. `warnings` go to standard error, and into the JSON. */
+type Print = (options: Common, result: object, text: string, warnings?: readonly string[]) => void;
 
 /** Adds the subcommands of `keys`. They run on the operator's machine, because the operator's key belongs on no PoP. */
 export function keysCommand(keys: Command, io: CommandIo): void {
@@ -62,8 +62,10 @@ export function keysCommand(keys: Command, io: CommandIo): void {
       'charter, and `invite` and `approve` for each PoP. To copy files by hand instead, use `pop` and `founders`. ' +
       'Keep the directory with operator.key off all PoPs.',
   );
-  const print: Print = ({ json }, result, text) =>
-    void io.stdout.write(json ? `${jsonText(result)}\n` : `${text}\n`);
+  const print: Print = ({ json }, result, text, warnings) => {
+    for (const warning of warnings ?? []) io.stderr.write(`warning: ${warning}\n`);
+    io.stdout.write(json ? `${jsonText({ ...result, ...(warnings && { warnings }) })}\n` : `${text}\n`);
+  };
   const add = (name: string, summary: string, directory = operatorDirectory(io.cwd, '.')) =>
     keys
       .command(name)
@@ -126,8 +128,7 @@ function charterCommand(command: Command, print: Print, io: CommandIo): void {
       });
       const readers = await findReaders(made, operator.cluster.name, () => dataDirOf(options, io));
       const warnings = [...made.warnings, ...readers.warnings];
-      for (const warning of warnings) io.stderr.write(`warning: ${warning}\n`);
-      print(options, { ...made, ...readers, warnings }, `${made.path}: version ${made.version}`);
+      print(options, { ...made, ...readers }, `${made.path}: version ${made.version}`, warnings);
     });
 }
 
@@ -178,10 +179,9 @@ function popCommand(command: Command, print: Print): void {
   withCertificate(command.requiredOption('--name <NAME>', 'Name of the PoP, unique in the cluster'))
     .option('--key <FILE>', 'Existing key, instead of a new one')
     .option('--out <DIR>', "Directory for the files [the operator's directory]")
-    .option('--force', 'Overwrite existing files, and accept a region that the charter lacks')
+    .option('--force', 'Overwrite existing files')
     .action(async (options: Common & CertificateOptions & { name: string; key?: string; out?: string }) => {
       const operator = await openOperator(options.dir);
-      if (!options.force) await checkRegion(operator, options.region);
       const made = await createPop(
         operator,
         { name: options.name, ...fieldsOf(options) },
@@ -191,6 +191,7 @@ function popCommand(command: Command, print: Print): void {
         options,
         { pop: made.pop, key: made.keyPath, certificate: made.certificatePath, changes: changesOf(made) },
         `${printCertificate(made)}\nkey          ${made.keyPath}\ncertificate  ${made.certificatePath}`,
+        await regionWarnings(operator, made.certificate.region),
       );
     });
 }
@@ -202,7 +203,6 @@ function renewCommand(command: Command, print: Print): void {
     .option('--out <DIR>', "Directory for the certificate [the operator's directory]")
     .action(async (name: string, options: Common & CertificateOptions & { out?: string }) => {
       const operator = await openOperator(options.dir);
-      await checkRegion(operator, options.region);
       const { pop } = await readCertificate(join(options.dir, `${name}.pem`));
       const draft = await draftCertificate(
         operator,
@@ -215,6 +215,7 @@ function renewCommand(command: Command, print: Print): void {
         options,
         { pop, certificate, changes: changesOf(draft) },
         `${printCertificate(draft)}\ncertificate  ${certificate}`,
+        await regionWarnings(operator, draft.certificate.region),
       );
     });
 }

@@ -40,6 +40,7 @@ import {
   writePrivateKey,
 } from './files.ts';
 import { secretWarnings } from './origin-toml.ts';
+import { nameWarnings } from './site-toml.ts';
 import { inFile } from './toml-issues.ts';
 
 /** Names of the files in an operator's directory. */
@@ -143,14 +144,15 @@ export function splitAddresses(
   return addresses ? { addressesV4: addresses.filter(isIPv4), addressesV6: addresses.filter(isIPv6) } : {};
 }
 
-/** Throws `CONFIG_INVALID` if the operator's directory has a charter without this region. */
-export async function checkRegion(operator: OperatorFiles, region: string | undefined): Promise<void> {
+/** Returns a warning if the operator's directory has a charter without this region. */
+export async function regionWarnings(operator: OperatorFiles, region: string): Promise<string[]> {
   const path = join(operator.directory, CHARTER_FILE);
   const regions = (await newestCharter(operator, [path]))?.regions;
-  if (region === undefined || regions === undefined || regions.includes(region as RegionId)) return;
-  throw new PresageError('CONFIG_INVALID', `--region ${region}: ${path} has only ${regions.join(', ')}`, {
-    remedy: 'Choose one of them, or first add the region to the charter and run `presage keys charter`.',
-  });
+  if (regions === undefined || regions.includes(region as RegionId)) return [];
+  return [
+    `${path} has no region ${region}, only ${regions.join(', ')}. Add the region to the charter and run ` +
+      '`presage keys charter`, or choose another one with `presage keys renew NAME --region`.',
+  ];
 }
 
 /** Signs a certificate. Throws `ADMIT_REVOKED`, `ADMIT_CERTIFICATE`, or `CONFIG_INVALID` if the name is taken. */
@@ -280,7 +282,11 @@ export async function createCharter(
     }
   }
   await writePrivate(path, toPem('CHARTER', document));
-  const warnings = [...accessWarnings(charter, previous), ...secretWarnings(charter)];
+  const warnings = [
+    ...accessWarnings(charter, previous),
+    ...secretWarnings(charter),
+    ...nameWarnings(charter),
+  ];
   return { path, version: charter.version, features: featuresOf(charter), warnings };
 }
 

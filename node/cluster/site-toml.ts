@@ -1,6 +1,6 @@
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
-import { type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
+import { type Charter, type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
 import { OWN_HOST, origins } from '../../protocol/charter/origin-settings.ts';
 import {
   type Preset,
@@ -35,7 +35,7 @@ export interface WrittenSite extends Omit<Site, 'secret' | 'accessKeys'> {
 
 export type WrittenAccessKey = v.InferOutput<typeof accessKey>;
 
-const name = (expected: string) => textLike(/^\S{1,253}$/, expected);
+const name = (expected: string) => textLike(/^.{1,253}$/s, expected);
 const hex32 = textLike(/^[0-9a-fA-F]{64}$/, '64 hex digits');
 const keyId = textLike(/^[\w.-]{1,32}$/, 'an id of 1 to 32 letters, digits, dots, underscores and hyphens');
 const accessKey = v.union(
@@ -63,7 +63,7 @@ const rule = ruleNamed(v.optional(ruleName));
 const DEFAULTS = {
   normalise: v.optional(
     v.strictObject({
-      dropParameters: v.optional(listOf(textLike(/^.{1,128}$/, 'a name of 1 to 128 characters')), []),
+      dropParameters: v.optional(listOf(textLike(/^.{1,128}$/s, 'a name of 1 to 128 characters')), []),
       sortParameters: v.optional(v.boolean(), false),
       ignoreQuery: v.optional(v.boolean(), false),
     }),
@@ -119,7 +119,10 @@ const NO_PRESET: { preset?: Preset; defaults: Table } = { defaults: {} };
  * Reads a `[[sites]]` table, with the preset that it names. Throws `CHARTER_INVALID` with the site, the rule, the key
  * and its value. `position` counts from 0, and names a site without an id. Files are relative to `directory`.
  */
-export function readSite(table: Table, position = 0, directory = '.'): WrittenSite {
+export function readSite(written: Table, position = 0, directory = '.'): WrittenSite {
+  // Only a private site uses access keys, so nothing in those of another one can be wrong.
+  const { accessKeys: _, ...withoutKeys } = written;
+  const table = written.private === true ? written : withoutKeys;
   const where = `site ${v.is(FIELDS.id, table.id) ? table.id : position + 1}`;
   readTable(siteTable, table, where);
   const chosen = table.preset === undefined ? undefined : readTable(presetChoice(), table, where).preset;
@@ -158,6 +161,16 @@ export function readSite(table: Table, position = 0, directory = '.'): WrittenSi
     );
   return site;
 }
+
+/** Returns a warning for each name with white space, which no PoP, host or zone has. */
+export const nameWarnings = ({ sites }: Charter): string[] =>
+  sites.flatMap(({ id, allow, originHost = '', zone = '' }) =>
+    Object.entries({ allow, originHost: [originHost], zone: [zone] }).flatMap(([key, names]) =>
+      names
+        .filter((one) => /\s/.test(one))
+        .map((one) => `site ${id}: ${key} has ${JSON.stringify(one)}, but a name contains no white space.`),
+    ),
+  );
 
 /** Reads the file of a preset. `defaults` are its keys that rules cannot have. Throws `CHARTER_INVALID`. */
 export function readPreset(name: string, text: string): { preset: Preset; defaults: Table } {

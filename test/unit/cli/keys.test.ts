@@ -30,12 +30,26 @@ const at = (name: string) => join(dir, name);
 const paths = (name: string) => ({ certificate: at(`${name}.pem`), key: at(`${name}.key`) });
 
 describe('presage keys', () => {
-  it('refuses a region that the charter lacks, unless it is forced', async () => {
+  it('warns of a region that the charter lacks', async () => {
     await keys('cluster', '--name', 'demo');
     await writeFile(at('charter.toml'), CHARTER);
     await keys('charter', at('charter.toml'));
-    await expect(keys('pop', '--name', 'a', '--region', 'ue')).rejects.toThrow(/--region ue: .* has only eu/);
-    expect(await keys('pop', '--name', 'a', '--region', 'ue', '--force')).toMatch(/region +ue/);
+    const warned = async (...args: string[]) => JSON.parse(await keys(...args, '--json')).warnings.join();
+    expect(await warned('pop', '--name', 'a', '--region', 'us')).toMatch(/has no region us, only eu/);
+    expect(await warned('renew', 'a', '--region', 'ap')).toMatch(/has no region ap, only eu/);
+    expect(await warned('renew', 'a', '--region', 'eu')).toBe('');
+  });
+
+  it.each([
+    ['allow = ["fra1, nyc1"]', /allow has "fra1, nyc1"/],
+    ['originHost = "origin.example "', /originHost has "origin.example "/],
+    ['zone = " cdn.example"', /zone has " cdn.example"/],
+    ['accessKeys = ["not in use"]', /^$/],
+    ['normalise.dropParameters = ["a\\nb"]', /^$/],
+  ])('signs a charter with %s, as earlier releases did', async (line, warning) => {
+    await keys('cluster', '--name', 'demo');
+    await writeFile(at('charter.toml'), CHARTER + line);
+    expect(JSON.parse(await keys('charter', at('charter.toml'), '--json')).warnings.join()).toMatch(warning);
   });
 
   it.each([
