@@ -61,9 +61,10 @@ export class Copying {
     });
     const slice = sliceOf(name.key);
     if (slice) return this.#readerOf(site, slice.file, forSlices)?.store(slice.index);
-    if (!isAnnounced && fills.cacheability.isFutile(name)) return undefined;
+    const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
+    if (!isAnnounced && (!usual || fills.cacheability.isFutile(name))) return undefined;
     const replicas = await deps.index.load(name.key16);
-    const asked = madeUpRequest(via, site, name, this.#selecting(site, options));
+    const asked = madeUpRequest(via, site, name, this.#selecting(site, usual ?? [], options));
     // After a soft purge, revalidation avoids downloading the body again.
     const held = lookup.select(asked.resolved, asked.lines, replicas)?.stored;
     const replica = await fills.complete(forCopy(asked, held, options));
@@ -96,10 +97,10 @@ export class Copying {
   }
 
   /** Returns the request fields of a copy. */
-  #selecting(site: Site, { fields = [], variant }: CopyOptions): Fields {
+  #selecting(site: Site, usual: Fields, { fields = [], variant }: CopyOptions): Fields {
     const common = commonFields(site.httpsRedirect || this.#deps.scheme.isHttps);
     const exact = variant ? fieldsSelecting(variant) : undefined;
-    if (!variant || !exact) return [...new Map([...common, ...fields])];
+    if (!variant || !exact) return [...new Map([...common, ...usual, ...fields])];
     const scheme = common.filter(([name]) => name === SCHEME_FIELD && !variant.includes(name));
     return [...new Map([...exact, ...scheme])];
   }

@@ -15,13 +15,16 @@ import type { Cacheability } from '../fills/cacheability.ts';
 import type { Fills } from '../fills/fills.ts';
 import { fieldsSelecting } from '../fills/requests.ts';
 import { formatOf, isMedia } from '../formats/formats.ts';
+import { PARTS_MAX } from '../formats/outline.ts';
 import { parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { Dependencies, isForInstaller } from './dependencies.ts';
+import { ImageSizes } from './image-sizes.ts';
 import { LivePlaylists } from './live.ts';
 import { Playback } from './playback.ts';
 import { Reader, type References } from './reader.ts';
 import type { Refresher } from './refresher.ts';
+import { UsualVariants } from './usual-variants.ts';
 
 /** Time before another hit on a response causes prefetches, demand ms. Its parts may have been evicted meanwhile. */
 const REPEAT_MS = 30_000;
@@ -54,6 +57,7 @@ interface Trail {
  * of packages, and the next segments of streams. The copier decides which of them are fetched.
  */
 export class Prefetcher {
+  readonly variants = new UsualVariants();
   readonly #context: EdgeContext;
   readonly #resolver: Resolver;
   readonly #refresher: Refresher;
@@ -61,6 +65,7 @@ export class Prefetcher {
   readonly #reader: Reader;
   readonly #dependencies: Dependencies;
   readonly #live: LivePlaylists;
+  readonly #sizes = new ImageSizes();
   readonly #playback = new Playback();
   /** Parts whose own parts are prefetched when they arrive. */
   readonly #ordered = new BoundedMap<Key16, Trail>(ORDERED_MAX);
@@ -94,6 +99,8 @@ export class Prefetcher {
     const content = served.content ?? (used && this.#context.contentOf(used.replica));
     if (!content || (used?.replica.status ?? status) >= 300) return;
     const { headers } = content;
+    this.#sizes.requested(key);
+    if (isReusable) this.variants.count({ request, resolved }, headers);
     const format = formatOf(path, headers);
     // Without a lifetime for packages, there is probably none for their tarballs either.
     if (!format && isReusable && isForInstaller({ request, resolved }, headers))
@@ -130,7 +137,9 @@ export class Prefetcher {
     const references = await this.#reader.read(resolved, content);
     if (!references) return undefined;
     const { depth, isLocal } = trail;
-    const parts = this.#order('parts', resolved, references.parts, trail);
+    // Sizes come last, so that they cannot displace the parts that every client loads.
+    const keys = new Set([...references.parts, ...this.#sizes.list(resolved.site.id, references.sizes)]);
+    const parts = this.#order('parts', resolved, [...keys].slice(0, PARTS_MAX), trail);
     if (depth + 1 < DEPTH_MAX)
       for (const key16 of parts) this.#ordered.set(key16, { ...trail, depth: depth + 1 });
     this.#order('segments', resolved, this.#playback.list(references, isLocal), trail);
@@ -215,7 +224,7 @@ export class Prefetcher {
     const { deps, options } = this.#context;
     if (!siteAllows(site, options.name)) return [];
     const parts = keys
-      .filter((key) => !isNeverCached(site, key))
+      .filter((key) => !isNeverCached(site, key) && this.variants.fieldsFor(key))
       .map((key) => ({
         kind,
         key,

@@ -26,6 +26,8 @@ const KEY_BYTES = 128;
 /** An `Outline`, reduced to the keys that may be prefetched. */
 export interface References {
   readonly parts: readonly ResourceKey[];
+  /** See `Outline.sizes`. */
+  readonly sizes: readonly { readonly key: ResourceKey; readonly slot: string }[];
   readonly tracks: readonly { readonly segments: readonly ResourceKey[]; readonly isDefault: boolean }[];
   readonly updateMs: number | undefined;
   readonly dependencies: readonly { readonly key: ResourceKey; readonly range: string }[];
@@ -41,9 +43,11 @@ export class Reader {
   readonly #active = { html: 0, css: 0, hls: 0, dash: 0, oci: 0, npm: 0, link: 0 };
   readonly #results = new LRUCache<string, References & { readonly version: string }>({
     maxSize: MEMORY_BYTES,
-    sizeCalculation: ({ parts, tracks, dependencies }) =>
-      parts
+    sizeCalculation: ({ parts, sizes, tracks, dependencies }) =>
+      sizes
+        .map(({ key, slot }) => key + slot)
         .concat(
+          parts,
           dependencies.map(({ key }) => key),
           ...tracks.map(({ segments }) => segments),
         )
@@ -142,8 +146,12 @@ function* referencesOf(outline: Outline, from: Resolved): Generator<void, Refere
   const dependencies = [];
   for (const { url, range } of outline.dependencies)
     for (const key of yield* keysOf([url], url)) dependencies.push({ key, range });
+  const sizes = [];
+  for (const [url, slot] of outline.sizes)
+    for (const key of yield* keysOf([url], url)) sizes.push({ key, slot });
   return {
     parts: yield* keysOf(outline.parts, outline.base),
+    sizes,
     tracks,
     dependencies,
     updateMs: outline.updateMs,

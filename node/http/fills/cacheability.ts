@@ -150,7 +150,7 @@ const idOf = ({ resolved, lines }: Asked): string => resolved.key16 + unknownPar
  * Returns a hash that similar URLs share. A URL with a query resembles those with the same path. Any other resembles those
  * with the same extension and folders, where all folders with a digit count as equal.
  */
-const patternOf = memoized((key): number => {
+export const patternOf = memoized((key): number => {
   const mark = key.indexOf('?');
   if (mark >= 0) return hash32(key.slice(0, mark + 1));
   const path = key.endsWith('/') ? key.slice(0, -1) : key;

@@ -1,22 +1,21 @@
 import { scanCss } from './css.ts';
 import { isLoaded } from './links.ts';
 import { type Attributes, markupEvents } from './markup.ts';
-import { absolute, type Outline, PARTS_MAX } from './outline.ts';
+import { absolute, type Outline } from './outline.ts';
 
 /** Elements whose content browsers do not load. */
 const INERT = new Set(['template', 'noscript']);
 const PLAYLIST = /\.(?:m3u8|mpd)(?:$|\?)/i;
 /** A URL of a `srcset`, which may contain commas, and its descriptor. */
-const CANDIDATE = /([^\s,](?:\S*[^\s,])?)(?:,|\s[^,]*|$)/g;
-/** Maximum number of sizes of one image. A client loads only one, but it is not known which. */
-const CANDIDATES_MAX = 4;
+const CANDIDATE = /([^\s,](?:\S*[^\s,])?)(?:,|\s([^,]*)|$)/g;
+/** Maximum number of sizes in one `srcset`, and of sources in one picture. */
+const CANDIDATES_MAX = 16;
 const SRCSET_LENGTH_MAX = 8_192;
 
 /** Finds what a browser loads with a page: style sheets, scripts, images and playlists. */
 export function* scanHtml(text: string, outline: Outline): Generator<void, void> {
   let inertDepth = 0;
-  const sizes: string[] = [];
-  let picture: string[] = [];
+  let sources: Attributes[] = [];
   for (const event of markupEvents(text, { xmlMode: false })) {
     if (outline.isFull) return;
     if (event.type === 'pause') yield;
@@ -25,39 +24,42 @@ export function* scanHtml(text: string, outline: Outline): Generator<void, void>
     else if (event.type === 'open') {
       const { name, attributes } = event;
       scanElement(name, attributes, outline);
-      // Clients use the first source that they support, and only its `img` says whether they load it at once.
-      if (name === 'source' && picture.length === 0) picture = candidatesOf(attributes.srcset);
-      else if (name === 'link' && isLoaded(attributes.rel))
-        sizes.push(...candidatesOf(attributes.imagesrcset));
-      else if (name === 'img' && attributes.loading !== 'lazy')
-        sizes.push(...picture, ...candidatesOf(attributes.srcset));
+      // Only the `img` of a picture says whether browsers load it at once.
+      if (name === 'source' && attributes.srcset && sources.length < CANDIDATES_MAX) sources.push(attributes);
+      else if (name === 'img') {
+        if (attributes.loading !== 'lazy') scanImage(attributes, sources, outline);
+        sources = [];
+      }
       if (attributes.style?.includes('url(')) yield* scanCss(attributes.style, outline);
     } else if (event.name === 'style') yield* scanCss(event.text, outline);
-    else if (event.name === 'picture') picture = [];
+    else if (event.name === 'picture') sources = [];
   }
-  // These come last, so that they cannot displace the parts that every client loads.
-  for (const size of sizes.slice(0, PARTS_MAX)) outline.add(size);
 }
 
-const candidatesOf = (srcset = ''): string[] =>
-  srcset.length > SRCSET_LENGTH_MAX
-    ? []
-    : [...srcset.matchAll(CANDIDATE)].slice(0, CANDIDATES_MAX).map(([, url = '']) => url);
+/** With a `srcset` or `sources`, `src` is just one more size, which few browsers choose. */
+function scanImage(image: Attributes, sources: readonly Attributes[], outline: Outline): void {
+  const choices = [...sources, image].filter(({ srcset }) => srcset);
+  for (const { srcset = '', sizes, media, type } of choices) {
+    const candidates = srcset.length > SRCSET_LENGTH_MAX ? [] : [...srcset.matchAll(CANDIDATE)];
+    for (const [, url, descriptor] of candidates.slice(0, CANDIDATES_MAX))
+      outline.addSize(url, [descriptor?.trim() || '1x', sizes, media, type].join('|'));
+  }
+  if (choices.length > 0) outline.addSize(image.src, 'src');
+  else outline.add(image.src);
+}
 
 function scanElement(name: string, attributes: Attributes, outline: Outline): void {
-  const { href, src, rel, poster, loading, nomodule } = attributes;
+  const { href, src, rel, poster, nomodule, imagesrcset, imagesizes } = attributes;
   switch (name) {
     case 'base':
       outline.base = absolute(href, outline.base)?.href ?? outline.base;
       return;
     case 'link':
-      if (isLoaded(rel)) outline.add(href);
+      if (isLoaded(rel))
+        scanImage({ src: href ?? '', srcset: imagesrcset ?? '', sizes: imagesizes ?? '' }, [], outline);
       return;
     case 'script':
       if (nomodule === undefined) outline.add(src);
-      return;
-    case 'img':
-      if (loading !== 'lazy') outline.add(src);
       return;
     case 'video':
     case 'audio':

@@ -1,5 +1,7 @@
 /** Maximum number of parts per response. */
 export const PARTS_MAX = 64;
+/** Maximum number of sizes of images per page. */
+export const SIZES_MAX = 256;
 /** Maximum number of dependencies per package. */
 export const DEPENDENCIES_MAX = 256;
 /** Maximum number of segments per playlist, over all tracks. */
@@ -28,6 +30,11 @@ export class Outline {
   base: string;
   /** Absolute URLs that clients request right after the response, in document order. */
   readonly parts = new Set<string>();
+  /**
+   * Absolute URLs of responsive images, of which a browser loads one each. Every URL has its *slot*: the conditions under
+   * which it is chosen, such as `640w` with certain `sizes`.
+   */
+  readonly sizes = new Map<string, string>();
   readonly tracks: Track[] = [];
   /** The ranges of versions that clients want of a package, if they are known. */
   readonly wanted: readonly string[];
@@ -49,6 +56,12 @@ export class Outline {
   add(reference: string | undefined, base = this.base): void {
     const url = this.isFull ? undefined : absolute(reference, base);
     if (url) this.parts.add(url.href);
+  }
+
+  /** Adds a size of an image, unless the reference is invalid or known, or there are too many. */
+  addSize(reference: string | undefined, slot: string): void {
+    const url = this.sizes.size < SIZES_MAX ? absolute(reference, this.base) : undefined;
+    if (url && !this.sizes.has(url.href)) this.sizes.set(url.href, slot.slice(0, URL_MAX));
   }
 
   /** Adds a dependency, unless the reference is invalid or there are too many. */

@@ -54,12 +54,24 @@ describe('Scanners', () => {
   });
 
   it.each([
-    ['<img src=a srcset="w_1,h_2 1x,b 2x, c, d 3x, e 4x"><script src=j></script>', 'a j w_1,h_2 b c d'],
-    ['<picture><source srcset=a.avif><source srcset=a.webp><img src=a></picture><img src=b>', 'a b a.avif'],
-    ['<picture><source srcset=a><img srcset=b loading=lazy></picture><img srcset="c 9w">', 'c'],
-    ['<link rel=preload imagesrcset="a 1x, b 2x">', 'a b'],
-  ])('find the sizes of images in %s', async (html, parts) => {
-    expect(partsOf(await scan('html', html))).toEqual(parts.split(' '));
+    [
+      '<img src=a srcset="w_1,h_2 1x,b 2x, c, d 3x, e 4x"><script src=j></script>',
+      'w_1,h_2=1x b=2x c=1x d=3x e=4x a=src',
+    ],
+    [
+      '<picture><source srcset=a.avif><source srcset=a.webp><img src=a></picture><img src=b>',
+      'a.avif=1x a.webp=1x a=src',
+    ],
+    [
+      '<picture><source srcset=a><img srcset=b loading=lazy></picture><img srcset="c 9w" sizes=5vw>',
+      'c=9w|5vw',
+    ],
+    ['<link rel=preload imagesrcset="a 1x, b 2x">', 'a=1x b=2x'],
+  ])('find the sizes of images in %s', async (html, expected) => {
+    const { sizes, parts } = await scan('html', html);
+    const found = [...sizes].map(([url, slot]) => `${url.split('/').at(-1)}=${slot.replace(/\|+$/, '')}`);
+    expect(found).toEqual(expected.split(' '));
+    expect([...parts].filter((url) => sizes.has(url))).toEqual([]);
   });
 
   const track = (content: string, attributes = '') =>

@@ -1,0 +1,92 @@
+import { afterEach, describe, expect, it } from 'vitest';
+import type { Part } from '../../../protocol/placement/replica-worth.ts';
+import { http } from '../../e2e/daemon.ts';
+import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type OriginUnderTest, startOrigin } from './origin.ts';
+
+const BROWSER = { accept: 'image/avif,image/webp,*/*;q=0.8', 'accept-language': 'de', cookie: 'session=1' };
+
+let origin: OriginUnderTest;
+let under: EdgeUnderTest;
+let ordered: Part[];
+
+/** Serves the pages `/N`, which contain `markup(N)` and a script, and images with `vary`. */
+async function begin(markup: (page: string) => string, vary: string) {
+  ordered = [];
+  origin = await startOrigin(({ url = '' }, response) => {
+    const page = /^\/(\d+)$/.exec(url)?.[1];
+    const fields = page ? { 'content-type': 'text/html' } : { vary };
+    response.writeHead(200, { 'cache-control': 'max-age=60', ...fields });
+    response.end(page ? `${markup(page)}<script src="/${page}.js"></script>` : 'image');
+  });
+  under = await startEdge({ origin: origin.url, deps: { prefetch: (parts) => void ordered.push(...parts) } });
+}
+afterEach(async () => {
+  await under.close();
+  await origin.close();
+});
+
+async function get(path: string, headers: Record<string, string> = BROWSER): Promise<string> {
+  const observed = under.observations.length;
+  const response = await http({ url: under.url + path, headers: { host: 'www.example', ...headers } });
+  await expect.poll(() => under.observations.length, { interval: 5 }).toBeGreaterThan(observed);
+  return String(response.headers['cache-status']);
+}
+
+/** Loads a page and prefetches its images. Returns their paths. */
+async function visit(page: number): Promise<string[]> {
+  await get(`/${page}`);
+  await expect.poll(() => ordered.length, { interval: 5 }).toBeGreaterThan(0);
+  const images = ordered.splice(0).filter(({ key }) => !key.endsWith('.js'));
+  for (const part of images)
+    await under.edge.copy(under.site, part, {
+      source: 'plan',
+      pace: async () => undefined,
+      fields: part.fields,
+    });
+  return images.map(({ key }) => key.replace('www.example', ''));
+}
+
+describe('Prefetching', () => {
+  const responsive = (page: string) => {
+    const sizes = [640, 750, 828, 1080, 1200, 1920, 3840].map((w) => `/image?n=${page}&w=${w} ${w}w`);
+    return `<img sizes="100vw" srcset="${sizes.join(', ')}" src="/image?n=${page}&w=3840">`;
+  };
+
+  it('fetches only the size of an image that browsers choose, with their Accept', async () => {
+    await begin(responsive, 'Accept');
+    expect(await visit(1)).toEqual([]);
+    await get('/image?n=1&w=1920');
+    expect(await visit(2)).toEqual(['/image?n=2&w=1920']);
+    expect(await get('/image?n=2&w=1920')).toContain('; hit');
+  });
+
+  it('stops fetching a size that browsers no longer choose', async () => {
+    await begin(responsive, 'Accept');
+    await visit(0);
+    await get('/image?n=0&w=640');
+    for (let page = 1; page <= 8; page += 1) expect(await visit(page)).toHaveLength(1);
+    expect(await visit(9)).toEqual([]);
+  });
+
+  it.each([
+    ['Accept', '/a/'],
+    ['Accept', '/another-folder/'],
+    ['Accept-Language', '/a/'],
+    ['Accept, X-Absent', '/a/'],
+  ])('selects the variant of most clients for Vary: %s in %s', async (vary, folder) => {
+    await begin((page) => `<img src="${folder}${page}.png">`, vary);
+    for (const name of ['one', 'two']) await get(`/a/${name}.png`);
+    await get('/a/three.png', { accept: '*/*', 'accept-language': 'en' });
+    await visit(1);
+    expect(await get(`${folder}1.png`)).toContain('; hit');
+  });
+
+  it('fetches nothing if clients select their variant with a cookie', async () => {
+    await begin((page) => `<img src="/${page}.png">`, 'Cookie');
+    await get('/first.png');
+    expect(await visit(1)).toEqual([]);
+    for (const name of ['guest', 'other-guest']) await get(`/${name}.png`, {});
+    expect(await visit(2)).toEqual(['/2.png']);
+  });
+});
