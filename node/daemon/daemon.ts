@@ -4,7 +4,7 @@ import { startPlanner } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
 import type { Signal } from '../../forecasting/signals/signals.ts';
 import { NetworkTrainer } from '../../forecasting/training/trainer.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Database } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
@@ -33,7 +33,7 @@ import { openDirectory } from '../storage/disk.ts';
 import type { KnownPeers } from '../storage/known-peers.ts';
 import { blobPlace, NEURAL_NETWORK, openBlobFiles, openDatabase } from '../storage/storage.ts';
 import { writeCertificate } from '../transfer/certificate.ts';
-import { refuseNewer } from '../upgrade/formats.ts';
+import { isOfEarlierRelease, refuseNewer } from '../upgrade/formats.ts';
 import { formerPeers } from '../upgrade/peers.ts';
 import { checkFormat, migrate } from '../upgrade/upgrade.ts';
 import { eventLoopUtilization } from './capacity.ts';
@@ -47,6 +47,7 @@ import { startHttpThreads } from './http-threads.ts';
 import { explainListenError, isPortTaken } from './listen-error.ts';
 import { openOrigins } from './origins.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
+import { checkCombinations, preflight } from './preflight.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { findProblems, type Phase, storingProblems, whyNotReady } from './readiness.ts';
 import { openReleases } from './releases.ts';
@@ -111,9 +112,12 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const demand = demandClock(clock, { offsetMs: config.clock.offset, speed: config.clock.speed });
   const world = { clock, demand, random, log, metrics, events };
 
+  checkCombinations(config);
   await refuseNewer(config.dataDir);
+  const isUpgrade = await isOfEarlierRelease(config.dataDir);
   const database = await openDatabase(config, world);
   onClose('database', () => database.close());
+  if (isUpgrade) await preflight(explained, world);
   const format = await checkFormat(config.dataDir, database, world);
   const identity = await loadIdentity(config, clock.now());
   if (format === 'old') await migrate(config, identity, database, world);
@@ -297,15 +301,7 @@ async function connect(
 ): ReturnType<Platform['connect']> {
   const { config } = explained;
   const { membership } = identity;
-  if (!membership) {
-    if (config.p2p.bootstrap.length > 0) {
-      throw new PresageError(
-        'CONFIG_INVALID',
-        'p2p.bootstrap is set, but cluster.certificate is not: see `presage keys --help`',
-      );
-    }
-    return undefined;
-  }
+  if (!membership) return undefined;
   // Imported on demand: libp2p loads slowly and takes about 40 MB, and a standalone PoP does not need it.
   const { startNetwork } = await import('../network/network.ts');
   const { HttpsTransfers } = await import('../transfer/transfers.ts');

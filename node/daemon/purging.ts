@@ -44,6 +44,12 @@ export async function openPurgeLog(
   return purgeLog;
 }
 
+/** Reads the certificates of `purge.listen`. Throws `CONFIG_INVALID`. */
+export const readPurgeTls = (config: Config) =>
+  config.purge.tls.certificate === undefined
+    ? readTls(config)
+    : readTls({ http: { tls: { ...config.purge.tls, directory: undefined } } }, 'purge.tls');
+
 /**
  * Accepts remote purges at the listeners of the sites, and at `purge.listen`, whose URL it returns. SIGHUP reloads
  * tokens and certificates.
@@ -56,7 +62,7 @@ export async function openPurgeApi(
   onClose: OnClose,
 ): Promise<string | undefined> {
   const { config, tokens, sites, clock, log, metrics } = daemon;
-  const { listen, tls: own } = config.purge;
+  const { listen } = config.purge;
   // A purge continues when its client disconnects, because many plugins do not wait for the response.
   const { signal } = new AbortController();
   const { handle, answer } = new PurgeApi({
@@ -74,12 +80,8 @@ export async function openPurgeApi(
     if (listen) throw error;
     log.error('purge tokens could not be read', { error });
   });
-  const readCertificates = () =>
-    own.certificate === undefined
-      ? readTls(config)
-      : readTls({ http: { tls: { ...own, directory: undefined } } }, 'purge.tls');
-  const listener = listen && (await listenForPurges(listen, await readCertificates(), { handle, metrics }));
-  const renew = () => listener && readCertificates().then((tls) => tls && listener.renew(tls));
+  const listener = listen && (await listenForPurges(listen, await readPurgeTls(config), { handle, metrics }));
+  const renew = () => listener && readPurgeTls(config).then((tls) => tls && listener.renew(tls));
   const reload = () =>
     Promise.all([tokens.load(), renew()]).catch((error: unknown) =>
       log.error('tokens or certificates for purges could not be reloaded; keeping the previous ones', {

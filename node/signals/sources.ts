@@ -57,15 +57,9 @@ export class SignalSources {
     // The imports are dynamic, so that unused sources are never loaded.
     const { listen, secret } = config.webhook;
     if (listen !== undefined) {
-      if (secret === undefined) {
-        throw new PresageError(
-          'CONFIG_INVALID',
-          'signals.webhook.listen is set, but signals.webhook.secret is not: name a file that holds a secret',
-        );
-      }
       const { listenWebhook } = await import('./webhook.ts');
       const taking = { clock, log, metrics, take: validator.take.bind(validator) };
-      sources.#webhook = await listenWebhook({ listen, secret: await readSecret(secret) }, taking);
+      sources.#webhook = await listenWebhook({ listen, secret: await readWebhookSecret(secret) }, taking);
       log.info('signal webhook listening', { address: printEndpoint(sources.#webhook.address) });
     }
     for (const server of config.mastodon) {
@@ -111,7 +105,14 @@ export class SignalSources {
   }
 }
 
-async function readSecret(path: string): Promise<Uint8Array> {
+/** Reads the file that `signals.webhook.secret` names. Throws `CONFIG_INVALID`. */
+export async function readWebhookSecret(path: string | undefined): Promise<Uint8Array> {
+  if (path === undefined) {
+    throw new PresageError(
+      'CONFIG_INVALID',
+      'signals.webhook.listen is set, but signals.webhook.secret is not: name a file that holds a secret',
+    );
+  }
   let text: string;
   try {
     text = (await readFile(path, 'utf8')).trim();

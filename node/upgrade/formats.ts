@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
@@ -88,11 +89,18 @@ export function newerFormat(
   );
 }
 
+const isCurrent = (stated: Stated | undefined): boolean =>
+  stated?.format === FORMAT &&
+  Object.entries(PARTS).every(([part, version]) => stated.parts[part] === version);
+
+/** Whether an earlier release may have written the data directory. Call this before the database is opened. */
+export const isOfEarlierRelease = async (dataDir: string): Promise<boolean> =>
+  existsSync(join(dataDir, 'db')) && !isCurrent(await readFormats(dataDir));
+
 /** Brings `format.json` up to date. A PoP must also start on a full disk, so a failure is only logged. */
 export async function writeFormats(dataDir: string, log: Log): Promise<void> {
   const stated = await readFormats(dataDir);
-  const isCurrent = ([part, version]: [string, number]): boolean => stated?.parts[part] === version;
-  if (stated?.format === FORMAT && Object.entries(PARTS).every(isCurrent)) return;
+  if (isCurrent(stated)) return;
   const formats: Stated = { format: FORMAT, release: VERSION, parts: { ...stated?.parts, ...PARTS } };
   const file = join(dataDir, FILE);
   try {
