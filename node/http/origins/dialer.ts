@@ -2,7 +2,8 @@ import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls, createSecureContext, getCACertificates, type SecureContext } from 'node:tls';
-import { PresageError } from '../../../protocol/errors.ts';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { codeOf, PresageError } from '../../../protocol/errors.ts';
 import { isPublicAddress } from './addresses.ts';
 import type { Server } from './attempt.ts';
 import { dialError } from './failures.ts';
@@ -11,6 +12,9 @@ import { dialError } from './failures.ts';
 const STAGGER_MS = 250;
 /** Silence after which TCP probes a connection, real ms. */
 const PROBE_MS = 30_000;
+/** How long an address comes last after it has closed a connection without a byte, real ms. */
+const MUTE_MS = 60_000;
+const MUTE_MAX = 64;
 
 /** Opens the connections to one origin, for requests, upgrades and gRPC alike. */
 export class OriginDialer {
@@ -20,6 +24,8 @@ export class OriginDialer {
   readonly #timeoutMs: number;
   /** The last TLS session of each protocol, which shortens the next handshake. */
   readonly #sessions = new Map<string, Buffer>();
+  /** The end of `MUTE_MS` by address, a time of `performance.now`. */
+  readonly #mute = new BoundedMap<string, number>(MUTE_MAX);
   #authorities: SecureContext | undefined;
 
   /** @param timeoutMs maximum time for DNS, TCP and TLS together, real ms */
@@ -36,14 +42,9 @@ export class OriginDialer {
     const late = setTimeout(() => {
       deadline.abort(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_timeout' }));
     }, this.#timeoutMs);
-    const isSecure = this.url.protocol === 'https:';
     try {
-      const socket = await race(
-        this.#addresses(),
-        Number(this.url.port || (isSecure ? 443 : 80)),
-        deadline.signal,
-      );
-      return isSecure ? await this.#secure(socket, protocol, deadline.signal) : socket;
+      const open = (address: string, signal: AbortSignal) => this.#open(address, protocol, signal);
+      return await race(this.#addresses(), open, deadline.signal);
     } catch (error) {
       throw dialError(error);
     } finally {
@@ -55,9 +56,24 @@ export class OriginDialer {
   async #addresses(): Promise<string[]> {
     const addresses = await addressesOf(this.#host);
     const allowed = this.#server.named === 'unlisted' ? addresses.filter(isPublicAddress) : addresses;
-    if (allowed.length > 0) return allowed;
+    const now = performance.now();
+    const rank = (address: string) => Math.max(now, this.#mute.get(address) ?? now);
+    if (allowed.length > 0) return allowed.toSorted((a, b) => rank(a) - rank(b));
     const message = `the origin refers to ${this.url.hostname}, which has no public address: name it in \`follow\` to allow that`;
     throw new PresageError('ORIGIN_REDIRECT', message, { proxyStatus: 'destination_ip_prohibited' });
+  }
+
+  /** Resolves when the connection can carry a request. */
+  async #open(address: string, protocol: string, signal: AbortSignal): Promise<Socket> {
+    const isSecure = this.url.protocol === 'https:';
+    const plain = connect({ host: address, port: Number(this.url.port || (isSecure ? 443 : 80)) });
+    signal.addEventListener('abort', () => plain.destroy());
+    await once(plain.on('error', ignore), 'connect', { signal });
+    plain.setNoDelay().setKeepAlive(true, PROBE_MS);
+    const socket = isSecure ? await this.#secure(plain, protocol, signal) : plain;
+    // A port forwarder accepts connections even if its server is down.
+    const closed = () => socket.bytesRead === 0 && this.#mute.set(address, performance.now() + MUTE_MS);
+    return socket.once('end', closed).once('error', closed);
   }
 
   async #secure(plain: Socket, protocol: string, signal: AbortSignal): Promise<Socket> {
@@ -80,8 +96,8 @@ export class OriginDialer {
       return socket;
     } catch (error) {
       socket.destroy();
-      this.#sessions.delete(protocol);
       signal.throwIfAborted();
+      this.#sessions.delete(protocol);
       const { code, message } = error as NodeJS.ErrnoException;
       if (code === 'ECONNRESET') throw error;
       const proxyStatus = socket.authorizationError ? 'tls_certificate_error' : 'tls_protocol_error';
@@ -90,41 +106,54 @@ export class OriginDialer {
   }
 }
 
-/** Returns the first connection to any address of a host. Node would give up on an address when it tries the next. */
-function race(lookedUp: Promise<string[]>, port: number, signal: AbortSignal): Promise<Socket> {
+/**
+ * Returns the first connection that `open` completes, and aborts the others. Node would give up on an address when it
+ * tries the next.
+ */
+function race(
+  lookedUp: Promise<string[]>,
+  open: (address: string, signal: AbortSignal) => Promise<Socket>,
+  deadline: AbortSignal,
+): Promise<Socket> {
   const { promise, resolve, reject } = Promise.withResolvers<Socket>();
-  const pending = new Set<Socket>();
+  const pending = new Set<AbortController>();
   let untried: string[] = [];
   let stagger: NodeJS.Timeout | undefined;
   let firstError: unknown;
+  /** It tells the operator more than the refusal or silence of another address. */
+  let tlsError: unknown;
   const stop = () => {
     clearTimeout(stagger);
-    for (const socket of pending) socket.destroy();
+    for (const attempt of pending) attempt.abort();
+    pending.clear();
   };
   const tryNext = () => {
     clearTimeout(stagger);
     const address = untried.shift();
-    if (address === undefined || signal.aborted) {
-      if (pending.size === 0) reject(firstError);
+    if (address === undefined || deadline.aborted) {
+      if (pending.size === 0) reject(tlsError ?? firstError);
       return;
     }
-    const socket = connect({ host: address, port });
-    pending.add(socket);
-    socket.on('error', (error) => {
-      if (!pending.delete(socket)) return;
-      firstError ??= error;
-      tryNext();
-    });
-    socket.once('connect', () => {
-      pending.delete(socket);
-      stop();
-      resolve(socket.setNoDelay().setKeepAlive(true, PROBE_MS));
-    });
+    const attempt = new AbortController();
+    pending.add(attempt);
+    open(address, attempt.signal).then(
+      (socket) => {
+        if (!pending.delete(attempt)) return void socket.destroy();
+        stop();
+        resolve(socket);
+      },
+      (error) => {
+        if (!pending.delete(attempt)) return;
+        firstError ??= error;
+        if (codeOf(error) === 'ORIGIN_TLS') tlsError ??= error;
+        tryNext();
+      },
+    );
     stagger = setTimeout(tryNext, STAGGER_MS);
   };
-  signal.addEventListener('abort', () => {
+  deadline.addEventListener('abort', () => {
     stop();
-    reject(signal.reason);
+    reject(tlsError ?? deadline.reason);
   });
   lookedUp
     .then((addresses) => {
