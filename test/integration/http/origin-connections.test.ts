@@ -116,6 +116,8 @@ describe('A connection to the origin', () => {
   it.each([
     ['a second response', ok('a') + ok('for another client'), {}],
     ['a 304 with a body', ok('a').replace('200', '304'), {}],
+    ['a 204 that announces chunks', 'HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n', {}],
+    ['a 304 that announces a body', ok('a').replace('200', '304').slice(0, -1), {}],
     ['Connection: close', withField('Connection: close'), {}],
     ['a short Keep-Alive', withField('Keep-Alive: timeout=1'), {}],
     ['HEAD', ok(''), { method: 'HEAD' }],
@@ -167,6 +169,25 @@ describe('An origin that closes used connections', () => {
     expect(seen.toSorted()).toEqual([1, 1, 1, 1, 1, 2, 2]);
   });
 
+  const timeout = (option: string) =>
+    `HTTP/1.1 408 Timeout\r\nConnection: ${option}\r\nContent-Length: 3\r\n\r\n408`;
+  it.each([timeout('close'), '0\r\n\r\n', '\r\n', 'the rest of a body'])(
+    'gets a safe request again after %j',
+    async (late) => {
+      const { seen, request } = await begin((socket) => socket.end(late));
+      expect([await request(), await request(), seen]).toEqual(['ok', 'ok', [1, 2, 1]]);
+    },
+  );
+
+  it.each([
+    ['POST', 'close'],
+    ['GET', 'keep-alive'],
+  ])('has its 408 for %s with Connection: %s passed on', async (method, option) => {
+    const { seen, request } = await begin((socket) => socket.write(timeout(option)));
+    expect([await request(), await request({ method })]).toEqual(['ok', '408']);
+    expect(seen).toHaveLength(2);
+  });
+
   it.each(['HTTP/1.1 200 OK\r\n', 'HTTP/1.1 103 Early Hints\r\n\r\n'])(
     'gets none again after %j',
     async (start) => {
@@ -181,6 +202,60 @@ describe('An origin that closes used connections', () => {
     for (let sent = 0; sent < 4; sent++) results.push(await request({ method: 'POST' }));
     expect(results).toEqual(['ok', 'ORIGIN_UNREACHABLE', 'ok', 'ok']);
     expect(seen).toEqual([1, 2, 1, 1]);
+  });
+});
+
+describe('An origin that resets a connection', () => {
+  it.each([0, 20])('has cut a body without a length, %i ms after its last bytes', async (ms) => {
+    const server = rawServer((socket) => {
+      socket.write('HTTP/1.1 200 OK\r\n\r\nhalf');
+      return ms === 0 ? socket.resetAndDestroy() : setTimeout(() => socket.resetAndDestroy(), ms);
+    });
+    expect(await clientOf(`http://127.0.0.1:${await listen(server)}`)()).toBe('ECONNRESET');
+  });
+
+  it.each(['Content-Length: 9\r\n', ''])(
+    'has refused an upload with a response that has %j',
+    async (length) => {
+      const body = new PassThrough();
+      const server = rawServer((socket) => {
+        socket.write(`HTTP/1.1 413 Too Large\r\n${length}\r\ntoo large`);
+        socket.resetAndDestroy();
+        // This write fails before the response is read.
+        body.write('more');
+      });
+      const request = clientOf(`http://127.0.0.1:${await listen(server)}`);
+      expect(await request({ method: 'PUT', body })).toBe('too large');
+    },
+  );
+});
+
+describe('The first of two addresses', () => {
+  it.each([
+    ['fails', (socket: Socket) => socket.end('no TLS here')],
+    ['hangs', () => undefined],
+  ])('loses if it %s in the TLS handshake', async (_what, answer) => {
+    const { certificate: cert, key } = ONE;
+    const secure = createSecureServer({ cert, key, allowHTTP1: true }, (_request, response) =>
+      response.end('ok'),
+    );
+    const port = await listen(secure);
+    await listen(rawServer(answer), '127.0.0.2', port);
+    network.addresses = ['127.0.0.2', '127.0.0.1'];
+    const settings = { originTls: { ca: String(cert), name: 'one.example' } };
+    expect(await clientOf(`https://origin.test:${port}`)({ method: 'POST', settings })).toBe('ok');
+  });
+
+  it('comes last after it has closed a connection without a byte', async () => {
+    const port = await listen(serverFor({}, 'ok'));
+    await listen(
+      rawServer((socket) => socket.end()),
+      '127.0.0.2',
+      port,
+    );
+    network.addresses = ['127.0.0.2', '127.0.0.1'];
+    const request = clientOf(`http://origin.test:${port}`);
+    expect([await request(), await request()]).toEqual(['ORIGIN_UNREACHABLE', 'ok']);
   });
 });
 

@@ -106,23 +106,42 @@ describe('The parser of origin responses', () => {
   const ok = 'HTTP/1.1 200 OK\r\n';
   const chunked = `${ok}Transfer-Encoding: chunked\r\n\r\n`;
   it.each([
+    ['two blanks in the status line', 'HTTP/1.1  200  OK\r\n\r\nab', []],
+    ['a substatus', 'HTTP/1.2 200.1 OK\r\n\r\nab', []],
+    ['a control character in a cookie', `${ok}Set-Cookie: a=\x01b\r\n\r\nab`, ['set-cookie', 'a=%01b']],
+    ['another control character', `${ok}Cache-Control: private\x7f\r\n\r\nab`, ['cache-control', 'private']],
+    ['lines that are no fields', `${ok}X\r\nX(\xe4): z\r\nA: b\r\r\n\r\nab`, ['a', 'b']],
+    ['equal lengths', `${ok}Content-Length: 2\r\nContent-Length: 2\r\n\r\nab`, ['content-length', '2']],
+    ['chunk lines without CR', `${chunked}1;x=y\na\n1\r\nb\n0\nA: b\n\n`, ['transfer-encoding', 'chunked']],
+  ])('accepts %s', (_what, text, fields) => {
+    const parts = { statuses: [200], fields, body: 'ab', trailers: expect.any(Array) };
+    for (const options of [{}, everywhere(text)])
+      expect(parse(text, { ...options, closes: true })).toMatchObject(parts);
+  });
+
+  it.each([
     ['another protocol', 'SSH-2.0-OpenSSH\r\n'],
     ['another version', 'HTTP/2.0 200 OK\r\n\r\n'],
     ['a short status', 'HTTP/1.1 20 OK\r\n\r\n'],
     ['a switch of protocols', 'HTTP/1.1 101 Switching\r\n\r\n'],
-    ['a line without a colon', `${ok}X\r\n\r\n`],
+    ['a status with four digits', 'HTTP/1.1  2000 OK\r\n\r\n'],
+    ['a blank in a name', `${ok}X Y: z\r\n\r\n`],
+    ['a control character in a name', `${ok}\x0bContent-Length: 1\r\n\r\n`],
+    ['a control character in a coding', `${ok}Transfer-Encoding: \x0bchunked\r\n\r\n`],
+    ['a coding with an invalid name', `${ok}Transfer-Encoding;: chunked\r\n\r\n`],
     ['a bare CR', `${ok}X: a\rContent-Length: 1\r\n\r\n`],
     ['a NUL', `${ok}X: \0\r\n\r\n`],
-    ['two lengths', `${ok}Content-Length: 1\r\nContent-Length: 1\r\n\r\n`],
+    ['two lengths', `${ok}Content-Length: 1\r\nContent-Length: 2\r\n\r\n`],
     ['a length with a sign', `${ok}Content-Length: +1\r\n\r\n`],
     ['a list of lengths', `${ok}Content-Length: 1, 2\r\n\r\n`],
     ['a length and chunks', `${ok}Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n`],
     ['another coding', `${ok}Transfer-Encoding: gzip, chunked\r\n\r\n`],
     ['a chunk size with a prefix', `${chunked}0x1\r\n`],
     ['a chunk size beyond safe integers', `${chunked}${'f'.repeat(14)}\r\n`],
-    ['a chunk size without CR', `${chunked}1\n`],
+    ['an LF in a quoted chunk extension', `${chunked}1;a="\n`],
+    ['a chunk that takes the CR of its line end', `${chunked}2\r\na\r\n`],
     ['a chunk that is too long', `${chunked}1\r\nab\r\n`],
-    ['an invalid trailer', `${chunked}0\r\nX\r\n\r\n`],
+    ['an invalid trailer', `${chunked}0\r\nX Y\r\n\r\n`],
   ])('refuses %s', (_what, text) => {
     for (const options of [{}, everywhere(text)])
       expect(() => parse(text, options)).toThrow(expect.objectContaining({ code: 'ORIGIN_PROTOCOL' }));

@@ -2,13 +2,16 @@ import type { Socket } from 'node:net';
 import { PresageError } from '../../../../protocol/errors.ts';
 import { readIntoSharedBuffer } from '../../messages/shared-buffer.ts';
 import { hasConnectionToken, type SignIn } from '../../messages/sign-in.ts';
-import type { PendingCall } from './pending-call.ts';
+import { mayRepeat, type PendingCall } from './pending-call.ts';
 import { type Serialized, writeBody } from './request-writer.ts';
+import { isReset, surviveFailedWrites } from './resets.ts';
 import type { ResponseHead } from './response-head.ts';
 import { ResponseParser, type ResponseSink } from './response-parser.ts';
 
 /** Codes with which a connection fails when the other side has closed it. */
 const CLOSED = new Set(['ECONNRESET', 'EPIPE', 'ECONNABORTED', 'ETIMEDOUT']);
+/** Time after a request within which a 408 may have been sent before the request arrived, real ms. */
+const CROSSING_MS = 2_000;
 
 /** The pool of a connection. */
 export interface ConnectionOwner {
@@ -31,7 +34,11 @@ export class OriginConnection implements ResponseSink {
   #call: PendingCall | undefined;
   #parser: ResponseParser | undefined;
   #requests = 0;
-  #isAnswered = false;
+  /** Start of the current request. */
+  #sentAt = 0;
+  /** Whether the origin has refused a request with a body. It resets the connection if it has not read all of that. */
+  #refusesUpload = false;
+  #writeError: Error | undefined;
   #persists = true;
   /** Set while the body of the request is being written. */
   #stopUpload: (() => void) | undefined;
@@ -50,8 +57,13 @@ export class OriginConnection implements ResponseSink {
     // The next read of any connection overwrites the inbox.
     readIntoSharedBuffer(socket, (inbox, length) => this.#received(Buffer.from(inbox.subarray(0, length))));
     socket.on('error', (error) => this.#lost(error));
-    socket.on('end', () => this.#lost(undefined));
+    socket.on('end', () => this.#ended());
     socket.on('close', () => this.#lost(undefined));
+    surviveFailedWrites(socket, (error) => {
+      this.#writeError ??= error;
+      this.#persists = false;
+      this.#stopUpload?.();
+    });
     socket.resume();
   }
 
@@ -65,7 +77,7 @@ export class OriginConnection implements ResponseSink {
     this.#call = call;
     this.#parser = new ResponseParser(method === 'HEAD', this);
     this.#requests += 1;
-    this.#isAnswered = false;
+    this.#sentAt = performance.now();
     this.#persists = persists;
     this.#awaitHead(headersTimeout);
     call.connection = this;
@@ -88,7 +100,9 @@ export class OriginConnection implements ResponseSink {
   }
 
   head(head: ResponseHead): void {
-    if (head.status >= 200) {
+    if (head.status === 408 && this.#isFarewell(head)) this.destroy(undefined, true);
+    else if (head.status >= 200) {
+      this.#refusesUpload = head.status >= 300 && !!this.#call?.request.body;
       this.#awaitsHead = false;
       this.#isChallenged =
         this.signIn !== undefined &&
@@ -136,12 +150,12 @@ export class OriginConnection implements ResponseSink {
   }
 
   #received(bytes: Buffer): void {
-    this.#isAnswered = true;
     try {
       // Bytes beyond the response would be taken for the next one, which another client gets.
       if ((this.#parser?.push(bytes) ?? 0) < bytes.length) this.#persists = false;
     } catch (error) {
-      this.destroy(error);
+      // Bytes that begin no response are the late end of the previous one.
+      this.destroy(error, this.#isUnansweredReuse);
     }
     if (!this.#call) this.#release();
   }
@@ -155,11 +169,30 @@ export class OriginConnection implements ResponseSink {
     }
   }
 
-  #lost(error: NodeJS.ErrnoException | undefined): void {
-    // A server that closes with unread input resets the connection.
-    if (!error || error.code === 'ECONNRESET') this.#parser?.close();
+  get #isUnansweredReuse(): boolean {
+    return this.#requests > 1 && this.#parser?.hasBegun === false;
+  }
+
+  /** Whether a 408 may have ended an idle connection, while a request that can be repeated was on its way. */
+  #isFarewell({ persists, fields }: ResponseHead): boolean {
+    const staysOpen = persists && fields.includes('connection');
+    const mayCross = this.#requests > 1 && performance.now() - this.#sentAt < CROSSING_MS;
+    return !staysOpen && mayCross && this.#call !== undefined && mayRepeat(this.#call.request);
+  }
+
+  #ended(): void {
+    const canWrite = !this.#writeError && this.#socket.writableLength === 0;
+    if (!this.#parser?.endsWithConnection || !canWrite) this.#lost(undefined);
+    // Node reports a reset as an orderly end if it arrives together with data. An empty write reveals it.
+    else this.#socket.write('', () => this.#lost(undefined));
+  }
+
+  #lost(failure: NodeJS.ErrnoException | undefined): void {
+    const error: typeof failure = failure ?? (isReset(this.#writeError) ? this.#writeError : undefined);
+    // A body without a length is complete only after an orderly close (RFC 9112 §8).
+    if (!error || (this.#refusesUpload && isReset(error))) this.#parser?.close();
     const isClosedByPeer = !error || CLOSED.has(error.code ?? '');
-    this.destroy(error, isClosedByPeer && this.#requests > 1 && !this.#isAnswered);
+    this.destroy(error, isClosedByPeer && this.#isUnansweredReuse);
   }
 
   #awaitHead(ms: number): void {
@@ -173,7 +206,8 @@ export class OriginConnection implements ResponseSink {
 
   readonly #timedOut = (): void => {
     // A pause in the client's upload is not the origin's fault. Its next piece starts the timer again.
-    if (!this.#awaitsHead || (this.#stopUpload && !this.#socket.writableNeedDrain)) return;
+    const awaitsClient = this.#stopUpload && !this.#socket.writableNeedDrain && !this.#writeError;
+    if (!this.#awaitsHead || awaitsClient) return;
     const proxyStatus = 'http_response_timeout';
     this.destroy(new PresageError('ORIGIN_TIMEOUT', `${proxyStatus}: no response in time`, { proxyStatus }));
   };

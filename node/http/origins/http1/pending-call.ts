@@ -1,5 +1,6 @@
 import { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/errors.ts';
+import { SAFE_METHODS } from '../../messages/messages.ts';
 import { WholeBody } from '../../messages/origin-body.ts';
 import type { OriginCall, RawResponse } from '../../messages/origin-call.ts';
 import { forEachLine } from '../../semantics/fields.ts';
@@ -16,9 +17,12 @@ export interface PooledCall extends OriginCall {
   readonly onInfo: ((status: number, headers: string[]) => void) | undefined;
 }
 
+/** Whether a request may be sent again after a used connection has failed. */
+export const mayRepeat = ({ method, body }: OriginCall): boolean => SAFE_METHODS.has(method) && !body;
+
 export interface CallResult {
   resolve(response: RawResponse): void;
-  /** `isReuseFailure`: the origin closed a used connection, before it sent a byte for this request. */
+  /** `isReuseFailure`: a used connection failed before the origin began its response to this request. */
   reject(error: unknown, isReuseFailure: boolean): void;
 }
 

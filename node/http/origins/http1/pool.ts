@@ -2,12 +2,11 @@ import type { Socket } from 'node:net';
 import { PresageError } from '../../../../protocol/errors.ts';
 import type { Clock } from '../../../../protocol/ports/clock.ts';
 import type { Limit } from '../../../../protocol/ports/metrics.ts';
-import { SAFE_METHODS } from '../../messages/messages.ts';
 import type { RawResponse } from '../../messages/origin-call.ts';
 import { hasConnectionToken } from '../../messages/sign-in.ts';
 import { BoundConnections } from './bound-connections.ts';
 import { type ConnectionOwner, OriginConnection } from './connection.ts';
-import { PendingCall, type PooledCall } from './pending-call.ts';
+import { mayRepeat, PendingCall, type PooledCall } from './pending-call.ts';
 import { type Serialized, serialize } from './request-writer.ts';
 
 /** Idle time that an origin is trusted to allow if it states none, real ms. gunicorn closes after 2 s. */
@@ -61,7 +60,7 @@ export class Http1Pool implements ConnectionOwner {
 
   request(request: PooledCall): Promise<RawResponse> {
     const { signIn } = request;
-    const isRepeatable = SAFE_METHODS.has(request.method) && !request.body;
+    const isRepeatable = mayRepeat(request);
     return new Promise((resolve, reject) => {
       request.signal?.throwIfAborted();
       const onNewConnection = (): void => {

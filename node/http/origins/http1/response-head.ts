@@ -1,10 +1,19 @@
 import { PresageError } from '../../../../protocol/errors.ts';
+import { bodiless } from '../../messages/messages.ts';
 import { membersOf, trimmedValue } from '../../semantics/fields.ts';
 
 const STATUS_LINE = /HTTP\/1\.[01] [1-9]\d\d(?: [^\r\n]*)?\r\n/y;
 /** Matches field lines up to the end of the text, starting at `lastIndex`. */
 const FIELD_LINES = /(?:[\w!#$%&'*+.^`|~-]+:[\t\x20-\x7e\x80-\xff]*\r\n)*$/y;
 const LENGTH = /^\d{1,15}$/;
+/** A status line with surplus blanks, a later minor version, or the substatus of IIS. */
+const LOOSE_STATUS = /^HTTP\/1\.(\d)[ \t]+(\d{3})(?:[. \t][^\r\n]*)?(?=\r\n)/;
+/** A line of visible characters that has no colon, or no valid name before it. */
+const NAMELESS_LINE = /^(?![\w!#$%&'*+.^`|~-]+:)[!-9;-~\x80-\xff]+(?::[^\r\n]*)?$/;
+/** Control characters other than NUL, CR, LF and tab. */
+const CONTROL = /[^\0\t\n\r -~\x80-\xff]/g;
+/** No repair may decide where a body ends. */
+const FRAMING_LINE = /^[^:]*(?:content-length|transfer-encoding)/i;
 
 export interface ResponseHead {
   readonly status: number;
@@ -13,7 +22,7 @@ export interface ResponseHead {
   /** Content-Length. Never set together with `isChunked`. */
   readonly length: number | undefined;
   readonly isChunked: boolean;
-  /** Whether the server keeps the connection open, and the idle time that it states, ms. */
+  /** Whether the connection may carry another request, and the idle time that the server states, ms. */
   readonly persists: boolean;
   readonly idleMs: number | undefined;
 }
@@ -23,14 +32,14 @@ export const malformed = (reason: string, proxyStatus = 'http_protocol_error'): 
 
 /** Parses a head without its empty line. Throws `ORIGIN_PROTOCOL`, also if the length of the body is ambiguous. */
 export function parseHead(text: string): ResponseHead {
-  const head = strictHead(text) ?? strictHead(repaired(text));
+  const head = strictHead(text) ?? strictHead(repaired(text).replace(LOOSE_STATUS, plainStatus));
   if (!head) throw malformed('invalid response head');
   return head;
 }
 
 /** Parses the field lines of a trailer section. Throws `ORIGIN_PROTOCOL`. */
 export function parseTrailers(text: string): string[] {
-  const fields = strictFields(text, 0);
+  const fields = strictFields(text, 0) ?? strictFields(repaired(`\n${text}`), '\r\n'.length);
   if (!fields) throw malformed('invalid trailer');
   return fields;
 }
@@ -40,7 +49,21 @@ const repaired = (head: string): string =>
   head
     .replace(/\r?\n[ \t]+/g, ' ')
     .replace(/(\n[^\s:]+)[ \t]+:/g, '$1:')
-    .replace(/\r?\n/g, '\r\n');
+    .split(/\r{0,2}\n/)
+    .flatMap((line, at) => (at === 0 ? line : repairedField(line)))
+    .join('\r\n');
+
+const plainStatus = (_line: string, minor: string, status: string): string =>
+  `HTTP/1.${minor === '0' ? 0 : 1} ${status}`;
+
+/** Drops a line that is no field, and replaces the control characters that clients and Node's server would refuse. */
+function repairedField(line: string): string[] {
+  if (FRAMING_LINE.test(line)) return [line];
+  if (NAMELESS_LINE.test(line)) return [];
+  // Applications decode cookies and URLs. In other fields, an escape would hide a directive such as `private`.
+  const isDecoded = /^(?:set-cookie|location):/i.test(line);
+  return [line.replace(CONTROL, (char) => (isDecoded ? encodeURIComponent(char) : ' '))];
+}
 
 function strictHead(text: string): ResponseHead | undefined {
   STATUS_LINE.lastIndex = 0;
@@ -55,7 +78,13 @@ function strictHead(text: string): ResponseHead | undefined {
     const name = fields[at];
     const value = fields[at + 1] ?? '';
     if (name === 'content-length') {
-      if (length !== undefined || !LENGTH.test(value)) throw malformed('invalid or repeated Content-Length');
+      if (!LENGTH.test(value) || Number(value) !== (length ?? Number(value)))
+        throw malformed('invalid or conflicting Content-Length');
+      // Clients refuse a repeated length, even an equal one.
+      if (length !== undefined) {
+        fields.splice(at, 2);
+        at -= 2;
+      }
       length = Number(value);
     } else if (name === 'transfer-encoding') {
       // No request offers another coding (RFC 9112 §7.4).
@@ -67,8 +96,10 @@ function strictHead(text: string): ResponseHead | undefined {
   if (isChunked && length !== undefined) throw malformed('both Content-Length and Transfer-Encoding');
   const named = options === '' ? [] : membersOf([options.toLowerCase()]);
   // HTTP/1.0 has no chunks, so the framing of such a response is in doubt (RFC 9112 §6.1).
-  const persists = !named.includes('close') && (!isOld || (named.includes('keep-alive') && !isChunked));
+  const staysOpen = !named.includes('close') && (!isOld || (named.includes('keep-alive') && !isChunked));
   const status = Number(text.slice('HTTP/1.1 '.length, 'HTTP/1.1 200'.length));
+  // Some servers send the body that such a head announces, perhaps only after the next request.
+  const persists = staysOpen && !(bodiless(status) && (isChunked || !!length));
   return { status, fields, length, isChunked, persists, idleMs };
 }
 

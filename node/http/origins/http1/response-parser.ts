@@ -6,7 +6,8 @@ import { malformed, parseHead, parseTrailers, type ResponseHead } from './respon
 const TEXT_MAX = FIELDS_BYTES_MAX + 4_096;
 const LF = 0x0a;
 const CR = 0x0d;
-const CHUNK_SIZE = /^0*([\da-f]{1,13})[ \t]*(?:;[\t\x20-\x7e\x80-\xff]*)?\r\n$/i;
+/** A bare LF may end the line, except after a quote, where it could be part of a string. */
+const CHUNK_SIZE = /^0*([\da-f]{1,13})[ \t]*(?:;[\t\x20-\x7e\x80-\xff]*\r|;[\t !#-~]*|\r?)\n$/i;
 
 /** Receives the parts of one response, in this order. */
 export interface ResponseSink {
@@ -22,6 +23,8 @@ type Expected = 'head' | 'body' | 'chunk-size' | 'chunk' | 'chunk-end' | 'traile
 
 /** Parses the response to one request, however its bytes are split (RFC 9112). It refuses any doubtful framing. */
 export class ResponseParser {
+  /** Whether the start of a status line has arrived. */
+  hasBegun = false;
   readonly #isForHead: boolean;
   readonly #sink: ResponseSink;
   #expected: Expected = 'head';
@@ -32,6 +35,9 @@ export class ResponseParser {
   #endsInCr = false;
   /** Remaining bytes of the body or chunk. Infinite if the end of the connection delimits the body. */
   #left = 0;
+  /** Whether the size of the current chunk ended in CRLF, and whether its data so far ends in CR. */
+  #sizeHadCr = false;
+  #dataEndsInCr = false;
 
   constructor(isForHead: boolean, sink: ResponseSink) {
     this.#isForHead = isForHead;
@@ -48,15 +54,21 @@ export class ResponseParser {
     return at;
   }
 
-  /** Reports the end of the connection. Returns whether the response is complete. */
+  /** Whether a body is arriving that only the end of the connection delimits. */
+  get endsWithConnection(): boolean {
+    return this.#expected === 'body' && this.#left === Number.POSITIVE_INFINITY;
+  }
+
+  /** Reports the orderly end of the connection. Returns whether the response is complete. */
   close(): boolean {
-    if (this.#expected === 'body' && this.#left === Number.POSITIVE_INFINITY) this.#end([]);
+    if (this.endsWithConnection) this.#end([]);
     return this.#expected === 'nothing';
   }
 
   #readData(bytes: Buffer, from: number): number {
     const to = Math.min(bytes.length, from + this.#left);
     this.#left -= to - from;
+    this.#dataEndsInCr = bytes[to - 1] === CR;
     this.#sink.data(bytes.subarray(from, to));
     if (this.#left > 0) return to;
     if (this.#expected === 'chunk') this.#expected = 'chunk-end';
@@ -67,6 +79,7 @@ export class ResponseParser {
   #readText(bytes: Buffer, from: number): number {
     const to = this.#endOfText(bytes, from);
     const text = this.#text + bytes.toString('latin1', from, to);
+    this.hasBegun ||= text.trimStart().startsWith('HTTP/');
     if (text.length > TEXT_MAX)
       throw malformed('the header section is too large', 'http_response_header_section_size');
     this.#text = to === undefined ? text : '';
@@ -93,7 +106,10 @@ export class ResponseParser {
   #take(text: string): void {
     if (this.#expected === 'chunk-size') this.#beginChunk(text);
     else if (this.#expected === 'chunk-end') {
-      if (text !== '\r\n') throw malformed('a chunk is longer than its size');
+      // A size that is one too large takes the CR of the line end for data.
+      const mayEndInLf = !(this.#sizeHadCr && this.#dataEndsInCr);
+      if (text !== '\r\n' && !(text === '\n' && mayEndInLf))
+        throw malformed('a chunk is longer than its size');
       this.#expected = 'chunk-size';
     } else {
       const lines = text.slice(0, text.endsWith('\r\n') ? -2 : -1);
@@ -119,6 +135,7 @@ export class ResponseParser {
     const size = CHUNK_SIZE.exec(line)?.[1];
     if (size === undefined) throw malformed('invalid chunk size');
     this.#left = Number.parseInt(size, 16);
+    this.#sizeHadCr = line.endsWith('\r\n');
     this.#expected = this.#left > 0 ? 'chunk' : 'trailers';
   }
 
