@@ -113,8 +113,11 @@ export class Cluster {
     return startDaemon(join(directory, 'data'), flags, undefined, ['env', '-i', '-C', root]);
   }
 
-  get(pop: Pop, path: string) {
-    return http({ url: `http://${pop.address}:${this.ports.http}${path}`, headers: { host: HOST } });
+  get(pop: Pop, path: string, headers: Record<string, string> = {}) {
+    return http({
+      url: `http://${pop.address}:${this.ports.http}${path}`,
+      headers: { ...headers, host: HOST },
+    });
   }
 
   async stop(): Promise<void> {

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { CHECKOUT } from './cluster.ts';
+import { personalPages } from './leaks.ts';
 import { leftBehind } from './left-behind.ts';
 import { startOrigin } from './load.ts';
 import { Report } from './report.ts';
@@ -14,8 +15,9 @@ const FIRST_COMPATIBLE = 'a4e6b54';
 const LATEST = '27ecf3a2';
 const USAGE = `Usage: npm run test:upgrade -- [COMMIT]
 
-Upgrades five PoPs from COMMIT [${LATEST}] to this checkout, one at a time, under load with purges. For a commit
-before ${FIRST_COMPATIBLE}, checks that the cluster reports a PoP of it instead. Needs Linux, git, tar and the npm registry.`;
+Upgrades five PoPs from COMMIT [${LATEST}] to this checkout, one at a time, under load with purges, and checks
+that personal pages which COMMIT has stored are not served afterwards. For a commit before ${FIRST_COMPATIBLE}, checks that the
+cluster reports a PoP of it instead. Needs Linux, git, tar and the npm registry.`;
 
 const execute = promisify(execFile);
 const git = (...args: string[]) => execute('git', args, { cwd: CHECKOUT });
@@ -51,6 +53,7 @@ await execute('npm', ['ci', '--omit=dev', '--prefer-offline', '--no-audit', '--n
 const isCompatible = await succeeds(git('merge-base', '--is-ancestor', FIRST_COMPATIBLE, commit));
 const origin = await startOrigin();
 try {
+  if (isCompatible) await personalPages(old, mkdtempSync(join(directory, 'personal-')), report);
   await (isCompatible ? rollingUpgrade : leftBehind)(old, directory, origin, report);
 } catch (error) {
   report.check(String(error), false);

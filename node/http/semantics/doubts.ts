@@ -26,6 +26,8 @@ export function doubtOf(replica: Replica, { refusal }: Terms, size: number): Dou
   const hidesCookie = directives.has('s-maxage') || named.includes('set-cookie');
   // To fetch a small response again costs the origin hardly more than a question about it.
   if (hidesCookie && size <= SLICE_BYTES) return 'personal';
-  if (PAGE_TYPES.test(firstOf(replica.headers, 'content-type') ?? '')) return 'page';
-  return directives.has('public') && !hidesCookie ? undefined : 'file';
+  const type = firstOf(replica.headers, 'content-type') ?? 'text/plain';
+  if (PAGE_TYPES.test(type)) return 'page';
+  const isPublicFile = directives.has('public') && !hidesCookie && !/^text\/plain/i.test(type);
+  return isPublicFile ? undefined : 'file';
 }

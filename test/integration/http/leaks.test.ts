@@ -143,7 +143,7 @@ describe.each([0, 1])('A response that an older release stored, with %i threads'
   });
 
   it('costs no request if it is a public file', async () => {
-    await upgradeWith({ 'cache-control': 'public, max-age=600' }, status(200));
+    await upgradeWith({ 'cache-control': 'public, max-age=600', 'content-type': 'image/png' }, status(200));
     expect(await visit()).toBe('200 old');
     expect(asked()).toEqual([]);
   });
