@@ -80,16 +80,14 @@ export function comparablePath(path: string): string {
   return text.includes('//') ? text.replace(/\/{2,}/g, '/') : text;
 }
 
-/** Returns the texts of a path that the stars of the first matching pattern take, with their percent-encoding. */
+/** Returns the texts of a path that the stars of the first matching pattern take, as the path spells them. */
 export function capturesOf(patterns: readonly Pattern[], path: string): string[] {
   const comparable = comparablePath(path);
   const spans: number[] = [];
   const pattern = patterns.find((candidate) => matches(candidate, comparable));
   if (pattern) matches(pattern, comparable, spans);
   // One unit for each character of the comparable path.
-  const units = [...path.matchAll(/(\/|%2f)(?:\/|%2f)*|%[\da-f]{2}|./gi)].map(
-    ([unit, slash]) => slash ?? unit,
-  );
+  const units = path.match(/(?:\/|%2f)+|%[\da-f]{2}|./gi) ?? [];
   return Array.from({ length: spans.length / 2 }, (_, star) =>
     units.slice(spans[2 * star], spans[2 * star + 1]).join(''),
   );

@@ -1,41 +1,136 @@
-import { hostName } from '../../../protocol/sites/key.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import { canonicalTarget, escapeBytes, hostName, VERBATIM } from '../../../protocol/sites/key.ts';
+import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
+import { type Ruling, rulingOf, withoutQuery } from '../../../protocol/sites/ruling.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
-import type { Attempt, Send } from './attempt.ts';
+import { type Attempt, isRepeatable, type Send, withField } from './attempt.ts';
 
-const REFERENCES = new Set(['location', 'content-location']);
+type Translation = (value: string, attempt: Attempt) => string;
+
 /** A reference that begins with a host or with the root. The last group keeps the spelling of its path and query. */
 const FROM_ROOT = /^((?:https?:)?\/\/[^/?#\\]*|(?=\/))(.*)$/is;
 
-/** Replaces the origin's own address in Location and Content-Location with the one that the client has used. */
+/** The headers that send a client to a URL. */
+const OF_LOCATIONS = new Map<string, Translation>([
+  ['location', clientReference],
+  ['content-location', clientReference],
+  ['refresh', within(/^([\d.]+\s*[;,]\s*(?:url\s*=\s*)?['"]?)([^'"]+)/i, clientReference)],
+]);
+/** Further headers with paths. A link may name the origin on purpose, for example as canonical, so its host stays. */
+const OF_PATHS = new Map<string, Translation>([
+  ...OF_LOCATIONS,
+  ['link', within(/((?:^|,)\s*<)([^<>]*)/g, withClientPath)],
+  ['set-cookie', within(/(;\s*path=)(\/[^;\s]+)/gi, cookiePath)],
+]);
+
+/** Translates the URLs in headers between the client's address and paths, and those of the origin. */
 export const withClientLocations =
   (send: Send): Send =>
   async (attempt) => {
-    const response = await send(attempt);
-    if (!response.headers.some(([name]) => REFERENCES.has(name))) return response;
+    const response = await send(isRepeatable(attempt) ? attempt : withOriginDestination(attempt));
+    const translations = attempt.basePath || attempt.settings.rewrite ? OF_PATHS : OF_LOCATIONS;
+    if (!response.headers.some(([name]) => translations.has(name))) return response;
     const headers = response.headers.map(
-      ([name, value]) => [name, REFERENCES.has(name) ? clientReference(value, attempt) : value] as const,
+      ([name, value]) => [name, translations.get(name)?.(value, attempt) ?? value] as const,
     );
     return { ...response, headers };
   };
 
+/** Applies a translation to the second group of a pattern. */
+function within(pattern: RegExp, translate: Translation): Translation {
+  return (value, attempt) =>
+    value.replace(pattern, (_, before: string, part: string) => before + translate(part, attempt));
+}
+
 /** Returns a reference as the client must see it. One to another server, or outside the base path, stays as it is. */
 function clientReference(reference: string, attempt: Attempt): string {
-  const { server, basePath, clientHost } = attempt;
-  const [, authority, rest] = FROM_ROOT.exec(reference) ?? [];
-  if (authority === undefined || rest === undefined) return reference;
-  if (!rest.startsWith(basePath) || /^[^/?#]/.test(rest.slice(basePath.length))) return reference;
-  const path = rest.slice(basePath.length).replace(/^(?!\/)/, '/');
-  // Browsers would read a second slash as the start of a host.
-  if (authority === '') return /^\/[/\\]/.test(path) ? reference : path;
-  const url = URL.parse(authority, server.url);
-  if (!url || !isInternal(url, attempt)) return reference;
+  const { server, clientHost } = attempt;
+  const [, authority, rest = ''] = FROM_ROOT.exec(reference) ?? [];
+  const url = authority ? URL.parse(authority, server.url) : null;
+  if (!url || !isInternal(url, attempt)) return withClientPath(reference, attempt);
+  const path = clientTarget(rest, clientHost, attempt);
+  if (path === undefined) return reference;
   const isUpgrade = url.protocol === 'https:' && server.url.startsWith('http:');
   const scheme = firstOf(attempt.headers, SCHEME_FIELD) ?? 'http';
   if (isUpgrade && scheme === 'http') return `https://${hostName(clientHost)}${path}`;
   // The origin wants this very request over TLS. Through this PoP, the client would be redirected forever.
   if (isUpgrade && attempt.method === 'GET' && rest === attempt.path) return reference;
   return `${scheme}://${clientHost}${path}`;
+}
+
+/** Translates the path of a reference that has no host, or one of the site. */
+function withClientPath(reference: string, attempt: Attempt): string {
+  const { site, server, clientHost, basePath, settings } = attempt;
+  const [, authority, rest = ''] = FROM_ROOT.exec(reference) ?? [];
+  if (authority === undefined || (!basePath && !settings.rewrite)) return reference;
+  if (authority === '') {
+    const path = clientTarget(rest, clientHost, attempt);
+    // Browsers would read a second slash as the start of a host.
+    return path === undefined || /^\/[/\\]/.test(path) ? reference : path;
+  }
+  const url = URL.parse(authority, server.url);
+  if (!url || !isOfSite(url, attempt)) return reference;
+  const path = clientTarget(rest, url.host, attempt);
+  return path !== undefined && hasSameOrigin(rulingOf(site, url.host, path), attempt)
+    ? authority + path
+    : reference;
+}
+
+/** Undoes the base path and `rewrite`. Returns `undefined` for a target outside the base path. */
+function clientTarget(
+  target: string,
+  host: string,
+  { site, basePath, settings }: Attempt,
+): string | undefined {
+  if (!target.startsWith(basePath) || /^[^/?#]/.test(target.slice(basePath.length))) return undefined;
+  const inner = target.slice(basePath.length).replace(/^(?!\/)/, '/');
+  const path = withoutQuery(inner);
+  const original = settings.rewrite && pathBeforeRewrite(site, host, settings.rewrite, path);
+  return original ? original + inner.slice(path.length) : inner;
+}
+
+/** The path of a cookie is a folder, with or without its final slash. */
+function cookiePath(path: string, attempt: Attempt): string {
+  if (path.endsWith('/')) return withClientPath(path, attempt);
+  return withClientPath(`${path}/`, attempt).replace(/(?<=.)\/$/, '');
+}
+
+/**
+ * Addresses the Destination of WebDAV as the request itself is addressed. Throws `HTTP_MALFORMED` if its path could leave
+ * the base path, or belongs to another origin (RFC 4918 §9.8.5).
+ */
+function withOriginDestination(attempt: Attempt): Attempt {
+  const { site, server, host, clientHost, basePath, settings } = attempt;
+  const destination = firstOf(attempt.headers, 'destination');
+  if (destination === undefined || (attempt.method !== 'COPY' && attempt.method !== 'MOVE')) return attempt;
+  const [, authority = '', rest = destination] = FROM_ROOT.exec(destination) ?? [];
+  const url = authority ? URL.parse(authority, server.url) : null;
+  const start =
+    url && host !== clientHost && isOfSite(url, attempt)
+      ? `${new URL(server.url).protocol}//${host}`
+      : authority;
+  if (!basePath && !settings.rewrite && !rulingOf(site, clientHost, rest).settings.rewrite)
+    return start === authority ? attempt : withField(attempt, 'destination', start + rest);
+  // Some servers ignore the host, so the path is translated for any.
+  const { path, verbatim } = canonicalTarget(clientHost, escapeBytes(rest), VERBATIM);
+  const ruling = rulingOf(site, clientHost, path);
+  if (!hasSameOrigin(ruling, attempt))
+    throw new PresageError('HTTP_MALFORMED', 'Destination belongs to another origin', { status: 502 });
+  if (ruling.settings.rewrite && ruling.rewritten === undefined)
+    throw new PresageError('HTTP_MALFORMED', 'the rewritten Destination has a dot segment');
+  const target =
+    ruling.rewritten === undefined ? verbatim : ruling.rewritten + verbatim.replace(/^[^?]*/, '');
+  return withField(attempt, 'destination', start + basePath + target);
+}
+
+const hasSameOrigin = ({ settings }: Ruling, { site, origins }: Attempt): boolean =>
+  origins.includes(settings.origin?.[0] ?? site.origin);
+
+/** Whether a URL has the client's host, or another one that the site names in full. */
+function isOfSite({ hostname, port }: URL, { site, clientHost }: Attempt): boolean {
+  const isSamePort = port === '' || clientHost.endsWith(`:${port}`);
+  return isSamePort && (hostname === hostName(clientHost) || site.hosts.includes(hostname));
 }
 
 function isInternal({ host, hostname, port }: URL, attempt: Attempt): boolean {

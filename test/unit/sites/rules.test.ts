@@ -131,6 +131,7 @@ describe('Stars', () => {
   it.each([
     ['*/', '$1/index.html', '/a/b/', '/a/b/index.html'],
     ['*/', '$1/index.html', '/', '/index.html'],
+    ['/a/*', '/v2/$1', '/a/https://b/c%2F%2Fd', '/v2/https://b/c%2F%2Fd'],
     ['/*/*', '/$2/$1', '/a/b/c', '/b/c/a'],
     ['/a/*', '/v2/$1', '//a//%40s%2Fn%20x', '/v2/%40s%2Fn%20x'],
   ])('of %s in %s rewrite %s to %s', (pattern, rewrite, path, expected) => {

@@ -1,0 +1,43 @@
+import { escapeText } from './key.ts';
+import { capturesOf, comparablePath, matches, type Pattern, urlPatternOf } from './patterns.ts';
+import { type RuledSite, rulesOf, rulingOf } from './ruling.ts';
+
+const CAPTURE = /\$[1-9]/g;
+
+/**
+ * Undoes `rewrite`: returns the path for which a rule with this template sends `path` to the origin. Returns `undefined`
+ * if there is none, or if `path` looks more like one that clients request, because an origin may know its public URLs.
+ */
+export function pathBeforeRewrite(
+  site: RuledSite,
+  host: string,
+  template: string,
+  path: string,
+): string | undefined {
+  const comparable = comparablePath(path);
+  const produced = urlPatternOf(template.replaceAll('*', '%2A').replace(CAPTURE, '*'));
+  if (!matches(produced, comparable)) return undefined;
+  const patterns = rulesOf(site)
+    .flatMap((rule) => (rule.rewrite === template ? (rule.path ?? []) : []))
+    .filter((pattern) => pattern[0] !== '!');
+  const isCloser = (pattern: Pattern) =>
+    matches(pattern, comparable) && fixedLength(pattern) > fixedLength(produced);
+  if (patterns.map(urlPatternOf).some(isCloser)) return undefined;
+  const names: readonly string[] = template.match(CAPTURE) ?? [];
+  const texts = capturesOf([produced], path);
+  for (const pattern of patterns) {
+    const parts = escapeText(pattern).split('*');
+    const stars = parts.map((_, star) => (star === 0 ? '' : texts[names.indexOf(`$${star}`)]));
+    if (stars.includes(undefined)) continue;
+    // A client would read a second slash or a backslash as the start of a host.
+    const candidate = parts
+      .map((part, at) => stars[at] + part)
+      .join('')
+      .replace(/^[/\\]*/, '/');
+    const { rewritten } = rulingOf(site, host, candidate);
+    if (rewritten !== undefined && comparablePath(rewritten) === comparable) return candidate;
+  }
+  return undefined;
+}
+
+const fixedLength = (pattern: Pattern): number => pattern.join('').length;
