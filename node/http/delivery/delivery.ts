@@ -14,6 +14,7 @@ import {
   NO_RESPONSE,
 } from '../messages/messages.ts';
 import type { PreparedResponse } from '../messages/prepared-response.ts';
+import type { SignIn } from '../messages/sign-in.ts';
 import { splice, upgradeFields } from '../messages/upgrade.ts';
 import { type Fields, groupByName } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
@@ -64,7 +65,11 @@ export class Delivery {
    * Sends a reply, and resolves after the last write. A failure after the head aborts the response, so that the client
    * can detect the truncation.
    */
-  async send(chosen: Reply, { message, response }: Channel, to: Recipient = {}): Promise<Sent | Unsent> {
+  async send(
+    chosen: Reply,
+    { message, response }: Channel,
+    to: Recipient & { readonly signIn?: SignIn | undefined } = {},
+  ): Promise<Sent | Unsent> {
     const { clock, metrics, clientTimeoutMs } = this.#deps;
     const reply = this.#shaped(chosen, to);
     const { status, body, source, tunnel } = reply;
@@ -76,6 +81,8 @@ export class Delivery {
     // An unread body would be parsed as the next request.
     const skipsBody = source.kind === 'none' && (source.error !== undefined || hasBody(message));
     if (skipsBody && isUnread(message)) response.shouldKeepAlive = false;
+    // A proxy may take a declined upgrade for a tunnel, and pass on further requests unchecked.
+    if (message.upgrade && !to.signIn?.lasts) response.shouldKeepAlive = false;
     if (status === NO_RESPONSE.status || (source.error && (response.headersSent || response.destroyed))) {
       response.destroy();
       return source.error === 'CANCELLED' ? { ...sent, status: CLIENT_LEFT } : sent;

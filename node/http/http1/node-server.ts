@@ -100,7 +100,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
   server.on('upgrade', (message: IncomingMessage, socket: Socket, early: Buffer) => {
     // A handshake cannot be pipelined behind a response in progress.
     if (responseOn(socket)) socket.destroy();
-    else acceptUpgrade(message, early, deps.handle);
+    else acceptUpgrade(message, early, deps.handle, () => server.emit('connection', socket));
   });
   // This event makes Node start to check the header timeout.
   server.emit('listening');

@@ -12,6 +12,8 @@ export interface OriginCall {
   readonly headers: readonly string[];
   readonly body: Readable | null;
   readonly signal: Signal | null;
+  /** Protocols to which the origin may switch. */
+  readonly upgrade?: readonly string[] | undefined;
   readonly signIn?: SignIn | undefined;
 }
 
@@ -28,5 +30,5 @@ export interface RawResponse {
   readonly body: Readable | WholeBody;
   /** Complete when the body has ended. */
   readonly trailers: Record<string, string | string[]>;
-  readonly tunnel?: Tunnel;
+  readonly tunnel?: Tunnel | undefined;
 }

@@ -6,7 +6,6 @@ import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
-import type { RawResponse } from '../messages/origin-call.ts';
 import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { parseContentRange } from '../semantics/ranges.ts';
@@ -17,7 +16,6 @@ import { GrpcSessions } from './grpc-sessions.ts';
 import { Http1Pool } from './http1/pool.ts';
 import type { OriginOptions } from './options.ts';
 import { type OriginRequest, type OriginResponse, OWN_NETWORK } from './origin.ts';
-import { requestUpgrade } from './upgrade.ts';
 
 /** Maximum number of servers with a connection pool. The oldest pool is closed first. */
 const POOLS_MAX = 256;
@@ -25,7 +23,6 @@ const POOLS_MAX = 256;
 type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
 
 interface OriginPool {
-  readonly dialer: OriginDialer;
   readonly pool: Http1Pool;
   readonly grpc: GrpcSessions;
   readonly queue: FairQueue;
@@ -139,15 +136,14 @@ export class ServerConnections {
       headers: flat,
       body: request.body ?? null,
       signal: request.signal ?? null,
+      upgrade: request.upgrade,
       signIn: request.signIn,
       headersTimeout:
         request.settings.originTimeout ?? (request.isDispensable ? responseTimeoutMs : passTimeoutMs),
       onInfo: request.interim && forwardInterim(request.interim),
     };
     try {
-      const response: RawResponse = request.upgrade
-        ? await requestUpgrade(pool.dialer, call, request.upgrade, call.headersTimeout)
-        : await (request.isGrpc ? pool.grpc : pool.pool).request(call);
+      const response = await (request.isGrpc ? pool.grpc : pool.pool).request(call);
       const { headers: raw, body, tunnel } = response;
       const { length, chunked } = framing(raw);
       const count = ({ length: bytes }: Buffer) =>
@@ -191,7 +187,6 @@ export class ServerConnections {
     if (known) return known;
     const dialer = new OriginDialer(server, this.#options.connectTimeoutMs);
     const created: OriginPool = {
-      dialer,
       pool: new Http1Pool(() => dialer.dial('http/1.1'), this.#options, this.#deps.clock, this.#limits.bound),
       grpc: new GrpcSessions(dialer, this.#options),
       queue: new FairQueue(this.#options.connections, this.#options.queue, {

@@ -139,7 +139,16 @@ export class Relay {
     };
     this.#link.send(['request', channel, request]);
     if (request.isQueued) response.once('drain', () => this.#link.send(['drain', channel]));
-    if (upgrade) message.socket.pipe(connection);
+    if (!upgrade) return;
+    // Until the main thread writes its 101, a connection that may stay open could carry another request.
+    if (response.shouldKeepAlive) this.#pipeOnceSwitched(relayed);
+    else message.socket.pipe(connection);
+  }
+
+  #pipeOnceSwitched({ message, response, connection }: Relayed): void {
+    const pipe = () => message.socket.pipe(connection);
+    connection.once('data', pipe);
+    response.once('close', () => connection.off('data', pipe));
   }
 
   #apply(frame: Frame, relayed: Relayed): void {

@@ -31,6 +31,8 @@ export class OriginConnection implements ResponseSink {
   readonly signIn: SignIn | undefined;
   readonly #socket: Socket;
   readonly #owner: ConnectionOwner;
+  /** Leaves the socket as it was before this object took it. */
+  readonly #detach: () => void;
   #call: PendingCall | undefined;
   #parser: ResponseParser | undefined;
   #requests = 0;
@@ -55,15 +57,23 @@ export class OriginConnection implements ResponseSink {
     this.#socket = socket;
     this.#owner = owner;
     // The next read of any connection overwrites the inbox.
-    readIntoSharedBuffer(socket, (inbox, length) => this.#received(Buffer.from(inbox.subarray(0, length))));
-    socket.on('error', (error) => this.#lost(error));
-    socket.on('end', () => this.#ended());
-    socket.on('close', () => this.#lost(undefined));
-    surviveFailedWrites(socket, (error) => {
+    const stopReading = readIntoSharedBuffer(socket, (inbox, length) =>
+      this.#received(Buffer.from(inbox.subarray(0, length))),
+    );
+    const lost = (error: Error) => this.#lost(error);
+    const ended = () => this.#ended();
+    const closed = () => this.#lost(undefined);
+    socket.on('error', lost).on('end', ended).on('close', closed);
+    const restoreWrites = surviveFailedWrites(socket, (error) => {
       this.#writeError ??= error;
       this.#persists = false;
       this.#stopUpload?.();
     });
+    this.#detach = () => {
+      stopReading();
+      restoreWrites();
+      socket.off('error', lost).off('end', ended).off('close', closed);
+    };
     socket.resume();
   }
 
@@ -72,10 +82,10 @@ export class OriginConnection implements ResponseSink {
   }
 
   send(call: PendingCall, { head, length, persists }: Serialized): void {
-    const { method, body, headersTimeout } = call.request;
+    const { method, body, upgrade, headersTimeout } = call.request;
     const socket = this.#socket;
     this.#call = call;
-    this.#parser = new ResponseParser(method === 'HEAD', this);
+    this.#parser = new ResponseParser(method === 'HEAD', this, upgrade);
     this.#requests += 1;
     this.#sentAt = performance.now();
     this.#persists = persists;
@@ -100,7 +110,9 @@ export class OriginConnection implements ResponseSink {
   }
 
   head(head: ResponseHead): void {
-    if (head.status === 408 && this.#isFarewell(head)) this.destroy(undefined, true);
+    const { protocol } = head;
+    if (protocol !== undefined && this.#call) this.#call.tunnel = { socket: this.#socket, protocol };
+    else if (head.status === 408 && this.#isFarewell(head)) this.destroy(undefined, true);
     else if (head.status >= 200) {
       this.#refusesUpload = head.status >= 300 && !!this.#call?.request.body;
       this.#awaitsHead = false;
@@ -150,14 +162,30 @@ export class OriginConnection implements ResponseSink {
   }
 
   #received(bytes: Buffer): void {
+    const call = this.#call;
+    let used = 0;
     try {
-      // Bytes beyond the response would be taken for the next one, which another client gets.
-      if ((this.#parser?.push(bytes) ?? 0) < bytes.length) this.#persists = false;
+      used = this.#parser?.push(bytes) ?? 0;
     } catch (error) {
       // Bytes that begin no response are the late end of the previous one.
       this.destroy(error, this.#isUnansweredReuse);
     }
-    if (!this.#call) this.#release();
+    // Bytes beyond the response would be taken for the next one, which another client gets.
+    if (used < bytes.length) this.#persists = false;
+    if (call?.tunnel) this.#handOver(bytes.subarray(used));
+    else if (!this.#call) this.#release();
+  }
+
+  /** Gives the socket to a tunnel, with the bytes that have followed the head. */
+  #handOver(early: Buffer): void {
+    const socket = this.#socket;
+    clearTimeout(this.#timer?.timeout);
+    this.#owner.closed(this);
+    this.#detach();
+    socket
+      .on('error', () => socket.destroy())
+      .pause()
+      .unshift(early);
   }
 
   #release(): void {

@@ -2,7 +2,7 @@ import { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/errors.ts';
 import { SAFE_METHODS } from '../../messages/messages.ts';
 import { WholeBody } from '../../messages/origin-body.ts';
-import type { OriginCall, RawResponse } from '../../messages/origin-call.ts';
+import type { OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';
 import { forEachLine } from '../../semantics/fields.ts';
 import type { ResponseHead } from './response-head.ts';
 
@@ -31,6 +31,8 @@ export class PendingCall {
   readonly request: PooledCall;
   /** Set while a connection serves the call. */
   connection: { resume(): void; destroy(error: unknown): void } | undefined;
+  /** Set together with a head that switches protocols. */
+  tunnel: Tunnel | undefined;
   readonly #result: CallResult;
   readonly #trailers: RawResponse['trailers'] = Object.create(null);
   #hasHead = false;
@@ -52,14 +54,20 @@ export class PendingCall {
   }
 
   head({ status: statusCode, fields: headers }: ResponseHead): void {
-    if (statusCode < 200) {
+    if (statusCode < 200 && !this.tunnel) {
       this.request.onInfo?.(statusCode, headers);
       return;
     }
     this.#hasHead = true;
     // By then, the parser has passed on everything that it has received.
     void Promise.resolve().then(() =>
-      this.#result.resolve({ statusCode, headers, body: this.#body(), trailers: this.#trailers }),
+      this.#result.resolve({
+        statusCode,
+        headers,
+        body: this.#body(),
+        trailers: this.#trailers,
+        tunnel: this.tunnel,
+      }),
     );
   }
 

@@ -69,7 +69,8 @@ export class Http1Pool implements ConnectionOwner {
       };
       const isWary = !isRepeatable && this.#clock.monotonic() < this.#waryUntil;
       // A token from a rule or a secret authenticates the connection too.
-      if (!signIn && (isWary || hasConnectionToken(request.headers))) return onNewConnection();
+      if (!signIn && (isWary || request.upgrade || hasConnectionToken(request.headers)))
+        return onNewConnection();
       const serialized = serialize(request, true);
       const call = new PendingCall(request, {
         resolve,

@@ -3,6 +3,7 @@ import type { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/errors.ts';
 import { fieldLines } from '../../messages/head-text.ts';
 import type { OriginCall } from '../../messages/origin-call.ts';
+import { upgradeFields } from '../../messages/upgrade.ts';
 
 /** Methods whose requests state a length even without a body (RFC 9110 §8.6). */
 const WITH_CONTENT = new Set(['POST', 'PUT', 'PATCH', 'QUERY', 'PROPFIND', 'PROPPATCH']);
@@ -19,7 +20,7 @@ export interface Serialized {
 
 /** Serializes the head of a request, with exactly one statement of its length. Throws if it has invalid characters. */
 export function serialize(
-  { method, path, headers, body, signIn }: OriginCall,
+  { method, path, headers, body, upgrade, signIn }: OriginCall,
   mayPersist: boolean,
 ): Serialized {
   const line = `${method} ${path}`;
@@ -38,9 +39,11 @@ export function serialize(
   const isPlain = (method !== 'HEAD' || signIn !== undefined) && (length === 0 || hasContent);
   const persists = mayPersist && (isPlain || signIn?.lasts === true);
   const fields = fieldLines(at < 0 ? headers : headers.toSpliced(at, 2));
-  const connection = persists ? 'keep-alive' : 'close';
+  const connection = upgrade
+    ? fieldLines(upgradeFields(upgrade.join(', ')))
+    : `connection: ${persists ? 'keep-alive' : 'close'}\r\n`;
   return {
-    head: `${line} HTTP/1.1\r\n${fields}connection: ${connection}\r\n${framing}\r\n`,
+    head: `${line} HTTP/1.1\r\n${fields}${connection}${framing}\r\n`,
     length,
     persists,
   };

@@ -25,6 +25,8 @@ export interface ResponseHead {
   /** Whether the connection may carry another request, and the idle time that the server states, ms. */
   readonly persists: boolean;
   readonly idleMs: number | undefined;
+  /** The value of Upgrade. Set only for status 101. */
+  readonly protocol: string | undefined;
 }
 
 export const malformed = (reason: string, proxyStatus = 'http_protocol_error'): PresageError =>
@@ -73,6 +75,7 @@ function strictHead(text: string): ResponseHead | undefined {
   let length: number | undefined;
   let isChunked = false;
   let options = '';
+  let upgrade = '';
   let idleMs: number | undefined;
   for (let at = 0; at < fields.length; at += 2) {
     const name = fields[at];
@@ -91,6 +94,7 @@ function strictHead(text: string): ResponseHead | undefined {
       if (isChunked || value.toLowerCase() !== 'chunked') throw malformed('unsupported Transfer-Encoding');
       isChunked = true;
     } else if (name === 'connection') options += `,${value}`;
+    else if (name === 'upgrade') upgrade = value;
     else if (name === 'keep-alive') idleMs = idleMsIn(value);
   }
   if (isChunked && length !== undefined) throw malformed('both Content-Length and Transfer-Encoding');
@@ -100,7 +104,15 @@ function strictHead(text: string): ResponseHead | undefined {
   const status = Number(text.slice('HTTP/1.1 '.length, 'HTTP/1.1 200'.length));
   // Some servers send the body that such a head announces, perhaps only after the next request.
   const persists = staysOpen && !(bodiless(status) && (isChunked || !!length));
-  return { status, fields, length, isChunked, persists, idleMs };
+  return {
+    status,
+    fields,
+    length,
+    isChunked,
+    persists,
+    idleMs,
+    protocol: status === 101 ? upgrade : undefined,
+  };
 }
 
 function strictFields(text: string, from: number): string[] | undefined {

@@ -27,6 +27,7 @@ export class ResponseParser {
   hasBegun = false;
   readonly #isForHead: boolean;
   readonly #sink: ResponseSink;
+  readonly #offered: readonly string[];
   #expected: Expected = 'head';
   /** The part of a head, of the trailers or of a chunk's line that has arrived. */
   #text = '';
@@ -39,7 +40,9 @@ export class ResponseParser {
   #sizeHadCr = false;
   #dataEndsInCr = false;
 
-  constructor(isForHead: boolean, sink: ResponseSink) {
+  /** @param offered protocols to which the origin may switch, which ends the response */
+  constructor(isForHead: boolean, sink: ResponseSink, offered: readonly string[] = []) {
+    this.#offered = offered;
     this.#isForHead = isForHead;
     this.#sink = sink;
   }
@@ -120,10 +123,11 @@ export class ResponseParser {
   }
 
   #beginBody(head: ResponseHead): void {
-    const { status, length = Number.POSITIVE_INFINITY, isChunked } = head;
-    if (status === 101) throw malformed('the origin switched to a protocol that was not offered');
+    const { status, length = Number.POSITIVE_INFINITY, isChunked, protocol } = head;
+    if (protocol !== undefined && !this.#offered.some((one) => one.toLowerCase() === protocol.toLowerCase()))
+      throw malformed('the origin switched to a protocol that was not offered');
     this.#sink.head(head);
-    if (status < 200) return;
+    if (status < 200 && protocol === undefined) return;
     if (this.#isForHead || bodiless(status) || length === 0) this.#end([]);
     else {
       this.#expected = isChunked ? 'chunk-size' : 'body';

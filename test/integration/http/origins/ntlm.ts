@@ -8,8 +8,11 @@ export function ntlmOrigin() {
   const challenged = new WeakSet<Socket>();
   const users = new Map<Socket, string>();
   /** Returns the user of a request, or else the value of WWW-Authenticate. */
-  function judge({ headers, socket }: IncomingMessage): { user: string } | { challenge: string } {
-    const [scheme, token] = headers.authorization?.split(' ') ?? [];
+  function judge(
+    socket: Socket,
+    authorization: string | undefined,
+  ): { user: string } | { challenge: string } {
+    const [scheme, token] = authorization?.split(' ') ?? [];
     if (token === 'hello') {
       challenged.add(socket);
       return { challenge: `${scheme} challenge` };
@@ -22,7 +25,7 @@ export function ntlmOrigin() {
     return user ? { user } : { challenge: 'Negotiate, NTLM' };
   }
   const handler = (request: IncomingMessage, response: ServerResponse): void => {
-    const result = judge(request);
+    const result = judge(request.socket, request.headers.authorization);
     const fields = { 'cache-control': 'public, max-age=60', 'content-location': request.url };
     if ('user' in result)
       response.writeHead(200, { ...fields, 'content-length': result.user.length }).end(result.user);

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createServer as createHttp2Server } from 'node:http2';
-import { type AddressInfo, connect, type Server } from 'node:net';
+import { type AddressInfo, connect, createServer as createNetServer, type Server } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createOrigin } from '../../../../node/http/origins/client.ts';
@@ -118,6 +118,38 @@ describe('A sign-in with NTLM or Negotiate', () => {
     const legs = ['hello', 'alice'].map((token) => head(`${method} /inbox`, `Authorization: NTLM ${token}`));
     socket.write([...legs, head(`${method} /1`), head(`${method} /2`)].join(''));
     await expect.poll(() => received().match(/alice/g)).toHaveLength(3);
+  });
+
+  it.each([0, 1])('completes in the handshake of a WebSocket, with %i threads', async (threads) => {
+    const { judge } = ntlmOrigin();
+    const origin = createNetServer((socket) => {
+      socket
+        .on('error', () => undefined)
+        .on('data', (bytes) => {
+          if (String(bytes) === 'ping') return void socket.write(', pong');
+          const result = judge(socket, /authorization: (.*)/.exec(String(bytes))?.[1]);
+          socket.write(
+            'user' in result
+              ? `HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n${result.user}`
+              : `HTTP/1.1 401 No\r\nWWW-Authenticate: ${result.challenge}\r\nContent-Length: 0\r\n\r\n`,
+          );
+        });
+    });
+    const { port } = await edgeFor(`origin = "${await urlOf(origin)}"`, {}, threads ? { threads } : {});
+    const leg = (token: string, ...more: string[]) =>
+      head('GET /live', 'Connection: Upgrade', 'Upgrade: websocket', `Authorization: NTLM ${token}`, ...more);
+    const { socket, received } = rawClient(port);
+    for (const [sent, expected] of [
+      [leg('hello'), 'NTLM challenge'],
+      [leg('alice'), 'alice'],
+      ['ping', 'alice, pong'],
+    ] as const) {
+      socket.write(sent);
+      await expect.poll(received).toContain(expected);
+    }
+    const proxy = rawClient(port);
+    proxy.socket.write(leg('hello', 'Via: 1.1 balancer'));
+    await once(proxy.socket, 'close');
   });
 
   it('continues if the challenge overtakes an upload', async () => {
