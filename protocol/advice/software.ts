@@ -74,8 +74,12 @@ const UNSUPPORTED = new Set([404, 405, 501]);
 /** How a single response shows that a site is more than files for browsers. */
 const TRAITS = {
   sessions: ({ field }) => field('set-cookie') !== undefined || variesByCookie(field),
-  secrets: ({ field, status, hasAuthorization }) =>
-    hasAuthorization || status === 401 || /private|no-store/i.test(field('cache-control') ?? ''),
+  // Web servers also refuse scanners with 403, but not for an image.
+  secrets: ({ path, field, status, hasAuthorization }) =>
+    hasAuthorization ||
+    status === 401 ||
+    (status === 403 && ASSET.test(path)) ||
+    /private|no-store/i.test(field('cache-control') ?? ''),
   writes: ({ method, status }) => !READS.has(method) && !UNSUPPORTED.has(status),
   generated: ({ field, status }) =>
     status === 200 && isPage(field) && (field('last-modified') ?? field('etag')) === undefined,

@@ -205,9 +205,10 @@ describe('propose', () => {
     ['Vary: Cookie', { reason: 'first', fields: { vary: 'Cookie' } }],
     ['a write', { reason: 'method', method: 'PROPFIND', status: 207 }],
     ['a challenge', { reason: 'error', status: 401 }],
+    ['a forbidden image', { reason: 'error', status: 403 }],
     ['a generated page', { fields: PAGE }],
   ])('proposes the folder of the assets instead of static, even hours after %s', (_, fetch) => {
-    const visits = new Visits().fetch('/admin/', fetch);
+    const visits = new Visits().fetch('/admin/a.png', fetch);
     visits.now = 3 * HOUR_MS;
     expect(visits.repeat(IMAGES, { fields: FILE }).proposed).toEqual(['/static/img/*.png']);
   });
