@@ -62,6 +62,15 @@ export const isParticular = (variant: string): boolean => PARTICULAR_PART.test(v
 /** Returns the variant that the same request would select without its particular parts. */
 export const commonVariant = (variant: string): string => variant.replace(PARTICULAR_PART, '');
 
+/** Field of a particular response that names the unknown headers of its request. Clients get it in Cache-Status. */
+export const UNKEYED_FIELD = 'presage-unkeyed';
+
+/**
+ * Field of a common response that was fetched only to compare it with one particular response. It does not suit requests
+ * with other values in their unknown headers, such as another API key. Clients do not get the field.
+ */
+export const CLEARED_FIELD = 'presage-cleared';
+
 /** A stored response: one variant of one resource, held by this PoP. */
 export interface Replica {
   readonly key: ResourceKey;

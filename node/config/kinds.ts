@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
+import { HARMLESS_ENTRY } from '../../protocol/charter/rule-settings.ts';
 import { isRegionId, type RegionId } from '../../protocol/ids.ts';
 import { FRONT_KINDS } from '../../protocol/invalidation/fronts.ts';
 import { parseListener, printListener } from './listeners.ts';
@@ -172,7 +173,7 @@ export const KINDS = {
   networks: listOf('CIDR', parseCidr),
   headers: listOf('HEADER', (raw) =>
     matching(
-      /^!?([a-z\d-]+\*?|\*)$/i,
+      HARMLESS_ENTRY,
       'expected a header name such as "x-api-key", a prefix such as "x-app-*", or an exception such as "!cookie"',
     )(raw).toLowerCase(),
   ),

@@ -93,7 +93,11 @@ export class Front implements Lender {
     return {
       mark: (status, head, stored) => {
         const isShared =
-          stored && stored.replica.key16 === sharedAs && !stored.setsCookie && !stored.isParticular;
+          stored &&
+          stored.replica.key16 === sharedAs &&
+          !stored.setsCookie &&
+          !stored.isParticular &&
+          !stored.clearance;
         const wanted = isShared ? this.#longestLease(stored, status) : undefined;
         const lease = wanted && this.#grant(wanted, message, response, written.promise);
         return this.adapter.mark(unreserved(head), lease).flat();

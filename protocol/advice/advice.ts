@@ -18,6 +18,8 @@ const PRESETS: Record<Software, { readonly share: number; readonly unless: reado
 };
 /** Cookies of WordPress and WooCommerce themselves. The preset knows which of them matter. */
 const WORDPRESS_COOKIE = /^(wordpress_|wp-|wp_lang$|comment_author_)|woocommerce_/;
+/** Request headers of known clients that are no credentials, and change no body unless Vary says so. */
+const HARMLESS_HEADER = /^(want-(content-|repr-)?digest|cargo-protocol|next-url)$/;
 /** Lifetime of a package. A longer one would save little, and keep a withdrawn package available. */
 const PACKAGE_LIFETIME = '1h';
 /** Lifetimes that are proposed, longest first, each with the time for which content must have stayed equal, ms. */
@@ -35,6 +37,7 @@ export type Proposal = { readonly cost: Cost } & (
       /** Cookies that the origin sets, and that the preset would remove. */
       readonly cookies: readonly string[];
     }
+  | { readonly kind: 'headers'; readonly names: readonly string[] }
   | { readonly kind: 'reload'; readonly path: readonly string[] }
   | {
       readonly kind: 'lifetime';
@@ -71,7 +74,10 @@ export function whyLittleIsStored(record: SiteRecord): Reason | undefined {
  * equal responses to guests do not show that a private page may be shared. Nor does one remove cookies: the login that
  * needs them may happen at another PoP, or tomorrow.
  */
-export function propose(record: SiteRecord, site: { readonly hasPreset: boolean }): Proposal[] {
+export function propose(
+  record: SiteRecord,
+  site: { readonly hasPreset: boolean; readonly listsHeaders?: boolean },
+): Proposal[] {
   const groups = avoidableOf(record);
   const preset = site.hasPreset ? undefined : recognise(groups, record.traits);
   const covered = groups.filter((group) => preset && isHelpedByPreset(group) && group.signs.has(preset));
@@ -87,6 +93,10 @@ export function propose(record: SiteRecord, site: { readonly hasPreset: boolean 
       cost: costOf(covered),
     });
   }
+  const harmless = new Map([...record.headers].filter(([name]) => HARMLESS_HEADER.test(name)));
+  // Lists are not merged, so a second one would hide the first, or have no effect.
+  if (harmless.size > 0 && !site.listsHeaders)
+    proposals.push({ kind: 'headers', names: [...harmless.keys()].sort(), cost: costOf(harmless.values()) });
   return proposals.sort((a, b) => b.cost.waitMs - a.cost.waitMs);
 }
 

@@ -1,4 +1,5 @@
 import type { SiteId } from '../ids.ts';
+import { UNKEYED_FIELD } from '../replica.ts';
 import { Evidence, type Fingerprint, NO_COOKIES } from './evidence.ts';
 import { isPlain, type PathPattern, patternOf, printPattern } from './path-pattern.ts';
 import { isAvoidable, type Reason } from './reasons.ts';
@@ -20,6 +21,8 @@ const SITE_GROUPS_MAX = 128;
 const GROUPS_MAX = 1_024;
 /** Maximum number of names of cookies that the record of a site keeps. */
 const COOKIES_MAX = 32;
+/** Maximum number of names of unknown request headers that the record of a site keeps. */
+const HEADERS_MAX = 32;
 /** The name in a line of Set-Cookie, if it stands only for itself in a rule. */
 const COOKIE_NAME = /^[\w.-]{1,64}(?==)/gm;
 
@@ -64,6 +67,8 @@ export interface SiteRecord {
   readonly traits: Set<Trait>;
   /** Names of the cookies that the origin has set. */
   readonly cookies: Set<string>;
+  /** The waits for responses that were stored only for the values of an unknown request header, by its name. */
+  readonly headers: Map<string, Cost>;
 }
 
 /** The entry of one wait. */
@@ -95,12 +100,15 @@ export class WaitLedger {
     const group = this.#groupOf(record, reason, path);
     const software = status < 300 && group.pattern ? softwareOf(seen) : undefined;
     const hasCookie = cookies !== NO_COOKIES;
+    const costs = [group, ...unkeyedCosts(record, seen)];
     return {
       compare: sample(group, wait, seen, now),
       finish(waitMs, bytes, requests = 1) {
-        group.requests += requests;
-        group.waitMs += requests * waitMs;
-        group.bytes += requests * bytes;
+        for (const cost of costs) {
+          cost.requests += requests;
+          cost.waitMs += requests * waitMs;
+          cost.bytes += requests * bytes;
+        }
         if (hasCookie) group.withCookies += requests;
         if (software) group.signs.set(software, (group.signs.get(software) ?? 0) + requests);
       },
@@ -127,7 +135,7 @@ export class WaitLedger {
     this.forget(site);
     if (known && now < known.since + RECORD_MS + OVERLAP_MS) this.#previous.set(site, known);
     const { traits = new Set<Trait>(), cookies = new Set<string>() } = known ?? {};
-    const record = { since: now, requests: 0, groups: new Map(), traits, cookies };
+    const record = { since: now, requests: 0, groups: new Map(), traits, cookies, headers: new Map() };
     this.#current.set(site, record);
     return record;
   }
@@ -160,6 +168,15 @@ function learn({ traits, cookies }: SiteRecord, seen: Seen): void {
   for (const trait of TRAIT_NAMES) if (!traits.has(trait) && reveals(seen, trait)) traits.add(trait);
   for (const name of seen.field('set-cookie')?.match(COOKIE_NAME) ?? [])
     if (cookies.size < COOKIES_MAX) cookies.add(name);
+}
+
+function unkeyedCosts({ headers }: SiteRecord, { field }: Seen): Cost[] {
+  return (field(UNKEYED_FIELD)?.split(' ') ?? []).flatMap((name) => {
+    // Under a rule, cookies count as unknown. They have a reason of their own.
+    if (name !== 'cookie' && !headers.has(name) && headers.size < HEADERS_MAX)
+      headers.set(name, { requests: 0, waitMs: 0, bytes: 0 });
+    return headers.get(name) ?? [];
+  });
 }
 
 function sample({ pattern, evidence }: Group, wait: Wait, seen: Seen, now: number): Entry['compare'] {

@@ -119,6 +119,15 @@ const key = v.strictObject({
   ),
 });
 
+/** An entry of a list of harmless headers: a name, a prefix with `*`, or an exception with `!`. */
+export const HARMLESS_ENTRY = /^!?([a-z\d-]+\*?|\*)$/i;
+const harmlessHeaders = listOf(
+  v.pipe(
+    textLike(HARMLESS_ENTRY, 'a header name, a prefix such as "x-app-*", or an exception such as "!cookie"'),
+    v.toLowerCase(),
+  ),
+);
+
 const respond = v.custom<number | false>(
   (raw) => raw === false || (typeof raw === 'number' && STATUS.test(String(raw))),
   'expected a status from 200 to 599 except 206 and 304, or false',
@@ -181,6 +190,7 @@ export const SETTINGS = {
   originAuth: setting(originAuth, { belongsTo: 'origin', isTable: true, recipe: ({ kind }) => kind }),
   follow: setting(listOf(followedHost), { recipe: sorted }),
   authorize: setting(v.literal('origin', 'expected "origin"'), { recipe: (by) => by }),
+  harmlessHeaders: setting(harmlessHeaders, { recipe: sorted }),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -1,8 +1,9 @@
-import type { Replica } from '../replica.ts';
+import { CLEARED_FIELD, type Replica } from '../replica.ts';
 import { HEAD_STATUS } from '../slices.ts';
 
 /** Fields that differ between two fetches of the same response. `expiresAlike` compares Expires. */
 const PER_REQUEST = new Set([
+  CLEARED_FIELD,
   'age',
   'cache-status',
   'cf-cache-status',

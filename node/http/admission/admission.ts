@@ -5,7 +5,7 @@ import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
 import { NO_RULING } from '../../../protocol/sites/ruling.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
-import { harmlessHeaders } from '../semantics/request-fields.ts';
+import { type Harmless, harmlessHeaders } from '../semantics/request-fields.ts';
 import { dropsOnlySignature } from '../semantics/signatures.ts';
 import { admitPrivate } from './access.ts';
 import { answerChallenge, type ChallengeResponse } from './acme-challenge.ts';
@@ -65,7 +65,7 @@ export interface AdmissionDeps {
 export class Admission {
   readonly #name: string;
   readonly #deps: AdmissionDeps;
-  readonly #harmless: RegExp;
+  readonly #harmless: Harmless;
   readonly #ownVia: RegExp;
 
   constructor(options: AdmissionOptions, deps: AdmissionDeps) {

@@ -14,6 +14,7 @@ import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields } from '../semantics/fields.ts';
 import {
   ADDRESS_FIELD,
+  type Harmless,
   harmlessHeaders,
   isDropped,
   isSuspicious,
@@ -88,7 +89,7 @@ export class EdgeRequest {
   needsConsent = false;
   /** The resource, once the request is admitted. */
   resolved: Resolved | undefined;
-  readonly #harmless: RegExp;
+  readonly #harmless: Harmless;
   readonly #address: string;
   /** The header lines before `key.cookies` was applied. */
   #withAllCookies: readonly string[] | undefined;
@@ -276,9 +277,10 @@ export class EdgeRequest {
     const path = this.#spelling;
     // An origin that a rule overrules has not promised that its response suits clients with other cookies.
     const distrustsCookies = resolved?.ruling.overruledBy && !resolved.ruling.settings.key?.cookies;
+    const harmless = this.#harmless(resolved?.ruling.settings.harmlessHeaders);
     const isUnknown = (name: string, value: string) =>
       ((distrustsCookies && name === 'cookie') ||
-        (isSuspicious(name, value, this.#harmless) && !(needsConsent && SIGNING_FIELDS.test(name)))) &&
+        (isSuspicious(name, value, harmless) && !(needsConsent && SIGNING_FIELDS.test(name)))) &&
       (name === 'via' || !isDropped(name, isVerbatim));
     const lines = endToEnd(this.raw, isUnknown).map(([name, value]) => `${name}: ${value}`);
     const isUsual = !resolved || path === resolved.path || isUsualSpelling(path, resolved.path);

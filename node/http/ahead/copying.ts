@@ -81,9 +81,9 @@ export class Copying {
 
   /** See `WarmingSources.repeatableMs`. */
   repeatableMs(site: Site, replica: Replica): number {
-    const { setsCookie, lifetimeMs } = this.#context.stored(replica, site);
+    const { setsCookie, clearance, lifetimeMs } = this.#context.stored(replica, site);
     const isRepeatable = this.#context.options.makesOwnRequests && fieldsSelecting(replica.variant);
-    return isRepeatable && !setsCookie ? lifetimeMs : 0;
+    return isRepeatable && !setsCookie && !clearance ? lifetimeMs : 0;
   }
 
   /** Stores a slice for a peer. Throws if the origin fails. */

@@ -60,9 +60,15 @@ export class Lookup {
   }
 }
 
-/** Prefers a response for the particulars of the request to a common one with another body, and otherwise the newer one. */
+/**
+ * Prefers a response for the particulars of the request to a common one with another body, or to a cleared one, which
+ * the request could not revalidate. Otherwise prefers the newer one.
+ */
 function isPreferred(stored: StoredResponse, other: StoredResponse): boolean {
-  if (stored.isParticular !== other.isParticular && stored.bodyId !== other.bodyId)
+  if (
+    stored.isParticular !== other.isParticular &&
+    (stored.bodyId !== other.bodyId || stored.clearance !== other.clearance)
+  )
     return stored.isParticular;
   return stored.replica.receivedAt > other.replica.receivedAt;
 }

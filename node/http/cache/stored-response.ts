@@ -1,5 +1,11 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
-import { type FetchTicket, isParticular, type NamedPop, type Replica } from '../../../protocol/replica.ts';
+import {
+  CLEARED_FIELD,
+  type FetchTicket,
+  isParticular,
+  type NamedPop,
+  type Replica,
+} from '../../../protocol/replica.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
 import { deciderOf, type RuledSite, type Ruling, rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { fileOfHead, type SlicedFile } from '../../../protocol/slices.ts';
@@ -11,6 +17,7 @@ import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts
 import { type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
 import { type SearchVariance, searchVariance } from '../semantics/search-variance.ts';
 import { bornAtOf, type Rule, type Terms, termsOf } from '../semantics/terms.ts';
+import { clearanceOf } from '../semantics/unkeyed.ts';
 import { suits, variantFor } from '../semantics/variants.ts';
 import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from '../semantics/vary.ts';
 
@@ -43,6 +50,8 @@ export class StoredResponse {
   readonly names: readonly string[];
   /** See `particularPart`. */
   readonly isParticular: boolean;
+  /** Value of `CLEARED_FIELD`. */
+  readonly clearance: string | undefined;
   readonly lifetimeMs: number;
   /** See `lifetimeRuleOf`. */
   readonly rule: string | undefined;
@@ -86,6 +95,7 @@ export class StoredResponse {
     this.limits = terms.limits;
     this.bornAt = bornAtOf(terms, headers, replica.receivedAt);
     this.rule = lifetimeRuleOf(ruling, terms, this.status);
+    this.clearance = firstOf(headers, CLEARED_FIELD);
     this.contentType = firstOf(headers, 'content-type');
     const languages = membersOf(linesOf(headers, 'content-language'));
     const negotiated = this.names.length === 1 && this.names[0] === 'accept-language';
@@ -105,7 +115,12 @@ export class StoredResponse {
   selectedBy(lines: RequestLines): boolean {
     if (!this.#fitsRules || this.doubt === 'personal') return false;
     if (this.isParticular) return variantFor(lines, this, this.names) === this.replica.variant;
-    return this.#matches(lines) && suits(lines, this, this.names);
+    return this.#matches(lines) && suits(lines, this, this.names) && this.#isClearedFor(lines);
+  }
+
+  #isClearedFor(lines: RequestLines): boolean {
+    if (this.clearance === undefined) return true;
+    return ['', this.clearance].includes(clearanceOf(lines, this.headers, this.replica.key16));
   }
 
   #matches(lines: RequestLines): boolean {
@@ -161,7 +176,9 @@ export class StoredResponse {
 
 /** Whether a storable response saves other clients a request to the origin, on any PoP. */
 export const isReusable = ({ lifetimeMs }: Terms, variant: string, shared: Fields): boolean =>
-  lifetimeMs > 0 && !isParticular(variant) && firstOf(shared, 'set-cookie') === undefined;
+  lifetimeMs > 0 &&
+  !isParticular(variant) &&
+  !shared.some(([name]) => name === 'set-cookie' || name === CLEARED_FIELD);
 
 /** Names a complete body. The content of a head cannot, because it also depends on the variant. */
 export const bodyIdOf = (file: SlicedFile | undefined, content: string): string =>

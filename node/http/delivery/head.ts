@@ -1,3 +1,4 @@
+import { CLEARED_FIELD, UNKEYED_FIELD } from '../../../protocol/replica.ts';
 import { type EdgeRequest, isPrivate, type Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Loan } from '../cache/lender.ts';
@@ -32,17 +33,20 @@ export function headOf(names: PopNames, reply: Reply, { resolved, loan }: Recipi
   const head: string[] = [];
   let via = '';
   let cacheStatus = '';
+  let unkeyed = '';
   for (const [name, value] of resolved && isPrivate(resolved) && !source.error
     ? markPrivate(fields)
     : fields) {
     if (name === 'via') via += `${value}, `;
     else if (name === 'cache-status') cacheStatus += `${value}, `;
+    else if (name === UNKEYED_FIELD) unkeyed = `; unkeyed=${JSON.stringify(value)}`;
+    else if (name === CLEARED_FIELD) continue;
     else if (name === 'age' ? age === undefined : body.isPassed || !FRAMING.has(name)) head.push(name, value);
   }
   if (age !== undefined && !isChanged('age')) head.push('age', String(age));
   if (!isOwn && !isChanged('via')) head.push('via', via + names.via);
   if ((source.kind !== 'none' || source.action) && !isChanged('cache-status'))
-    head.push('cache-status', cacheStatus + cacheStatusOf(names.pop, source, age));
+    head.push('cache-status', cacheStatus + cacheStatusOf(names.pop, source, age) + unkeyed);
   for (const [name, value] of personal) if (!isChanged(name)) head.push(name, value);
   if (body.size !== undefined && !bodiless(status)) head.push('content-length', String(body.size));
   return loan?.mark(status, head, reply.file || personal.length > 0 ? undefined : source.stored) ?? head;

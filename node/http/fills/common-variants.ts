@@ -1,20 +1,29 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { commonVariant, type Replica } from '../../../protocol/replica.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { FACTS } from '../semantics/variants.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { clearanceOf, unkeyedList } from '../semantics/unkeyed.ts';
+import { FACTS, unkeyedPartOf } from '../semantics/variants.ts';
+import { ConstantHeaders } from './constant-headers.ts';
 import type { FillRequest } from './fill.ts';
 import { forCommonVariant } from './purposes.ts';
 import { fieldsSelecting, madeUpRequest } from './requests.ts';
 
 const TRIED_MAX = 16_384;
+/** Shortest lifetime for which other PoPs may save more requests than the one that clears a constant header, ms. */
+const LIFETIME_MIN_MS = 30_000;
+/** The parts of a variant key by which Next.js selects a form of a page. They identify no client. */
+const ROUTING = /^(rsc|next-router-[a-z-]+)\n(?:-|=([ -~]*))\n/gm;
 
 /**
- * Finds out that unknown request headers do not matter, such as an id that differs for each request. Otherwise, each of
- * their values would have its own variant, and none of them a hit.
+ * Finds out that unknown request headers do not matter for a resource. Otherwise, each of their values would have its
+ * own variant, which never leaves this PoP.
  */
 export class CommonVariants {
   readonly #context: EdgeContext;
   readonly #complete: (request: FillRequest) => Promise<Replica | undefined>;
+  readonly #constant: ConstantHeaders;
   /** Bodies for which the request is in progress, or got another response. */
   readonly #tried = new BoundedMap<string, true>(TRIED_MAX);
 
@@ -22,34 +31,79 @@ export class CommonVariants {
   constructor(context: EdgeContext, complete: (request: FillRequest) => Promise<Replica | undefined>) {
     this.#context = context;
     this.#complete = complete;
+    this.#constant = new ConstantHeaders(context.deps.clock);
   }
 
   /**
-   * Requests the common variant once a second particular one has the same body, and keeps it if it has that body too.
-   * Never rejects.
+   * Requests the common variant, and keeps it if it has the body of a particular one. After two particular ones with
+   * that body, it serves all requests. After one, it is cleared only for the same values. Never rejects.
    */
-  async consider({ resolved, lines, requester }: FillRequest, replica: Replica): Promise<void> {
-    const { deps, via, options } = this.#context;
+  async consider(request: FillRequest, replica: Replica): Promise<void> {
+    const { resolved, lines } = request;
+    const { deps, options } = this.#context;
     if (!options.makesOwnRequests) return;
     const { site, key16 } = resolved;
     const stored = this.#context.stored(replica, site);
     const { status, lifetimeMs, bodyId } = stored;
     const variant = commonVariant(replica.variant);
-    const fields = fieldsSelecting(variant);
+    const fields = selecting(variant);
     if (!fields || status >= 300 || lifetimeMs === 0 || resolved.signed || lines(FACTS.unknown).length === 0)
       return;
     const equal = (await deps.index.load(key16))
-      .filter((other) => commonVariant(other.variant) === variant)
+      .filter((other) => other.recipe === replica.recipe && commonVariant(other.variant) === variant)
       .map((other) => this.#context.stored(other, site))
       .filter((other) => other.status === status && other.bodyId === bodyId);
-    const id = key16 + variant + bodyId;
-    const isKnown = equal.some((other) => !other.isParticular && other.fresh(deps.demand.now()));
-    if (equal.length < 2 || isKnown || this.#tried.has(id)) return;
+    const evidence = equal.filter((other) => other.clearance === undefined);
+    if (evidence.some((other) => !other.isParticular && other.fresh(deps.demand.now()))) return;
+    if (evidence.length >= 2) return void (await this.#fetch(request, stored, fields, undefined));
+    const isCleared = equal.some(
+      (other) => !other.isParticular && deps.index.validity(other.replica) === 'valid',
+    );
+    if (!isCleared && lifetimeMs >= LIFETIME_MIN_MS && deps.hasPeers?.())
+      await this.#clear(request, stored, fields);
+  }
+
+  async #clear(request: FillRequest, stored: StoredResponse, fields: Fields): Promise<void> {
+    const { resolved, lines } = request;
+    const { headers } = stored;
+    const names = unkeyedList(lines, headers);
+    // Cookies belong to one person, who stays at one PoP.
+    if (names === '' || names.split(' ').includes('cookie')) return;
+    await this.#constant.attempt(`${resolved.site.id} ${names}`, unkeyedPartOf(lines, stored), () =>
+      this.#fetch(request, stored, fields, clearanceOf(lines, headers, resolved.key16)),
+    );
+  }
+
+  /** Returns whether the common variant has the body of `model`, or `undefined` if that was tried before. */
+  async #fetch(
+    { resolved, requester }: FillRequest,
+    model: StoredResponse,
+    fields: Fields,
+    clearance: string | undefined,
+  ): Promise<boolean | undefined> {
+    const { deps, via } = this.#context;
+    const id = [
+      resolved.key16,
+      resolved.ruling.recipe,
+      commonVariant(model.replica.variant),
+      model.bodyId,
+    ].join();
+    if (this.#tried.has(id)) return undefined;
     this.#tried.set(id, true);
     deps.metrics.count('edge_refetched_total');
-    const request = forCommonVariant(madeUpRequest(via, site, resolved, fields), stored, requester.network);
+    const asked = madeUpRequest(via, resolved.site, resolved, fields);
+    const request = forCommonVariant(asked, model, requester.network, clearance);
     // The origin client counts failures.
     const common = await this.#complete(request).catch(() => undefined);
     if (common) this.#tried.delete(id);
+    return common !== undefined;
   }
+}
+
+/** Like `fieldsSelecting`, but also for the pages of Next.js. */
+function selecting(variant: string): Fields | undefined {
+  const routing = [...variant.matchAll(ROUTING)].flatMap(([, name = '', value]) =>
+    value === undefined ? [] : [[name, value] as const],
+  );
+  return fieldsSelecting(variant.replace(ROUTING, ''))?.concat(routing);
 }

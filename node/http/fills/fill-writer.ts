@@ -6,6 +6,7 @@ import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
+import { notesOn } from '../semantics/unkeyed.ts';
 import { Backlog } from './backlog.ts';
 import { ContentWriter } from './content-writer.ts';
 import type { Fill, FillRequest, Streaming } from './fill.ts';
@@ -38,12 +39,17 @@ export class FillWriter {
     fill: Fill,
     request: FillRequest,
     fetched: Fetched,
-    metadata: Pick<
+    described: Pick<
       Streaming,
       'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs' | 'bornAt' | 'rule' | 'isReusable'
     >,
   ): Streaming {
     const { status, headers, length } = fetched.response;
+    // Only a client without unknown headers can lift the restriction of a cleared response.
+    const clearance = request.clearance ?? (request.isMadeUp ? request.stored?.clearance : undefined);
+    const notes = notesOn(described.headers, request.lines, clearance);
+    const metadata =
+      notes.length > 0 ? { ...described, headers: [...described.headers, ...notes] } : described;
     const body = new StreamingBody(this.#context.deps.blobs);
     fill.headReceived = true;
     this.#backlog.reserve(length, fill.done);
@@ -53,7 +59,7 @@ export class FillWriter {
       // A response cannot be served stale before it is stored.
       limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
       status,
-      received: headers,
+      received: notes.length > 0 ? [...headers, ...notes] : headers,
       length,
       body,
       stored: this.#pump(fill, request, fetched, metadata, body).catch(() => undefined),

@@ -106,6 +106,8 @@ export interface FillRequest {
   readonly requiredStatus?: number | undefined;
   /** The only body that may be stored; see `bodyIdOf`. */
   readonly requiredBody?: string;
+  /** Value of `CLEARED_FIELD` for the response. */
+  readonly clearance?: string | undefined;
   /** Whether no client has sent this request. */
   readonly isMadeUp?: boolean;
   /** Whether it is worth trying without credentials, although the origin judges clients. */

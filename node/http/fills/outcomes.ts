@@ -130,6 +130,8 @@ export class Outcomes {
     miss.askPeers = false;
     miss.stale = isSelected && validity !== 'gone' ? { stored, validity } : undefined;
     if (!miss.stale) {
+      // The fill lasts until that replica is stored, and the next attempt must not join it again.
+      if (how === 'peer') this.#fills.withdraw(fill);
       // Another response may have replaced the one that the origin has just confirmed for this request.
       const isOwn = isSelected && leader && how !== 'peer';
       return isOwn && !fill.invalidated && !index.purgedSince(fill.ticket, replica.tags);

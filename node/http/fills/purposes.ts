@@ -99,9 +99,14 @@ export function forAudit(asked: FillRequest, suspect: StoredResponse): FillReque
   };
 }
 
-/** Requests with different unknown headers got the same body. One without them may get it too, and then serves all. */
-export function forCommonVariant(asked: FillRequest, model: StoredResponse, network: string): FillRequest {
-  return { ...aloneFor(asked, model, network), requiredBody: model.bodyId };
+/** A request with unknown headers got `model`. One without them may get the same body, which other PoPs can then have. */
+export function forCommonVariant(
+  asked: FillRequest,
+  model: StoredResponse,
+  network: string,
+  clearance: string | undefined,
+): FillRequest {
+  return { ...aloneFor(asked, model, network), requiredBody: model.bodyId, clearance };
 }
 
 /** Returns a fill that nobody joins, for a response of the same form as `model`. */

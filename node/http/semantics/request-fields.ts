@@ -124,11 +124,22 @@ export function isDropped(name: string, isVerbatim: boolean): boolean {
   return DROPPED.has(read) || (!isVerbatim && METHOD_OVERRIDES.has(read));
 }
 
-/**
- * Returns a pattern for the harmless headers and for `further` ones. A final `*` matches a prefix, and a leading `!`
- * makes an exception.
- */
-export function harmlessHeaders(further: readonly string[]): RegExp {
+/** Returns the pattern of harmless headers for the list of a rule, if there is one. */
+export type Harmless = (ofRule: readonly string[] | undefined) => RegExp;
+
+/** Adds the list of a PoP to the usual harmless headers. A final `*` matches a prefix, and `!` makes an exception. */
+export function harmlessHeaders(ofPop: readonly string[]): Harmless {
+  const usual = patternWith(ofPop);
+  const patterns = new WeakMap<readonly string[], RegExp>();
+  return (ofRule) => {
+    if (!ofRule) return usual;
+    const pattern = patterns.get(ofRule) ?? patternWith([...ofPop, ...ofRule]);
+    patterns.set(ofRule, pattern);
+    return pattern;
+  };
+}
+
+function patternWith(further: readonly string[]): RegExp {
   const anyOf = (names: readonly string[]) => `(?:${names.join('|').replaceAll('*', '.*')})$`;
   const exceptions = further.filter((name) => name.startsWith('!')).map((name) => name.slice(1));
   const additions = further.filter((name) => !name.startsWith('!'));

@@ -44,9 +44,13 @@ export function suits(lines: RequestLines, response: ResponseHead, names: readon
 /** Returns a text that is equal for requests with the same unknown parts, and empty for those without any. */
 export const unknownPartOf = (lines: RequestLines): string => particularPartOf(lines(FACTS.unknown));
 
+/** Like `unknownPartOf`, without the headers that Vary of a response names. */
+export const unkeyedPartOf = (lines: RequestLines, response: Pick<ResponseHead, 'headers'>): string =>
+  particularPartOf(unknownOf(lines, keyedNames(response)));
+
 /** Returns the names of the unknown request headers that Vary of a response does not name. */
 export const unkeyedNames = (lines: RequestLines, response: Pick<ResponseHead, 'headers'>): string[] =>
-  unknownOf(lines, keyedNames(response)).map(nameOf);
+  lines(FACTS.unknown).length === 0 ? [] : unknownOf(lines, keyedNames(response)).map(nameOf);
 
 /** Returns the value of `FACTS.crossOrigin`. Browsers apply CORS only to requests for another origin. */
 export function crossOriginOf(lines: RequestLines, host: string): readonly string[] {

@@ -36,6 +36,10 @@ const siteAdvice = v.object({
     }),
     'Waits by reason and path, the longest first',
   ),
+  headers: list(
+    v.object({ name: text('Name of the header'), ...shares }),
+    'Unknown request headers for whose values responses were stored, so that they stay on this PoP',
+  ),
   proposals: list(
     v.object({
       preset: nullable(text('Name of the preset; null for a rule')),
@@ -103,7 +107,14 @@ function adviceFor(site: Site, record: SiteRecord, rows: number, now: number): S
         equal: group.evidence.equal,
         changed: group.evidence.changed,
       })),
-    proposals: propose(record, { hasPreset: site.preset !== undefined })
+    headers: [...record.headers]
+      .sort(([, a], [, b]) => b.waitMs - a.waitMs)
+      .slice(0, rows)
+      .map(([name, cost]) => ({ name, ...sharesOf(cost) })),
+    proposals: propose(record, {
+      hasPreset: site.preset !== undefined,
+      listsHeaders: rulesOf(site).some((rule) => 'harmlessHeaders' in rule),
+    })
       .slice(0, rows)
       .map((proposal) => ({ ...describe(proposal, site), ...sharesOf(proposal.cost) })),
   };
@@ -122,6 +133,10 @@ const ruleToml = (keys: Readonly<Record<string, string | boolean | readonly stri
 
 function describe(proposal: Proposal, site: Site): Description {
   if (proposal.kind === 'preset') return describePreset(proposal, site);
+  if (proposal.kind === 'headers') {
+    const notes = ['These headers are no credentials. Their clients can share responses with all others.'];
+    return { preset: null, toml: ruleToml({ harmlessHeaders: proposal.names }), notes };
+  }
   const { path } = proposal;
   if (proposal.kind === 'reload')
     return { preset: null, toml: ruleToml({ path, ignore: ['reload'] }), notes: [] };
@@ -175,7 +190,7 @@ function describePreset({ preset, cookies }: Proposal & { kind: 'preset' }, site
   return { preset, toml: lines.join('\n'), notes };
 }
 
-function printSite({ site, periodMs, requests, waited, groups, proposals }: SiteAdvice): string {
+function printSite({ site, periodMs, requests, waited, groups, headers, proposals }: SiteAdvice): string {
   const headline = `${printable(site)}: ${waited.toLocaleString('en')} of ${counted(requests, 'request')} waited for the origin in the last ${span(periodMs)}`;
   if (groups.length === 0) return headline;
   const rows = groups.map((group) => [
@@ -190,6 +205,15 @@ function printSite({ site, periodMs, requests, waited, groups, proposals }: Site
     const { why, remedy = '' } = specOfReason(reason);
     return `${reason}: ${why}. ${remedy}`.trimEnd();
   });
+  if (headers.length > 0) {
+    const named = headers.map(
+      (header) => `${printable(header.name)} (${counted(header.requests, 'request')})`,
+    );
+    legend.push(
+      `Unknown request headers keep responses on this PoP: ${named.join(', ')}. ` +
+        'If one changes no response and is no credential, add it to `harmlessHeaders`.',
+    );
+  }
   // In TOML, a key of the site must precede its rules.
   const changes = proposals
     .toSorted((a, b) => Number(a.preset === null) - Number(b.preset === null))

@@ -13,6 +13,7 @@ import type { DemandClock } from '../../../protocol/ports/clock.ts';
 import { rulesOf } from '../../../protocol/sites/ruling.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Edge } from '../../http/edge.ts';
+import { unkeyedIn } from '../../http/semantics/unkeyed.ts';
 import {
   counted,
   decimal,
@@ -106,6 +107,7 @@ export const explain = method({
               index: newFile?.rates && newFile.index,
               action: rules?.action,
               uncacheable: daemon.edge.whyUncacheable(key16),
+              unkeyed: [...new Set(replicas.flatMap(({ headers }) => unkeyedIn(headers)))],
               hasQuery: keysOf(daemon, key16).key.includes('?'),
             }),
       steps: [

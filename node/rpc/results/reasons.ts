@@ -44,6 +44,8 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
   readonly uncacheable: Uncacheable | undefined;
   readonly result: CopyResult | undefined;
   readonly hasQuery: boolean;
+  /** Names of the unknown request headers for whose values responses are stored. */
+  readonly unkeyed?: readonly string[];
   /** The index that has listed it as new, until its first request here. */
   readonly index?: string | undefined;
   /** What a rule does with the request instead of using the cache. */
@@ -52,7 +54,7 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
 
 /** Says in a sentence why a resource is or is not stored at this PoP. */
 export function reasonOf(findings: Findings): string {
-  const { source, hasQuery, demand, action, index } = findings;
+  const { source, hasQuery, demand, action, index, unkeyed = [] } = findings;
   if (action) {
     const what = action.kind === 'bypass' ? 'passes it to the origin' : `answers it with ${action.status}`;
     return `This request does not use the cache: the rule ${action.rule.name} ${what}.`;
@@ -60,6 +62,12 @@ export function reasonOf(findings: Findings): string {
   if (!source) return `It is not here: ${absenceOf(findings)}.`;
   if (index && source === 'plan')
     return `It is here because ${index} lists it as new, and a request here is likely.`;
+  if (unkeyed.length > 0)
+    return (
+      `It is here because ${SOURCES[source]}, with the unknown ${unkeyed.length > 1 ? 'headers' : 'header'} ${unkeyed.join(', ')}. ` +
+      'That response serves only the same values, and stays on this PoP. If a header changes no response and is no ' +
+      'credential, add it to `harmlessHeaders` of the site.'
+    );
   const unshared = hasQuery && !demand ? ` It is not mirrored: ${TOO_FEW_NETWORKS}.` : '';
   return `It is here because ${SOURCES[source]}.${unshared}`;
 }

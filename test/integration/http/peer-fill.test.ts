@@ -6,6 +6,7 @@ import type { PopId } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import {
   arrived,
+  CLEARED_FIELD,
   type FetchedResponse,
   type FetchTicket,
   type Replica,
@@ -158,6 +159,37 @@ describe('Peer fill', () => {
 });
 
 describe('Peer fill with Vary', () => {
+  it('stores the response of the origin while another variant is still arriving from a peer', async () => {
+    const arriving = Promise.withResolvers<undefined>();
+    await begin(
+      (_message, response) => void response.writeHead(200, { 'cache-control': 'max-age=60' }).end(),
+      {
+        fill: ({ index, blobs }) => ({
+          async fill({ key, key16, site }) {
+            const replica = await index.store(index.begin(key, key16, site.id), {
+              variant: '',
+              status: 200,
+              headers: [
+                ['cache-control', 'max-age=60'],
+                [CLEARED_FIELD, 'of another key'],
+              ],
+              size: 3,
+              tags: [],
+              source: 'client',
+              requestedAt: Date.now(),
+              receivedAt: Date.now(),
+              content: await blobs.put(Buffer.from('ann')),
+            });
+            return replica && { replica, stored: arriving.promise };
+          },
+        }),
+      },
+    );
+    const { headers } = await request(`${under.url}/a`, { headers: { 'x-api-key': 'bob' } });
+    arriving.resolve(undefined);
+    expect(headers['cache-status']).toContain('fwd-status=200; stored');
+  });
+
   it('falls back to the origin after a peer provides another variant', async () => {
     let asked = 0;
     await begin(

@@ -535,6 +535,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
             changed: 0,
           },
         ],
+        headers: [{ name: HOSTILE, requests: 30, waitShare: 1, byteShare: 1 }],
         proposals: [
           { preset: null, toml: HOSTILE, notes: [HOSTILE], requests: 30, waitShare: 1, byteShare: 1 },
         ],

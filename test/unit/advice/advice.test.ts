@@ -58,7 +58,9 @@ class Visits {
 
   /** The proposed presets and patterns. */
   get proposed(): string[] {
-    return this.proposals.flatMap((one) => (one.kind === 'preset' ? one.preset : one.path)).sort();
+    return this.proposals
+      .flatMap((one) => (one.kind === 'preset' ? one.preset : one.kind === 'headers' ? one.names : one.path))
+      .sort();
   }
 
   /** Fetches each path twice. */
@@ -316,5 +318,15 @@ describe('WaitLedger', () => {
     expect(visits.record.requests).toBe(1);
     visits.now += 5 * HOUR_MS;
     expect(visits.record.requests).toBe(0);
+  });
+});
+
+describe('Unknown request headers', () => {
+  it('are all named, but proposed as harmless only if they are known to be no credentials', () => {
+    const fields = { 'presage-unkeyed': 'cookie want-digest x-api-key' };
+    const visits = new Visits().fetch('/file', { reason: 'first', fields });
+    expect([...visits.record.headers.keys()]).toEqual(['want-digest', 'x-api-key']);
+    expect(visits.proposed).toEqual(['want-digest']);
+    expect(propose(visits.record, { hasPreset: false, listsHeaders: true })).toEqual([]);
   });
 });
