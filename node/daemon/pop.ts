@@ -7,6 +7,7 @@ import { Puller } from '../../actors/replication/puller.ts';
 import { serveReplicas } from '../../actors/replication/server.ts';
 import { ReplicaSigner } from '../../actors/replication/signer.ts';
 import type { PopAddresses } from '../../actors/routing/router.ts';
+import { WritePurger } from '../../actors/storage/write-purger.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
 import type { Copying, Planning, PopNetwork, PopParts, PopStorage } from '../../actors/supervision/parts.ts';
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
@@ -140,6 +141,8 @@ const BY_CHANCE = new Set(['partial', 'overload']);
 const SAMPLE_MS = 500;
 /** Longest wait for the leave request to be sent, real ms. */
 const LEAVE_MS = 2_000;
+/** Longest wait for the purge of a write to be on disk, real ms. */
+const PURGE_MS = 4_000;
 /** Longest wait for the new files of an index to be on disk, real ms. */
 const PUBLISH_MS = 30_000;
 
@@ -206,10 +209,20 @@ export async function startPop(
   });
   let watcher: Watcher | undefined;
   const fronts = createFronts(config, identity, base, world, onClose);
+  const writes = new WritePurger({
+    ...world,
+    purges: store.purges,
+    catalogue: store.replicas.catalogue,
+    isStandalone: !network,
+    issue: async (purge) => {
+      const request = { kind: store.purges.name, bodies: [purge], wait: false };
+      await actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), PURGE_MS);
+    },
+  });
   const edge: Edge = createEdge(
     config,
     identity,
-    { ...base, puller, fetchers, fronts, platform, actors: () => actors, watcher: () => watcher },
+    { ...base, puller, fetchers, fronts, writes, platform, actors: () => actors, watcher: () => watcher },
     world,
   );
   onClose('origin', () => origin.close());
@@ -241,6 +254,7 @@ export async function startPop(
   const actors: Actors = await startActors({ ...world, yieldTurn }, parts, failed);
   onClose('actors', () => actors.stop(), 10_000);
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
+  onClose('writes', () => writes.close());
 
   watcher = await Watcher.open({
     ...world,
@@ -408,6 +422,7 @@ function createEdge(
   > & {
     readonly puller: Puller;
     readonly fetchers: Fetchers;
+    readonly writes: WritePurger;
     readonly platform: Pick<Platform, 'origin' | 'memory' | 'yieldTurn'>;
     actors(): Actors;
     watcher(): Watcher | undefined;
@@ -434,6 +449,7 @@ function createEdge(
     site: (host) => sites.ofHost(host),
     audits: store.audits,
     lender: pop.fronts.own,
+    written: (changes) => pop.writes.written(changes),
     hostOf: resourceHosts(() => operator.charters.current(), names),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
     fill: new PeerSources({

@@ -2,6 +2,7 @@ import { compareStamps, type HybridClock } from '../hybrid-clock.ts';
 import { type BlobHash, type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../ids.ts';
 import { key16OfPurge, type PurgeNotice } from '../invalidation/purge.ts';
 import type { PurgeSet } from '../invalidation/purge-set.ts';
+import { Stems } from '../invalidation/stems.ts';
 import { ReplicaWorth } from '../placement/replica-worth.ts';
 import { type Entries, prefixOfTag, tagOf } from '../ports/entries.ts';
 import type { Random } from '../ports/random.ts';
@@ -85,6 +86,7 @@ export class Catalogue {
   readonly #options: CatalogueOptions;
   readonly #purges: PurgeSet;
   readonly inventory = new Inventory();
+  readonly stems = new Stems();
   readonly references = new BlobReferences();
   /** Decides which replicas are evicted first and which resources are copied to this PoP. */
   readonly worth: ReplicaWorth;
@@ -196,7 +198,7 @@ export class Catalogue {
     if (!this.#options.trust.hasCurrentRecipe(ticket)) return undefined;
     const handle = this.#purges.handle({ key, key16, site, tags: response.tags });
     const fence = this.#purges.fenceAt(ticket.ordinal, handle);
-    if (this.#purges.check(fence, handle) !== 'valid') return undefined;
+    if (this.#purges.check(fence, handle, ticket.ordinal) !== 'valid') return undefined;
     const { variant, status, headers, content, size, body, requestedAt, receivedAt, tags, source } = response;
     const draft = new Draft();
     const id = variantId(key16, variantHash(variant));
@@ -237,7 +239,7 @@ export class Catalogue {
   adopt(replica: Replica, now: Moment): CatalogueChange | undefined {
     if (!this.#options.trust.hasCurrentRecipe(replica)) return undefined;
     const handle = this.#purges.handle(replica);
-    if (this.#purges.check(replica.fence, handle) !== 'valid') return undefined;
+    if (this.#purges.covers(replica.fence, replica, handle) !== 'valid') return undefined;
     if (this.#options.clock.tooFarAhead(replica.version, now.real)) return undefined;
     const id = variantId(replica.key16, variantHash(replica.variant));
     if (isOutdated(replica, this.versions.get(id))) return undefined;
@@ -287,7 +289,7 @@ export class Catalogue {
       ? this.#purges.handle({ ...plainReplica(existing), provenance })
       : existing.handle;
     const fence = mergeFences(existing.fence, this.#purges.fenceAt(ticket.ordinal, handle));
-    if (this.#purges.check(fence, handle) !== 'valid') return undefined;
+    if (this.#purges.check(fence, handle, ticket.ordinal) !== 'valid') return undefined;
     const draft = new Draft();
     const renewed = freshen(existing.headers, headers);
     const { content, size } = existing;
@@ -548,7 +550,9 @@ export class Catalogue {
     if (!held || held.outdated) this.onChange(key16OfVariant(id));
   }
 
+  /** The caller has checked the replica against all purges and writes. */
   #put(held: HeldReplica, demandNow: number, draft: Draft): void {
+    held.checkedAt = this.#purges.ordinal;
     const previous = this.#release(held.id, draft);
     // Requests in progress may keep using the old replica object, unless its blob has changed.
     if (previous) previous.dropped = previous.content !== held.content;
@@ -568,6 +572,7 @@ export class Catalogue {
   #load(held: HeldReplica, demandNow: number, worth = Number.POSITIVE_INFINITY): void {
     if (this.#freeMemory(demandNow, worth)) this.inventory.add(held);
     if (!held.body) this.references.add(held);
+    if (!held.handle.slice) this.stems.add(held.key);
   }
 
   /** Releases the memory and the blob of a variant. Returns its replica if it was loaded. */

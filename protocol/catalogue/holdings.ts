@@ -149,6 +149,8 @@ export type NextCall = CatalogueCall | undefined;
 
 /** The replicas that each peer has announced. They can be out of date, so a fetch from a holder can fail. */
 export class PeerHoldings {
+  /** Called for each replica that a peer announces. */
+  onHeld: (key16: Key16, holder: Holder) => void = () => undefined;
   readonly #byKey = new Map<Key16, Map<string, Held>>();
   readonly #peers = new Map<PopId, Peer>();
   readonly #max: number;
@@ -271,7 +273,9 @@ export class PeerHoldings {
         holders = new Map();
         this.#byKey.set(key16, holders);
       }
-      holders.set(slotOf(pop, id), { pop, variant: hashOfVariant(id), ...held, round: peer.round });
+      const holder = { pop, variant: hashOfVariant(id), ...held, round: peer.round };
+      holders.set(slotOf(pop, id), holder);
+      this.onHeld(key16, holder);
     }
   }
 

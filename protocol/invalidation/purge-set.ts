@@ -3,6 +3,7 @@ import { key16Of, type PopId, type SiteId } from '../ids.ts';
 import type { NoticeKind } from '../notices/notice.ts';
 import { highest } from '../ports/limits.ts';
 import { fetchersOf, type PurgeFence, type Validity } from '../replica.ts';
+import { plainSpelling } from '../sites/spellings.ts';
 import { sliceOf } from '../slices.ts';
 import { PurgeBudget } from './budget.ts';
 import {
@@ -14,6 +15,7 @@ import {
   type PurgeTarget,
 } from './purge.ts';
 import { type Purgeable, type PurgeHandle, type PurgeScope, SiteScopes } from './scopes.ts';
+import { type Write, Writes } from './writes.ts';
 
 /**
  * Maximum number of purges that one issuer keeps, about 10 MB in memory. An issuer that would exceed it purges a whole
@@ -25,6 +27,8 @@ const MAX_PURGES = 262_144;
 const MIN_PURGES_PER_ISSUER = 1_024;
 /** Number of purges above which an issuer counts as broken: twice as many as a correct one keeps. */
 const MAX_PURGES_ACCEPTED = 2 * MAX_PURGES_PER_ISSUER;
+/** Part of its share that an issuer may fill with the hard purges of writes, and again with soft ones. */
+const WRITES_SHARE = 0.25;
 /** Other issuers get larger bursts than they allow themselves, because the network can bunch their purges. */
 const PEER_BURST_FACTOR = 1.5;
 /** Time for which an issuer is reported after it has exceeded its budget, ms. */
@@ -45,6 +49,8 @@ interface ScopePurges {
 
 interface Issuer {
   readonly entries: Set<Entry>;
+  /** Number of soft purges among them. */
+  soft: number;
   /** Purges of whole sites, by site. */
   readonly siteWide: Map<string, ScopePurges>;
 }
@@ -77,6 +83,7 @@ export class PurgeSet implements NoticeKind<Purge> {
   readonly decode = decodePurge;
   /** Called as soon as a purge is in effect, and so before it is acknowledged. */
   onApply: (target: PurgeTarget) => void = () => undefined;
+  readonly writes = new Writes();
   readonly #options: PurgeSetOptions;
   readonly #issuers = new Map<PopId, Issuer>();
   readonly #scopes = new Map<string, Map<PopId, ScopePurges>>();
@@ -112,20 +119,49 @@ export class PurgeSet implements NoticeKind<Purge> {
   }
 
   /**
-   * Returns the purges that this PoP issues for a scope: one, or two when it also purges a whole site to stay below its
-   * limit. Throws `RPC_PARAMS` for a site that is not in the charter.
+   * Returns the purges that this PoP issues for a scope: one for each of its `targets`, and one more when it also purges
+   * a whole site to stay below its limit. Throws `RPC_PARAMS` for a site that is not in the charter.
    */
   purgesFor(site: SiteId, scope: PurgeScope, soft: boolean): Purge[] {
-    const hashes = this.#hashesOf(site);
+    const hashes = this.hashesOf(site);
     if (!hashes) throw new PresageError('RPC_PARAMS', `no site ${site} in the charter`);
-    const target = hashes.target(scope);
+    const targets = hashes.targets(scope);
     const own = this.#issuers.get(this.#options.self);
-    const isNew = !this.#scopes.get(target.scope)?.has(this.#options.self);
+    const isNew = targets.some(({ scope: hash }) => !this.#scopes.get(hash)?.has(this.#options.self));
     const isSurplus = own && isNew && own.entries.size >= this.#share();
     // Concurrent purges must not each purge the site. It is repeated only in case that purge has failed.
     const widest =
-      isSurplus && this.#surplus++ % MIN_PURGES_PER_ISSUER === 0 ? this.#widestSite(own) : undefined;
-    return [{ target, soft }, ...(widest ? [{ target: widest, soft: false }] : [])];
+      isSurplus && this.#surplus++ % MIN_PURGES_PER_ISSUER === 0 ? this.#fullestSite(own.entries) : undefined;
+    const purges = targets.map((target) => ({ target, soft }));
+    return widest ? [...purges, { target: widest.all, soft: false }] : purges;
+  }
+
+  /** Adds a write to `writes`. One to a stem makes the replicas below it stale at once. */
+  wrote(write: Write): Write | undefined {
+    if (write.stem === undefined) return this.writes.add(write);
+    const added = this.writes.add({ ...write, ordinal: ++this.#ordinal });
+    if (added) this.onApply(write.target);
+    return added;
+  }
+
+  /**
+   * Returns the purge for a write, if this PoP has room to keep it. It is soft once many purges are kept, because only a
+   * hard purge of the whole site could replace a hard one.
+   */
+  fitting({ target, soft }: Purge): Purge | undefined {
+    const { self } = this.#options;
+    const own = this.#issuers.get(self);
+    const kept = this.#scopes.get(target.scope)?.get(self);
+    const room = WRITES_SHARE * this.#share();
+    if (!soft && (kept?.hard || (own?.entries.size ?? 0) < room)) return { target, soft };
+    return kept?.soft || (own?.soft ?? 0) < room ? { target, soft: true } : undefined;
+  }
+
+  /** Returns the site whose soft purge would make the most room, if writes have none left. */
+  siteToCompact(): SiteScopes | undefined {
+    const own = this.#issuers.get(this.#options.self);
+    if (!own || own.soft < WRITES_SHARE * this.#share()) return undefined;
+    return this.#fullestSite([...own.entries].filter(({ purge }) => purge.body.soft));
   }
 
   #share(): number {
@@ -134,20 +170,20 @@ export class PurgeSet implements NoticeKind<Purge> {
     return Math.min(maxPurgesPerIssuer, Math.max(MIN_PURGES_PER_ISSUER, share));
   }
 
-  /** Returns a site-wide target for the known site with the most purges of this issuer. */
-  #widestSite(own: Issuer): PurgeTarget | undefined {
+  /** Returns the known site with the most of these purges. */
+  #fullestSite(entries: Iterable<Entry>): SiteScopes | undefined {
     const counts = new Map<string, number>();
-    for (const { purge } of own.entries) {
+    for (const { purge } of entries) {
       const { site } = purge.body.target;
       counts.set(site, (counts.get(site) ?? 0) + 1);
     }
-    let best: PurgeTarget | undefined;
+    let best: SiteScopes | undefined;
     let most = 1;
     for (const hashes of this.#hashes.values()) {
       const count = counts.get(hashes.site) ?? 0;
       if (count <= most) continue;
       most = count;
-      best = hashes.target({ kind: 'prefix', prefix: '' });
+      best = hashes;
     }
     return best;
   }
@@ -187,7 +223,7 @@ export class PurgeSet implements NoticeKind<Purge> {
   apply(purge: PurgeNotice): readonly PurgeNotice[] | undefined {
     const { target } = purge.body;
     const known = this.#issuers.get(purge.issuer);
-    const issuer = known ?? { entries: new Set(), siteWide: new Map() };
+    const issuer = known ?? { entries: new Set(), soft: 0, siteWide: new Map() };
     const sameScope = this.#scopes.get(target.scope)?.get(purge.issuer);
     if (this.#isReplaced(purge)) return undefined;
     if (isSiteWide(target) && purge.issuer === this.#options.self) this.#surplus = 0;
@@ -198,6 +234,7 @@ export class PurgeSet implements NoticeKind<Purge> {
     );
     for (const entry of replaced) this.#remove(issuer, entry);
     this.#insert(issuer, purge);
+    if (purge.issuer === this.#options.self) this.writes.purged(target);
     this.onApply(target);
     return replaced.map((entry) => entry.purge);
   }
@@ -212,6 +249,7 @@ export class PurgeSet implements NoticeKind<Purge> {
     const ordinal = ++this.#ordinal;
     const entry: Entry = { purge, ordinal };
     issuer.entries.add(entry);
+    if (soft) issuer.soft += 1;
     this.#lastSeqs.set(purge.issuer, Math.max(purge.seq, this.#lastSeqs.get(purge.issuer) ?? 0));
     const byIssuer = getOrCreate(this.#scopes, target.scope, () => new Map<PopId, ScopePurges>());
     const slot = getOrCreate(byIssuer, purge.issuer, (): ScopePurges => ({}));
@@ -242,6 +280,7 @@ export class PurgeSet implements NoticeKind<Purge> {
     issuer.entries.delete(entry);
     const { issuer: pop, body } = entry.purge;
     const { target, soft } = body;
+    if (soft) issuer.soft -= 1;
     const byIssuer = this.#scopes.get(target.scope);
     const slot = byIssuer?.get(pop);
     if (byIssuer && slot) {
@@ -259,7 +298,8 @@ export class PurgeSet implements NoticeKind<Purge> {
     else lengths.delete(target.length);
   }
 
-  #hashesOf(site: SiteId): SiteScopes | undefined {
+  /** Undefined if the site is not in the charter. */
+  hashesOf(site: SiteId): SiteScopes | undefined {
     const secret = this.#options.secretOf(site);
     if (!secret) return undefined;
     let hashes = this.#hashes.get(site);
@@ -271,19 +311,23 @@ export class PurgeSet implements NoticeKind<Purge> {
   }
 
   handle(resource: Purgeable): PurgeHandle {
-    const site = this.#hashesOf(resource.site);
+    const site = this.hashesOf(resource.site);
     const tags = site ? resource.tags.map((tag) => site.tag(tag)) : [];
     const fetchers = site ? fetchersOf(resource, this.#options.self).map((pop) => site.fetcher(pop)) : [];
-    const slice = sliceOf(resource.key);
-    if (!slice || !site) return { key: resource.key, site, scopes: [resource.key16, ...tags, ...fetchers] };
-    const file = key16Of(slice.file.key, site.secret);
-    const scopes = [resource.key16, file, ...tags, ...fetchers];
-    return { key: resource.key, site, scopes, slice: { file, index: slice.index } };
+    const { key, key16 } = resource;
+    if (!site) return { key, site, scopes: [key16] };
+    const slice = sliceOf(key);
+    const name = slice?.file.key ?? key;
+    const plain = plainSpelling(name) === name ? undefined : plainSpelling(name);
+    const others = [...(plain ? [key16Of(plain, site.secret)] : []), ...tags, ...fetchers];
+    if (!slice) return { key, plain, site, scopes: [key16, ...others] };
+    const file = key16Of(name, site.secret);
+    return { key, plain, site, scopes: [key16, file, ...others], slice: { file, index: slice.index } };
   }
 
   /**
    * Checks content with this fence against the purges applied after the position `since`: `gone` if the fence does not
-   * cover a hard one, `stale` if it does not cover a soft one. With `since` 0, all purges count.
+   * cover a hard one, `stale` if it does not cover a soft one or a stem was written. With `since` 0, all purges count.
    */
   check(fence: PurgeFence, handle: PurgeHandle, since = 0): Validity {
     let validity: Validity = handle.site ? 'valid' : 'stale';
@@ -293,7 +337,7 @@ export class PurgeSet implements NoticeKind<Purge> {
       if (hard && hard.ordinal > since && hard.purge.seq > covered) return 'gone';
       if (soft && !handle.slice && soft.ordinal > since && soft.purge.seq > covered) validity = 'stale';
     }
-    return validity;
+    return !handle.slice && this.writes.isBelowWritten(handle.key, since) ? 'stale' : validity;
   }
 
   /** Whether signed purges prove every number in a fence. A higher number would exempt content from future purges. */
@@ -302,9 +346,10 @@ export class PurgeSet implements NoticeKind<Purge> {
     return true;
   }
 
-  /** `check` for a resource that has no handle yet. */
-  covers(fence: PurgeFence, resource: Purgeable): Validity {
-    return this.check(fence, this.handle(resource));
+  /** `check` for a replica that is not stored here. It may be older than any write that no purge covers yet. */
+  covers(fence: PurgeFence, resource: Purgeable, handle = this.handle(resource)): Validity {
+    const validity = this.check(fence, handle);
+    return validity === 'valid' && this.writes.has(resource.key16) ? 'stale' : validity;
   }
 
   /** Whether a fence covers every matching purge, hard or soft. Also works for a handle without its site. */
@@ -348,6 +393,8 @@ export class PurgeSet implements NoticeKind<Purge> {
       if (last <= since || length > handle.key.length) continue;
       this.#prefixHashes += 1;
       yield* this.#scopes.get(handle.site.prefix(handle.key.slice(0, length))) ?? [];
+      if (handle.plain && length <= handle.plain.length)
+        yield* this.#scopes.get(handle.site.prefix(handle.plain.slice(0, length))) ?? [];
     }
   }
 }

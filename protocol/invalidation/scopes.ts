@@ -2,6 +2,7 @@ import { createHmac } from 'node:crypto';
 import { PresageError } from '../errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId, secretKeyOf } from '../ids.ts';
 import type { Replica } from '../replica.ts';
+import { plainSpelling } from '../sites/spellings.ts';
 import { TAGS_LENGTH_MAX } from '../wire/http-metadata.ts';
 import { MAX_PREFIX_LENGTH, type PurgeKind, type PurgeTarget, purgedLength } from './purge.ts';
 
@@ -22,9 +23,11 @@ export interface Purgeable extends Pick<Replica, 'provenance'> {
 /** A resource with its hashed scopes. Hashing takes some microseconds, so each replica keeps its handle. */
 export interface PurgeHandle {
   readonly key: ResourceKey;
+  /** `plainSpelling` of the key, if that differs. */
+  readonly plain?: string | undefined;
   /** Undefined if the site is not in the charter. Only purges of the URL can then be matched. */
   readonly site: SiteScopes | undefined;
-  /** The key16, and the hash of each tag and of each PoP that fetched the response. */
+  /** The key16, also of the plain spelling, and the hash of each tag and of each PoP that fetched the response. */
   readonly scopes: readonly string[];
   /** Set for a slice. Hard purges of its file match it. Soft purges never do: revalidating the head is enough. */
   readonly slice?: { readonly file: Key16; readonly index: number };
@@ -37,11 +40,14 @@ export const fetcherTag = (pop: PopId): string => `\0fetched by ${pop}`;
 export class SiteScopes {
   readonly secret: Uint8Array;
   readonly site: string;
+  /** The target that matches the whole site. */
+  readonly all: PurgeTarget;
   readonly #fetchers = new Map<PopId, string>();
 
   constructor(secret: Uint8Array) {
     this.secret = secret;
     this.site = this.#hash('site', '').slice(0, 16);
+    this.all = this.#target('prefix', this.prefix(''));
   }
 
   /** Tags are compared byte for byte, because surrogate keys have no rule for upper and lower case. */
@@ -59,11 +65,26 @@ export class SiteScopes {
     return this.#hash('prefix', prefix);
   }
 
+  url(key16: Key16): PurgeTarget {
+    return this.#target('url', key16);
+  }
+
+  /** Returns `target`, and that of the plain spelling, which matches all others. Older releases match only the first. */
+  targets(scope: PurgeScope): PurgeTarget[] {
+    const given = this.target(scope);
+    if (scope.kind === 'tag') return [given];
+    const plain =
+      scope.kind === 'url'
+        ? this.url(key16Of(plainSpelling(scope.key), this.secret))
+        : this.target({ kind: 'prefix', prefix: plainSpelling(scope.prefix) });
+    return plain.scope === given.scope ? [given] : [given, plain];
+  }
+
   /** Throws `RPC_PARAMS` if the scope is empty or too long. */
   target(scope: PurgeScope): PurgeTarget {
     switch (scope.kind) {
       case 'url':
-        return this.#target('url', key16Of(scope.key, this.secret));
+        return this.url(key16Of(scope.key, this.secret));
       case 'tag':
         if (scope.tag.length === 0 || scope.tag.length > TAGS_LENGTH_MAX)
           throw new PresageError('RPC_PARAMS', `a tag has 1 to ${TAGS_LENGTH_MAX} characters`);

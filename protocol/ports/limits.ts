@@ -202,6 +202,11 @@ export const LIMITS = {
     '32 MiB',
     'Index of the responses in nginx or Traffic Server. Further responses get a lease of 2 s.',
   ),
+  'purge.writes': limit(
+    'count',
+    '4,096',
+    '[Writes](writes.md#limits) that wait for their purge. With more, their site is purged softly.',
+  ),
   'purge.rate': limit(
     'count',
     '16,384',

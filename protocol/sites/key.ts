@@ -3,6 +3,7 @@ import { PresageError } from '../errors.ts';
 import type { ResourceKey } from '../ids.ts';
 import { decoded } from './patterns.ts';
 import { OWN_PARAMETERS, SIGNATURE } from './signed-url.ts';
+import { percentEncoded } from './spellings.ts';
 
 /** Maximum length of a request target, characters. */
 export const TARGET_MAX = 8192;
@@ -149,9 +150,6 @@ export const escapeText = (text: string): string =>
 /** Percent-encodes the bytes beyond ASCII in a string that has one character per byte. */
 export const escapeBytes = (bytes: string): string =>
   /[\x80-\xff]/.test(bytes) ? bytes.replace(/[\x80-\xff]/g, percentEncoded) : bytes;
-
-const percentEncoded = (char: string): string =>
-  `%${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`;
 
 /**
  * Returns the start of the keys of all targets that start with `text`. Its end stays open: `/a/.` matches `/a/.git`,

@@ -2,6 +2,7 @@ import type { WaitLedger } from '../../../protocol/advice/ledger.ts';
 import { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Key16, RegionId } from '../../../protocol/ids.ts';
+import type { Change } from '../../../protocol/invalidation/writes.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Part } from '../../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
@@ -201,6 +202,8 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly origin: OriginClient;
   /** Set if the trusted addresses are caches. */
   readonly lender?: Lender | undefined;
+  /** Applies a write to what the edge cannot drop itself: the responses of other PoPs, and whole folders. Never rejects. */
+  readonly written?: (changes: readonly Change[]) => Promise<void>;
   /** If absent, no load is shed. */
   readonly memory?: Memory;
   /** Resolves in the next turn of the event loop. If absent, large downloads do not take turns. */

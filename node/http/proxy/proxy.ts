@@ -3,15 +3,14 @@ import { siteAllows } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import type { Exchange } from '../admission/exchange.ts';
-import type { Resolved } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Fetched } from '../cache/stored-response.ts';
-import { SAFE_METHODS } from '../messages/messages.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { whyNotStored } from '../semantics/terms.ts';
+import { changesOf, resourceAt } from './changes.ts';
 import { forwardGrpc, isGrpcCall } from './grpc.ts';
 import { originRequest } from './origin-request.ts';
 import { askOrigin, passedReply, type Tap } from './pass.ts';
@@ -55,25 +54,22 @@ export class OriginProxy {
     return passedReply(context, exchange, fetched.response, source, tap);
   }
 
-  /**
-   * After a successful unsafe request, drops all variants of its resource, of equivalent URLs, and of the URLs on the same
-   * host in Location and Content-Location (RFC 9111 §4.4).
-   */
-  async #invalidate({ request, resolved }: Exchange, { status, headers }: OriginResponse): Promise<void> {
-    if (SAFE_METHODS.has(request.method) || status >= 400) return;
+  /** After a successful unsafe request, drops all variants of what it has changed, and of equivalent URLs. */
+  async #invalidate(exchange: Exchange, response: OriginResponse): Promise<void> {
     const { deps, equivalentUrls } = this.#context;
-    const keys = new Set([resolved.key16]);
-    for (const name of ['location', 'content-location']) {
-      const related = this.#keyOf(firstOf(headers, name), resolved);
-      if (related) keys.add(related);
-    }
-    for (const other of equivalentUrls.of(resolved.key, resolved.key16)) keys.add(other.key16);
+    const changes = changesOf(this.#resolver, exchange, response);
+    if (changes.length === 0) return;
+    const purged = deps.written?.(changes);
+    const keys = new Set(
+      changes.flatMap((one) => [one, ...equivalentUrls.of(one.key, one.key16)]).map(({ key16 }) => key16),
+    );
+    for (const key16 of keys) this.#fills.invalidate(key16);
     for (const key16 of keys) {
-      this.#fills.invalidate(key16);
       const replicas = [...(await deps.index.load(key16))];
       for (const { variant } of replicas) await deps.index.drop(key16, variant);
       if (replicas.length > 0) await deps.lender?.invalidate(key16);
     }
+    await purged;
   }
 
   /** Whether later GET requests may reuse the response to a POST (RFC 9110 §9.3.3). */
@@ -81,8 +77,13 @@ export class OriginProxy {
     if (request.method !== 'POST' || response.status !== 200 || signIn) return false;
     // A POST keeps all its cookies, so its response is not the one that the rules would fetch.
     if (action || resolved.ruling.recipe !== '') return false;
-    const target = this.#keyOf(firstOf(response.headers, 'content-location') || undefined, resolved);
-    if (target !== resolved.key16 || !siteAllows(resolved.site, this.#context.options.name)) return false;
+    const target = resourceAt(
+      this.#resolver,
+      firstOf(response.headers, 'content-location') || undefined,
+      resolved,
+    );
+    if (target?.key16 !== resolved.key16 || !siteAllows(resolved.site, this.#context.options.name))
+      return false;
     const terms = this.#context.termsOf(resolved, response, response.receivedAt);
     return terms.isExplicit && terms.lifetimeMs > 0 && !whyNotStored(request, terms);
   }
@@ -101,17 +102,5 @@ export class OriginProxy {
       },
       ended: ({ isComplete }) => (isComplete ? body.end() : cancel()),
     };
-  }
-
-  /** Returns the resource that a reference names, if it is on the same host as `base`. */
-  #keyOf(reference: string | undefined, base: Resolved): Key16 | undefined {
-    if (reference === undefined) return undefined;
-    try {
-      const url = new URL(reference, `http://${base.host}${base.path}`);
-      const related = this.#resolver.resolve(url.host, url.pathname + url.search);
-      return related.host === base.host ? related.key16 : undefined;
-    } catch {
-      return undefined;
-    }
   }
 }

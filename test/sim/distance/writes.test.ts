@@ -1,0 +1,201 @@
+import { Readable } from 'node:stream';
+import { afterEach, describe, expect, it } from 'vitest';
+import type { OriginClient, OriginRequest } from '../../../node/http/origins/origin.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { addressIn, STALE_HOST } from '../cluster/operator.ts';
+import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
+
+const POPS = [NEAR, FAR, NEIGHBOR];
+let cluster: DistantCluster;
+afterEach(() => cluster.stop());
+
+/** Every write changes all content. */
+const origin = { version: 1, isTagFixed: false, readMs: 5, writeStatus: 204, reads: 0 };
+
+const originOn = (clock: Clock): Pick<OriginClient, 'fetch'> => ({
+  async fetch({ method, headers }: OriginRequest) {
+    const requestedAt = clock.now();
+    const isRead = method === 'GET';
+    if (isRead) origin.reads += 1;
+    else if (origin.writeStatus < 400) origin.version += 1;
+    const etag = origin.isTagFixed ? '"same"' : `"${origin.version}"`;
+    const isCurrent = new Map(headers).get('if-none-match') === etag;
+    const body = Buffer.from(isRead && !isCurrent ? `v${origin.version}` : '');
+    await new Promise<void>((resolve) => void clock.after(isRead ? origin.readMs : 5, resolve));
+    return {
+      status: isRead ? (isCurrent ? 304 : 200) : origin.writeStatus,
+      headers: [
+        ['etag', etag],
+        ['cache-control', 'max-age=3600'],
+      ],
+      requestedAt,
+      receivedAt: clock.now(),
+      framed: true,
+      body: Readable.from([body], { objectMode: false }),
+      length: body.length,
+      trailers: () => [],
+    };
+  },
+});
+
+async function start(site: Partial<Site> = {}): Promise<void> {
+  Object.assign(origin, { version: 1, isTagFixed: false, readMs: 5, writeStatus: 204, reads: 0 });
+  cluster = await DistantCluster.start({ shield: 'home', ...site });
+  for (const pop of POPS) connect(pop);
+}
+
+function connect(pop: number): void {
+  const { deps } = cluster.running(pop).edge.core.context;
+  Object.assign(deps.origin, originOn(deps.clock));
+}
+
+/** Lets no more time pass than some work needs. */
+async function finish<T>(work: Promise<T>): Promise<T> {
+  let hasEnded = false;
+  void work.finally(() => {
+    hasEnded = true;
+  });
+  while (!hasEnded) await cluster.wait(5);
+  return work;
+}
+
+let clients = 0;
+const begin = async (pop: number, method: string, path: string, headers: string[] = []) => {
+  const address = addressIn(pop, clients++);
+  const response = await cluster.pop(pop).request({ host: STALE_HOST, method, path, headers, address });
+  return response?.body.toString();
+};
+const send = (...request: Parameters<typeof begin>) => finish(begin(...request));
+const read = (pop: number, ...paths: string[]) =>
+  finish(Promise.all(paths.map((path) => begin(pop, 'GET', path))));
+const current = (paths: readonly unknown[]) => paths.map(() => `v${origin.version}`);
+const purges = () => cluster.running(NEAR).store.purges.size;
+const issued = () => cluster.running(NEAR).store.purges.ordinal;
+const numbered = (count: number, name: string) => Array.from({ length: count }, (_, at) => `${name}${at}`);
+
+async function store(pop: number, ...paths: string[]): Promise<void> {
+  await read(pop, ...paths);
+  await cluster.wait(1_000);
+}
+
+describe('A write through one PoP', () => {
+  it.each([
+    ['PUT', '/a', [], ['/a']],
+    ['DELETE', '/a', [], ['/a']],
+    ['POST', '/page', [], ['/page', '/page?_rsc=1']],
+    ['POST', '/page?x=1', [], ['/page?x=1', '/page?x=1&_rsc=1']],
+    ['PUT', '/a?X-Amz-Signature=1', [], ['/a']],
+    ['MOVE', '/a.txt', ['Destination', `https://${STALE_HOST}/b%20c.txt`], ['/a.txt', '/b%20c.txt']],
+    ['COPY', '/from/', ['Destination', '/to/'], ['/to/deep/a']],
+    ['MOVE', '/from', ['Destination', '/to'], ['/from/a', '/to/a']],
+    ['DELETE', '/a%5Bb/', [], ['/a[b/x', '/a%5Bb/y']],
+    ['PUT', '/@s%2fn', [], ['/@s/n', '/%40s%2Fn', '/@s%2Fn']],
+    ['PUT', '/a[b', [], ['/a%5Bb']],
+  ])('%s %s %j renews %j there at once, and elsewhere soon', async (method, path, headers, changed) => {
+    await start();
+    await store(NEIGHBOR, '/other', ...changed);
+    await send(FAR, method, path, headers);
+    await cluster.wait(method === 'PUT' ? 0 : 1_000);
+    // The writer's response would announce a newer version.
+    if (method !== 'PUT') expect(await read(NEIGHBOR, ...changed)).toEqual(current(changed));
+    for (const pop of [FAR, NEAR, NEIGHBOR]) expect(await read(pop, ...changed)).toEqual(current(changed));
+    expect(await read(NEIGHBOR, '/other')).toEqual(['v1']);
+  });
+
+  it('replaces a response that has kept its ETag, also after a crash', async () => {
+    await start();
+    origin.isTagFixed = true;
+    await store(NEIGHBOR, '/a');
+    await send(FAR, 'PUT', '/a');
+    cluster.crash(FAR);
+    await cluster.wait(10);
+    await cluster.add(FAR, 5_000);
+    connect(FAR);
+    for (const pop of [FAR, NEIGHBOR]) expect(await read(pop, '/a')).toEqual(['v2']);
+  });
+
+  it.each([5, 3_000])('overtakes a fetch of %i ms that another PoP has not announced', async (readMs) => {
+    await start();
+    origin.readMs = readMs;
+    const early = Promise.all(['/a', '/b'].map((path) => begin(NEIGHBOR, 'GET', path)));
+    while (origin.reads < 2) await cluster.wait(5);
+    origin.readMs = 5;
+    await finish(Promise.all(['/a', '/b'].map((path) => begin(FAR, 'PUT', path))));
+    expect(await read(FAR, '/a')).toEqual(['v3']);
+    await cluster.pass(5_000, early);
+    expect(await read(NEIGHBOR, '/a', '/b')).toEqual(['v3', 'v3']);
+  });
+
+  it('applies to its own PoP while its purge has to wait', async () => {
+    await start();
+    await store(NEIGHBOR, '/page', '/page?_rsc=1');
+    for (const _ of POPS) {
+      await send(FAR, 'POST', '/page');
+      expect(await read(FAR, '/page', '/page?_rsc=1')).toEqual(current([1, 2]));
+      const { reads } = origin;
+      await read(FAR, '/page?_rsc=1');
+      expect(origin.reads).toBe(reads);
+    }
+  });
+
+  it('works through a PoP that may not store the site', async () => {
+    await start({ allow: ['pop-0', 'pop-2'] });
+    await store(NEIGHBOR, '/a');
+    await send(FAR, 'PUT', '/a');
+    await cluster.wait(1_000);
+    expect(await read(NEIGHBOR, '/a')).toEqual(['v2']);
+  });
+
+  it('costs no purge if it is refused, or if nothing is stored, or if the file is new', async () => {
+    await start();
+    await store(NEIGHBOR, '/a');
+    for (const method of ['POST', 'PUT', 'DELETE']) await send(FAR, method, `/${method}?x=1`);
+    await send(FAR, 'COPY', '/a', ['Destination', 'http://elsewhere.example/a']);
+    origin.writeStatus = 201;
+    await send(FAR, 'PUT', '/new');
+    await store(NEIGHBOR, '/new');
+    origin.writeStatus = 403;
+    await send(FAR, 'PUT', '/a');
+    await cluster.wait(5_000);
+    expect(purges()).toBe(0);
+  });
+});
+
+describe('Many writes', () => {
+  it('to one URL are merged', async () => {
+    await start();
+    for (let write = 0; write < 100; write += 1) {
+      await read(FAR, '/a');
+      await send(FAR, 'PUT', '/a');
+    }
+    expect(issued()).toBeLessThan(40);
+    expect(purges()).toBe(1);
+  });
+
+  it('to 500 files become visible everywhere, and spare the other files', async () => {
+    await start();
+    const paths = numbered(500, '/file');
+    await store(NEIGHBOR, '/other', ...paths);
+    await finish(Promise.all(paths.map((path) => begin(FAR, 'PUT', path))));
+    await cluster.wait(2_000);
+    expect(await read(NEIGHBOR, '/other', ...paths)).toEqual(['v1', ...current(paths)]);
+  });
+
+  it('to folders end in one soft purge of the site, and then wait', async () => {
+    await start();
+    await store(NEIGHBOR, '/a199/x');
+    const flood = (name: string) =>
+      finish(Promise.all(numbered(200, name).map((path) => begin(FAR, 'DELETE', `${path}/`))));
+    await flood('/a');
+    await cluster.wait(2_000);
+    expect(await read(NEIGHBOR, '/a199/x')).toEqual(current([1]));
+    expect(purges()).toBeLessThan(5);
+    await store(NEIGHBOR, '/b199/x');
+    await flood('/b');
+    await cluster.wait(10_000);
+    expect(issued()).toBeLessThan(40);
+    await cluster.pass(5_000, cluster.pop(FAR).stop());
+    expect(await read(NEIGHBOR, '/b199/x')).toEqual(current([1]));
+  });
+});
