@@ -78,7 +78,7 @@ export function handle(parts: Parts, channel: Channel, onAdmitted?: OnAdmitted):
 async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   const { misses, slices, delivery, reports } = parts;
   let reply: Reply | undefined = await choose(parts, exchange);
-  misses.unshared.observe(exchange.resolved, reply.personal ?? reply.fields);
+  misses.unshared.observe(exchange, reply);
   for (;;) {
     if (reply.file) reply = await slices.complete(exchange, reply);
     reply = reports.watched(exchange, reply);

@@ -2,22 +2,20 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { pairOf } from '../../../protocol/sites/conditions.ts';
 import type { Exchange } from '../admission/exchange.ts';
-import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Forwarded } from '../cache/source.ts';
 import { originRequest } from '../proxy/origin-request.ts';
 import { askOrigin, passedReply } from '../proxy/pass.ts';
-import { type Fields, linesOf } from '../semantics/fields.ts';
+import { linesOf } from '../semantics/fields.ts';
+import { namesFile } from '../semantics/media-types.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { varyNames } from '../semantics/vary.ts';
-import type { Cacheability } from './cacheability.ts';
+import { type Cacheability, patternOf } from './cacheability.ts';
 
-/** Maximum number of cookie names, and of resources, that are remembered. */
+/** Maximum number of cookie names, of resources, and of patterns that are remembered. */
 const REMEMBERED_MAX = 16_384;
 const NAME_LENGTH_MAX = 128;
-/** A path with an extension that programs do not use for their pages. */
-const FILE = /\.(?!(?:x?html?|php|aspx?|jsp|cgi|do|json)$)[a-z][a-z\d]{0,7}$/i;
 
 /**
  * Passes requests on as they came if their responses would not be shared. Rules remove cookies and parameters so that
@@ -30,30 +28,45 @@ export class UnsharedReads {
   readonly #cookies = new BoundedMap<string, true>(REMEMBERED_MAX);
   /** Resources whose last response to an unchanged request showed nothing personal. */
   readonly #harmless = new BoundedMap<Key16, true>(REMEMBERED_MAX);
+  /** Patterns of URLs for which the origin has refused a request without one of its cookies, and shared nothing since. */
+  readonly #guarded = new BoundedMap<number, true>(REMEMBERED_MAX);
 
   constructor(context: EdgeContext, cacheability: Cacheability) {
     this.#context = context;
     this.#cacheability = cacheability;
   }
 
-  /** Learns the cookies of a response from the origin. */
-  observe({ site }: Resolved, fields: Fields): void {
-    if (!site.rules && !site.preset) return;
-    for (const line of linesOf(fields, 'set-cookie')) {
+  /** Learns which cookies the origin sets, and where it demands them. */
+  observe(exchange: Exchange, { status, fields, personal, source }: Reply): void {
+    const { site, key } = exchange.resolved;
+    if ((!site.rules && !site.preset) || source.kind === 'hit') return;
+    if ((status === 401 || status === 403) && this.#lacksOwnCookie(exchange))
+      this.#guarded.set(patternOf(key), true);
+    else if (source.isReusable && status === 200 && this.#guarded.size > 0)
+      this.#guarded.delete(patternOf(key));
+    for (const line of linesOf(personal ?? fields, 'set-cookie')) {
       const [name] = pairOf(line);
       if (name.length <= NAME_LENGTH_MAX) this.#cookies.set(`${site.id} ${name}`, true);
     }
   }
 
   /** Whether a miss should take this way. `isStored` tells whether an older response for it is stored. */
-  applies({ request, resolved }: Exchange, isStored: boolean): boolean {
+  applies(exchange: Exchange, isStored: boolean): boolean {
+    const { request, resolved } = exchange;
     if (!request.isReduced) return false;
     if (this.#cacheability.isUnshareable({ resolved, lines: request.lines })) return true;
-    if (isStored || this.#harmless.has(resolved.key16)) return false;
+    if (isStored) return false;
+    if (this.#guarded.has(patternOf(resolved.key)) && this.#lacksOwnCookie(exchange)) return true;
+    if (this.#harmless.has(resolved.key16)) return false;
     // A first request cannot be repeated, so it stays unchanged if there is reason to expect a personal page.
     if (this.#cacheability.resemblesUnshareable(resolved)) return true;
-    const isOwn = (name: string) => this.#cookies.has(`${resolved.site.id} ${name}`);
-    return request.removedCookies.some(isOwn) && !FILE.test(resolved.path.replace(/\?.*/s, ''));
+    return (
+      this.#lacksOwnCookie(exchange) && (!namesFile(resolved.key) || /\.json(?:\?|$)/.test(resolved.key))
+    );
+  }
+
+  #lacksOwnCookie({ request, resolved }: Exchange): boolean {
+    return request.removedCookies.some((name) => this.#cookies.has(`${resolved.site.id} ${name}`));
   }
 
   /** Stores nothing, because the response may depend on the restored parts. Throws `HTTP_*` or `ORIGIN_*`. */

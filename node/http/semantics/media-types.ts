@@ -11,10 +11,14 @@ export const hasEvents = (headers: Fields): boolean => isEventStream(firstOf(hea
 const EXTENSION = /^[^?#]*\/[^/?#]*\.([a-z][a-z\d]{0,11})(?:[?#]|$)/i;
 const PAGE_EXTENSION = /^(?:[sxp]?html?|php\d?|aspx?|jspx?|jsf|cfm|cgi|pl|py|do|action)$/i;
 
-/** Whether a response is HTML under the name of another type of file, as applications send it for a missing script. */
-export function isFallback(key: string | undefined, headers: Fields): boolean {
-  if (key === undefined || !/^text\/html\s*(?:;|$)/i.test(firstOf(headers, 'content-type') ?? ''))
-    return false;
+/** Whether a key has an extension that programs do not use for their pages. */
+export function namesFile(key: string): boolean {
   const extension = EXTENSION.exec(key)?.[1];
   return extension !== undefined && !PAGE_EXTENSION.test(extension);
 }
+
+/** Whether a response is HTML under the name of another type of file, as applications send it for a missing script. */
+export const isFallback = (key: string | undefined, headers: Fields): boolean =>
+  key !== undefined &&
+  /^text\/html\s*(?:;|$)/i.test(firstOf(headers, 'content-type') ?? '') &&
+  namesFile(key);

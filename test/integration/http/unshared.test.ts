@@ -83,6 +83,17 @@ describe('A request from which rules remove something', () => {
     await stored();
   });
 
+  it('keeps a cookie of the origin for files that resemble a refused one', async () => {
+    await begin(({ method, headers: { cookie } }, response) => {
+      if (method === 'POST') response.writeHead(200, { 'set-cookie': 'session=1' }).end();
+      else response.writeHead(cookie ? 200 : 403).end(cookie ? 'picture' : 'refused');
+    });
+    await visit('/login', undefined, 'POST');
+    await text('/media/a.png', 'session=1');
+    for (const name of ['a', 'b', 'b']) expect(await text(`/media/${name}.png`, 'session=1')).toBe('picture');
+    expect(await text('/media/b.png')).toBe('refused');
+  });
+
   it('is a hit again after a guest has got a shareable response', async () => {
     await begin(echo(() => PRIVATE));
     await text('/news');
