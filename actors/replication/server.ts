@@ -56,7 +56,7 @@ export interface ReplicaServerDeps {
   fetched(key16: Key16, caller: Caller): Promise<void>;
   /** Whether the last response for a resource could not be stored. */
   isUncacheable(key16: Key16): boolean;
-  /** Whether an older release has stored a replica, and it may be personal. */
+  /** Whether a peer would wrongly take a replica for fresh or shareable, such as a page from an older release. */
   isDoubted(replica: Replica): boolean;
   /** Returns a replica whose blob is still arriving on this PoP. */
   arriving(key16: Key16): OfferedContent | undefined;

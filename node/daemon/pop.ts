@@ -602,7 +602,10 @@ function servePeers(
       edge.sliceOnBehalf(site, slice, { network: from, signal }, isCopy),
     refresh: (site, name) => edge.refreshOnBehalf(site, name),
     fetched: (key16, { from, signal }) => edge.finishFills(key16, { network: from, signal }),
-    isDoubted: (replica) => edge.parse(replica).doubt !== undefined,
+    isDoubted(replica) {
+      const { doubt, followsTwin } = edge.parse(replica);
+      return doubt !== undefined || followsTwin;
+    },
     isUncacheable: (key16) => !BY_CHANCE.has(edge.whyUncacheable(key16) ?? 'partial'),
   });
 }

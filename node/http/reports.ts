@@ -35,6 +35,7 @@ export class Reports {
 
   /** Returns the reply to deliver. Advice compares the bodies of some, which are gone after the delivery. */
   watched(exchange: OpenExchange, reply: Reply): Reply {
+    this.#context.noticeTwin(exchange.resolved, { status: reply.status, headers: reply.fields });
     return withWaitRecorded(this.#context, exchange, reply);
   }
 

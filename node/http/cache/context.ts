@@ -1,7 +1,7 @@
 import type { WaitLedger } from '../../../protocol/advice/ledger.ts';
 import { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
 import { codeOf } from '../../../protocol/errors.ts';
-import type { Key16, RegionId } from '../../../protocol/ids.ts';
+import { type Key16, key16Of, type RegionId } from '../../../protocol/ids.ts';
 import type { Change } from '../../../protocol/invalidation/writes.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Part } from '../../../protocol/placement/replica-worth.ts';
@@ -39,6 +39,7 @@ import { ProxiedStreams } from './proxied-streams.ts';
 import type { Content } from './reply.ts';
 import type { Source } from './source.ts';
 import { ruleOf, type SiteSettings, StoredResponse } from './stored-response.ts';
+import { Twins } from './twins.ts';
 
 /** Maximum number of variants per resource, since clients can create them. */
 const VARIANTS_MAX = 32;
@@ -61,6 +62,7 @@ export class EdgeContext {
   readonly streams: ProxiedStreams;
   /** Set if HTTP threads serve the connections. */
   threads: ThreadWatcher | undefined;
+  readonly #twins = new Twins();
   readonly #stored = new WeakMap<Replica, StoredResponse>();
 
   constructor(options: EdgeOptions, deps: EdgeDependencies) {
@@ -86,7 +88,7 @@ export class EdgeContext {
     response: ResponseHead,
     now: number,
   ): Terms {
-    return termsOf(response, ruleOf(site, ruling, key, this.options.heuristic), now);
+    return termsOf(response, ruleOf(site, ruling, key, this.options.heuristic, this.#twins.has(key)), now);
   }
 
   /** Returns the parsed form of a replica under the rules of its site, by default the active ones. Memoized. */
@@ -94,12 +96,30 @@ export class EdgeContext {
     const isHeld = replica instanceof HeldReplica;
     const known = isHeld ? (replica.parsed as StoredResponse | undefined) : this.#stored.get(replica);
     if (known && (!site || known.site === site)) return known;
-    const made = new StoredResponse(replica, this.options.heuristic, site ?? {});
+    const made = new StoredResponse(
+      replica,
+      this.options.heuristic,
+      site ?? {},
+      this.#twins.has(replica.key),
+    );
     made.usedAt = known?.usedAt ?? 0;
     if (isHeld) replica.parsed = made;
     else this.#stored.set(replica, made);
     if (made.variance) this.equivalentUrls.note(replica.key, replica.key16, made.variance);
     return made;
+  }
+
+  /** Ends the lifetime of a file if the response is its signature, checksum or compressed copy. */
+  noticeTwin(resolved: Resolved, response: ResponseHead): void {
+    const file = this.#twins.learn(resolved, response);
+    if (file === undefined) return;
+    const key16 = key16Of(file, resolved.site.secret);
+    for (const replica of this.deps.index.get(key16)) {
+      if (replica instanceof HeldReplica) replica.parsed = undefined;
+      else this.#stored.delete(replica);
+    }
+    this.threads?.expired(key16);
+    void this.deps.lender?.invalidate(key16);
   }
 
   #siteOf({ key }: Replica): SiteSettings | undefined {
@@ -131,6 +151,8 @@ export interface ThreadWatcher {
   /** Called when a response has been stored for a client. */
   stored(stored: StoredResponse): void;
   delivered(requested: ResolvedRequest, source: Source, bytes: number): void;
+  /** Called when the responses of a resource have lost their lifetime. */
+  expired(key16: Key16): void;
 }
 
 /** The part of the context that hits in memory need. Each HTTP thread has its own. */

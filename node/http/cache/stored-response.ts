@@ -24,17 +24,22 @@ import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from 
 /** The settings of a site that shape its stored responses. */
 export type SiteSettings = Pick<Site, 'shareCookies'> & RuledSite;
 
-/** Returns the rule for a resource. For a URL with a credential, only the origin knows how long it holds. */
+/**
+ * Returns the rule for a resource. For a URL with a credential, only the origin knows how long it holds. See `Twins` for
+ * `hasTwin`.
+ */
 export function ruleOf(
   site: SiteSettings,
   { settings }: Ruling,
   key: string,
   heuristic: Heuristic | undefined,
+  hasTwin = false,
 ): Rule {
   const sharesCookies = site.shareCookies === true;
   if ((heuristic || settings.lifetime || settings.ignore) && isSigned(key))
     return { heuristic: undefined, sharesCookies };
-  return { key, heuristic, sharesCookies, lifetime: settings.lifetime, ignore: settings.ignore };
+  const lifetime = hasTwin && settings.lifetime ? { ...settings.lifetime, 200: 0 } : settings.lifetime;
+  return { key, heuristic, sharesCookies, lifetime, ignore: settings.ignore };
 }
 
 /** Returns the name of the rule from which a response has its lifetime, if any. */
@@ -71,6 +76,8 @@ export class StoredResponse {
   readonly isReusable: boolean;
   /** Set if an older release has stored the response, and it may be personal. */
   readonly doubt: Doubt | undefined;
+  /** Whether it has no lifetime because of a twin. Threads and peers do not know that, so they must not get it. */
+  readonly followsTwin: boolean;
   /** Time of the last use on this PoP; 0 before the first. */
   usedAt = 0;
   /** Time until which uses do not schedule a refresh. */
@@ -81,7 +88,7 @@ export class StoredResponse {
   /** Whether it was fetched as the rules of `site` would. A request that waits during a change still has the old ones. */
   readonly #fitsRules: boolean;
 
-  constructor(replica: Replica, heuristic: Heuristic | undefined, site: SiteSettings) {
+  constructor(replica: Replica, heuristic: Heuristic | undefined, site: SiteSettings, hasTwin = false) {
     this.replica = replica;
     this.site = site;
     this.file = fileOfHead(replica);
@@ -89,7 +96,8 @@ export class StoredResponse {
     const { headers } = replica;
     const ruling = rulingOfKey(site, replica.key);
     this.#fitsRules = ruling.recipe === (replica.recipe ?? '');
-    const terms = termsOf(this, ruleOf(site, ruling, replica.key, heuristic), replica.receivedAt);
+    const terms = termsOf(this, ruleOf(site, ruling, replica.key, heuristic, hasTwin), replica.receivedAt);
+    this.followsTwin = hasTwin && terms.isRuled && ruling.settings.lifetime?.[200] !== 0;
     this.names = terms.names;
     this.lifetimeMs = terms.lifetimeMs;
     this.limits = terms.limits;

@@ -42,7 +42,7 @@ export class Publisher {
   }
 
   /** Returns the state that a copy of a response is valid for, or `undefined` if threads must not have one. */
-  snapshotOf({ replica, names }: StoredResponse): Snapshot | undefined {
+  snapshotOf({ replica, names, followsTwin }: StoredResponse): Snapshot | undefined {
     const { context, changes, invalidations } = this.#deps;
     const { index } = context.deps;
     // A newer variant with another Vary could match the same requests. The thread would not know of it.
@@ -52,7 +52,7 @@ export class Publisher {
         (other) =>
           other.receivedAt > replica.receivedAt && String(context.stored(other).names) !== String(names),
       );
-    if (isShadowed || index.validity(replica) !== 'valid') return undefined;
+    if (isShadowed || followsTwin || index.validity(replica) !== 'valid') return undefined;
     // No `await` since the check of the validity, or the snapshot could include a purge of this replica.
     return changes.snapshot([...invalidations.scopesOf(replica), prefixOfTag(tagOf(replica.key16))]);
   }
@@ -87,6 +87,10 @@ export class Publisher {
     const until = Math.floor(context.deps.clock.now() / 1000) + PASSED_SECONDS;
     directory.set(key16, { kind: 'passed', until }, changes.snapshot([key16]));
   };
+
+  expired(key16: Key16): void {
+    this.#deps.changes.increment(prefixOfTag(tagOf(key16)));
+  }
 
   /**
    * Takes back a resource for which a thread has got a storable response. If most are personal, the main thread would

@@ -45,13 +45,28 @@ describe('The preset static', () => {
     await expect.poll(lifetime, { interval: 5 }).toBe(seconds);
   });
 
-  it('serves a file and its signature from one publication, in either order', async () => {
+  it.each([
+    ['/9.4/repomd.xml', '.asc'],
+    ['/latest.zip', '.sha256'],
+    ['/bin/tool', '.sig'],
+    ['/data.json', '.br'],
+  ])('serves %s and its twin %s from one publication, in either order', async (file, ending) => {
     let version = 0;
     origin.handler = (_, response) =>
       void response.writeHead(200, { etag: `"${version}"` }).end(`${version}`);
-    const paths = ['/9.4/repomd.xml', '/9.4/repomd.xml.asc'];
+    const paths = [file + ending, file];
     for (version = 1; version <= 3; version += 1)
       for (const path of paths.reverse()) expect((await get(path)).text).toBe(`${version}`);
+  });
+
+  it.each([
+    [404, 'text/plain'],
+    [200, 'text/html'],
+  ])('keeps the lifetime of a file whose checksum gets %d with %s', async (status, type) => {
+    origin.handler = ({ url = '' }, response) =>
+      void (url.endsWith('.zip') ? response : response.writeHead(status, { 'content-type': type })).end('a');
+    for (const ending of ['', '.md5']) await get(`/${status}.zip${ending}`);
+    await expect.poll(async () => (await get(`/${status}.zip`)).headers['cache-status']).toContain('; hit');
   });
 
   it('gives users their own page after a guest, whatever their cookie is called', async () => {
