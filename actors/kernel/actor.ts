@@ -14,6 +14,8 @@ export interface ActorRef<M> {
   readonly name: string;
   /** Queues a message. Returns false, and counts the loss, if the mailbox refuses it or the actor has stopped. */
   tell(message: M): boolean;
+  /** Queues a fact that is never repeated, even if the mailbox is full. It is never dropped, and waits for a restart. */
+  notify(message: M): void;
   /**
    * Queues a message and waits for the reply. Throws `ASK_TIMEOUT` after `deadlineMs` (real ms), `MAILBOX_FULL`,
    * `ACTOR_STOPPED`, or the error that the actor replied with.

@@ -55,6 +55,10 @@ export class Cell<M> implements ActorRef<M> {
     return this.#enqueue({ deliver: () => this.#behavior?.receive(message) });
   }
 
+  notify(message: M): void {
+    this.#enqueue({ isOwn: true, deliver: () => this.#behavior?.receive(message) });
+  }
+
   ask<R>(build: (reply: Reply<R>) => M, deadlineMs: number): Promise<R> {
     return new Promise<R>((resolve, reject) => {
       let settled = false;

@@ -6,7 +6,7 @@ export interface Envelope {
   deliver(): void | Promise<void>;
   /** Notifies a sender that waits for a reply. */
   fail?(error: PresageError): void;
-  /** Whether the actor's own work caused the message. It then takes no capacity and is never dropped. */
+  /** Set for the results of the actor's own work, and by `notify`. They take no capacity and are never dropped. */
   readonly isOwn?: boolean;
 }
 
