@@ -10,7 +10,7 @@ import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
-import type { Fill, FillRequest, Outcome } from './fill.ts';
+import { type Fill, type FillRequest, notesFor, type Outcome } from './fill.ts';
 import { forAudit } from './purposes.ts';
 import { fieldsSelecting, madeUpRequest, withoutPurpose } from './requests.ts';
 
@@ -74,7 +74,7 @@ export class Auditor {
     response.body.resume();
     const terms = this.#context.termsOf(request.resolved, response, response.receivedAt);
     if (whyNotStored(request, terms) || response.status !== suspect.status) return undefined;
-    const headers = storedFields(response, terms.omit);
+    const headers = [...storedFields(response, terms.omit), ...notesFor(request, response.headers)];
     if (!areStorable(headers) || variantFor(request.lines, response) !== suspect.variant) return undefined;
     if (!(await this.#hasDigest(suspect, statedDigest(response))) || fill.invalidated) return undefined;
     const { index, audits } = this.#context.deps;

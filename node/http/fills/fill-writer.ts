@@ -6,10 +6,9 @@ import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { notesOn } from '../semantics/unkeyed.ts';
 import { Backlog } from './backlog.ts';
 import { ContentWriter } from './content-writer.ts';
-import type { Fill, FillRequest, Streaming } from './fill.ts';
+import { type Fill, type FillRequest, notesFor, type Streaming } from './fill.ts';
 import { hashCheckOf } from './hash-check.ts';
 import { StreamingBody } from './streaming-body.ts';
 
@@ -45,9 +44,7 @@ export class FillWriter {
     >,
   ): Streaming {
     const { status, headers, length } = fetched.response;
-    // Only a client without unknown headers can lift the restriction of a cleared response.
-    const clearance = request.clearance ?? (request.isMadeUp ? request.stored?.clearance : undefined);
-    const notes = notesOn(described.headers, request.lines, clearance);
+    const notes = notesFor(request, described.headers);
     const metadata =
       notes.length > 0 ? { ...described, headers: [...described.headers, ...notes] } : described;
     const body = new StreamingBody(this.#context.deps.blobs);

@@ -1,7 +1,14 @@
 import type { CopyOptions } from '../../../actors/supervision/parts.ts';
 import { coded, type PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
-import type { ArrivingReplica, FetchTicket, Replica, ReplicaSource } from '../../../protocol/replica.ts';
+import {
+  type ArrivingReplica,
+  CLEARED_FIELD,
+  type FetchTicket,
+  type Replica,
+  type ReplicaSource,
+  UNKEYED_FIELD,
+} from '../../../protocol/replica.ts';
 import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -10,8 +17,9 @@ import type { Content } from '../cache/reply.ts';
 import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginRequest } from '../origins/origin.ts';
 import type { Directives } from '../semantics/directives.ts';
-import type { Fields } from '../semantics/fields.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
 import type { NotStored } from '../semantics/terms.ts';
+import { unkeyedList } from '../semantics/unkeyed.ts';
 import { FACTS, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { StreamingBody } from './streaming-body.ts';
@@ -172,4 +180,13 @@ export function withoutUnkeyed(request: FillRequest, response: Fields): FillRequ
     headers: request.headers.filter(([name]) => !unkeyed.has(name)),
     lines: (name) => (unkeyed.has(name) || name === FACTS.unknown ? [] : request.lines(name)),
   };
+}
+
+/** Returns the fields that are stored with the response to `request` in addition to its own `headers`. */
+export function notesFor(request: FillRequest, headers: Fields): Fields {
+  // Only a client without unknown headers can lift the restriction of a cleared response.
+  const clearance = request.clearance ?? (request.isMadeUp ? request.stored?.clearance : undefined);
+  if (clearance) return firstOf(headers, CLEARED_FIELD) === undefined ? [[CLEARED_FIELD, clearance]] : [];
+  const names = unkeyedList(request.lines, headers);
+  return names ? [[UNKEYED_FIELD, names]] : [];
 }

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { CLEARED_FIELD, UNKEYED_FIELD } from '../../../protocol/replica.ts';
+import { UNKEYED_FIELD } from '../../../protocol/replica.ts';
 import { type Fields, firstOf } from './fields.ts';
 import { unkeyedNames, unkeyedPartOf } from './variants.ts';
 import type { RequestLines } from './vary.ts';
@@ -28,11 +28,4 @@ export const unkeyedIn = (fields: Fields): string[] => firstOf(fields, UNKEYED_F
 export function clearanceOf(lines: RequestLines, headers: Fields, key16: string): string {
   const part = unkeyedPartOf(lines, { headers });
   return part && hash('sha256', key16 + part).slice(0, 8);
-}
-
-/** Returns the fields that are stored with a response in addition to its own. */
-export function notesOn(headers: Fields, lines: RequestLines, clearance: string | undefined): Fields {
-  if (clearance) return firstOf(headers, CLEARED_FIELD) === undefined ? [[CLEARED_FIELD, clearance]] : [];
-  const names = unkeyedList(lines, headers);
-  return names ? [[UNKEYED_FIELD, names]] : [];
 }

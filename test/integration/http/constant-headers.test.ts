@@ -84,10 +84,15 @@ describe('A constant unknown header', () => {
     expect((await get('/a', { 'x-api-key': 'bob' })).text).toBe('bob');
   });
 
-  it('stays cleared for one key only, when Presage fetches the response again', async () => {
-    await begin(({ headers }) => headers['x-api-key'] ?? 'ann');
+  it.each([200, 304])('stays cleared for one key only after a made-up request gets %i', async (status) => {
+    await begin(({ headers }) => headers['x-api-key'] ?? 'ann', {}, { etag: '"1"' });
     await get('/a', { 'x-api-key': 'ann' });
     await stored(2);
+    const usual = origin.handler;
+    origin.handler = (request, response, seen) =>
+      status === 304 && seen.headers['if-none-match']
+        ? void response.writeHead(304).end()
+        : usual(request, response, seen);
     under.demand.push(61_000);
     await under.edge.copy(under.site, replicas()[0]!, { source: 'plan', pace: async () => undefined });
     expect(madeUp()).toHaveLength(2);
