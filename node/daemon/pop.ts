@@ -16,7 +16,7 @@ import { WaitLedger } from '../../protocol/advice/ledger.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
+import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { verifyByPop } from '../../protocol/membership/pop-key.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
@@ -385,11 +385,6 @@ function createFronts(
   world: World,
   onClose: OnClose,
 ): ClusterFronts {
-  if (front.kind && http.trusted.length === 0)
-    throw new PresageError(
-      'CONFIG_INVALID',
-      "front.kind is set, but http.trusted is empty: add the front's address, such as 127.0.0.1",
-    );
   const deps = { ...world, index: store.replicas, purges: store.purges };
   const own = front.kind && new Front(frontSettings(front.kind, front, identity), deps);
   if (own) onClose('recalls', () => own.leases.close());
