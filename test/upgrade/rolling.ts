@@ -113,7 +113,7 @@ async function signFeature(cluster: Cluster, report: Report): Promise<void> {
   const signed = await cluster.sign(
     CHECKOUT,
     2,
-    { clientAddress: false },
+    { rules: [{ path: ['/unused/*'], harmlessHeaders: ['want-digest'] }] },
     '--data-dir',
     first.daemon.dataDir,
   );
@@ -146,6 +146,6 @@ async function checkWithheld(pops: readonly Pop[], report: Report): Promise<void
 async function unableToRead({ daemon }: Pop): Promise<string[]> {
   const { peers } = await daemon.rpc<Result<'peers'>>('peers');
   return peers
-    .filter((peer) => !peer.charterFeatures?.includes('sites.clientAddress'))
+    .filter((peer) => !peer.charterFeatures?.includes('rules.harmlessHeaders'))
     .map(({ name }) => name);
 }
