@@ -3,14 +3,12 @@ import { delimiter, join, resolve } from 'node:path';
 
 /** Where `.ci/install` puts the programs that do not come from Debian. */
 const OWN = resolve(import.meta.dirname, '../.ci/programs');
+export const NPM_PACKAGES = join(OWN, 'node_modules');
 
 /** The search path for programs that tests run. */
-export const PATH = [
-  join(OWN, 'node_modules/.bin'),
-  join(OWN, 'conda/bin'),
-  process.env.PATH,
-  '/usr/sbin',
-].join(delimiter);
+export const PATH = [join(NPM_PACKAGES, '.bin'), join(OWN, 'conda/bin'), process.env.PATH, '/usr/sbin'].join(
+  delimiter,
+);
 
 /** Returns the path of a program, if it is installed. An absolute path may name any file. */
 export const findProgram = (name: string): string | undefined =>

@@ -75,7 +75,8 @@ export class Stage {
 
   async close(): Promise<void> {
     for (const cleanUp of this.#cleanUps.splice(0).reverse()) await cleanUp();
-    rmSync(this.#directory, { recursive: true, force: true });
+    if (this.#root) rmSync(this.#root, { recursive: true, force: true });
+    this.#root = undefined;
   }
 
   #settings({ cwd = this.#directory, env }: Options) {

@@ -152,6 +152,9 @@ export function compare(all: readonly Program[]): void {
           expect
             .soft(faults.length, [`${mode} ${site.toml}`, ...faults.slice(0, 20), 'faults'].join('\n'))
             .toBe(0);
+          expect
+            .soft(repeated.origin, `${mode}: a second visit adds load`)
+            .toBeLessThanOrEqual(repeated.clients);
           cells.push(
             `${mode} ${repeated.origin}/${repeated.clients}, ${Math.round(repeated.bytes / 1000)} kB`,
           );
@@ -159,13 +162,14 @@ export function compare(all: readonly Program[]): void {
 
         await runIn('default');
         const advice = await sites.advice(sites.of(program, 'default'));
+        if (program.preset) expect.soft(advice).toContain(`preset = "${program.preset}"`);
         const isNew = !Object.values(modesOf(program)).includes(advice);
         const given = async () => {
           for (const [mode, toml] of Object.entries(modesOf(program))) if (toml) await runIn(mode);
         };
         await Promise.all([given(), isNew && sites.change(sites.of(program, 'advised'), advice)]);
         if (isNew) await runIn('advised');
-        cells.push(`advice: ${advice.replaceAll('\n', ' ') || 'none'}`);
+        cells.push(`advice: ${advice.replaceAll('\n', ' ').slice(0, 200) || 'none'}`);
         process.stdout.write(`origin/client requests | ${program.name} | ${cells.join(' | ')}\n`);
       });
   });

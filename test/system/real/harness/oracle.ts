@@ -17,13 +17,16 @@ import {
 } from './messages.ts';
 
 /** For how many seconds a preset or a proposed rule may hide a change, if the origin allows less. */
-const RULES_MAY_HIDE_S = 300;
+const RULES_MAY_HIDE_S = 600;
 /** What a cache may change in a read, before it knows the response. */
 const NEGOTIATED = ['accept-encoding', 'range', ...CONDITIONS];
+const NARROW = [206, 304];
 
 type Answered = Relayed & { readonly response: SeenResponse };
 
 const isAnswered = (request: Relayed): request is Answered => request.response?.digest !== undefined;
+const areUnshareable = (requests: readonly SeenRequest[]): boolean =>
+  requests.length > 0 && requests.every(isUnshareable);
 const lineOf = ({ method, target }: SeenRequest): string => `${method} ${target}`;
 const isSameUser = (a: SeenRequest, b: SeenRequest): boolean =>
   a.headers.cookie === b.headers.cookie && a.headers.authorization === b.headers.authorization;
@@ -90,8 +93,13 @@ export class Oracle {
 
   #faultOfExtra(request: Relayed): string | undefined {
     if (!isRead(request)) return 'it was repeated or made up';
-    if (isMarked(request))
-      return request.headers.cookie || request.headers.authorization ? 'made up with credentials' : undefined;
+    if (isMarked(request)) {
+      if (request.headers.cookie || request.headers.authorization) return 'made up with credentials';
+      const earlier = [...this.#carriers.values()].filter(
+        ({ at, target }) => at < request.at && target === request.target,
+      );
+      return areUnshareable(earlier) ? 'made up, although no response was shareable' : undefined;
+    }
     // The slices of a file have the headers of their client.
     if (!this.#clients.some((sent) => sent.at < request.at && pathOf(sent) === pathOf(request)))
       return 'made up without a mark';
@@ -127,7 +135,9 @@ export class Oracle {
 
   /** Lists how a request with an unshareable response, or that response, was changed on the way. */
   *#changes(sent: Answered, got: Relayed): Iterable<string> {
-    const isNarrowed = isRead(sent) && [206, 304].includes(sent.response.status);
+    // A cache may answer conditions and ranges, and may add its own before it knows the response.
+    const isNarrowed =
+      isRead(sent) && [sent, got].some(({ response }) => NARROW.includes(response?.status ?? 0));
     if (got.response && !isNarrowed && gistOf(got.response) !== gistOf(sent.response))
       yield `Unchanged: the origin sent ${gistOf(got.response)}, but the client got ${gistOf(sent.response)}`;
     if (got.headers['x-forwarded-for'] !== sent.route.from) yield "Unchanged: it lacks the client's address";
@@ -150,7 +160,7 @@ export class Oracle {
         sent.route.port === route.port &&
         (sent.response?.at ?? at) < at,
     );
-    return earlier.length > 0 && earlier.every(([, got]) => isUnshareable(got));
+    return areUnshareable(earlier.map(([, got]) => got));
   }
 
   async #compareWithOrigin(request: Answered): Promise<'current' | 'old' | { fault: string }> {

@@ -9,6 +9,7 @@ export interface Program<
   readonly name: string;
   /** Names for `installed`. */
   readonly needs: readonly string[];
+  /** It gets a run of its own, and `advise` must propose it. */
   readonly preset?: string;
   /** Keys of a site in TOML that the manual recommends. They get a run of their own. */
   readonly rules?: string;

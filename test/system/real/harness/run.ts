@@ -86,7 +86,7 @@ export class Run {
     await this.#judge(name, await this.#see(name, user, work));
   }
 
-  /** Takes a step twice, and counts the requests of the second. The client must have no cache of its own. */
+  /** Takes a step twice, and counts the requests of the second. It must only read, without a cache of its own. */
   async twice(name: string, user: User, work: Work): Promise<void> {
     const counts = () => ({
       origin: this.#comparison?.origin.requests.filter((request) => !isCheck(request)).length ?? 0,
@@ -94,6 +94,7 @@ export class Run {
       bytes: this.#comparison?.origin.received ?? 0,
     });
     await this.step(name, user, work);
+    if (!this.#comparison) return this.#judge(name, this.sights.at(-1)?.value);
     await this.#quiet();
     const before = counts();
     await this.step(name, user, work);

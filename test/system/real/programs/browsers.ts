@@ -1,14 +1,23 @@
-import type { Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
 import { launchBrowser } from '../../../browser.ts';
 import { type HttpResponse, http } from '../../../e2e/daemon.ts';
 import type { Relay } from '../relay.ts';
 import type { Stage } from '../stage.ts';
 
-/** Opens Chromium with a new profile. It reaches `host` through `visitor`, and can resolve no other name. */
-export async function openChromium(stage: Stage, host: string, visitor: Relay): Promise<Page> {
-  const browser = await launchBrowser([`--host-resolver-rules=MAP ${host} ${visitor.host}, MAP * ~NOTFOUND`]);
+/** Starts Chromium. By default, it can reach only the sites of the harness. */
+export async function launchChromium(stage: Stage, rule = 'EXCLUDE 127.2.*'): Promise<Browser> {
+  const browser = await launchBrowser([`--host-resolver-rules=${rule}, MAP * ~NOTFOUND`]);
   stage.defer(() => browser.close());
-  const page = await browser.newPage({ baseURL: `http://${host}` });
+  return browser;
+}
+
+/** Opens Chromium with a new profile. It reaches `host` through `visitor`, and can resolve no other name. */
+export const openChromium = async (stage: Stage, host: string, visitor: Relay): Promise<Page> =>
+  newPage(await launchChromium(stage, `MAP ${host} ${visitor.host}`), `http://${host}`);
+
+/** Opens a page with cookies, a cache and connections of its own. */
+export async function newPage(browser: Browser, baseURL: string): Promise<Page> {
+  const page = await browser.newPage({ baseURL });
   page.setDefaultTimeout(90_000);
   // Chromium requests the icon of a page when it is idle, so some visits would have one request more than others.
   const protocol = await page.context().newCDPSession(page);

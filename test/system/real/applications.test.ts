@@ -1,0 +1,10 @@
+import { compare } from './harness/compare.ts';
+import { django } from './scenarios/django.ts';
+import { flaskLogin } from './scenarios/flask-login.ts';
+import { next } from './scenarios/next.ts';
+import { ntlm } from './scenarios/ntlm.ts';
+import { socketIo } from './scenarios/socket-io.ts';
+import { tus } from './scenarios/tus.ts';
+import { vite } from './scenarios/vite.ts';
+
+compare([next, django, flaskLogin, vite, ntlm, socketIo, tus]);
