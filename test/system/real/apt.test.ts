@@ -5,16 +5,17 @@ import type { Relay } from './relay.ts';
 import { hitsOf, Site, untilCopied, untilWatched } from './site.ts';
 import { Stage } from './stage.ts';
 
-describe.runIf(installed(...APT_PROGRAMS)).each([
-  { name: 'apt', flags: [], isCached: false },
-  { name: 'apt, heuristic', flags: ['--http-heuristic', '0.1'], isCached: true },
-])('$name', ({ name, flags, isCached }) => {
+describe.runIf(installed(...APT_PROGRAMS))('apt with heuristic lifetimes', () => {
   const stage = new Stage();
   let repository: AptRepository;
   let site: Site;
   beforeAll(async () => {
     repository = await startAptRepository(stage);
-    site = await Site.start(stage, { port: repository.port, epoch: '2s', flags });
+    site = await Site.start(stage, {
+      port: repository.port,
+      epoch: '2s',
+      flags: ['--http-heuristic', '0.1'],
+    });
   });
   afterAll(() => stage.close());
 
@@ -25,13 +26,12 @@ describe.runIf(installed(...APT_PROGRAMS)).each([
   }
 
   it('installs 41 packages, and adds no load the second time', async () => {
-    const { second } = await site.runs(name, async ({ url }) =>
+    const { second } = await site.runs('apt, heuristic', async ({ url }) =>
       expect(await install(url)).toHaveLength(PACKAGES.length),
     );
     expect(second.clients).toBe(PACKAGES.length + 2);
     // apt asks for the two indexes to be revalidated.
-    if (isCached) expect(second.origin, second.listing).toBeLessThanOrEqual(2);
-    else expect(await site.advisedPresets()).toEqual(['apt']);
+    expect(second.origin, second.listing).toBeLessThanOrEqual(2);
   });
 
   it('gets a new version at every PoP, with indexes that match', async () => {

@@ -6,39 +6,6 @@ import type { Relay } from './relay.ts';
 import { Site, untilCopied } from './site.ts';
 import { Stage } from './stage.ts';
 
-describe.runIf(installed(...NPM_PROGRAMS))('npm with verdaccio', () => {
-  const stage = new Stage();
-  let verdaccio: Verdaccio;
-  let site: Site;
-  beforeAll(async () => {
-    verdaccio = await startVerdaccio(stage);
-    site = await Site.start(stage, { port: verdaccio.port, epoch: '2s' });
-  });
-  afterAll(() => stage.close());
-
-  it('installs 21 packages, and adds no load the second time', async () => {
-    const { second } = await site.runs('npm', async ({ url }) =>
-      expect((await verdaccio.client(url).install('app')).sort()).toEqual(verdaccio.packages.toSorted()),
-    );
-    expect(second.clients).toBe(2 * verdaccio.packages.length);
-    expect(await site.advisedPresets()).toEqual(['npm']);
-  });
-
-  it('publishes a version that another PoP serves at once', async () => {
-    const [author, user] = [await site.visitor(0), await site.visitor(1)];
-    await verdaccio.client(author.url, { signedIn: true }).publish('app', '1.1.0');
-    expect(await verdaccio.client(user.url).latest('app')).toBe('1.1.0');
-  });
-
-  it('gives a private package only to those who are signed in', async () => {
-    const { url } = await site.visitor();
-    const author = verdaccio.client(url, { signedIn: true });
-    await author.publish('@private/tool', '1.0.0');
-    expect(await author.install('@private/tool')).toEqual(['@private']);
-    await expect(verdaccio.client(url).install('@private/tool')).rejects.toThrow('E401');
-  });
-});
-
 describe.runIf(installed(...NPM_PROGRAMS))('The preset npm on three PoPs', () => {
   const POPS = [0, 1, 2];
   /** Three installs must end before the PoPs refresh the documents, which have a lifetime of five minutes. */

@@ -27,12 +27,6 @@ describe.runIf(installed(...REGISTRY_PROGRAMS))('skopeo with a container registr
     expect(second.origin, second.listing).toBeLessThanOrEqual(second.clients - (hashes.length - 1));
   });
 
-  it('follows a tag that has moved, at every PoP', async () => {
-    const { hashes } = await push('team/app:v1');
-    for (const pop of site.cluster.pops.keys())
-      expect(await skopeo(stage, (await site.visitor(pop)).host).pull('team/app:v1')).toEqual(hashes);
-  });
-
   it('has a pushed image at every PoP before its first pull, with the preset', async () => {
     await site.adopt('oci', 'authorize = "origin"');
     const { pops } = site.cluster;

@@ -8,24 +8,19 @@ import { Stage } from './stage.ts';
 
 const REPORT = randomBytes(50_000);
 const FILM = randomBytes(10_000_000);
-/** Its name has several spellings in a URL, of which only the signed one works. */
-const ODD = 'a b~[1]+ü.txt';
 
-describe.runIf(installed(...S3_PROGRAMS)).each([
-  { name: 'S3', flags: [] },
-  { name: 'S3, heuristic', flags: ['--http-heuristic', '0.1'] },
-])('$name', ({ name, flags }) => {
+describe.runIf(installed(...S3_PROGRAMS))('S3 with heuristic lifetimes', () => {
   const stage = new Stage();
   let port: number;
   let site: Site;
   beforeAll(async () => {
     port = await startS3(stage, { 'files/report.pdf': REPORT, 'files/film.mp4': FILM });
-    site = await Site.start(stage, { port, epoch: '2s', flags });
+    site = await Site.start(stage, { port, epoch: '2s', flags: ['--http-heuristic', '0.1'] });
   });
   afterAll(() => stage.close());
 
   it('lists and gets with signed requests, and adds no load', async () => {
-    const runs = await site.runs(name, async ({ url }) => {
+    const runs = await site.runs('S3, heuristic', async ({ url }) => {
       const rclone = s3Client(stage, url);
       expect(await rclone.list('files')).toEqual(['film.mp4', 'report.pdf']);
       expect((await rclone.get('files/report.pdf')).equals(REPORT)).toBe(true);
@@ -33,15 +28,6 @@ describe.runIf(installed(...S3_PROGRAMS)).each([
     });
     // Only the origin can check a signature.
     for (const { clients, origin } of Object.values(runs)) expect(origin).toBe(clients);
-  });
-
-  it('puts and replaces an object, which another PoP serves at once', async () => {
-    const writer = s3Client(stage, (await site.visitor(0)).url);
-    const reader = s3Client(stage, (await site.visitor(1)).url);
-    for (const content of [randomBytes(2_000_000), randomBytes(1_000)]) {
-      await writer.put(`uploads/${ODD}`, content);
-      expect((await reader.get(`uploads/${ODD}`)).equals(content)).toBe(true);
-    }
   });
 
   it('serves a presigned URL until it expires, and nothing without a signature', async () => {

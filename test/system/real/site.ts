@@ -120,12 +120,6 @@ export class Site {
     visitor.route = { ...visitor.route, port: httpPortOf(this.cluster.pops[pop]) };
   }
 
-  /** Returns the height of the last decision that all PoPs have turned into a plan. */
-  async planned(): Promise<number> {
-    const states = this.cluster.pops.map((pop) => pop.rpc<{ agreement: { planHeight: number } }>('status'));
-    return Math.min(...(await Promise.all(states)).map(({ agreement }) => agreement.planHeight));
-  }
-
   /**
    * Counts the requests that `work` causes, including those that the PoPs send on their own soon afterwards. The checks
    * of watched indexes follow a schedule, so they do not count.

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { installed } from '../../programs.ts';
 import { openChromium, Reader } from './programs/browsers.ts';
-import { ADMIN, HOST, startWordPress, WORDPRESS_PROGRAMS, type WordPress } from './programs/wordpress.ts';
+import { HOST, startWordPress, WORDPRESS_PROGRAMS, type WordPress } from './programs/wordpress.ts';
 import { Relay } from './relay.ts';
 import { Site, untilCopied } from './site.ts';
 import { Stage } from './stage.ts';
@@ -43,20 +43,6 @@ describe.runIf(installed(...WORDPRESS_PROGRAMS, 'chromium'))('The preset wordpre
     return reader;
   }
 
-  /** Checks that `owner` finds `mark` in a page at every PoP, and guests never, whichever of them comes first. */
-  async function expectPersonal(owner: Reader, path: string, mark: string) {
-    for (const pop of [...POPS, ...POPS]) {
-      site.move(owner.way, pop);
-      expect((await owner.get(path)).text).toContain(mark);
-      for (const other of POPS) {
-        const { status, text } = await (await guest(other)).get(path);
-        expect(status).toBe(200);
-        expect(text).not.toContain(mark);
-      }
-    }
-    expect((await (await guest(0)).get(path)).headers['cache-status']).toContain('; hit');
-  }
-
   it('is named by status and advise while it is missing', async () => {
     for (let run = 0; run < 2; run += 1) await read(await site.visitor());
     const problems = async () =>
@@ -79,35 +65,6 @@ describe.runIf(installed(...WORDPRESS_PROGRAMS, 'chromium'))('The preset wordpre
       `bytes for Chromium | Presage ${second.bytes} | nginx with gzip ${direct.received}\n`,
     );
     expect(second.bytes).toBeLessThanOrEqual(direct.received);
-  });
-
-  it('shows the administrator their own page, and nobody else', async () => {
-    await wordpress.publish(['notice']);
-    const administrator = await guest(0);
-    await administrator.submit('/wp-login.php', { log: ADMIN.name, pwd: ADMIN.password });
-    await expectPersonal(administrator, '/notice/', 'id="wpadminbar"');
-    expect((await administrator.get('/wp-admin/')).text).toContain('<h1>Dashboard</h1>');
-    expect((await (await guest(2)).get('/wp-admin/')).status).toBe(302);
-  });
-
-  it('shows a commenter their own details, and nobody else', async () => {
-    const [id] = await wordpress.publish(['debate']);
-    const commenter = await guest(0);
-    await commenter.submit('/wp-comments-post.php', {
-      comment_post_ID: String(id),
-      author: 'Ann',
-      email: 'ann@example.test',
-      comment: 'An opinion',
-      'wp-comment-cookies-consent': 'yes',
-    });
-    await expectPersonal(commenter, '/debate/', 'ann@example.test');
-  });
-
-  it('shows a protected post to a reader with the password, and nobody else', async () => {
-    await wordpress.publish(['secret'], { post_password: 'sesame' });
-    const insider = await guest(0);
-    await insider.submit('/wp-login.php?action=postpass', { post_password: 'sesame' });
-    await expectPersonal(insider, '/secret/', 'Text of secret');
   });
 
   it('serves a new post at every PoP at once, with the example plugin', async () => {

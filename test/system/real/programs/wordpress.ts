@@ -66,7 +66,7 @@ async function startPhp(stage: Stage): Promise<number> {
   return port;
 }
 
-/** Starts Debian's WordPress as http://news.test, behind nginx with its usual setting for a proxy. `plugin` is PHP. */
+/** Starts Debian's WordPress under any host name, behind nginx with its usual setting for a proxy. `plugin` is PHP. */
 export async function startWordPress(stage: Stage, plugin = '') {
   const root = join(stage.folder('wordpress'), 'www');
   await stage.run('cp', ['-RL', '--preserve=timestamps', SOURCE, root]);
@@ -75,8 +75,6 @@ export async function startWordPress(stage: Stage, plugin = '') {
     DB_NAME: 'wp',
     DB_USER: 'wp',
     DB_PASSWORD: 'wp',
-    WP_HOME: `http://${HOST}`,
-    WP_SITEURL: `http://${HOST}`,
     WP_HTTP_BLOCK_EXTERNAL: true,
     WP_ACCESSIBLE_HOSTS: '127.0.0.1',
     DISABLE_WP_CRON: true,
@@ -86,7 +84,9 @@ export async function startWordPress(stage: Stage, plugin = '') {
     ([name, value]) => `define('${name}', ${JSON.stringify(value)});`,
   );
   writeFiles(root, {
-    'wp-config.php': `<?php ${defines.join('\n')} $table_prefix = 'wp_'; require_once ABSPATH . 'wp-settings.php';`,
+    'wp-config.php': `<?php ${defines.join('\n')} $table_prefix = 'wp_';
+      foreach (['WP_HOME', 'WP_SITEURL'] as $name) define($name, 'http://' . $_SERVER['HTTP_HOST']);
+      require_once ABSPATH . 'wp-settings.php';`,
     'wp-content/mu-plugins/test.php': `<?php ${OFFLINE} ${plugin}`,
   });
 
@@ -132,7 +132,16 @@ export async function startWordPress(stage: Stage, plugin = '') {
   const addPlugin = (name: string, code: string) =>
     writeFiles(root, { [`wp-content/mu-plugins/${name}`]: code });
 
-  return { port, php, publish, addPlugin };
+  /** Saves the database on its first call, and restores that state on each further one. */
+  const reset = () =>
+    php(`global $wpdb;
+      foreach ($wpdb->tables() as $table) {
+        $wpdb->query("create table if not exists saved_$table select * from $table");
+        $wpdb->query("truncate $table");
+        $wpdb->query("insert into $table select * from saved_$table");
+      }`);
+
+  return { port, php, publish, addPlugin, reset };
 }
 
 export type WordPress = Awaited<ReturnType<typeof startWordPress>>;
