@@ -37,6 +37,8 @@ export interface Moment {
   readonly now: number;
   /** Number of earlier requests for the resource. */
   readonly uses: number;
+  /** Number of earlier changes of the resource. */
+  readonly version: number;
 }
 
 export interface Resource {
@@ -48,6 +50,10 @@ export interface Resource {
   readonly respond: (request: Request, moment: Moment) => Response;
   /** Time that the application computes before it responds, ms. */
   readonly thinkMs?: number;
+  /** Interval of the events for which a long poll waits, ms. */
+  readonly eventMs?: number;
+  /** Whether unsafe requests change the resource. */
+  readonly isWritable?: boolean;
   /** Number of requests of one PoP within two seconds, above which the server sends 429. */
   readonly rateLimit?: number;
   /** Whether the server resets the connection after it has read the first request. */
@@ -95,6 +101,16 @@ export interface Mention {
   readonly at: number;
 }
 
+/** A change of a resource at the origin, of which the cluster is told. Times are virtual ms. */
+export interface Change {
+  readonly resource: Resource;
+  readonly at: number;
+  /** The client's write that has caused it. Without one, the operator has changed the origin, and then purged. */
+  readonly write?: Exchange | undefined;
+  /** When all PoPs had acknowledged the purge. */
+  purgedAt?: number;
+}
+
 /** The moment at which a PoP began to follow an edition of the rules, virtual ms. All begin with the first. */
 export interface Activation {
   readonly pop: number;
@@ -108,9 +124,13 @@ export interface History {
   readonly settings: Settings;
   readonly exchanges: Exchange[];
   readonly arrivals: Arrival[];
+  readonly changes: Change[];
   readonly mentions: Mention[];
   readonly activations: Activation[];
 }
+
+export const versionOf = ({ changes }: History, resource: Resource, now: number): number =>
+  changes.filter((change) => change.resource === resource && change.at <= now).length;
 
 /** Start of the random parts of URLs. It is long enough not to occur in hashes and signatures. */
 export const TOKEN_PREFIX = 'zqxjk';

@@ -4,6 +4,7 @@ import { MEDIA } from './kinds/media.ts';
 import { MEMBERS } from './kinds/members.ts';
 import { browse, echo, lifetime, session, times, unstorable } from './kinds/parts.ts';
 import { PUBLISHING } from './kinds/publishing.ts';
+import { WRITES } from './kinds/writes.ts';
 import { edition, file, LONG_AGO, MIB, ok, once, page, playlist, status, withHeaders } from './responses.ts';
 import { RULED_SITE } from './ruled-site.ts';
 import { NORMALIZED_HOST } from './settings.ts';
@@ -359,8 +360,9 @@ export const KINDS: Readonly<Record<string, Kind>> = {
     visits: 10,
     open({ draws, add }) {
       const control = draws.pick(['', 'max-age=600']);
+      const site = draws.pick(['', `http://${NORMALIZED_HOST}`]);
       const moved = ({ target }: Request) =>
-        status(301, control, '', { location: target.replace('sale', 'sale/') });
+        status(301, control, '', { location: site + target.replace('sale', 'sale/') });
       const pages = [
         add('/sale', moved, { host: NORMALIZED_HOST }),
         add('/coupon', ({ target }) => echo('private', target), { host: NORMALIZED_HOST }),
@@ -510,5 +512,6 @@ export const KINDS: Readonly<Record<string, Kind>> = {
   ...MEDIA,
   ...MEMBERS,
   ...PUBLISHING,
+  ...WRITES,
   ruled: RULED_SITE,
 };

@@ -1,6 +1,8 @@
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { Signal } from '../../../node/http/messages/cancellation.ts';
+import { attemptAt, routed } from '../../../node/http/origins/attempt.ts';
+import { withClientLocations } from '../../../node/http/origins/locations.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
@@ -9,15 +11,17 @@ import { REWRITTEN_PREFIX } from './editions.ts';
 import {
   ARRIVAL_ID,
   type Arrival,
+  EXCHANGE_ID,
   type History,
   loginOf,
   pathOf,
   type Request,
   type Resource,
   type Response,
+  versionOf,
 } from './history.ts';
-import { narrowed } from './oracle/http.ts';
-import { OCEAN_MS } from './settings.ts';
+import { isSafe, narrowed } from './oracle/http.ts';
+import { BASE_PATH, NORMALIZED_HOST, OCEAN_MS } from './settings.ts';
 
 /** A body arrives in pieces of this size, one every `PIECE_MS`. */
 const PIECE_BYTES = 256 * 1024;
@@ -49,13 +53,20 @@ export class RecordingOrigin {
     this.#resources.set(resource.host + resource.target, resource);
   }
 
-  /** Creates the origin client of a PoP. */
+  /** Creates the origin client of a PoP. Of the real one, it has only the translation of paths. */
   client(pop: number, clock: Clock): OriginClient {
-    return { fetch: (request) => this.#fetch(pop, clock, request), close: async () => undefined };
+    const send = withClientLocations((attempt) => this.#fetch(pop, clock, attempt));
+    return {
+      fetch: async (request) => send(attemptAt(request.site.origin, routed(request))),
+      close: async () => undefined,
+    };
   }
 
   async #fetch(sender: number, clock: Clock, sent: OriginRequest): Promise<OriginResponse> {
-    const { method, host, path: target, signal } = sent;
+    const { method, host, path, signal } = sent;
+    // The history has the URLs of the application, which does not know where its server has mounted it.
+    const base = host === NORMALIZED_HOST ? BASE_PATH : '';
+    const target = path.slice(base.length);
     if (signal?.aborted) throw new PresageError('CANCELLED');
     const [requestedAt, sentAt] = [clock.now(), clock.monotonic()];
     const { originMs, hasOcean } = this.#history.settings;
@@ -72,13 +83,13 @@ export class RecordingOrigin {
     const shield = pop === sender ? undefined : sender;
     // A request that has left the PoP arrives even if it is cancelled.
     await pause(clock, delayMs);
-    const resource =
-      this.#resources.get(host + target) ??
-      this.#resources.get(host + decodeURI(pathOf(target)).replace(`${REWRITTEN_PREFIX}/`, '/'));
+    const resource = this.#find(host, target);
     const at = clock.monotonic();
     const id = `a${this.#history.arrivals.length}`;
     const response = resource ? this.#respond(sender, resource, request, at) : refusal(404);
-    const answeredAt = at + (resource?.thinkMs ?? 0) + delayMs;
+    if (resource?.isWritable && !isSafe(request)) this.#write(resource, request, at);
+    const { thinkMs = 0, eventMs } = resource ?? {};
+    const answeredAt = at + (eventMs ? eventMs - (at % eventMs) : thinkMs) + delayMs;
     const arrival: Arrival = { id, pop, shield, resource, request, sentAt, at, response, answeredAt };
     this.#history.arrivals.push(arrival);
     await pause(clock, answeredAt - at, signal);
@@ -95,6 +106,7 @@ export class RecordingOrigin {
       status,
       headers: Object.entries({
         ...fields,
+        ...(fields.location && { location: fields.location.replace(/^(?:http:\/\/[^/]+)?/, `$&${base}`) }),
         ...(length !== undefined && { 'content-length': String(length) }),
         date: new Date(clock.now()).toUTCString(),
         [ARRIVAL_ID]: id,
@@ -108,6 +120,19 @@ export class RecordingOrigin {
     };
   }
 
+  #find(host: string, target: string): Resource | undefined {
+    const path = decodeURIComponent(pathOf(target)).replace(`${REWRITTEN_PREFIX}/`, '/');
+    return this.#resources.get(host + target) ?? this.#resources.get(host + path);
+  }
+
+  #write(resource: Resource, { method, host, headers }: Request, at: number): void {
+    const { changes, exchanges } = this.#history;
+    const write = exchanges.find(({ id }) => id === headers[EXCHANGE_ID]);
+    const destination = headers.destination && this.#find(host, new URL(headers.destination).pathname);
+    if (method !== 'COPY') changes.push({ resource, at, write });
+    if (destination) changes.push({ resource: destination, at, write });
+  }
+
   #respond(sender: number, resource: Resource, request: Request, now: number): Response | undefined {
     const earlier = this.#history.arrivals.filter((arrival) => arrival.resource === resource);
     if (resource.resets && earlier.length === 0) return undefined;
@@ -117,7 +142,11 @@ export class RecordingOrigin {
     );
     if (recent.length >= (resource.rateLimit ?? Number.POSITIVE_INFINITY))
       return refusal(429, { 'retry-after': String(RATE_WINDOW_MS / 1000) });
-    return resource.respond(request, { now, uses: earlier.length });
+    return resource.respond(request, {
+      now,
+      uses: earlier.length,
+      version: versionOf(this.#history, resource, now),
+    });
   }
 }
 

@@ -25,6 +25,10 @@ export const RULED_SITE: Kind = {
     const others = [
       add('account', (request) => ok('private', shown(request))),
       add('cart', (request) => ok('no-cache', shown(request))),
+      // A single-page application answers a missing script with its page.
+      add('static/next.js', () => page('', [])),
+      add('docs', ({ target }) => status(301, '', '', { location: target.replace('docs', 'docs/') })),
+      add('archive/https://example.org/a', (request) => ok('', shown(request))),
       add('missing', (request) => status(404, '', shown(request))),
       add('news', (request) => {
         const { cookie, authorization } = request.headers;

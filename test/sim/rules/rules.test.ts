@@ -7,6 +7,7 @@ const FEATURES = [
   'shielded requests',
   'shielded personal responses',
   'checks of indexes',
+  'small ranges',
   'copies (published)',
 ];
 

@@ -48,7 +48,14 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
   const draws = new SeededDraws(seed);
   const drawn = drawSettings(draws.apart());
   const settings = { ...drawn, pops: size ?? drawn.pops };
-  const history: History = { settings, exchanges: [], arrivals: [], mentions: [], activations: [] };
+  const history: History = {
+    settings,
+    exchanges: [],
+    arrivals: [],
+    changes: [],
+    mentions: [],
+    activations: [],
+  };
   const clock = new VirtualClock();
   const origin = new RecordingOrigin(history, draws.apart());
   const pops = buildCluster(history, clock, origin, draws.apart());
@@ -100,22 +107,28 @@ function changeRules(
 }
 
 function countsOf(
-  { exchanges, arrivals, activations }: History,
+  { exchanges, arrivals, changes, activations }: History,
   pops: readonly SimulatedPop[],
 ): Outcome['counts'] {
   const sum = (metric: string) => pops.reduce((total, { metrics }) => total + metrics.sum(metric), 0);
+  const withStatus = (pattern: RegExp) =>
+    exchanges.filter(({ received }) => pattern.test(received?.headers.get('cache-status') ?? '')).length;
   const counts: Record<string, number> = {
     requests: exchanges.length,
     'origin requests': arrivals.length,
     'changes of rules': new Set(activations.map(({ edition }) => edition)).size,
-    'hits by a rule': exchanges.filter(({ received }) =>
-      /; hit; detail=rule/.test(received?.headers.get('cache-status') ?? ''),
-    ).length,
+    'hits by a rule': withStatus(/; hit; detail=rule/),
     'shielded requests': arrivals.filter(({ shield }) => shield !== undefined).length,
     'shielded personal responses': arrivals.filter(
       ({ shield, request, response }) => shield !== undefined && !isStorable(request, response),
     ).length,
     'checks of indexes': sum('index_checks_total'),
+    'writes and purges': changes.length,
+    'responses of peers to an unknown header': exchanges.filter(
+      ({ request, received }) =>
+        'x-protocol' in request.headers && received?.headers.get('cache-status')?.includes('detail=peer'),
+    ).length,
+    'small ranges': withStatus(/detail=small-range/),
     refreshes: sum('edge_refreshes_total'),
     audits: sum('audits_total'),
     slices: arrivals.filter(({ request }) => 'if-range' in request.headers).length,

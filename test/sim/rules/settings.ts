@@ -6,8 +6,9 @@ import { drawEditions, type Edition } from './editions.ts';
 
 /** A site without any rules. */
 export const PLAIN_HOST = 'plain.example';
-/** A site with the rule `Settings.normalise`. */
+/** A site with the rule `Settings.normalise`. Its origin serves it below `BASE_PATH`. */
 export const NORMALIZED_HOST = 'normalized.example';
+export const BASE_PATH = '/blog';
 /** A site with the rules `Settings.editions`. */
 export const RULED_HOST = 'ruled.example';
 
@@ -73,7 +74,7 @@ export function charterFor(
       normalise: NO_RULE,
       ...(watch.length > 0 && { watch, watchInterval: 4_000 }),
     },
-    { ...second, hosts: [NORMALIZED_HOST], normalise },
+    { ...second, hosts: [NORMALIZED_HOST], origin: second.origin + BASE_PATH, normalise },
     {
       ...first,
       id: 'ruled' as SiteId,

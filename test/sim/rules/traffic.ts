@@ -1,8 +1,11 @@
+import { canonicalPrefix } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { addressIn } from '../cluster/operator.ts';
 import type { VirtualClock } from '../world/clock.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import type { SeededDraws } from '../world/random.ts';
 import {
+  type Change,
   EXCHANGE_ID,
   type Exchange,
   type Headers,
@@ -40,6 +43,8 @@ export interface Visitor {
   readonly name: string;
   /** Sends a request, and waits for the end of its response. */
   send(resource: Resource, options?: RequestOptions): Promise<Exchange>;
+  /** Changes a resource at the origin, purges a prefix at the visitor's PoP, and waits until all PoPs have done so. */
+  publish(resource: Resource, prefix: string, isSoft: boolean): Promise<void>;
   wait(ms: number): Promise<void>;
   /** Returns the time of the origin, virtual ms. */
   now(): number;
@@ -54,6 +59,9 @@ export interface RequestOptions {
   /** Time for which the client stops reading after the first MiB, ms. */
   readonly pauseMs?: number;
 }
+
+/** Longest wait for the acknowledgments of a purge, virtual ms. */
+const PURGE_MS = 10_000;
 
 /** Headers that a program sends with each request. */
 const PROGRAMS: readonly Headers[] = [
@@ -132,6 +140,7 @@ export class Traffic {
       name,
       send: (resource, options) =>
         this.#send(connection, resource, { ...options, headers: { ...program, ...options?.headers } }),
+      publish: (...what) => this.#publish(pop, ...what),
       wait: (ms) => this.#wait(ms),
       now: () => this.#stage.clock.now,
     };
@@ -172,6 +181,25 @@ export class Traffic {
     });
     exchange.endedAt = clock.now;
     return exchange;
+  }
+
+  async #publish(
+    { running }: SimulatedPop,
+    resource: Resource,
+    path: string,
+    isSoft: boolean,
+  ): Promise<void> {
+    const { history, clock } = this.#stage;
+    const site = running?.sites.ofHost(resource.host);
+    if (!running || !site) throw new Error(`no PoP serves ${resource.host}`);
+    const change: Change = { resource, at: clock.now };
+    history.changes.push(change);
+    const { purges } = running.store;
+    const prefix = canonicalPrefix(resource.host, path, keyingOf(site));
+    const bodies = purges.purgesFor(site.id, { kind: 'prefix', prefix }, isSoft);
+    const request = { kind: purges.name, bodies, wait: true, waitMs: PURGE_MS };
+    await running.actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 2 * PURGE_MS);
+    change.purgedAt = clock.now;
   }
 
   #wait(ms: number): Promise<void> {

@@ -1,10 +1,45 @@
 import { EXCHANGE_ID, type Headers, type Resource } from '../history.ts';
-import { file, once, status, withHeaders } from '../responses.ts';
+import { file, MIB, ok, once, page, status, withHeaders } from '../responses.ts';
 import type { Kind } from '../traffic.ts';
-import { lifetime, session, unstorable } from './parts.ts';
+import { browse, lifetime, session, unstorable } from './parts.ts';
 
 /** Pictures, streams and parts of files. */
 export const MEDIA: Readonly<Record<string, Kind>> = {
+  /** Pictures whose format depends on Accept, each in a page of its own. */
+  negotiated: {
+    visits: 10,
+    open:
+      ({ add, token }) =>
+      async (visitor) => {
+        const name = token();
+        const picture = add(`/pictures/${name}.png`, ({ headers }) =>
+          ok('max-age=600', `${name} as ${headers.accept?.includes('avif') ? 'AVIF' : 'PNG'}`, {
+            vary: 'Accept',
+          }),
+        );
+        await browse(visitor, [add(`/gallery/${name}`, () => page('max-age=600', [picture]))]);
+        await visitor.send(picture, { headers: { accept: 'image/avif,image/webp,*/*' } });
+      },
+  },
+
+  /** Small reads all over an archive of map tiles. */
+  tiles: {
+    visits: 4,
+    open({ draws, add }) {
+      const archive = file('max-age=600', 'tiles', 24 * MIB);
+      const map = add('/world.pmtiles', () => archive);
+      return async (visitor) => {
+        for (let tiles = 0; tiles < 3; tiles++) {
+          const start = draws.between(0, archive.body.length - 40_000);
+          await visitor.send(map, {
+            headers: { range: `bytes=${start}-${start + draws.between(2_000, 40_000)}` },
+          });
+          await visitor.wait(400);
+        }
+      };
+    },
+  },
+
   /** Photos, for which a shield pays. The URLs of personal and one-time files look the same. */
   photos: {
     visits: 20,

@@ -1,7 +1,7 @@
 import type { Headers } from '../history.ts';
 import { ok, status } from '../responses.ts';
 import type { Kind } from '../traffic.ts';
-import { browse, session, times } from './parts.ts';
+import { browse, echo, lifetime, session, times } from './parts.ts';
 
 /** Personal content that looks as if it could be shared. */
 export const MEMBERS: Readonly<Record<string, Kind>> = {
@@ -21,6 +21,44 @@ export const MEMBERS: Readonly<Record<string, Kind>> = {
         if (draws.chance(0.6)) await visitor.send(draws.pick(pages), { headers: { authorization } });
         await browse(visitor, draws.shuffled(pages));
       };
+    },
+  },
+
+  /** Pages that depend on the client's address: a session that is bound to it, and a region. */
+  address: {
+    visits: 12,
+    open({ add }) {
+      const pages = [
+        add('/fresh-login', ({ headers }) => echo('private', headers['x-forwarded-for'])),
+        add('/region', ({ headers }) =>
+          ok('max-age=600', `for ${headers['x-forwarded-for']}`, { vary: 'X-Forwarded-For' }),
+        ),
+      ];
+      return async (visitor) => {
+        await browse(visitor, pages);
+        await browse(visitor, pages, session(visitor));
+      };
+    },
+  },
+
+  /** A program that always sends one unknown header. It is a password for one file, and means nothing for the others. */
+  'constant-header': {
+    visits: 14,
+    open({ draws, add }) {
+      const crates = times(4, (at) => {
+        const control = draws.pick([lifetime(draws), 'max-age=600']);
+        return add(`/crates/${at}`, () => ok(control, `crate ${at}`));
+      });
+      const refusal = draws.pick([status(403, 'max-age=60'), ok('max-age=600', 'a sample')]);
+      const paid = add('/crates/4', ({ headers }) =>
+        headers['x-protocol'] ? ok('max-age=600', 'paid') : refusal,
+      );
+      return (visitor) =>
+        browse(
+          visitor,
+          [...draws.shuffled(crates).slice(1), paid],
+          draws.chance(0.8) ? { 'x-protocol': '1' } : {},
+        );
     },
   },
 

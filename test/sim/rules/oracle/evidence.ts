@@ -1,18 +1,27 @@
 import {
   ARRIVAL_ID,
   type Arrival,
+  type Change,
   EXCHANGE_ID,
   type Exchange,
   type History,
   type Request,
   type Resource,
   type Response,
+  versionOf,
 } from '../history.ts';
 import { NORMALIZED_HOST } from '../settings.ts';
 import { isPlain, lifetimeMs, normalized, unknownHeadersOf } from './http.ts';
 
 /** Upper bound on the time in which a request or its cancellation travels through the cluster, virtual ms. */
 export const TRAVEL_MS = 1_000;
+
+/** Time after a write within which all other PoPs must follow, virtual ms. Its purge may wait for two seconds. */
+const SOON_MS = 2_000 + TRAVEL_MS;
+
+/** Returns the time from which a PoP must not serve what was fetched before a change. */
+export const deadlineOf = ({ write, purgedAt = Number.POSITIVE_INFINITY }: Change, pop: number): number =>
+  write ? write.endedAt + (write.pop === pop ? 0 : SOON_MS) : purgedAt;
 
 /** A broken rule, with the exchange or arrival that shows it. */
 export interface Finding {
@@ -47,6 +56,10 @@ export class Evidence {
 
   arrivalsFor(resource: Resource | undefined): readonly Arrival[] {
     return this.#arrivalsByResource.get(resource) ?? [];
+  }
+
+  changesOf(resource: Resource | undefined): Change[] {
+    return this.history.changes.filter((change) => change.resource === resource);
   }
 
   /** Returns the arrival whose response, or whose confirmation of a stored one, a client has received. */
@@ -88,9 +101,13 @@ export class Evidence {
 
   /** Returns what the origin would have given a client at a time, had it seen only the requests of clients. */
   expected(exchange: Exchange, now: number): Response {
-    const { request, resource } = exchange;
-    const headers = { ...request.headers, 'x-forwarded-host': request.host };
-    const moment = { now, uses: this.exchangesFor(resource).indexOf(exchange) };
+    const { request, resource, address } = exchange;
+    const headers = { ...request.headers, 'x-forwarded-for': address, 'x-forwarded-host': request.host };
+    const moment = {
+      now,
+      uses: this.exchangesFor(resource).indexOf(exchange),
+      version: versionOf(this.history, resource, now),
+    };
     const respond = ({ target }: Request) => resource.respond({ ...request, target, headers }, moment);
     const response = respond(this.intended(exchange));
     // A redirect must keep the parameters that were removed.

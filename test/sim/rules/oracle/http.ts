@@ -58,20 +58,30 @@ export const accepts = ({ headers }: Request, coding: string): boolean =>
 export const decoded = ({ headers, body }: Response): Buffer =>
   headers['content-encoding'] === 'gzip' && body.length > 0 ? gunzipSync(body) : body;
 
+/** Returns the range that a request asks for. Its `end` is exclusive, and may be infinite. */
+export function rangeOf({ headers }: Request): { start: number; end: number } | undefined {
+  const [, first, last] = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '') ?? [];
+  if (first === undefined) return undefined;
+  return { start: Number(first), end: last ? Number(last) + 1 : Number.POSITIVE_INFINITY };
+}
+
 /** Applies the conditions and the range of a request to a complete response. */
-export function narrowed(response: Response, { method, headers }: Request): Response {
+export function narrowed(response: Response, request: Request): Response {
+  const { method, headers } = request;
   const { etag } = response.headers;
-  if (response.status !== 200 || !etag || (method !== 'GET' && method !== 'HEAD')) return response;
+  if (response.status !== 200 || !etag || !isSafe(request)) return response;
   if (headers['if-none-match']?.split(/, */).includes(etag))
     return { ...response, status: 304, body: Buffer.alloc(0) };
-  const [, first, last] = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '') ?? [];
-  if (first === undefined || method === 'HEAD' || (headers['if-range'] ?? etag) !== etag) return response;
+  const range = rangeOf(request);
+  if (!range || method === 'HEAD' || (headers['if-range'] ?? etag) !== etag) return response;
   const size = response.body.length;
-  const end = last ? Math.min(size, Number(last) + 1) : size;
+  if (range.start >= size)
+    return { status: 416, headers: { 'content-range': `bytes */${size}` }, body: Buffer.alloc(0) };
+  const end = Math.min(size, range.end);
   return {
     status: 206,
-    headers: { ...response.headers, 'content-range': `bytes ${first}-${end - 1}/${size}` },
-    body: response.body.subarray(Number(first), end),
+    headers: { ...response.headers, 'content-range': `bytes ${range.start}-${end - 1}/${size}` },
+    body: response.body.subarray(range.start, end),
   };
 }
 

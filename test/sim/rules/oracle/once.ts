@@ -1,7 +1,16 @@
-import { type Arrival, pathOf, type Request, type Resource, tokensIn } from '../history.ts';
+import {
+  type Arrival,
+  EXCHANGE_ID,
+  type Exchange,
+  pathOf,
+  type Request,
+  type Resource,
+  tokensIn,
+} from '../history.ts';
 import { PLAIN_HOST } from '../settings.ts';
 import { type Evidence, type Finding, isMarked, type Rule, TRAVEL_MS } from './evidence.ts';
-import { hasCredential, isPlain, isSafe, isStorable } from './http.ts';
+import { hasCredential, isPlain, isSafe, isStorable, varyOf } from './http.ts';
+import { wastedRequests } from './waste.ts';
 
 /** Number of useless responses for a pattern of URLs after which a PoP must have stopped prefetching it. */
 const PROOFS_MAX = 8;
@@ -11,27 +20,50 @@ export const once: Rule = function* (evidence) {
   yield* repeatedRequests(evidence);
   yield* forbiddenShields(evidence);
   for (const arrival of evidence.history.arrivals) {
-    const what = evidence.causeOf(arrival)
-      ? undefined
-      : (whyUninvited(arrival, evidence) ?? whyDisguised(arrival, evidence));
+    const what =
+      evidence.causeOf(arrival) || isAuditByClient(arrival, evidence)
+        ? undefined
+        : (whyUninvited(arrival, evidence) ?? whyDisguised(arrival, evidence));
     if (what) yield { what, arrival };
   }
   yield* leakedUrls(evidence);
+  yield* wastedRequests(evidence);
 };
 
 export function* repeatedRequests(evidence: Evidence): Iterable<Finding> {
   for (const exchange of evidence.history.exchanges) {
     const [first, ...repeats] = evidence
       .arrivalsOf(exchange)
-      .filter(({ response }) => response || !isSafe(exchange.request));
+      .filter((one) => (one.response || !isSafe(exchange.request)) && !isAuditByClient(one, evidence));
     const resets = evidence.arrivalsOf(exchange).filter(({ response }) => !response);
     if (!first || (repeats.length === 0 && resets.length <= 1)) continue;
     // The first response decides whether the file can be stored, and so be fetched in parts.
     const isInParts =
       isStorable(first.request, first.response) &&
       repeats.every(({ request }) => 'range' in request.headers || 'range' in first.request.headers);
-    if (!isInParts) yield { what: 'the request of a client reached the origin more than once', exchange };
+    if (!isInParts && !(mayMeetPurge(exchange, evidence) && isStorable(first.request, first.response)))
+      yield { what: 'the request of a client reached the origin more than once', exchange };
   }
+}
+
+/** Whether a read follows a change of its resource. The purge for a write may wait until a PoP stores the URL. */
+export const mayMeetPurge = ({ request, resource, endedAt }: Exchange, evidence: Evidence): boolean =>
+  isSafe(request) &&
+  (evidence.changesOf(resource).some(({ at }) => at <= endedAt) ||
+    evidence.exchangesFor(resource).some((one) => !isSafe(one.request) && one.startedAt <= endedAt));
+
+/** Whether a client's request is used to audit a reusable slice or variant that no made-up request can select. */
+function isAuditByClient(arrival: Arrival, evidence: Evidence): boolean {
+  const { request, response, resource, sentAt } = arrival;
+  const exchange = evidence.exchangesFor(resource).find(({ id }) => id === request.headers[EXCHANGE_ID]);
+  if (!exchange || !response || evidence.lifetimeOf(arrival) === 0 || sentAt > exchange.endedAt + TRAVEL_MS)
+    return false;
+  if ('if-range' in request.headers) return sentAt >= exchange.endedAt;
+  return (
+    varyOf(response).includes('x-forwarded-for') &&
+    evidence.arrivalsOf(exchange)[0]?.shield !== undefined &&
+    arrival.shield === undefined
+  );
 }
 
 /** A shield gets no request with credentials, and none unless the site allows it. */
@@ -118,6 +150,7 @@ const patternOf = ({ host, target }: Resource): string => host + pathOf(target).
 /** Checks that the origin can tell a request that Presage has made up from that of a client. */
 function whyDisguised(arrival: Arrival, evidence: Evidence): string | undefined {
   const { headers } = arrival.request;
+  if ('x-forwarded-for' in headers) return 'a made-up request has the address of a client';
   if (!/presage/i.test(headers['user-agent'] ?? ''))
     return 'a made-up request has no User-Agent that names Presage';
   if (!isMarked(arrival) && !isAwaited(arrival, evidence))

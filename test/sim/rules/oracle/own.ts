@@ -1,6 +1,6 @@
 import type { ClientResponse } from '../../world/client.ts';
 import type { Arrival, Exchange, Request, Response } from '../history.ts';
-import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
+import { deadlineOf, type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
 import {
   accepts,
   decoded,
@@ -78,7 +78,8 @@ function mayShare(first: Request, response: Response, second: Request): boolean 
   const urlOf = ({ target }: Request) =>
     response.status < 300 ? target.replaceAll('%5B', '[').replaceAll('%5D', ']') : target;
   if (!isStorable(first, response) || !isPlain(second) || urlOf(first) !== urlOf(second)) return false;
-  const agrees = (name: string) => first.headers[name] === second.headers[name];
+  // No two clients have the same address.
+  const agrees = (name: string) => name !== 'x-forwarded-for' && first.headers[name] === second.headers[name];
   // A success for everybody suits a client with further headers, but an error or a redirect could lock it out.
   const unknown = [first, ...(response.status < 300 ? [] : [second])].flatMap(unknownHeadersOf);
   const reflected = response.headers['access-control-allow-origin'] === undefined ? [] : ['origin'];
@@ -95,6 +96,10 @@ function whyWrongCookie(received: ClientResponse, expected: Response, isOwn: boo
 function whyNotReusable(exchange: Exchange, source: Arrival, evidence: Evidence): string | undefined {
   const { request, response } = source;
   if (!isStorable(request, response)) return 'a client got an unstorable response to another request';
+  const isOutdated = evidence
+    .changesOf(exchange.resource)
+    .some((change) => source.at < change.at && deadlineOf(change, exchange.pop) <= exchange.startedAt);
+  if (isOutdated) return 'a client got a response from before a write or a purge';
   const expiry = source.answeredAt + evidence.lifetimeOf(source) + graceMs(response);
   return exchange.startedAt > expiry + TRAVEL_MS ? 'a client got a response that had expired' : undefined;
 }

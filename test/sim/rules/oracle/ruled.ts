@@ -3,7 +3,7 @@ import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
 import type { Arrival, Exchange, History, Request } from '../history.ts';
 import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
 import { narrowed } from './http.ts';
-import { forbiddenShields, repeatedRequests } from './once.ts';
+import { forbiddenShields, mayMeetPurge, repeatedRequests } from './once.ts';
 import { Ruling } from './ruling.ts';
 
 /** Time for which a request that Presage makes up may follow the rules under which it was planned, virtual ms. */
@@ -59,6 +59,8 @@ export const ownUnderRules = forEachExchange((exchange, ruling, evidence) => {
     (request.method !== 'HEAD' && received.whole && !received.body.equals(sent.body))
   )
     return 'a client got another response than the origin has sent';
+  if (received.headers.get('location') !== evidence.expected(exchange, source.at).headers.location)
+    return 'a redirect has lost parameters, or shows the rewritten path';
   if (evidence.causeOf(source) === exchange) return undefined;
   return ruling.isBypassed
     ? 'a request that must bypass the cache got the response to another one'
@@ -88,6 +90,9 @@ function whyNotShared(
   if (ruling.key.headers?.some(differs)) return 'a client got the variant for other headers';
   const lifetimeMs = ruling.lifetimeMs(source.response!);
   if (lifetimeMs === undefined) return 'a client got an unstorable response to another request';
+  // A run is too short to wait for the end of most lifetimes.
+  const ttl = Number(/; ttl=(\d+)/.exec(received?.headers.get('cache-status') ?? '')?.[1]);
+  if (1_000 * ttl > lifetimeMs) return 'a response is kept for longer than the rules allow';
   return startedAt > source.answeredAt + lifetimeMs + TRAVEL_MS
     ? 'a client got a response that had expired'
     : undefined;
@@ -135,12 +140,12 @@ function isKnownUnshareable(exchange: Exchange, ruling: Ruling, evidence: Eviden
 }
 
 /** Whether a request met a POST, or the purge for a new `key.query`. Both make a PoP repeat a storable request. */
-function metPurge({ startedAt, endedAt, resource, request }: Exchange, evidence: Evidence): boolean {
+function metPurge(exchange: Exchange, evidence: Evidence): boolean {
+  const { startedAt, endedAt, request } = exchange;
   if (request.method === 'POST') return false;
+  if (mayMeetPurge(exchange, evidence)) return true;
   const { history } = evidence;
   const overlaps = (from: number, to: number) => from <= endedAt && startedAt <= to;
-  const posts = evidence.exchangesFor(resource).filter((other) => other.request.method === 'POST');
-  if (posts.some((post) => overlaps(post.startedAt, post.endedAt))) return true;
   const queryRules = (edition: number) =>
     JSON.stringify(
       history.settings.editions[edition]!.flatMap(({ path, key }) => {

@@ -7,6 +7,8 @@ type Rule = Edition[number];
 type Table = Readonly<Record<string, unknown>>;
 
 const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000 };
+/** Longest lifetime of a page in place of a script, ms. */
+const FALLBACK_MS = 60_000;
 
 const regexOf = (pattern: string): RegExp =>
   new RegExp(`^${pattern.replaceAll('.', '\\.').replaceAll('*', '(.*?)')}$`);
@@ -132,9 +134,12 @@ export class Ruling {
     if (!this.#ignores('lifetime') && (has('no-cache') || has('max-age')))
       return 1_000 * (directiveOf(response, 'max-age') ?? 0);
     const byStatus = this.#table<Record<number, string>>('lifetime', (value) =>
-      typeof value === 'string' ? { 200: value } : value,
+      typeof value === 'string' ? { 200: value, 301: value } : value,
     );
     const text = byStatus[response.status] ?? '0s';
-    return Number.parseInt(text, 10) * UNITS_MS[text.at(-1)!]!;
+    const ms = Number.parseInt(text, 10) * UNITS_MS[text.at(-1)!]!;
+    const isFallback =
+      response.headers['content-type'] === 'text/html' && pathOf(this.#request.target).endsWith('.js');
+    return isFallback ? Math.min(ms, FALLBACK_MS) : ms;
   }
 }
