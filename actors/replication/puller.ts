@@ -60,8 +60,8 @@ export interface Pull extends Waiter {
   readonly fetching?: SiteId;
   /** See `ReplicaRequest.fetchOnBehalf`. */
   readonly fetchOnBehalf?: ReplicaRequest['fetchOnBehalf'];
-  /** Called if a fetcher could not share the origin's response. */
-  readonly uncacheable?: () => void;
+  /** Called if a fetcher could not share the origin's response, or has not got one in time. */
+  readonly refused?: (code: 'CONTENT_UNCACHEABLE' | 'ORIGIN_TIMEOUT') => void;
   /** Whether a slice is part of a download or a copy, for which throughput matters more than latency. */
   readonly isBulk?: boolean;
   /** Set if a client waits or will come soon: the expected size, for which one request should then be enough. */
@@ -213,7 +213,7 @@ export class Puller {
       return offered && this.#acceptable(request, offered) ? adjustTimes(offered, demand.now()) : undefined;
     } catch (error) {
       const { code, data } = coded(error);
-      if (data.code === 'CONTENT_UNCACHEABLE') request.uncacheable?.();
+      if (data.code === 'CONTENT_UNCACHEABLE' || data.code === 'ORIGIN_TIMEOUT') request.refused?.(data.code);
       // The peer's reason tells an operator more than `PEER_REFUSED`.
       else metrics.count('pull_failures_total', { code: String(data.code ?? code) });
       return undefined;

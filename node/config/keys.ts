@@ -131,6 +131,11 @@ export const KEYS = {
     '60s',
     'Maximum time until the origin starts any other response. If only http.originTimeout is set, that applies.',
   ),
+  'http.collapseTimeout': key(
+    KINDS.duration,
+    '500ms',
+    'Time after which a client stops waiting for the response to another one, unless the URL is known to be shareable.',
+  ),
   'http.originConnectTimeout': key(
     KINDS.duration,
     '5s',

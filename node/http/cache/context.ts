@@ -179,6 +179,8 @@ export interface EdgeOptions {
   readonly heuristic?: Heuristic;
   /** Idle timeout of client connections, real ms. */
   readonly clientTimeoutMs: number;
+  /** Maximum wait for the response to another request, unless the URL is known to be shareable, real ms. */
+  readonly collapseTimeoutMs: number;
   /** Maximum number of concurrent client connections. */
   readonly maxConnections: number;
   /** See `OriginOptions.connections`. */
@@ -198,6 +200,7 @@ export interface EdgeOptions {
 
 export const EDGE_DEFAULTS = {
   clientTimeoutMs: 60_000,
+  collapseTimeoutMs: 500,
   maxConnections: 16_384,
   originConnections: 256,
   maxBodyBytes: 1024 ** 4,
@@ -288,6 +291,8 @@ export interface PeerFill {
       readonly superseded?: () => void;
       /** Called if PoPs store the resource, but the origin is expected to be faster. */
       readonly passedOver?: (reserve: Reserve) => void;
+      /** Called if the fetcher has waited too long for the origin. Returns whether to wait for no other PoP. */
+      readonly overdue?: () => boolean;
       /** The client's network, if quotas apply to it. */
       readonly network?: string;
       /** Charges the client for bytes that another PoP has fetched for it. See `Requester.received`. */
@@ -319,6 +324,7 @@ export function edgeOptions({ http, storage }: Pick<Config, 'http' | 'storage'>,
     originConnections: http.originConnections,
     maxBodyBytes: http.maxBody,
     clientTimeoutMs: http.idleTimeout,
+    collapseTimeoutMs: http.collapseTimeout,
     quotas: http.client,
     trusted: http.trusted,
     harmlessHeaders: http.harmlessHeaders,

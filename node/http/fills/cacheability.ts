@@ -16,6 +16,8 @@ const REMEMBER_MS = 3_600_000;
 const STREAK = { noPrefetch: 2, noCollapsing: 8 };
 /** Value of the streak after a reusable response, so that a pattern with both kinds of responses stays collapsed. */
 const CREDIT = -64;
+/** Number of similar URLs in a row whose responses show how long a further one takes. */
+const SIMILAR_MIN = 3;
 
 /** Stands for all unknown headers. Responses to them stop prefetches and copies, but not the collapsing of others. */
 const ANY_HEADERS = '*';
@@ -23,9 +25,17 @@ const ANY_HEADERS = '*';
 type Asked = Pick<FillRequest, 'resolved' | 'lines'>;
 type Resource = Pick<Asked['resolved'], 'key' | 'key16'>;
 
+interface Streak {
+  readonly site: SiteId;
+  readonly length: number;
+  /** Times that the origin took for the last URLs, if their responses could all be reused, real ms. */
+  readonly times: readonly number[];
+}
+
 /**
  * Remembers the resources, and the patterns of URLs, whose responses could not be reused: they could not be stored, or
  * had no lifetime. Requests for them do not wait for each other, and Presage does not request them on its own.
+ * Also remembers those that could be reused, for which requests may wait longer.
  */
 export class Cacheability {
   readonly #clock: Clock;
@@ -35,9 +45,8 @@ export class Cacheability {
     string,
     { readonly site: SiteId; readonly status: number; readonly at: number; until: number }
   >(REMEMBERED_MAX);
-  readonly #streaks = new BoundedMap<number, { readonly site: SiteId; readonly length: number }>(
-    REMEMBERED_MAX,
-  );
+  readonly #streaks = new BoundedMap<number, Streak>(REMEMBERED_MAX);
+  readonly #reusable = new BoundedMap<Key16, SiteId>(REMEMBERED_MAX);
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -53,16 +62,37 @@ export class Cacheability {
     return this.#reasons.get(key16);
   }
 
-  /** Forgets which responses of a site could not be reused. */
+  /** Forgets which responses of a site could be reused, and which could not. */
   forget(site: SiteId): void {
     for (const [id, last] of this.#last) if (last.site === site) this.#last.delete(id);
     for (const [pattern, streak] of this.#streaks) if (streak.site === site) this.#streaks.delete(pattern);
+    for (const [key16, id] of this.#reusable) if (id === site) this.#reusable.delete(key16);
   }
 
-  reusable(asked: Asked): void {
+  /** Records a response that others may reuse. `ms` is the time that the origin took to show that. */
+  reusable(asked: Asked, status: number, ms: number): void {
+    const { resolved } = asked;
+    const before = this.#timesOf(resolved);
+    const isSample = status < 400 && !this.#reusable.has(resolved.key16);
     this.#last.delete(idOf(asked));
-    this.#last.delete(asked.resolved.key16 + ANY_HEADERS);
-    this.#setStreak(asked.resolved, CREDIT);
+    this.#last.delete(resolved.key16 + ANY_HEADERS);
+    this.#setStreak(resolved, CREDIT, isSample ? [...before.slice(1 - SIMILAR_MIN), ms] : before);
+    this.wasReusable(resolved);
+  }
+
+  /** Records that a resource has had a response that others could reuse, which need not be its last one. */
+  wasReusable({ key16, site }: Asked['resolved']): void {
+    this.#reusable.set(key16, site.id);
+  }
+
+  /**
+   * Returns the time that a reusable response probably takes, real ms. It is infinite if the resource has had one. A long
+   * poll may resemble such resources, so they justify no more than the time that the fastest of them took.
+   */
+  expectedMs(resource: Resource): number {
+    if (this.#reusable.has(resource.key16)) return Number.POSITIVE_INFINITY;
+    const times = this.#timesOf(resource);
+    return times.length < SIMILAR_MIN ? 0 : Math.min(...times);
   }
 
   /** Records a response that the origin does not let others reuse. Its effect is limited to requests like `asked`. */
@@ -80,7 +110,8 @@ export class Cacheability {
 
   /** Counts a response against the pattern of its URL. */
   refused(resolved: Asked['resolved']): void {
-    this.#setStreak(resolved, Math.min(STREAK.noCollapsing, this.#streakOf(resolved) + 1));
+    this.#reusable.delete(resolved.key16);
+    this.#setStreak(resolved, Math.min(STREAK.noCollapsing, this.#streakOf(resolved) + 1), []);
   }
 
   /** Whether a recent response to such a request could not be reused (hit-for-miss in Varnish). */
@@ -135,8 +166,12 @@ export class Cacheability {
     return (this.#last.get(id)?.until ?? 0) > this.#clock.monotonic();
   }
 
-  #setStreak({ key, site }: Asked['resolved'], length: number): void {
-    this.#streaks.set(patternOf(key), { site: site.id, length });
+  #setStreak({ key, site }: Asked['resolved'], length: number, times: Streak['times']): void {
+    this.#streaks.set(patternOf(key), { site: site.id, length, times });
+  }
+
+  #timesOf({ key }: Resource): Streak['times'] {
+    return this.#streaks.get(patternOf(key))?.times ?? [];
   }
 
   #streakOf({ key }: Resource): number {

@@ -7,7 +7,9 @@ import type { EdgeContext } from '../cache/context.ts';
 import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { Backlog } from './backlog.ts';
+import type { Cacheability } from './cacheability.ts';
 import { ContentWriter } from './content-writer.ts';
+import { detectingEndless } from './endless.ts';
 import { type Fill, type FillRequest, notesFor, type Streaming } from './fill.ts';
 import { hashCheckOf } from './hash-check.ts';
 import { StreamingBody } from './streaming-body.ts';
@@ -19,12 +21,14 @@ const EAGER_BYTES_MAX = 8 * 1024 * 1024;
 export class FillWriter {
   readonly #context: EdgeContext;
   readonly #backlog: Backlog;
+  readonly #cacheability: Cacheability;
   readonly #withdraw: (fill: Fill) => void;
 
   /** `withdraw` receives the fills whose response could not be stored. */
-  constructor(context: EdgeContext, withdraw: (fill: Fill) => void) {
+  constructor(context: EdgeContext, cacheability: Cacheability, withdraw: (fill: Fill) => void) {
     this.#context = context;
     this.#backlog = new Backlog(context.options.backlogBytes, context.deps);
+    this.#cacheability = cacheability;
     this.#withdraw = withdraw;
   }
 
@@ -40,7 +44,7 @@ export class FillWriter {
     fetched: Fetched,
     described: Pick<
       Streaming,
-      'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs' | 'bornAt' | 'rule' | 'isReusable'
+      'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs' | 'bornAt' | 'rule' | 'isReusable' | 'end'
     >,
   ): Streaming {
     const { status, headers, length } = fetched.response;
@@ -67,9 +71,9 @@ export class FillWriter {
   /** Streams the body from the origin to both the clients and the store. */
   async #pump(
     fill: Fill,
-    { resolved, source, beforeStore, requiredBody }: FillRequest,
+    { resolved, lines, source, beforeStore, requiredBody }: FillRequest,
     { response, ticket, shield, requestedAt, receivedAt }: Fetched,
-    { headers, variant, file }: Pick<Streaming, 'headers' | 'variant' | 'file'>,
+    { headers, variant, file, end }: Pick<Streaming, 'headers' | 'variant' | 'file' | 'end'>,
     body: StreamingBody,
   ): Promise<Replica | undefined> {
     const { blobs, index, clock, fetchTimes } = this.#context.deps;
@@ -77,16 +81,26 @@ export class FillWriter {
     const check = file ? undefined : hashCheckOf(resolved.key, response);
     let isPaced = fill.pace !== undefined;
     let writer: ContentWriter | undefined = new ContentWriter(blobs, { encrypted: resolved.site.private });
-    const stopStoring = async (error: unknown): Promise<void> => {
-      this.notStored(resolved, error);
+    const stopStoring = async (error?: unknown): Promise<void> => {
+      if (error) this.notStored(resolved, error);
       await writer?.abort().catch(() => undefined);
       writer = undefined;
       this.#withdraw(fill);
       body.stored(undefined);
     };
+    const passOn = async (): Promise<void> => {
+      this.#cacheability.explain(resolved.key16, 'event-stream');
+      this.#cacheability.notReusable({ resolved, lines }, response.status);
+      fill.invalidated = true;
+      this.#withdraw(fill);
+      if (!body.hasStragglers) await stopStoring();
+    };
+    const chunks = end === 'certain' ? response.body : detectingEndless(response.body, clock, passOn);
     try {
-      for await (const chunk of response.body) {
-        const stall = (response.length ?? body.length) > EAGER_BYTES_MAX ? body.stalled() : undefined;
+      for await (const chunk of chunks) {
+        // A reader that falls behind waits for the end of the body, which may never come.
+        const isEager = end !== 'doubtful' && (response.length ?? body.length) <= EAGER_BYTES_MAX;
+        const stall = isEager ? undefined : body.stalled();
         isPaced ||= stall !== undefined;
         if (stall) await stall;
         if (fill.pace) await fill.pace(chunk.length);

@@ -22,6 +22,8 @@ import type { NotStored } from '../semantics/terms.ts';
 import { unkeyedList } from '../semantics/unkeyed.ts';
 import { FACTS, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
+import type { End } from './endless.ts';
+import type { Patience } from './patience.ts';
 import type { StreamingBody } from './streaming-body.ts';
 import type { Waiters } from './waiters.ts';
 
@@ -31,6 +33,7 @@ export class Fill {
   /** Keys under which other requests can find this fill. */
   names: readonly string[] = [];
   readonly waiters: Waiters;
+  readonly patience: Patience;
   readonly outcome: Promise<Outcome>;
   /** The replica, once it is stored. Never rejects. */
   readonly done: Promise<Replica | undefined>;
@@ -52,12 +55,14 @@ export class Fill {
     key16: Key16,
     ticket: FetchTicket,
     waiters: Waiters,
+    patience: Patience,
     run: (fill: Fill) => Promise<Outcome>,
     pace: Pace | undefined,
   ) {
     this.key16 = key16;
     this.ticket = ticket;
     this.waiters = waiters;
+    this.patience = patience;
     this.pace = pace && ((bytes) => Promise.race([pace(bytes), this.awaited]));
     this.outcome = Promise.resolve(this)
       .then(run)
@@ -72,6 +77,12 @@ export class Fill {
 
   hurry(): void {
     this.#awaited.resolve();
+  }
+
+  /** Whether a body that may be endless is expected to end, or does so before the patience is over. */
+  async provesFinite(): Promise<boolean> {
+    if (this.ending || this.patience.expectsDelay) return true;
+    return (await this.patience.within(this.done)) !== undefined || this.ending;
   }
 }
 
@@ -165,6 +176,7 @@ export interface Streaming extends Aged {
   readonly rule: string | undefined;
   /** See `isReusable`. */
   readonly isReusable: boolean;
+  readonly end: End;
   readonly body: StreamingBody;
   readonly length: number | undefined;
   /** The replica, or `undefined` if it could not be stored. Never rejects. */

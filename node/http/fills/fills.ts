@@ -19,8 +19,10 @@ import { variantOf } from '../semantics/vary.ts';
 import { Auditor } from './auditor.ts';
 import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
+import { endOf } from './endless.ts';
 import { Fill, type FillRequest, type Outcome, type Uncacheable } from './fill.ts';
 import { FillWriter } from './fill-writer.ts';
+import { Patience } from './patience.ts';
 import { forPosted } from './purposes.ts';
 import { clientRequest } from './requests.ts';
 import { headFields, Slicer } from './slicer.ts';
@@ -51,7 +53,7 @@ export class Fills {
     this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));
     this.#upstream = new Upstream(context, this.slicer, auditor);
-    this.#writer = new FillWriter(context, (fill) => this.withdraw(fill));
+    this.#writer = new FillWriter(context, this.cacheability, (fill) => this.withdraw(fill));
   }
 
   /** Whether the last storable response for this resource had a Vary header. */
@@ -108,14 +110,23 @@ export class Fills {
     return fill.done;
   }
 
-  /** Waits for a peer until the fills of a resource that others may share have ended. */
+  /**
+   * Waits for a peer until the fills of a resource that others may share have ended. Throws `ORIGIN_TIMEOUT` if the peer's
+   * client should send its own request instead.
+   */
   async finish(key16: Key16, peer: Requester): Promise<void> {
     const running = this.#of(key16).filter((fill) => fill.names.length > 0 || fill.ending);
     await Promise.all(
       running.map(async (fill) => {
         fill.waiters.add(peer);
         fill.hurry();
-        const outcome = await fill.outcome;
+        const outcome = await fill.patience.within(fill.outcome);
+        const isDoubtful =
+          outcome?.kind === 'streaming' && (outcome.end === 'doubtful' || outcome.lifetimeMs === 0);
+        if (!outcome || (isDoubtful && !(await fill.provesFinite()))) {
+          fill.waiters.remove(peer);
+          throw new PresageError('ORIGIN_TIMEOUT', 'the response may be for one client only');
+        }
         if (outcome.kind === 'streaming') outcome.body.hurry();
         await fill.done;
       }),
@@ -167,27 +178,33 @@ export class Fills {
     fill.names = [];
   }
 
-  #begin(
-    { resolved, requester, pace }: FillRequest,
-    ticket: FetchTicket,
-    run: (fill: Fill) => Promise<Outcome>,
-  ): Fill {
+  #begin(request: FillRequest, ticket: FetchTicket, run: (fill: Fill) => Promise<Outcome>): Fill {
+    const { resolved, requester, pace } = request;
+    const { deps, options } = this.#context;
     const fill = new Fill(
       resolved.key16,
       ticket,
-      new Waiters(this.#context.deps.clock, requester),
+      new Waiters(deps.clock, requester),
+      new Patience(deps.clock, options.collapseTimeoutMs, () => this.#expectedMs(request)),
       run,
       pace,
     );
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
     void fill.done.then(() => {
       fill.waiters.retain();
+      fill.patience.end();
       const others = this.#of(fill.key16).filter((other) => other !== fill);
       if (others.length > 0) this.#all.set(fill.key16, others);
       else this.#all.delete(fill.key16);
       this.withdraw(fill);
     });
     return fill;
+  }
+
+  /** See `Cacheability.expectedMs`. Presage makes up requests only for responses that it expects to share. */
+  #expectedMs({ resolved, stored, isMadeUp }: FillRequest): number {
+    const isShareable = isMadeUp || (stored?.lifetimeMs ?? 0) > 0 || sliceOf(resolved.key);
+    return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 
   async #run(fill: Fill, request: FillRequest): Promise<Outcome> {
@@ -197,7 +214,8 @@ export class Fills {
       if (sliceOf(request.resolved.key)) return obtained;
       if (lifetimeMs === 0) this.cacheability.notReusable(request, status);
       // A peer's replica may be older than the last response.
-      else if (obtained.how !== 'peer') this.cacheability.reusable(request);
+      else if (obtained.how === 'peer') this.cacheability.wasReusable(request.resolved);
+      else this.cacheability.reusable(request, status, fill.patience.elapsedMs);
       return obtained;
     }
     if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
@@ -227,6 +245,7 @@ export class Fills {
       cacheability.explain(key16, why);
       return { kind: 'uncacheable', why, ...fetched };
     };
+    const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.
     if (request.isMadeUp && (status === 401 || status === 403)) cacheability.refused(resolved);
@@ -247,6 +266,9 @@ export class Fills {
       if (status < 500 && !clientMade && !isSlice) cacheability.notReusable(request, status);
       return uncacheable(why);
     }
+    const end = endOf(response, terms);
+    if (end === 'doubtful' && wasEndless && cacheability.wasNotReusable(key16))
+      return uncacheable('event-stream');
     const fields = storedFields(response, terms.omit);
     const headers = file ? headFields(fields, file.size) : fields;
     if (file && terms.omit.some((name) => VERSION_FIELDS.has(name))) return uncacheable('private');
@@ -269,7 +291,9 @@ export class Fills {
       cacheability.notReusable(request, status);
       this.withdraw(fill);
     } else {
-      if (!isSlice) cacheability.reusable(request);
+      const record = () => cacheability.reusable(request, status, fill.patience.elapsedMs);
+      if (end === 'doubtful') void fill.done.then((replica) => replica && record());
+      else if (!isSlice) record();
       if (fill.names.length > 0) this.#publish(fill, this.#nameOf({ ...request, stored: undefined }));
     }
     this.#context.partials.drop(key16);
@@ -281,7 +305,8 @@ export class Fills {
       lifetimeMs,
       bornAt: bornAtOf(terms, headers, fetched.receivedAt),
       rule: lifetimeRuleOf(resolved.ruling, terms, status),
-      isReusable: isReusable(terms, variant, headers),
+      isReusable: end !== 'doubtful' && isReusable(terms, variant, headers),
+      end,
     });
   }
 }

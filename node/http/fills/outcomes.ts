@@ -50,6 +50,8 @@ export interface Miss {
   askPeers: boolean;
   /** Whether the request needs its own fetch, because the shared response is too old for it. */
   uncollapsed: boolean;
+  /** The fill for which the request has waited too long. */
+  overdue?: Fill | undefined;
 }
 
 /** A fill and its state at the time when a request started or joined it. */
@@ -87,7 +89,17 @@ export class Outcomes {
     { fill, leader }: Pick<Joined, 'fill' | 'leader'>,
   ): Promise<Reply | undefined> {
     const joined = { fill, leader, wanted, whole: fill.ending, late: fill.headReceived };
-    const outcome = await fill.outcome;
+    const overtaken = miss.overdue && (await this.#ofOverdue(miss, joined, miss.overdue));
+    if (overtaken) return overtaken;
+    const outcome = await (leader ? fill.outcome : fill.patience.within(fill.outcome));
+    // A client that joins an endless stream would start in its past.
+    const isDoubtful = outcome?.kind === 'streaming' && outcome.end === 'doubtful' && joined.late;
+    if (!outcome || (isDoubtful && !(await fill.provesFinite()))) {
+      fill.waiters.remove(miss.exchange.permit);
+      miss.uncollapsed = true;
+      miss.overdue = fill;
+      return undefined;
+    }
     switch (outcome.kind) {
       case 'stored':
         return this.#ofStored(miss, joined, outcome);
@@ -98,6 +110,24 @@ export class Outcomes {
       case 'failed':
         return this.#ofFailure(miss, joined, outcome);
     }
+  }
+
+  /** Takes the response that a request has stopped waiting for, if it comes before its own and suits it. */
+  async #ofOverdue(miss: Miss, { fill: own, wanted }: Joined, fill: Fill): Promise<Reply | undefined> {
+    const { permit } = miss.exchange;
+    miss.overdue = undefined;
+    const isBusy = (outcome: Outcome) => outcome.kind === 'failed' && outcome.error.code === 'ORIGIN_BUSY';
+    const first = await Promise.race([
+      own.outcome.then((outcome) => (isBusy(outcome) ? fill.outcome : undefined)),
+      fill.outcome,
+    ]);
+    if (first?.kind !== 'streaming' || !first.isReusable || fill.waiters.signal.aborted) return undefined;
+    const joined = { fill, leader: false, wanted, whole: false, late: true };
+    if (fill.invalidated || !this.#mayShare(miss, joined, first)) return undefined;
+    fill.waiters.add(permit);
+    own.waiters.remove(permit);
+    void own.outcome.then((outcome) => outcome.kind === 'uncacheable' && outcome.response.body.destroy());
+    return this.#ofStreaming(miss, joined, first);
   }
 
   #ofStored(miss: Miss, joined: Joined, outcome: Of<'stored'>): Reply | undefined {

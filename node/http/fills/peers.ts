@@ -234,12 +234,14 @@ export class PeerSources implements PeerFill {
     // Only requests for what could be stored before are left to another PoP.
     const onBehalf = (isSlice || options.maxAgeMs !== undefined) && { fetchOnBehalf: { key, site: site.id } };
     let isUncacheable = false;
+    let isOverdue = false;
     const request: Pull = {
       ...pullOf(miss, isSlice ? SLICE_BYTES : UNKNOWN_BYTES),
       ...onBehalf,
       fetching: site.id,
-      uncacheable: () => {
-        isUncacheable = true;
+      refused: (code) => {
+        isUncacheable ||= code === 'CONTENT_UNCACHEABLE';
+        isOverdue ||= code === 'ORIGIN_TIMEOUT';
       },
     };
     let failed: readonly PopId[] = [];
@@ -253,6 +255,7 @@ export class PeerSources implements PeerFill {
       if (!call) break;
       const obtained = await call;
       if (obtained || isUncacheable) return obtained ?? 'uncacheable';
+      if (isOverdue && options.overdue?.()) break;
       failed = chosen;
     }
     return undefined;

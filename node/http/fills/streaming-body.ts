@@ -50,6 +50,11 @@ export class StreamingBody {
     return this.#from === 0;
   }
 
+  /** Whether a reader has fallen behind the memory window, and depends on the stored blob. */
+  get hasStragglers(): boolean {
+    return [...this.#readers].some(({ at }) => at < this.#from);
+  }
+
   /** Returns the body if it has arrived in one piece of this length. */
   whole(length: number | undefined): Buffer | undefined {
     const [first] = this.#pieces;

@@ -86,6 +86,7 @@ export class Upstream {
       const replica = await found.stored;
       if (replica && !isAudit) return { ...arrived(replica), kind: 'stored', how: 'peer' };
     }
+    fill.patience.start();
     if (request.askPeers) fill.ticket = this.ticket(request.resolved);
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     if (!suspect) {
@@ -303,6 +304,7 @@ export class Upstream {
         isArriving,
         superseded: () => this.#slicer.abandon(requester),
         passedOver,
+        overdue: () => fill.patience.spentAtPeer(),
         holdersOnly:
           uncollapsed ||
           resolved.signed ||

@@ -36,7 +36,7 @@ export class Waiters {
 
   add(requester: Requester): void {
     const { network, signal } = requester;
-    const leave = this.#waiting.get(requester) ?? (() => this.#remove(requester));
+    const leave = this.#waiting.get(requester) ?? (() => this.remove(requester));
     this.#waiting.set(requester, leave);
     // A network that has used up its share must not delay others by being the first to request a resource.
     this.#claim?.share(network);
@@ -68,7 +68,9 @@ export class Waiters {
     for (const [{ signal }, leave] of this.#waiting) signal?.removeEventListener('abort', leave);
   }
 
-  #remove(requester: Requester): void {
+  remove(requester: Requester): void {
+    const leave = this.#waiting.get(requester);
+    if (leave) requester.signal?.removeEventListener('abort', leave);
     this.#waiting.delete(requester);
     if (this.#isNeeded()) return;
     const cancel = () => {

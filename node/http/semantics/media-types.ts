@@ -5,8 +5,11 @@ export const isGrpc = (type = ''): boolean => /^application\/grpc\s*(?:[+;]|$)/i
 
 export const isEventStream = (type = ''): boolean => /^text\/event-stream\s*(?:;|$)/i.test(type);
 
-/** Whether a response consists of server-sent events. */
-export const hasEvents = (headers: Fields): boolean => isEventStream(firstOf(headers, 'content-type'));
+/** Whether a response consists of server-sent events, or of parts that replace each other, as in MJPEG. */
+export function hasEvents(headers: Fields): boolean {
+  const type = firstOf(headers, 'content-type') ?? '';
+  return isEventStream(type) || /^multipart\/x-mixed-replace\s*(?:;|$)/i.test(type);
+}
 
 const EXTENSION = /^[^?#]*\/[^/?#]*\.([a-z][a-z\d]{0,11})(?:[?#]|$)/i;
 const PAGE_EXTENSION = /^(?:[sxp]?html?|php\d?|aspx?|jspx?|jsf|cfm|cgi|pl|py|do|action)$/i;

@@ -1,0 +1,49 @@
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { OriginResponse } from '../origins/origin.ts';
+import { firstOf } from '../semantics/fields.ts';
+import type { Terms } from '../semantics/terms.ts';
+
+/** Time for which the origin may delay a body that is not sure to end, real ms. It covers the segments of live video. */
+const ENDLESS_MS = 20_000;
+const FILE_TYPE =
+  /^(?:image\/|font\/|application\/(?:x-)?(?:pdf|wasm|zip|gzip|zstd|xz|bzip2|tar|java-archive)\b)/i;
+const PAGE_TYPE = /^[^;]*(?:html|css|javascript|xml)\s*(?:;|$)/i;
+
+/**
+ * Whether a body will end, as far as its head tells. Radio, cameras and feeds of events look like any other response
+ * without a length, but each of their clients starts at the present.
+ */
+export type End = 'certain' | 'likely' | 'doubtful';
+
+/** An origin that states a lifetime or a validator speaks of a complete body. A rule cannot know. */
+export function endOf({ headers, length, body }: OriginResponse, { isRuled }: Terms): End {
+  if (length !== undefined || body.whole || !isRuled) return 'certain';
+  const type = firstOf(headers, 'content-type') ?? '';
+  const isFile =
+    FILE_TYPE.test(type) ||
+    headers.some(([name]) => name === 'etag' || name === 'last-modified') ||
+    /^attachment\b/i.test(firstOf(headers, 'content-disposition') ?? '');
+  if (isFile) return 'certain';
+  return PAGE_TYPE.test(type) ? 'likely' : 'doubtful';
+}
+
+/** Yields a body, and calls `found` once if it is a stream. The time that its reader takes does not count. */
+export async function* detectingEndless(
+  body: AsyncIterable<Buffer>,
+  clock: Clock,
+  found: () => Promise<void>,
+): AsyncGenerator<Buffer> {
+  let leftMs = ENDLESS_MS;
+  let since = clock.monotonic();
+  const count = async () => {
+    if (leftMs <= 0) return;
+    leftMs -= clock.monotonic() - since;
+    if (leftMs <= 0) await found();
+  };
+  for await (const piece of body) {
+    await count();
+    yield piece;
+    since = clock.monotonic();
+  }
+  await count();
+}
