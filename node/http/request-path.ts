@@ -78,6 +78,7 @@ export function handle(parts: Parts, channel: Channel, onAdmitted?: OnAdmitted):
 async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   const { misses, slices, delivery, reports } = parts;
   let reply: Reply | undefined = await choose(parts, exchange);
+  if (exchange.request.range !== undefined) reply = await misses.growth.follow(exchange, reply);
   misses.unshared.observe(exchange, reply);
   for (;;) {
     if (reply.file) reply = await slices.complete(exchange, reply);

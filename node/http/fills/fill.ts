@@ -136,6 +136,8 @@ export interface FillRequest {
   readonly responded?: CopyOptions['responded'];
   /** True if no other request may share this response, for example because the client sent `Authorization`. */
   readonly uncollapsed: boolean;
+  /** Whether a fill in progress may be too old for this request. Later requests join the new one. */
+  readonly supersedes?: boolean;
   /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */
   readonly beforeStore?: (content: Content) => Promise<unknown>;
   readonly ticket?: FetchTicket;

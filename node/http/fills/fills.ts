@@ -79,7 +79,7 @@ export class Fills {
   /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
   join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean } {
     const name = this.#nameOf(request);
-    const running = request.uncollapsed ? undefined : this.#running.get(name);
+    const running = request.uncollapsed || request.supersedes ? undefined : this.#running.get(name);
     if (running) {
       // A request that arrives after a purge or a change of rules must not share a response that was requested before it.
       if (

@@ -1,11 +1,13 @@
 import { PresageError } from '../../../protocol/errors.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
+import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache, Found } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Lookup, reuseOf, type Selected } from '../cache/lookup.ts';
 import { orElse, type Reply } from '../cache/reply.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
 import { forwardRead } from '../proxy/reads.ts';
 import { endToEnd } from '../semantics/fields.ts';
@@ -14,8 +16,9 @@ import { isManifest } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import type { FillRequest } from './fill.ts';
 import type { Fills } from './fills.ts';
+import { Growth } from './growth.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
-import { forClient, forFirstRange, forRevalidation } from './purposes.ts';
+import { forClient, forFirstRange, forGrowth, forRevalidation } from './purposes.ts';
 import { clientRequest } from './requests.ts';
 import { UnsharedReads } from './unshared-reads.ts';
 
@@ -24,6 +27,7 @@ const ATTEMPTS_MAX = 3;
 
 /** Finds the reply to a GET or HEAD that the store cannot answer: from peers or the origin, shared with other requests. */
 export class Misses {
+  readonly growth: Growth;
   readonly unshared: UnsharedReads;
   readonly #context: EdgeContext;
   readonly #cache: Cache;
@@ -40,6 +44,10 @@ export class Misses {
     this.#fills = fills;
     this.unshared = new UnsharedReads(context, fills.cacheability);
     this.#outcomes = new Outcomes(context, cache, fills);
+    this.growth = new Growth(context, {
+      find: (exchange) => this.#afterDelay(exchange),
+      check: (exchange, stored) => this.#pastEnd(exchange, stored),
+    });
   }
 
   /** `isDelayed` is set once the request has waited for the miss rate of its network. Throws `HTTP_*` or `ORIGIN_*`. */
@@ -66,6 +74,15 @@ export class Misses {
     await this.#fills
       .complete(forRevalidation(asked, stale.stored, this.#allowsStale(stale)))
       .catch(() => undefined);
+  }
+
+  /** Revalidates a response with the client's own range. That costs the origin no more than the client would. */
+  async #pastEnd(exchange: Exchange, stored: StoredResponse | undefined): Promise<Reply> {
+    const stale = stored && { stored, validity: this.#context.deps.index.validity(stored.replica) };
+    const why = 'partial';
+    if (!canFill(exchange.request, undefined)) return forwardRead(this.#context, exchange, { why });
+    const how = { isDelayed: true, isPastEnd: true, attempts: 0, askPeers: false, uncollapsed: false };
+    return this.#try({ exchange, why, stale, ...how });
   }
 
   /** Serves a stale response at once, because a fetch would probably time out. One request at a time tests the origin. */
@@ -151,21 +168,24 @@ export class Misses {
     const asked = clientRequest(this.#context, exchange);
     const isShared = !asked.uncollapsed;
     const unsliced = this.#outcomes.unsliced.get(resolved.key16);
-    const isFirstRange = request.range !== undefined && !stale && !(unsliced === 'fetch' && isShared);
+    const growingSize = this.growth.growingSize(resolved.key16);
+    // A file that keeps growing would be fetched whole again and again.
+    const takesWhole = unsliced === 'fetch' && isShared && (growingSize ?? 0) <= SLICE_BYTES;
+    const isFirstRange = request.range !== undefined && !stale && !takesWhole;
     // A peer may store what the origin has since made private. That only similar URLs were private says less.
     const isWithdrawn = isPassed || cacheability.isPassed({ resolved, lines: () => [] });
     const wanted = forClient(asked, stale?.stored, {
       staleIfError: this.#allowsStale(stale),
-      askPeers: miss.askPeers && isShared && !stale && !miss.uncollapsed && !isWithdrawn,
+      askPeers: miss.askPeers && isShared && !stale && !miss.uncollapsed && !growingSize && !isWithdrawn,
       uncollapsed:
         miss.uncollapsed || cacheability.skipsCollapsing(asked) || (isFirstRange && unsliced === 'pass'),
       interim: exchange.interim,
     });
-    if (!isFirstRange) return wanted;
-    return forFirstRange(
-      wanted,
-      endToEnd(request.raw).filter(([name]) => NARROWING.has(name)),
-    );
+    if (!isFirstRange && !miss.isPastEnd) return wanted;
+    const ownRange = endToEnd(request.raw).filter(([name]) => NARROWING.has(name));
+    return miss.isPastEnd
+      ? forGrowth(wanted, ownRange, request.conditional)
+      : forFirstRange(wanted, ownRange);
   }
 }
 

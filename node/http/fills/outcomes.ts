@@ -43,6 +43,8 @@ export interface Miss {
   readonly why: Forwarded;
   /** Whether the request has already waited for the miss rate of its network. */
   readonly isDelayed: boolean;
+  /** Whether the range reaches past the known end of the file. */
+  readonly isPastEnd?: boolean;
   attempts: number;
   /** The stored response to revalidate. */
   stale: Selected | undefined;

@@ -3,8 +3,9 @@ import { STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
-import type { Fields } from '../semantics/fields.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
+import { ifRangeMatches } from '../semantics/validators.ts';
 import type { FillRequest } from './fill.ts';
 
 // The reasons to fetch into the store. Each function takes a `clientRequest` or a `madeUpRequest`, and names what differs.
@@ -28,6 +29,15 @@ export function forClient(
 /** A client waits for a range of an unknown file. One byte must not cost a file, and any error may be due to the range. */
 export function forFirstRange(asked: FillRequest, ownRange: Fields): FillRequest {
   return { ...asked, extent: 'head', requiredStatus: 200, ownRange };
+}
+
+/** A client waits for a range past the known end of a file. Last-Modified misses a change within its second. */
+export function forGrowth(asked: FillRequest, ownRange: Fields, hasConditions: boolean): FillRequest {
+  const { headers = [] } = asked.stored ?? {};
+  const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified') ?? '';
+  const isProof = validator.endsWith('"') || ifRangeMatches(validator, headers, asked.stored?.bornAt ?? 0);
+  const stored = isProof && !hasConditions ? asked.stored : undefined;
+  return { ...forFirstRange(asked, ownRange), stored, supersedes: true };
 }
 
 /** A client has got a stale response. Without the client's signal, the fill outlives its request. */

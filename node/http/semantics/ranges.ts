@@ -43,6 +43,18 @@ export function parseRanges(text: string, size: number): ByteRange[] | undefined
   return joined(ranges);
 }
 
+/**
+ * Whether Range asks for bytes that a body of `size` bytes lacks. A reader of a log may repeat the last byte that it has.
+ * With `isGrowing`, every range that extends to the end counts.
+ */
+export function reachesPast(text: string, size: number, isGrowing: boolean): boolean {
+  return text.split(',', RANGES_MAX).some((spec) => {
+    const [, first, last] = /^(?:bytes=)?\s*(\d*)-(\d*)$/i.exec(spec.trim()) ?? [];
+    if (first && last) return Number(last) >= size;
+    return isGrowing ? first !== undefined : Boolean(first) && Number(first) >= size - 1;
+  });
+}
+
 function joined(ranges: ByteRange[]): ByteRange[] {
   if (ranges.length < 2) return ranges;
   const sorted = [...ranges].sort((a, b) => a.start - b.start);

@@ -105,7 +105,7 @@ describe('Cache with a fresh response', () => {
     const suffix = await get('/a', { range: 'bytes=-2', 'if-range': '"v1"' });
     expect([suffix.status, await suffix.text()]).toEqual([206, 'lo']);
     expect((await get('/a', { range: 'bytes=-2', 'if-range': '"old"' })).status).toBe(200);
-    const none = await get('/a', { range: 'bytes=9-' });
+    const none = await get('/a', { range: 'bytes=-0' });
     expect([none.status, none.headers.get('content-range')]).toEqual([416, 'bytes */5']);
     const parts = await get('/a', { range: 'bytes=0-0,4-4' });
     expect(parts.status).toBe(206);

@@ -32,7 +32,7 @@ describe('Partial responses', () => {
       '6789',
       '9',
     ]);
-    expect(await get('/a', { range: 'bytes=7-20' })).toMatchObject({
+    expect(await get('/a', { range: 'bytes=7-9' })).toMatchObject({
       status: 206,
       headers: { 'content-range': 'bytes 7-9/10' },
     });

@@ -146,8 +146,14 @@ describe.each(ROADS)('Through $name', (road) => {
     ])('evaluates %s against a stored response', async (range, status, text, contentRange) => {
       const path = edge.path();
       await edge.first(path, { fields: FIELDS, body: BODY });
+      edge.give(path, { status: 304, fields: FIELDS });
       const received = await edge.ask(path, { range });
-      expect([received.forwarded, received.status, received.text]).toEqual([undefined, status, text]);
+      const isPastEnd = ['bytes=8-30', 'bytes=10-', 'bytes=20-30, 40-'].includes(range);
+      expect([received.forwarded !== undefined, received.status, received.text]).toEqual([
+        isPastEnd,
+        status,
+        text,
+      ]);
       expect(received.fields['content-range']).toBe(contentRange);
     });
 

@@ -1,0 +1,143 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Reply } from '../cache/reply.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import { firstOf } from '../semantics/fields.ts';
+import { parseRanges, reachesPast } from '../semantics/ranges.ts';
+import { rangesOf, rangesToSend } from '../semantics/requested-ranges.ts';
+
+/** Checks of one file at the origin. Any client can cause them. */
+const CHECKS = { perSecond: 1, burst: 4 };
+/** Share of a check that is counted while the file is growing. */
+const GROWING_COST = 1 / 4;
+/** How long a file counts as growing after its size has changed, real ms. */
+const GROWING_MS = 60_000;
+const FILES_MAX = 16_384;
+
+/** The checks of one file. */
+interface Checks {
+  readonly bucket: TokenBucket;
+  running?: Promise<unknown> | undefined;
+  /** The last one: its place among the arrivals of requests, and the size that the origin stated. */
+  last?: { readonly turn: number; readonly size: number };
+  /** Monotonic ms. */
+  growsUntil?: number;
+}
+
+export interface GrowthDeps {
+  /** Finds the reply to a request again, as if it had just arrived. */
+  find(exchange: Exchange): Promise<Reply>;
+  /** Sends the range of a request to the origin, and stores what that shows of the file. */
+  check(exchange: Exchange, stored: StoredResponse | undefined): Promise<Reply>;
+}
+
+/**
+ * Follows files that grow, such as logs and recordings. A range past the known end is evidence of that, whatever the
+ * lifetime says, so the origin is asked: by one request at a time, and at a limited rate.
+ */
+export class Growth {
+  readonly #context: EdgeContext;
+  readonly #deps: GrowthDeps;
+  readonly #files = new BoundedMap<Key16, Checks>(FILES_MAX);
+  #turns = 0;
+
+  constructor(context: EdgeContext, deps: GrowthDeps) {
+    this.#context = context;
+    this.#deps = deps;
+  }
+
+  /** Returns the last size of a file that has recently changed it. */
+  growingSize(key16: Key16): number | undefined {
+    const { growsUntil = 0, last } = this.#files.get(key16) ?? {};
+    return growsUntil > this.#context.deps.clock.monotonic() ? last?.size : undefined;
+  }
+
+  /** Returns `found`, or a newer reply if the request has a range past its end. Throws `HTTP_*` or `ORIGIN_*`. */
+  async follow(exchange: Exchange, found: Reply): Promise<Reply> {
+    const { clock } = this.#context.deps;
+    const { request, resolved, permit } = exchange;
+    const arrival = this.#turns;
+    let isCounted = false;
+    for (let reply = found; ; reply = await this.#deps.find(exchange)) {
+      const isGrowing = this.growingSize(resolved.key16) !== undefined;
+      const size = this.#doubtedSize(exchange, reply, isGrowing);
+      if (size === undefined) return reply;
+      const checks = this.#files.get(resolved.key16) ?? {
+        bucket: new TokenBucket(CHECKS, clock.monotonic()),
+      };
+      const { bucket, running, last } = checks;
+      this.#files.set(resolved.key16, checks);
+      const isAnswered =
+        last && (last.size === size || parseRanges(request.range ?? '', last.size)?.length === 0);
+      if (isAnswered && last.turn > arrival) return reply;
+      const cost = isGrowing ? GROWING_COST : 1;
+      const delayMs = bucket.delayMs(clock.monotonic(), cost);
+      if (running) await running;
+      // For a growing file, the stored end would probably be wrong.
+      else if (delayMs > 0 && !isGrowing) return reply;
+      else if (delayMs > 0) await new Promise<void>((resolve) => clock.after(Math.ceil(delayMs), resolve));
+      else {
+        // A network that is over its quota must not delay others while it has the turn.
+        const pause = isCounted ? undefined : permit.beforeFetch();
+        isCounted = true;
+        if (pause) await pause;
+        else return this.#inTurn(checks, cost, () => this.#check(exchange, reply, size, checks));
+      }
+    }
+  }
+
+  /** Returns the size of the file in a reply, if the origin may have more of what the request asks for. */
+  #doubtedSize({ request }: Exchange, reply: Reply, isGrowing: boolean): number | undefined {
+    const { file, fields, body, source } = reply;
+    const size = file?.size ?? (reply.status === 200 && !body.isPassed ? body.size : undefined);
+    if (size === undefined || !reachesPast(request.range ?? '', size, isGrowing)) return undefined;
+    const isOwn = source.kind !== 'peer' && source.why !== undefined && !source.isCollapsed;
+    if (isOwn || request.directives.has('only-if-cached')) return undefined;
+    const now = this.#context.deps.clock.now();
+    const isSent = rangesToSend(request, fields, size, now).length > 0;
+    const ranges = rangesOf(request, fields, Math.max(1, size), now);
+    if (!ranges || (!isSent && ranges.length > 0)) return undefined;
+    // Many clients ask for a fixed number of bytes, and a crowd of them has only just got the file.
+    return isSent && source.isCollapsed && !isGrowing ? undefined : size;
+  }
+
+  #inTurn(checks: Checks, cost: number, check: () => Promise<Reply>): Promise<Reply> {
+    checks.bucket.spend(this.#context.deps.clock.monotonic(), cost);
+    const checking = check().finally(() => {
+      checks.running = undefined;
+    });
+    checks.running = checking.catch(() => undefined);
+    return checking;
+  }
+
+  async #check(exchange: Exchange, { source }: Reply, known: number, checks: Checks): Promise<Reply> {
+    const turn = ++this.#turns;
+    const reply = await this.#deps.check(exchange, source.stored);
+    const size = sizeIn(reply) ?? known;
+    if (!exchange.permit.signal.aborted || size !== known) checks.last = { turn, size };
+    if (size === known) return reply;
+    checks.growsUntil = this.#context.deps.clock.monotonic() + GROWING_MS;
+    // Without a successor, every further range past the end would be a miss.
+    if (reply.status === 416) return reply;
+    this.#context.partials.drop(exchange.resolved.key16);
+    // If the write fails, the replica is still removed from memory.
+    if (source.stored) await this.#drop(source.stored.replica).catch(() => undefined);
+    return reply;
+  }
+
+  async #drop({ key16, variant, content }: Replica): Promise<void> {
+    const { index } = this.#context.deps;
+    const held = await index.load(key16);
+    if (held.some((replica) => replica.content === content)) await index.drop(key16, variant);
+  }
+}
+
+/** Returns the size of the whole file, if a reply states it. */
+function sizeIn({ status, file, fields, body }: Reply): number | undefined {
+  const stated = /\/(\d{1,15})$/.exec(firstOf(fields, 'content-range') ?? '')?.[1];
+  return file?.size ?? (status === 200 ? body.size : stated === undefined ? undefined : Number(stated));
+}
