@@ -14,16 +14,18 @@ import { endToEnd } from '../semantics/fields.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { isManifest } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
+import { unknownPartOf } from '../semantics/variants.ts';
 import type { FillRequest } from './fill.ts';
 import type { Fills } from './fills.ts';
 import { Growth } from './growth.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
-import { forClient, forFirstRange, forGrowth, forRevalidation } from './purposes.ts';
+import { forClient, forFirstRange, forGrowth, forPlayback, forRevalidation } from './purposes.ts';
 import { clientRequest } from './requests.ts';
 import { UnsharedReads } from './unshared-reads.ts';
 
 /** Maximum number of fills that a request tries before it is proxied. */
 const ATTEMPTS_MAX = 3;
+const VIDEO_PATH = /\.(?:mp4|m4v|mov|webm|mkv|ogv)$/i;
 
 /** Finds the reply to a GET or HEAD that the store cannot answer: from peers or the origin, shared with other requests. */
 export class Misses {
@@ -182,6 +184,17 @@ export class Misses {
       interim: exchange.interim,
     });
     if (!isFirstRange && !miss.isPastEnd) return wanted;
+    // The client's own range is safer, because the origin may answer only once.
+    const isDoubted =
+      cacheability.whyUncacheable(resolved.key16) || cacheability.resemblesUnshareable(resolved);
+    if (
+      opensRuledVideo(exchange) &&
+      !miss.isPastEnd &&
+      miss.attempts === 1 &&
+      !wanted.uncollapsed &&
+      !isDoubted
+    )
+      return forPlayback(wanted);
     const ownRange = endToEnd(request.raw).filter(([name]) => NARROWING.has(name));
     return miss.isPastEnd
       ? forGrowth(wanted, ownRange, request.conditional)
@@ -203,6 +216,16 @@ function canFill(request: EdgeRequest, stale: Selected | undefined): boolean {
   return (
     stale !== undefined || (conditions.ifMatch === undefined && conditions.ifUnmodifiedSince === undefined)
   );
+}
+
+/** Whether a request that identifies no client asks for the rest of a video to which a rule gives a lifetime. */
+function opensRuledVideo({ request, resolved }: Exchange): boolean {
+  const { range = '', conditional, conditions, needsConsent, lines, raw } = request;
+  const isRuled = VIDEO_PATH.test(resolved.verbatim) && (resolved.ruling.settings.lifetime?.[200] ?? 0) > 0;
+  if (!isRuled || !/^bytes=\d+-$/.test(range) || conditional || conditions.ifRange !== undefined)
+    return false;
+  const hasCookie = endToEnd(raw).some(([name]) => name === 'cookie');
+  return !hasCookie && !needsConsent && !resolved.hasQuery && unknownPartOf(lines) === '';
 }
 
 /** Clients of a registry resolve tags with HEAD, and often need no GET afterwards. */

@@ -268,7 +268,7 @@ export class Outcomes {
       return passRange(this.#context, exchange, outcome, source);
     }
     this.unsliced.delete(key16);
-    if (miss.stale?.stored.file && (response.status === 206 || response.status === 416)) {
+    if (wanted.extent === 'head' && (response.status === 206 || response.status === 416)) {
       // If the body fails, the range is requested again.
       await this.#context.partials.keep(exchange, outcome).catch(() => undefined);
       return this.#withoutSlices(miss);

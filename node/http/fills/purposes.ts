@@ -31,6 +31,11 @@ export function forFirstRange(asked: FillRequest, ownRange: Fields): FillRequest
   return { ...asked, extent: 'head', requiredStatus: 200, ownRange };
 }
 
+/** A player opens a shareable file. With the client's own range, the origin would fill all buffers for it. */
+export function forPlayback(asked: FillRequest): FillRequest {
+  return { ...asked, extent: 'head', requiredStatus: 200 };
+}
+
 /** A client waits for a range past the known end of a file. Last-Modified misses a change within its second. */
 export function forGrowth(asked: FillRequest, ownRange: Fields, hasConditions: boolean): FillRequest {
   const { headers = [] } = asked.stored ?? {};

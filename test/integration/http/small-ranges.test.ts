@@ -67,3 +67,36 @@ describe('A small range of a huge file', () => {
     await read(0, next);
   });
 });
+
+describe('The first open-ended range of a video with the lifetime of a rule', () => {
+  async function play(path: string, headers = {}): Promise<(string | undefined)[]> {
+    await begin({ site: { rules: [{ name: 'all', lifetime: '1h' }] } });
+    const film = origin.put(path, TILES.subarray(0, 2 * MIB));
+    if (path === '/private.mp4') origin.fields = { 'cache-control': 'no-store' };
+    const { body } = await request(under.url + path, { headers: { range: 'bytes=0-', ...headers } });
+    expect(film.equals(await body.bytes())).toBe(true);
+    return origin.requests.map(({ range }) => range);
+  }
+  const head = `bytes=0-${HEAD_BYTES - 1}`;
+
+  it('is requested slice by slice', async () => {
+    expect(await play('/a.mp4')).toEqual([
+      head,
+      `bytes=${HEAD_BYTES}-${MIB - 1}`,
+      `bytes=${MIB}-${2 * MIB - 1}`,
+    ]);
+  });
+
+  it('is repeated as it came if the video cannot be shared', async () => {
+    expect(await play('/private.mp4')).toEqual([head, 'bytes=0-']);
+  });
+
+  it.each([
+    ['/a.mp4?id=1', {}],
+    ['/a.mp4', { cookie: 'id=1' }],
+    ['/a.mp4', { 'x-ticket': '1' }],
+    ['/a.zip', {}],
+  ])('stays as it is for %s with %j', async (path, headers) => {
+    expect(await play(path, headers)).toEqual(['bytes=0-']);
+  });
+});
