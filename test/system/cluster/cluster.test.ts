@@ -90,8 +90,19 @@ describe('A cluster of three PoPs', () => {
     }
   });
 
+  it('applies a write through one PoP there at once, and at the others soon', async () => {
+    const [path, [holder, writer, other]] = ['/written/a', cluster.pops];
+    for (const pop of [holder!, holder!]) expect(await serves(pop, path, 1)).toBe(true);
+    origin.versions.set(path, 2);
+    await http({ url: `${writer!.ready.http}${path}`, method: 'PUT', headers: { host: HOST }, body: 'new' });
+    expect(await serves(writer!, path, 2)).toBe(true);
+    for (const pop of [holder!, other!]) await until('it is new', () => serves(pop, path, 2));
+  });
+
   const manyTags = Array.from({ length: 2500 }, (_, i) => `k${i}`).join(' ');
   it.each([
+    ['a prefix with a bracket', '/a%5Bb/x', '', { prefix: `http://${HOST}/a[b/` }],
+    ['a URL with a plain slash', '/%40s%2Fn', '', { url: `http://${HOST}/@s/n` }],
     [
       'a prefix in another spelling',
       '/caf%C3%A9/a%20b/x',
