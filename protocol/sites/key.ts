@@ -79,21 +79,35 @@ export interface Target {
   readonly hasQuery: boolean;
   /** Whether the query has a signature or token for the origin. */
   readonly signed: boolean;
+  /** Whether origins read the target in different ways, so that its key must not select a response. */
+  readonly isAmbiguous?: boolean | undefined;
 }
 
 /**
  * Returns the canonical key of a resource. In the path, it removes unnecessary percent-encoding and resolves dot
- * segments. It rejects dot segments that leave the root or are encoded, as these can bypass access checks of the
+ * segments. It rejects dot segments that leave the root, and ambiguous targets, as these can bypass access checks of the
  * origin. The query follows the site's rule, without the parameters of signed URLs.
  *
  * @param text origin form (`/path?query`), as in the request line or as typed
  * @throws PresageError `HTTP_MALFORMED`, `HTTP_TOO_LARGE`
  */
 export function canonicalTarget(host: string, text: string, rule: Keying): Target {
-  const target = escapeText(text);
-  if (target.length > TARGET_MAX) throw new PresageError('HTTP_TOO_LARGE', 'The request target is too long');
-  if (!target.startsWith('/')) return refuse('The request target must start with /');
-  if (!TARGET.test(target)) return refuse('The request target has characters that are not allowed in URLs');
+  const target = requestedTarget(host, text, rule);
+  if (target.isAmbiguous)
+    refuse(
+      'The URL is never stored: it has a backslash, a control character, an encoded dot segment or a fragment',
+    );
+  return target;
+}
+
+/** Like `canonicalTarget`, but also accepts an ambiguous target. It must pass `checkReadings` before an origin gets it. */
+export function requestedTarget(host: string, text: string, rule: Keying): Target {
+  const escaped = escapeText(text);
+  if (escaped.length > TARGET_MAX) throw new PresageError('HTTP_TOO_LARGE', 'The request target is too long');
+  if (!escaped.startsWith('/')) return refuse('The request target must start with /');
+  if (!TARGET.test(escaped)) return refuse('The request target has characters that are not allowed in URLs');
+  const fragmentAt = escaped.indexOf('#');
+  const target = fragmentAt < 0 ? escaped : escaped.slice(0, fragmentAt);
   const mark = target.indexOf('?');
   const requested = mark < 0 ? target : target.slice(0, mark);
   const resolved = canonicalPath(requested);
@@ -112,9 +126,12 @@ export function canonicalTarget(host: string, text: string, rule: Keying): Targe
     verbatim: shared(withQuery(spelled, parameters)),
     hasQuery: kept.length > 0,
     signed: isSigned(path),
+    isAmbiguous: fragmentAt >= 0 || (resolved.includes('%') && AMBIGUOUS.test(resolved)),
   };
 }
 const DOT_SEGMENT = /\/\.\.?(?:\/|$)/;
+/** In a canonical path: a control character, a backslash, or a dot segment that an escape hides. */
+const AMBIGUOUS = /%(?:[01][0-9A-F]|7F|5C|2E)|(?:\/|%2F)\.\.?(?:\/|%2F|$)/;
 
 const withQuery = (path: string, parameters: readonly string[]): string =>
   parameters.length === 0 ? path : `${path}?${parameters.join('&')}`;
@@ -140,8 +157,8 @@ export function isCanonicalKey(key: string, rule: Keying): boolean {
   }
 }
 
-/** Visible ASCII without a fragment. */
-const TARGET = /^[!"$-~]*$/;
+/** Visible ASCII. */
+const TARGET = /^[!-~]*$/;
 
 /** Percent-encodes blanks and, as UTF-8, the characters beyond ASCII. Browsers do the same with a typed URL. */
 export const escapeText = (text: string): string =>
@@ -170,28 +187,21 @@ export function canonicalPrefix(host: string, text: string, rule: Keying): strin
 
 function canonicalPath(path: string): string {
   if (!/[%\\]|\/\./.test(path)) return path;
-  if (path.includes('\\')) refuse('The path has a backslash');
   if (/%(?![0-9a-f]{2})/i.test(path)) refuse('The path has an invalid percent-encoding');
+  if (path.includes('%00')) refuse('The path has an encoded NUL');
   const segments: string[] = [];
-  const raw = path.split('/').slice(1);
+  const raw = path.replaceAll('\\', '%5C').split('/').slice(1);
   for (const [at, part] of raw.entries()) {
-    const segment = normalisePercent(part);
-    const last = at === raw.length - 1;
-    if (segment === '.' || segment === '..') {
-      if (part !== segment) refuse('The path has an encoded dot segment');
-      if (segment === '..' && segments.pop() === undefined) refuse('The path leaves the root directory');
-      if (last) segments.push('');
+    if (part === '.' || part === '..') {
+      if (part === '..' && segments.pop() === undefined) refuse('The path leaves the root directory');
+      if (at === raw.length - 1) segments.push('');
       continue;
     }
-    if (ENCODED_TRICK.test(segment) || (segment.includes('%2F') && DOTS.test(segment)))
-      refuse('The path has an encoded separator or control character');
-    segments.push(segment);
+    const segment = normalisePercent(part);
+    segments.push(segment === '.' || segment === '..' ? '%2E'.repeat(segment.length) : segment);
   }
   return `/${segments.join('/')}`;
 }
-const DOTS = /(?:^|%2F)\.\.?(?:%2F|$)/;
-/** Encoded NUL, control characters and backslash. No path needs them, and servers interpret them differently. */
-const ENCODED_TRICK = /%(?:[01][0-9A-F]|7F|5C)/;
 
 /** Splits a query, and removes the parameters of Presage's own signed URLs. */
 const foreignParameters = (query: string): string[] =>

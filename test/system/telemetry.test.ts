@@ -88,7 +88,7 @@ describe('Metrics', () => {
       let hits = 0;
       for (let sent = 0; sent < 20; sent += 1)
         if ((await get(pop, `/${pop.ready.name}`)).includes('; hit')) hits += 1;
-      await get(pop, '/%0d%0a');
+      await get(pop, '/%00');
       expect(hits).toBeGreaterThan(0);
       expect(await metric(pop, 'http_requests_total', 'main', '2xx', 'hit')).toBe(hits);
       expect(await metric(pop, 'http_requests_total', 'main', '4xx', 'none')).toBe(1);

@@ -2,6 +2,8 @@ import { siteAllows } from '../../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
+import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
+import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
 import { NO_RULING } from '../../../protocol/sites/ruling.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
@@ -129,29 +131,34 @@ export class Admission {
     };
     requireHttps(admitted);
     if (resolved.site.private) admitPrivate(admitted, this.#name, this.#deps.clock.now());
+    if (resolved.isAmbiguous)
+      checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
     return resolved.ruling === NO_RULING ? admitted : withRules(admitted);
   }
 
-  #whyBypassed(head: Arrived, { site }: Resolved): Bypass | undefined {
+  #whyBypassed(head: Arrived, { site, isAmbiguous }: Resolved): Bypass | undefined {
     if (head.upgrade) return 'upgrade';
     if (head.method !== 'GET' && head.method !== 'HEAD') return 'method';
     // DNS sends no clients to a PoP that may not store the site, but those that arrive are still served.
     if (!siteAllows(site, this.#name)) return 'not-allowed';
+    if (isAmbiguous) return 'ambiguous-url';
     // A body is not part of the key, but could change the response.
     return hasBody(head) ? 'body' : undefined;
   }
 }
 
+const ruledRequest = ({ request, resolved, client }: Admitted): RuledRequest => ({
+  method: request.method,
+  query: queryOf(resolved.verbatim),
+  address: client.address,
+  raw: request.raw,
+});
+
 /** Evaluates the request conditions, and then removes from the request what the origin must not get. */
-function withRules({ kind, client, request, resolved, bypass: usual, signIn }: Admitted): Admitted {
+function withRules(admitted: Admitted): Admitted {
+  const { kind, client, request, resolved, bypass: usual, signIn } = admitted;
   const { ruling } = resolved;
-  const { method, raw } = request;
-  const action = actionOf(ruling, {
-    method,
-    query: queryOf(resolved.verbatim),
-    address: client.address,
-    raw,
-  });
+  const action = actionOf(ruling, ruledRequest(admitted));
   let bypass = usual ?? (action && 'rule');
   // The origin would allow, and send, something else than the resource, such as its `?acl`.
   if (ruling.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';

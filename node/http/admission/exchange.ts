@@ -7,7 +7,8 @@ import type { Permit } from './quotas.ts';
 import type { ResolvedRequest } from './request.ts';
 
 /** The reason why a request passes by the cache. */
-export type Bypass = 'method' | 'upgrade' | 'body' | 'not-allowed' | 'signed-in' | 'rule' | 'authorize';
+export type Bypass =
+  'method' | 'upgrade' | 'body' | 'not-allowed' | 'signed-in' | 'ambiguous-url' | 'rule' | 'authorize';
 
 /** A request that the edge serves: who asks, and for which resource. */
 export interface Admitted extends ResolvedRequest {

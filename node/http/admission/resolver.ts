@@ -2,7 +2,7 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of } from '../../../protocol/ids.ts';
-import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/sites/key.ts';
+import { canonicalHost, hostName, requestedTarget } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import { SIGNATURE } from '../../../protocol/sites/signed-url.ts';
@@ -46,14 +46,27 @@ export class Resolver {
     const name = hostName(host);
     const site = this.#deps.site(name);
     if (!site) throw new PresageError('HTTP_UNKNOWN_SITE', `no site is configured for ${host}`);
-    const { key, path, spelled, verbatim, hasQuery, signed } = canonicalTarget(
+    const { key, path, spelled, verbatim, hasQuery, signed, isAmbiguous } = requestedTarget(
       host,
       alias.slice(targetAt),
       keyingOf(site),
     );
     const key16 = key16Of(key, site.secret);
     const ruling = rulingOf(site, name, path);
-    const resolved = { site, ruling, host, name, key, key16, path, spelled, verbatim, hasQuery, signed };
+    const resolved = {
+      site,
+      ruling,
+      host,
+      name,
+      key,
+      key16,
+      path,
+      spelled,
+      verbatim,
+      hasQuery,
+      signed,
+      isAmbiguous,
+    };
     // Signed URLs differ for each client, so they would evict the targets that recur.
     if (alias.length <= ALIAS_LENGTH_MAX && !target.includes(SIGNATURE)) aliases.set(alias, resolved);
     return resolved;

@@ -1,5 +1,6 @@
 import { PresageError } from '../../../protocol/errors.ts';
-import { canonicalTarget, escapeBytes, hostName, VERBATIM } from '../../../protocol/sites/key.ts';
+import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
+import { escapeBytes, hostName, requestedTarget, VERBATIM } from '../../../protocol/sites/key.ts';
 import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
 import { type Ruling, rulingOf, withoutQuery } from '../../../protocol/sites/ruling.ts';
 import { firstOf } from '../semantics/fields.ts';
@@ -113,7 +114,9 @@ function withOriginDestination(attempt: Attempt): Attempt {
   if (!basePath && !settings.rewrite && !rulingOf(site, clientHost, rest).settings.rewrite)
     return start === authority ? attempt : withField(attempt, 'destination', start + rest);
   // Some servers ignore the host, so the path is translated for any.
-  const { path, verbatim } = canonicalTarget(clientHost, escapeBytes(rest), VERBATIM);
+  const { path, verbatim, isAmbiguous } = requestedTarget(clientHost, escapeBytes(rest), VERBATIM);
+  if (isAmbiguous)
+    checkReadings(site, clientHost, path, { method: attempt.method, query: '', address: '', raw: [] });
   const ruling = rulingOf(site, clientHost, path);
   if (!hasSameOrigin(ruling, attempt))
     throw new PresageError('HTTP_MALFORMED', 'Destination belongs to another origin', { status: 502 });

@@ -1,5 +1,7 @@
 import type { Change } from '../../../protocol/invalidation/writes.ts';
+import { readingsOf } from '../../../protocol/sites/ambiguous-paths.ts';
 import { escapeBytes } from '../../../protocol/sites/key.ts';
+import { withoutQuery } from '../../../protocol/sites/ruling.ts';
 import { usualSpellings } from '../../../protocol/sites/spellings.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
@@ -14,8 +16,6 @@ const RECURSIVE = new Set(['DELETE', 'MOVE', 'COPY']);
 const MULTI_STATUS = 207;
 
 type Effect = Omit<Change, 'site' | 'key' | 'key16' | 'queries'>;
-
-const withoutQuery = (text: string): string => text.replace(/\?.*/, '');
 
 /** Returns the resource that a reference names, if it is on the same host as `base`. */
 export function resourceAt(
@@ -64,6 +64,7 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
       isFolder: isDone && RECURSIVE.has(method) && isFolder(resource, requested, status),
     };
     add(resource, effect);
+    if (resource.isAmbiguous) for (const path of readingsOf(resource.path)) add(onHost(path), effect);
     // The query of an upload has its signature or its options. That of another POST often selects the action.
     if (resource.hasQuery && (method !== 'POST' || resource.signed))
       add(onHost(withoutQuery(resource.path)), effect);

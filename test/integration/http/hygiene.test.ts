@@ -27,7 +27,7 @@ describe('Ambiguous and malicious requests', () => {
     ['an unknown site in the target', 421, 'GET http://other.example/ HTTP/1.1\nHost: www.example\n\n'],
     ['path traversal', 400, 'GET /../etc/passwd HTTP/1.1\nHost: www.example\n\n'],
     ['encoded path traversal', 400, 'GET /a/%2e%2e/%2e%2e/b HTTP/1.1\nHost: www.example\n\n'],
-    ['an encoded line end', 400, 'GET /a%0d%0aX-Evil:1 HTTP/1.1\nHost: www.example\n\n'],
+    ['an encoded NUL', 400, 'GET /a%00.txt HTTP/1.1\nHost: www.example\n\n'],
     ['an authority as target', 400, 'GET www.example HTTP/1.1\nHost: www.example\n\n'],
     [
       'Content-Length and Transfer-Encoding',

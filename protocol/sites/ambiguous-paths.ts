@@ -1,0 +1,69 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { Site } from '../charter/charter.ts';
+import { PresageError } from '../errors.ts';
+import { actionOf } from './actions.ts';
+import type { RuledRequest } from './conditions.ts';
+import { routesOf } from './origins.ts';
+import { type Ruling, rulesOf, rulingOf, withoutQuery } from './ruling.ts';
+
+/** The settings that decide who gets a response, and from where. */
+const GUARDS = ['origin', 'originHost', 'originAuth', 'authorize', 'requestHeaders', 'rewrite'] as const;
+const CONTROL = /%(?:[01][0-9A-F]|7F)/g;
+const DOT_SEGMENT = /\/\.\.?(?:[/;]|%3B|$)/;
+
+/** Returns the ways in which origins read the backslashes and control characters of a path, starting with the literal one. */
+export function readingsOf(target: string): string[] {
+  const path = withoutQuery(target);
+  const controls = [path, path.replace(CONTROL, ''), path.split(CONTROL, 1)[0] ?? ''];
+  return [...new Set(controls.flatMap((one) => [one, one.replaceAll('%5C', '/')]))];
+}
+
+const refuse = (why: string): never => {
+  throw new PresageError('HTTP_MALFORMED', why);
+};
+
+/**
+ * Throws `HTTP_MALFORMED` if an origin could read an ambiguous target as one outside its base path, or as one that the
+ * rules block or guard differently.
+ */
+export function checkReadings(site: Site, host: string, target: string, request: RuledRequest): void {
+  const readings = readingsOf(target);
+  // Origins resolve hidden dot segments in too many ways to try them all.
+  if (hidesDotSegment(target) && (guardsPaths(site) || readings.map(withSeparators).some(leavesRoot)))
+    refuse('The path has an encoded dot segment');
+  const [literal, ...others] = readings.map((path) => rulingOf(site, host, path));
+  const isAnswered = (ruling: Ruling) => actionOf(ruling, request)?.kind === 'respond';
+  if (!literal || isAnswered(literal)) return;
+  const differs = ({ settings }: Ruling) =>
+    GUARDS.some((name) => !isDeepStrictEqual(settings[name], literal.settings[name]));
+  if (others.some((ruling) => isAnswered(ruling) || differs(ruling)))
+    refuse('The origin could read this path as one with other rules');
+}
+
+/** Whether clients may reach only some paths of the origin. */
+function guardsPaths(site: Site): boolean {
+  const hasBasePath = (origin: string) => new URL(origin).pathname !== '/';
+  return (
+    site.private ||
+    routesOf(site).some(({ origin, originAuth }) => originAuth || origin.some(hasBasePath)) ||
+    rulesOf(site).some(
+      (rule) => 'rewrite' in rule || (rule.path && ['respond', ...GUARDS].some((name) => name in rule)),
+    )
+  );
+}
+
+function leavesRoot(path: string): boolean {
+  let depth = 0;
+  for (const [name] of path.split('/').map((segment) => segment.split(/;|%3B/, 1))) {
+    if (name === '..') depth -= 1;
+    else if (name !== '' && name !== '.') depth += 1;
+    if (depth < 0) return true;
+  }
+  return false;
+}
+
+/** Whether an origin could find a dot segment in a canonical path. */
+const hidesDotSegment = (target: string): boolean =>
+  readingsOf(target).some((path) => DOT_SEGMENT.test(withSeparators(path)));
+
+const withSeparators = (path: string): string => path.replaceAll('%2E', '.').replaceAll('%2F', '/');
