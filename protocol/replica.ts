@@ -206,3 +206,18 @@ export interface ReplicaIndex {
   /** Counts a use, which affects eviction and the statistics of mirrored bytes. */
   touch(replica: Replica): void;
 }
+
+/** Returns the most recently received valid replica that is not particular, of `variant` if that is given. */
+export function newestReplica(
+  index: Pick<ReplicaIndex, 'validity'>,
+  replicas: readonly Replica[],
+  variant: string | undefined,
+): Replica | undefined {
+  let newest: Replica | undefined;
+  for (const replica of replicas) {
+    if ((variant !== undefined && replica.variant !== variant) || isParticular(replica.variant)) continue;
+    if (newest && newest.receivedAt >= replica.receivedAt) continue;
+    if (index.validity(replica) === 'valid') newest = replica;
+  }
+  return newest;
+}

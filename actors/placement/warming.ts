@@ -6,7 +6,6 @@ import type { Log } from '../../protocol/ports/log.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Replica } from '../../protocol/replica.ts';
-import type { Pull } from '../replication/puller.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
 import type { CopyQueue, CopyResult, Pace } from './copy-queue.ts';
 
@@ -33,7 +32,10 @@ export interface WarmingSources {
     },
   ): Promise<Replica | undefined>;
   /** Copies a replica from its holders into the store, and never asks the origin. */
-  pull(request: Pull, holders: readonly PopId[]): Promise<Replica | undefined>;
+  pull(
+    request: { key16: Key16; source: 'plan'; pace: Pace; variant?: string },
+    holders: readonly PopId[],
+  ): Promise<Replica | undefined>;
   /** Returns the lifetime of a response, ms, or 0 if only a client may request it again. */
   repeatableMs(site: Site, replica: Replica): number;
 }

@@ -9,7 +9,7 @@ import type { Name } from '../../protocol/sites/resources.ts';
 import { fileKeyOf } from '../../protocol/slices.ts';
 import type { CopierDeps } from '../placement/copier.ts';
 import { sourceOf } from '../placement/copy-queue.ts';
-import { findName } from '../replication/name-finder.ts';
+import { findName } from '../placement/name-finder.ts';
 import type { PopParts } from './parts.ts';
 import type { References } from './references.ts';
 

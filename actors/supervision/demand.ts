@@ -2,6 +2,7 @@ import type { PlannerHandle, PlannerThread } from '../../forecasting/planner/thr
 import { BurstDetector, FAST_BURSTS } from '../../forecasting/signals/bursts.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { newestReplica } from '../../protocol/replica.ts';
 import { type AgreementMachine, createAgreement } from '../demand/agreement.ts';
 import { createForecaster } from '../demand/forecaster.ts';
 import { createObserver } from '../demand/observer.ts';
@@ -9,7 +10,6 @@ import { createSentinel } from '../demand/sentinel.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import { createCopier } from '../placement/copier.ts';
-import { newestReplica } from '../replication/server.ts';
 import { preferredKey } from '../routing/router.ts';
 import { copierDeps } from './copying.ts';
 import { INTENSITY } from './intensity.ts';

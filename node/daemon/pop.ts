@@ -1,11 +1,6 @@
 import { isIP } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
-import { Fetchers } from '../../actors/replication/fetchers.ts';
-import { OfferValidator } from '../../actors/replication/offer-validator.ts';
-import { Puller } from '../../actors/replication/puller.ts';
-import { serveReplicas } from '../../actors/replication/server.ts';
-import { ReplicaSigner } from '../../actors/replication/signer.ts';
 import type { PopAddresses } from '../../actors/routing/router.ts';
 import { WritePurger } from '../../actors/storage/write-purger.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
@@ -51,6 +46,11 @@ import { demandOfEdge } from '../ingest/demand.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
 import type { Network } from '../network/network.ts';
 import type { Memory } from '../platform/memory.ts';
+import { Fetchers } from '../replication/fetchers.ts';
+import { OfferValidator } from '../replication/offer-validator.ts';
+import { Puller } from '../replication/puller.ts';
+import { serveReplicas } from '../replication/server.ts';
+import { ReplicaSigner } from '../replication/signer.ts';
 import { KnownPeers } from '../storage/known-peers.ts';
 import {
   ACCURACY,

@@ -1,4 +1,3 @@
-import type { Puller } from '../../actors/replication/puller.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
@@ -10,6 +9,7 @@ import type { Identity } from '../cluster/identity.ts';
 import type { Edge } from '../http/edge.ts';
 import type { Network } from '../network/network.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
+import type { Puller } from '../replication/puller.ts';
 import type { EventHub } from '../rpc/events.ts';
 import type { MethodNeeds, Result } from '../rpc/methods/methods.ts';
 import type { Naming } from '../rpc/results/names.ts';

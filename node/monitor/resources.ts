@@ -1,4 +1,4 @@
-import { findName } from '../../actors/replication/name-finder.ts';
+import { findName } from '../../actors/placement/name-finder.ts';
 import { learnName } from '../../actors/supervision/copying.ts';
 import type { Trend, Trending } from '../../forecasting/signals/trends.ts';
 import type { Announcement } from '../../protocol/demand/announcement.ts';

@@ -1,4 +1,3 @@
-import type { Puller } from '../../actors/replication/puller.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
@@ -6,6 +5,7 @@ import type { World } from '../../protocol/ports/world.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { ListedFiles } from '../http/ahead/listed-files.ts';
 import type { Pace } from '../http/fills/fill.ts';
+import type { Puller } from '../replication/puller.ts';
 import type { Store } from '../storage/storage.ts';
 
 export interface Member {

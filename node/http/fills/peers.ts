@@ -1,5 +1,3 @@
-import type { Fetchers } from '../../../actors/replication/fetchers.ts';
-import type { Pull, Puller } from '../../../actors/replication/puller.ts';
 import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
@@ -25,6 +23,8 @@ import {
   sliceKey,
   sliceOf,
 } from '../../../protocol/slices.ts';
+import type { Fetchers } from '../../replication/fetchers.ts';
+import type { Pull, Puller } from '../../replication/puller.ts';
 import type { PeerFill } from '../cache/context.ts';
 import { FetcherCalls } from './fetcher-calls.ts';
 

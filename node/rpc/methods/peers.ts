@@ -1,6 +1,5 @@
 import * as v from 'valibot';
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
-import type { Puller } from '../../../actors/replication/puller.ts';
 import type { NoticesStatus } from '../../../actors/storage/notices.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import { CHARTER_FEATURES } from '../../../protocol/charter/features.ts';
@@ -12,6 +11,7 @@ import { type IncompatibilityNeeds, incompatibilityOf } from '../../network/inco
 import type { Network } from '../../network/network.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
 import { VERSION } from '../../platform/version.ts';
+import type { Puller } from '../../replication/puller.ts';
 import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { popName } from '../results/names.ts';

@@ -37,7 +37,6 @@ const FOLDERS = [
   'forecasting/planner',
   'actors/kernel',
   'actors/storage',
-  'actors/replication',
   'actors/placement',
   'actors/routing',
   'actors/demand',
@@ -49,6 +48,7 @@ const FOLDERS = [
   'node/storage/segments',
   'node/storage',
   'node/network',
+  'node/replication',
   'node/joining',
   'node/tls',
   'node/tls/acme',
@@ -108,6 +108,7 @@ const FIRST_IMPURE = 'actors/kernel';
 /** Impure folders that take the time from `Clock`, so that the simulator can run them. */
 const TIMED_BY_CLOCK = [
   'actors/',
+  'node/replication/',
   'node/http/semantics/',
   'node/http/proxy/',
   'node/http/fills/',

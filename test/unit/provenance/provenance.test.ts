@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { ReplicaSigner } from '../../../actors/replication/signer.ts';
+import { ReplicaSigner } from '../../../node/replication/signer.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import { chunkHashOf } from '../../../protocol/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { type Pull, Puller } from '../../../actors/replication/puller.ts';
+import { type Pull, Puller } from '../../../node/replication/puller.ts';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { Receivers } from '../../../actors/replication/receivers.ts';
+import { Receivers } from '../../../node/replication/receivers.ts';
 import { type BlobHash, key16Of, type PopId, type ResourceKey } from '../../../protocol/ids.ts';
 import { sliceKey } from '../../../protocol/slices.ts';
 import { StepClock } from '../../step-clock.ts';

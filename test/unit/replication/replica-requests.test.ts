@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { ReplicaRequests } from '../../../actors/replication/replica-requests.ts';
+import { ReplicaRequests } from '../../../node/replication/replica-requests.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { typedStreams } from '../../../protocol/ports/streams.ts';

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { Fetchers } from '../../../actors/replication/fetchers.ts';
-import { Puller, type PullerDeps } from '../../../actors/replication/puller.ts';
 import { type PeerFillDeps, PeerSources } from '../../../node/http/fills/peers.ts';
+import { Fetchers } from '../../../node/replication/fetchers.ts';
+import { Puller, type PullerDeps } from '../../../node/replication/puller.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';

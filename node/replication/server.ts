@@ -7,7 +7,7 @@ import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import { NO_TRACER, type SpanOptions, type Tracer } from '../../protocol/ports/tracer.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
-import { isParticular, type Replica, type ReplicaIndex } from '../../protocol/replica.ts';
+import { newestReplica, type Replica, type ReplicaIndex } from '../../protocol/replica.ts';
 import {
   INLINE_BYTES,
   isShareable,
@@ -245,21 +245,6 @@ function allowedSite(deps: ReplicaServerDeps, peer: PopId, id: SiteId): Site {
     throw new PresageError('CONTENT_FORBIDDEN', `site ${id} is not allowed on ${name ?? peer}`);
   }
   return site;
-}
-
-/** Returns the most recently received valid replica that is not particular, of `variant` if that is given. */
-export function newestReplica(
-  index: Pick<ReplicaIndex, 'validity'>,
-  replicas: readonly Replica[],
-  variant: string | undefined,
-): Replica | undefined {
-  let newest: Replica | undefined;
-  for (const replica of replicas) {
-    if ((variant !== undefined && replica.variant !== variant) || isParticular(replica.variant)) continue;
-    if (newest && newest.receivedAt >= replica.receivedAt) continue;
-    if (index.validity(replica) === 'valid') newest = replica;
-  }
-  return newest;
 }
 
 async function readBody(blobs: Blobs, replica: Replica): Promise<Uint8Array> {
