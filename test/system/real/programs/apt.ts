@@ -3,6 +3,7 @@ import { readdirSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { type Stage, writeFiles } from '../stage.ts';
+import { signingEnvironment } from './gpg.ts';
 import { startNginx } from './nginx.ts';
 
 export const APT_PROGRAMS = ['apt-get', 'apt-ftparchive', 'dpkg-deb', 'gpg', 'nginx'];
@@ -34,12 +35,9 @@ const PUBLISH = `
 /** Starts a signed apt repository on nginx. `directives` are added to its server. */
 export async function startAptRepository(stage: Stage, directives = '') {
   const root = stage.folder('repository');
-  const GNUPGHOME = stage.folder('gpg');
-  const key = join(GNUPGHOME, 'public.gpg');
-  const gpg = (...args: string[]) => stage.run('gpg', ['--batch', ...args], { env: { GNUPGHOME } });
-  stage.defer(() => stage.run('gpgconf', ['--kill', 'gpg-agent'], { env: { GNUPGHOME } }));
-  await gpg('--passphrase', '', '--quick-gen-key', 'repository@example.test', 'ed25519');
-  await gpg('--output', key, '--export');
+  const signing = await signingEnvironment(stage);
+  const key = join(signing.GNUPGHOME, 'public.gpg');
+  await stage.run('gpg', ['--batch', '--output', key, '--export'], { env: signing });
 
   /** With `byHash`, apt requests the indexes by their hashes, so it survives an update between two requests. */
   async function publish(names: readonly string[], version: number, { byHash = false } = {}): Promise<void> {
@@ -54,7 +52,7 @@ export async function startAptRepository(stage: Stage, directives = '') {
     const AGE = `${100 - version} hours ago`;
     await stage.run('sh', ['-ec', PUBLISH], {
       cwd: root,
-      env: { GNUPGHOME, SOURCES, AGE, BY_HASH: String(byHash) },
+      env: { ...signing, SOURCES, AGE, BY_HASH: String(byHash) },
     });
   }
   await publish(PACKAGES, 1);
