@@ -9,7 +9,6 @@ import { NoticeStore } from '../../actors/storage/notice-store.ts';
 import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/storage/replicas.ts';
 import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import { SAVED_NETWORK, type SavedNetwork } from '../../forecasting/training/trainer.ts';
-import { siteAllows } from '../../protocol/charter/charter.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { LISTING, packListing, unpackListing } from '../../protocol/demand/publication.ts';
 import { PresageError } from '../../protocol/errors.ts';
@@ -29,6 +28,7 @@ import { SignatureVerifier } from '../../protocol/provenance/signature.ts';
 import { Trust } from '../../protocol/provenance/trust.ts';
 import { DrainNotices } from '../../protocol/routing/drains.ts';
 import { TextRecords } from '../../protocol/routing/text-record.ts';
+import { OwnAudience } from '../../protocol/sites/audience.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import { regionId } from '../../protocol/wire/schemas.ts';
 import type { Identity } from '../cluster/identity.ts';
@@ -219,9 +219,10 @@ export async function openStore(
     { self, sign: noticeSigner(privateKey), kinds: [purges, texts, drains], alone },
     { database, disk: await deps.openDisk('witness'), freeSpace, clock, log, metrics },
   );
+  const audience = new OwnAudience(identity.name);
   const trust = new Trust((site) => sites.ofId(site));
   const index = await ReplicaStore.open(
-    replicaOptions({ storage, memory }, sites, identity.name, notices),
+    replicaOptions({ storage, memory }, sites, audience, notices),
     {
       self,
       database,
@@ -248,7 +249,7 @@ export async function openStore(
     { clock, demand, random, log, metrics },
   );
   replicas = index;
-  const obey = () => obeyCharter(index, sites, identity.name, database).catch(failed);
+  const obey = () => obeyCharter(index, sites, audience, database).catch(failed);
   const [signatures, audits] = [new SignatureVerifier(), new Audits(cluster.audit, random)];
   return {
     database,
@@ -269,14 +270,14 @@ export async function openStore(
 const replicaOptions = (
   { storage, memory }: Pick<Config, 'storage' | 'memory'>,
   sites: Sites,
-  name: string,
+  audience: OwnAudience,
   notices: NoticeStore,
 ): ReplicaStoreOptions => ({
   budgetBytes: Math.floor(storage.budget * CONTENT_SHARE),
   memoryBytes: Math.floor(storage.memory * SMALL_SHARE),
   ruleOf: (id) => {
     const site = sites.ofId(id);
-    if (site && !siteAllows(site, name)) return 'forbidden';
+    if (site && !audience.allowsSelf(site)) return 'forbidden';
     return site?.private === false ? 'plain' : 'encrypted';
   },
   scrubRate: storage.scrub,
@@ -294,10 +295,10 @@ function encryptionKey(privateKey: KeyObject): Uint8Array {
 async function obeyCharter(
   { scrubber }: ReplicaStore,
   sites: Sites,
-  name: string,
+  audience: OwnAudience,
   database: Database,
 ): Promise<void> {
-  const rules = sites.all.map((site) => [site.id, site.private, siteAllows(site, name)]);
+  const rules = sites.all.map((site) => [site.id, site.private, audience.allowsSelf(site)]);
   const number = createHash('sha256').update(JSON.stringify(rules)).digest().readUInt32LE();
   const meta = database.table(META);
   if ((await meta.get('sites')) === number) return;

@@ -1,5 +1,6 @@
-import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
+import type { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { checkSignature, type SignatureFault, signatureClaim } from '../../../protocol/sites/signed-url.ts';
 import { checkToken, type TokenFault } from '../../../protocol/sites/token.ts';
 import type { ResolvedRequest } from './request.ts';
@@ -32,9 +33,13 @@ const TOKEN_FAULTS: Record<Exclude<TokenFault, 'outside'>, string> = {
  *
  * @param now real Unix ms
  */
-export function admitPrivate({ request, resolved }: ResolvedRequest, pop: string, now: number): void {
+export function admitPrivate(
+  { request, resolved }: ResolvedRequest,
+  audience: OwnAudience,
+  now: number,
+): void {
   const { site, key } = resolved;
-  if (!siteAllows(site, pop)) deny(421, 'this PoP may not store the site');
+  if (!audience.allowsSelf(site)) deny(421, 'this PoP may not store the site');
   if (!METHODS.has(request.method)) deny(405, 'a private site allows only GET and HEAD', 'allow: GET, HEAD');
   if (AMBIGUOUS_PATH.test(resolved.path)) deny(403, 'the origin could read this path as another one');
   const seconds = now / 1000;

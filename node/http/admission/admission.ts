@@ -1,8 +1,8 @@
-import { siteAllows } from '../../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
+import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
 import { NO_RULING } from '../../../protocol/sites/ruling.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
@@ -65,13 +65,13 @@ export interface AdmissionDeps {
 
 /** Decides which requests the edge serves. */
 export class Admission {
-  readonly #name: string;
+  readonly #audience: OwnAudience;
   readonly #deps: AdmissionDeps;
   readonly #harmless: Harmless;
   readonly #ownVia: RegExp;
 
   constructor(options: AdmissionOptions, deps: AdmissionDeps) {
-    this.#name = options.name;
+    this.#audience = new OwnAudience(options.name);
     this.#deps = deps;
     this.#harmless = harmlessHeaders(options.harmlessHeaders);
     const name = options.via.slice(4).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
@@ -130,7 +130,7 @@ export class Admission {
       signIn,
     };
     requireHttps(admitted);
-    if (resolved.site.private) admitPrivate(admitted, this.#name, this.#deps.clock.now());
+    if (resolved.site.private) admitPrivate(admitted, this.#audience, this.#deps.clock.now());
     if (resolved.isAmbiguous)
       checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
     return resolved.ruling === NO_RULING ? admitted : withRules(admitted);
@@ -140,7 +140,7 @@ export class Admission {
     if (head.upgrade) return 'upgrade';
     if (head.method !== 'GET' && head.method !== 'HEAD') return 'method';
     // DNS sends no clients to a PoP that may not store the site, but those that arrive are still served.
-    if (!siteAllows(site, this.#name)) return 'not-allowed';
+    if (!this.#audience.allowsSelf(site)) return 'not-allowed';
     if (isAmbiguous) return 'ambiguous-url';
     // A body is not part of the key, but could change the response.
     return hasBody(head) ? 'body' : undefined;

@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import type { Replica } from '../../../protocol/replica.ts';
@@ -135,8 +135,8 @@ export class Dependencies {
 
   /** Reads a dependency if it is stored, and otherwise has it fetched first. */
   async #want(site: Site, key: ResourceKey, range: string, { fields, accept }: Wanted): Promise<void> {
-    const { deps, via, options } = this.#context;
-    if (!siteAllows(site, options.name) || isNeverCached(site, key)) return;
+    const { deps, via, audience } = this.#context;
+    if (!audience.allowsSelf(site) || isNeverCached(site, key)) return;
     const key16 = key16Of(key, site.secret);
     const wanted = this.#current(key16) ?? this.#begin(key16, fields, accept);
     const { ranges } = wanted;

@@ -1,5 +1,4 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { siteAllows } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import type { PartKind } from '../../../protocol/placement/copies.ts';
@@ -221,8 +220,8 @@ export class Prefetcher {
     keys: readonly ResourceKey[],
     { isLocal, fields }: Omit<Trail, 'depth'>,
   ): Key16[] {
-    const { deps, options } = this.#context;
-    if (!siteAllows(site, options.name)) return [];
+    const { deps, audience } = this.#context;
+    if (!audience.allowsSelf(site)) return [];
     const parts = keys
       .filter((key) => !isNeverCached(site, key) && this.variants.fieldsFor(key))
       .map((key) => ({

@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
@@ -202,11 +202,11 @@ export class Refresher {
 
   /** Returns `undefined` if the response needs no refresh now. */
   async #refresh({ name, earlyMs }: Due): Promise<'unchanged' | 'changed' | 'not-stored' | undefined> {
-    const { deps, options } = this.#context;
+    const { deps, audience } = this.#context;
     const stored = await this.#load(name);
     const leadMs = stored && this.#leadMs(stored);
     const site = deps.site(hostName(name.key.slice(0, name.key.indexOf('/'))));
-    if (!stored || !leadMs || site?.id !== stored.replica.site || !siteAllows(site, options.name))
+    if (!stored || !leadMs || site?.id !== stored.replica.site || !audience.allowsSelf(site))
       return undefined;
     const now = deps.demand.now();
     if (stored.fresh(now + leadMs + earlyMs)) {

@@ -16,6 +16,7 @@ import type {
   ReplicaIndex,
   ReplicaSource,
 } from '../../../protocol/replica.ts';
+import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { hostName, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
@@ -50,6 +51,7 @@ const PROGRESS_MS = 300_000;
 export class EdgeContext {
   readonly options: EdgeOptions;
   readonly deps: EdgeDependencies;
+  readonly audience: OwnAudience;
   /** This PoP's entry in Via. */
   readonly via: string;
   /** This PoP's name in Cache-Status and Proxy-Status, quoted (RFC 9211 §2). */
@@ -68,6 +70,7 @@ export class EdgeContext {
   constructor(options: EdgeOptions, deps: EdgeDependencies) {
     this.options = options;
     this.deps = deps;
+    this.audience = new OwnAudience(options.name);
     this.via = `1.1 ${/^[\w!#$%&'*+.^`|~-]+$/.test(options.name) ? options.name : 'presage'}`;
     this.pop = `"${options.name.replace(/[^\x20-\x7e]/g, '').replace(/["\\]/g, '')}"`;
     this.limits = {

@@ -1,9 +1,9 @@
 import { LRUCache } from 'lru-cache';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { siteAllows } from '../../../protocol/charter/charter.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
 import type { DemandClock } from '../../../protocol/ports/clock.ts';
 import type { FetchTicket, ReplicaIndex } from '../../../protocol/replica.ts';
+import type { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { areStorable, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
@@ -22,7 +22,7 @@ const ENTRY_BYTES = 64 * 1024;
 const INVALIDATED_MAX = 16_384;
 
 interface Context {
-  readonly options: { readonly name: string };
+  readonly audience: OwnAudience;
   termsOf(resolved: Resolved, response: ResponseHead, now: number): Terms;
   readonly deps: { readonly index: Pick<ReplicaIndex, 'purgedSince'>; readonly demand: DemandClock };
 }
@@ -124,9 +124,9 @@ export class PartialResponses {
     { request, resolved }: ResolvedRequest,
     { response, ticket, receivedAt }: Fetched,
   ): Omit<PartialResponse, 'range' | 'body'> | undefined {
-    const { name } = this.#context.options;
+    const { audience } = this.#context;
     // After If-Range, a 206 may lack fields of the complete response (RFC 9110 §15.3.7).
-    if (request.conditions.ifRange !== undefined || !siteAllows(resolved.site, name)) return undefined;
+    if (request.conditions.ifRange !== undefined || !audience.allowsSelf(resolved.site)) return undefined;
     const terms = this.#context.termsOf(resolved, { ...response, status: 200 }, response.receivedAt);
     if (whyNotStored(request, terms)) return undefined;
     const headers = storedFields(response, terms.omit).filter(([field]) => !OF_MESSAGE.test(field));

@@ -1,5 +1,4 @@
 import { PassThrough } from 'node:stream';
-import { siteAllows } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import type { Exchange } from '../admission/exchange.ts';
@@ -82,8 +81,7 @@ export class OriginProxy {
       firstOf(response.headers, 'content-location') || undefined,
       resolved,
     );
-    if (target?.key16 !== resolved.key16 || !siteAllows(resolved.site, this.#context.options.name))
-      return false;
+    if (target?.key16 !== resolved.key16 || !this.#context.audience.allowsSelf(resolved.site)) return false;
     const terms = this.#context.termsOf(resolved, response, response.receivedAt);
     return terms.isExplicit && terms.lifetimeMs > 0 && !whyNotStored(request, terms);
   }
