@@ -106,6 +106,7 @@ export class Edge {
         answerFront: (head, socket) => deps.lender?.answerTest(head, socket),
       },
     );
+    const misses = new Misses(context, cache, lookup, fills);
     const parts: Parts = {
       admission,
       memory: new MemoryHits(context, lookup, encoded, reports.served),
@@ -114,8 +115,8 @@ export class Edge {
       proxy: new OriginProxy(context, resolver, fills),
       cache,
       doubted: new DoubtedResponses(context, cache),
-      misses: new Misses(context, cache, lookup, fills),
-      slices: new Slices(context, fills),
+      misses,
+      slices: new Slices(context, cache, fills, misses.growth),
       delivery: new Delivery({
         via,
         pop,

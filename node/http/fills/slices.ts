@@ -6,6 +6,7 @@ import { needsClient } from '../../../protocol/sites/origins.ts';
 import { HEAD_BYTES, SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
+import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { BodySource, Reply } from '../cache/reply.ts';
 import { failureReply } from '../delivery/errors.ts';
@@ -15,6 +16,7 @@ import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
 import { withoutUnkeyed } from './fill.ts';
 import type { Fills } from './fills.ts';
+import type { Growth } from './growth.ts';
 import { isVersion } from './origin-ranges.ts';
 import { Fingerprint, Remainder } from './remainder.ts';
 import { clientRequest } from './requests.ts';
@@ -31,13 +33,17 @@ const WANTED_MAX = 16_384;
 /** Serves large files from their head and their slices. Versions never mix. */
 export class Slices {
   readonly #context: EdgeContext;
+  readonly #cache: Cache;
   readonly #fills: Fills;
+  readonly #growth: Growth;
   /** The slices of which a client has got a part, without their being fetched. */
   readonly #wanted = new BoundedMap<Key16, true>(WANTED_MAX);
 
-  constructor(context: EdgeContext, fills: Fills) {
+  constructor(context: EdgeContext, cache: Cache, fills: Fills, growth: Growth) {
     this.#context = context;
+    this.#cache = cache;
     this.#fills = fills;
+    this.#growth = growth;
   }
 
   /** Turns the reply with the head of a file into that with the file. Returns any other reply as it is. */
@@ -62,10 +68,18 @@ export class Slices {
     const wanted = rangesToSend(request, head.fields, file.size, context.deps.clock.now());
     const ranges = isFromStore ? wanted : [];
     const isSmall = wanted.reduce((sum, { start, end }) => sum + end - start, 0) <= SMALL_BYTES;
-    if (isSmall && mayFetch && !wanted.every((range) => reader.isArriving(range))) {
+    const needsSlices =
+      request.range !== undefined && mayFetch && !wanted.every((range) => reader.isArriving(range));
+    // The origin would have another version by the time that a slice is requested.
+    if (needsSlices && this.#isGrowing(exchange) && (await reader.lacking(wanted)).length > 0)
+      return (
+        this.#cache.partialReply(exchange, { kind: 'hit' }) ??
+        this.#passRange(exchange, head, file, 'growing')
+      );
+    if (needsSlices && isSmall) {
       const lacking = file.size > HUGE_BYTES ? await reader.lacking(wanted) : [];
       if (lacking.filter((slice) => this.#isFirstWish(slice)).length > 0)
-        return this.#passSmall(exchange, head, file);
+        return this.#passRange(exchange, head, file, 'small-range');
     }
     // A token for the origin may expire before a slow client needs the last slice.
     const mayExpire = resolved.signed || needsClient(resolved.ruling.settings);
@@ -78,7 +92,7 @@ export class Slices {
     const isPartial = missing !== undefined;
     if (isPartial && !mayFetch) return undefined;
     const passOn = () => forwardRead(context, exchange, { why: 'partial' });
-    const isLong = ranges.some(({ start, end }) => end - start > 2 * SLICE_BYTES);
+    const isLong = wanted.some(({ start, end }) => end - start > 2 * SLICE_BYTES);
     if (isPartial && ((mayExpire && isLong) || request.signsNarrowing)) return passOn();
 
     let hasBegun = false;
@@ -89,8 +103,10 @@ export class Slices {
       let at = start;
       try {
         // Stored slices may be outdated. A download will need the missing ones, which reveal it while there is a choice.
-        if (missing && !request.range) await reader.open(missing);
-        for await (const piece of joined(head.body, reader, { start, end }, isPartial)) {
+        const isLater = !isLong && (missing ?? 0) * SLICE_BYTES > start;
+        if (missing && (!request.range || isLater)) await reader.open(missing);
+        const mayBeOutdated = isPartial || (needsSlices && !isLong);
+        for await (const piece of joined(head.body, reader, { start, end }, mayBeOutdated)) {
           at += piece.length;
           sent?.add(piece);
           hasBegun = true;
@@ -136,6 +152,10 @@ export class Slices {
     };
   }
 
+  #isGrowing({ resolved }: Exchange): boolean {
+    return this.#growth.growingSize(resolved.key16) !== undefined;
+  }
+
   #isFirstWish(slice: Key16): boolean {
     const isFirst = !this.#wanted.has(slice);
     this.#wanted.set(slice, true);
@@ -143,11 +163,11 @@ export class Slices {
   }
 
   /** Passes a range on. Like a slice, its response may show that the file has changed. */
-  async #passSmall(exchange: Exchange, head: Reply, file: SlicedFile): Promise<Reply> {
+  async #passRange(exchange: Exchange, head: Reply, file: SlicedFile, detail: string): Promise<Reply> {
     const { isReusable = false } = head.source;
     const reply = await forwardRead(this.#context, exchange, {
       why: 'partial',
-      detail: 'small-range',
+      detail,
       isReusable,
     });
     const response = { status: reply.status, headers: reply.fields, length: undefined };
@@ -183,9 +203,10 @@ export class Slices {
       beforeFetch: permit.beforeFetch,
       // The reader of a segment goes on with the rest of the slice. One that has sought a position does not go back.
       completes: ({ key16 }, { start, end }) =>
-        file.size <= HUGE_BYTES ||
-        (end - start > SMALL_BYTES && end < file.size) ||
-        !this.#isFirstWish(key16),
+        !this.#isGrowing(exchange) &&
+        (file.size <= HUGE_BYTES ||
+          (end - start > SMALL_BYTES && end < file.size) ||
+          !this.#isFirstWish(key16)),
       used,
     });
   }

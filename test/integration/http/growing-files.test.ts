@@ -74,6 +74,31 @@ describe('A file that grows', () => {
     await expectRange(2 * MIB - 5, 2 * MIB + 5, '-10');
   });
 
+  it('is never cut, and soon costs no slice, if it grows between any two requests', async () => {
+    await begin();
+    let size = MIB;
+    growTo(size);
+    await expectRange(0, 100_000);
+    await expect.poll(() => under.index.replicas.size).toBe(2);
+    origin.onRequest = () => growTo(++size);
+    const follow = async () => {
+      size += 100_000;
+      const end = size;
+      await Promise.all([1, 2, 3].map(() => expectRange(end - 100_000, end)));
+    };
+    await follow();
+    origin.requests.length = 0;
+    await follow();
+    expect(origin.requests.filter((headers) => headers['if-range'])).toEqual([]);
+  });
+
+  it('is not cut for a crowd of first ranges, if it grows before its first slice', async () => {
+    await begin();
+    let size = MIB;
+    origin.onRequest = () => growTo(++size);
+    await Promise.all([1, 2, 3].map(() => expectRange(0, 100_000)));
+  });
+
   it('costs the origin a few requests and no body, however many ranges are past its end', async () => {
     await begin({ deps: { clock: { ...realClock, monotonic: () => 1 } } });
     await store(1_000);
