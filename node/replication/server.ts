@@ -52,7 +52,7 @@ export interface ReplicaServerDeps {
   fetchSlice(site: Site, slice: Slice, caller: Caller, isCopy: boolean): Promise<Replica | undefined>;
   /** Revalidates a response for a peer, or fetches it. */
   refresh(site: Site, name: Pick<Replica, 'key' | 'key16' | 'variant'>): Promise<Replica | undefined>;
-  /** Resolves when this PoP's own fetches of a resource have ended. */
+  /** Resolves when this PoP's own fetches of a resource have ended. Throws `ORIGIN_TIMEOUT` if one is overdue. */
   fetched(key16: Key16, caller: Caller): Promise<void>;
   /** Whether the last response for a resource could not be stored. */
   isUncacheable(key16: Key16): boolean;

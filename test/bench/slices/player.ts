@@ -48,8 +48,7 @@ async function watch(
   return bytes;
 }
 
-function progressive({ origin, newPath }: VideoCluster, isPaced = true): Opening[] {
-  const path = newPath();
+function progressive({ origin, newPath }: VideoCluster, isPaced = true, path = newPath()): Opening[] {
   const film = origin.put(path, randomBytes(SEGMENTS * SEGMENT_BYTES));
   return [
     (pop) => watch(pop, path, film, 0, 1_000),
@@ -127,13 +126,14 @@ async function mirroredStart({ origin, pops, newPath }: VideoCluster): Promise<n
 
 /** Scripted players on five PoPs. */
 export const player = () =>
-  withCluster(5, {}, async (cluster) => {
+  withCluster(5, { site: 'rules = [{ path = ["/ruled/*"], lifetime = "1h" }]' }, async (cluster) => {
     cluster.origin.isStreaming = true;
     return {
       unit: 'MiB per opening beyond what was played',
       ours: await excessOf(cluster, progressive(cluster)),
       peer: 3,
       atFullSpeed: await excessOf(cluster, progressive(cluster, false)),
+      withRule: await excessOf(cluster, progressive(cluster, true, '/ruled/video.mp4')),
       hlsRanges: await excessOf(cluster, stream(cluster, 'm3u8', true)),
       hlsFiles: await excessOf(cluster, stream(cluster, 'm3u8', false)),
       dashRanges: await excessOf(cluster, stream(cluster, 'mpd', true)),
