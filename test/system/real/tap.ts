@@ -85,7 +85,13 @@ class Stream {
       while ((yield* this.#until('\r\n')) !== '');
     }
     const whole = Buffer.concat(encoded);
-    return hash.update(decode && whole.length > 0 ? decode(whole) : whole).digest('hex');
+    try {
+      hash.update(decode?.(whole) ?? whole);
+    } catch {
+      // WordPress calls a stream without the header of zlib `deflate`.
+      hash.update(whole);
+    }
+    return hash.digest('hex');
   }
 }
 

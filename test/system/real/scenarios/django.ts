@@ -43,8 +43,13 @@ def cart(request):
         return redirect('/cart')
     return HttpResponse(f"<h1>Items: {request.session.get('items', 0)}</h1>")
 
+def welcome(request):
+    # A web server in front often adds Surrogate-Control to all responses.
+    headers = {'Cache-Control': 'private', 'Surrogate-Control': 'max-age=600'}
+    return HttpResponse(f"<h1>Welcome, {request.COOKIES.get('name', 'guest')}</h1>", headers=headers)
+
 urlpatterns = [
-    path('', home), path('cart', cart), path('admin/', admin.site.urls),
+    path('', home), path('cart', cart), path('welcome', welcome), path('admin/', admin.site.urls),
     path('static/<path:path>', serve, {'document_root': 'static'})]
 application = get_wsgi_application()
 
@@ -99,6 +104,8 @@ export const django = program({
     await everybodySees('/admin/');
     await run.step('Bob shops', bob, see('/cart?add=1'));
     await everybodySees('/cart');
+    ann.cookies.set('name', 'Ann');
+    await everybodySees('/welcome');
     await run.step('Ann adds a group', ann, () => submit(ann, '/admin/auth/group/add/', { name: 'editors' }));
     await run.soon('/', eve, see('/'));
 
