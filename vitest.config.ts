@@ -1,4 +1,17 @@
 import { defineConfig } from 'vitest/config';
+import { BaseSequencer, type TestSpecification } from 'vitest/node';
+
+/** Files that take long although they are small. If one started last, the other workers would be idle. */
+const SLOW = /\/(real|fronts|docs|cluster|rules|agreement)\/[^/]+$|\/(demo|dashboard|install|faults)\.test/;
+
+/** Without earlier durations, as in CI, vitest runs project after project, and judges a file by its size. */
+class SlowFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rank = ({ moduleId, project }: TestSpecification) =>
+      Number(!(['system', 'sim'].includes(project.name) && SLOW.test(moduleId)));
+    return (await super.sort(files)).sort((a, b) => rank(a) - rank(b));
+  }
+}
 
 /** One project per kind of test. The timeouts allow for a small, busy machine: only a hanging test reaches them. */
 const project = (name: string, testTimeout: number, isolate = true) => ({
@@ -18,6 +31,7 @@ export default defineConfig({
   test: {
     // Two more than the cores of a small machine: end-to-end tests wait more than they compute.
     maxWorkers: 4,
+    sequence: { sequencer: SlowFirst },
     projects: [
       // These files share processes, which saves importing the product again for each.
       project('unit', 30_000, false),

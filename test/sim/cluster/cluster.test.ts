@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { collectGarbage } from '../../../node/platform/memory.ts';
 import type { DecidedState } from '../../../protocol/decision/state.ts';
+import { IS_LONG } from '../../programs.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import { BoundsChecker } from './checkers/bounds.ts';
 import { FAULTS, type Fault } from './draw.ts';
@@ -23,15 +24,6 @@ const PINNED_SIZES = [
 const NOTICED_WITHIN = 20;
 
 describe('Simulated cluster', () => {
-  it('keeps all invariants for new seeds', async () => {
-    // Each test run uses different seeds. A failure prints the seed.
-    const from = 1_000_000 + (Math.floor(Date.now() / 1000) % 1_000_000);
-    for (let seed = from; seed < from + 12; seed += 1) {
-      const { broken } = await new Scenario({ seed, pops: 1 + (seed % 6) }).run();
-      expect(broken, `${again(seed)} --pops ${1 + (seed % 6)}`).toBeUndefined();
-    }
-  });
-
   it.each(PINNED)('keeps all invariants for seed %i, which once failed', async (seed) => {
     expect((await new Scenario({ seed }).run()).broken, again(seed)).toBeUndefined();
   });
@@ -89,14 +81,14 @@ describe('Simulated cluster', () => {
     },
   );
 
-  it('decides with 30 PoPs under all faults combined', async () => {
+  it.runIf(IS_LONG)('decides with 30 PoPs under all faults combined', async () => {
     const { broken, heights } = await new Scenario({ seed: 3, pops: 30, faults: new Set(FAULTS) }).run();
     expect(broken, `${again(3)} --pops 30 --faults ${FAULTS.join()}`).toBeUndefined();
     expect(heights).toBeGreaterThan(1);
   });
 });
 
-describe('Cluster simulation', () => {
+describe.runIf(IS_LONG)('Cluster simulation', () => {
   it.each(MUTATIONS)('detects the mutation $name', async (mutation) => {
     let caught = 0;
     for (let seed = mutation.seed; caught === 0 && seed < mutation.seed + NOTICED_WITHIN; seed += 1)

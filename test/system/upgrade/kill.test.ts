@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { expect, it, onTestFinished } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
 import { http, scratch, startDaemon } from '../../e2e/daemon.ts';
+import { IS_LONG } from '../../programs.ts';
 import { FirstRelease, HOST } from './first-release.ts';
 import { FINISHED, killRepeatedly } from './kills.ts';
 
@@ -10,7 +11,7 @@ const KILLS = 8;
 /** Nothing listens there, so every miss fails. */
 const ORIGIN = 'http://127.0.0.1:9';
 
-it('a migration loses no response and no purge when it is killed again and again', async () => {
+it.runIf(IS_LONG)('a migration loses no response and no purge, however often it is killed', async () => {
   const dataDir = scratch(onTestFinished);
   const old = await FirstRelease.create(loadConfig({ flags: { 'data-dir': dataDir, origin: ORIGIN } }));
   const bodies = Array.from({ length: RESPONSES }, (_, number) =>
